@@ -96,7 +96,7 @@ enum { CORACLE_TRACE, CORACLE_DEBUG, CORACLE_INFO, CORACLE_WARN, CORACLE_ERROR }
     CORACLE_BY_HAND(apply, query, coracle_save, coracle_load)
 #define CORACLE_BY_HAND(apply, query, snapshot, restore) \
     const struct coracle_machine coracle_machine = { \
-        CORACLE_NAME, {CORACLE_INPUT(apply), (void (*)(void))apply}, {CORACLE_INPUT(query), (void (*)(void))query}, \
+        CORACLE_NAME, CORACLE_FUNCTION(apply), CORACLE_FUNCTION(query), \
         snapshot, restore};
 
 // Describes each variable. CORACLE_21 looks at its argument 21 times, so there may be 20 of them.
@@ -105,17 +105,25 @@ enum { CORACLE_TRACE, CORACLE_DEBUG, CORACLE_INFO, CORACLE_WARN, CORACLE_ERROR }
 #define CORACLE_5(...) CORACLE_1(CORACLE_1(CORACLE_1(CORACLE_1(__VA_ARGS__))))
 #define CORACLE_1(...) __VA_ARGS__
 #define CORACLE_VARIABLE(variable, ...) \
-    {#variable, CORACLE_KIND(variable), sizeof variable, &variable}, \
+    {#variable, CORACLE_KIND(variable) + CORACLE_NEEDS(CORACLE_KIND(variable) != CORACLE_UNKNOWN, \
+        #variable ": a state can be int64_t, double, bool, char * or json"), sizeof variable, &variable}, \
     __VA_OPT__(CORACLE_AGAIN CORACLE_NOTHING (__VA_ARGS__))
 #define CORACLE_AGAIN() CORACLE_VARIABLE
 #define CORACLE_NOTHING ()
 
-enum { CORACLE_ANY = -3, CORACLE_NONE, CORACLE_BYTES };
+enum { CORACLE_ANY = -3, CORACLE_NONE, CORACLE_BYTES, CORACLE_UNKNOWN = -9 };
+// Is 0, unless the compiler stops here and says why.
+#define CORACLE_NEEDS(known, text) (0 * (int)sizeof(struct { _Static_assert(known, text); int member; }))
 #define CORACLE_KIND(variable) _Generic(&variable, \
-    int64_t *: JSON_INTEGER, double *: JSON_REAL, bool *: JSON_BOOL, char **: JSON_TEXT, json *: CORACLE_ANY)
+    int64_t *: JSON_INTEGER, double *: JSON_REAL, bool *: JSON_BOOL, char **: JSON_TEXT, json *: CORACLE_ANY, \
+    default: CORACLE_UNKNOWN)
 #define CORACLE_INPUT(function) _Generic(&function, \
     answer (*)(int64_t): JSON_INTEGER, answer (*)(double): JSON_REAL, answer (*)(char *): JSON_TEXT, \
-    answer (*)(json *): CORACLE_ANY, answer (*)(void): CORACLE_NONE, answer (*)(const void *, size_t): CORACLE_BYTES)
+    answer (*)(json *): CORACLE_ANY, answer (*)(void): CORACLE_NONE, answer (*)(const void *, size_t): CORACLE_BYTES, default: CORACLE_UNKNOWN)
+#define CORACLE_FUNCTION(function) \
+    {CORACLE_INPUT(function) + CORACLE_NEEDS(CORACLE_INPUT(function) != CORACLE_UNKNOWN, \
+        #function ": it returns an answer, and takes int64_t, double, char *, json *, or nothing"), \
+     (void (*)(void))function}
 
 struct coracle_function {
     int input;
@@ -391,7 +399,7 @@ static char *coracle_parse_text(void) {
     while (size > 0 && (unsigned char)*coracle_at >= ' ' && *coracle_at != '"') {
         *to = *coracle_at++;
         size = *to == '\\' ? coracle_parse_escape(to) : 1;
-        to += size;
+        if (size > 0) to += size;
     }
     *to = 0;
     if (size > 0 && *coracle_at++ == '"') return text;

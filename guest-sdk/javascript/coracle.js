@@ -217,7 +217,9 @@ function onlyFaithful(field) {
       if (value === undefined && isPlain(this) && key !== "") return value;
     }
     const what = original instanceof Object ? original.constructor.name : `${original} (${typeof original})`;
-    throw new Refusal(`a snapshot cannot hold what this.${field} has in it: ${what}`);
+    throw new Refusal(
+      `a snapshot cannot hold what this.${field} has in it: ${what}. Use plain objects, lists, texts, numbers and booleans`,
+    );
   };
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"reflect"
 	"runtime"
+	"strings"
 	"unicode/utf8"
 	_ "unsafe" // for go:linkname
 )
@@ -95,13 +96,24 @@ func parse[C any](text []byte) (command C, err error) {
 		*plain = string(text)
 		return
 	}
-	if err = json.Unmarshal(text, &command); err != nil {
+	switch err = json.Unmarshal(text, &command); {
+	case err != nil:
 		quoted, _ := json.Marshal(string(text))
 		if json.Unmarshal(quoted, &command) == nil {
 			err = nil
 		}
+	case tooDeep(text):
+		err = errors.New("nested too deep")
 	}
 	return
+}
+
+// tooDeep is true if a state that has this text within some more brackets could not be read again: 10,000 is the limit.
+func tooDeep(text []byte) bool {
+	if bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) < 9900 {
+		return false
+	}
+	return !json.Valid([]byte(strings.Repeat("[", 100) + string(text) + strings.Repeat("]", 100)))
 }
 
 func write(answer any) {

@@ -116,7 +116,8 @@ class Unfit(ValueError):
 
     def __str__(self) -> str:
         value, kind = self.args
-        return f"{short(value)} is not of type {kind.__name__ if isinstance(kind, type) else kind}"
+        text = f"{short(value)} is not of type {kind.__name__ if isinstance(kind, type) else kind}"
+        return f"{text}: want {{{', '.join(field.name for field in fields(kind))}}}" if is_dataclass(kind) else text
 
 
 def expect(kind: type, value: Any) -> Any:

@@ -4,7 +4,9 @@ import sys
 from collections.abc import Callable
 from inspect import signature
 from io import BufferedReader, BufferedWriter, RawIOBase
+from os import _exit
 from struct import Struct
+from traceback import print_exc
 from typing import Any, get_type_hints
 
 from .forms import decoder, encode
@@ -26,7 +28,7 @@ class Refused(Exception):
 
 
 def refusing(*errors: type[Exception]) -> Callable:
-    """Has the host told of these errors. With all others the call ends in a trap."""
+    """Has the host told of these errors. All others are bugs, which end the call."""
 
     def decorate(method):
         def call(*arguments):
@@ -34,6 +36,11 @@ def refusing(*errors: type[Exception]) -> Callable:
                 return method(*arguments)
             except errors as error:
                 raise Err(str(error).encode()) from None
+            except Exception:
+                if Err is None:
+                    raise
+                print_exc()
+                _exit(1)
 
         return call
 
@@ -56,6 +63,7 @@ class Plugin:
     def init(self):
         self.state = self.cls()
 
+    @refusing()
     def apply(self, frame: bytes) -> bytes:
         end, answers = 4, [frame[:4]]
         while end < len(frame):

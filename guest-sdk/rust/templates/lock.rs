@@ -34,8 +34,12 @@ machine! {
             if let Some(held) = self.held.get(&lock) && held.until > now && held.owner != owner {
                 return Err(format!("held by {}", held.owner));
             }
-            let until = now.saturating_add(seconds);
-            self.held.insert(lock, Lock { owner, until });
+            if seconds > 0 {
+                let until = now.saturating_add(seconds);
+                self.held.insert(lock, Lock { owner, until });
+            } else {
+                self.held.remove(&lock);
+            }
             self.tokens += 1;
             Ok(self.tokens)
         }

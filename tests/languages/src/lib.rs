@@ -53,15 +53,6 @@ impl Project {
         };
         let new = ["new", template, "--lang", language, "--template", template];
         succeed(coracle(project.home.path(), &new));
-        if language.ends_with("script") {
-            // The tools are packages of the project.
-            let mut npm = Command::new("npm");
-            npm.args(["install", "--no-audit", "--no-fund", "--loglevel=error"]);
-            let installed = npm.current_dir(project.folder()).output();
-            if !installed.is_ok_and(|output| output.status.success()) {
-                return skipped(language, "npm cannot install its tools");
-            }
-        }
         let doctor = coracle(&project.folder(), &["doctor", "--lang", language]);
         match doctor.status.success() {
             true => Some(project),

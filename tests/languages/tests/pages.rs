@@ -53,6 +53,33 @@ fn listings_are_the_templates() {
     }
 }
 
+/// The sources of plugins with a flaw, without indentation.
+fn flawed(folder: &Path) -> Vec<String> {
+    let entries = fs::read_dir(folder)
+        .expect("a folder")
+        .map(|entry| entry.expect("an entry").path());
+    let sources = entries.flat_map(|path| match path.is_dir() {
+        true => flawed(&path),
+        false => vec![plain(&fs::read_to_string(path).expect("a text"))],
+    });
+    sources.collect()
+}
+
+fn plain(text: &str) -> String {
+    text.lines().map(str::trim).collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn what_goes_wrong_is_what_the_test_catches() {
+    let page = fs::read_to_string(root().join("docs/authors/determinism.md")).expect("the page");
+    let sources = flawed(&Path::new(env!("CARGO_MANIFEST_DIR")).join("flawed"));
+    for (kind, listing) in blocks(&page) {
+        let listing = plain(listing);
+        let known = sources.iter().any(|source| source.contains(listing.trim()));
+        assert!(kind == "text" || known, "{listing}");
+    }
+}
+
 #[test]
 fn commands_lead_from_nothing_to_a_machine_that_answers() {
     let cluster = Cluster::start(3);

@@ -1,10 +1,13 @@
 //! Makes a component of a core module that was written against the contract.
 
+use std::fs;
+use std::path::Path;
+
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 use wit_parser::{Resolve, WorldId};
 
 use crate::BuildError;
-use crate::module::tidy;
+use crate::module::{tidy, tidy_component};
 
 /// The contract that every plugin is written against.
 pub(crate) const CONTRACT: &str = include_str!("../../../../wit/coracle-fsm.wit");
@@ -34,6 +37,12 @@ pub(crate) fn contract(with_caller: bool) -> String {
 /// The component of a core module.
 pub(crate) fn component(module: &[u8]) -> Result<Vec<u8>, BuildError> {
     encode(module).map_err(|error| BuildError::Component(format!("{error:#}")))
+}
+
+/// The component that a language's own tool has made.
+pub(crate) fn finished(path: &Path) -> Result<Vec<u8>, BuildError> {
+    let component = fs::read(path).map_err(BuildError::file("read", path))?;
+    tidy_component(&component).map_err(|error| BuildError::Component(error.to_string()))
 }
 
 fn encode(module: &[u8]) -> anyhow::Result<Vec<u8>> {

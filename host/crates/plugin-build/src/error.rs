@@ -30,7 +30,7 @@ pub enum BuildError {
     )]
     Name(String),
     /// A program of the language is not installed.
-    #[error("{program} is not installed, or too old; this installs it: {install}")]
+    #[error("missing or too old: {program}; this installs it: {install}")]
     Missing {
         /// The program.
         program: &'static str,
@@ -38,10 +38,10 @@ pub enum BuildError {
         install: &'static str,
     },
     /// The language's own tool found something wrong, and said so.
-    #[error("{program} failed")]
+    #[error("{program} has found something wrong, see above")]
     Failed {
         /// The program.
-        program: String,
+        program: &'static str,
     },
     /// The program's module does not fit the contract.
     #[error("no plugin can be made of the program: {0}")]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use wasm_encoder::{ConstExpr, DataSection, Module, RawSection};
-use wasmparser::{DataKind, DataSectionReader, Operator, Parser, Payload};
+use wasm_encoder::{ComponentSection as _, ConstExpr, DataSection, Module, RawSection};
+use wasmparser::{BinaryReader, DataKind, DataSectionReader, Operator, Parser, Payload};
 
 /// Segments of data with fewer zeros than this between them become one.
 const GAP: usize = 64;
@@ -31,6 +31,27 @@ pub(crate) fn tidy(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
         }
     }
     Ok(tidied.finish())
+}
+
+/// The component of a tool that makes one itself, with tidy modules.
+pub(crate) fn tidy_component(component: &[u8]) -> wasmparser::Result<Vec<u8>> {
+    const MODULE: u8 = 1;
+    const HEADER: usize = 8;
+    let mut tidied = component[..HEADER.min(component.len())].to_vec();
+    let mut reader = BinaryReader::new(&component[tidied.len()..], tidied.len());
+    while !reader.eof() {
+        let (id, length) = (reader.read_u8()?, reader.read_var_u32()?);
+        let data = reader.read_bytes(length as usize)?;
+        match id {
+            MODULE => RawSection {
+                id,
+                data: &tidy(data)?,
+            }
+            .append_to_component(&mut tidied),
+            _ => RawSection { id, data }.append_to_component(&mut tidied),
+        }
+    }
+    Ok(tidied)
 }
 
 /// All data in as few segments as possible. Go writes 37 000 of them, and the engine makes code for each. None if a segment

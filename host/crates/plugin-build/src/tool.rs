@@ -59,15 +59,13 @@ fn at(project: &Path, call: &[&str]) -> Command {
     command
 }
 
-/// Runs a program, which tells people itself what is wrong.
-pub(crate) fn run(command: &mut Command) -> Result<(), BuildError> {
+/// Runs a program, which tells people itself what is wrong. They know it by this name.
+pub(crate) fn run(name: &'static str, command: &mut Command) -> Result<(), BuildError> {
     // What it says is for people; our own output may be read by a program.
     command.stdin(Stdio::null()).stdout(std::io::stderr());
     match command.status() {
         Ok(status) if status.success() => Ok(()),
-        Ok(_) | Err(_) => Err(BuildError::Failed {
-            program: command_name(command.get_program()),
-        }),
+        Ok(_) | Err(_) => Err(BuildError::Failed { program: name }),
     }
 }
 
@@ -77,9 +75,4 @@ pub(crate) fn scratch() -> Result<TempDir, BuildError> {
         "create a folder in",
         &std::env::temp_dir(),
     ))
-}
-
-fn command_name(program: &OsStr) -> String {
-    let name = Path::new(program).file_name().unwrap_or(program);
-    name.to_string_lossy().into_owned()
 }

@@ -40,15 +40,22 @@ pub(crate) const CPP: Language = Language {
 };
 
 /// What would go on in silence otherwise, and ends the call.
-const CHECKED: &str =
-    "-fsanitize=signed-integer-overflow,integer-divide-by-zero,shift,array-bounds,null";
+const CHECKED: &str = "-fsanitize=signed-integer-overflow,integer-divide-by-zero,shift,array-bounds,local-bounds,null";
 
 fn build(folder: &Path, compiler: &str, arguments: &[&str]) -> Result<Vec<u8>, BuildError> {
     let scratch = crate::tool::scratch()?;
     let module = scratch.path().join("module.wasm");
     let mut zig = COMPILER.command(folder)?;
     zig.args([compiler, "-target", "wasm32-wasi", "-mexec-model=reactor"]);
-    zig.args(["-O2", "-Wall", CHECKED, "-Wl,-z,stack-size=1048576"]);
-    run(zig.args(arguments).arg("-o").arg(&module))?;
+    zig.args([
+        "-O2",
+        "-Wall",
+        "-Werror=return-type",
+        CHECKED,
+        "-Wl,-z,stack-size=1048576",
+    ]);
+    // Errors in how a macro is used are not explained by what is in it.
+    zig.arg("-fmacro-backtrace-limit=1");
+    run(COMPILER.name, zig.args(arguments).arg("-o").arg(&module))?;
     component(&std::fs::read(&module).map_err(BuildError::file("read", &module))?)
 }

@@ -41,6 +41,6 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
         "-ldflags=-s -w -checklinkname=0",
         "-o",
     ]);
-    run(go.arg(&module).arg("."))?;
+    run(COMPILER.name, go.arg(&module).arg("."))?;
     component(&std::fs::read(&module).map_err(BuildError::file("read", &module))?)
 }

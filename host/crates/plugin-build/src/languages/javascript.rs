@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::component::CONTRACT;
+use crate::component::{CONTRACT, finished};
 use crate::languages::{files, templates};
 use crate::project::write;
 use crate::tool::{Tool, run};
@@ -16,7 +16,23 @@ static NODE: Tool = Tool {
     install: "apt-get install nodejs npm (20 or later), or see https://nodejs.org",
 };
 
-/// They are installed together, and only this one tells its version.
+static NPM: Tool = Tool {
+    name: "npm",
+    calls: &[&["npm"]],
+    probe: &["--version"],
+    wanted: "",
+    install: "apt-get install npm",
+};
+
+static TYPES: Tool = Tool {
+    name: "typescript",
+    calls: &[&["tsc"]],
+    probe: &["--version"],
+    wanted: "",
+    install: "npm install --save-dev typescript",
+};
+
+/// They are packages of the project, and only this one tells its version.
 static PACKAGES: Tool = Tool {
     name: "esbuild and componentize-qjs",
     calls: &[&["esbuild"]],
@@ -35,7 +51,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "tsconfig.json" = "javascript/tsconfig.json" "build.js" = "javascript/build.js"
         "coracle.js" = "javascript/coracle.js" "coracle.d.ts" = "javascript/coracle.d.ts"
     ),
-    tools: &[&NODE, &PACKAGES],
+    tools: &[&NODE, &NPM],
     build,
 };
 
@@ -47,8 +63,19 @@ pub(crate) const TYPESCRIPT: Language = Language {
     ..JAVASCRIPT
 };
 
-fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
-    PACKAGES.command(folder)?;
+fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
+    if PACKAGES.command(folder).is_err() {
+        let mut npm = NPM.command(folder)?;
+        run(
+            NPM.name,
+            npm.args(["install", "--no-audit", "--no-fund", "--loglevel=error"]),
+        )?;
+        PACKAGES.command(folder)?;
+    }
+    if !quick && folder.join(TYPESCRIPT.main).is_file() {
+        // The other tools only leave out the types.
+        run(TYPES.name, &mut TYPES.command(folder)?)?;
+    }
     let scratch = crate::tool::scratch()?;
     let (contract, output) = (
         scratch.path().join("contract.wit"),
@@ -56,6 +83,6 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
     );
     write(&contract, CONTRACT)?;
     let mut node = NODE.command(folder)?;
-    run(node.arg("build.js").arg(contract).arg(&output))?;
-    std::fs::read(&output).map_err(BuildError::file("read", &output))
+    run(NODE.name, node.arg("build.js").arg(contract).arg(&output))?;
+    finished(&output)
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::component::contract;
+use crate::component::{contract, finished};
 use crate::languages::{files, templates};
 use crate::project::write;
 use crate::tool::{Tool, run};
@@ -35,10 +35,33 @@ pub(crate) const PYTHON: Language = Language {
 fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
     let scratch = crate::tool::scratch()?;
     let output = scratch.path().join("out.wasm");
-    write(&scratch.path().join("wit/fsm.wit"), contract(false))?;
+    let contract = contract(asks_for_caller(folder)?);
+    write(&scratch.path().join("wit/fsm.wit"), contract)?;
     let mut componentize = COMPONENTIZE.command(folder)?;
-    componentize.arg("-d").arg(scratch.path().join("wit"));
+    componentize
+        .arg("-q")
+        .arg("-d")
+        .arg(scratch.path().join("wit"));
     componentize.args(["-w", "plugin", "componentize", "main", "-o"]);
-    run(componentize.arg(&output))?;
-    std::fs::read(&output).map_err(BuildError::file("read", &output))
+    // It is written in Rust, whose stack says nothing to anybody here.
+    componentize.env("RUST_BACKTRACE", "0");
+    run(COMPONENTIZE.name, componentize.arg(&output))?;
+    finished(&output)
+}
+
+/// Whether a module of the author's has the word `caller`. What is imported must be known before the code runs.
+fn asks_for_caller(folder: &Path) -> Result<bool, BuildError> {
+    for entry in std::fs::read_dir(folder).map_err(BuildError::file("read", folder))? {
+        let path = entry.map_err(BuildError::file("read", folder))?.path();
+        let asks = if path.join("__init__.py").is_file() {
+            path.file_name() != Some("coracle".as_ref()) && asks_for_caller(&path)?
+        } else {
+            let python = path.extension() == Some("py".as_ref());
+            python && std::fs::read_to_string(&path).is_ok_and(|text| text.contains("caller"))
+        };
+        if asks {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -74,7 +74,7 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
             "release"
         }
     };
-    run(&mut cargo)?;
+    run(CARGO.name, &mut cargo)?;
     let file = output.join(TARGET).join(profile).join("machine.wasm");
     fs::read(&file).map_err(BuildError::file("read", &file))
 }

@@ -44,6 +44,6 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
         "1048576",
     ]);
     zig.arg(format!("-femit-bin={}", module.display()));
-    run(&mut zig)?;
+    run(COMPILER.name, &mut zig)?;
     component(&std::fs::read(&module).map_err(BuildError::file("read", &module))?)
 }
