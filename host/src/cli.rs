@@ -14,15 +14,18 @@ mod dev;
 mod events;
 mod failure;
 mod fsm;
+mod history;
 mod init;
 mod leader;
 mod local;
+mod log;
 mod members;
 mod panic_hook;
 mod plugin;
 mod progress;
 mod query;
 mod recover;
+mod replay;
 mod shell;
 mod snapshot;
 mod start;
@@ -31,6 +34,7 @@ mod tenant;
 mod test;
 mod times;
 mod token;
+mod words;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -157,6 +161,10 @@ enum Command {
     Upgrade(fsm::Upgrade),
     /// Save the data of an fsm to a file, and restore it
     Snapshot(snapshot::Snapshot),
+    /// Show what an fsm was given: the entries of its log
+    Log(log::Log),
+    /// Give another build of a plugin what an fsm was given, and show where their answers differ
+    Replay(replay::Replay),
     /// Repair a cluster that has lost the majority of its nodes for good
     Recover(recover::Recover),
     /// Show which nodes lead, and hand leadership over
@@ -343,6 +351,8 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Fsm(command) => command.run(global).await,
         Command::Upgrade(command) => command.run(global).await,
         Command::Snapshot(command) => command.run(global).await,
+        Command::Log(command) => command.run(global).await,
+        Command::Replay(command) => command.run(global).await,
         Command::Recover(command) => command.run(global),
         Command::Leader(command) => command.run(global).await,
         Command::Node(command) => command.run(global).await,
@@ -428,6 +438,9 @@ mod tests {
             "coracle snapshot save kv",
             "coracle snapshot save kv f --last --index 3",
             "coracle snapshot restore kv",
+            "coracle log",
+            "coracle log kv --save d --from 3",
+            "coracle replay kv",
             "coracle bench apply --clients 0",
         ] {
             assert!(Cli::try_parse_from(line.split(' ')).is_err(), "{line}");

@@ -30,6 +30,10 @@ pub struct Config {
     pub node: u64,
     /// Where everything is stored; relative to the file.
     pub data_dir: PathBuf,
+    /// Where compiled plugins are kept. Nodes of one machine that share it compile each plugin once. Without it, or if this
+    /// node may not use it, they are with the data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compiled_dir: Option<PathBuf>,
     /// Where this node listens.
     pub listen: Listen,
     /// Who this node is; paths relative to the file.
@@ -73,6 +77,9 @@ pub struct Config {
     /// Where a trace for the specification is written, if one is asked for on the command line.
     #[serde(skip)]
     pub trace_events: Option<PathBuf>,
+    /// It runs for the author of its plugins, who builds them again and again.
+    #[serde(skip)]
+    pub for_author: bool,
 }
 
 /// Where a node listens.

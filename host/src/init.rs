@@ -257,7 +257,8 @@ fn configuration(cluster: &str, id: u64, addresses: &[Addresses], extra: &str) -
     let Addresses { quic, http } = addresses[own];
     let mut text = format!(
         "# Node {id} of cluster {cluster}. Paths are relative to this file.\n\
-         cluster = \"{cluster}\"\nnode = {id}\ndata_dir = \"data\"\n\n\
+         cluster = \"{cluster}\"\nnode = {id}\ndata_dir = \"data\"\n\
+         compiled_dir = \"../compiled\"  # nodes of one machine may share it\n\n\
          [listen]\nquic = \"{quic}\"  # peers, mutual TLS\nhttp = \"{http}\"  # clients, HTTPS and local HTTP\n\n\
          [tls]\ncert = \"node.crt\"\nkey = \"node.key\"\nca = \"ca.crt\"\n"
     );

@@ -23,10 +23,15 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
             )));
         }
     };
-    let plugins = plugins::build()?;
+    // It builds its own plugins.
+    let languages = passed.iter().any(|argument| argument == "--languages");
+    let plugin = match languages {
+        true => None,
+        false => Some(plugins::build()?.join("kv.wasm")),
+    };
     let programs = build_programs(&["coracle"], release)?;
     let mut demo = Command::new(programs.join("coracle"));
-    demo.arg("demo").arg(plugins.join("kv.wasm")).args(passed);
+    demo.arg("demo").args(plugin).args(passed);
     say("starting three nodes");
     let error = demo.exec();
     Err(not_started(&demo, &error))

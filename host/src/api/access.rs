@@ -5,11 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_client::{AccessCreated, AccessList, AccessRevoked, AuditTrail, CreateAccess};
 use coracle_contract::Digest;
-use coracle_driver::directory::{AccessToken, Deed, FIRST_PRINCIPAL};
+use coracle_driver::directory::{AccessToken, Deed, FIRST_PRINCIPAL, Role, Scope};
 use tokio::time::Instant;
 
 use super::service::not_served;
-use super::{Future, Message};
+use super::{ApiError, Future, Message};
 
 /// Who asks.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +26,17 @@ impl Caller {
         Message {
             body,
             caller: Some(self.access.principal.clone()),
+        }
+    }
+
+    /// An error of this fsm as the caller may see it.
+    pub fn may_see(&self, fsm: &str, error: ApiError) -> ApiError {
+        match self
+            .access
+            .allows(Role::Deploy, &Scope::Fsm(fsm.to_owned()))
+        {
+            true => error,
+            false => error.for_clients(),
         }
     }
 

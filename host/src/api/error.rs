@@ -74,6 +74,19 @@ impl ApiError {
         self
     }
 
+    /// Without what is only for those who may deploy the fsm: what it wrote into its log, and its limits.
+    #[must_use]
+    pub fn for_clients(mut self) -> Self {
+        if matches!(
+            self.problem.code,
+            Code::Trap | Code::Fuel | Code::Memory | Code::Stack | Code::BadResult
+        ) {
+            self.problem.details.clear();
+            self.problem.hint = None;
+        }
+        self
+    }
+
     /// The guest's own bytes.
     #[must_use]
     pub fn with_reply(mut self, reply: Vec<u8>) -> Self {

@@ -1,5 +1,6 @@
 //! What the HTTP layer asks of a node.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,8 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_client::{
     Barrier, Check, Code, ConfigChange, ConfigChanged, ConfigView, Consistency, CreateFsm,
-    DigestHex, Drained, EventFilter, FsmInfo, Leaders, Leadership, PluginInfo, QueryOptions,
-    Removed, SignPlugin, Skip, Skipped, Snapshotted, Spread, Status, Upgraded, Version,
+    DigestHex, Drained, EventFilter, FsmInfo, Leaders, Leadership, LimitsSet, PluginInfo,
+    QueryOptions, Removed, SignPlugin, Skip, Skipped, Snapshotted, Spread, Staging, Status,
+    Upgraded, Version,
 };
 use tokio::time::Instant;
 
@@ -206,8 +208,23 @@ pub trait Service:
         not_served()
     }
 
+    /// How far the nodes are with a plugin, which may not be uploaded yet. `NotFound` if only others may use it.
+    fn staging(self: Arc<Self>, caller: Caller, digest: DigestHex) -> Future<Staging> {
+        not_served()
+    }
+
     /// The plugins that the caller may use, sorted by digest.
     fn list_plugins(self: Arc<Self>, caller: Caller, deadline: Instant) -> Future<Vec<PluginInfo>> {
+        not_served()
+    }
+
+    /// The bytes of a plugin that the caller may use.
+    fn plugin_file(
+        self: Arc<Self>,
+        caller: Caller,
+        digest: DigestHex,
+        deadline: Instant,
+    ) -> Future<Bytes> {
         not_served()
     }
 
@@ -243,6 +260,16 @@ pub trait Service:
         plugin: DigestHex,
         deadline: Instant,
     ) -> Future<Upgraded> {
+        not_served()
+    }
+
+    /// Changes limits of an fsm, by name; answers when they are in force.
+    fn set_limits(
+        self: Arc<Self>,
+        name: String,
+        limits: BTreeMap<String, u64>,
+        deadline: Instant,
+    ) -> Future<LimitsSet> {
         not_served()
     }
 

@@ -40,6 +40,12 @@ pub trait SnapshotService: Send + Sync {
         not_served()
     }
 
+    /// Committed entries of an fsm's log, recorded, as many as are read at once: from this one on, or from the
+    /// first that is still there if it is 0. None if there are no more.
+    fn entries(self: Arc<Self>, fsm: String, from: u64, deadline: Instant) -> Future<Bytes> {
+        not_served()
+    }
+
     /// Adds bytes to an image.
     fn add_to_image(
         self: Arc<Self>,

@@ -2,11 +2,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::thread;
 
 use clap::Args;
 use coracle_plugin_build::{BuildError, LANGUAGES, Language, Project};
-use coracle_runtime::{Engine, EngineOptions, Plugin, STACK_BYTES};
+use coracle_runtime::{Engine, EngineOptions};
 use serde_json::json;
 
 use super::{Failure, Global, console};
@@ -98,23 +97,13 @@ pub(super) fn build(folder: &Path, purpose: For) -> Result<PathBuf, Failure> {
     let component = project.build(purpose == For::Dev)?;
     let file = project.component();
     if purpose == For::Use {
-        stage(&component).map_err(|error| error.at("the component"))?;
+        let engine = Engine::new(EngineOptions::default());
+        let staged = engine.and_then(|engine| engine.stage(&component).map(drop));
+        staged.map_err(|error| Failure::other(format!("it cannot be used: {error}")))?;
     }
     let failed = |e| Failure::other(format!("cannot write {}: {e}", file.display()));
     fs::write(&file, component).map_err(failed)?;
     Ok(file)
-}
-
-fn stage(component: &[u8]) -> Result<Plugin, Failure> {
-    thread::scope(|scope| {
-        let stage = || Engine::new(EngineOptions::default())?.stage(component);
-        let worker = thread::Builder::new().stack_size(STACK_BYTES);
-        let worker = worker.spawn_scoped(scope, stage);
-        let worker = worker.map_err(|e| Failure::other(format!("cannot start a thread: {e}")))?;
-        let staged = worker.join();
-        let staged = staged.map_err(|_| Failure::other("compiling the plugin ended in a panic"))?;
-        staged.map_err(|error| Failure::other(error.to_string()))
-    })
 }
 
 impl Doctor {

@@ -1,5 +1,7 @@
 //! `coracle demo`: three nodes in one process, to use and to break.
 
+mod languages;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal as _, Write as _};
@@ -8,7 +10,7 @@ use std::thread;
 use std::time::Instant;
 
 use clap::Args;
-use coracle_client::{CreateFsm, DigestHex};
+use coracle_client::{Client, CreateFsm, DigestHex};
 use serde_json::{Map, Value};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -29,10 +31,15 @@ are skipped.
 
 Examples:
   coracle demo kv.wasm
-  coracle demo kv.wasm --exec script.txt")]
+  coracle demo kv.wasm --exec script.txt
+  coracle demo --languages")]
 pub(super) struct Demo {
     /// The plugin that the fsm kv of the demo runs
-    plugin: PathBuf,
+    #[arg(required_unless_present = "languages")]
+    plugin: Option<PathBuf>,
+    /// Instead, build the same small store in every language whose tools are here, and have each go on with the state of the last
+    #[arg(long, conflicts_with = "plugin")]
+    languages: bool,
     /// Run the lines of a file, or of stdin (-), instead of a shell
     #[arg(long, value_name = "FILE|-")]
     exec: Option<PathBuf>,
@@ -45,7 +52,7 @@ impl Demo {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         start::log_to_stderr("error")?;
         // Before anything is started for nothing.
-        plugin::read(&self.plugin)?;
+        self.plugin.as_deref().map(plugin::read).transpose()?;
         let lines = lines(self.exec.as_deref())?;
         let started = Instant::now();
         let mut terminate = signal(SignalKind::terminate()).map_err(unheard)?;
@@ -86,19 +93,28 @@ impl Demo {
         });
         let leader = progress::during("electing a leader", leader).await?;
         banner(cluster, leader, started);
-        let spec = CreateFsm {
-            plugin: DigestHex([0; 32]),
-            config: [].into(),
-            limits: BTreeMap::new(),
-        };
-        fsm::create(&client, FSM, &self.plugin, spec).await?;
-        console::say(&format!("fsm {FSM} runs {}", self.plugin.display()));
+        match &self.plugin {
+            Some(plugin) => {
+                begin(&client, plugin).await?;
+                console::say(&format!("fsm {FSM} runs {}", plugin.display()));
+            }
+            None => languages::relay(cluster, &client, global.json()).await?,
+        }
         let mut shell = Shell::new(cluster, client, FSM);
         match &self.exec {
             Some(_) => execute(&mut shell, lines, global.json()).await,
             None => converse(&mut shell, lines, global.json()).await,
         }
     }
+}
+
+async fn begin(client: &Client, plugin: &Path) -> Result<(), Failure> {
+    let spec = CreateFsm {
+        plugin: DigestHex([0; 32]),
+        config: [].into(),
+        limits: BTreeMap::new(),
+    };
+    fsm::create(client, FSM, plugin, spec).await.map(drop)
 }
 
 /// The lines of a file or of stdin, from a thread of their own: stdin blocks.

@@ -50,7 +50,7 @@ impl Dev {
         start::log_to_stderr("error,coracle::guest=trace")?;
         let mut stamp = newest(&self.folder);
         let file = build(&self.folder).await?;
-        let mut cluster = LocalCluster::start(self.nodes, None).await?;
+        let mut cluster = LocalCluster::start_for_author(self.nodes).await?;
         let result = tokio::select! {
             result = self.with(&mut cluster, file, &mut stamp, global) => result,
             _ = tokio::signal::ctrl_c() => Ok(()),

@@ -19,6 +19,8 @@ pub(super) enum Fsm {
         /// The fsm
         name: String,
     },
+    /// Show the limits of an fsm, or change them while it runs
+    Limits(Limits),
     /// Choose the nodes on which an fsm runs; it moves there without a stop
     Place(Place),
     /// Skip an entry of the log at which an fsm stands still on every node
@@ -69,6 +71,50 @@ pub(super) struct Upgrade {
     fsm: String,
     /// The new plugin: a file, or the digest of a plugin that the cluster has
     plugin: PathBuf,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Without KEY=NUMBER it shows all limits. With some, it returns when the fsm has them, and prints the
+log index from which on it does. All nodes take a snapshot at that index and go on from it under the
+new limits. If that fails, the old ones stay and the exit code is 9. An fsm that is suspended because
+its snapshots fail goes on once they have what they lack.
+
+Examples:
+  coracle fsm limits kv
+  coracle fsm limits kv state_fuel_per_mib=4000000000 memory_bytes=536870912")]
+pub(super) struct Limits {
+    /// The fsm
+    name: String,
+    /// A limit and its new value; others stay
+    #[arg(value_name = "KEY=NUMBER", value_parser = limit)]
+    limits: Vec<(String, u64)>,
+}
+
+impl Limits {
+    async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
+        let Self { name, limits } = self;
+        if limits.is_empty() {
+            let limits = client.get_fsm(name).await?.limits;
+            if global.json() {
+                return console::json(&limits);
+            }
+            let rows = limits
+                .into_iter()
+                .map(|(name, value)| vec![name, value.to_string()]);
+            let head = vec!["LIMIT".to_owned(), "VALUE".to_owned()];
+            let rows: Vec<_> = std::iter::once(head).chain(rows).collect();
+            return console::data(&console::table(&rows));
+        }
+        let label = format!("changing the limits of {name}");
+        let set = client.set_limits(name, limits.iter().cloned().collect());
+        let set = progress::during(&label, set).await?;
+        if global.json() {
+            console::json(&set)
+        } else {
+            console::data(&set.index.to_string())
+        }
+    }
 }
 
 #[derive(Debug, Args)]
@@ -187,6 +233,7 @@ impl Fsm {
                     print(&[info])
                 }
             }
+            Self::Limits(limits) => limits.run(&client, global).await,
             Self::Place(place) => place.run(&client, global).await,
             Self::Skip(skip) => skip.run(&client, global).await,
             Self::Remove { name } => {

@@ -48,6 +48,13 @@ struct Document<'a> {
 impl Init {
     pub(super) fn run(&self, global: &Global) -> Result<(), Failure> {
         let addresses = local_addresses(self.nodes, self.base_port)?;
+        let used = addresses.iter().find(|its| !super::local::is_free(its));
+        if let Some(its) = used {
+            console::say(&format!(
+                "{} or {} is in use, perhaps by another cluster; --base-port chooses other ports",
+                its.quic, its.http
+            ));
+        }
         let cluster = self.cluster.as_deref();
         let laid_out = match token_variable() {
             Some(token) => init_for(token, &self.dir, cluster, &addresses, "")?,

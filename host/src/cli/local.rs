@@ -33,6 +33,7 @@ pub(super) struct LocalCluster {
     token: String,
     nodes: Vec<LocalNode>,
     folder: TempDir,
+    for_author: bool,
 }
 
 #[derive(Debug)]
@@ -44,6 +45,19 @@ struct LocalNode {
 impl LocalCluster {
     /// Starts `count` nodes in a new folder below `parent`, or the system's temporary folder.
     pub(super) async fn start(count: u64, parent: Option<&Path>) -> Result<Self, Failure> {
+        Self::start_for(count, parent, false).await
+    }
+
+    /// Starts one node, or more, for somebody who builds a plugin again and again.
+    pub(super) async fn start_for_author(count: u64) -> Result<Self, Failure> {
+        Self::start_for(count, None, true).await
+    }
+
+    async fn start_for(
+        count: u64,
+        parent: Option<&Path>,
+        for_author: bool,
+    ) -> Result<Self, Failure> {
         let mut builder = tempfile::Builder::new();
         builder.prefix("coracle-");
         let folder = match parent {
@@ -66,6 +80,7 @@ impl LocalCluster {
             token: laid_out.token,
             nodes,
             folder,
+            for_author,
         };
         for id in cluster.ids() {
             cluster.start_node(id).await?;
@@ -100,11 +115,13 @@ impl LocalCluster {
 
     /// Starts a node that is down.
     pub(super) async fn start_node(&mut self, id: u64) -> Result<(), Failure> {
+        let for_author = self.for_author;
         let node = self.node(id)?;
         if node.handle.is_some() {
             return Err(Failure::usage(format!("n{id} is running")));
         }
-        let config = Config::load(&node.files.config)?;
+        let mut config = Config::load(&node.files.config)?;
+        config.for_author = for_author;
         let started = server::start(config).await;
         node.handle = Some(started.map_err(|e| Failure::other(format!("n{id}: {e:#}")))?);
         Ok(())
@@ -203,7 +220,8 @@ fn free_addresses(nodes: u64) -> Result<Vec<Addresses>, Failure> {
     )))
 }
 
-fn is_free(addresses: &Addresses) -> bool {
+/// Whether a node could listen there now.
+pub(super) fn is_free(addresses: &Addresses) -> bool {
     let local = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     UdpSocket::bind(local(addresses.quic.port())).is_ok()
         && TcpListener::bind(local(addresses.http.port())).is_ok()

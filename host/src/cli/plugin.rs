@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use clap::Subcommand;
-use coracle_client::{Client, PluginInfo, SignPlugin};
+use coracle_client::{Client, DigestHex, PluginInfo, SignPlugin, Stage, Staging};
 use coracle_contract::Digest;
 use coracle_driver::directory::Signer;
+use coracle_proto::NodeId;
 use sha2::{Digest as _, Sha256};
 
 use super::progress::{Progress, Unit};
@@ -177,7 +178,10 @@ pub(super) async fn upload(client: &Client, file: &Path) -> Result<PluginInfo, F
     let label = format!("uploading {}", file.display());
     let progress = Arc::new(Progress::new(label, Unit::Bytes, Some(bytes.len() as u64)));
     let told = Arc::clone(&progress);
-    let uploaded = client.put_plugin(bytes, move |sent| told.set(sent)).await;
+    let plugin = DigestHex(digest(&bytes).0);
+    let uploaded = client.put_plugin(bytes, move |sent| told.set(sent));
+    let stages = async || client.staging(plugin).await.ok().and_then(|it| busy(&it));
+    let uploaded = progress.during(uploaded, stages).await;
     progress.finish();
     let mut info = uploaded.map_err(|e| Failure::from(e).at(&file.display().to_string()))?;
     for signature in signatures {
@@ -187,6 +191,22 @@ pub(super) async fn upload(client: &Client, file: &Path) -> Result<PluginInfo, F
             .await?;
     }
     Ok(info)
+}
+
+/// What the nodes are doing that have not finished; none if there is nothing to say of them.
+fn busy(staging: &Staging) -> Option<String> {
+    let of = |stage, doing| {
+        let nodes = staging.nodes.iter().filter(|its| its.stage == stage);
+        let nodes = nodes.map(|its| format!("{}, {} s", NodeId(its.node), its.seconds));
+        let nodes: Vec<_> = nodes.collect();
+        (!nodes.is_empty()).then(|| format!("{doing} on {}", nodes.join("; ")))
+    };
+    let said = [
+        of(Stage::Compiling, "compiling"),
+        of(Stage::Waiting, "waiting for another plugin"),
+    ];
+    let said: Vec<_> = said.into_iter().flatten().collect();
+    (!said.is_empty()).then(|| said.join("; "))
 }
 
 /// The bytes of a plugin.
@@ -208,7 +228,29 @@ pub(super) fn read(file: &Path) -> Result<Bytes, Failure> {
 
 #[cfg(test)]
 mod tests {
+    use coracle_client::NodeStaging;
+
     use super::*;
+
+    #[test]
+    fn an_upload_says_which_nodes_compile_and_for_how_long() {
+        let its = |node, stage, seconds| NodeStaging {
+            node,
+            stage,
+            seconds,
+        };
+        let nodes = vec![
+            its(1, Stage::Ready, 0),
+            its(2, Stage::Compiling, 12),
+            its(3, Stage::Compiling, 9),
+            its(4, Stage::Waiting, 3),
+        ];
+        let said = busy(&Staging { nodes });
+        let wanted = "compiling on n2, 12 s; n3, 9 s; waiting for another plugin on n4, 3 s";
+        assert_eq!(said.as_deref(), Some(wanted));
+        let nodes = vec![its(1, Stage::Missing, 0)];
+        assert_eq!(busy(&Staging { nodes }), None);
+    }
 
     #[test]
     fn a_file_without_an_end_is_refused() {

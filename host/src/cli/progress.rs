@@ -10,6 +10,8 @@ use super::console;
 
 /// Between two lines when stderr is no terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
+/// Between two questions what is going on when stderr is a terminal.
+const ASK_INTERVAL: Duration = Duration::from_secs(1);
 /// Between two moves of a spinner.
 const TICK: Duration = Duration::from_millis(120);
 
@@ -82,6 +84,27 @@ impl Progress {
         }
     }
 
+    /// Does `work`, and shows beside the amount what `ask` says is going on.
+    pub(super) async fn during<T>(
+        &self,
+        work: impl Future<Output = T>,
+        ask: impl AsyncFn() -> Option<String>,
+    ) -> T {
+        let label = &self.label;
+        let interval = match self.shown {
+            Shown::Bar(_) => ASK_INTERVAL,
+            Shown::Lines { .. } => LINE_INTERVAL,
+        };
+        let show = |said: Option<String>| match (&self.shown, said) {
+            (Shown::Bar(bar), Some(said)) => bar.set_message(format!("{label}: {said}")),
+            (Shown::Bar(bar), None) => bar.set_message(label.clone()),
+            (Shown::Lines { .. }, Some(said)) => console::say(&format!("{label}: {said}")),
+            // The amount has its own lines.
+            (Shown::Lines { .. }, None) => {}
+        };
+        asking(work, interval, ask, show).await
+    }
+
     /// Takes the bar away.
     pub(super) fn finish(&self) {
         if let Shown::Bar(bar) = &self.shown {
@@ -128,12 +151,26 @@ pub(super) async fn during<T>(label: &str, work: impl Future<Output = T>) -> T {
         return result;
     }
     let started = Instant::now();
-    let mut work = std::pin::pin!(work);
-    loop {
-        match tokio::time::timeout(LINE_INTERVAL, work.as_mut()).await {
-            Ok(result) => return result,
-            Err(_) => console::say(&format!("{label}: {}", HumanDuration(started.elapsed()))),
+    let show = |_| console::say(&format!("{label}: {}", HumanDuration(started.elapsed())));
+    asking(work, LINE_INTERVAL, async || None, show).await
+}
+
+/// Does `work`, and now and then shows what `ask` answers.
+async fn asking<T>(
+    work: impl Future<Output = T>,
+    interval: Duration,
+    ask: impl AsyncFn() -> Option<String>,
+    show: impl Fn(Option<String>),
+) -> T {
+    let tell = async {
+        loop {
+            tokio::time::sleep(interval).await;
+            show(ask().await);
         }
+    };
+    tokio::select! {
+        result = work => result,
+        () = tell => unreachable!("invariant: the loop has no end"),
     }
 }
 

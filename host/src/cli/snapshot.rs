@@ -10,7 +10,7 @@ use super::{Failure, Global, console, progress};
 
 mod file;
 
-pub(super) use file::{Image, bring, inspect};
+pub(super) use file::{Image, bring, inspect, must_not_exist, save};
 
 #[derive(Debug, Args)]
 #[command(
@@ -138,12 +138,12 @@ fn short(digest: DigestHex) -> String {
 impl Save {
     async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
-        file::must_not_exist(&self.file)?;
+        must_not_exist(&self.file)?;
         let wanted = match (self.last, self.index) {
             (false, None) => self.current(&client).await?,
             (_, index) => self.find(&client, index).await?,
         };
-        file::save(&client, &self.fsm, &wanted, &self.file).await?;
+        save(&client, &self.fsm, &wanted, &self.file).await?;
         if global.json() {
             return console::json(&wanted);
         }

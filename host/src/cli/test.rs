@@ -133,7 +133,8 @@ impl Subject {
         let engine = engine.map_err(|error| Failure::other(error.to_string()))?;
         let lab = |bytes: &[u8]| {
             let plugin = engine.stage(bytes);
-            let plugin = plugin.map_err(|error| Failure::other(format!("the plugin {error}")))?;
+            let plugin =
+                plugin.map_err(|error| Failure::other(format!("it cannot be used: {error}")))?;
             let spec = MachineSpec {
                 plugin: Digest([0; 32]),
                 config: self.settings.clone(),

@@ -1,6 +1,8 @@
 //! What no fsm may ask for, whoever creates it: a guest without end would hold a processor of every node.
-//! Operators lower or raise it (`ceilings.*`). It is checked when an fsm is created and never afterwards:
-//! what is in a log was allowed then.
+//! Operators lower or raise it (`ceilings.*`). It is checked when an fsm is created and when its limits are
+//! raised, and never otherwise: what is in a log was allowed then.
+
+use std::collections::BTreeMap;
 
 use coracle_contract::Limits;
 
@@ -14,7 +16,8 @@ const CEILINGS: Limits = Limits {
     command_fuel: 1_000_000_000,
     query_fuel: 10_000_000_000,
     start_fuel: 10_000_000_000,
-    state_fuel_per_mib: 1_000_000_000,
+    // The slowest interpreters need nearly as much.
+    state_fuel_per_mib: 20_000_000_000,
     command_bytes: MAX_MESSAGE_BYTES,
     // A reply is forwarded in one piece.
     reply_bytes: MAX_MESSAGE_BYTES,
@@ -27,7 +30,7 @@ const CEILINGS: Limits = Limits {
 const MAX_FUEL: u64 = 1_000_000_000_000;
 
 impl super::Config {
-    /// The most that the creator of an fsm may ask for.
+    /// The most that may be asked for.
     pub(super) fn ceilings(&self) -> Result<Limits, String> {
         let ceilings = CEILINGS.with(&self.ceilings);
         let ceilings = ceilings.map_err(|error| error.to_string())?;
@@ -38,8 +41,10 @@ impl super::Config {
             state_fuel_per_mib: MAX_FUEL,
             ..CEILINGS
         };
-        within(&ceilings, &most)?;
-        Ok(ceilings)
+        match above(&ceilings, &most).next() {
+            Some((name, value, most)) => Err(format!("{name}: {value} is more than {most}")),
+            None => Ok(ceilings),
+        }
     }
 
     /// The most bytes that a snapshot of a new fsm may have.
@@ -48,21 +53,32 @@ impl super::Config {
         ceilings.map_or(CEILINGS.snapshot_bytes, |it| it.snapshot_bytes)
     }
 
-    /// Says which limit is more than any fsm may have.
+    /// Says which limit is more than any fsm may have, and more than this one `had`.
     ///
     /// # Errors
     /// Its name, its value and the most that may be asked for.
-    pub fn check_limits(&self, limits: &Limits) -> Result<(), String> {
-        within(limits, &self.ceilings()?)
+    pub fn check_limits(&self, limits: &Limits, had: Option<&Limits>) -> Result<(), String> {
+        may_have(limits, had, &self.ceilings()?)
     }
 }
 
-fn within(limits: &Limits, most: &Limits) -> Result<(), String> {
-    let mut asked = limits.by_name().zip(most.by_name());
-    match asked.find(|((_, value), (_, most))| value > most) {
-        Some(((name, value), (_, most))) => Err(format!("{name}: {value} is more than {most}")),
+fn may_have(limits: &Limits, had: Option<&Limits>, ceilings: &Limits) -> Result<(), String> {
+    let had: BTreeMap<_, _> = had.into_iter().flat_map(|had| had.by_name()).collect();
+    let is_new = |name: &str, value| had.get(name).is_none_or(|had| value > *had);
+    match above(limits, ceilings).find(|(name, value, _)| is_new(name, *value)) {
+        Some((name, value, most)) => Err(format!(
+            "{name}: {value} is more than {most}, which an operator may raise in the configuration of the nodes \
+             (`ceilings.{name}`)"
+        )),
         None => Ok(()),
     }
+}
+
+/// The limits that are more than `most`: name, value and the most.
+fn above(limits: &Limits, most: &Limits) -> impl Iterator<Item = (&'static str, u64, u64)> {
+    let asked = limits.by_name().zip(most.by_name());
+    let asked = asked.map(|((name, value), (_, most))| (name, value, most));
+    asked.filter(|(_, value, most)| value > most)
 }
 
 #[cfg(test)]
@@ -71,15 +87,17 @@ mod tests {
 
     #[test]
     fn what_is_built_in_may_be_asked_for_and_what_has_no_end_may_not() {
-        assert_eq!(within(&Limits::default(), &CEILINGS), Ok(()));
+        assert_eq!(may_have(&Limits::default(), None, &CEILINGS), Ok(()));
         let endless = Limits {
             command_fuel: u64::MAX,
             ..Limits::default()
         };
-        let wrong = within(&endless, &CEILINGS).unwrap_err();
+        let refused = may_have(&endless, Some(&Limits::default()), &CEILINGS);
+        let wrong = refused.unwrap_err();
         assert!(
             wrong.starts_with("command_fuel: 18446744073709551615"),
             "{wrong}"
         );
+        assert_eq!(may_have(&endless, Some(&endless), &CEILINGS), Ok(()));
     }
 }

@@ -101,8 +101,10 @@ impl Config {
         ] {
             *relative = folder.join(&*relative);
         }
-        if let Some(key) = &mut config.tls.ca_key {
-            *key = folder.join(&*key);
+        for relative in [&mut config.tls.ca_key, &mut config.compiled_dir] {
+            if let Some(relative) = relative {
+                *relative = folder.join(&*relative);
+            }
         }
         Ok(config)
     }

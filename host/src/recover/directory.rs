@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_contract::{Digest, Environment, Fault, Machine, MachineSpec, Machines, Source};
+use coracle_contract::{
+    Digest, Environment, Fault, Limits, Machine, MachineSpec, Machines, Source,
+};
 use coracle_driver::directory::{
     DirectoryCommand, DirectoryHandle, DirectoryState, Fsm, NativeMachines, NewFsm, NodeRole,
     Placement,
@@ -96,7 +98,7 @@ pub(super) fn removals(
     }
     let created = lost.values().filter_map(|name| {
         let fsm = state.fsms.get(name).filter(|fsm| !fsm.retiring)?;
-        Some(created_again(name, fsm, survivors))
+        Some(created_again(name, fsm, state.limits_of(fsm), survivors))
     });
     let command = |command: &DirectoryCommand| Command {
         body: Bytes::from(command.encode()),
@@ -130,12 +132,17 @@ fn promotions(state: &DirectoryState, survivors: &BTreeSet<NodeId>) -> Vec<Direc
     promoted.collect()
 }
 
-fn created_again(name: &str, fsm: &Fsm, survivors: &BTreeSet<NodeId>) -> DirectoryCommand {
+fn created_again(
+    name: &str,
+    fsm: &Fsm,
+    limits: Limits,
+    survivors: &BTreeSet<NodeId>,
+) -> DirectoryCommand {
     DirectoryCommand::CreateFsm(NewFsm {
         name: name.to_owned(),
         plugin: fsm.plugin,
         config: fsm.config.clone(),
-        limits: fsm.limits,
+        limits,
         nodes: survivors.iter().copied().collect(),
     })
 }

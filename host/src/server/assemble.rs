@@ -1,5 +1,6 @@
 //! Puts a node together: its parts, the threads that write and decide, and the tasks beside them.
 
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
@@ -14,6 +15,7 @@ use coracle_transport::Config as TransportConfig;
 use coracle_transport::identity::Credentials;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+use tracing::info;
 
 use super::Calls;
 use super::audit;
@@ -200,23 +202,39 @@ fn engine(config: &Config, disk: &dyn Disk) -> anyhow::Result<Arc<Engine>> {
     if let Some(engine) = engine.as_ref() {
         return Ok(Arc::clone(engine));
     }
+    let (compiled, secret) = compiled(config)?;
     let options = EngineOptions {
-        cache: Some(config.data_dir.join(COMPILED)),
+        cache: Some(compiled),
         cache_reserve_bytes: config.storage.low_water_bytes,
-        node_secret: storage::node_secret(&config.data_dir)?,
+        node_secret: secret,
         epochs: epochs(),
         guest_memory_bytes: match config.limits.guest_memory_bytes {
             0 => half_of_memory(),
             bytes => bytes,
         },
         // Also if the file was replaced since, by a newer release.
-        compiler: Some("/proc/self/exe".into()),
+        compiler: (!config.for_author).then(|| "/proc/self/exe".into()),
+        remember: config.for_author,
         ..EngineOptions::default()
     };
     let new = Arc::new(Engine::new(options).context("cannot start the WebAssembly engine")?);
     new.retain(&plugins::stored(disk)?)?;
     *engine = Some(Arc::clone(&new));
     Ok(new)
+}
+
+/// The folder of compiled code, and the secret that proves who has compiled it.
+fn compiled(config: &Config) -> anyhow::Result<(PathBuf, [u8; 32])> {
+    if let Some(shared) = &config.compiled_dir {
+        // It may be another user's, or not exist where the node's folder was carried to.
+        match storage::compiler_secret(shared) {
+            Ok(secret) => return Ok((shared.clone(), secret)),
+            Err(error) => info!("compiled plugins are with the data: {error:#}"),
+        }
+    }
+    let own = config.data_dir.join(COMPILED);
+    let secret = storage::compiler_secret(&own)?;
+    Ok((own, secret))
 }
 
 /// What the transport needs, checked: certificate, authority and settings speak of one node.

@@ -1,9 +1,10 @@
 //! Carries out what clients, peers and the steward ask of this node.
 //!
-//! What a call does stands in `forward` (here, or at the leader), `execute`, `reads`, `create`, `admit`,
+//! What a call does stands in `forward` (here, or at the leader), `execute`, `reads`, `create`, `activate`, `admit`,
 //! `leadership` and `configure`. They ask the parts of the node, which know nothing of calls.
 
 pub(super) mod access;
+pub(super) mod activate;
 pub(super) mod admit;
 pub(super) mod authority;
 pub(super) mod call;
@@ -21,6 +22,7 @@ pub(super) mod service;
 pub(super) mod skip;
 pub(super) mod snapshots;
 pub(super) mod spread;
+mod staging;
 pub(super) mod status;
 pub(super) mod tenants;
 
@@ -32,6 +34,7 @@ use coracle_driver::directory::DirectoryHandle;
 use coracle_proto::NodeId;
 use coracle_transport::{Config as TransportConfig, Transport};
 
+use self::activate::Turns;
 use super::alarm::Alarm;
 use super::consensus::Inbox;
 use super::fsms::Fsms;
@@ -62,6 +65,7 @@ pub(super) struct Calls {
     pub(super) alarm: Alarm,
     /// Whether the node gives its leaderships up.
     pub(super) draining: AtomicBool,
+    pub(super) turns: Mutex<Turns>,
 }
 
 impl Calls {
@@ -102,6 +106,7 @@ impl Calls {
                 offers: Mutex::new(BTreeMap::new()),
             }),
             draining: AtomicBool::new(false),
+            turns: Mutex::default(),
             settings: Arc::new(settings),
             known,
             inbox,

@@ -148,7 +148,10 @@ impl Fsms {
 
 fn query_failed(error: QueryError) -> Failure {
     match error {
-        QueryError::Failed { class, .. } => Why::Failed { class }.into(),
+        QueryError::Failed { class, detail } => Failure {
+            detail: Some(Box::new(detail)),
+            ..Why::Failed { class }.into()
+        },
         QueryError::Busy { .. } => Failure::not_applied(Code::Busy, error.to_string()),
         error => Failure::not_applied(Code::Unavailable, error.to_string()),
     }

@@ -10,7 +10,6 @@ pub(super) mod uses;
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_client::Code;
@@ -32,14 +31,8 @@ use super::library::plugins::{PluginError, Plugins};
 use super::library::room::Room;
 use super::library::transfers::blocking;
 use super::library::uses::Uses;
-use super::peers::Peers;
+use super::peers::{Peers, is_answer};
 use crate::config::Config;
-
-/// A peer that is connected but silent may hold up a creation or an upgrade for so long.
-const PLUGIN_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The same for a restore: the peer may have to fetch the whole image.
-const IMAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 pub(super) struct Library {
@@ -182,6 +175,12 @@ impl Library {
         Err(nobody_gave(format!("plugin {digest}"), &tried))
     }
 
+    /// The bytes of a plugin; fetches it if need be.
+    pub(super) async fn plugin_file(&self, digest: Digest) -> Result<Bytes, Failure> {
+        self.stage_here(digest, &self.known.all_nodes()).await?;
+        apart(&self.plugins, move |plugins| plugins.read(digest)).await
+    }
+
     /// Has a plugin durable and compiled on a majority, this node included, and on every other
     /// node that can be reached.
     pub(super) async fn stage_everywhere(
@@ -195,7 +194,6 @@ impl Library {
             plugin: digest,
             from: self.known.node.0,
         };
-        let deadline = deadline.min(Instant::now() + PLUGIN_TIMEOUT);
         let asked = self.peers.ask_all(&all, &call, deadline, is_answer).await;
         // It hears us and cannot run the plugin: it would stand still at the entry.
         let asked = asked.map_err(|(peer, failure)| {
@@ -249,14 +247,6 @@ fn nobody_gave(what: String, tried: &[(NodeId, NotFetched)]) -> Failure {
         nowhere,
     }
     .into()
-}
-
-/// Whether a node has answered, and said no.
-fn is_answer(failure: &Failure) -> bool {
-    !matches!(
-        failure.code(),
-        Code::Unavailable | Code::Timeout | Code::OutcomeUnknown
-    )
 }
 
 /// On a thread that may wait for the compiler.

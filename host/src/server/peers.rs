@@ -3,6 +3,7 @@
 pub(super) mod handler;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use coracle_client::Code;
 use coracle_proto::NodeId;
@@ -15,6 +16,12 @@ use super::calls::call::{Call, CallReply, decode_result};
 use super::calls::failure::{Failure, Why};
 use super::known::CALLER_EPOCH;
 use super::library::bulk::Bulk;
+
+/// A node that answers nothing for so long is not waited for, though it is connected.
+const SILENCE: Duration = Duration::from_secs(30);
+
+/// Between two looks whether a node that is waited for still hears.
+const LISTENING_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Peers {
@@ -57,8 +64,28 @@ impl Peers {
         }
     }
 
-    /// Asks every other node of `all` to have something that this one has. Stops at the first
-    /// failure for which `is_fatal` returns true, and returns it with its node.
+    /// The same for what takes long: a node that is slow is waited for, one that is silent is not.
+    async fn ask_patiently(
+        &self,
+        node: NodeId,
+        call: &Call,
+        deadline: Instant,
+    ) -> Result<CallReply, Failure> {
+        let answer = self.ask(node, call, deadline);
+        let answer = while_it_hears(answer, || self.hears(node), LISTENING_PAUSE).await;
+        let silent = || format!("no answer of any kind within {} s", SILENCE.as_secs());
+        answer.unwrap_or_else(|| Err(Failure::unknown(silent())))
+    }
+
+    async fn hears(&self, node: NodeId) -> bool {
+        let asked = self.ask(node, &Call::Draining, Instant::now() + SILENCE);
+        asked
+            .await
+            .map_or_else(|failure| is_answer(&failure), |_| true)
+    }
+
+    /// Asks every other node of `all` to have something that this one has, and leaves a quarter of the time for what
+    /// comes after. Stops at the first failure for which `is_fatal` returns true, and returns it with its node.
     pub(super) async fn ask_all(
         self: &Arc<Self>,
         all: &[NodeId],
@@ -66,10 +93,12 @@ impl Peers {
         deadline: Instant,
         is_fatal: fn(&Failure) -> bool,
     ) -> Result<Asked, (NodeId, Failure)> {
+        let now = Instant::now();
+        let deadline = now + deadline.saturating_duration_since(now) * 3 / 4;
         let mut answers = JoinSet::new();
         for peer in all.iter().copied().filter(|peer| *peer != self.node) {
             let (peers, call) = (Arc::clone(self), call.clone());
-            answers.spawn(async move { (peer, peers.ask(peer, &call, deadline).await) });
+            answers.spawn(async move { (peer, peers.ask_patiently(peer, &call, deadline).await) });
         }
         let mut asked = Asked {
             nodes: all.len(),
@@ -121,9 +150,59 @@ impl Asked {
     }
 }
 
+/// Whether a node has answered, and said no.
+pub(super) fn is_answer(failure: &Failure) -> bool {
+    !matches!(
+        failure.code(),
+        Code::Unavailable | Code::Timeout | Code::OutcomeUnknown
+    )
+}
+
+/// The answer of somebody who is asked now and then whether he hears; none once he does not.
+async fn while_it_hears<T, H: Future<Output = bool>>(
+    answer: impl Future<Output = T>,
+    hears: impl Fn() -> H,
+    pause: Duration,
+) -> Option<T> {
+    let silent = async {
+        tokio::time::sleep(pause).await;
+        while hears().await {
+            tokio::time::sleep(pause).await;
+        }
+    };
+    tokio::select! {
+        answer = answer => Some(answer),
+        () = silent => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
+
+    #[tokio::test]
+    async fn who_is_slow_is_waited_for_and_who_is_silent_is_not() {
+        const PAUSE: Duration = Duration::from_millis(1);
+        let looks = Cell::new(0);
+        let hears = || {
+            looks.set(looks.get() + 1);
+            std::future::ready(true)
+        };
+        let slow = async {
+            while looks.get() < 5 {
+                tokio::task::yield_now().await;
+            }
+            "done"
+        };
+        assert_eq!(while_it_hears(slow, hears, PAUSE).await, Some("done"));
+        let silent = std::future::pending::<()>();
+        assert_eq!(
+            while_it_hears(silent, || std::future::ready(false), PAUSE).await,
+            None
+        );
+    }
 
     #[test]
     fn half_of_the_nodes_are_no_majority() {

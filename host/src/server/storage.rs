@@ -149,26 +149,38 @@ pub(super) fn fill_random(buffer: &mut [u8]) -> anyhow::Result<()> {
         .context("cannot read /dev/urandom")
 }
 
-/// A secret of this node, made when it is first asked for: proves that compiled code is its own.
-pub(super) fn node_secret(folder: &Path) -> anyhow::Result<[u8; 32]> {
-    use std::io::Write as _;
+/// The secret beside a folder of compiled code, made when it is first asked for. It proves that the code was compiled by a node
+/// that may know the secret: this one, or one that shares the folder.
+pub(super) fn compiler_secret(folder: &Path) -> anyhow::Result<[u8; 32]> {
+    use std::io::{ErrorKind, Write as _};
     use std::os::unix::fs::OpenOptionsExt as _;
-    let path = folder.join("compiled.key");
-    if let Ok(bytes) = fs::read(&path)
-        && let Ok(secret) = <[u8; 32]>::try_from(bytes)
-    {
+    let path = folder.with_extension("key");
+    let known = || <[u8; 32]>::try_from(fs::read(&path).ok()?).ok();
+    if let Some(secret) = known() {
         return Ok(secret);
     }
     // Losing it costs nothing but compiling again, so it need not be durable.
     let mut secret = [0; 32];
     fill_random(&mut secret)?;
-    fs::OpenOptions::new()
+    let draft = path.with_extension(format!("key-{}", std::process::id()));
+    let written = fs::OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(0o600)
-        .open(&path)
+        .open(&draft)
         .and_then(|mut file| file.write_all(&secret))
-        .with_context(|| format!("cannot write {}", path.display()))?;
-    Ok(secret)
+        // Nodes that start at once agree on the first one's.
+        .and_then(|()| fs::hard_link(&draft, &path));
+    let secret = match written {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => match known() {
+            Some(secret) => Ok(secret),
+            // It was cut or changed.
+            None => fs::rename(&draft, &path).map(|()| secret),
+        },
+        written => written.map(|()| secret),
+    };
+    // It has its own name by now, or is of no use.
+    let _ = fs::remove_file(&draft);
+    secret.with_context(|| format!("cannot write {}", path.display()))
 }

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use bytes::Bytes;
 use coracle_contract::{
-    Digest, Environment, FailureClass, Fault, Machine, MachineSpec, Machines, Reply, Sink, Source,
-    read_commands,
+    Digest, Environment, FailureClass, Fault, Limits, Machine, MachineSpec, Machines, Reply, Sink,
+    Source, read_commands,
 };
 use sha2::{Digest as _, Sha256};
 
@@ -79,7 +79,7 @@ pub struct NativeKv {
     caller: Option<String>,
     poisoned: bool,
     slack: bool,
-    reply_bytes: u64,
+    limits: Limits,
     immune: Arc<AtomicBool>,
 }
 
@@ -110,7 +110,7 @@ impl Machines for NativeKvs {
             caller: None,
             poisoned: false,
             slack,
-            reply_bytes: spec.limits.reply_bytes,
+            limits: spec.limits,
             immune: Arc::clone(&self.immune),
         };
         match source {
@@ -120,6 +120,7 @@ impl Machines for NativeKvs {
                 machine.went_through(environment, &state);
                 machine.map = postcard::from_bytes(&state)
                     .map_err(|error| Fault::Refused(error.to_string().into_bytes()))?;
+                machine.pay_for_state()?;
             }
             None => {
                 machine.fail_if_set("init")?;
@@ -149,7 +150,7 @@ impl Machine for NativeKv {
                 replies.push(Reply::Ok(Bytes::new()));
             }
             let reply = self.command(environment, text, alone)?;
-            if matches!(&reply, Reply::Ok(bytes) if bytes.len() as u64 > self.reply_bytes) {
+            if matches!(&reply, Reply::Ok(bytes) if bytes.len() as u64 > self.limits.reply_bytes) {
                 return Err(self.fail(FailureClass::BadResult));
             }
             replies.push(reply);
@@ -176,6 +177,7 @@ impl Machine for NativeKv {
 
     fn snapshot(&mut self, environment: &Environment, sink: &mut dyn Sink) -> Result<(), Fault> {
         self.usable()?;
+        self.pay_for_state()?;
         // As a guest's allocator would remember it.
         self.went_through(environment, b"snapshot");
         let state = postcard::to_stdvec(&self.map).expect("invariant: plain data encodes");
@@ -187,6 +189,10 @@ impl Machine for NativeKv {
         write_all(sink, second)?;
         self.poisoned = false;
         Ok(())
+    }
+
+    fn set_limits(&mut self, limits: &Limits) {
+        self.limits = *limits;
     }
 
     fn asks_caller(&self) -> bool {
@@ -282,6 +288,14 @@ impl NativeKv {
         hasher.update(environment.seed);
         hasher.update(what);
         self.history = hasher.finalize().into();
+    }
+
+    /// Saving or restoring a key costs a unit.
+    fn pay_for_state(&mut self) -> Result<(), Fault> {
+        match self.map.len() as u64 > self.limits.state_fuel_per_mib {
+            true => Err(self.fail(FailureClass::Fuel)),
+            false => Ok(()),
+        }
     }
 
     fn usable(&self) -> Result<(), Fault> {

@@ -62,6 +62,7 @@ pub fn limits() -> Vec<Case> {
         ),
         limited("no fuel for a command", "command_fuel=0", Works)
             .step("apply h a", FUEL)
+            .step("apply h a", Fails("fuel", " command_fuel=50000000`"))
             .step("query h g", Works),
         limited("no fuel for a query", "query_fuel=0", Works)
             .step("query h g", FUEL)
@@ -79,6 +80,18 @@ pub fn limits() -> Vec<Case> {
         limited("no tables", "table_elements=0", Answered),
         limited("no fuel for a snapshot", "state_fuel_per_mib=0", Works)
             .step("snapshot h", Fails("checkpoint-failed", "fuel"))
+            .step("apply h a", Works)
+            .step(
+                "fsm limits h state_fuel_per_mib=1",
+                Fails("checkpoint-failed", "fuel"),
+            )
+            .step(
+                "fsm limits h state_fuel_per_mib=100000000000000",
+                Fails("bad-request", "ceilings.state_fuel_per_mib"),
+            )
+            .step("snapshot h", Fails("checkpoint-failed", "fuel"))
+            .step("fsm limits h state_fuel_per_mib=100000000", Works)
+            .step("snapshot h", Works)
             .step("apply h a", Works),
         limited("no command", "command_bytes=0", Works)
             .step("apply h a", Fails("too-large", "the limit is 0")),

@@ -7,6 +7,8 @@ use crate::{Case, DESCRIBE, FUEL, INIT, QUERY, RESTORE, SNAPSHOT, at, counter, r
 pub fn slow_calls() -> Vec<Case> {
     const SPIN: &str = "(loop $spin (br $spin))";
     const DEAR: &str = "fsm create h $plugin --limit command_fuel=1000000000";
+    // With 240 MiB of memory the default would be minutes.
+    const LITTLE_FUEL: &str = "fsm create h $plugin --limit state_fuel_per_mib=200000000";
     let spinning = || with("", SPIN);
     vec![
         // To compare: so many programs that start at once take a processor from the neighbour, too.
@@ -39,11 +41,13 @@ pub fn slow_calls() -> Vec<Case> {
         Case::created("a snapshot that computes", at(SNAPSHOT, SPIN))
             .step("snapshot h", Fails("checkpoint-failed", "fuel"))
             .step("apply h a", Works),
-        Case::created("a snapshot of nothing, again and again", empty_writes())
+        Case::new("a snapshot of nothing, again and again", empty_writes())
+            .step(LITTLE_FUEL, Works)
             .step("snapshot h", Fails("checkpoint-failed", "fuel"))
             .step("apply h a", Works)
             .slow(),
-        Case::created("a restore that reads nothing, again and again", counter())
+        Case::new("a restore that reads nothing, again and again", counter())
+            .step(LITTLE_FUEL, Works)
             .next(empty_reads())
             .step("upgrade h $next", Fails("restore-failed", "fuel"))
             .step("apply h a", Works)

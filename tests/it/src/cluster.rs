@@ -167,6 +167,11 @@ impl Cluster {
             .join("data")
     }
 
+    /// Where all nodes keep what they have compiled.
+    pub fn compiled(&self) -> PathBuf {
+        self.data(1).join("../../compiled")
+    }
+
     /// The configuration file of a node.
     pub fn config(&self, id: u64) -> &Path {
         &self.node(id).config

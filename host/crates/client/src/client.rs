@@ -12,6 +12,7 @@ pub(crate) mod send;
 mod snapshots;
 mod tenants;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,8 +28,9 @@ use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 
 use crate::model::{
-    CreateFsm, DigestHex, FsmInfo, FsmList, PluginInfo, PluginList, Probe, Removed, SignPlugin,
-    Skip, Skipped, Snapshotted, Status, Upgrade, Upgraded, check_fsm_name,
+    CreateFsm, DigestHex, FsmInfo, FsmList, LimitsSet, PluginInfo, PluginList, Probe, Removed,
+    SetLimits, SignPlugin, Skip, Skipped, Snapshotted, Staging, Status, Upgrade, Upgraded,
+    check_fsm_name,
 };
 use crate::{ClientError, Endpoint, header, random_key};
 use body::{Body, OnProgress};
@@ -349,6 +351,7 @@ impl Client {
         let mut call = Call::new(Method::PUT, path, self.inner.admin_timeout);
         call.body = plugin;
         call.repeatable = true;
+        call.long = true;
         call.on_progress = Some(OnProgress(Arc::new(on_progress)));
         self.send(&call).await?.json()
     }
@@ -365,6 +368,15 @@ impl Client {
     ) -> Result<PluginInfo, ClientError> {
         let path = format!("/v1/plugins/{plugin}/signatures");
         self.send_json(Method::POST, path, signature).await
+    }
+
+    /// How far the nodes are with a plugin, also while it is uploaded.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn staging(&self, plugin: DigestHex) -> Result<Staging, ClientError> {
+        self.get(format!("/v1/plugins/{plugin}/staging")).await
     }
 
     /// Lists the plugins that the cluster has.
@@ -432,6 +444,23 @@ impl Client {
             &Upgrade { plugin },
         )
         .await
+    }
+
+    /// Changes limits of a running fsm, by name; returns when they are in force. [`get_fsm`](Self::get_fsm) shows all of
+    /// them.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn set_limits(
+        &self,
+        name: &str,
+        limits: BTreeMap<String, u64>,
+    ) -> Result<LimitsSet, ClientError> {
+        let limit = self.inner.admin_timeout;
+        let path = fsm_path(name, "/limits")?;
+        self.send_json_within(limit, Method::PATCH, path, &SetLimits { limits })
+            .await
     }
 
     /// Skips an entry at which an fsm stands still; returns when it goes on.

@@ -61,9 +61,9 @@ pub use members::{
 };
 pub use model::{
     ChainHead, Check, CreateFsm, DigestHex, FSM_NAME_PATTERN, FsmInfo, FsmList, FsmState,
-    FsmStatus, InvalidDigest, InvalidName, NAME_PATTERN, PluginInfo, PluginList, Probe,
-    RecoveredInfo, Removed, SignPlugin, Skip, Skipped, Snapshotted, Status, Upgrade, Upgraded,
-    check_fsm_name,
+    FsmStatus, InvalidDigest, InvalidName, LimitsSet, NAME_PATTERN, NodeStaging, PluginInfo,
+    PluginList, Probe, RecoveredInfo, Removed, SetLimits, SignPlugin, Skip, Skipped, Snapshotted,
+    Stage, Staging, Status, Upgrade, Upgraded, check_fsm_name,
 };
 pub use problem::{Code, Outcome, Problem};
 pub use snapshots::{

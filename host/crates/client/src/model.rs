@@ -136,6 +136,40 @@ pub struct PluginList {
     pub plugins: Vec<PluginInfo>,
 }
 
+/// Reply of `GET /v1/plugins/{sha256}/staging`: how far the nodes are with a plugin.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Staging {
+    /// Sorted by id.
+    pub nodes: Vec<NodeStaging>,
+}
+
+/// How far one node is with a plugin.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NodeStaging {
+    /// The node.
+    pub node: u64,
+    /// What it does.
+    pub stage: Stage,
+    /// For how long it has done so, if it waits or compiles.
+    pub seconds: u64,
+}
+
+/// What a node does with a plugin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Stage {
+    /// It has no such plugin, or not yet.
+    Missing,
+    /// It compiles another one first.
+    Waiting,
+    /// It compiles the plugin.
+    Compiling,
+    /// The plugin is stored, and was compiled.
+    Ready,
+    /// It did not say in time, or cannot.
+    Unknown,
+}
+
 /// Body of `PUT /v1/fsms/{fsm}`: a new fsm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -150,7 +184,7 @@ pub struct CreateFsm {
     pub limits: BTreeMap<String, u64>,
 }
 
-/// An fsm, as it was created.
+/// An fsm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FsmInfo {
     /// Its name.
@@ -162,6 +196,9 @@ pub struct FsmInfo {
     /// The plugin's settings.
     #[serde(default)]
     pub config: BTreeMap<String, String>,
+    /// What it may use, by name.
+    #[serde(default)]
+    pub limits: BTreeMap<String, u64>,
     /// Its state on the node that was asked.
     pub state: FsmState,
 }
@@ -192,6 +229,21 @@ pub struct Upgrade {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Upgraded {
     /// The log index from which on the new plugin runs.
+    pub index: u64,
+}
+
+/// Body of `PATCH /v1/fsms/{fsm}/limits`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetLimits {
+    /// The new values by name; others stay.
+    pub limits: BTreeMap<String, u64>,
+}
+
+/// Reply to limits that are in force.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LimitsSet {
+    /// The log index from which on the fsm has them.
     pub index: u64,
 }
 

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::Limits;
+
 /// The replicated reason of a failed call: a closed set without any text of the engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum FailureClass {
@@ -31,6 +33,80 @@ impl fmt::Display for FailureClass {
     }
 }
 
+/// What a node can say of a failed call to whoever wrote the machine. It may differ between nodes, so no verdict
+/// depends on it, and nothing of it is replicated.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Explanation {
+    /// The cause, the last lines that the machine wrote in this call, and its stack.
+    pub lines: Vec<String>,
+    /// The limit that was too small.
+    pub limit: Option<HitLimit>,
+}
+
+/// A limit that a call wanted more of.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HitLimit {
+    /// Its name in [`Limits`].
+    pub name: String,
+    pub value: u64,
+    /// How much the call wanted, where that is known.
+    pub needed: Option<u64>,
+}
+
+impl HitLimit {
+    /// The limit of this name.
+    pub fn new(limits: &Limits, name: &str, needed: Option<u64>) -> Self {
+        let value = limits.by_name().find(|(known, _)| *known == name);
+        Self {
+            name: name.to_owned(),
+            value: value.map_or(0, |(_, value)| value),
+            needed,
+        }
+    }
+}
+
+impl fmt::Display for HitLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the limit `{}` is {}", self.name, self.value)?;
+        match self.needed {
+            Some(needed) => write!(f, ", and {needed} were needed"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Explanation {
+    /// Bytes of text in it.
+    pub fn len(&self) -> usize {
+        self.lines.iter().map(String::len).sum()
+    }
+
+    /// Whether there is nothing to say.
+    pub fn is_empty(&self) -> bool {
+        self.lines.is_empty() && self.limit.is_none()
+    }
+}
+
+impl From<&str> for Explanation {
+    fn from(line: &str) -> Self {
+        Self {
+            lines: vec![line.to_owned()],
+            limit: None,
+        }
+    }
+}
+
+/// One line for each thing there is to say.
+impl fmt::Display for Explanation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.lines.join("\n"))?;
+        match &self.limit {
+            Some(limit) => write!(f, "\n{limit}"),
+            None => Ok(()),
+        }
+    }
+}
+
 /// The ways in which a call can go wrong. They are never mixed, because only the first two are the
 /// same on every replica. After `Failed` and `Host` the instance is poisoned.
 #[derive(Debug, thiserror::Error)]
@@ -43,8 +119,8 @@ pub enum Fault {
     Failed {
         /// The replicated class.
         class: FailureClass,
-        /// What the engine said. For the log of this node only.
-        detail: String,
+        /// For whoever wrote the machine. Never replicated.
+        detail: Explanation,
     },
     /// This build of the host does not know the rules that the machine runs under: what it runs
     /// instead, and that the node must be upgraded. Never replicated; the state machine stands still

@@ -15,7 +15,7 @@ mod printable;
 
 pub use digest::Digest;
 pub use environment::Environment;
-pub use fault::{FailureClass, Fault};
+pub use fault::{Explanation, FailureClass, Fault, HitLimit};
 pub use frame::{FrameError, OUTCOME_HEADER, read_commands, read_outcomes, write_commands};
 pub use limits::{Limits, UnknownLimit};
 pub use machine::{Machine, MachineSpec, Machines, Reply, Sink, Source};

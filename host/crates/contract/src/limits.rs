@@ -47,7 +47,7 @@ limits! {
     /// Fuel for instantiation, `init` and `describe`.
     start_fuel = 1_000_000_000,
     /// Fuel for `snapshot` and `restore` per MiB of linear memory (and one MiB more).
-    state_fuel_per_mib = 200_000_000,
+    state_fuel_per_mib = 2_000_000_000,
     /// Bytes in one command.
     command_bytes = 1 << 20,
     /// Bytes of reply to one command or query.

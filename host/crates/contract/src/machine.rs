@@ -104,6 +104,11 @@ pub trait Machine: Send + fmt::Debug {
     /// Any [`Fault`]; a failing sink is the host's.
     fn snapshot(&mut self, environment: &Environment, sink: &mut dyn Sink) -> Result<(), Fault>;
 
+    /// Has it go on under other limits, for its next snapshot: one that lacks fuel is saved with more.
+    fn set_limits(&mut self, limits: &Limits) {
+        let _ = limits;
+    }
+
     /// Whether it wants to know who gives a command. Then it gets one in each call. The same on every replica.
     fn asks_caller(&self) -> bool {
         false

@@ -12,6 +12,7 @@ pub mod fsm;
 mod log;
 mod node;
 pub mod payload;
+pub mod recording;
 mod snapshot;
 pub mod steward;
 pub mod task;

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use coracle_contract::{Digest, FailureClass, Reply};
+use coracle_contract::{Digest, Explanation, FailureClass, Reply};
 use coracle_proto::{ChangeRefusal, Index, LogId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +63,8 @@ pub enum Answer {
         outcome: Outcome,
         /// True if it was applied before under the same key, and this is that outcome.
         replayed: bool,
+        /// If it failed just now, what this node can say of that.
+        detail: Option<Box<Explanation>>,
     },
     /// The state machine has applied `index`, which is fresh enough for this read.
     ReadAt {

@@ -101,12 +101,7 @@ impl Cache {
     /// Removes what was compiled under this key, if there is such a file.
     pub(crate) fn remove(&self, key: &CacheKey) -> Result<(), StageError> {
         let path = self.folder.join(key.file());
-        match fs::remove_file(&path) {
-            Err(source) if source.kind() != io::ErrorKind::NotFound => {
-                Err(failed("remove", &path, &source))
-            }
-            _ => Ok(()),
-        }
+        gone(fs::remove_file(&path)).map_err(|source| failed("remove", &path, &source))
     }
 
     /// Removes every file but those of these keys: they are of other engines, or unfinished.
@@ -118,7 +113,7 @@ impl Cache {
             if !name.to_str().is_some_and(|name| keys.contains(name)) {
                 let path = entry.path();
                 tracing::info!(path = %path.display(), "compiled code that is of no use is removed");
-                fs::remove_file(&path).map_err(|source| failed("remove", &path, &source))?;
+                gone(fs::remove_file(&path)).map_err(|e| failed("remove", &path, &e))?;
             }
         }
         Ok(())
@@ -141,18 +136,31 @@ impl Cache {
             );
             return Ok(());
         }
-        let temporary = path.with_extension("tmp");
+        // Another node may write the same.
+        let temporary = path.with_extension(format!("tmp-{}", std::process::id()));
         let write = || {
             let mut file = fs::File::create(&temporary)?;
             file.write_all(&mac)?;
             file.write_all(&code)?;
             fs::rename(&temporary, &path)
         };
-        write().map_err(|source| {
-            // What cannot be removed now is removed at the next start.
-            let _ = fs::remove_file(&temporary);
-            failed("write", &path, &source)
-        })
+        match write() {
+            // A node that shares the folder has just started, and removed what was unfinished.
+            Err(gone) if gone.kind() == io::ErrorKind::NotFound => Ok(()),
+            written => written.map_err(|source| {
+                // What cannot be removed now is removed at the next start.
+                let _ = fs::remove_file(&temporary);
+                failed("write", &path, &source)
+            }),
+        }
+    }
+}
+
+/// It is all the same who has removed a file.
+fn gone(removed: io::Result<()>) -> io::Result<()> {
+    match removed {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
     }
 }
 

@@ -3,6 +3,9 @@
 //! All of this handles bytes that somebody else has written, so a node has it done by a process of its
 //! own (see [`crate::process`]).
 
+use std::sync::Arc;
+use std::thread;
+
 use coracle_contract::{Limits, printable};
 use serde::{Deserialize, Serialize};
 use wasmtime::OptLevel;
@@ -14,8 +17,12 @@ use crate::engine::deterministic_config;
 use crate::epoch::Epoch;
 use crate::exports::{Description, Guest};
 use crate::frames;
+use crate::functions::Functions;
 use crate::inspect::{Inspection, inspect};
 use crate::stage::{Caps, MAX_LABEL, StageError};
+
+/// Stack of the thread that reads and runs the plugin. The reader is recursive.
+pub(crate) const STACK_BYTES: usize = 256 << 20;
 
 /// What a compiler is told beside the component's bytes.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -36,13 +43,36 @@ pub(crate) struct Compiled {
     pub(crate) instance_bytes: u64,
 }
 
-pub(crate) fn compile(order: &Order, bytes: &[u8]) -> Result<Compiled, StageError> {
+/// Compiles a component on a thread with the stack that it needs. What was compiled of `functions` is not compiled
+/// again.
+pub(crate) fn compile(
+    order: &Order,
+    bytes: &[u8],
+    functions: Option<Arc<Functions>>,
+) -> Result<Compiled, StageError> {
+    thread::scope(|scope| {
+        let compiler = thread::Builder::new().stack_size(STACK_BYTES);
+        let compiler = compiler.spawn_scoped(scope, || compile_here(order, bytes, functions));
+        let failed = |error| StageError::Compiler(format!("cannot start a thread: {error}"));
+        let compiled = compiler.map_err(failed)?.join();
+        compiled.unwrap_or_else(|_| Err(StageError::Compiler("it panicked".into())))
+    })
+}
+
+fn compile_here(
+    order: &Order,
+    bytes: &[u8],
+    functions: Option<Arc<Functions>>,
+) -> Result<Compiled, StageError> {
+    let machine_code = |bytes: &[u8], level| machine_code(order, bytes, level, functions.clone());
     let inspection = inspect(bytes, &order.caps)?;
     let component = if order.depth_counter {
         let instrumented = instrument(bytes, &inspection, &order.epoch)?;
-        native(order, &instrumented, &inspection)?
+        native(order, &inspection, |level| {
+            machine_code(&instrumented, level)
+        })?
     } else {
-        machine_code(order, bytes, OptLevel::Speed)?
+        machine_code(bytes, OptLevel::Speed)?
     };
     let guest = Guest::link(order.epoch, &component, &Budgets::new(u64::MAX), 0)?;
     let Description { name, version } = guest.describe(&Limits::default())?;
@@ -60,24 +90,37 @@ pub(crate) fn compile(order: &Order, bytes: &[u8]) -> Result<Compiled, StageErro
 
 /// Compiles with the optimiser, unless it keeps so many values that the code has forgotten that the frames
 /// are larger than they were taken to be.
-fn native(order: &Order, bytes: &[u8], inspection: &Inspection) -> Result<Component, StageError> {
+fn native(
+    order: &Order,
+    inspection: &Inspection,
+    machine_code: impl Fn(OptLevel) -> Result<Component, StageError>,
+) -> Result<Component, StageError> {
     const MEASURED: bool = cfg!(target_arch = "x86_64");
     if order.optimiser && MEASURED {
-        let component = machine_code(order, bytes, OptLevel::Speed)?;
+        let component = machine_code(OptLevel::Speed)?;
         if frames::fit(&component, inspection)? {
             return Ok(component);
         }
     }
-    let component = machine_code(order, bytes, OptLevel::None)?;
+    let component = machine_code(OptLevel::None)?;
     if MEASURED && !frames::fit(&component, inspection)? {
         return Err(StageError::Frames);
     }
     Ok(component)
 }
 
-fn machine_code(order: &Order, bytes: &[u8], level: OptLevel) -> Result<Component, StageError> {
+fn machine_code(
+    order: &Order,
+    bytes: &[u8],
+    level: OptLevel,
+    functions: Option<Arc<Functions>>,
+) -> Result<Component, StageError> {
     let mut config = deterministic_config(&order.epoch);
     config.cranelift_opt_level(level);
+    if let Some(functions) = functions {
+        let kept = config.enable_incremental_compilation(functions);
+        kept.map_err(not_compiled)?;
+    }
     let engine = wasmtime::Engine::new(&config);
     let engine = engine.map_err(|error| StageError::Engine(format!("{error:#}")))?;
     Component::from_binary(&engine, bytes).map_err(not_compiled)

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use coracle_contract::{Digest, Fault, MachineSpec};
 use sha2::{Digest as _, Sha256};
@@ -16,6 +17,7 @@ use crate::compile::{Compiled, Order, compile};
 use crate::costs::fair;
 use crate::epoch::{EPOCHS, Epoch};
 use crate::exports::Guest;
+use crate::functions::Functions;
 use crate::process::compile_apart;
 use crate::stage::{Caps, Plugin, StageError};
 
@@ -32,8 +34,8 @@ pub(crate) const WASM_STACK_BYTES: usize = (64 + 2) << 20;
 /// space; only what a guest really uses becomes memory.
 pub const STACK_BYTES: usize = WASM_STACK_BYTES + (8 << 20);
 
-/// Innermost frames of a guest kept for the log when it traps.
-const BACKTRACE_FRAMES: NonZeroUsize = NonZeroUsize::new(16).unwrap();
+/// Innermost frames of a guest that are shown when it traps. The first ten may be those of a panic.
+const BACKTRACE_FRAMES: NonZeroUsize = NonZeroUsize::new(32).unwrap();
 
 /// Address space reserved per linear memory: all a 32-bit memory can ever need, so that growth
 /// never moves it and never fails for want of a neighbour.
@@ -66,6 +68,9 @@ pub struct EngineOptions {
     /// when it is told [`COMPILE`](crate::COMPILE). None: plugins are compiled in this process, which a hostile
     /// one can end.
     pub compiler: Option<PathBuf>,
+    /// Remember the code of each function. An author who builds a plugin again and again has most of them each
+    /// time, and waits less. Only if plugins are compiled in this process.
+    pub remember: bool,
     /// The epochs that it runs, oldest first.
     pub epochs: &'static [Epoch],
     /// Memory for all guests together, with their code.
@@ -85,6 +90,7 @@ impl Default for EngineOptions {
             node_secret: [0; 32],
             caps: Caps::default(),
             compiler: None,
+            remember: false,
             epochs: EPOCHS,
             guest_memory_bytes: u64::MAX,
             optimiser: true,
@@ -110,6 +116,7 @@ pub struct Engine {
     cache: Option<Cache>,
     caps: Caps,
     compiler: Option<PathBuf>,
+    functions: Option<Arc<Functions>>,
     budgets: Budgets,
     optimiser: bool,
     depth_counter: bool,
@@ -140,6 +147,7 @@ impl Engine {
             cache,
             caps: options.caps,
             compiler: options.compiler,
+            functions: options.remember.then(Arc::default),
             budgets: Budgets::new(options.guest_memory_bytes),
             optimiser: options.optimiser,
             depth_counter: options.depth_counter,
@@ -188,8 +196,7 @@ impl Engine {
     }
 
     /// Verifies a plugin, instruments and compiles it for the newest epoch, and asks it what it is. Takes
-    /// from 10 ms (a Rust plugin) to many seconds (an interpreter). Without a compiler of its own, it needs
-    /// a stack of [`STACK_BYTES`].
+    /// from 10 ms (a Rust plugin) to many seconds (an interpreter).
     ///
     /// # Errors
     /// [`StageError`] says what is wrong with the bytes.
@@ -222,7 +229,7 @@ impl Engine {
         };
         let compiled = match &self.compiler {
             Some(program) => compile_apart(program, &order, bytes)?,
-            None => compile(&order, bytes)?,
+            None => compile(&order, bytes, self.functions.clone())?,
         };
         if let Some(cache) = &self.cache {
             cache.store(&key, &compiled)?;

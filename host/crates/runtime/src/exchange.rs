@@ -25,6 +25,7 @@ const CHUNKS_IN_FLIGHT: usize = 4;
 #[derive(Debug)]
 pub(crate) struct SinkPort {
     chunks: BufWriter<Outgoing>,
+    pub(crate) limit: u64,
     left: u64,
 }
 
@@ -102,6 +103,7 @@ pub(crate) fn with_sink<T: Send>(
     let (chunks, arriving) = sync_channel(CHUNKS_IN_FLIGHT);
     let port = SinkPort {
         chunks: BufWriter::with_capacity(CHUNK_BYTES, Outgoing(chunks)),
+        limit,
         left: limit,
     };
     beside(

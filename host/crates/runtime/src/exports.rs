@@ -178,7 +178,7 @@ impl Guest {
         let bound = self
             .pre
             .instantiate(&mut store)
-            .map_err(|error| classify(&error, store.data().limiter.refused()))?;
+            .map_err(|error| classify(&error, store.data_mut()))?;
         let functions = Functions::bind(&self.exports, &bound, &mut store)
             .ok_or_else(|| Fault::Host("a function found at stage is gone".into()))?;
         Ok((store, functions))
@@ -205,8 +205,7 @@ impl Guest {
         match described {
             Ok((description,)) => Ok(description),
             Err(error) => {
-                let refused = store.data().limiter.refused();
-                let fault = classify(&error, refused);
+                let fault = classify(&error, store.data_mut());
                 Err(StageError::of(fault, StageError::Describe))
             }
         }

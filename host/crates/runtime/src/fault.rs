@@ -2,12 +2,18 @@
 
 use std::io;
 
-use coracle_contract::{FailureClass, Fault};
+use coracle_contract::{Explanation, FailureClass, Fault, printable};
+use rustc_demangle::demangle;
 use rustix::io::Errno;
-use wasmtime::{OutOfMemory, Trap, WasmBacktrace, WasmtimeBug};
+use wasmtime::{FrameInfo, OutOfMemory, Trap, WasmBacktrace, WasmtimeBug};
 
 use crate::budget::NoMemory;
 use crate::depth::TRIP_NAME;
+use crate::output::Output;
+use crate::store::Data;
+
+/// Letters of a function's name that are shown.
+const MAX_NAME: usize = 200;
 
 /// An error of this host on its way through the engine. Private, so that nothing a guest does can
 /// look like one.
@@ -32,18 +38,52 @@ impl GuestError {
     }
 }
 
-/// Classifies what the engine returned from a call. `grow_refused`: the limiter said no during this call.
+/// Classifies what the engine returned from a call.
 ///
 /// The engine has some fifty ways to say that a guest handed over something wrong, most of them plain text.
 /// So what is known is the opposite, what is this node's own affair. All else came from the guest.
-pub(crate) fn classify(error: &wasmtime::Error, grow_refused: bool) -> Fault {
+pub(crate) fn classify(error: &wasmtime::Error, data: &mut Data) -> Fault {
+    data.end_call();
     if lacks_memory(error) {
         return Fault::NoRoom(error.root_cause().to_string());
     }
-    let detail = format!("{error:#}");
-    match is_local(error) {
-        true => Fault::Host(detail),
-        false => failed(class(error, grow_refused), detail),
+    if is_local(error) {
+        return Fault::Host(format!("{error:#}"));
+    }
+    let class = class(error, data.limiter.refused());
+    let mut lines = vec![cause(error)];
+    lines.extend(data.output.iter().flat_map(Output::last_lines));
+    let silent = lines.len() == 1;
+    lines.extend(stack(error, silent));
+    let limit = data.hit(class);
+    failed(class, Explanation { lines, limit })
+}
+
+/// What the engine says, without the stack.
+fn cause(error: &wasmtime::Error) -> String {
+    let said = error.chain().map(ToString::to_string);
+    let said = said.filter(|text| !text.starts_with("error while executing at wasm backtrace"));
+    said.collect::<Vec<_>>().join(": ")
+}
+
+/// The functions that the guest was in, the innermost first, as far as they have names. A guest that was not `silent` may have
+/// told its own stack.
+fn stack(error: &wasmtime::Error, silent: bool) -> Vec<String> {
+    if !silent && error.is::<GuestError>() {
+        // It has ended itself, after it said why.
+        return Vec::new();
+    }
+    let trace = error.downcast_ref::<WasmBacktrace>();
+    let frames = trace.map_or(&[][..], WasmBacktrace::frames);
+    let names = frames.iter().filter_map(FrameInfo::func_name);
+    // Without the hash at their end.
+    let names = names.map(|name| format!("{:#}", demangle(name)));
+    let lines: Vec<_> = names
+        .map(|name| format!("at {:.MAX_NAME$}", printable(&name)))
+        .collect();
+    match silent && lines.is_empty() && !frames.is_empty() {
+        true => vec!["the plugin was built without the names of its functions".into()],
+        false => lines,
     }
 }
 
@@ -80,10 +120,9 @@ fn class(error: &wasmtime::Error, grow_refused: bool) -> FailureClass {
     }
 }
 
-/// A failure that is the same on every replica. Only the class is replicated, so what the engine
-/// said is found in this node's log or nowhere.
-pub(crate) fn failed(class: FailureClass, detail: String) -> Fault {
-    tracing::debug!(?class, detail, "a call into a guest failed");
+/// A failure that is the same on every replica. Only the class is replicated.
+pub(crate) fn failed(class: FailureClass, detail: Explanation) -> Fault {
+    tracing::debug!(?class, %detail, "a call into a guest failed");
     Fault::Failed { class, detail }
 }
 

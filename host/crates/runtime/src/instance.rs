@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use coracle_contract::{
-    Environment, FailureClass, Fault, Limits, Machine, MachineSpec, OUTCOME_HEADER, Reply, Sink,
-    Source, read_commands, read_outcomes,
+    Environment, Explanation, FailureClass, Fault, FrameError, HitLimit, Limits, Machine,
+    MachineSpec, OUTCOME_HEADER, Reply, Sink, Source, read_commands, read_outcomes,
 };
 use wasmtime::Store;
 use wasmtime::component::Resource;
@@ -89,7 +89,6 @@ impl Plugin {
 pub struct Instance {
     store: Store<Data>,
     functions: Functions,
-    limits: Limits,
     fuel_used: u64,
     asks_caller: bool,
     /// Index of the last entry applied, and how many calls it has had.
@@ -103,7 +102,6 @@ impl Instance {
         Ok(Self {
             store,
             functions,
-            limits,
             fuel_used: 0,
             asks_caller: guest.asks_caller,
             last: (0, 0),
@@ -117,8 +115,8 @@ impl Instance {
         self.begin(
             environment,
             Random::new(environment, Call::Init, 0),
-            fuel,
-            self.limits.reply_bytes,
+            ("start_fuel", fuel),
+            self.limits().reply_bytes,
         )?;
         let init = self.functions.init;
         let (result,) = self.finish(|store| init.typed::<(), Started>(&*store)?.call(store, ()))?;
@@ -130,8 +128,8 @@ impl Instance {
         self.begin(
             environment,
             random,
-            self.state_fuel(),
-            self.limits.reply_bytes,
+            ("state_fuel_per_mib", self.state_fuel()),
+            self.limits().reply_bytes,
         )?;
         let restore = self.functions.restore;
         let (result,) = self.finish(|store| {
@@ -146,9 +144,9 @@ impl Instance {
         self.begin(
             environment,
             random,
-            self.state_fuel(),
+            ("state_fuel_per_mib", self.state_fuel()),
             // What does not fit is found when it is written.
-            self.limits.snapshot_bytes.max(MIN_COPIED_BYTES),
+            self.limits().snapshot_bytes.max(MIN_COPIED_BYTES),
         )?;
         let snapshot = self.functions.snapshot;
         let (result,) = self.finish(|store| {
@@ -158,16 +156,20 @@ impl Instance {
         result.map_err(Fault::Refused)
     }
 
+    fn limits(&self) -> &Limits {
+        &self.store.data().limits
+    }
+
     fn state_fuel(&self) -> u64 {
         let mib = self.memory_bytes() >> 20;
-        self.limits.state_fuel_per_mib.saturating_mul(mib + 1)
+        self.limits().state_fuel_per_mib.saturating_mul(mib + 1)
     }
 
     fn begin(
         &mut self,
         environment: &Environment,
         random: Random,
-        fuel: u64,
+        (fuel_from, fuel): (&'static str, u64),
         copied: u64,
     ) -> Result<(), Fault> {
         if self.poisoned {
@@ -177,11 +179,11 @@ impl Instance {
         }
         self.store
             .data_mut()
-            .begin_call(environment, random, &self.limits);
+            .begin_call(environment, random, fuel_from);
         // Nothing that it hands over is longer than its memory. But the engine makes forty bytes of each one that is
         // meant for a function which no state machine has.
         let most = self
-            .limits
+            .limits()
             .memory_bytes
             .clamp(MIN_COPIED_BYTES, MAX_COPIED_BYTES);
         let copied = copied.min(most);
@@ -193,9 +195,11 @@ impl Instance {
         &mut self,
         call: impl FnOnce(&mut Store<Data>) -> wasmtime::Result<T>,
     ) -> Result<T, Fault> {
-        call(&mut self.store).map_err(|error| {
+        let result = call(&mut self.store);
+        self.store.data_mut().end_call();
+        result.map_err(|error| {
             self.poisoned = true;
-            classify(&error, self.store.data().limiter.refused())
+            classify(&error, self.store.data_mut())
         })
     }
 }
@@ -210,11 +214,11 @@ impl Machine for Instance {
             0
         };
         let paid = count.clamp(1, self.store.data().epoch.group_commands);
-        let fuel = self.limits.command_fuel.saturating_mul(paid);
+        let fuel = self.limits().command_fuel.saturating_mul(paid);
         let framing = 4 + count * OUTCOME_HEADER as u64;
-        let copied = self.limits.group_reply_bytes.saturating_add(framing);
+        let copied = self.limits().group_reply_bytes.saturating_add(framing);
         let random = Random::new(environment, Call::Apply, ordinal);
-        self.begin(environment, random, fuel, copied)?;
+        self.begin(environment, random, ("command_fuel", fuel), copied)?;
         let apply = self.functions.apply;
         let (outcomes,) = self.finish(|store| {
             apply
@@ -223,9 +227,9 @@ impl Machine for Instance {
         })?;
         let used = fuel - self.store.get_fuel().map_err(host)?.min(fuel);
         let replies =
-            read_outcomes(&outcomes.into(), commands.len(), &self.limits).map_err(|error| {
+            read_outcomes(&outcomes.into(), commands.len(), self.limits()).map_err(|error| {
                 self.poisoned = true;
-                failed(FailureClass::BadResult, error.to_string())
+                bad_outcomes(&error, self.limits())
             })?;
         self.fuel_used += used;
         self.last = (environment.index, ordinal + 1);
@@ -235,11 +239,12 @@ impl Machine for Instance {
     /// Randomness is constant, time is that of `environment`.
     fn query(&mut self, environment: &Environment, request: &[u8]) -> Result<Reply, Fault> {
         let random = Random::new(&CONSTANT, Call::Query, 0);
+        let query_fuel = self.limits().query_fuel;
         self.begin(
             environment,
             random,
-            self.limits.query_fuel,
-            self.limits.reply_bytes,
+            ("query_fuel", query_fuel),
+            self.limits().reply_bytes,
         )?;
         let query = self.functions.query;
         let (answer,) = self.finish(|store| {
@@ -248,7 +253,7 @@ impl Machine for Instance {
                 .call(store, (request,))
         })?;
         let left = self.store.get_fuel().map_err(host)?;
-        self.fuel_used += self.limits.query_fuel.saturating_sub(left);
+        self.fuel_used += query_fuel.saturating_sub(left);
         Ok(match answer {
             Ok(bytes) => Reply::Ok(bytes.into()),
             Err(bytes) => Reply::Refused(bytes.into()),
@@ -259,7 +264,7 @@ impl Machine for Instance {
     fn snapshot(&mut self, environment: &Environment, sink: &mut dyn Sink) -> Result<(), Fault> {
         let in_proportion = self.memory_bytes().saturating_mul(SNAPSHOT_PER_MEMORY);
         let limit = self
-            .limits
+            .limits()
             .snapshot_bytes
             .min(in_proportion.saturating_add(1 << 20));
         with_sink(sink, limit, |port| {
@@ -268,6 +273,10 @@ impl Machine for Instance {
             self.store.data_mut().sink = None;
             written
         })
+    }
+
+    fn set_limits(&mut self, limits: &Limits) {
+        self.store.data_mut().set_limits(limits);
     }
 
     fn asks_caller(&self) -> bool {
@@ -295,6 +304,21 @@ impl fmt::Debug for Instance {
             .field("poisoned", &self.poisoned)
             .finish_non_exhaustive()
     }
+}
+
+fn bad_outcomes(error: &FrameError, limits: &Limits) -> Fault {
+    let limit = match *error {
+        FrameError::TooLarge { bytes, limit } => {
+            let name = match limit == limits.reply_bytes {
+                true => "reply_bytes",
+                false => "group_reply_bytes",
+            };
+            Some(HitLimit::new(limits, name, Some(bytes)))
+        }
+        _ => None,
+    };
+    let lines = vec![error.to_string()];
+    failed(FailureClass::BadResult, Explanation { lines, limit })
 }
 
 fn host(error: wasmtime::Error) -> Fault {

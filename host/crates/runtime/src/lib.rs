@@ -16,6 +16,7 @@ mod exchange;
 mod exports;
 mod fault;
 mod frames;
+mod functions;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../tests/fuzz/entries/runtime.rs"]
 pub mod fuzzing;
@@ -23,9 +24,11 @@ mod imports;
 mod inspect;
 mod instance;
 mod limiter;
+mod output;
 mod process;
 mod random;
 mod sections;
+mod sole;
 mod stage;
 mod store;
 mod structure;
@@ -38,5 +41,6 @@ pub use epoch::TEST_EPOCHS;
 pub use epoch::{EPOCHS, Epoch};
 pub use instance::Instance;
 pub use process::{COMPILE, serve_compiler};
+pub use sole::SolePlugin;
 pub use stage::{Caps, Plugin, StageError};
 pub use urgency::Urgency;

@@ -21,6 +21,8 @@ pub(crate) struct Limiter {
     tables: u64,
     tables_limit: u64,
     refused: bool,
+    /// The limit that this call wanted more of than there is, and how much.
+    hit: Option<(&'static str, u64)>,
     /// What it has of the node's memory.
     share: Share,
 }
@@ -33,8 +35,15 @@ impl Limiter {
             tables: 0,
             tables_limit: limits.table_elements,
             refused: false,
+            hit: None,
             share,
         }
+    }
+
+    /// What it has stays, also if that is more.
+    pub(crate) fn set_limits(&mut self, limits: &Limits) {
+        self.memory_limit = limits.memory_bytes;
+        self.tables_limit = limits.table_elements;
     }
 
     /// Bytes of all memories.
@@ -45,6 +54,7 @@ impl Limiter {
     /// Begins a call: what was refused in an earlier one explains nothing in this.
     pub(crate) fn begin_call(&mut self) {
         self.refused = false;
+        self.hit = None;
     }
 
     /// Whether growth was refused in this call.
@@ -52,8 +62,14 @@ impl Limiter {
         self.refused
     }
 
+    /// Which limit growth was refused for, and what it would have taken.
+    pub(crate) fn hit(&self) -> Option<(&'static str, Option<u64>)> {
+        self.hit.map(|(name, needed)| (name, Some(needed)))
+    }
+
     fn grant(
         &mut self,
+        name: &'static str,
         used: fn(&mut Self) -> (&mut u64, u64),
         current: usize,
         desired: usize,
@@ -67,6 +83,9 @@ impl Limiter {
             *total = grown;
         } else {
             self.refused = true;
+            if grown > limit {
+                self.hit = Some((name, grown));
+            }
         }
         granted
     }
@@ -80,6 +99,7 @@ impl ResourceLimiter for Limiter {
         maximum: Option<usize>,
     ) -> Result<bool> {
         let granted = self.grant(
+            "memory_bytes",
             |s| (&mut s.memory, s.memory_limit),
             current,
             desired,
@@ -102,6 +122,7 @@ impl ResourceLimiter for Limiter {
         maximum: Option<usize>,
     ) -> Result<bool> {
         let granted = self.grant(
+            "table_elements",
             |s| (&mut s.tables, s.tables_limit),
             current,
             desired,

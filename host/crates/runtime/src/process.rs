@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, Signal, set_parent_process_death_signal, setrlimit};
 
-use crate::compile::{Compiled, Order, compile};
+use crate::compile::{Compiled, Order, STACK_BYTES, compile};
 use crate::stage::StageError;
 
 /// The word by which a program is told to be the compiler.
@@ -30,8 +30,6 @@ const PROCESSOR_SECONDS: u64 = 120;
 const TIME: Duration = Duration::from_secs(180);
 /// The exit code of a compiler whose time is over.
 const LATE: u8 = 75;
-/// Stack of the thread that reads and runs the plugin. The reader is recursive.
-const STACK_BYTES: usize = 256 << 20;
 /// Threads that compile functions beside it: each needs memory of its own.
 const HELPERS: usize = 4;
 /// The stack of each.
@@ -144,11 +142,7 @@ fn answer() -> io::Result<Vec<u8>> {
         thread::sleep(TIME);
         std::process::exit(i32::from(LATE));
     });
-    let compiler = thread::Builder::new().stack_size(STACK_BYTES);
-    let compiler = compiler.spawn(move || compile(&order, &bytes))?;
-    let compiled = compiler.join();
-    let panicked = |_| Err(StageError::Compiler("it panicked".into()));
-    encoded(&compiled.unwrap_or_else(panicked))
+    encoded(&compile(&order, &bytes, None))
 }
 
 /// Gives up all that compiling does not need.

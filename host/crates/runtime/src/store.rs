@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coracle_contract::{Environment, Limits};
+use coracle_contract::{Environment, FailureClass, HitLimit, Limits};
 use wasmtime::{Result, StoreContextMut, Trap};
 
 use crate::budget::Share;
@@ -11,6 +11,7 @@ use crate::chatter::Chatter;
 use crate::epoch::Epoch;
 use crate::exchange::{SinkPort, SourcePort};
 use crate::limiter::Limiter;
+use crate::output::Output;
 use crate::random::{CONSTANT, Call, Random};
 
 /// The settings of an fsm.
@@ -19,22 +20,22 @@ pub(crate) type Settings = Arc<BTreeMap<Vec<u8>, Vec<u8>>>;
 /// The state behind the imports of one instance.
 #[derive(Debug)]
 pub(crate) struct Data {
+    pub(crate) limits: Limits,
     pub(crate) limiter: Limiter,
-    pub(crate) chatter: Arc<Chatter>,
+    /// Only away while it is written to.
+    pub(crate) output: Option<Output>,
     pub(crate) settings: Settings,
     pub(crate) environment: Environment,
     /// Who gives the command or query of this call, and of the next one.
     pub(crate) caller: Option<Vec<u8>>,
     pub(crate) next_caller: Option<Vec<u8>>,
     pub(crate) random: Random,
-    /// Bytes of log output left in this call.
-    pub(crate) log_left: u64,
+    /// The limit that gives this call its fuel.
+    pub(crate) fuel_from: &'static str,
     /// Only during `snapshot`.
     pub(crate) sink: Option<SinkPort>,
     /// Only during `restore`.
     pub(crate) source: Option<SourcePort>,
-    /// Fuel granted per MiB that a source delivers.
-    pub(crate) state_fuel_per_mib: u64,
     pub(crate) epoch: Epoch,
     /// Addresses for its memories, and what the engine keeps for it.
     _taken: [Share; 2],
@@ -50,20 +51,25 @@ impl Data {
         chatter: Arc<Chatter>,
     ) -> Self {
         Self {
+            limits: *limits,
             limiter: Limiter::new(limits, memory),
-            chatter,
+            output: Some(Output::new(chatter, limits.log_bytes)),
             settings,
             environment: CONSTANT,
             caller: None,
             next_caller: None,
             random: Random::new(&CONSTANT, Call::Instantiate, 0),
-            log_left: limits.log_bytes,
+            fuel_from: "start_fuel",
             sink: None,
             source: None,
-            state_fuel_per_mib: limits.state_fuel_per_mib,
             epoch,
             _taken: taken,
         }
+    }
+
+    pub(crate) fn set_limits(&mut self, limits: &Limits) {
+        self.limits = *limits;
+        self.limiter.set_limits(limits);
     }
 
     /// Sets what the guest can see during a call.
@@ -71,13 +77,33 @@ impl Data {
         &mut self,
         environment: &Environment,
         random: Random,
-        limits: &Limits,
+        fuel_from: &'static str,
     ) {
         self.limiter.begin_call();
+        if let Some(output) = &mut self.output {
+            output.begin_call(self.limits.log_bytes);
+        }
         self.environment = *environment;
         self.caller = self.next_caller.take();
         self.random = random;
-        self.log_left = limits.log_bytes;
+        self.fuel_from = fuel_from;
+    }
+
+    /// Ends a call: a line that the guest has not ended goes into the log as it is.
+    pub(crate) fn end_call(&mut self) {
+        if let Some(output) = &mut self.output {
+            output.flush();
+        }
+    }
+
+    /// The limit because of which the call has failed, if it was one.
+    pub(crate) fn hit(&self, class: FailureClass) -> Option<HitLimit> {
+        let (name, needed) = match class {
+            FailureClass::Fuel => (self.fuel_from, None),
+            FailureClass::Memory => self.limiter.hit()?,
+            _ => return None,
+        };
+        Some(HitLimit::new(&self.limits, name, needed))
     }
 }
 

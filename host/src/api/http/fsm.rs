@@ -8,11 +8,11 @@ use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Barrier, Code, Consistency, CreateFsm, FsmInfo, FsmList, QueryOptions, Removed, Skip, Skipped,
-    Snapshotted, Upgrade, Upgraded, header,
+    Barrier, Code, Consistency, CreateFsm, FsmInfo, FsmList, LimitsSet, QueryOptions, Removed,
+    SetLimits, Skip, Skipped, Snapshotted, Upgrade, Upgraded, header,
 };
 
-use super::operation::{DEPLOY, Operation, READ, SOMEWHERE, WRITE, delete, get, post, put};
+use super::operation::{DEPLOY, Operation, READ, SOMEWHERE, WRITE, delete, get, patch, post, put};
 use super::{Api, request};
 use crate::api::{ApiError, Applied, Caller, Queried};
 
@@ -97,6 +97,16 @@ pub(super) fn operations() -> Vec<Operation> {
         .headers(TIMEOUT)
         .takes::<Upgrade>()
         .answers::<Upgraded>(),
+        patch(
+            DEPLOY,
+            "/v1/fsms/{fsm}/limits",
+            set_limits,
+            "setLimits",
+            "Changes limits of a running fsm.",
+        )
+        .headers(TIMEOUT)
+        .takes::<SetLimits>()
+        .answers::<LimitsSet>(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/skip",
@@ -130,8 +140,10 @@ async fn apply(
     let key = request::key(&headers)?.map(|key| caller.own_key(key));
     let time = api.time(&headers)?;
     let command = caller.message(body);
-    let applied = api.service().apply(name, command, key, time.deadline());
-    time.act(applied).await
+    let service = api.service();
+    let applied = service.apply(name.clone(), command, key, time.deadline());
+    let applied = time.act(applied).await;
+    applied.map_err(|error| caller.may_see(&name, error))
 }
 
 async fn query(
@@ -156,8 +168,10 @@ async fn query(
     }
     let time = api.time(&headers)?;
     let query = caller.message(body);
-    let queried = api.service().query(name, query, options, time.deadline());
-    time.read(queried).await
+    let service = api.service();
+    let queried = service.query(name.clone(), query, options, time.deadline());
+    let queried = time.read(queried).await;
+    queried.map_err(|error| caller.may_see(&name, error))
 }
 
 async fn barrier(
@@ -228,6 +242,19 @@ async fn upgrade(
     let Upgrade { plugin } = request::json(&body)?;
     let upgraded = api.service().upgrade(name, plugin, time.deadline());
     time.act(upgraded).await.map(Json)
+}
+
+async fn set_limits(
+    State(api): State<Api>,
+    name: Name,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<LimitsSet>, ApiError> {
+    let name = request::fsm_name(name)?;
+    let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
+    let SetLimits { limits } = request::json(&body)?;
+    let set = api.service().set_limits(name, limits, time.deadline());
+    time.act(set).await.map(Json)
 }
 
 async fn skip(

@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
-use coracle_client::{Code, DigestHex, PluginInfo, PluginList, SignPlugin};
+use coracle_client::{Code, DigestHex, PluginInfo, PluginList, SignPlugin, Staging};
 
 use super::gate::With;
 use super::operation::{Operation, UPLOAD, get, post, put};
@@ -35,6 +35,22 @@ pub(super) fn operations() -> Vec<Operation> {
             "One plugin.",
         )
         .answers::<PluginInfo>(),
+        get(
+            UPLOAD,
+            "/v1/plugins/{sha256}/staging",
+            staging,
+            "getStaging",
+            "How far the nodes are with a plugin, also while it is uploaded.",
+        )
+        .answers::<Staging>(),
+        get(
+            UPLOAD,
+            "/v1/plugins/{sha256}/file",
+            fetch,
+            "getPluginFile",
+            "The component of a plugin.",
+        )
+        .answers_bytes(),
         put(
             UPLOAD,
             "/v1/plugins/{sha256}",
@@ -78,6 +94,17 @@ async fn upload(
     time.act(stored).await.map(Json)
 }
 
+async fn staging(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<String>, PathRejection>,
+    headers: HeaderMap,
+) -> Result<Json<Staging>, ApiError> {
+    let time = api.time(&headers)?;
+    let staging = api.service().staging(caller, digest(path)?);
+    time.read(staging).await.map(Json)
+}
+
 async fn sign(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
@@ -115,6 +142,18 @@ async fn show(
     let Json(PluginList { plugins }) = list(State(api), Extension(caller), headers).await?;
     let found = plugins.into_iter().find(|p| p.digest == wanted).map(Json);
     found.ok_or_else(|| ApiError::new(Code::NotFound, format!("there is no plugin {wanted}")))
+}
+
+async fn fetch(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<String>, PathRejection>,
+    headers: HeaderMap,
+) -> Result<Bytes, ApiError> {
+    let wanted = digest(path)?;
+    let time = api.time(&headers)?;
+    let file = api.service().plugin_file(caller, wanted, time.deadline());
+    time.read(file).await
 }
 
 fn digest(path: Result<Path<String>, PathRejection>) -> Result<DigestHex, ApiError> {

@@ -48,6 +48,14 @@ pub(super) fn operations() -> Vec<Operation> {
             "The file of a snapshot.",
         )
         .answers_bytes(),
+        get(
+            DEPLOY,
+            "/v1/fsms/{fsm}/log/{index}",
+            entries,
+            "getEntries",
+            "Committed entries of the log.",
+        )
+        .answers_bytes(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/restore",
@@ -87,6 +95,21 @@ async fn list(
     let time = api.time(&headers)?;
     let list = api.service().snapshots(name, time.deadline());
     time.read(list).await.map(Json)
+}
+
+async fn entries(
+    State(api): State<Api>,
+    path: Given<(String, String)>,
+    headers: HeaderMap,
+) -> Result<Bytes, ApiError> {
+    let Path((name, index)) = path.map_err(|e| bad(e.to_string()))?;
+    let name = request::fsm_name(Ok(Path(name)))?;
+    let index = index
+        .parse()
+        .map_err(|_| bad(format!("entry {index:?}: want its index, or 0")))?;
+    let time = api.time(&headers)?;
+    let entries = api.service().entries(name, index, time.deadline());
+    time.read(entries).await
 }
 
 async fn fetch(

@@ -6,6 +6,7 @@ mod fake;
 mod openapi;
 mod operate;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -470,6 +471,11 @@ async fn fsms_are_created_listed_upgraded_snapshotted_and_removed() {
             .index,
         40
     );
+    let limits = BTreeMap::from([("memory_bytes".to_owned(), 2 << 20)]);
+    let set = client.set_limits("counter", limits.clone()).await;
+    assert_eq!(set.expect("limits").index, 41);
+    let now = client.get_fsm("counter").await.expect("get").limits;
+    assert_eq!(now, limits);
     assert_eq!(
         client.snapshot("counter").await.expect("snapshot").index,
         41

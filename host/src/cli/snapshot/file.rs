@@ -105,7 +105,7 @@ impl Image {
 }
 
 /// Refuses to write over a file.
-pub(super) fn must_not_exist(out: &Path) -> Result<(), Failure> {
+pub(in super::super) fn must_not_exist(out: &Path) -> Result<(), Failure> {
     match out.exists() {
         true => Err(Failure::other(format!("{} exists already", out.display()))),
         false => Ok(()),
@@ -114,7 +114,7 @@ pub(super) fn must_not_exist(out: &Path) -> Result<(), Failure> {
 
 /// Fetches a snapshot from a node into a file beside `out`, which gets its name when it is
 /// complete, verified and durable. Continues where an interrupted attempt stopped.
-pub(super) async fn save(
+pub(in super::super) async fn save(
     client: &Client,
     fsm: &str,
     wanted: &SnapshotInfo,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
-use coracle_client::Code;
+use coracle_client::{Code, Stage};
 use coracle_contract::{Digest, Limits};
 use coracle_driver::task::{Answer, NotApplied, Outcome};
 use coracle_proto::{GroupId, Index, LogId};
@@ -112,6 +112,14 @@ pub(crate) enum Call {
     ReplaceAuthority,
     /// Trust the one before no more: at the leader of group 0.
     FinishAuthority { force: bool },
+    /// Change limits of an fsm, by name: at the leader of the group.
+    SetLimits {
+        group: u64,
+        name: String,
+        limits: BTreeMap<String, u64>,
+    },
+    /// How far the node that is asked is with this plugin.
+    Staging { plugin: Digest },
 }
 
 /// The answer to a [`Call`].
@@ -150,6 +158,8 @@ pub(crate) enum CallReply {
     Certificate { pem: String },
     /// What a node shows and trusts.
     Identity(Identity),
+    /// How far a node is with a plugin, and for how long it waits or compiles.
+    Staging { stage: Stage, seconds: u64 },
 }
 
 /// Bytes that no log may show.
@@ -169,6 +179,7 @@ pub(crate) fn from_answer(answer: Answer) -> Result<CallReply, Failure> {
             position: LogId { term, index },
             outcome,
             replayed,
+            detail,
         } => {
             let why = match outcome {
                 Outcome::Ok(reply) => {
@@ -196,6 +207,7 @@ pub(crate) fn from_answer(answer: Answer) -> Result<CallReply, Failure> {
             Err(Failure {
                 index: Some(index),
                 replayed,
+                detail,
                 ..why.into()
             })
         }
@@ -249,6 +261,7 @@ impl Call {
             | Self::ReadPoint { group, .. }
             | Self::Transfer { group, .. }
             | Self::Upgrade { group, .. }
+            | Self::SetLimits { group, .. }
             | Self::Restore { group, .. }
             | Self::Skip { group, .. }
             | Self::IsStuck { group, .. }
@@ -265,6 +278,7 @@ impl Call {
             | Self::ReplaceAuthority
             | Self::FinishAuthority { .. }
             | Self::Draining
+            | Self::Staging { .. }
             | Self::Moved { .. }
             | Self::Configure { .. }
             | Self::StageImage { .. }
@@ -292,6 +306,7 @@ impl Call {
             | Self::ReplaceAuthority
             | Self::FinishAuthority { .. }
             | Self::Draining
+            | Self::Staging { .. }
             | Self::IsStuck { .. }
             | Self::Named { .. }
             | Self::Moved { .. }
@@ -302,6 +317,7 @@ impl Call {
             | Self::Transfer { .. }
             | Self::Restore { .. }
             | Self::Skip { .. }
+            | Self::SetLimits { .. }
             | Self::Upgrade { .. } => false,
         }
     }
@@ -354,12 +370,21 @@ impl Call {
 
 /// Encodes what is answered to a peer.
 pub(crate) fn encode_result(result: &Result<CallReply, Failure>) -> Bytes {
-    encode(result).into()
+    let mut bytes = encode(result);
+    // It follows the failure, so that older nodes read past it.
+    if let Err(Failure { detail, .. }) = result {
+        bytes = postcard::to_extend(detail, bytes).expect("owned values always encode");
+    }
+    bytes.into()
 }
 
 /// Decodes what a peer answered; what cannot be read leaves the outcome unknown.
 pub(crate) fn decode_result(bytes: &[u8]) -> Result<CallReply, Failure> {
     match decode(bytes) {
+        Ok((Err(failure), detail)) => Err(Failure {
+            detail: postcard::from_bytes(detail).unwrap_or_default(),
+            ..failure
+        }),
         Ok((result, _)) => result,
         Err(error) => Err(Failure::unknown(format!(
             "the answer could not be read: {error}"

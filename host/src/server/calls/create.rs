@@ -7,7 +7,7 @@ use coracle_client::Code;
 use coracle_contract::{Digest, Limits};
 use coracle_driver::directory::{DirectoryCommand, NewFsm, NodeRole, Refusal, tenant_of};
 use coracle_driver::fsm::WorkerState;
-use coracle_proto::{GroupId, NodeId};
+use coracle_proto::{GroupId, NodeId, ReadMode};
 use tokio::time::Instant;
 
 use crate::server::Calls;
@@ -25,9 +25,14 @@ impl Calls {
         limits: Limits,
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
-        let allowed = self.settings.file.check_limits(&limits);
+        let allowed = self.settings.file.check_limits(&limits, None);
         allowed
             .map_err(|wrong| Failure::not_applied(Code::BadRequest, format!("limits: {wrong}")))?;
+        let system = GroupId::SYSTEM;
+        self.check_leads(system)?;
+        let point = self.read_point(system, ReadMode::Index, deadline).await?;
+        // A plugin that was uploaded a moment ago may not have arrived in this node's copy of the directory.
+        self.wait_applied(system, point, deadline).await?;
         let known = self.known.directory();
         let tenant = tenant_of(&name);
         if !known.may_use(tenant, &plugin) {

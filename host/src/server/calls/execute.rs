@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_client::{Code, Outcome};
-use coracle_contract::{Digest, MachineSpec};
+use coracle_contract::Digest;
 use coracle_driver::Event;
 use coracle_driver::directory::{DirectoryCommand, Refusal};
 use coracle_driver::fsm::WorkerState;
@@ -101,6 +101,14 @@ impl Calls {
                 self.upgrade_here(GroupId(group), &name, plugin, deadline)
                     .await
             }
+            Call::SetLimits {
+                group,
+                name,
+                limits,
+            } => {
+                self.limit_here(GroupId(group), &name, &limits, deadline)
+                    .await
+            }
             Call::Checkpoint { group } => {
                 self.host_entry(GroupId(group), HostEntry::Checkpoint, deadline)
                     .await
@@ -136,6 +144,10 @@ impl Calls {
             Call::Stage { plugin, from } => {
                 self.stage_for(NodeId(from), plugin, deadline).await?;
                 Ok(CallReply::Done)
+            }
+            Call::Staging { plugin } => {
+                let (stage, seconds) = self.library.plugins.stage(&plugin);
+                Ok(CallReply::Staging { stage, seconds })
             }
             Call::Transfer { group, to } => self.transfer_here(GroupId(group), to, deadline).await,
             Call::Configure { set } => self.configure_here(&set).await,
@@ -410,29 +422,6 @@ impl Calls {
         })
     }
 
-    async fn upgrade_here(
-        self: &Arc<Self>,
-        group: GroupId,
-        name: &str,
-        plugin: Digest,
-        deadline: Instant,
-    ) -> Result<CallReply, Failure> {
-        self.check_leads(group)?;
-        self.read_point(group, ReadMode::Index, deadline).await?;
-        // From now on it stays on every node that has it.
-        let plan = DirectoryCommand::PlanUpgrade { group, plugin };
-        self.record(plan, deadline).await?;
-        self.library.stage_everywhere(plugin, deadline).await?;
-        let status = self.known.worker(group).and_then(|status| status.spec);
-        let Some(current) = status else {
-            let fsm = name.to_owned();
-            return Err(Why::Starting { fsm }.into());
-        };
-        let spec = MachineSpec { plugin, ..current };
-        self.host_entry(group, HostEntry::Activate(spec), deadline)
-            .await
-    }
-
     /// Restores a group from an image; this node must lead it.
     async fn restore_here(
         &self,
@@ -478,7 +467,10 @@ pub(crate) fn describe(state: &WorkerState) -> String {
     match state {
         WorkerState::Starting => "it is starting".to_owned(),
         WorkerState::Running => "it runs".to_owned(),
-        WorkerState::Failed { reason } => format!("it never started: {reason}"),
+        WorkerState::Failed { reason } => {
+            let reason = reason.lines().next().unwrap_or_default();
+            format!("it never started: {reason}")
+        }
         WorkerState::Halted { reason } => format!("it is halted on this node: {reason}"),
         WorkerState::Retired => "it is retired".to_owned(),
         WorkerState::WaitingForPlugin { plugin } => format!("it waits for the plugin {plugin}"),

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use coracle_client::{Code, Outcome};
-use coracle_contract::{Digest, FailureClass, printable};
+use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, Limits, printable};
 use coracle_driver::directory::{Quota, Refusal};
 use coracle_driver::task::{Doubt, Step};
 use coracle_proto::{Index, NodeId};
@@ -23,6 +23,8 @@ pub(crate) struct Failure {
     pub(crate) index: Option<Index>,
     /// It is the outcome of an earlier command with the same key.
     pub(crate) replayed: bool,
+    /// If the state machine failed: what its author should know.
+    pub(crate) detail: Option<Box<Explanation>>,
 }
 
 /// A failure on its way to another node. A node that is older than the reason cannot read it; it goes
@@ -59,6 +61,7 @@ impl From<Told> for Failure {
             leader: told.leader,
             index: told.index,
             replayed: told.replayed,
+            detail: None,
         }
     }
 }
@@ -452,6 +455,17 @@ impl Failure {
         matches!(self.why, Why::Ended { .. } | Why::Stuck { .. })
     }
 
+    /// The error for a client of this fsm, with the command that raises the limit which was too small.
+    pub(crate) fn of(self, fsm: &str) -> ApiError {
+        let limit = self.detail.as_ref().and_then(|it| it.limit.as_ref());
+        let remedy = limit.map(|limit| raise(fsm, limit));
+        let error = ApiError::from(self);
+        match remedy {
+            Some(remedy) => error.with_hint(remedy),
+            None => error,
+        }
+    }
+
     /// Where the client's call may go instead.
     pub(crate) fn leader(&self) -> Option<NodeId> {
         self.leader.map(NodeId)
@@ -465,6 +479,7 @@ impl From<Why> for Failure {
             leader: None,
             index: None,
             replayed: false,
+            detail: None,
         }
     }
 }
@@ -478,7 +493,16 @@ impl fmt::Display for Failure {
 /// Here a person begins to read.
 impl From<Failure> for ApiError {
     fn from(failure: Failure) -> Self {
-        let error = Self::new(failure.code(), failure.to_string())
+        // What a plugin says when it is staged or started has more lines than one.
+        let text = failure.to_string();
+        let mut lines = text.lines().map(str::to_owned);
+        let detail = lines.next().unwrap_or_default();
+        let mut details: Vec<String> = lines.collect();
+        if let Some(detail) = &failure.detail {
+            details.extend(detail.to_string().lines().map(str::to_owned));
+        }
+        let error = Self::new(failure.code(), detail)
+            .with_details(details)
             .with_outcome(failure.outcome())
             .with_leader(failure.leader)
             .with_replayed(failure.replayed);
@@ -491,9 +515,25 @@ impl From<Failure> for ApiError {
             Why::HostEntry { message, .. } if !message.is_empty() => error.with_reply(message),
             Why::Imports { imports } => error.with_details(imports),
             Why::Throttled { wait, .. } => error.with_retry_after(wait),
+            Why::NotStarted { .. } => error.with_hint(
+                "if it needs more than a limit allows, `coracle fsm create --limit NAME=NUMBER` gives it more",
+            ),
             _ => error,
         }
     }
+}
+
+/// The command that gives an fsm more: what it needed, or twice of what it has, and at least the default.
+fn raise(fsm: &str, limit: &HitLimit) -> String {
+    let HitLimit {
+        name,
+        value,
+        needed,
+    } = limit;
+    let default = HitLimit::new(&Limits::default(), name, None).value;
+    let more = value.saturating_mul(2).max(needed.unwrap_or(0));
+    let more = more.max(default);
+    format!("give it more with `coracle fsm limits {fsm} {name}={more}`")
 }
 
 fn refused(reply: &[u8]) -> String {

@@ -1,12 +1,13 @@
 //! The node as its clients see it: commands and queries, fsms and plugins, leadership and settings.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_client::{
     Barrier, Check, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, DigestHex, Drained,
-    EventFilter, FsmInfo, FsmState, Leaders, Leadership, PluginInfo, QueryOptions, Removed,
-    SignPlugin, Skip, Skipped, Snapshotted, Spread, Status, Upgraded, Version,
+    EventFilter, FsmInfo, FsmState, Leaders, Leadership, LimitsSet, PluginInfo, QueryOptions,
+    Removed, SignPlugin, Skip, Skipped, Snapshotted, Spread, Staging, Status, Upgraded, Version,
 };
 use coracle_contract::{Digest, UnknownLimit};
 use coracle_driver::directory::{
@@ -45,7 +46,8 @@ impl Service for Calls {
                 caller,
                 body,
             };
-            match self.at_leader(call, deadline).await? {
+            let applied = self.at_leader(call, deadline).await;
+            match applied.map_err(|failure| failure.of(&fsm))? {
                 CallReply::Applied {
                     index,
                     reply,
@@ -73,7 +75,8 @@ impl Service for Calls {
         Box::pin(async move {
             let group = self.resolve(&fsm, deadline).await?.group;
             let query = self.for_fsm(group, query);
-            Ok(self.answer(group, query, options, deadline).await?)
+            let answer = self.answer(group, query, options, deadline).await;
+            answer.map_err(|failure| failure.of(&fsm))
         })
     }
 
@@ -174,8 +177,10 @@ impl Service for Calls {
             };
             // The other nodes would remove what the directory does not know.
             self.record(command, deadline).await?;
+            // If others upload much meanwhile, it may be forgotten again before all nodes have compiled it.
+            let info = self.known_plugin(&caller, &id)?;
             self.library.stage_everywhere(id, deadline).await?;
-            self.known_plugin(&caller, &id)
+            Ok(info)
         })
     }
 
@@ -201,6 +206,16 @@ impl Service for Calls {
         })
     }
 
+    fn staging(self: Arc<Self>, caller: Caller, digest: DigestHex) -> Future<Staging> {
+        Box::pin(async move {
+            let plugin = Digest(digest.0);
+            if self.known.directory().plugins.contains_key(&plugin) {
+                self.known_plugin(&caller, &plugin)?;
+            }
+            Ok(self.staging_everywhere(plugin).await)
+        })
+    }
+
     fn list_plugins(self: Arc<Self>, caller: Caller, deadline: Instant) -> Future<Vec<PluginInfo>> {
         Box::pin(async move {
             self.catch_up(deadline).await?;
@@ -210,6 +225,21 @@ impl Service for Calls {
             Ok(plugins
                 .map(|(id, plugin)| plugin_info(&directory, id, plugin))
                 .collect())
+        })
+    }
+
+    fn plugin_file(
+        self: Arc<Self>,
+        caller: Caller,
+        digest: DigestHex,
+        deadline: Instant,
+    ) -> Future<Bytes> {
+        Box::pin(async move {
+            let id = Digest(digest.0);
+            self.catch_up(deadline).await?;
+            self.known_plugin(&caller, &id)?;
+            let _held = self.library.uses.hold(Attachment::Plugin(id)).await;
+            Ok(self.library.plugin_file(id).await?)
         })
     }
 
@@ -285,12 +315,35 @@ impl Service for Calls {
             let group = self.resolve(&name, deadline).await?.group;
             let call = Call::Upgrade {
                 group: group.0,
-                name,
+                name: name.clone(),
                 plugin: Digest(plugin.0),
             };
-            let index = at(self.at_leader(call, deadline).await?)?;
+            let upgraded = self.at_leader(call, deadline).await;
+            let index = at(upgraded.map_err(|failure| failure.of(&name))?)?;
             self.wait_applied(group, index, deadline).await?;
             Ok(Upgraded { index })
+        })
+    }
+
+    fn set_limits(
+        self: Arc<Self>,
+        name: String,
+        limits: BTreeMap<String, u64>,
+        deadline: Instant,
+    ) -> Future<LimitsSet> {
+        Box::pin(async move {
+            let group = self.resolve(&name, deadline).await?.group;
+            let call = Call::SetLimits {
+                group: group.0,
+                name: name.clone(),
+                limits,
+            };
+            let set = self.at_leader(call, deadline).await;
+            let index = at(set.map_err(|failure| failure.of(&name))?)?;
+            if self.known.worker(group).is_some() {
+                self.wait_applied(group, index, deadline).await?;
+            }
+            Ok(LimitsSet { index })
         })
     }
 
@@ -311,7 +364,8 @@ impl Service for Calls {
     fn snapshot(self: Arc<Self>, name: String, deadline: Instant) -> Future<Snapshotted> {
         Box::pin(async move {
             let group = self.resolve(&name, deadline).await?.group.0;
-            let index = at(self.at_leader(Call::Checkpoint { group }, deadline).await?)?;
+            let taken = self.at_leader(Call::Checkpoint { group }, deadline).await;
+            let index = at(taken.map_err(|failure| failure.of(&name))?)?;
             Ok(Snapshotted { index })
         })
     }
@@ -433,11 +487,19 @@ impl Calls {
             None => FsmState::Starting,
         };
         let spec = worker.and_then(|status| status.spec);
+        let limits = match &spec {
+            Some(spec) => spec.limits,
+            None => self.known.directory().limits_of(fsm),
+        };
         FsmInfo {
             name: name.to_owned(),
             group: fsm.group.0,
             plugin: DigestHex(spec.map_or(fsm.plugin, |spec| spec.plugin).0),
             config: fsm.config.iter().cloned().collect(),
+            limits: limits
+                .by_name()
+                .map(|(name, value)| (name.to_owned(), value))
+                .collect(),
             state,
         }
     }

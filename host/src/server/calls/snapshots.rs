@@ -8,9 +8,9 @@ use coracle_client::{
 };
 use coracle_contract::Digest;
 use coracle_driver::fsm::SnapshotHeader;
-use coracle_driver::{SnapshotReader, SnapshotStore as _};
-use coracle_log::SnapshotInfo as FileInfo;
-use coracle_proto::{GroupId, LogId};
+use coracle_driver::{LogError, LogReader as _, SnapshotReader, SnapshotStore as _, recording};
+use coracle_log::{Reader, SnapshotInfo as FileInfo};
+use coracle_proto::{Entry, GroupId, Index, LogId};
 use tokio::time::Instant;
 
 use crate::api::{Caller, Future, OpenSnapshot, SnapshotService};
@@ -77,6 +77,51 @@ impl Calls {
     }
 }
 
+/// Bytes of entries that a client gets at once, unless a single one has more.
+const PAGE_BYTES: usize = 1 << 20;
+
+impl Calls {
+    async fn recorded(
+        self: &Arc<Self>,
+        fsm: &str,
+        from: Index,
+        deadline: Instant,
+    ) -> Result<Bytes, Failure> {
+        let group = self.resolve(fsm, deadline).await?.group;
+        let status = self.inbox.look(move |node| node.status(group)).await;
+        let commit = status.flatten().ok_or(Why::NotHosted)?.raft.commit;
+        let log = self.library.log.clone();
+        let page = blocking(move || page(&log, group, from, commit)).await;
+        let page = page.map_err(|reason| Failure::not_applied(Code::Internal, reason))?;
+        page.map(|entries| recording::encode(&entries).into())
+            .map_err(|first| {
+                let text = format!(
+                    "the log of {fsm} begins at entry {first} on this node: what came before is only in snapshots"
+                );
+                Failure::not_applied(Code::NotFound, text)
+            })
+    }
+}
+
+/// Entries `from..=through`, as far as they fit; or the index of the first that is still there.
+fn page(
+    log: &Reader,
+    group: GroupId,
+    from: Index,
+    through: Index,
+) -> Result<Result<Vec<Entry>, Index>, LogError> {
+    let first = || log.floor(group).map_or(0, |floor| floor.last.index + 1);
+    let from = if from == 0 { first() } else { from };
+    match log.entries(group, from, through, PAGE_BYTES) {
+        Err(LogError::Compacted { .. }) => match first() {
+            first if from < first => Ok(Err(first)),
+            // They are not there yet.
+            _ => Ok(Ok(Vec::new())),
+        },
+        read => read.map(Ok),
+    }
+}
+
 /// What a client is told of a file; nothing if this build cannot read its header.
 fn info(file: &FileInfo) -> Option<SnapshotInfo> {
     let header = SnapshotHeader::decode(&file.header).ok()?;
@@ -111,6 +156,10 @@ impl SnapshotService for Calls {
             let opened: Box<dyn OpenSnapshot> = Box::new(self.opened(&fsm, index, deadline).await?);
             Ok(opened)
         })
+    }
+
+    fn entries(self: Arc<Self>, fsm: String, from: u64, deadline: Instant) -> Future<Bytes> {
+        Box::pin(async move { Ok(self.recorded(&fsm, from, deadline).await?) })
     }
 
     fn add_to_image(
@@ -149,7 +198,8 @@ impl SnapshotService for Calls {
                 image: Digest(restore.image.0),
                 fresh: restore.fresh,
             };
-            let index = at(self.at_leader(call, deadline).await?)?;
+            let restored = self.at_leader(call, deadline).await;
+            let index = at(restored.map_err(|failure| failure.of(&fsm))?)?;
             self.wait_applied(group, index, deadline).await?;
             Ok(Restored { index })
         })

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use coracle_contract::{
-    Digest, Environment, Fault, Machine, MachineSpec, Machines, Reply, Sink, Source,
+    Digest, Environment, Fault, Limits, Machine, MachineSpec, Machines, Reply, Sink, Source,
 };
 use coracle_proto::Index;
 
@@ -85,6 +85,10 @@ impl Machine for FailingMachine {
         self.machine.snapshot(environment, sink)?;
         SAVED.set(Some((self.plugin, environment.index)));
         check(Place::AfterCheckpoint)
+    }
+
+    fn set_limits(&mut self, limits: &Limits) {
+        self.machine.set_limits(limits);
     }
 
     fn asks_caller(&self) -> bool {

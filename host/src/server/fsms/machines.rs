@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use coracle_contract::{
-    Digest, Environment, Fault, Machine, MachineSpec, Machines, Reply, Sink, Source,
+    Digest, Environment, Fault, Limits, Machine, MachineSpec, Machines, Reply, Sink, Source,
 };
 use coracle_runtime::{EPOCHS, Epoch, Instance, Plugin};
 
@@ -86,6 +86,10 @@ impl Machine for Measured {
         let took = began.elapsed().as_secs_f64();
         self.metrics.fsms.snapshot.observe(took);
         result
+    }
+
+    fn set_limits(&mut self, limits: &Limits) {
+        self.instance.set_limits(limits);
     }
 
     fn asks_caller(&self) -> bool {

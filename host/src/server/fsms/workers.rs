@@ -13,7 +13,7 @@ use coracle_proto::{GroupId, Index};
 use coracle_runtime::Share;
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::oneshot;
-use tracing::{error, trace};
+use tracing::{error, trace, warn};
 
 use crate::api::Message;
 use crate::server::Calls;
@@ -104,6 +104,9 @@ impl WorkerActor {
                 match &progress {
                     Progress::Halted(reason) => {
                         error!(%group, reason, "an fsm is halted on this node");
+                    }
+                    Progress::CheckpointFailed { tail } => {
+                        warn!(%group, tail, "an fsm could not be saved: `coracle snapshot take` says why");
                     }
                     Progress::Checkpointed(snapshot) => self.tell(Happening::SnapshotTaken {
                         index: snapshot.last.index,

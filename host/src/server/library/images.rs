@@ -13,7 +13,7 @@ use coracle_proto::NodeId;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::{IMAGE_TIMEOUT, Library, NotFetched, nobody_gave};
+use super::{Library, NotFetched, nobody_gave};
 use crate::server::calls::call::Call;
 use crate::server::calls::failure::{Failure, Why};
 use crate::server::library::bulk::Bulk;
@@ -74,7 +74,8 @@ impl Library {
     fn check_image(&self, length: u64) -> Result<(), Failure> {
         let directory = self.known.directory();
         // The ceiling may have been lowered since an fsm was created.
-        let limits = directory.fsms.values().map(|fsm| fsm.limits.snapshot_bytes);
+        let fsms = directory.fsms.values();
+        let limits = fsms.map(|fsm| directory.limits_of(fsm).snapshot_bytes);
         let state = limits.fold(self.max_snapshot_bytes, u64::max);
         let most = image_of(state);
         if length <= most {
@@ -153,7 +154,6 @@ impl Library {
             image,
             from: self.known.node.0,
         };
-        let deadline = deadline.min(Instant::now() + IMAGE_TIMEOUT);
         let asked = self.peers.ask_all(&all, &call, deadline, |_| false).await;
         let asked = asked.map_err(|(_, failure)| failure)?;
         for reason in asked.by_a_majority(&format!("the image {image}"))? {

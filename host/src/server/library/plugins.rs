@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use coracle_client::DigestHex;
+use coracle_client::{DigestHex, Stage};
 use coracle_contract::{Digest, Fault, MachineSpec};
 use coracle_driver::Disk;
 use coracle_runtime::{Engine, Plugin, StageError};
@@ -81,6 +81,8 @@ pub(crate) struct Plugins {
     uploading: Mutex<()>,
     needing: Mutex<()>,
     pauses: Pauses,
+    /// Of those that are being compiled, and since when.
+    stages: Mutex<BTreeMap<Digest, (Stage, Instant)>>,
     storing: Mutex<()>,
     metrics: Arc<Metrics>,
 }
@@ -104,6 +106,7 @@ impl Plugins {
             uploading: Mutex::default(),
             needing: Mutex::default(),
             pauses: Pauses::default(),
+            stages: Mutex::default(),
             storing: Mutex::default(),
             metrics,
         })
@@ -136,6 +139,20 @@ impl Plugins {
     /// Whether there is a file of its bytes, sound or not.
     pub(crate) fn is_stored(&self, digest: &Digest) -> bool {
         self.disk.open(&path(digest), false).is_ok()
+    }
+
+    /// How far this node is with a plugin, and for how many seconds it waits or compiles.
+    pub(crate) fn stage(&self, digest: &Digest) -> (Stage, u64) {
+        let stage = self.stages().get(digest).copied();
+        match stage {
+            Some((stage, since)) => (stage, since.elapsed().as_secs()),
+            None if self.is_stored(digest) => (Stage::Ready, 0),
+            None => (Stage::Missing, 0),
+        }
+    }
+
+    fn stages(&self) -> MutexGuard<'_, BTreeMap<Digest, (Stage, Instant)>> {
+        self.stages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Removes a plugin with its compiled code. Answers how many bytes it had; 0 if it was not here.
@@ -274,7 +291,23 @@ impl Plugins {
         epoch: u32,
         lane: &Mutex<()>,
     ) -> Result<Arc<Plugin>, PluginError> {
+        // Another upload of the same may be further.
+        let waiting = (Stage::Waiting, Instant::now());
+        self.stages().entry(digest).or_insert(waiting);
         let _turn = lane.lock().unwrap_or_else(PoisonError::into_inner);
+        let compiling = (Stage::Compiling, Instant::now());
+        self.stages().insert(digest, compiling);
+        let plugin = self.compile_now(digest, bytes, epoch);
+        self.stages().remove(&digest);
+        plugin
+    }
+
+    fn compile_now(
+        &self,
+        digest: Digest,
+        bytes: &[u8],
+        epoch: u32,
+    ) -> Result<Arc<Plugin>, PluginError> {
         if let Some(plugin) = self.compiled(&digest, epoch) {
             return Ok(plugin);
         }

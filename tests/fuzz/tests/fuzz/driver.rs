@@ -8,9 +8,11 @@ use coracle_driver::directory::{
 };
 use coracle_driver::fsm::{SnapshotHeader, fuzzing};
 use coracle_driver::payload::{self, Body};
+use coracle_driver::recording;
 use coracle_driver::task::{Command, HostEntry};
 use coracle_fuzz::{Tape, damaged, input, within};
-use coracle_proto::{GroupId, NodeId, ReplicaId};
+use coracle_proto::{Entry, EntryKind, GroupId, NodeId, ReplicaId};
+use sha2::{Digest as _, Sha256};
 
 const SLACK: usize = 16 << 10;
 
@@ -97,6 +99,34 @@ fn entry_payload() {
         };
         if let Some(again) = encoded_again(&decoded) {
             assert_eq!(payload::decode(&again), Ok(decoded), "it comes back");
+        }
+    });
+}
+
+#[test]
+fn recorded_entries() {
+    let entry = |index, payload: &[u8]| Entry {
+        term: 1,
+        index,
+        kind: EntryKind::Normal,
+        payload: Bytes::copy_from_slice(payload),
+    };
+    let all = (7..).zip(payloads());
+    let all: Vec<Entry> = all.map(|(index, it)| entry(index, &it)).collect();
+    let seeds = [&all[..0], &all[..1], &all].map(|entries| {
+        let mut recording = recording::encode(entries);
+        recording.truncate(recording.len() - 32);
+        recording
+    });
+    fuzz!(60_000, 256, |tape: &[u8]| {
+        // With the digest that fits, or nothing would get past it.
+        let mut recorded = input(&mut Tape::new(tape), &seeds);
+        let digest = Sha256::digest(&recorded);
+        recorded.extend_from_slice(&digest);
+        let recorded = Bytes::from(recorded);
+        let read = within(SLACK + 8 * recorded.len(), || recording::decode(&recorded));
+        if let Ok(entries) = read {
+            assert_eq!(recording::encode(&entries), recorded, "one encoding only");
         }
     });
 }

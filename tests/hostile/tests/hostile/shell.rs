@@ -164,10 +164,9 @@ fn told(output: &Output) -> (Option<String>, String) {
         (None, Some(2)) => "usage".to_owned(),
         (None, exit) => format!("exit {exit:?}"),
     };
-    (
-        Some(code),
-        error["message"].as_str().unwrap_or(&said).to_owned(),
-    )
+    let message = error["message"].as_str().unwrap_or(&said);
+    let hint = error["hint"].as_str().unwrap_or_default();
+    (Some(code), format!("{message}\n{hint}"))
 }
 
 /// Checks that it has nothing that a terminal takes for more than text.

@@ -156,7 +156,7 @@ fn a_damaged_plugin_is_named_and_fetched_again() {
     cluster.kill(3);
     let bytes = files(&cluster.data(3), "wasm").remove(0);
     damage(&bytes, 64);
-    std::fs::remove_dir_all(cluster.data(3).join("compiled")).unwrap();
+    std::fs::remove_dir_all(cluster.compiled()).unwrap();
 
     cluster.start_node(3);
 

@@ -29,7 +29,11 @@ fn variant(cluster: &Cluster, name: &str, number: u8, padding: usize) -> PathBuf
 
 /// The files in a folder of a node's data whose names contain this, and their bytes.
 fn files(cluster: &Cluster, node: u64, folder: &str, name: &str) -> (usize, u64) {
-    let entries = std::fs::read_dir(cluster.data(node).join(folder)).unwrap();
+    let entries = std::fs::read_dir(match folder {
+        "compiled" => cluster.compiled(),
+        folder => cluster.data(node).join(folder),
+    });
+    let entries = entries.unwrap();
     let named = entries.flatten().filter(|entry| {
         let file = entry.file_name();
         file.to_string_lossy().contains(name)

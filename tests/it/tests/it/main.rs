@@ -25,6 +25,7 @@ mod openapi;
 mod readme;
 mod reads;
 mod recover;
+mod replay;
 mod requests;
 mod shutdown;
 mod snapshots;

@@ -42,6 +42,8 @@ pub(super) struct Call {
     pub(super) body: Bytes,
     /// Whether sending it twice is the same as sending it once.
     pub(super) repeatable: bool,
+    /// Whether a node works at it for long, and another one would begin again: an attempt may take all the time.
+    pub(super) long: bool,
     /// Whether it only reads.
     pub(super) read_only: bool,
     pub(super) on_progress: Option<OnProgress>,
@@ -72,6 +74,7 @@ impl Call {
             limit,
             body: Bytes::new(),
             repeatable: false,
+            long: false,
             read_only: false,
             on_progress: None,
         }
@@ -209,7 +212,8 @@ impl Client {
         deadline: Instant,
     ) -> Result<Reply, Failed> {
         let remaining = deadline.saturating_duration_since(Instant::now());
-        let limit = if call.repeatable && self.inner.retries && self.inner.endpoints.len() > 1 {
+        let may_move = call.repeatable && !call.long && self.inner.retries;
+        let limit = if may_move && self.inner.endpoints.len() > 1 {
             remaining.min((call.limit / ATTEMPT_SHARE).max(MIN_ATTEMPT))
         } else {
             remaining

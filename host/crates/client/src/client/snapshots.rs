@@ -44,6 +44,32 @@ impl Client {
         Ok(self.send(&call).await?.body)
     }
 
+    /// Fetches committed entries of an fsm's log, recorded as `coracle log --save` keeps them: from this one on, or
+    /// from the first that the node still has if it is 0. As many as the node sends at once; none at the end.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]; `NotFound` if the node does not have that entry any more.
+    pub async fn entries(&self, fsm: &str, from: u64) -> Result<Bytes, ClientError> {
+        self.fetch(fsm_path(fsm, &format!("/log/{from}"))?).await
+    }
+
+    /// Fetches the component of a plugin.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn plugin_file(&self, plugin: DigestHex) -> Result<Bytes, ClientError> {
+        self.fetch(format!("/v1/plugins/{plugin}/file")).await
+    }
+
+    async fn fetch(&self, path: String) -> Result<Bytes, ClientError> {
+        let mut call = Call::new(Method::GET, path, self.inner.timeout);
+        call.repeatable = true;
+        call.read_only = true;
+        Ok(self.send(&call).await?.body)
+    }
+
     /// Uploads a part of a saved snapshot, called an image there.
     ///
     /// # Errors

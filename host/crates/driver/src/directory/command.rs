@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coracle_contract::Digest;
+use coracle_contract::{Digest, Limits};
 use coracle_proto::{GroupId, Index, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -145,6 +145,9 @@ pub enum DirectoryCommand {
     SignPlugin { plugin: Digest, signer: Signer },
     /// Goes on with the replacement of the cluster's authority.
     ReplaceAuthority(AuthorityStep),
+    /// Has an fsm's tenant answer for these limits: its group is about to get them, or has. Refused if that is more
+    /// than the tenant may have.
+    SetLimits { group: GroupId, limits: Limits },
 }
 
 impl DirectoryCommand {

@@ -31,6 +31,7 @@ pub struct Fsm {
     pub planned: Option<Digest>,
     /// The plugin's settings, sorted by key.
     pub config: Vec<(String, String)>,
+    /// Those it was created with; [`DirectoryState::limits_of`](super::DirectoryState::limits_of) says what it has now.
     pub limits: Limits,
     /// Its first voters.
     pub nodes: Vec<NodeId>,

@@ -19,6 +19,14 @@ fn plugin() -> Plugin {
     }
 }
 
+/// The defaults of the time in which the oldest file was written.
+fn limits() -> Limits {
+    Limits {
+        state_fuel_per_mib: 200_000_000,
+        ..Limits::default()
+    }
+}
+
 fn config() -> Vec<(String, String)> {
     vec![("size".into(), "9".into())]
 }
@@ -65,7 +73,7 @@ fn commands() -> Vec<DirectoryCommand> {
             name: "fsm".into(),
             plugin: PLUGIN,
             config: config(),
-            limits: Limits::default(),
+            limits: limits(),
             nodes: vec![NodeId(1), NODE],
         }),
         C::SetFsmPlugin {
@@ -165,6 +173,10 @@ fn commands() -> Vec<DirectoryCommand> {
             old: "old".into(),
             new: "new".into(),
         }),
+        C::SetLimits {
+            group,
+            limits: limits(),
+        },
     ]
 }
 
@@ -292,7 +304,7 @@ fn state() -> DirectoryState {
         created: Digest([8; 32]),
         planned: Some(PLUGIN),
         config: config(),
-        limits: Limits::default(),
+        limits: limits(),
         nodes: vec![NodeId(1), NODE],
         retiring: false,
         placement: Placement::Nodes(vec![NODE]),
@@ -328,6 +340,7 @@ fn state() -> DirectoryState {
             trusted: vec!["old".into(), "new".into()],
             newest_signs: true,
         },
+        limits: BTreeMap::from([(GroupId(9), limits())]),
     }
 }
 
@@ -355,7 +368,7 @@ fn every_refusal_has_its_golden_bytes() {
 fn the_state_has_its_golden_bytes() {
     let states = [("empty", DirectoryState::default()), ("full", state())];
     check(
-        "golden/directory-state.v3.hex",
+        "golden/directory-state.v4.hex",
         &states,
         DirectoryState::encode,
         |bytes| DirectoryState::decode(bytes).expect("a state"),
@@ -363,9 +376,22 @@ fn the_state_has_its_golden_bytes() {
 }
 
 #[test]
+fn a_state_from_before_limits_could_be_changed_is_read() {
+    let without = DirectoryState {
+        limits: BTreeMap::new(),
+        ..state()
+    };
+    let states = [("empty", DirectoryState::default()), ("full", without)];
+    read("golden/directory-state.v3.hex", &states, |bytes| {
+        DirectoryState::decode(bytes).expect("a state")
+    });
+}
+
+#[test]
 fn a_state_from_before_an_authority_could_be_replaced_is_read() {
     let without = DirectoryState {
         authorities: Authorities::default(),
+        limits: BTreeMap::new(),
         ..state()
     };
     let states = [("empty", DirectoryState::default()), ("full", without)];
@@ -384,6 +410,7 @@ fn a_state_from_before_there_were_access_tokens_is_read() {
         signatures: BTreeMap::new(),
         trail: Trail::default(),
         authorities: Authorities::default(),
+        limits: BTreeMap::new(),
         ..state()
     };
     let states = [("empty", DirectoryState::default()), ("full", without)];

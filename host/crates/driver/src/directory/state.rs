@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coracle_contract::Digest;
+use coracle_contract::{Digest, Limits};
 use coracle_proto::{GroupId, Index, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -19,8 +19,8 @@ use super::signatures::Signer;
 use super::tenant::{DEFAULT_TENANT, Quotas, tenant_of};
 
 /// Version of the encoding of the state. Version 1 ends before [`DirectoryState::access`], version 2 before
-/// [`DirectoryState::authorities`].
-const VERSION: u8 = 3;
+/// [`DirectoryState::authorities`], version 3 before [`DirectoryState::limits`].
+const VERSION: u8 = 4;
 
 /// Characters in the name of an fsm, without its tenant's.
 pub const MAX_NAME: usize = 63;
@@ -52,6 +52,8 @@ pub struct DirectoryState {
     pub trail: Trail,
     /// Whose certificates the nodes trust.
     pub authorities: Authorities,
+    /// The limits of fsms that have others than they were created with.
+    pub(super) limits: BTreeMap<GroupId, Limits>,
 }
 
 impl DirectoryState {
@@ -63,6 +65,11 @@ impl DirectoryState {
     pub fn fsm_of(&self, group: GroupId) -> Option<(&str, &Fsm)> {
         let found = self.fsms.iter().find(|(_, fsm)| fsm.group == group);
         found.map(|(name, fsm)| (name.as_str(), fsm))
+    }
+
+    /// What an fsm may use now.
+    pub fn limits_of(&self, fsm: &Fsm) -> Limits {
+        self.limits.get(&fsm.group).copied().unwrap_or(fsm.limits)
     }
 
     /// Its bytes.
@@ -77,8 +84,12 @@ impl DirectoryState {
             Some((&VERSION, rest)) => postcard::from_bytes(rest).map_err(malformed),
             Some((&version @ 1..VERSION, rest)) => {
                 // An empty map is one zero; an empty trail is two, and so are no authorities.
-                let missing = if version == 1 { 9 } else { 2 };
-                let whole = [rest, &[0; 9][..missing]].concat();
+                let missing = match version {
+                    1 => 10,
+                    2 => 3,
+                    _ => 1,
+                };
+                let whole = [rest, &[0; 10][..missing]].concat();
                 postcard::from_bytes(&whole).map_err(malformed)
             }
             Some((version, _)) => Err(format!(
@@ -164,6 +175,7 @@ impl DirectoryState {
             C::ReportMembers { group, members } => self.report_members(group, members),
             C::PlaceFsm { name, placement } => self.place(name, placement),
             C::PlanUpgrade { group, plugin } => self.plan_upgrade(group, plugin),
+            C::SetLimits { group, limits } => self.set_limits(group, limits),
             C::FoundAccess { token } => self.found_access(token),
             C::CreateAccess { digest, by, token } => self.create_access(time, (digest, by), token),
             C::RevokeAccess { digest } => self.revoke_access(digest),
@@ -347,6 +359,7 @@ impl DirectoryState {
         match found.map(|(name, fsm)| (name.clone(), fsm.retiring)) {
             Some((name, true)) => {
                 self.fsms.remove(&name);
+                self.limits.remove(&group);
                 self.forget_plugins();
                 Ok(Vec::new())
             }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use coracle_contract::{Digest, Limits};
+use coracle_proto::GroupId;
 use serde::{Deserialize, Serialize};
 
 use super::access::Scope;
@@ -138,7 +139,7 @@ impl DirectoryState {
     pub fn usage(&self, tenant: &str) -> Quotas {
         let mut used = Quotas::from([(Quota::Plugins, self.plugins_of(tenant).count() as u64)]);
         for name in self.fsms_of(tenant) {
-            for (quota, more) in needs(&self.fsms[name].limits) {
+            for (quota, more) in needs(&self.limits_of(&self.fsms[name])) {
                 let used = used.entry(quota).or_default();
                 *used = used.saturating_add(more);
             }
@@ -149,17 +150,34 @@ impl DirectoryState {
     /// Whether the fsm's tenant exists and has room for it.
     pub fn check_room(&self, new: &NewFsm) -> Result<(), Refusal> {
         let tenant = tenant_of(&new.name);
-        let Some(quotas) = self.tenants.get(tenant) else {
-            return match tenant {
-                DEFAULT_TENANT => Ok(()),
-                name => Err(Refusal::UnknownTenant { name: name.into() }),
-            };
-        };
-        if quotas.is_empty() {
-            return Ok(());
+        if !self.tenants.contains_key(tenant) && tenant != DEFAULT_TENANT {
+            let name = tenant.to_owned();
+            return Err(Refusal::UnknownTenant { name });
         }
+        self.check_quotas(tenant, needs(&new.limits))
+    }
+
+    /// Notes other limits of a group, which its tenant must have room for.
+    pub(super) fn set_limits(&mut self, group: GroupId, limits: Limits) -> CommandResult {
+        let unknown = Refusal::UnknownGroup { group: group.0 };
+        let (name, fsm) = self.fsm_of(group).ok_or(unknown)?;
+        let mut more = needs(&limits);
+        for ((_, more), (_, had)) in more.iter_mut().zip(needs(&self.limits_of(fsm))) {
+            *more = more.saturating_sub(had);
+        }
+        self.check_quotas(tenant_of(name), more)?;
+        self.limits.insert(group, limits);
+        Ok(Vec::new())
+    }
+
+    /// Whether a tenant may have so much more.
+    fn check_quotas(&self, tenant: &str, more: [(Quota, u64); 3]) -> Result<(), Refusal> {
+        let Some(quotas) = self.tenants.get(tenant).filter(|it| !it.is_empty()) else {
+            return Ok(());
+        };
         let used = self.usage(tenant);
-        for (quota, more) in needs(&new.limits) {
+        // Who has more than he may since his quotas were lowered keeps it.
+        for (quota, more) in more.into_iter().filter(|(_, more)| *more > 0) {
             let used = used.get(&quota).copied().unwrap_or_default();
             check_quota(tenant, quotas, quota, (used, more))?;
         }
@@ -263,6 +281,34 @@ mod tests {
             state.apply(11, 0, tenant("shop", &[])).expect("is changed");
             state.apply(12, 0, create("shop/c")).expect("there is room");
         }
+    }
+
+    #[test]
+    fn limits_are_raised_within_the_quotas_and_make_room_when_they_are_lowered() {
+        let limits = Limits::default();
+        let memory = limits.memory_bytes;
+        let mut state = after([
+            register(PLUGIN),
+            tenant("shop", &[(Quota::MemoryBytes, 3 * memory)]),
+            create("shop/a"),
+            create("shop/b"),
+        ]);
+        let set = |name: &str, memory_bytes| C::SetLimits {
+            group: GroupId(if name == "shop/a" { 3 } else { 4 }),
+            limits: Limits {
+                memory_bytes,
+                ..limits
+            },
+        };
+        state.apply(9, 0, set("shop/a", 2 * memory)).expect("fits");
+        let refused = state.apply(10, 0, set("shop/b", 2 * memory));
+        assert!(matches!(refused, Err(Refusal::OverQuota { .. })));
+        assert_eq!(state.usage("shop")[&Quota::MemoryBytes], 3 * memory);
+        state.apply(11, 0, set("shop/a", memory)).expect("is less");
+        state.apply(12, 0, set("shop/b", 2 * memory)).expect("fits");
+        state.apply(13, 0, create("shop/a")).expect("it is there");
+        let back = DirectoryState::decode(&state.encode());
+        assert_eq!(back, Ok(state));
     }
 
     #[test]

@@ -193,7 +193,7 @@ pub(super) fn outcome_of(failure: &GuestFailure) -> Outcome {
 
 fn describe(failure: &GuestFailure) -> String {
     match failure.class {
-        Some(class) => format!("{} failed: {class}", failure.step),
+        Some(class) => format!("{} failed: {class}\n{}", failure.step, failure.detail),
         None => format!("{} refused: {}", failure.step, failure.detail),
     }
 }

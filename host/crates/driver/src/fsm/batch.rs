@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_contract::{Digest, Environment, FailureClass, Limits};
+use coracle_contract::{Digest, Environment, Explanation, FailureClass, Limits};
 use coracle_proto::LogId;
 
 use super::checkpoint::SKIPPED;
@@ -164,7 +164,11 @@ impl Worker {
             live.machine.set_caller(batch.caller(ordinal));
         }
         let outcomes = self.call(environment, &frame, 1)?;
-        Ok(outcomes.map(|mut one| one.pop().expect("invariant: the count was checked")))
+        let outcome = outcomes.map(|mut one| one.pop().expect("invariant: the count was checked"));
+        Ok(outcome.map_err(|(class, detail)| {
+            self.explained.insert(ordinal, detail);
+            class
+        }))
     }
 
     fn call_one_by_one(
@@ -226,7 +230,7 @@ impl Worker {
         environment: &Environment,
         frame: &[u8],
         commands: usize,
-    ) -> Result<Result<Vec<Outcome>, FailureClass>, Stop> {
+    ) -> Result<Result<Vec<Outcome>, (FailureClass, Explanation)>, Stop> {
         let Some(instance) = &mut self.live else {
             return Err(Stop::Host("no instance to call".into()));
         };
@@ -234,12 +238,19 @@ impl Worker {
             Ok(replies) if replies.len() == commands => {
                 return Ok(Ok(replies.into_iter().map(Outcome::from).collect()));
             }
-            Ok(_) => FailureClass::BadResult,
+            Ok(replies) => {
+                let detail = format!("{} replies to {commands} commands", replies.len());
+                (FailureClass::BadResult, (&*detail).into())
+            }
             Err(fault) => match Trouble::of(Step::Apply, fault) {
                 Trouble::Stop(stop) => return Err(stop),
-                Trouble::Guest(failure) => failure.class.ok_or_else(|| {
-                    Stop::Host(format!("apply: unclassified error: {}", failure.detail))
-                })?,
+                Trouble::Guest(failure) => match failure.class {
+                    Some(class) => (class, failure.detail),
+                    None => {
+                        let detail = failure.detail;
+                        return Err(Stop::Host(format!("apply: unclassified error: {detail}")));
+                    }
+                },
             },
         };
         self.live = None;

@@ -63,12 +63,13 @@ impl Worker {
             Err(Trouble::Guest(failure)) => failure,
         };
         // Without a checkpoint the new plugin would begin from nothing, and state that was
-        // acknowledged would be gone wherever it reads an old command in another way.
-        let checkpointed = self
+        // acknowledged would be gone wherever it reads an old command in another way. New limits are
+        // good for nothing if not for a checkpoint.
+        let may_repeat = self
             .origin
             .as_ref()
-            .is_some_and(|old| old.snapshot.is_some());
-        if failure.step != Step::Snapshot || !checkpointed {
+            .is_some_and(|old| old.snapshot.is_some() && old.spec.limits == spec.limits);
+        if failure.step != Step::Snapshot || !may_repeat {
             return Ok(self.keep_old(&failure, fuel));
         }
         match self.activate_by_tail(environment, spec) {
@@ -78,7 +79,7 @@ impl Worker {
         }
     }
 
-    fn try_checkpoint(
+    pub(super) fn try_checkpoint(
         &mut self,
         entry: &Entry,
         environment: &Environment,
@@ -156,7 +157,11 @@ impl Worker {
             .create(self.group, entry.id(), &header.encode())
             .map_err(stop)?;
         write_sessions(writer.as_mut(), &self.sessions)?;
-        let mut sink = StateSink::new(writer.as_mut(), origin.spec.limits.snapshot_bytes);
+        if origin.spec.epoch == spec.epoch {
+            // Those that are to come may be what it takes to save it.
+            instance.machine.set_limits(&spec.limits);
+        }
+        let mut sink = StateSink::new(writer.as_mut(), spec.limits.snapshot_bytes);
         let saved = instance.machine.snapshot(environment, &mut sink);
         let taken = sink.taken(saved);
         let finished = taken.and_then(|()| writer.finish().map_err(stop));
@@ -203,7 +208,16 @@ impl Worker {
     pub(super) fn keep_old(&mut self, failure: &GuestFailure, fuel: u64) -> Concluded {
         self.live = None;
         self.attempted(fuel);
+        self.explain(failure);
         (Verdict::Applied(outcome_of(failure)), None)
+    }
+
+    /// Whoever waits for the host entry that is being applied gets to know more than its outcome. What the guest
+    /// refuses, that says itself.
+    pub(super) fn explain(&mut self, failure: &GuestFailure) {
+        if failure.class.is_some() {
+            self.explained.insert(0, failure.detail.clone());
+        }
     }
 
     pub(super) fn fuel(&self) -> u64 {

@@ -2,7 +2,9 @@
 
 use std::io;
 
-use coracle_contract::{Digest, Environment, FailureClass, Fault, Machine, MachineSpec, printable};
+use coracle_contract::{
+    Digest, Environment, Explanation, FailureClass, Fault, Machine, MachineSpec, printable,
+};
 use coracle_proto::{Entry, EntryKind, GroupId, Index};
 
 use super::options::{MAX_MESSAGE_BYTES, READ_BYTES, WorkerContext};
@@ -57,7 +59,7 @@ pub(super) struct GuestFailure {
     /// The guest's own error.
     pub(super) message: Vec<u8>,
     /// For people.
-    pub(super) detail: String,
+    pub(super) detail: Explanation,
 }
 
 /// Why this replica cannot go on now.
@@ -90,7 +92,7 @@ impl Trouble {
                 Self::Guest(GuestFailure {
                     step,
                     class: None,
-                    detail: printable(&String::from_utf8_lossy(&message)).into_owned(),
+                    detail: (&*printable(&String::from_utf8_lossy(&message))).into(),
                     message,
                 })
             }

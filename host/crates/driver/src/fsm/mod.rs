@@ -21,6 +21,7 @@ mod restore;
 mod sessions;
 mod shared;
 mod skip;
+mod solo;
 mod state_file;
 mod totals;
 mod verdict;
@@ -35,6 +36,7 @@ pub use options::{
 };
 pub use reader::{QueryError, Reader, ReaderStatus};
 pub use shared::Published;
+pub use solo::{Applied, Solo, SoloError};
 pub use totals::Totals;
 pub use worker::{Worker, WorkerState, WorkerStatus};
 

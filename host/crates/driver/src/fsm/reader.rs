@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use coracle_contract::{Environment, FailureClass, Fault, Reply};
+use coracle_contract::{Environment, Explanation, FailureClass, Fault, HitLimit, Reply};
 use coracle_proto::{GroupId, Index, Instant};
 
 use super::history::{Instance, Origin, Stop, Trouble};
@@ -64,8 +64,8 @@ pub enum QueryError {
     Failed {
         /// How.
         class: FailureClass,
-        /// What the engine said; for the log of this node.
-        detail: String,
+        /// For whoever wrote the machine.
+        detail: Explanation,
     },
     /// A fault of this node halted the fsm here.
     #[error("halted on this node: {reason}")]
@@ -140,7 +140,12 @@ impl Reader {
         let reply = match twin.instance.machine.query(&environment, request) {
             Ok(reply) => reply,
             Err(Fault::Refused(bytes)) => Reply::Refused(bytes.into()),
-            Err(Fault::Failed { class, detail }) => {
+            Err(Fault::Failed { class, mut detail }) => {
+                if let Some(limit) = &mut detail.limit {
+                    // The twin's own may be wider.
+                    let limits = &twin.origin.spec.limits;
+                    *limit = HitLimit::new(limits, &limit.name, limit.needed);
+                }
                 self.lost = true;
                 self.status.failed_queries += 1;
                 self.status.fuel += twin.origin.spec.limits.query_fuel;
@@ -272,7 +277,10 @@ fn available(target: &Target) -> Result<&Origin, QueryError> {
         .as_ref()
         .ok_or_else(|| QueryError::Unavailable {
             reason: match &target.state {
-                WorkerState::Failed { reason } => format!("it never started: {reason}"),
+                WorkerState::Failed { reason } => {
+                    let reason = reason.lines().next().unwrap_or_default();
+                    format!("it never started: {reason}")
+                }
                 WorkerState::Retired => "the fsm is retired".into(),
                 WorkerState::WaitingForPlugin { plugin } => format!("plugin {plugin} is not here"),
                 WorkerState::WaitingForSnapshot { reason, .. }

@@ -154,6 +154,6 @@ fn unreadable(reason: String) -> GuestFailure {
         step: Step::Restore,
         class: Some(FailureClass::BadResult),
         message: Vec::new(),
-        detail: reason,
+        detail: (&*reason).into(),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use coracle_contract::Explanation;
 use coracle_proto::{Index, LogId};
 
 use crate::task::{Answer, NotApplied, Outcome};
@@ -35,7 +36,7 @@ impl Verdict {
     }
 
     /// The client's answer, for an entry at `position`.
-    pub(super) fn answer(&self, position: LogId) -> Answer {
+    pub(super) fn answer(&self, position: LogId, detail: Option<&Explanation>) -> Answer {
         let unavailable = |reason: &str| {
             Answer::NotApplied(NotApplied::Unavailable {
                 reason: reason.into(),
@@ -46,11 +47,13 @@ impl Verdict {
                 position,
                 outcome: outcome.clone(),
                 replayed: false,
+                detail: detail.cloned().map(Box::new),
             },
             Self::Replayed { position, outcome } => Answer::Applied {
                 position: *position,
                 outcome: outcome.clone(),
                 replayed: true,
+                detail: None,
             },
             Self::KeyReused => Answer::NotApplied(NotApplied::KeyReused),
             Self::TooLarge { bytes, limit } => Answer::NotApplied(NotApplied::TooLarge {
@@ -74,6 +77,10 @@ pub(super) fn outcome_len(outcome: &Outcome) -> usize {
         Outcome::Failed(_) | Outcome::Done | Outcome::Skipped => 0,
     }
 }
+
+/// What there is to say of the commands of one entry that failed, by their place in it. It is for those who wait for
+/// the entry on this node, and never part of a verdict.
+pub(super) type Explained = BTreeMap<usize, Explanation>;
 
 /// What a rebuild does differently from "one call with the whole frame" at one entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

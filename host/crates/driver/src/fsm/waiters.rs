@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use coracle_contract::Explanation;
 use coracle_proto::{Index, LogId, Term};
 
 use super::options::{MAX_WAITING, RECENT_BYTES, RECENT_ENTRIES};
-use super::verdict::Verdict;
+use super::verdict::{Explained, Verdict};
 use crate::task::{Answer, Doubt, NotApplied, Report, WaiterId};
 
 /// Waiters of one group.
@@ -23,6 +24,7 @@ pub(super) struct Waiters {
 struct Recent {
     position: LogId,
     verdicts: Vec<Verdict>,
+    explained: Explained,
     bytes: usize,
 }
 
@@ -54,7 +56,7 @@ impl Waiters {
         match found {
             Some(recent) => settle(
                 recent.position,
-                &recent.verdicts,
+                (&recent.verdicts, &recent.explained),
                 position.term,
                 waiters,
                 reports,
@@ -67,7 +69,7 @@ impl Waiters {
     pub(super) fn applied(
         &mut self,
         position: LogId,
-        verdicts: Vec<Verdict>,
+        (verdicts, explained): (Vec<Verdict>, Explained),
         reports: &mut Vec<Report>,
     ) {
         let mut asked = false;
@@ -77,10 +79,11 @@ impl Waiters {
                 break;
             }
             asked |= (index, term) == (position.index, position.term);
-            settle(position, &verdicts, term, first.remove(), reports);
+            let became = (&verdicts[..], &explained);
+            settle(position, became, term, first.remove(), reports);
         }
         if !asked {
-            self.keep(position, verdicts);
+            self.keep(position, verdicts, explained);
         }
     }
 
@@ -144,12 +147,14 @@ impl Waiters {
         self.waiting_reads = 0;
     }
 
-    fn keep(&mut self, position: LogId, verdicts: Vec<Verdict>) {
-        let bytes = verdicts.iter().map(Verdict::len).sum();
+    fn keep(&mut self, position: LogId, verdicts: Vec<Verdict>, explained: Explained) {
+        let said: usize = explained.values().map(Explanation::len).sum();
+        let bytes = verdicts.iter().map(Verdict::len).sum::<usize>() + said;
         self.recent_bytes += bytes;
         self.recent.push_back(Recent {
             position,
             verdicts,
+            explained,
             bytes,
         });
         while self.recent.len() > RECENT_ENTRIES || self.recent_bytes > RECENT_BYTES {
@@ -185,7 +190,7 @@ pub(super) fn unknown(waiters: Vec<Option<WaiterId>>, reason: Doubt, reports: &m
 /// Ends the waiters of `term` at an applied position.
 fn settle(
     position: LogId,
-    verdicts: &[Verdict],
+    (verdicts, explained): (&[Verdict], &Explained),
     term: Term,
     waiters: Vec<Option<WaiterId>>,
     reports: &mut Vec<Report>,
@@ -194,7 +199,7 @@ fn settle(
         let Some(waiter) = waiter else { continue };
         let answer = match verdicts.get(ordinal) {
             _ if term != position.term => Answer::NotApplied(NotApplied::Overwritten),
-            Some(verdict) => verdict.answer(position),
+            Some(verdict) => verdict.answer(position, explained.get(&ordinal)),
             None => Answer::Unknown {
                 reason: Doubt::NoOutcome,
             },

@@ -15,7 +15,7 @@ use super::shared::{Published, Shared};
 use super::skip::{Ahead, can_be_skipped};
 use super::state_file::{StateSource, read_header};
 use super::totals::Totals;
-use super::verdict::{Detours, Verdict};
+use super::verdict::{Detours, Explained, Verdict};
 use super::waiters::{Waiters, halted_here, refuse_read, unknown};
 use crate::task::{Doubt, Outcome, Progress, Report, Task};
 use crate::{Floor, SnapshotRef};
@@ -61,6 +61,8 @@ pub struct Worker {
     /// It stood still after its last run, and the group's consensus goes by that.
     stood_still: bool,
     pub(super) waiters: Waiters,
+    /// Of the entry that is being applied.
+    pub(super) explained: Explained,
     pub(super) reports: VecDeque<Report>,
     pub(super) shared: Arc<Mutex<Shared>>,
 }
@@ -111,7 +113,7 @@ pub enum WorkerState {
     Running,
     /// The state machine never started.
     Failed {
-        /// What `init` said.
+        /// What `init` said: a line, and more for whoever wrote it.
         reason: String,
     },
     /// A fault of this node stopped it.
@@ -210,6 +212,7 @@ impl Worker {
             waiting: None,
             stood_still: false,
             waiters: Waiters::default(),
+            explained: Explained::new(),
             reports: VecDeque::new(),
             shared: Arc::default(),
         };
@@ -459,24 +462,25 @@ impl Worker {
 
     /// Brings the live instance back to `applied` if there should be one and is none.
     pub(super) fn ensure_live(&mut self) -> Result<(), Stop> {
+        let revived = self.revive();
+        revived.map_err(|trouble| trouble.unexpected(self.applied))
+    }
+
+    /// The same where the guest may fail, because it has not done this before.
+    pub(super) fn revive(&mut self) -> Result<(), Trouble> {
         let Some(origin) = self.origin.as_ref().filter(|_| self.live.is_none()) else {
             return Ok(());
         };
-        let unexpected = |trouble: Trouble| trouble.unexpected(self.applied);
         if let (Some(_), Some(snapshot)) = (self.unlinked, &origin.snapshot)
             && !self.context.machines.has(&origin.spec.plugin)
         {
             // The chain is to be right while the replica waits for its plugin.
             let digest = StateSource::open(&self.context, self.group, snapshot)?.finish()?;
             self.link(&digest);
-            return self.ensure_live();
+            return self.revive();
         }
-        let (mut instance, digest) = origin
-            .start(&self.context, self.group, false)
-            .map_err(unexpected)?;
-        instance
-            .replay(&self.context, self.group, self.applied, &self.detours)
-            .map_err(unexpected)?;
+        let (mut instance, digest) = origin.start(&self.context, self.group, false)?;
+        instance.replay(&self.context, self.group, self.applied, &self.detours)?;
         self.go_live(instance);
         if let Some(digest) = digest {
             self.link(&digest);
@@ -585,7 +589,8 @@ impl Worker {
     /// Tells whoever waits what became of an entry.
     pub(super) fn answer(&mut self, position: LogId, verdicts: Vec<Verdict>) {
         let mut reports = Vec::new();
-        self.waiters.applied(position, verdicts, &mut reports);
+        let became = (verdicts, std::mem::take(&mut self.explained));
+        self.waiters.applied(position, became, &mut reports);
         self.reports.extend(reports);
     }
 }

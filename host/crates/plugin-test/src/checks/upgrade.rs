@@ -46,7 +46,14 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
         };
         tried += 1;
         let rest = place..history.events.len();
-        if let Some(difference) = history.compare(&mut upgraded, rest)? {
+        let compared = match history.compare(&mut upgraded, rest) {
+            Ok(compared) => compared,
+            Err(fault) => {
+                let detail = format!("{since} {}", of_guest(fault)?);
+                return Ok(flawed(None, None, detail));
+            }
+        };
+        if let Some(difference) = compared {
             let expected = &history.answers[difference.place];
             let (first, second) = both(expected, &difference.found);
             let values = Values {

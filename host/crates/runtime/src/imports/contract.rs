@@ -1,10 +1,11 @@
 //! `coracle:fsm/{environment,caller,log,state}@0.1.0`.
 
-use coracle_contract::{FailureClass, printable};
+use coracle_contract::FailureClass;
 use wasmtime::Result;
 use wasmtime::component::{Linker, Resource, ResourceType, WasmList};
 
 use crate::fault::GuestError;
+use crate::output::Output;
 use crate::store::{Context, Data, charge};
 
 /// Most bytes that one `random` gives.
@@ -83,31 +84,24 @@ fn log(linker: &mut Linker<Data>) -> Result<()> {
         "write",
         |mut store: Context<'_>, (level, message): (u8, WasmList<u8>)| {
             charge(&mut store, message.len() as u64)?;
-            write_log(&mut store, level, &message);
+            write_log(&mut store, &message, |output, text| {
+                output.write_message(level, text);
+            });
             Ok(())
         },
     )
 }
 
-/// Passes on what fits into the call's limit. Nothing comes back to the guest.
-pub(super) fn write_log(store: &mut Context<'_>, level: u8, message: &WasmList<u8>) {
-    let left = store.data().log_left;
-    let kept = left.min(message.len() as u64);
-    store.data_mut().log_left = left - kept;
-    // Making text of it takes time, for which the guest has not paid.
-    if kept == 0 || !store.data().chatter.admits(kept) {
-        return;
-    }
-    let text = String::from_utf8_lossy(&message.as_le_slice(&*store)[..kept as usize]);
-    let text = printable(text.trim_end_matches('\n'));
-    if !text.is_empty() {
-        match level {
-            0 => tracing::trace!(target: "coracle::guest", "{text}"),
-            1 => tracing::debug!(target: "coracle::guest", "{text}"),
-            2 => tracing::info!(target: "coracle::guest", "{text}"),
-            3 => tracing::warn!(target: "coracle::guest", "{text}"),
-            _ => tracing::error!(target: "coracle::guest", "{text}"),
-        }
+/// Passes text on. Nothing comes back to the guest.
+pub(super) fn write_log(
+    store: &mut Context<'_>,
+    text: &WasmList<u8>,
+    write: impl FnOnce(&mut Output, &[u8]),
+) {
+    // Taken out while the guest's memory is borrowed.
+    if let Some(mut output) = store.data_mut().output.take() {
+        write(&mut output, text.as_le_slice(&*store));
+        store.data_mut().output = Some(output);
     }
 }
 
@@ -127,12 +121,12 @@ fn state(linker: &mut Linker<Data>) -> Result<()> {
             let Some(mut sink) = store.data_mut().sink.take() else {
                 return Err(GuestError::trap("sink used after its call").into());
             };
-            let fits = sink.write(chunk.as_le_slice(&store));
+            let (limit, fits) = (sink.limit, sink.write(chunk.as_le_slice(&store)));
             store.data_mut().sink = Some(sink);
             if fits? {
                 Ok(())
             } else {
-                Err(too_large().into())
+                Err(too_large(limit).into())
             }
         },
     )?;
@@ -150,8 +144,8 @@ fn state(linker: &mut Linker<Data>) -> Result<()> {
     )
 }
 
-fn too_large() -> GuestError {
-    let reason = "the snapshot is larger than its limit".into();
+fn too_large(limit: u64) -> GuestError {
+    let reason = format!("the snapshot has more than {limit} bytes");
     GuestError {
         class: FailureClass::BadResult,
         reason,
@@ -161,7 +155,7 @@ fn too_large() -> GuestError {
 /// How large the state will become is not known when `restore` begins, so its fuel comes with the
 /// bytes.
 fn grant_for(store: &mut Context<'_>, bytes: u64) -> Result<()> {
-    let per_mib = u128::from(store.data().state_fuel_per_mib);
+    let per_mib = u128::from(store.data().limits.state_fuel_per_mib);
     let granted = u64::try_from((per_mib * u128::from(bytes)) >> 20).unwrap_or(u64::MAX);
     let fuel = store.get_fuel()?.saturating_add(granted);
     store.set_fuel(fuel)

@@ -215,7 +215,7 @@ fn output(streams: &mut LinkerInstance<'_, Data>) -> Result<()> {
             |mut store: Context<'_>, (stream, bytes): (Resource<OutputStream>, WasmList<u8>)| {
                 charge(&mut store, bytes.len() as u64)?;
                 let level = if stream.rep() == STDERR { 3 } else { 2 };
-                write_log(&mut store, level, &bytes);
+                write_log(&mut store, &bytes, |output, text| output.write(level, text));
                 Ok((Ok::<(), StreamError>(()),))
             },
         )?;

@@ -1,3 +1,6 @@
+use coracle_contract::Explanation;
+use coracle_hostile::with;
+
 use super::*;
 
 fn failure(command: &[u8]) -> FailureClass {
@@ -119,6 +122,83 @@ fn initial_memory_beyond_the_limit_is_a_failure_of_memory() {
         on_guest_stack(move || class(start_limited("", &limits, None))),
         FailureClass::Memory
     );
+}
+
+/// What there is to say of the command `r` of this machine.
+fn explained(text: &str, limits: Limits) -> Explanation {
+    let bytes = component(text);
+    on_guest_stack(move || {
+        let plugin = engine().stage(&bytes).unwrap();
+        let spec = MachineSpec {
+            limits,
+            ..spec(NEWEST)
+        };
+        let mut instance = plugin.start(&spec, &ENVIRONMENT, None, false).unwrap();
+        match instance.apply(&ENVIRONMENT, &frame(&[b"r"])) {
+            Err(Fault::Failed { detail, .. }) => detail,
+            other => panic!("no failure of the guest: {other:?}"),
+        }
+    })
+}
+
+#[test]
+fn a_trap_says_what_the_guest_wrote_and_where_it_was() {
+    let write = "(call $write_log (i32.const 3) (i32.const 200) (i32.const 7))";
+    let functions = format!(
+        "(func $_ZN2kv6divide17h0123456789abcdefE (result i32) (i32.div_u (i32.const 1) (i32.const 0)))
+        (func $outer (result i32) {write} (call $_ZN2kv6divide17h0123456789abcdefE))"
+    );
+    let text = with(&functions, "(drop (call $outer))");
+    // It is said also where the log takes nothing.
+    let limits = Limits {
+        log_bytes: 0,
+        ..Limits::default()
+    };
+    let lines = explained(&text, limits).lines;
+    let expected = [
+        "wasm trap: integer divide by zero",
+        "fixture",
+        "at kv::divide",
+        "at outer",
+    ];
+    assert_eq!(lines[..4], expected, "{lines:?}");
+}
+
+#[test]
+fn a_limit_that_was_hit_is_named_with_its_value() {
+    let spin = explained(&with("", "(loop $spin (br $spin))"), Limits::default());
+    let grow = "(drop (memory.grow (i32.const 16))) unreachable";
+    let limits = Limits {
+        memory_bytes: 1 << 20,
+        ..Limits::default()
+    };
+    let grown = explained(&with("", grow), limits);
+
+    let fuel = spin.limit.expect("a limit").to_string();
+    assert_eq!(fuel, "the limit `command_fuel` is 50000000");
+    let memory = grown.limit.expect("a limit").to_string();
+    let expected = "the limit `memory_bytes` is 1048576, and 1179648 were needed";
+    assert_eq!(memory, expected);
+}
+
+#[test]
+fn an_instance_is_saved_with_the_fuel_of_its_new_limits() {
+    on_guest_stack(|| {
+        let poor = Limits {
+            state_fuel_per_mib: 1,
+            ..Limits::default()
+        };
+        let mut instance = start_limited("", &poor, None).unwrap();
+        instance.set_limits(&Limits::default());
+        instance
+            .snapshot(&ENVIRONMENT, &mut Bytes::default())
+            .unwrap();
+        instance.set_limits(&poor);
+        assert_eq!(
+            class(instance.snapshot(&ENVIRONMENT, &mut Bytes::default())),
+            FailureClass::Fuel
+        );
+    });
 }
 
 #[test]

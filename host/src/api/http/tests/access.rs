@@ -170,3 +170,22 @@ async fn a_key_belongs_to_its_principal() {
         assert_eq!(server.service.applies(), applies);
     }
 }
+
+#[tokio::test]
+async fn what_a_guest_wrote_when_it_failed_is_for_those_who_may_deploy_it() {
+    let server = Server::start(HttpLimits::default()).await;
+    for (token, sees) in [
+        ("write", false),
+        ("write-kv", false),
+        ("deploy-kv", true),
+        ("admin", true),
+    ] {
+        let client = Client::builder(vec![server.endpoint()]).token(token);
+        let client = client.build().expect("client");
+        let failed = client.apply("kv", "trap".into()).await;
+        let problem = client_problem(failed.expect_err("it trapped"));
+        assert_eq!(problem.detail, "it trapped", "{token}");
+        assert_eq!(!problem.details.is_empty(), sees, "{token}");
+        assert_eq!(problem.hint.is_some(), sees, "{token}");
+    }
+}

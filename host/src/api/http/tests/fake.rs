@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use coracle_client::{
     Check, Code, ConfigChange, ConfigChanged, CreateFsm, DigestHex, EventFilter, FsmInfo, FsmState,
-    Leaders, Leadership, PluginInfo, QueryOptions, Removed, SnapshotInfo, Snapshotted, Status,
-    Upgraded,
+    Leaders, Leadership, LimitsSet, PluginInfo, QueryOptions, Removed, SnapshotInfo, Snapshotted,
+    Status, Upgraded,
 };
 use coracle_contract::Digest;
 use coracle_driver::directory::{AccessToken, Role, Scope};
@@ -112,6 +112,10 @@ impl Fake {
         if body.starts_with(b"hang") {
             self.hanging.notify_one();
             std::future::pending::<()>().await;
+        }
+        if body.starts_with(b"trap") {
+            let error = ApiError::new(Code::Trap, "it trapped").with_details(vec!["at a".into()]);
+            return Err(error.with_hint("give it more"));
         }
         if Self::take_one(&self.unavailable) {
             return Err(ApiError::new(Code::Unavailable, "no leader"));
@@ -268,6 +272,7 @@ impl Service for Fake {
             group: 5,
             plugin: spec.plugin,
             config: spec.config,
+            limits: spec.limits,
             state: FsmState::Running,
         };
         let mut fsms = self.fsms.lock().expect("lock");
@@ -297,6 +302,18 @@ impl Service for Fake {
 
     fn upgrade(self: Arc<Self>, _: String, _: DigestHex, _: Instant) -> Future<Upgraded> {
         ready(Ok(Upgraded { index: 40 }))
+    }
+
+    fn set_limits(
+        self: Arc<Self>,
+        name: String,
+        limits: BTreeMap<String, u64>,
+        _: Instant,
+    ) -> Future<LimitsSet> {
+        if let Some(fsm) = self.fsms.lock().expect("lock").get_mut(&name) {
+            fsm.limits.extend(limits);
+        }
+        ready(Ok(LimitsSet { index: 41 }))
     }
 
     fn snapshot(self: Arc<Self>, _: String, _: Instant) -> Future<Snapshotted> {

@@ -1,6 +1,6 @@
 //! Golden bytes of every call between nodes, and of every answer.
 
-use coracle_contract::FailureClass;
+use coracle_contract::{Explanation, FailureClass, HitLimit};
 use coracle_driver::directory::{Quota, Refusal};
 use coracle_driver::task::{Doubt, Step};
 use coracle_golden::{check, check_variants};
@@ -96,6 +96,12 @@ fn calls() -> Vec<Call> {
         C::Identity,
         C::ReplaceAuthority,
         C::FinishAuthority { force: true },
+        C::SetLimits {
+            group,
+            name: "fsm".into(),
+            limits: BTreeMap::from([("reply_bytes".into(), 9)]),
+        },
+        C::Staging { plugin: DIGEST },
     ]
 }
 
@@ -137,6 +143,10 @@ fn replies() -> Vec<CallReply> {
             certificate: "PEM".into(),
             signs_for: vec!["PEM".into()],
         }),
+        R::Staging {
+            stage: Stage::Compiling,
+            seconds: 300,
+        },
     ]
 }
 
@@ -318,6 +328,10 @@ fn every_failure_has_its_golden_bytes() {
         leader: Some(300),
         index: Some(70_000),
         replayed: true,
+        detail: Some(Box::new(Explanation {
+            lines: vec!["at apply".into()],
+            limit: Some(HitLimit::new(&Limits::default(), "reply_bytes", Some(9))),
+        })),
     };
     check(
         "golden/answers.v1.hex",

@@ -10,6 +10,7 @@ mod restores;
 mod rig;
 mod sessions;
 mod skips;
+mod solo;
 mod traps;
 mod upgrades;
 mod waiters;

@@ -9,6 +9,7 @@ fn replay_of(answer: &Answer) -> Option<(u64, Outcome)> {
             position,
             outcome,
             replayed: true,
+            ..
         } => Some((position.index, outcome.clone())),
         _ => None,
     }

@@ -66,6 +66,7 @@ fn a_command_that_is_repeated_after_it_was_skipped_is_not_tried_again() {
             position,
             outcome,
             replayed,
+            ..
         } = answer
         else {
             panic!("{answer:?}")

@@ -6,6 +6,30 @@ use crate::fsm::{MAX_FAILURES, QueryError, WorkerOptions, WorkerState};
 use crate::task::{Answer, HostEntry, NotApplied, Outcome, Progress, Report, Task};
 
 #[test]
+fn whoever_gave_a_command_that_failed_is_told_more_than_its_outcome() {
+    let mut rig = Rig::created(&[]);
+    let told = |answer: &Answer| match answer {
+        Answer::Applied { detail, .. } => detail.as_ref().map(ToString::to_string),
+        other => panic!("not applied: {other:?}"),
+    };
+    let group = [("put a 1", None), ("trap", Some("k"))];
+
+    let answers = rig.keyed(&group);
+    let again = rig.keyed(&group[1..]);
+    let late = rig.append_commands(&[("trap", None)]);
+    rig.worker.push(Task::Apply {
+        through: late.index,
+    });
+    rig.run();
+
+    let why = Some("asked for".to_owned());
+    assert_eq!([told(&answers[0]), told(&answers[1])], [None, why.clone()]);
+    assert_eq!(told(&again[0]), None, "it is not remembered");
+    assert_eq!(told(&rig.apply(late, 1)[0]), why);
+    assert_eq!(rig.twin().status(), rig.status());
+}
+
+#[test]
 fn a_trap_in_a_group_leaves_no_effect_and_the_others_go_on() {
     let mut rig = Rig::created(&[]);
     rig.commands(&["put a 1"]);

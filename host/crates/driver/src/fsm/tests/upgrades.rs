@@ -1,8 +1,8 @@
-use coracle_contract::{Digest, FailureClass, MachineSpec};
+use coracle_contract::{Digest, FailureClass, Limits, MachineSpec};
 
 use super::rig::{Rig, ok, outcome, spec};
-use crate::fsm::WorkerState;
-use crate::task::{Answer, HostEntry, Outcome, Progress, Report, Step, Task};
+use crate::fsm::{MAX_FAILURES, WorkerOptions, WorkerState};
+use crate::task::{Answer, HostEntry, NotApplied, Outcome, Progress, Report, Step, Task};
 
 /// Another plugin with these settings.
 fn next(config: &[(&str, &str)]) -> MachineSpec {
@@ -68,6 +68,64 @@ fn an_upgrade_whose_restore_fails_keeps_the_old_one_and_says_why() {
         assert_eq!(rig.last_snapshot(), None);
         assert_eq!(rig.twin().status(), rig.status());
     }
+}
+
+/// The same plugin, whose snapshot may have so many keys.
+fn limited(state_fuel_per_mib: u64) -> MachineSpec {
+    let limits = Limits {
+        state_fuel_per_mib,
+        ..Limits::default()
+    };
+    MachineSpec {
+        limits,
+        ..spec(&[])
+    }
+}
+
+#[test]
+fn an_fsm_that_is_suspended_because_it_cannot_be_saved_goes_on_under_new_limits() {
+    let mut rig = Rig::empty(WorkerOptions::default());
+    rig.host(HostEntry::Create(limited(1)));
+    rig.commands(&["put a 1", "put b 2"]);
+    for _ in 0..MAX_FAILURES {
+        rig.commands(&["trap"]);
+    }
+    let history = rig.history();
+
+    let failed = outcome(rig.host(HostEntry::Checkpoint));
+    let suspended = rig.commands(&["get a"]).remove(0);
+    let activated = outcome(rig.host(HostEntry::Activate(limited(2))));
+
+    let lacks_fuel = Outcome::HostEntryFailed {
+        step: Step::Snapshot,
+        class: Some(FailureClass::Fuel),
+        message: Vec::new(),
+    };
+    assert_eq!(failed, lacks_fuel);
+    assert!(matches!(
+        suspended,
+        Answer::NotApplied(NotApplied::Suspended { .. })
+    ));
+    assert_eq!(activated, Outcome::Done);
+    assert_eq!(rig.outcomes(&["get a"]), [ok("1")]);
+    assert_eq!(rig.status().spec, Some(limited(2)));
+    assert_ne!(rig.history(), history, "it was restored");
+    assert_eq!(rig.twin().status(), rig.status());
+}
+
+#[test]
+fn limits_under_which_an_fsm_cannot_be_saved_are_not_taken() {
+    let mut rig = Rig::created(&[]);
+    rig.checkpoint();
+    rig.commands(&["put a 1", "put b 2"]);
+    let history = rig.history();
+
+    let failed = outcome(rig.host(HostEntry::Activate(limited(1))));
+
+    assert!(matches!(failed, Outcome::HostEntryFailed { .. }));
+    assert_eq!(rig.history(), history);
+    assert_eq!(rig.status().spec, Some(spec(&[])));
+    rig.checkpoint();
 }
 
 #[test]

@@ -27,7 +27,8 @@ fn a_waiter_that_comes_after_its_entry_is_answered_too() {
             Answer::Applied {
                 position,
                 outcome: ok("1"),
-                replayed: false
+                replayed: false,
+                detail: None,
             }
         )]
     );

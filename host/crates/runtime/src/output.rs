@@ -1,0 +1,167 @@
+//! What a plugin writes: a line at a time into the log of its node, and the end of it kept in case the call fails.
+
+use std::sync::Arc;
+
+use coracle_contract::printable;
+
+use crate::chatter::Chatter;
+
+/// Bytes of what a call has written that are kept: a panic is the last that one hears of a guest.
+const KEPT_BYTES: usize = 8 << 10;
+
+/// A longer line goes into the log in pieces.
+const LINE_BYTES: usize = 8 << 10;
+
+/// The output of one instance. Nothing of this shows in a guest.
+#[derive(Debug)]
+pub(crate) struct Output {
+    chatter: Arc<Chatter>,
+    /// Bytes that the log still takes in this call.
+    left: u64,
+    /// A line that has not ended, and how important it is.
+    line: Vec<u8>,
+    level: u8,
+    /// The end of what this call has written.
+    kept: Vec<u8>,
+}
+
+impl Output {
+    pub(crate) fn new(chatter: Arc<Chatter>, log_bytes: u64) -> Self {
+        Self {
+            chatter,
+            left: log_bytes,
+            line: Vec::new(),
+            level: 0,
+            kept: Vec::new(),
+        }
+    }
+
+    pub(crate) fn begin_call(&mut self, log_bytes: u64) {
+        self.flush();
+        self.left = log_bytes;
+        self.kept.clear();
+    }
+
+    /// Takes text that may end in the middle of a line.
+    pub(crate) fn write(&mut self, level: u8, text: &[u8]) {
+        self.keep(text);
+        if level != self.level {
+            self.flush();
+            self.level = level;
+        }
+        let most = usize::try_from(self.left).unwrap_or(usize::MAX);
+        let text = &text[..text.len().min(most)];
+        self.left -= text.len() as u64;
+        for piece in text.split_inclusive(|byte| *byte == b'\n') {
+            let room = LINE_BYTES.saturating_sub(self.line.len());
+            let (fits, more) = piece.split_at(piece.len().min(room));
+            self.line.extend(fits);
+            let shown = more.chunks(LINE_BYTES).all(|more| {
+                let shown = self.flush();
+                self.line.extend(more);
+                shown
+            });
+            // What is not shown must not take time either, for the guest has not paid for it.
+            if !shown || piece.ends_with(b"\n") && !self.flush() {
+                self.line.clear();
+                self.left = 0;
+                break;
+            }
+        }
+    }
+
+    /// Takes a message of its own.
+    pub(crate) fn write_message(&mut self, level: u8, text: &[u8]) {
+        self.flush();
+        self.write(level, text);
+        self.keep(b"\n");
+        self.flush();
+    }
+
+    /// Writes the line into the log, although it may not have ended; false if the plugin has written too much lately.
+    pub(crate) fn flush(&mut self) -> bool {
+        let line = self.line.trim_ascii_end();
+        let shown = line.is_empty() || self.chatter.admits(line.len() as u64);
+        if shown && !line.is_empty() {
+            log(self.level, &printable(&String::from_utf8_lossy(line)));
+        }
+        self.line.clear();
+        shown
+    }
+
+    /// The last lines that this call has written.
+    pub(crate) fn last_lines(&self) -> Vec<String> {
+        let kept = &self.kept[self.kept.len().saturating_sub(KEPT_BYTES)..];
+        let text = String::from_utf8_lossy(kept);
+        let lines = text.lines().map(str::trim_end);
+        let lines = lines.filter(|line| !line.is_empty());
+        lines.map(|line| printable(line).into_owned()).collect()
+    }
+
+    fn keep(&mut self, text: &[u8]) {
+        self.kept
+            .extend(&text[text.len().saturating_sub(KEPT_BYTES)..]);
+        if self.kept.len() > 2 * KEPT_BYTES {
+            self.kept.drain(..self.kept.len() - KEPT_BYTES);
+        }
+    }
+}
+
+fn log(level: u8, line: &str) {
+    match level {
+        0 => tracing::trace!(target: "coracle::guest", "{line}"),
+        1 => tracing::debug!(target: "coracle::guest", "{line}"),
+        2 => tracing::info!(target: "coracle::guest", "{line}"),
+        3 => tracing::warn!(target: "coracle::guest", "{line}"),
+        _ => tracing::error!(target: "coracle::guest", "{line}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn output() -> Output {
+        Output::new(Arc::default(), 1 << 20)
+    }
+
+    #[test]
+    fn a_line_is_one_however_many_writes_it_takes() {
+        let mut output = output();
+        for part in ["panic: ", "index", " 5\ngorou"] {
+            output.write(3, part.as_bytes());
+        }
+        assert_eq!(output.line, b"gorou");
+        assert_eq!(output.last_lines(), ["panic: index 5", "gorou"]);
+        output.write_message(3, b"a message");
+        assert_eq!(output.line, b"");
+        output.begin_call(1 << 20);
+        assert_eq!(output.last_lines(), [""; 0]);
+    }
+
+    #[test]
+    fn the_end_is_kept_of_what_is_too_long_for_the_log() {
+        let mut output = Output::new(Arc::default(), 9);
+        for number in 0..100_000 {
+            output.write(2, format!("{number}\n").as_bytes());
+        }
+        let lines = output.last_lines();
+        assert_eq!(lines.last().map(String::as_str), Some("99999"));
+        assert!(lines.len() < KEPT_BYTES / 5, "{}", lines.len());
+        assert!(output.kept.capacity() <= 8 * KEPT_BYTES);
+    }
+
+    #[test]
+    fn a_line_without_end_is_bounded() {
+        let mut output = output();
+        output.write(2, &[b'a'; 5 * LINE_BYTES / 2]);
+        assert_eq!(output.line.len(), LINE_BYTES / 2);
+    }
+
+    #[test]
+    fn a_plugin_that_writes_more_than_the_node_shows_costs_no_more_time() {
+        let mut output = output();
+        output.write(2, &b"a\n".repeat(100_000));
+        assert_eq!(output.left, 0);
+    }
+}

@@ -1,0 +1,62 @@
+//! One plugin as a maker of state machines, for whoever runs it without a node.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use coracle_contract::{Digest, Environment, Fault, Machine, MachineSpec, Machines, Source};
+
+use crate::{Engine, Plugin, StageError};
+
+/// Starts instances of one plugin, whichever a log names.
+#[derive(Debug)]
+pub struct SolePlugin {
+    engine: Arc<Engine>,
+    bytes: Vec<u8>,
+    /// By the epoch it is compiled for.
+    staged: Mutex<BTreeMap<u32, Plugin>>,
+}
+
+impl SolePlugin {
+    /// Stages it for the newest epoch; for others when a log asks for them.
+    ///
+    /// # Errors
+    /// [`StageError`] says what is wrong with the bytes.
+    pub fn stage(engine: Arc<Engine>, bytes: Vec<u8>) -> Result<Self, StageError> {
+        let plugin = engine.stage(&bytes)?;
+        let staged = BTreeMap::from([(engine.newest(), plugin)]);
+        Ok(Self {
+            engine,
+            bytes,
+            staged: Mutex::new(staged),
+        })
+    }
+
+    fn staged_for(&self, epoch: u32) -> Result<Plugin, StageError> {
+        let mut staged = self.staged.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(plugin) = staged.get(&epoch) {
+            return Ok(plugin.clone());
+        }
+        let plugin = self.engine.stage_for(&self.bytes, epoch)?;
+        staged.insert(epoch, plugin.clone());
+        Ok(plugin)
+    }
+}
+
+impl Machines for SolePlugin {
+    fn has(&self, _: &Digest) -> bool {
+        true
+    }
+
+    fn start(
+        &self,
+        spec: &MachineSpec,
+        environment: &Environment,
+        source: Option<&mut dyn Source>,
+        slack: bool,
+    ) -> Result<Box<dyn Machine>, Fault> {
+        self.engine.knows(spec)?;
+        let plugin = self.staged_for(spec.epoch);
+        let plugin = plugin.map_err(|error| Fault::Host(error.to_string()))?;
+        Ok(Box::new(plugin.start(spec, environment, source, slack)?))
+    }
+}

@@ -1,0 +1,118 @@
+//! `coracle demo --languages`: the state of one running fsm goes through every language.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use bytes::Bytes;
+use coracle_client::{Client, QueryOptions};
+use coracle_plugin_build::{LANGUAGES, Language, Project, Tool};
+use serde_json::json;
+
+use super::super::local::LocalCluster;
+use super::{FSM, Failure, begin, console, fsm, progress};
+
+/// A small store in one language after the other. Each writes a key, and knows those of all before it.
+pub(super) async fn relay(
+    cluster: &LocalCluster,
+    client: &Client,
+    json: bool,
+) -> Result<(), Failure> {
+    let folder = tempfile::tempdir();
+    let folder = folder.map_err(|e| Failure::other(format!("cannot make a folder: {e}")))?;
+    let mut written: Vec<&str> = Vec::new();
+    for language in LANGUAGES {
+        if let Some(tool) = missing(language) {
+            let (name, tool, install) = (language.name, tool.name, tool.install);
+            console::say(&format!("{name} is left out: {tool} is missing; {install}"));
+            continue;
+        }
+        let label = format!("building a plugin in {}", language.name);
+        let file = progress::during(&label, build(folder.path(), language)).await?;
+        let began = Instant::now();
+        match written.is_empty() {
+            true => begin(client, &file).await?,
+            false => fsm::upgrade(client, FSM, &file).await.map(drop)?,
+        }
+        let seconds = began.elapsed().as_secs_f64();
+        let command = format!("put {} {}", language.name, written.len());
+        client.apply(FSM, Bytes::from(command)).await?;
+        written.push(language.name);
+        read_all(client, &written).await?;
+        let chain = same_chain(cluster).await?;
+        let size = fs::metadata(&file).map_or(0, |file| file.len());
+        if json {
+            console::json(&json!({
+                "language": language.name, "component_bytes": size, "seconds": seconds, "keys": written, "chain": chain,
+            }))?;
+            continue;
+        }
+        console::data(&format!(
+            "{:<10} {:>6} KiB, took over in {seconds:.1} s, knows {}; all nodes agree on {}",
+            language.name,
+            size.div_ceil(1024),
+            written.join(" "),
+            &chain[..12.min(chain.len())],
+        ))?;
+    }
+    match written.is_empty() {
+        true => Err(Failure::other("there are no tools of any language")
+            .hint("`coracle doctor` shows how to install them")),
+        false => Ok(()),
+    }
+}
+
+fn missing(language: &Language) -> Option<&'static Tool> {
+    let mut tools = language.tools.iter();
+    tools
+        .find(|tool| tool.version(Path::new(".")).is_none())
+        .copied()
+}
+
+async fn build(folder: &Path, language: &'static Language) -> Result<PathBuf, Failure> {
+    let folder = folder.join(language.name);
+    let built = tokio::task::spawn_blocking(move || {
+        let project = Project::create(&folder, language, "kv")?;
+        let (file, component) = (project.component(), project.build(false)?);
+        let failed = |e| Failure::other(format!("cannot write {}: {e}", file.display()));
+        fs::write(&file, component).map_err(failed)?;
+        Ok(file)
+    });
+    built
+        .await
+        .map_err(|_| Failure::other("building ended in a panic: this is a bug of Coracle"))?
+}
+
+/// Reads what every language has written.
+async fn read_all(client: &Client, written: &[&str]) -> Result<(), Failure> {
+    for (number, name) in written.iter().enumerate() {
+        let question = Bytes::from(format!("get {name}"));
+        let answer = client
+            .query(FSM, question, QueryOptions::default())
+            .await?
+            .reply;
+        if answer != number.to_string().as_bytes() {
+            let answer = String::from_utf8_lossy(&answer);
+            return Err(Failure::other(format!(
+                "{name} is {answer}, not {number}: this is a bug of Coracle"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The hash of all outcomes, once every node has the same.
+async fn same_chain(cluster: &LocalCluster) -> Result<String, Failure> {
+    let same = cluster.wait_for("equal chain on all nodes", |views| {
+        let mut chains = views.iter().map(|view| {
+            let fsms = &view.status.as_ref().ok()?.fsms;
+            let fsm = fsms.iter().find(|fsm| fsm.name == FSM)?;
+            Some((fsm.applied_index, fsm.chain.clone()))
+        });
+        let first = chains.next()??;
+        chains
+            .all(|chain| chain.as_ref() == Some(&first))
+            .then_some(first.1)
+    });
+    same.await
+}

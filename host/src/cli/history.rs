@@ -1,0 +1,229 @@
+//! Histories: what an fsm was given, and what it takes to repeat that. A folder with the recorded entries, the
+//! plugin, and the snapshot after which they begin, if they do not begin with the fsm.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use coracle_client::{Client, DigestHex, SnapshotInfo};
+use coracle_driver::payload::{Attachment, Body, attachment_of, decode};
+use coracle_driver::recording;
+use coracle_proto::{Entry, EntryKind, Index};
+use tempfile::TempDir;
+
+use super::progress::{Progress, Unit};
+use super::{Failure, Global, console, plugin, snapshot};
+
+const ENTRIES: &str = "entries";
+const PLUGIN: &str = "plugin.wasm";
+const SNAPSHOT: &str = "begin.snapshot";
+
+/// Bytes of entries in one history. They are kept in memory.
+const MAX_BYTES: usize = 1 << 30;
+
+/// A history that is at hand.
+#[derive(Debug)]
+pub(super) struct History {
+    /// The state that it begins with; none: it begins with the fsm.
+    pub(super) snapshot: Option<PathBuf>,
+    /// What ran; none if there is only a snapshot.
+    pub(super) plugin: Option<Bytes>,
+    pub(super) entries: Vec<Entry>,
+    /// Goes with it, if it was fetched for once.
+    _folder: Option<TempDir>,
+}
+
+impl History {
+    /// A saved history, a saved snapshot, or that of a running fsm: a copy of what is there now.
+    pub(super) async fn of(global: &Global, source: &Path) -> Result<Self, Failure> {
+        if source.is_file() {
+            return Ok(Self {
+                snapshot: Some(source.to_owned()),
+                plugin: None,
+                entries: Vec::new(),
+                _folder: None,
+            });
+        }
+        if is_saved(source) {
+            return Self::open(source);
+        }
+        let fsm = source.to_string_lossy();
+        let folder = tempfile::tempdir().map_err(|e| failed(&std::env::temp_dir(), e))?;
+        let copy = folder.path().join("history");
+        save(&global.client()?, &fsm, &copy).await?;
+        Ok(Self {
+            _folder: Some(folder),
+            ..Self::open(&copy)?
+        })
+    }
+
+    fn open(folder: &Path) -> Result<Self, Failure> {
+        let path = folder.join(ENTRIES);
+        let read = fs::read(&path).map_err(|e| failed(&path, e))?;
+        let entries = recording::decode(&read.into()).map_err(|e| failed(&path, e))?;
+        let snapshot = folder.join(SNAPSHOT);
+        Ok(Self {
+            snapshot: snapshot.exists().then_some(snapshot),
+            plugin: Some(plugin::read(&folder.join(PLUGIN))?),
+            entries,
+            _folder: None,
+        })
+    }
+}
+
+/// Whether this is a folder that `save` has written.
+pub(super) fn is_saved(source: &Path) -> bool {
+    source.join(ENTRIES).is_file()
+}
+
+/// Copies the history of an fsm into a new folder, as far back as the node has it.
+pub(super) async fn save(client: &Client, fsm: &str, out: &Path) -> Result<(), Failure> {
+    snapshot::must_not_exist(out)?;
+    catch_up(client, fsm).await;
+    let mut entries = Vec::new();
+    let mut bytes = 0;
+    let progress = Progress::new(format!("fetching the log of {fsm}"), Unit::Bytes, None);
+    let mut from = 0;
+    loop {
+        let page = page(client, fsm, from).await?;
+        let Some(last) = page.last() else { break };
+        from = last.index + 1;
+        bytes += page.iter().map(|it| it.payload.len()).sum::<usize>();
+        if bytes > MAX_BYTES {
+            let text = format!("the log of {fsm} has more than {MAX_BYTES} bytes");
+            let hint = format!("`coracle snapshot take {fsm}` lets it shrink");
+            return Err(Failure::other(text).hint(&hint));
+        }
+        entries.extend(page);
+        progress.set(bytes as u64);
+    }
+    progress.finish();
+    let snapshots = client.snapshots(fsm).await?.snapshots;
+    let begin = beginning(&entries, &snapshots).ok_or_else(|| {
+        let text = format!("{fsm} was restored or upgraded, and there is no snapshot since");
+        Failure::other(text).hint(&format!("`coracle snapshot take {fsm}`, and try again"))
+    })?;
+    entries.retain(|entry| begin.is_none_or(|begin| entry.index > begin.index));
+    write(client, (fsm, out), &entries, begin).await
+}
+
+/// Writes everything under another name first, so that no part can be missing under the right one.
+async fn write(
+    client: &Client,
+    (fsm, out): (&str, &Path),
+    entries: &[Entry],
+    begin: Option<&SnapshotInfo>,
+) -> Result<(), Failure> {
+    let parent = out.parent().filter(|it| !it.as_os_str().is_empty());
+    let folder = tempfile::tempdir_in(parent.unwrap_or(Path::new(".")));
+    let folder = folder.map_err(|e| failed(out, e))?;
+    let put = |name, bytes: &[u8]| {
+        let path = folder.path().join(name);
+        fs::write(&path, bytes).map_err(|e| failed(&path, e))
+    };
+    if let Some(begin) = begin {
+        snapshot::save(client, fsm, begin, &folder.path().join(SNAPSHOT)).await?;
+    }
+    let created = entries.iter().find_map(created_with);
+    let plugin = begin.map(|begin| begin.plugin).or(created);
+    let plugin = plugin.ok_or_else(|| Failure::other(format!("{fsm} was not created yet")))?;
+    put(PLUGIN, &client.plugin_file(plugin).await?)?;
+    put(ENTRIES, &recording::encode(entries))?;
+    fs::rename(folder.keep(), out).map_err(|e| failed(out, e))
+}
+
+/// One page of the log, from this entry on or from the first; empty at its end.
+pub(super) async fn page(client: &Client, fsm: &str, from: Index) -> Result<Vec<Entry>, Failure> {
+    let page = client.entries(fsm, from).await?;
+    recording::decode(&page).map_err(|e| Failure::other(e.to_string()))
+}
+
+/// Waits until the node has what was acknowledged. If nobody leads, it has what it has.
+pub(super) async fn catch_up(client: &Client, fsm: &str) {
+    if let Err(error) = client.barrier(fsm).await {
+        console::say(&format!("the newest entries may be missing: {error}"));
+    }
+}
+
+/// The oldest snapshot after which nothing is needed but one plugin; `Some(None)` if the entries begin with the fsm
+/// itself, none if there is no such place.
+fn beginning<'a>(
+    entries: &[Entry],
+    snapshots: &'a [SnapshotInfo],
+) -> Option<Option<&'a SnapshotInfo>> {
+    let Some(first) = entries.first() else {
+        return snapshots.last().map(Some);
+    };
+    let replaced = entries.iter().rev().find(|entry| replaces(entry));
+    match replaced.map_or(first.index - 1, |entry| entry.index) {
+        0 => Some(None),
+        after => snapshots.iter().find(|it| it.index >= after).map(Some),
+    }
+}
+
+/// Whether an entry puts another plugin or another state in place.
+fn replaces(entry: &Entry) -> bool {
+    let body = (entry.kind == EntryKind::Normal)
+        .then(|| decode(&entry.payload).ok())
+        .flatten();
+    body.is_some_and(|it| matches!(it.body, Body::Activate(_) | Body::Restore { .. }))
+}
+
+fn created_with(entry: &Entry) -> Option<DigestHex> {
+    match attachment_of(&entry.payload)? {
+        Attachment::Plugin(plugin) => Some(DigestHex(plugin.0)),
+        Attachment::Image(_) => None,
+    }
+}
+
+fn failed(path: &Path, error: impl std::fmt::Display) -> Failure {
+    Failure::other(format!("{}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_contract::Digest;
+    use coracle_driver::payload::encode_host;
+    use coracle_driver::task::HostEntry;
+
+    use super::*;
+
+    fn entries(indexes: std::ops::RangeInclusive<Index>, restored: Index) -> Vec<Entry> {
+        let entry = |index| Entry {
+            term: 1,
+            index,
+            kind: EntryKind::Normal,
+            payload: match index == restored {
+                true => {
+                    let (image, fresh) = (Digest([1; 32]), false);
+                    encode_host(0, [0; 32], &HostEntry::Restore { image, fresh })
+                }
+                false => encode_host(0, [0; 32], &HostEntry::Checkpoint),
+            },
+        };
+        indexes.map(entry).collect()
+    }
+
+    #[test]
+    fn a_history_begins_where_one_plugin_is_enough() {
+        let snapshots = [5, 8, 12].map(|index| SnapshotInfo {
+            index,
+            term: 1,
+            time: 0,
+            group: 3,
+            plugin: DigestHex([2; 32]),
+            bytes: 1,
+            digest: DigestHex([3; 32]),
+        });
+        let begin = |entries: &[Entry]| {
+            let begin = beginning(entries, &snapshots);
+            begin.map(|begin| begin.map_or(0, |it| it.index))
+        };
+        assert_eq!(begin(&entries(1..=20, 0)), Some(0), "with the fsm");
+        assert_eq!(begin(&entries(6..=20, 0)), Some(5), "all that is left");
+        assert_eq!(begin(&entries(7..=20, 0)), Some(8), "the log is shorter");
+        assert_eq!(begin(&entries(1..=20, 8)), Some(8), "after a restore");
+        assert_eq!(begin(&entries(1..=20, 13)), None, "no snapshot since");
+        assert_eq!(begin(&[]), Some(12), "nothing but snapshots");
+    }
+}

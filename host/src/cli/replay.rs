@@ -1,0 +1,241 @@
+//! `coracle replay`: whether another build of a plugin answers as the old one did.
+
+pub(super) mod sides;
+
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use clap::Args;
+use coracle_driver::fsm::Applied;
+use coracle_driver::task::Answer;
+use coracle_proto::Index;
+use serde_json::{Map, Value};
+
+use self::sides::Side;
+use super::history::History;
+use super::words::{self, Content};
+use super::{Failure, Global, console, plugin, progress};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Both builds run on this machine, on a copy: the fsm notices nothing. The new build takes over the state that the
+old one had before the first entry. Then both get the same entries, with the same time and the same random numbers
+as in the cluster. At the end the new build has to take over the old one's state once more, as an upgrade would
+have it. The exit code is 1 if it cannot, or if any outcome differs.
+
+A cluster keeps the latest entries only: `coracle log FSM` shows them. A saved snapshot has none, so of that the
+replay shows whether the new build can restore it.
+
+Examples:
+  coracle replay kv --plugin kv-v2.wasm
+  coracle log kv --save kv.history && coracle replay kv.history --plugin kv-v2.wasm
+  coracle replay kv.snapshot --plugin kv-v2.wasm")]
+pub(super) struct Replay {
+    /// The fsm; or a folder of `coracle log --save`, or a saved snapshot, which need no cluster
+    #[arg(value_name = "FSM|HISTORY|SNAPSHOT")]
+    source: PathBuf,
+    /// The new build
+    #[arg(long, value_name = "FILE")]
+    plugin: PathBuf,
+    /// The log index of the first entry for the new build [default: the first there is]
+    #[arg(long, value_name = "INDEX")]
+    from: Option<Index>,
+    /// The log index of the last entry [default: the last there is]
+    #[arg(long, value_name = "INDEX")]
+    to: Option<Index>,
+}
+
+/// What a replay has shown.
+#[derive(Debug, Default)]
+struct Found {
+    /// The entries that both builds got.
+    range: Option<(Index, Index)>,
+    commands: u64,
+    differences: u64,
+    first: Option<Difference>,
+    /// Why the new build cannot take over the state of the old one.
+    cannot_restore: Option<String>,
+    /// What the old build made of the entries, as a digest.
+    chain: Option<String>,
+}
+
+#[derive(Debug)]
+struct Difference {
+    applied: Applied,
+    /// Which command of the entry.
+    at: usize,
+    new: Answer,
+}
+
+impl Replay {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let new = plugin::read(&self.plugin)?;
+        let history = History::of(global, &self.source).await?;
+        let (from, to) = self.range(&history)?;
+        let replay = sides::with_stack(move || replay(&history, &new, from, to));
+        let found = progress::during("replaying", replay).await?;
+        match global.json() {
+            true => console::json(&found.object())?,
+            false => console::data(&found.text())?,
+        }
+        found.verdict()
+    }
+
+    fn range(&self, history: &History) -> Result<(Index, Index), Failure> {
+        let (Some(first), Some(last)) = (history.entries.first(), history.entries.last()) else {
+            return match (self.from, self.to) {
+                (None, None) => Ok((0, 0)),
+                _ => Err(Failure::usage("there are no entries to choose from")),
+            };
+        };
+        let (from, to) = (self.from, self.to);
+        let (from, to) = (from.unwrap_or(first.index), to.unwrap_or(last.index));
+        if first.index <= from && from <= to && to <= last.index {
+            return Ok((from, to));
+        }
+        let (first, last) = (first.index, last.index);
+        let text = format!("there are entries {first} to {last}, not {from} to {to}");
+        Err(Failure::usage(text))
+    }
+}
+
+fn replay(history: &History, new: &Bytes, from: Index, to: Index) -> Result<Found, Failure> {
+    let engine = sides::engine()?;
+    let new = &sides::stage(&engine, new)?;
+    let mut found = Found::default();
+    let begin = history.snapshot.as_deref();
+    let plugin = history.plugin.as_ref();
+    let Some(plugin) = plugin.filter(|_| !history.entries.is_empty()) else {
+        found.cannot_restore = Side::with(new, begin)?.err();
+        return Ok(found);
+    };
+    let plugin = sides::stage(&engine, plugin)?;
+    let mut old = Side::begin(&plugin, history, from - 1)?;
+    old.finish()?;
+    let taken_over = match old.runs() {
+        true => old.hand_over(new)?,
+        false => {
+            let mut fresh = Side::begin(new, history, from - 1)?;
+            fresh.finish()?;
+            Ok(fresh)
+        }
+    };
+    let new_side = match taken_over {
+        Ok(side) => side,
+        Err(reason) => {
+            found.cannot_restore = Some(reason);
+            return Ok(found);
+        }
+    };
+    found.range = Some((from, to));
+    old.give(history, to);
+    found.compare(&mut old, new_side, history, to)?;
+    found.chain = Some(old.chain());
+    found.cannot_restore = old.hand_over(new)?.err();
+    Ok(found)
+}
+
+impl Found {
+    fn compare(
+        &mut self,
+        old: &mut Side,
+        mut new: Side,
+        history: &History,
+        to: Index,
+    ) -> Result<(), Failure> {
+        new.give(history, to);
+        while let (Some(was), Some(is)) = (old.step()?, new.step()?) {
+            if let (_, Content::Commands(batch)) = words::content(&was.entry) {
+                self.commands += batch.len() as u64;
+            }
+            for (at, new) in is.answers.into_iter().enumerate() {
+                if was.answers.get(at) == Some(&new) {
+                    continue;
+                }
+                self.differences += 1;
+                let applied = was.clone();
+                self.first.get_or_insert(Difference { applied, at, new });
+            }
+        }
+        Ok(())
+    }
+
+    /// For people.
+    fn text(&self) -> String {
+        let mut lines = Vec::new();
+        if let Some((from, to)) = self.range {
+            let (commands, differences) = (self.commands, self.differences);
+            lines.push(format!(
+                "entries {from} to {to}, commands: {commands}, outcomes that differ: {differences}"
+            ));
+        }
+        if let Some(first) = &self.first {
+            let index = first.applied.entry.index;
+            lines.push(format!("first at entry {index}: {}", first.command()));
+            let old = first.applied.answers.get(first.at);
+            let old = old.map_or_else(String::new, words::outcome);
+            lines.push(format!("  old  {old}"));
+            lines.push(format!("  new  {}", words::outcome(&first.new)));
+        }
+        lines.push(match &self.cannot_restore {
+            None => "the new build can read the state; `coracle test --from OLD.wasm` shows whether it can work with it"
+                .to_owned(),
+            Some(reason) => format!("the new build cannot take over the state: {reason}"),
+        });
+        lines.join("\n")
+    }
+
+    /// For programs.
+    fn object(&self) -> Map<String, Value> {
+        let first = self.first.as_ref().map(Difference::object);
+        let fields: [(&str, Value); 7] = [
+            ("from", self.range.map(|range| range.0).into()),
+            ("to", self.range.map(|range| range.1).into()),
+            ("commands", self.commands.into()),
+            ("differences", self.differences.into()),
+            ("first", first.map_or(Value::Null, Value::Object)),
+            ("cannot_restore", self.cannot_restore.clone().into()),
+            ("chain", self.chain.clone().into()),
+        ];
+        let fields = fields.into_iter();
+        fields.map(|(name, it)| (name.to_owned(), it)).collect()
+    }
+
+    fn verdict(&self) -> Result<(), Failure> {
+        match (self.differences, &self.cannot_restore) {
+            (0, None) => Ok(()),
+            (_, Some(_)) => Err(Failure::other("the new build cannot replace the old one")),
+            (_, None) => Err(Failure::other("the new build answers otherwise")),
+        }
+    }
+}
+
+impl Difference {
+    fn command(&self) -> String {
+        match words::content(&self.applied.entry).1 {
+            Content::Commands(batch) => words::text(batch.body(self.at)),
+            Content::Other(text) => text,
+        }
+    }
+
+    fn object(&self) -> Map<String, Value> {
+        let mut object = Map::new();
+        object.insert("index".into(), self.applied.entry.index.into());
+        match words::content(&self.applied.entry).1 {
+            Content::Commands(batch) => words::command_members(&mut object, &batch, self.at),
+            Content::Other(text) => drop(object.insert("text".into(), text.into())),
+        }
+        let sides = [
+            ("old", self.applied.answers.get(self.at)),
+            ("new", Some(&self.new)),
+        ];
+        for (name, answer) in sides {
+            let mut side = Map::new();
+            if let Some(answer) = answer {
+                words::outcome_members(&mut side, answer);
+            }
+            object.insert(name.into(), side.into());
+        }
+        object
+    }
+}
