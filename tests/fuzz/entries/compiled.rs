@@ -30,6 +30,7 @@ impl Compiled {
             version: "1".into(),
             code: vec![1; 100],
             instance_bytes: 0,
+            lines: crate::lines::Lines::default(),
         };
         cache.store(&key, &code)?;
         let path = folder.join(key.file());

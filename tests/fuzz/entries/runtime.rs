@@ -9,6 +9,7 @@ use crate::depth::instrument;
 use crate::engine::FEATURES;
 use crate::epoch::EPOCHS;
 use crate::inspect::inspect;
+use crate::lines::Lines;
 use crate::process;
 use crate::stage::{Caps, StageError};
 
@@ -33,6 +34,7 @@ pub fn compiler_answers() -> [Vec<u8>; 2] {
         version: "1".into(),
         code: vec![1; 50],
         instance_bytes: 0,
+        lines: Lines::default(),
     };
     let refused = StageError::Imports(vec!["env".into()]);
     [Ok(code), Err(refused)]

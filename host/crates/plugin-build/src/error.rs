@@ -8,6 +8,11 @@ use crate::language::LANGUAGES;
 /// Why a project cannot be made or built.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
+    /// Cargo has built something else than a component.
+    #[error(
+        "cargo has made no component: write `crate-type = [\"cdylib\"]` under `[lib]` in Cargo.toml"
+    )]
+    NoLibrary,
     /// The folder has no main file of any language.
     #[error("{} is no project of a plugin: it has none of {}", .0.display(), main_files())]
     NoProject(PathBuf),

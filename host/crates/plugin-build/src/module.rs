@@ -8,8 +8,8 @@ use wasmparser::{BinaryReader, DataKind, DataSectionReader, Operator, Parser, Pa
 /// Segments of data with fewer zeros than this between them become one.
 const GAP: usize = 64;
 
-/// The module without its tables of lines, which are ten times as large as the rest, and with few segments of data. The names of
-/// functions stay: a stack shows them.
+/// The module without what only a debugger reads, which is ten times as large as the rest, and with few segments of data. The
+/// names of functions and the lines stay: a stack shows them.
 pub(crate) fn tidy(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
     let mut tidied = Module::new();
     let data = joined(module)?;
@@ -19,7 +19,7 @@ pub(crate) fn tidy(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
             continue;
         };
         match &payload {
-            Payload::CustomSection(custom) if custom.name().starts_with(".debug_") => {}
+            Payload::CustomSection(custom) if is_for_debuggers(custom.name()) => {}
             Payload::DataCountSection { .. } if data.is_some() => {}
             Payload::DataSection(_) if let Some(data) = &data => {
                 tidied.section(data);
@@ -31,6 +31,10 @@ pub(crate) fn tidy(module: &[u8]) -> wasmparser::Result<Vec<u8>> {
         }
     }
     Ok(tidied.finish())
+}
+
+fn is_for_debuggers(section: &str) -> bool {
+    section.starts_with(".debug_") && !section.starts_with(".debug_line")
 }
 
 /// The component of a tool that makes one itself, with tidy modules.

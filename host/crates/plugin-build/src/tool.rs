@@ -17,8 +17,8 @@ pub struct Tool {
     pub(crate) calls: &'static [&'static [&'static str]],
     /// Arguments with which it only says that it is there.
     pub(crate) probe: &'static [&'static str],
-    /// What its answer must contain; empty if anything will do.
-    pub(crate) wanted: &'static str,
+    /// Whether the first line of its answer is that of a release that will do.
+    pub(crate) fits: fn(&str) -> bool,
     /// A command that installs it.
     pub install: &'static str,
 }
@@ -42,11 +42,18 @@ impl Tool {
         self.calls.iter().find_map(|call| {
             let answer = at(project, call).args(self.probe).output().ok()?;
             let text = String::from_utf8_lossy(&answer.stdout);
-            let is_it = answer.status.success() && text.contains(self.wanted);
             let version = text.lines().next().unwrap_or_default().trim();
+            let is_it = answer.status.success() && (self.fits)(version);
             is_it.then(|| (*call, version.to_owned()))
         })
     }
+}
+
+/// The first two numbers in what a program says of itself: `go version go1.26.1` gives 1 and 26.
+pub(crate) fn release(said: &str) -> [u32; 2] {
+    let parts = said.split(|letter: char| !letter.is_ascii_digit());
+    let mut numbers = parts.filter_map(|part| part.parse().ok());
+    [(); 2].map(|()| numbers.next().unwrap_or(0))
 }
 
 /// A command in the project's folder, which may have programs of its own.
@@ -75,4 +82,25 @@ pub(crate) fn scratch() -> Result<TempDir, BuildError> {
         "create a folder in",
         &std::env::temp_dir(),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Language;
+
+    #[test]
+    fn a_tool_that_cannot_build_a_plugin_counts_as_missing() {
+        for (language, said, fits) in [
+            ("go", "go version go1.19.8 linux/amd64", false),
+            ("go", "go version go1.26.1 linux/amd64", true),
+            ("zig", "0.13.0", false),
+            ("zig", "0.17.1", true),
+            ("javascript", "v18.19.0", false),
+            ("python", "componentize-py 0.25.1", true),
+            ("rust", "/no/such/rustlib/wasm32-wasip2/lib", false),
+        ] {
+            let tools = Language::named(language).expect("a language").tools;
+            assert_eq!(tools.iter().all(|tool| (tool.fits)(said)), fits, "{said}");
+        }
+    }
 }

@@ -44,7 +44,7 @@ impl CacheKey {
     }
 
     fn context(&self) -> Vec<u8> {
-        let mut context = b"coracle aot 2".to_vec();
+        let mut context = b"coracle aot 3".to_vec();
         context.extend(self.digest);
         context.extend(self.epoch.to_le_bytes());
         context.extend(self.compatibility.to_le_bytes());
@@ -104,13 +104,16 @@ impl Cache {
         gone(fs::remove_file(&path)).map_err(|source| failed("remove", &path, &source))
     }
 
-    /// Removes every file but those of these keys: they are of other engines, or unfinished.
+    /// Removes all compiled code but that of these keys: it is of other engines, or unfinished.
     pub(crate) fn retain(&self, keys: &BTreeSet<String>) -> Result<(), StageError> {
         let entries = fs::read_dir(&self.folder);
         let entries = entries.map_err(|source| failed("read", &self.folder, &source))?;
         for entry in entries.flatten() {
             let name = entry.file_name();
-            if !name.to_str().is_some_and(|name| keys.contains(name)) {
+            if name
+                .to_str()
+                .is_some_and(|name| is_code(name) && !keys.contains(name))
+            {
                 let path = entry.path();
                 tracing::info!(path = %path.display(), "compiled code that is of no use is removed");
                 gone(fs::remove_file(&path)).map_err(|e| failed("remove", &path, &e))?;
@@ -154,6 +157,12 @@ impl Cache {
             }),
         }
     }
+}
+
+/// Whether a file is named after a plugin's digest. An operator may have chosen a folder with other things in it.
+fn is_code(name: &str) -> bool {
+    let digest = name.split_once('-').unwrap_or_default().0;
+    digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// It is all the same who has removed a file.

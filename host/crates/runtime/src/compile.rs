@@ -8,8 +8,8 @@ use std::thread;
 
 use coracle_contract::{Limits, printable};
 use serde::{Deserialize, Serialize};
-use wasmtime::OptLevel;
 use wasmtime::component::Component;
+use wasmtime::{Config, OptLevel};
 
 use crate::budget::Budgets;
 use crate::depth::instrument;
@@ -19,6 +19,7 @@ use crate::exports::{Description, Guest};
 use crate::frames;
 use crate::functions::Functions;
 use crate::inspect::{Inspection, inspect};
+use crate::lines::Lines;
 use crate::stage::{Caps, MAX_LABEL, StageError};
 
 /// Stack of the thread that reads and runs the plugin. The reader is recursive.
@@ -41,6 +42,7 @@ pub(crate) struct Compiled {
     pub(crate) code: Vec<u8>,
     /// What an instance takes beside its memories and tables.
     pub(crate) instance_bytes: u64,
+    pub(crate) lines: Lines,
 }
 
 /// Compiles a component on a thread with the stack that it needs. What was compiled of `functions` is not compiled
@@ -64,17 +66,25 @@ fn compile_here(
     bytes: &[u8],
     functions: Option<Arc<Functions>>,
 ) -> Result<Compiled, StageError> {
-    let machine_code = |bytes: &[u8], level| machine_code(order, bytes, level, functions.clone());
     let inspection = inspect(bytes, &order.caps)?;
-    let component = if order.depth_counter {
-        let instrumented = instrument(bytes, &inspection, &order.epoch)?;
-        native(order, &inspection, |level| {
-            machine_code(&instrumented, level)
-        })?
-    } else {
-        machine_code(bytes, OptLevel::Speed)?
+    let instrumented = match order.depth_counter {
+        true => instrument(bytes, &inspection, &order.epoch)?,
+        false => bytes.to_vec(),
     };
-    let guest = Guest::link(order.epoch, &component, &Budgets::new(u64::MAX), 0)?;
+    let lines = Lines::read(bytes, &instrumented).unwrap_or_default();
+    let mut config = deterministic_config(&order.epoch);
+    config.generate_address_map(!lines.is_empty());
+    if let Some(functions) = functions {
+        let kept = config.enable_incremental_compilation(functions);
+        kept.map_err(not_compiled)?;
+    }
+    let machine_code = |level| machine_code(config.clone(), &instrumented, level);
+    let component = match order.depth_counter {
+        true => native(order, &inspection, machine_code)?,
+        false => machine_code(OptLevel::Speed)?,
+    };
+    let budgets = Budgets::new(u64::MAX);
+    let guest = Guest::link(order.epoch, &component, &budgets, 0, Lines::default())?;
     let Description { name, version } = guest.describe(&Limits::default())?;
     let code = component.serialize().map_err(not_compiled)?;
     if converts_strings(&code) {
@@ -85,6 +95,7 @@ fn compile_here(
         version: label("version", version)?,
         code,
         instance_bytes: inspection.instance_bytes,
+        lines,
     })
 }
 
@@ -110,17 +121,11 @@ fn native(
 }
 
 fn machine_code(
-    order: &Order,
+    mut config: Config,
     bytes: &[u8],
     level: OptLevel,
-    functions: Option<Arc<Functions>>,
 ) -> Result<Component, StageError> {
-    let mut config = deterministic_config(&order.epoch);
     config.cranelift_opt_level(level);
-    if let Some(functions) = functions {
-        let kept = config.enable_incremental_compilation(functions);
-        kept.map_err(not_compiled)?;
-    }
     let engine = wasmtime::Engine::new(&config);
     let engine = engine.map_err(|error| StageError::Engine(format!("{error:#}")))?;
     Component::from_binary(&engine, bytes).map_err(not_compiled)

@@ -25,6 +25,12 @@ use crate::stage::StageError;
 /// A call tree that needs no more than this is not counted.
 const UNCOUNTED_BYTES: u64 = 64 << 10;
 
+/// Instructions that check the stack in linear memory.
+const SHADOW_CHECK_LEN: usize = 6;
+
+/// Instructions at the end of a wrapped body.
+const EPILOGUE_LEN: usize = 5;
+
 /// The function that traps when the stack is used up; the innermost frame of such a trap.
 pub(crate) const TRIP_NAME: &str = "coracle: stack exhausted";
 
@@ -48,6 +54,14 @@ pub(crate) fn instrument(
     };
     let mut modules = inspection.modules.iter().zip(&counted);
     rewrite_component(bytes, &mut modules, &pass)
+}
+
+/// How many instructions stand before a function's own, if the pass has added so many in all. Its own follow one for one.
+pub(crate) fn prologue_len(added: usize) -> usize {
+    match added {
+        ..=SHADOW_CHECK_LEN => added,
+        _ => added - EPILOGUE_LEN,
+    }
 }
 
 /// What is the same for all modules.
@@ -312,14 +326,15 @@ impl ModulePass<'_> {
     }
 
     fn shadow_check(&self, shadow: ShadowFrame, out: &mut Vec<u8>) {
-        for instruction in [
+        let check: [_; SHADOW_CHECK_LEN] = [
             Instruction::GlobalGet(shadow.pointer),
             Instruction::I32Const(shadow.bytes),
             Instruction::I32LtU,
             Instruction::If(BlockType::Empty),
             Instruction::Call(self.trip_index()),
             Instruction::End,
-        ] {
+        ];
+        for instruction in check {
             instruction.encode(out);
         }
     }
@@ -372,13 +387,14 @@ impl ModulePass<'_> {
         }
         // The body's own `end` now closes the block.
         out.extend(&data[copied..body.range().end]);
-        for instruction in [
+        let epilogue: [_; EPILOGUE_LEN] = [
             Instruction::GlobalGet(left),
             Instruction::I32Const(frame),
             Instruction::I32Add,
             Instruction::GlobalSet(left),
             Instruction::End,
-        ] {
+        ];
+        for instruction in epilogue {
             instruction.encode(&mut out);
         }
         Ok(out)

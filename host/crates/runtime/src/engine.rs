@@ -284,7 +284,13 @@ fn load(
     #[allow(unsafe_code, reason = "the engine's only way to load compiled code")]
     let component = unsafe { Component::deserialize(engine, &compiled.code) };
     let component = component.map_err(|error| StageError::Compile(format!("{error:#}")))?;
-    let guest = Guest::link(epoch, &component, budgets, compiled.instance_bytes)?;
+    let guest = Guest::link(
+        epoch,
+        &component,
+        budgets,
+        compiled.instance_bytes,
+        compiled.lines,
+    )?;
     Ok(Plugin::new(compiled.name, compiled.version, guest))
 }
 

@@ -16,6 +16,7 @@ use crate::epoch::Epoch;
 use crate::fault::classify;
 use crate::imports::{SinkHandle, SourceHandle, linker};
 use crate::inspect::{CALLER, MACHINE};
+use crate::lines::Lines;
 use crate::stage::StageError;
 use crate::store::{Data, Settings};
 
@@ -120,6 +121,7 @@ pub(crate) struct Guest {
     /// What an instance takes beside its memories and tables.
     instance_bytes: u64,
     chatter: Arc<Chatter>,
+    lines: Arc<Lines>,
     /// For its machine code.
     _code: Share,
 }
@@ -130,10 +132,11 @@ impl Guest {
         component: &Component,
         budgets: &Budgets,
         instance_bytes: u64,
+        lines: Lines,
     ) -> Result<Self, StageError> {
         let mut code = budgets.memory.share();
         let image = component.image_range();
-        let bytes = image.end.addr() - image.start.addr();
+        let bytes = image.end.addr() - image.start.addr() + lines.bytes();
         let room = code.grow(bytes as u64);
         room.map_err(|none| StageError::NoMemory(none.to_string()))?;
         let parts = component.resources_required();
@@ -150,6 +153,7 @@ impl Guest {
             addresses: memories * MEMORY_RESERVATION,
             instance_bytes,
             chatter: Arc::default(),
+            lines: Arc::new(lines),
             _code: code,
         })
     }
@@ -186,7 +190,8 @@ impl Guest {
 
     fn data(&self, limits: &Limits, settings: Settings, taken: [Share; 2]) -> Data {
         let (memory, chatter) = (self.budgets.memory.share(), Arc::clone(&self.chatter));
-        Data::new(self.epoch, limits, settings, memory, taken, chatter)
+        let lines = Arc::clone(&self.lines);
+        Data::new(self.epoch, limits, settings, memory, taken, chatter, lines)
     }
 
     /// Checks the types of the exports and asks the plugin what it is.

@@ -9,6 +9,7 @@ use wasmtime::{FrameInfo, OutOfMemory, Trap, WasmBacktrace, WasmtimeBug};
 
 use crate::budget::NoMemory;
 use crate::depth::TRIP_NAME;
+use crate::lines::Lines;
 use crate::output::Output;
 use crate::store::Data;
 
@@ -54,7 +55,7 @@ pub(crate) fn classify(error: &wasmtime::Error, data: &mut Data) -> Fault {
     let mut lines = vec![cause(error)];
     lines.extend(data.output.iter().flat_map(Output::last_lines));
     let silent = lines.len() == 1;
-    lines.extend(stack(error, silent));
+    lines.extend(stack(error, &data.lines, silent));
     let limit = data.hit(class);
     failed(class, Explanation { lines, limit })
 }
@@ -68,23 +69,30 @@ fn cause(error: &wasmtime::Error) -> String {
 
 /// The functions that the guest was in, the innermost first, as far as they have names. A guest that was not `silent` may have
 /// told its own stack.
-fn stack(error: &wasmtime::Error, silent: bool) -> Vec<String> {
+fn stack(error: &wasmtime::Error, source: &Lines, silent: bool) -> Vec<String> {
     if !silent && error.is::<GuestError>() {
         // It has ended itself, after it said why.
         return Vec::new();
     }
     let trace = error.downcast_ref::<WasmBacktrace>();
     let frames = trace.map_or(&[][..], WasmBacktrace::frames);
-    let names = frames.iter().filter_map(FrameInfo::func_name);
-    // Without the hash at their end.
-    let names = names.map(|name| format!("{:#}", demangle(name)));
-    let lines: Vec<_> = names
-        .map(|name| format!("at {:.MAX_NAME$}", printable(&name)))
-        .collect();
+    let mut lines: Vec<_> = frames.iter().filter_map(|it| frame(it, source)).collect();
+    // A recursion would be the same line over and over.
+    lines.dedup();
     match silent && lines.is_empty() && !frames.is_empty() {
         true => vec!["the plugin was built without the names of its functions".into()],
         false => lines,
     }
+}
+
+fn frame(frame: &FrameInfo, source: &Lines) -> Option<String> {
+    // Rust's names are shown without the hash at their end.
+    let name = format!("{:#}", demangle(frame.func_name()?));
+    let name = printable(&name);
+    Some(match frame.module_offset().and_then(|at| source.at(at)) {
+        Some((file, line)) => format!("at {name:.MAX_NAME$} ({}:{line})", printable(file)),
+        None => format!("at {name:.MAX_NAME$}"),
+    })
 }
 
 /// Whether the guest would have gone on if this node had more memory, or addresses for it.

@@ -24,6 +24,7 @@ mod imports;
 mod inspect;
 mod instance;
 mod limiter;
+mod lines;
 mod output;
 mod process;
 mod random;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use coracle_contract::Fault;
 use serde::{Deserialize, Serialize};
+use wasmparser::WasmFeatures;
 
 use crate::exports::Guest;
 use crate::inspect::MACHINE;
@@ -178,13 +179,39 @@ impl StageError {
 
 impl From<wasmparser::BinaryReaderError> for StageError {
     fn from(error: wasmparser::BinaryReaderError) -> Self {
-        Self::Invalid(format!(
-            "{} (at offset {:#x})",
-            error.message(),
-            error.offset()
-        ))
+        let what = format!("{} (at offset {:#x})", error.message(), error.offset());
+        let missing = error.missing_wasm_feature();
+        let missing = missing.unwrap_or_else(WasmFeatures::empty);
+        Self::Invalid(match FLAGS.iter().find(|(of, _)| of.intersects(missing)) {
+            Some((_, flag)) => format!("{what}; build it {flag}, as `coracle build` does"),
+            None => what,
+        })
     }
 }
+
+/// How toolchains are told to do without a proposal that is off here.
+const FLAGS: [(WasmFeatures, &str); 5] = [
+    (
+        WasmFeatures::CM_ASYNC,
+        "without async functions (componentize-qjs: `--sync`)",
+    ),
+    (
+        WasmFeatures::SIMD.union(WasmFeatures::RELAXED_SIMD),
+        "without SIMD (clang: `-mno-simd128`; rustc: `-C target-feature=-simd128`)",
+    ),
+    (
+        WasmFeatures::EXCEPTIONS.union(WasmFeatures::LEGACY_EXCEPTIONS),
+        "without exceptions (clang: `-fno-exceptions`; rustc: `-C panic=abort`)",
+    ),
+    (
+        WasmFeatures::THREADS,
+        "without threads (clang: no `-pthread`; Zig: `-fsingle-threaded`)",
+    ),
+    (
+        WasmFeatures::TAIL_CALL,
+        "without tail calls (clang: `-mno-tail-call`)",
+    ),
+];
 
 /// A plugin, compiled for one epoch. Cheap to clone; instances keep what they need of it.
 #[derive(Clone)]

@@ -11,6 +11,7 @@ use crate::chatter::Chatter;
 use crate::epoch::Epoch;
 use crate::exchange::{SinkPort, SourcePort};
 use crate::limiter::Limiter;
+use crate::lines::Lines;
 use crate::output::Output;
 use crate::random::{CONSTANT, Call, Random};
 
@@ -24,6 +25,7 @@ pub(crate) struct Data {
     pub(crate) limiter: Limiter,
     /// Only away while it is written to.
     pub(crate) output: Option<Output>,
+    pub(crate) lines: Arc<Lines>,
     pub(crate) settings: Settings,
     pub(crate) environment: Environment,
     /// Who gives the command or query of this call, and of the next one.
@@ -49,11 +51,13 @@ impl Data {
         memory: Share,
         taken: [Share; 2],
         chatter: Arc<Chatter>,
+        lines: Arc<Lines>,
     ) -> Self {
         Self {
             limits: *limits,
             limiter: Limiter::new(limits, memory),
             output: Some(Output::new(chatter, limits.log_bytes)),
+            lines,
             settings,
             environment: CONSTANT,
             caller: None,

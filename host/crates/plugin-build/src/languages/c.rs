@@ -49,6 +49,7 @@ fn build(folder: &Path, compiler: &str, arguments: &[&str]) -> Result<Vec<u8>, B
     zig.args([compiler, "-target", "wasm32-wasi", "-mexec-model=reactor"]);
     zig.args([
         "-O2",
+        "-g",
         "-Wall",
         "-Werror=return-type",
         CHECKED,

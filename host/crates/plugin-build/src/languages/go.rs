@@ -4,15 +4,15 @@ use std::path::Path;
 
 use crate::component::component;
 use crate::languages::{files, templates};
-use crate::tool::{Tool, run};
+use crate::tool::{Tool, release, run};
 use crate::{BuildError, Language};
 
 static COMPILER: Tool = Tool {
     name: "go",
     calls: &[&["go"]],
     probe: &["version"],
-    wanted: "go1.",
-    install: "apt-get install golang (1.24 or later), or see https://go.dev/dl",
+    fits: |said| release(said) >= [1, 24],
+    install: "conda install -c conda-forge go, or get Go 1.24 or later from https://go.dev/dl",
 };
 
 /// Go.

@@ -5,14 +5,14 @@ use std::path::Path;
 use crate::component::{CONTRACT, finished};
 use crate::languages::{files, templates};
 use crate::project::write;
-use crate::tool::{Tool, run};
+use crate::tool::{Tool, release, run};
 use crate::{BuildError, Language};
 
 static NODE: Tool = Tool {
     name: "node",
     calls: &[&["node"]],
     probe: &["--version"],
-    wanted: "v",
+    fits: |said| release(said) >= [20, 0],
     install: "apt-get install nodejs npm (20 or later), or see https://nodejs.org",
 };
 
@@ -20,7 +20,7 @@ static NPM: Tool = Tool {
     name: "npm",
     calls: &[&["npm"]],
     probe: &["--version"],
-    wanted: "",
+    fits: |_| true,
     install: "apt-get install npm",
 };
 
@@ -28,7 +28,7 @@ static TYPES: Tool = Tool {
     name: "typescript",
     calls: &[&["tsc"]],
     probe: &["--version"],
-    wanted: "",
+    fits: |_| true,
     install: "npm install --save-dev typescript",
 };
 
@@ -37,7 +37,7 @@ static PACKAGES: Tool = Tool {
     name: "esbuild and componentize-qjs",
     calls: &[&["esbuild"]],
     probe: &["--version"],
-    wanted: "",
+    fits: |_| true,
     install: "npm install (in the project)",
 };
 

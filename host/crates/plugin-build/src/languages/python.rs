@@ -5,14 +5,14 @@ use std::path::Path;
 use crate::component::{contract, finished};
 use crate::languages::{files, templates};
 use crate::project::write;
-use crate::tool::{Tool, run};
+use crate::tool::{Tool, release, run};
 use crate::{BuildError, Language};
 
 static COMPONENTIZE: Tool = Tool {
     name: "componentize-py",
     calls: &[&["componentize-py"]],
     probe: &["--version"],
-    wanted: "0.2",
+    fits: |said| release(said) >= [0, 25],
     install: "pip install componentize-py==0.25.1",
 };
 

@@ -1,11 +1,13 @@
 //! Rust.
 
-use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
-use crate::component::CONTRACT;
+use serde_json::Value;
+
+use crate::component::{CONTRACT, finished};
 use crate::languages::templates;
-use crate::tool::{Tool, run};
+use crate::tool::Tool;
 use crate::{BuildError, Language};
 
 const TARGET: &str = "wasm32-wasip2";
@@ -14,7 +16,7 @@ static CARGO: Tool = Tool {
     name: "cargo",
     calls: &[&["cargo"]],
     probe: &["--version"],
-    wanted: "",
+    fits: |_| true,
     install: "rustup toolchain install stable",
 };
 
@@ -22,7 +24,8 @@ static WASM: Tool = Tool {
     name: "rustc for wasm32-wasip2",
     calls: &[&["rustc", "--target", TARGET]],
     probe: &["--print", "target-libdir"],
-    wanted: "",
+    // It names the folder of a target that is not installed, too.
+    fits: |folder| Path::new(folder).is_dir(),
     install: "rustup target add wasm32-wasip2",
 };
 
@@ -55,26 +58,35 @@ pub(crate) const RUST: Language = Language {
 };
 
 fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
-    let output = match std::env::var_os("CARGO_TARGET_DIR") {
-        Some(shared) => shared.into(),
-        None => folder.join("target"),
-    };
+    WASM.command(folder)?;
     let mut cargo = CARGO.command(folder)?;
-    cargo.args(["build", "--lib", "--target", TARGET, "--target-dir"]);
-    cargo.arg(&output);
-    let profile = match quick {
+    cargo.args(["build", "--lib", "--target", TARGET]);
+    // Only cargo knows where its settings put the component.
+    cargo.arg("--message-format=json-render-diagnostics");
+    if quick {
         // Incremental, and still fast enough to be tried.
-        true => {
-            cargo.env("CARGO_PROFILE_DEV_OPT_LEVEL", "1");
-            cargo.env("CARGO_PROFILE_DEV_DEBUG", "false");
-            "debug"
-        }
-        false => {
-            cargo.arg("--release");
-            "release"
-        }
-    };
-    run(CARGO.name, &mut cargo)?;
-    let file = output.join(TARGET).join(profile).join("machine.wasm");
-    fs::read(&file).map_err(BuildError::file("read", &file))
+        cargo.env("CARGO_PROFILE_DEV_OPT_LEVEL", "1");
+        cargo.env("CARGO_PROFILE_DEV_DEBUG", "line-tables-only");
+    } else {
+        cargo.arg("--release");
+    }
+    let output = cargo.stderr(Stdio::inherit()).output().ok();
+    let output = output.filter(|output| output.status.success());
+    let program = CARGO.name;
+    let messages = output.ok_or(BuildError::Failed { program })?.stdout;
+    let messages = String::from_utf8_lossy(&messages);
+    let file = messages.lines().rev().find_map(component);
+    finished(&file.ok_or(BuildError::NoLibrary)?)
+}
+
+/// The component that a message of cargo names.
+fn component(message: &str) -> Option<PathBuf> {
+    let message: Value = message.parse().ok()?;
+    let mut files = message["filenames"]
+        .as_array()?
+        .iter()
+        .filter_map(Value::as_str);
+    files
+        .find(|file| file.ends_with(".wasm"))
+        .map(PathBuf::from)
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::component::component;
 use crate::languages::{files, templates};
-use crate::tool::{Tool, run};
+use crate::tool::{Tool, release, run};
 use crate::{BuildError, Language};
 
 /// It compiles C and C++, too.
@@ -16,7 +16,8 @@ pub(crate) static COMPILER: Tool = Tool {
         &["python", "-m", "ziglang"],
     ],
     probe: &["version"],
-    wanted: "0.1",
+    // Each release changes the language.
+    fits: |said| release(said) == [0, 17],
     install: "pip install ziglang==0.17.1",
 };
 

@@ -241,3 +241,45 @@ fn staging_is_an_error_and_not_a_panic_for_any_cut_of_a_component() {
         ));
     }
 }
+
+#[test]
+fn a_proposal_that_is_off_is_refused_with_the_flag_that_leaves_it_out() {
+    for (part, flag) in [
+        ("(core func (canon task.cancel))", "--sync"),
+        (
+            "(core module (func (drop (v128.const i64x2 0 0))))",
+            "-mno-simd128",
+        ),
+        ("(core module (tag))", "-fno-exceptions"),
+        ("(core module (memory 1 1 shared))", "-pthread"),
+        ("(core module (func return_call 0))", "-mno-tail-call"),
+    ] {
+        let refusal = refusal(&component(&format!("(component {part})")));
+        assert!(refusal.contains(flag), "{refusal}");
+    }
+}
+
+#[test]
+fn damaged_lines_are_no_reason_to_refuse_a_plugin() {
+    let lines = r#"(@custom ".debug_line" "\20\00\00\00\05\00\ff\ff")"#;
+    let bytes = component(&coracle_hostile::with(lines, ""));
+    assert_eq!(engine().stage(&bytes).unwrap().name(), "fixture");
+}
+
+#[test]
+fn only_compiled_code_is_removed_from_its_folder() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("my-notes.txt"), "").unwrap();
+    let options = EngineOptions {
+        cache: Some(folder.path().to_owned()),
+        ..EngineOptions::default()
+    };
+    let engine = Engine::new(options).unwrap();
+    engine.stage(&component(MACHINE)).unwrap();
+
+    engine.retain(&[]).unwrap();
+
+    let left = fs::read_dir(folder.path()).unwrap();
+    let left: Vec<_> = left.map(|entry| entry.unwrap().file_name()).collect();
+    assert_eq!(left, ["my-notes.txt"]);
+}
