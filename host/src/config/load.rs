@@ -101,10 +101,8 @@ impl Config {
         ] {
             *relative = folder.join(&*relative);
         }
-        for relative in [&mut config.tls.ca_key, &mut config.compiled_dir] {
-            if let Some(relative) = relative {
-                *relative = folder.join(&*relative);
-            }
+        for relative in config.tls.ca_key.iter_mut().chain(&mut config.compiled_dir) {
+            *relative = folder.join(&*relative);
         }
         Ok(config)
     }

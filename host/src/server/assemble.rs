@@ -227,7 +227,7 @@ fn engine(config: &Config, disk: &dyn Disk) -> anyhow::Result<Arc<Engine>> {
 fn compiled(config: &Config) -> anyhow::Result<(PathBuf, [u8; 32])> {
     if let Some(shared) = &config.compiled_dir {
         // It may be another user's, or not exist where the node's folder was carried to.
-        match storage::compiler_secret(shared) {
+        match storage::shared_secret(shared) {
             Ok(secret) => return Ok((shared.clone(), secret)),
             Err(error) => info!("compiled plugins are with the data: {error:#}"),
         }

@@ -1,6 +1,7 @@
 //! Opens what a node has on disk, and refuses to begin anew where something was lost.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -154,8 +155,8 @@ pub(super) fn fill_random(buffer: &mut [u8]) -> anyhow::Result<()> {
 pub(super) fn compiler_secret(folder: &Path) -> anyhow::Result<[u8; 32]> {
     use std::io::{ErrorKind, Write as _};
     use std::os::unix::fs::OpenOptionsExt as _;
-    let path = folder.with_extension("key");
-    let known = || <[u8; 32]>::try_from(fs::read(&path).ok()?).ok();
+    let path = folder.with_added_extension("key");
+    let known = || own_secret(&path);
     if let Some(secret) = known() {
         return Ok(secret);
     }
@@ -175,7 +176,7 @@ pub(super) fn compiler_secret(folder: &Path) -> anyhow::Result<[u8; 32]> {
     let secret = match written {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => match known() {
             Some(secret) => Ok(secret),
-            // It was cut or changed.
+            // It was cut, or others may know it.
             None => fs::rename(&draft, &path).map(|()| secret),
         },
         written => written.map(|()| secret),
@@ -183,4 +184,52 @@ pub(super) fn compiler_secret(folder: &Path) -> anyhow::Result<[u8; 32]> {
     // It has its own name by now, or is of no use.
     let _ = fs::remove_file(&draft);
     secret.with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// The secret in a file that only this user can have read or written. Whoever else knew it could have the node run any code.
+fn own_secret(path: &Path) -> Option<[u8; 32]> {
+    let about = fs::symlink_metadata(path).ok()?;
+    let is_secret = about.is_file() && is_own(&about) && about.mode() & 0o077 == 0;
+    is_secret.then(|| fs::read(path).ok()?.try_into().ok())?
+}
+
+/// The secret of a folder of compiled code that nodes share. A node that was carried to `/tmp/n1` would share `/tmp/compiled`
+/// with everybody, so the folder above must be this user's alone.
+pub(super) fn shared_secret(folder: &Path) -> anyhow::Result<[u8; 32]> {
+    let above = folder.parent().unwrap_or(folder);
+    let about = fs::metadata(above).with_context(|| format!("cannot read {}", above.display()))?;
+    anyhow::ensure!(
+        is_own(&about) && about.mode() & 0o002 == 0,
+        "other users may write into {}",
+        above.display()
+    );
+    compiler_secret(folder)
+}
+
+fn is_own(file: &fs::Metadata) -> bool {
+    file.uid() == rustix::process::geteuid().as_raw()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_secret_that_others_may_know_is_not_used() {
+        let home = tempfile::tempdir().unwrap();
+        let (folder, key) = (
+            home.path().join("compiled"),
+            home.path().join("compiled.key"),
+        );
+        let first = shared_secret(&folder).unwrap();
+        assert_eq!(shared_secret(&folder).unwrap(), first);
+
+        fs::set_permissions(key, fs::Permissions::from_mode(0o644)).unwrap();
+        assert_ne!(shared_secret(&folder).unwrap(), first);
+
+        fs::set_permissions(home.path(), fs::Permissions::from_mode(0o1777)).unwrap();
+        assert!(shared_secret(&folder).is_err());
+    }
 }
