@@ -116,7 +116,9 @@ impl Doctor {
             for tool in language.tools {
                 let version = tool.version(Path::new("."));
                 missing += usize::from(version.is_none());
-                let state = version.unwrap_or_else(|| format!("missing; run {}", tool.install));
+                let state = version.unwrap_or_else(|| {
+                    format!("missing, or not the right release; run {}", tool.install)
+                });
                 rows.push(vec![language.name.to_owned(), tool.name.to_owned(), state]);
             }
         }

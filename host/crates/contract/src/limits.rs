@@ -126,9 +126,14 @@ mod tests {
 
     #[test]
     fn limits_have_their_golden_bytes() {
+        // The default of the time in which the golden file was written.
+        let limits = Limits {
+            state_fuel_per_mib: 200_000_000,
+            ..Limits::default()
+        };
         coracle_golden::check(
             "golden/limits.v1.hex",
-            &[("default", Limits::default())],
+            &[("default", limits)],
             |limits| postcard::to_stdvec(limits).expect("numbers encode"),
             |bytes| postcard::from_bytes(bytes).expect("limits"),
         );

@@ -372,7 +372,11 @@ impl Call {
 pub(crate) fn encode_result(result: &Result<CallReply, Failure>) -> Bytes {
     let mut bytes = encode(result);
     // It follows the failure, so that older nodes read past it.
-    if let Err(Failure { detail, .. }) = result {
+    if let Err(Failure {
+        detail: detail @ Some(_),
+        ..
+    }) = result
+    {
         bytes = postcard::to_extend(detail, bytes).expect("owned values always encode");
     }
     bytes.into()

@@ -366,7 +366,7 @@ fn every_refusal_has_its_golden_bytes() {
 
 #[test]
 fn the_state_has_its_golden_bytes() {
-    let states = [("empty", DirectoryState::default()), ("full", state())];
+    let states = [("full", state())];
     check(
         "golden/directory-state.v4.hex",
         &states,
@@ -376,15 +376,18 @@ fn the_state_has_its_golden_bytes() {
 }
 
 #[test]
-fn a_state_from_before_limits_could_be_changed_is_read() {
+fn a_state_without_changed_limits_is_written_as_before() {
     let without = DirectoryState {
         limits: BTreeMap::new(),
         ..state()
     };
     let states = [("empty", DirectoryState::default()), ("full", without)];
-    read("golden/directory-state.v3.hex", &states, |bytes| {
-        DirectoryState::decode(bytes).expect("a state")
-    });
+    check(
+        "golden/directory-state.v3.hex",
+        &states,
+        DirectoryState::encode,
+        |bytes| DirectoryState::decode(bytes).expect("a state"),
+    );
 }
 
 #[test]

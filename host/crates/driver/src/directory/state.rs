@@ -74,7 +74,14 @@ impl DirectoryState {
 
     /// Its bytes.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![VERSION]).expect("invariant: plain data encodes")
+        let bytes = postcard::to_extend(self, vec![VERSION]);
+        let mut bytes = bytes.expect("invariant: plain data encodes");
+        // Until somebody changes a limit, nodes of the release before can read it, and write the same.
+        if self.limits.is_empty() {
+            bytes[0] = 3;
+            bytes.pop();
+        }
+        bytes
     }
 
     /// Reads what `encode` wrote, also in older versions.

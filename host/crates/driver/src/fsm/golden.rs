@@ -28,7 +28,11 @@ fn the_header_of_a_snapshot_has_its_golden_bytes() {
         spec: MachineSpec {
             plugin: Digest([7; 32]),
             config: vec![("size".into(), "9".into())],
-            limits: Limits::default(),
+            // The default of the time in which the golden file was written.
+            limits: Limits {
+                state_fuel_per_mib: 200_000_000,
+                ..Limits::default()
+            },
             contract: "0.1.0".into(),
             epoch: 1,
         },

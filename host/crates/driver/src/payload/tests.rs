@@ -16,7 +16,11 @@ fn spec() -> MachineSpec {
     MachineSpec {
         plugin: Digest([7; 32]),
         config: vec![("a".into(), "b".into())],
-        limits: Limits::default(),
+        // The default of the time in which the golden file was written.
+        limits: Limits {
+            state_fuel_per_mib: 200_000_000,
+            ..Limits::default()
+        },
         contract: "0.1.0".into(),
         epoch: 1,
     }

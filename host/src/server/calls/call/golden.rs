@@ -34,7 +34,11 @@ fn calls() -> Vec<Call> {
             name: name.clone(),
             plugin: DIGEST,
             config: settings.clone(),
-            limits: Limits::default(),
+            // The default of the time in which the golden file was written.
+            limits: Limits {
+                state_fuel_per_mib: 200_000_000,
+                ..Limits::default()
+            },
         },
         C::RemoveFsm { name: name.clone() },
         C::Upgrade {
@@ -328,14 +332,22 @@ fn every_failure_has_its_golden_bytes() {
         leader: Some(300),
         index: Some(70_000),
         replayed: true,
+        detail: None,
+    };
+    let explained = Failure {
         detail: Some(Box::new(Explanation {
             lines: vec!["at apply".into()],
             limit: Some(HitLimit::new(&Limits::default(), "reply_bytes", Some(9))),
         })),
+        ..failure.clone()
     };
     check(
         "golden/answers.v1.hex",
-        &[("ok", Ok(CallReply::Done)), ("failed", Err(failure))],
+        &[
+            ("ok", Ok(CallReply::Done)),
+            ("failed", Err(failure)),
+            ("explained", Err(explained)),
+        ],
         |answer| encode_result(answer).into(),
         decode_result,
     );
