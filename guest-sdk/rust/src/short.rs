@@ -28,11 +28,22 @@
 /// # Ok::<(), coracle_guest::Error>(())
 /// ```
 ///
+/// The struct may also stand in the macro, before the `impl`, and then has these traits by itself. After an upgrade a new field
+/// begins with its default, and a state with a field that is gone is refused, so that nothing is lost by a slip.
+///
 /// Commands, queries and answers are of any type with serde's traits, see [`Json`](crate::Json). Both functions may take
 /// `environment: &Environment` as a last parameter, and other methods may follow them. Whoever needs more, for instance
 /// settings at the beginning or another form of the state, implements [`StateMachine`](crate::StateMachine).
 #[macro_export]
 macro_rules! machine {
+    ($(#[$about:meta])* $visibility:vis struct $machine:ident { $($fields:tt)* } $($functions:tt)+) => {
+        #[derive(Debug, Default, ::serde::Serialize, ::serde::Deserialize)]
+        #[serde(default, deny_unknown_fields)]
+        $(#[$about])*
+        $visibility struct $machine { $($fields)* }
+
+        $crate::machine! { $($functions)+ }
+    };
     (
         impl $machine:ident {
             $(#[$about_apply:meta])*

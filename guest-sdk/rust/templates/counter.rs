@@ -1,14 +1,7 @@
 //! Adds whole numbers up. The total is never negative.
+coracle_guest::machine! {
+    pub struct Counter { total: u64 }
 
-use coracle_guest::machine;
-use serde::{Deserialize, Serialize};
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Counter {
-    total: u64,
-}
-
-machine! {
     impl Counter {
         fn apply(&mut self, add: i64) -> Result<u64, String> {
             self.total = self.total.checked_add_signed(add).ok_or("the total cannot be negative")?;
