@@ -22,10 +22,13 @@ const DEARER: u64 = 4;
 /// And only if it then needs at least this part of its limit.
 const PART: u64 = 100;
 
-/// Fuel for the commands that are repeated to see whether memory grows: some seconds.
-const LEAK_FUEL: u64 = 12_000_000_000;
+/// In so many rounds commands are repeated to see whether memory grows.
+const LEAK_ROUNDS: u64 = 3;
 
-/// How many of them come together.
+/// Fuel for one round: about a second.
+const LEAK_FUEL: u64 = 4_000_000_000;
+
+/// How many commands come together.
 const GROUP: usize = 64;
 
 /// An allocator may take so much more without a leak.
@@ -206,40 +209,37 @@ fn leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
         return Ok(None);
     }
     let mut subject = lab.begin()?;
-    let group = match subject.asks_caller() {
-        true => 1,
-        false => GROUP.min(commands.len()),
-    };
+    let size = if subject.asks_caller() { 1 } else { GROUP };
+    let mut commands = commands.into_iter().cycle();
     let at = history.after(0);
-    // After the first third everything has its place: memory that a collector holds, and the state.
-    let mut seen = Vec::new();
-    for third in 1..=3 {
-        while subject.fuel_used() < third * LEAK_FUEL / 3 {
-            for commands in commands.chunks(group) {
-                if subject.apply_group(&at, commands).is_err() {
-                    return Ok(None);
-                }
+    // Memory may grow for a while, until a collector has all it wants. A leak goes on in every round.
+    let (mut memory, mut state) = (subject.memory_bytes(), 0);
+    let mut taken = Vec::new();
+    for round in 1..=LEAK_ROUNDS {
+        while subject.fuel_used() < round * LEAK_FUEL {
+            let group: Vec<_> = commands.by_ref().take(size).collect();
+            if subject.apply_group(&at, &group).is_err() {
+                return Ok(None);
             }
         }
-        let Ok(state) = subject.snapshot(&at) else {
+        let Ok(saved) = subject.snapshot(&at) else {
             return Ok(None);
         };
-        seen.push((subject.memory_bytes(), state.len() as u64));
+        let explained = 8 * (saved.len() as u64).saturating_sub(state);
+        let more = subject.memory_bytes().saturating_sub(memory + explained);
+        if more <= LEAK_BYTES {
+            return Ok(None);
+        }
+        taken.push(format!("{} MiB", more >> 20));
+        (memory, state) = (subject.memory_bytes(), saved.len() as u64);
     }
-    let more = |from: usize| {
-        let (before, after) = (seen[from], seen[from + 1]);
-        let state = after.1.saturating_sub(before.1);
-        after.0.saturating_sub(before.0 + 8 * state)
-    };
-    let grows = more(0) > LEAK_BYTES && more(1) > LEAK_BYTES;
-    Ok(grows.then(|| Flaw {
+    Ok(Some(Flaw {
         rule: Rule::Leak,
         call: None,
         values: None,
         detail: Some(format!(
-            "The script's commands, given over and over, took {} MiB and then again {} MiB.",
-            more(0) >> 20,
-            more(1) >> 20
+            "The script's commands, given over and over, took {}.",
+            taken.join(", then ")
         )),
     }))
 }
