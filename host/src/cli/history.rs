@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use coracle_client::{Client, DigestHex, SnapshotInfo};
+use coracle_contract::Digest;
 use coracle_driver::payload::{Attachment, Body, attachment_of, decode};
 use coracle_driver::recording;
 use coracle_proto::{Entry, EntryKind, Index};
 use tempfile::TempDir;
+use tokio::time::{Duration, timeout};
 
 use super::progress::{Progress, Unit};
 use super::{Failure, Global, console, plugin, snapshot};
@@ -20,6 +22,9 @@ const SNAPSHOT: &str = "begin.snapshot";
 
 /// Bytes of entries in one history. They are kept in memory.
 const MAX_BYTES: usize = 1 << 30;
+
+/// How long a node is given to get the newest entries.
+const CATCH_UP: Duration = Duration::from_secs(5);
 
 /// A history that is at hand.
 #[derive(Debug)]
@@ -99,7 +104,8 @@ pub(super) async fn save(client: &Client, fsm: &str, out: &Path) -> Result<(), F
     }
     progress.finish();
     let snapshots = client.snapshots(fsm).await?.snapshots;
-    let begin = beginning(&entries, &snapshots).ok_or_else(|| {
+    let runs = client.get_fsm(fsm).await?.plugin;
+    let begin = beginning(&entries, &snapshots, runs).ok_or_else(|| {
         let text = format!("{fsm} was restored or upgraded, and there is no snapshot since");
         Failure::other(text).hint(&format!("`coracle snapshot take {fsm}`, and try again"))
     })?;
@@ -140,33 +146,58 @@ pub(super) async fn page(client: &Client, fsm: &str, from: Index) -> Result<Vec<
 
 /// Waits until the node has what was acknowledged. If nobody leads, it has what it has.
 pub(super) async fn catch_up(client: &Client, fsm: &str) {
-    if let Err(error) = client.barrier(fsm).await {
-        console::say(&format!("the newest entries may be missing: {error}"));
+    if timeout(CATCH_UP, client.barrier(fsm)).await.is_err() {
+        console::say(
+            "the node has not caught up with a leader, so the newest entries may be missing",
+        );
     }
 }
 
-/// The oldest snapshot after which nothing is needed but one plugin; `Some(None)` if the entries begin with the fsm
+/// The oldest snapshot after which nothing is needed but the plugin that `runs` now; `Some(None)` if the entries begin with the fsm
 /// itself, none if there is no such place.
 fn beginning<'a>(
     entries: &[Entry],
     snapshots: &'a [SnapshotInfo],
+    runs: DigestHex,
 ) -> Option<Option<&'a SnapshotInfo>> {
     let Some(first) = entries.first() else {
         return snapshots.last().map(Some);
     };
-    let replaced = entries.iter().rev().find(|entry| replaces(entry));
-    match replaced.map_or(first.index - 1, |entry| entry.index) {
+    let mut after = first.index - 1;
+    // An upgrade to another plugin has failed, unless one back to this plugin follows.
+    let mut has_left = false;
+    for entry in entries {
+        match body(entry) {
+            Some(Body::Create(spec) | Body::Activate(spec)) if spec.plugin.0 != runs.0 => {
+                has_left = true
+            }
+            Some(Body::Activate(_)) if has_left => (after, has_left) = (entry.index, false),
+            Some(Body::Restore { .. }) => after = entry.index,
+            _ => {}
+        }
+    }
+    let fits = |it: &&SnapshotInfo| it.index >= after && it.plugin == runs;
+    match after {
         0 => Some(None),
-        after => snapshots.iter().find(|it| it.index >= after).map(Some),
+        _ => snapshots.iter().find(fits).map(Some),
     }
 }
 
-/// Whether an entry puts another plugin or another state in place.
-fn replaces(entry: &Entry) -> bool {
-    let body = (entry.kind == EntryKind::Normal)
-        .then(|| decode(&entry.payload).ok())
-        .flatten();
-    body.is_some_and(|it| matches!(it.body, Body::Activate(_) | Body::Restore { .. }))
+/// An entry of the history of a plugin, as it is repeated. An upgrade to another plugin has failed, and so has no effect.
+pub(super) fn repeated(entry: &Entry, plugin: Option<Digest>) -> Entry {
+    match body(entry) {
+        Some(Body::Activate(spec)) if Some(spec.plugin) != plugin => Entry {
+            kind: EntryKind::Noop,
+            payload: Bytes::new(),
+            ..*entry
+        },
+        _ => entry.clone(),
+    }
+}
+
+fn body(entry: &Entry) -> Option<Body> {
+    let payload = (entry.kind == EntryKind::Normal).then(|| decode(&entry.payload));
+    Some(payload?.ok()?.body)
 }
 
 fn created_with(entry: &Entry) -> Option<DigestHex> {
@@ -182,7 +213,6 @@ fn failed(path: &Path, error: impl std::fmt::Display) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use coracle_contract::Digest;
     use coracle_driver::payload::encode_host;
     use coracle_driver::task::HostEntry;
 
@@ -216,7 +246,7 @@ mod tests {
             digest: DigestHex([3; 32]),
         });
         let begin = |entries: &[Entry]| {
-            let begin = beginning(entries, &snapshots);
+            let begin = beginning(entries, &snapshots, DigestHex([2; 32]));
             begin.map(|begin| begin.map_or(0, |it| it.index))
         };
         assert_eq!(begin(&entries(1..=20, 0)), Some(0), "with the fsm");

@@ -113,10 +113,10 @@ fn repeat(history: &History, from: Index, to: Index, json: bool) -> Result<(), F
             "{text}; what came before is only in a snapshot, of this plugin or an older one"
         ));
     }
-    while let Some(applied) = side.step()? {
-        let index = applied.entry.index;
-        if index >= from {
-            show(&applied.entry, &applied.answers, json)?;
+    for entry in &history.entries {
+        let Some(applied) = side.step()? else { break };
+        if entry.index >= from {
+            show(entry, &applied.answers, json)?;
         }
     }
     Ok(())

@@ -127,7 +127,7 @@ fn signer(signature: &Signature) -> String {
     Signer(signature.signer).to_string()
 }
 
-fn digest(plugin: &[u8]) -> Digest {
+pub(super) fn digest(plugin: &[u8]) -> Digest {
     Digest(Sha256::digest(plugin).into())
 }
 

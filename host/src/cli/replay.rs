@@ -131,7 +131,9 @@ fn replay(history: &History, new: &Bytes, from: Index, to: Index) -> Result<Foun
     old.give(history, to);
     found.compare(&mut old, new_side, history, to)?;
     found.chain = Some(old.chain());
-    found.cannot_restore = old.hand_over(new)?.err();
+    if old.runs() {
+        found.cannot_restore = old.hand_over(new)?.err();
+    }
     Ok(found)
 }
 
@@ -169,6 +171,9 @@ impl Found {
                 "entries {from} to {to}, commands: {commands}, outcomes that differ: {differences}"
             ));
         }
+        if self.commands == 0 && self.cannot_restore.is_none() {
+            lines.push("there were no commands to compare".to_owned());
+        }
         if let Some(first) = &self.first {
             let index = first.applied.entry.index;
             lines.push(format!("first at entry {index}: {}", first.command()));
@@ -178,8 +183,7 @@ impl Found {
             lines.push(format!("  new  {}", words::outcome(&first.new)));
         }
         lines.push(match &self.cannot_restore {
-            None => "the new build can read the state; `coracle test --from OLD.wasm` shows whether it can work with it"
-                .to_owned(),
+            None => "the new build can read the state".to_owned(),
             Some(reason) => format!("the new build cannot take over the state: {reason}"),
         });
         lines.join("\n")

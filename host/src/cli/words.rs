@@ -1,6 +1,6 @@
 //! Entries of a log, and what became of them, in words.
 
-use coracle_contract::{Digest, printable};
+use coracle_contract::{Digest, Limits, printable};
 use coracle_driver::payload::{Batch, Body, Payload, decode};
 use coracle_driver::task::{Answer, NotApplied, Outcome};
 use coracle_proto::{Configuration, Entry, EntryKind};
@@ -39,13 +39,26 @@ fn of_body(body: Body) -> Content {
     Content::Other(match body {
         Body::Commands(batch) => return Content::Commands(batch),
         Body::Create(spec) => format!("(created with plugin {})", short(&spec.plugin)),
-        Body::Activate(spec) => format!("(upgrade to plugin {})", short(&spec.plugin)),
+        Body::Activate(spec) => format!(
+            "(asked to go on with plugin {}{})",
+            short(&spec.plugin),
+            unusual(&spec.limits)
+        ),
         Body::Checkpoint => "(snapshot)".into(),
         Body::Epoch(epoch) => format!("(snapshot, and on in engine epoch {epoch})"),
         Body::Retire => "(removed)".into(),
         Body::Restore { image, .. } => format!("(restored from snapshot {})", short(&image)),
         Body::Skip { index } => format!("(entry {index} is skipped)"),
     })
+}
+
+/// The limits that differ from their defaults, each after a space.
+fn unusual(limits: &Limits) -> String {
+    let both = limits.by_name().zip(Limits::default().by_name());
+    let unusual = both.filter(|(limit, default)| limit != default);
+    unusual
+        .map(|((name, value), _)| format!(" {name}={value}"))
+        .collect()
 }
 
 /// What became of a command: a word, and what the fsm said.

@@ -13,8 +13,8 @@ use coracle_proto::{GroupId, Index};
 use coracle_runtime::{Engine, EngineOptions, STACK_BYTES, SolePlugin};
 use tempfile::TempDir;
 
-use super::super::Failure;
-use super::super::history::History;
+use super::super::history::{History, repeated};
+use super::super::{Failure, plugin};
 
 /// Bytes of a snapshot that are copied at once.
 const PIECE_BYTES: u64 = 1 << 20;
@@ -137,7 +137,8 @@ impl Side {
         let applied = self.solo.status().applied;
         let next = history.entries.iter();
         let next = next.filter(|it| it.index > applied && it.index <= to);
-        self.solo.commit(next.cloned());
+        let plugin = history.plugin.as_deref().map(plugin::digest);
+        self.solo.commit(next.map(|entry| repeated(entry, plugin)));
     }
 
     /// Applies the next entry; none if all are applied.

@@ -125,7 +125,7 @@ fn a_history_begins_after_the_last_upgrade_and_the_log_shows_what_was_before() {
     let all = cluster.coracle_ok(&["log", "kv"]);
     assert!(all.contains("(created with plugin "), "{all}");
     assert!(all.contains("put a 1\n"), "{all}");
-    assert!(all.contains("(upgrade to plugin "), "{all}");
+    assert!(all.contains("(asked to go on with plugin "), "{all}");
     let (code, found) = replay(&cluster, "kv", "kv-v2", &[]);
     assert_eq!((code, &found["commands"]), (Some(0), &1.into()), "{found}");
 }
@@ -145,4 +145,35 @@ fn whoever_may_not_deploy_an_fsm_does_not_see_its_log() {
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(code), "{role}: {said}");
     }
+}
+
+#[test]
+fn a_history_goes_on_across_new_limits_and_an_upgrade_that_failed() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "kv", &[]);
+    cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
+    cluster.coracle_ok(&["fsm", "limits", "kv", "log_bytes=7"]);
+    let refused = cluster.coracle(&["upgrade", "kv", text(&plugin("counter"))]);
+    assert_eq!(refused.status.code(), Some(9));
+    cluster.coracle_ok(&["apply", "kv", "put", "a", "2"]);
+
+    let (code, found) = replay(&cluster, "kv", "kv-v2", &[]);
+
+    assert_eq!((code, &found["commands"]), (Some(0), &2.into()), "{found}");
+    let log = cluster.coracle_ok(&["log", "kv", "--outcomes"]);
+    assert_eq!(log.matches("log_bytes=7)  => done").count(), 1, "{log}");
+}
+
+#[test]
+fn two_builds_that_trap_with_other_words_do_not_differ() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("h", "hostile", &[]);
+    cluster.coracle(&["apply", "h", "panic"]);
+    let mut bytes = std::fs::read(plugin("hostile")).unwrap();
+    let at = bytes.windows(13).position(|it| it == b"told to panic");
+    bytes[at.unwrap()] = b'T';
+    let other = cluster.folder().join("other.wasm");
+    std::fs::write(&other, bytes).unwrap();
+
+    cluster.coracle_ok(&["replay", "h", "--plugin", text(&other)]);
 }

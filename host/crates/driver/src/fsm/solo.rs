@@ -107,7 +107,13 @@ impl Solo {
         let mut answers = Vec::new();
         for report in std::mem::take(&mut self.worker.reports) {
             match report {
-                Report::Answer { answer, .. } => answers.push(answer),
+                Report::Answer { mut answer, .. } => {
+                    // It is no part of the outcome: two builds fail in the same way at different lines.
+                    if let Answer::Applied { detail, .. } = &mut answer {
+                        *detail = None;
+                    }
+                    answers.push(answer);
+                }
                 Report::Progress(Progress::Checkpointed(newest)) => self.forget_before(newest)?,
                 _ => {}
             }
