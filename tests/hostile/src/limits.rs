@@ -94,11 +94,18 @@ pub fn limits() -> Vec<Case> {
             .step("snapshot h", Works)
             .step("apply h a", Works),
         limited("no command", "command_bytes=0", Works)
-            .step("apply h a", Fails("too-large", "the limit is 0")),
+            .step("apply h a", Fails("too-large", "the limit is 0"))
+            .step("apply h a", Fails("too-large", " command_bytes=1048576`")),
         limited("no reply", "reply_bytes=0", Fails("init-failed", "trap")),
-        limited("no reply of a group", "group_reply_bytes=0", Works).step("apply h a", BAD_RESULT),
+        limited("no reply of a group", "group_reply_bytes=0", Works)
+            .step("apply h a", BAD_RESULT)
+            .step(
+                "apply h a",
+                Fails("bad-result", " group_reply_bytes=4194304`"),
+            ),
         limited("a snapshot of a byte", "snapshot_bytes=1", Works)
             .step("snapshot h", Fails("checkpoint-failed", "too large"))
+            .step("snapshot h", Fails("checkpoint-failed", " snapshot_bytes="))
             .step("apply h a", Works),
         limited("no log lines", "log_bytes=0", Works)
             .step("apply h l", FUEL)

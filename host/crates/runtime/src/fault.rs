@@ -2,7 +2,7 @@
 
 use std::io;
 
-use coracle_contract::{Explanation, FailureClass, Fault, printable};
+use coracle_contract::{Explanation, FailureClass, Fault, HitLimit, printable};
 use rustc_demangle::demangle;
 use rustix::io::Errno;
 use wasmtime::{FrameInfo, OutOfMemory, Trap, WasmBacktrace, WasmtimeBug};
@@ -54,10 +54,36 @@ pub(crate) fn classify(error: &wasmtime::Error, data: &mut Data) -> Fault {
     let class = class(error, data.limiter.refused());
     let mut lines = vec![cause(error)];
     lines.extend(data.output.iter().flat_map(Output::last_lines));
+    // A guest has no variables to set, and its stack follows.
+    lines.retain(|line| !line.starts_with("note: run with `RUST_BACKTRACE"));
     let silent = lines.len() == 1;
     lines.extend(stack(error, &data.lines, silent));
-    let limit = data.hit(class);
+    let limit = hit(error, class, data);
     failed(class, Explanation { lines, limit })
+}
+
+/// The limit because of which a call has failed, if it was one.
+fn hit(error: &wasmtime::Error, class: FailureClass, data: &Data) -> Option<HitLimit> {
+    // The engine does not export this type.
+    let too_long = format!("{:?}", error.root_cause()) == "HostcallFuelExhausted";
+    // A sink is smaller than its limit where the guest has little memory.
+    let sink = data
+        .sink
+        .as_ref()
+        .filter(|sink| sink.limit == data.limits.snapshot_bytes);
+    let (name, needed) = match class {
+        FailureClass::Fuel => (data.fuel_from, None),
+        FailureClass::Memory => data.limiter.hit()?,
+        FailureClass::BadResult if sink.is_some() && error.is::<GuestError>() => {
+            ("snapshot_bytes", None)
+        }
+        FailureClass::BadResult if too_long => match data.fuel_from {
+            "command_fuel" => ("group_reply_bytes", None),
+            _ => ("reply_bytes", None),
+        },
+        _ => return None,
+    };
+    Some(HitLimit::new(&data.limits, name, needed))
 }
 
 /// What the engine says, without the stack.
@@ -77,6 +103,11 @@ fn stack(error: &wasmtime::Error, source: &Lines, silent: bool) -> Vec<String> {
     let trace = error.downcast_ref::<WasmBacktrace>();
     let frames = trace.map_or(&[][..], WasmBacktrace::frames);
     let mut lines: Vec<_> = frames.iter().filter_map(|it| frame(it, source)).collect();
+    // Rust takes a dozen calls to end in a panic.
+    let panic = lines
+        .iter()
+        .rposition(|line| line.starts_with("at core::panicking::"));
+    lines.drain(..panic.map_or(0, |last| last + 1));
     // A recursion would be the same line over and over.
     lines.dedup();
     match silent && lines.is_empty() && !frames.is_empty() {

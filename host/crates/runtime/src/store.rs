@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coracle_contract::{Environment, FailureClass, HitLimit, Limits};
+use coracle_contract::{Environment, Limits};
 use wasmtime::{Result, StoreContextMut, Trap};
 
 use crate::budget::Share;
@@ -98,16 +98,6 @@ impl Data {
         if let Some(output) = &mut self.output {
             output.flush();
         }
-    }
-
-    /// The limit because of which the call has failed, if it was one.
-    pub(crate) fn hit(&self, class: FailureClass) -> Option<HitLimit> {
-        let (name, needed) = match class {
-            FailureClass::Fuel => (self.fuel_from, None),
-            FailureClass::Memory => self.limiter.hit()?,
-            _ => return None,
-        };
-        Some(HitLimit::new(&self.limits, name, needed))
     }
 }
 

@@ -458,7 +458,17 @@ impl Failure {
     /// The error for a client of this fsm, with the command that raises the limit which was too small.
     pub(crate) fn of(self, fsm: &str) -> ApiError {
         let limit = self.detail.as_ref().and_then(|it| it.limit.as_ref());
-        let remedy = limit.map(|limit| raise(fsm, limit));
+        let remedy = match self.why {
+            Why::TooLarge { bytes, limit } => {
+                let hit = HitLimit {
+                    name: "command_bytes".into(),
+                    value: limit,
+                    needed: Some(bytes),
+                };
+                Some(raise(fsm, &hit))
+            }
+            _ => limit.map(|limit| raise(fsm, limit)),
+        };
         let error = ApiError::from(self);
         match remedy {
             Some(remedy) => error.with_hint(remedy),
