@@ -208,7 +208,7 @@ pub trait Service:
         not_served()
     }
 
-    /// How far the nodes are with a plugin, which may not be uploaded yet. `NotFound` if only others may use it.
+    /// How far the nodes are with a plugin, which may not be uploaded yet.
     fn staging(self: Arc<Self>, caller: Caller, digest: DigestHex) -> Future<Staging> {
         not_served()
     }
@@ -218,7 +218,7 @@ pub trait Service:
         not_served()
     }
 
-    /// The bytes of a plugin that the caller may use.
+    /// The bytes of a plugin. A tenant gets only those that it has uploaded itself.
     fn plugin_file(
         self: Arc<Self>,
         caller: Caller,

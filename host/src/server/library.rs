@@ -177,7 +177,9 @@ impl Library {
 
     /// The bytes of a plugin; fetches it if need be.
     pub(super) async fn plugin_file(&self, digest: Digest) -> Result<Bytes, Failure> {
-        self.stage_here(digest, &self.known.all_nodes()).await?;
+        if !self.plugins.is_stored(&digest) {
+            self.stage_here(digest, &self.known.all_nodes()).await?;
+        }
         apart(&self.plugins, move |plugins| plugins.read(digest)).await
     }
 

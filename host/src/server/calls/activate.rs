@@ -8,14 +8,17 @@ use coracle_client::{Code, Outcome};
 use coracle_contract::{Digest, Limits, MachineSpec};
 use coracle_driver::directory::DirectoryCommand;
 use coracle_driver::task::HostEntry;
-use coracle_proto::{GroupId, ReadMode};
+use coracle_proto::{GroupId, Index, ReadMode};
 use tokio::sync::{Mutex, OwnedMutexGuard};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Duration, Instant, timeout_at};
 use tracing::warn;
 
 use crate::server::Calls;
 use crate::server::calls::call::CallReply;
 use crate::server::calls::failure::{Failure, Why};
+
+/// How long a change that has begun is waited for, whatever its client does.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Whose turn it is to change what a group runs. Two at a time would each begin from what was there before, and the
 /// second would undo the first.
@@ -35,11 +38,12 @@ impl Calls {
         let plan = DirectoryCommand::PlanUpgrade { group, plugin };
         self.record(plan, deadline).await?;
         self.library.stage_everywhere(plugin, deadline).await?;
-        let _turn = self.turn(group, deadline).await?;
-        let current = self.current(group, name, deadline).await?;
-        let spec = MachineSpec { plugin, ..current };
-        self.host_entry(group, HostEntry::Activate(spec), deadline)
-            .await
+        let calls = Arc::clone(self);
+        let upgrade = move |current, _, deadline| async move {
+            let entry = HostEntry::Activate(MachineSpec { plugin, ..current });
+            calls.host_entry(group, entry, deadline).await
+        };
+        self.change(group, name, deadline, upgrade).await
     }
 
     /// Has an fsm go on under other limits from its next entry on; if it cannot, it keeps those it has.
@@ -47,12 +51,58 @@ impl Calls {
         self: &Arc<Self>,
         group: GroupId,
         name: &str,
-        changes: &BTreeMap<String, u64>,
+        changes: BTreeMap<String, u64>,
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
         self.check_leads(group)?;
-        let _turn = self.turn(group, deadline).await?;
-        let current = self.current(group, name, deadline).await?;
+        let calls = Arc::clone(self);
+        let limit = move |current, seen, deadline| async move {
+            calls.limit(group, current, seen, &changes, deadline).await
+        };
+        self.change(group, name, deadline, limit).await
+    }
+
+    /// Makes a change when its turn has come. It is given what the group runs, how far its log is committed, and a
+    /// deadline of its own.
+    ///
+    /// It goes on when its client has given up. Otherwise a tenant could ask for 300 MB, hang up while that entry is on its way,
+    /// and ask for something that fails: the second change would see the old 10 MB, and have the directory count those.
+    async fn change<F>(
+        &self,
+        group: GroupId,
+        name: &str,
+        deadline: Instant,
+        change: impl FnOnce(MachineSpec, Index, Instant) -> F,
+    ) -> Result<CallReply, Failure>
+    where
+        F: Future<Output = Result<CallReply, Failure>> + Send + 'static,
+    {
+        let turn = self.turn(group, deadline).await?;
+        let seen = self.read_point(group, ReadMode::Index, deadline).await?;
+        self.wait_applied(group, seen, deadline).await?;
+        let current = self.known.worker(group).and_then(|status| status.spec);
+        let current = current.ok_or_else(|| Why::Starting { fsm: name.into() })?;
+        let change = change(current, seen, deadline.max(Instant::now() + CHANGE_TIMEOUT));
+        let task = tokio::spawn(async move {
+            let _turn = turn;
+            change.await
+        });
+        match timeout_at(deadline, task).await {
+            Ok(Ok(changed)) => changed,
+            _ => Err(Failure::unknown(format!(
+                "the change of {name} is still under way"
+            ))),
+        }
+    }
+
+    async fn limit(
+        self: &Arc<Self>,
+        group: GroupId,
+        current: MachineSpec,
+        seen: Index,
+        changes: &BTreeMap<String, u64>,
+        deadline: Instant,
+    ) -> Result<CallReply, Failure> {
         let had = current.limits;
         let bad = |wrong| Failure::not_applied(Code::BadRequest, format!("limits: {wrong}"));
         let limits = had.with(changes).map_err(|error| bad(error.to_string()))?;
@@ -64,7 +114,16 @@ impl Calls {
             snapshot_bytes: limits.snapshot_bytes.max(had.snapshot_bytes),
             ..limits
         };
-        let note = |limits| self.record(DirectoryCommand::SetLimits { group, limits }, deadline);
+        let note = |limits| {
+            self.record(
+                DirectoryCommand::SetLimits {
+                    group,
+                    limits,
+                    seen,
+                },
+                deadline,
+            )
+        };
         note(either).await?;
         let spec = MachineSpec { limits, ..current };
         let entry = HostEntry::Activate(spec);
@@ -77,7 +136,7 @@ impl Calls {
         if has != either
             && let Err(failure) = note(has).await
         {
-            warn!(fsm = name, %failure, "the directory has limits of an fsm that it had for a moment");
+            warn!(%group, %failure, "the directory has limits of an fsm that it had for a moment");
         }
         activated
     }
@@ -94,19 +153,5 @@ impl Calls {
         };
         let turn = timeout_at(deadline, turn.lock_owned()).await;
         turn.map_err(|_| Why::Busy.into())
-    }
-
-    /// What a group runs after all that was committed by now.
-    async fn current(
-        &self,
-        group: GroupId,
-        name: &str,
-        deadline: Instant,
-    ) -> Result<MachineSpec, Failure> {
-        let point = self.read_point(group, ReadMode::Index, deadline).await?;
-        self.wait_applied(group, point, deadline).await?;
-        let status = self.known.worker(group).and_then(|status| status.spec);
-        let fsm = name.to_owned();
-        status.ok_or_else(|| Why::Starting { fsm }.into())
     }
 }

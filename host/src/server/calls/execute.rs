@@ -106,7 +106,7 @@ impl Calls {
                 name,
                 limits,
             } => {
-                self.limit_here(GroupId(group), &name, &limits, deadline)
+                self.limit_here(GroupId(group), &name, limits, deadline)
                     .await
             }
             Call::Checkpoint { group } => {
@@ -347,7 +347,7 @@ impl Calls {
     }
 
     /// Why a group has no worker here.
-    fn not_hosted(&self, group: GroupId) -> Failure {
+    pub(super) fn not_hosted(&self, group: GroupId) -> Failure {
         let directory = self.known.directory();
         let fsm = directory.fsm_of(group);
         let Some((name, fsm)) = fsm.filter(|(_, fsm)| self.known.is_elsewhere(&directory, fsm))

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use coracle_client::{
     Barrier, Check, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, DigestHex, Drained,
     EventFilter, FsmInfo, FsmState, Leaders, Leadership, LimitsSet, PluginInfo, QueryOptions,
-    Removed, SignPlugin, Skip, Skipped, Snapshotted, Spread, Staging, Status, Upgraded, Version,
+    Removed, SignPlugin, Skip, Skipped, Snapshotted, Spread, Stage, Staging, Status, Upgraded,
+    Version,
 };
 use coracle_contract::{Digest, UnknownLimit};
 use coracle_driver::directory::{
@@ -209,10 +210,19 @@ impl Service for Calls {
     fn staging(self: Arc<Self>, caller: Caller, digest: DigestHex) -> Future<Staging> {
         Box::pin(async move {
             let plugin = Digest(digest.0);
-            if self.known.directory().plugins.contains_key(&plugin) {
-                self.known_plugin(&caller, &plugin)?;
+            let mut staging = self.staging_everywhere(plugin).await;
+            let directory = self.known.directory();
+            // That of another tenant looks like one that nobody has.
+            if directory.plugins.contains_key(&plugin) && !may_use(&caller, &directory, &plugin) {
+                for node in staging
+                    .nodes
+                    .iter_mut()
+                    .filter(|it| it.stage != Stage::Unknown)
+                {
+                    (node.stage, node.seconds) = (Stage::Missing, 0);
+                }
             }
-            Ok(self.staging_everywhere(plugin).await)
+            Ok(staging)
         })
     }
 
@@ -238,6 +248,14 @@ impl Service for Calls {
             let id = Digest(digest.0);
             self.catch_up(deadline).await?;
             self.known_plugin(&caller, &id)?;
+            let tenant = caller.access.scope.tenant();
+            if tenant.is_some_and(|tenant| !self.known.directory().owns(tenant, &id)) {
+                let text = format!(
+                    "plugin {id} was uploaded for all tenants, who may run it but not read it"
+                );
+                let hint = "use a token of the role `deploy` on the whole cluster";
+                return Err(ApiError::new(Code::Forbidden, text).with_hint(hint));
+            }
             let _held = self.library.uses.hold(Attachment::Plugin(id)).await;
             Ok(self.library.plugin_file(id).await?)
         })

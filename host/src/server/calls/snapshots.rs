@@ -89,7 +89,11 @@ impl Calls {
     ) -> Result<Bytes, Failure> {
         let group = self.resolve(fsm, deadline).await?.group;
         let status = self.inbox.look(move |node| node.status(group)).await;
-        let commit = status.flatten().ok_or(Why::NotHosted)?.raft.commit;
+        let commit = status
+            .flatten()
+            .ok_or_else(|| self.not_hosted(group))?
+            .raft
+            .commit;
         let log = self.library.log.clone();
         let page = blocking(move || page(&log, group, from, commit)).await;
         let page = page.map_err(|reason| Failure::not_applied(Code::Internal, reason))?;

@@ -404,3 +404,41 @@ fn many_tenants_have_an_fsm_each() {
             .ok_or(format!("{running} of {many} run"))
     });
 }
+
+#[test]
+fn a_tenant_reads_only_the_plugins_that_it_has_uploaded() {
+    let cluster = Cluster::start(1);
+    let shop = Tenant::create(&cluster, "shop", &[]);
+    shop.ok(&["log", &shop.fsm("own"), "--outcomes"]);
+    cluster.create_fsm("shop/lent", "counter", &[]);
+
+    let output = shop.run(&["log", "shop/lent", "--outcomes"]);
+
+    assert_eq!(output.status.code(), DENIED, "{}", said(&output));
+}
+
+#[test]
+fn a_tenant_that_hangs_up_while_its_limits_change_is_counted_for_what_it_has() {
+    let cluster = Cluster::start(3);
+    let shop = Tenant::create(&cluster, "shop", &[]);
+    let fsm = shop.fsm("orders");
+    let leader = cluster.wait_for_fsm_leader(&fsm);
+    let patient = cluster.client_of(&[leader]);
+    for milliseconds in 1..=30 {
+        let hasty = Client::builder(vec![cluster.http(leader).parse().unwrap()]);
+        let hasty = hasty.token(&shop.token).retries(false);
+        let hasty = hasty.admin_timeout(Duration::from_millis(milliseconds));
+        let more = [("memory_bytes".to_owned(), (300 + milliseconds) << 20)];
+
+        let _unknown = cluster.run(hasty.build().unwrap().set_limits(&fsm, more.into()));
+
+        eventually("the directory to count what the fsm has", || {
+            let has = cluster.run(patient.get_fsm(&fsm)).unwrap().limits["memory_bytes"];
+            let counted = shop.ok(&["tenant", "show", "shop"]);
+            match counted.contains(&has.to_string()) {
+                true => Ok(()),
+                false => Err(format!("it has {has}: {counted}")),
+            }
+        });
+    }
+}

@@ -146,8 +146,13 @@ pub enum DirectoryCommand {
     /// Goes on with the replacement of the cluster's authority.
     ReplaceAuthority(AuthorityStep),
     /// Has an fsm's tenant answer for these limits: its group is about to get them, or has. Refused if that is more
-    /// than the tenant may have.
-    SetLimits { group: GroupId, limits: Limits },
+    /// than the tenant may have. `seen` is how far the group's log was committed when its leader began the change: what a
+    /// former leader says late has no effect.
+    SetLimits {
+        group: GroupId,
+        limits: Limits,
+        seen: Index,
+    },
 }
 
 impl DirectoryCommand {

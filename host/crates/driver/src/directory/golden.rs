@@ -174,6 +174,7 @@ fn commands() -> Vec<DirectoryCommand> {
             new: "new".into(),
         }),
         C::SetLimits {
+            seen: 7,
             group,
             limits: limits(),
         },
@@ -340,7 +341,7 @@ fn state() -> DirectoryState {
             trusted: vec!["old".into(), "new".into()],
             newest_signs: true,
         },
-        limits: BTreeMap::from([(GroupId(9), limits())]),
+        limits: BTreeMap::from([(GroupId(9), (limits(), 7))]),
     }
 }
 

@@ -89,7 +89,8 @@ impl DirectoryState {
         Ok(unused.into_iter().take(gone).collect())
     }
 
-    fn owns(&self, tenant: &str, plugin: &Digest) -> bool {
+    /// Whether the tenant has uploaded the plugin for itself.
+    pub fn owns(&self, tenant: &str, plugin: &Digest) -> bool {
         let owners = self.owners.get(plugin);
         owners.is_some_and(|owners| owners.contains(tenant))
     }

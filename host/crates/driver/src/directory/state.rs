@@ -52,8 +52,8 @@ pub struct DirectoryState {
     pub trail: Trail,
     /// Whose certificates the nodes trust.
     pub authorities: Authorities,
-    /// The limits of fsms that have others than they were created with.
-    pub(super) limits: BTreeMap<GroupId, Limits>,
+    /// The limits of fsms that have others than they were created with, and how much of its log each had seen by then.
+    pub(super) limits: BTreeMap<GroupId, (Limits, Index)>,
 }
 
 impl DirectoryState {
@@ -69,7 +69,7 @@ impl DirectoryState {
 
     /// What an fsm may use now.
     pub fn limits_of(&self, fsm: &Fsm) -> Limits {
-        self.limits.get(&fsm.group).copied().unwrap_or(fsm.limits)
+        self.limits.get(&fsm.group).map_or(fsm.limits, |it| it.0)
     }
 
     /// Its bytes.
@@ -182,7 +182,11 @@ impl DirectoryState {
             C::ReportMembers { group, members } => self.report_members(group, members),
             C::PlaceFsm { name, placement } => self.place(name, placement),
             C::PlanUpgrade { group, plugin } => self.plan_upgrade(group, plugin),
-            C::SetLimits { group, limits } => self.set_limits(group, limits),
+            C::SetLimits {
+                group,
+                limits,
+                seen,
+            } => self.set_limits(group, limits, seen),
             C::FoundAccess { token } => self.found_access(token),
             C::CreateAccess { digest, by, token } => self.create_access(time, (digest, by), token),
             C::RevokeAccess { digest } => self.revoke_access(digest),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use coracle_contract::{Digest, Limits};
-use coracle_proto::GroupId;
+use coracle_proto::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 
 use super::access::Scope;
@@ -158,15 +158,23 @@ impl DirectoryState {
     }
 
     /// Notes other limits of a group, which its tenant must have room for.
-    pub(super) fn set_limits(&mut self, group: GroupId, limits: Limits) -> CommandResult {
+    pub(super) fn set_limits(
+        &mut self,
+        group: GroupId,
+        limits: Limits,
+        seen: Index,
+    ) -> CommandResult {
         let unknown = Refusal::UnknownGroup { group: group.0 };
         let (name, fsm) = self.fsm_of(group).ok_or(unknown)?;
+        if self.limits.get(&group).is_some_and(|last| seen < last.1) {
+            return Ok(Vec::new());
+        }
         let mut more = needs(&limits);
         for ((_, more), (_, had)) in more.iter_mut().zip(needs(&self.limits_of(fsm))) {
             *more = more.saturating_sub(had);
         }
         self.check_quotas(tenant_of(name), more)?;
-        self.limits.insert(group, limits);
+        self.limits.insert(group, (limits, seen));
         Ok(Vec::new())
     }
 
@@ -294,6 +302,7 @@ mod tests {
             create("shop/b"),
         ]);
         let set = |name: &str, memory_bytes| C::SetLimits {
+            seen: 7,
             group: GroupId(if name == "shop/a" { 3 } else { 4 }),
             limits: Limits {
                 memory_bytes,
@@ -307,6 +316,13 @@ mod tests {
         state.apply(11, 0, set("shop/a", memory)).expect("is less");
         state.apply(12, 0, set("shop/b", 2 * memory)).expect("fits");
         state.apply(13, 0, create("shop/a")).expect("it is there");
+        let late = C::SetLimits {
+            group: GroupId(4),
+            limits,
+            seen: 6,
+        };
+        state.apply(14, 0, late).expect("it has no effect");
+        assert_eq!(state.usage("shop")[&Quota::MemoryBytes], 3 * memory);
         let back = DirectoryState::decode(&state.encode());
         assert_eq!(back, Ok(state));
     }
