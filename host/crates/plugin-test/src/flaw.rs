@@ -63,19 +63,25 @@ rules! {
         "It is another one after a restore. Sort before you answer.",
     SnapshotOrder "snapshot-order"
         "The order of a map or set reached the snapshot."
-        "Sort before you write, so that equal states have equal bytes.",
+        "Sort before you write, so that equal states have equal bytes. In Rust, keep a `BTreeMap` or `BTreeSet` in the state.",
     Unread "unread-state"
         "The state is another one after it was restored."
         "`restore` must read all that `snapshot` writes.",
     Lost "lost-state"
         "A restored machine answers otherwise than one that never stopped."
         "The state is the same, so the answer depends on something that is not saved: a variable outside of the state, a cache, an address in memory, the order of a set, or a random generator.",
+    Drift "drift"
+        "A restored machine comes to another state than one that never stopped."
+        "A command depends on something that is not saved: a variable outside of the state, or an object that stands in two places of it and is two objects after a restore.",
     Stack "stack"
         "A call ran out of stack."
         "A function calls itself too often. Limit how deep it goes, or use a loop.",
     Dear "dear"
         "A call ran out of fuel or memory."
         "Limit the length of what you accept, or give the fsm more with `coracle fsm create --limit`.",
+    Unsaved "snapshot"
+        "The state cannot be saved."
+        "Mend this before the plugin runs: an fsm that cannot be saved cannot hand its state to a new build.",
     Restore "restore"
         "The state cannot be restored from its own snapshot."
         "`restore` must read whatever `snapshot` writes.",

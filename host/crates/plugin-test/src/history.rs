@@ -72,15 +72,30 @@ impl History {
         Ok(subject)
     }
 
+    /// The state after all calls; none if it cannot be saved.
+    pub(crate) fn last_state(&self, lab: &Lab) -> Result<Option<Vec<u8>>, Fault> {
+        let count = self.events.len();
+        Ok(self
+            .replay(lab, count, 0)?
+            .snapshot(&self.after(count))
+            .ok())
+    }
+
     /// The same calls, each of them made twice in a row. None if one fails then.
     pub(crate) fn twice(&self, lab: &Lab) -> Result<Option<Self>, Fault> {
         let mut subject = lab.begin()?;
         let mut twice = Self::default();
         for event in self.events.iter().flat_map(|event| [event, event]) {
+            // No restore comes in the middle of an entry, so each needs one of its own.
+            let index = twice.events.len() as u64 + 1;
+            let event = Event {
+                index,
+                ..event.clone()
+            };
             let Ok(answer) = event.run(&mut subject, 0) else {
                 return Ok(None);
             };
-            twice.events.push(event.clone());
+            twice.events.push(event);
             twice.answers.push(answer);
         }
         Ok(Some(twice))

@@ -6,6 +6,7 @@
 
 mod checks;
 mod escape;
+mod fields;
 mod flaw;
 mod history;
 mod script;

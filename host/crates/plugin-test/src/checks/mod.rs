@@ -64,9 +64,12 @@ pub fn examine(
     let (mut restores, writes) = steps::check(lab, &history)?;
     if let Finding::Good(_) = restores
         && let Some(twice) = history.twice(lab)?
-        && let (flawed @ Finding::Flawed(_), _) = steps::check(lab, &twice)?
+        && let (Finding::Flawed(mut flaws), _) = steps::check(lab, &twice)?
     {
-        restores = flawed;
+        for flaw in &mut flaws {
+            *flaw.detail.get_or_insert_default() += " Each call of the script was made twice.";
+        }
+        restores = Finding::Flawed(flaws);
     }
     done("restores", restores);
     done("queries and refusals", writes);

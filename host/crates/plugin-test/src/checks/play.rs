@@ -12,7 +12,6 @@ struct Player<'a> {
     lab: &'a Lab,
     subject: Subject,
     history: History,
-    state: Vec<u8>,
     seconds: u64,
     flaws: Vec<Flaw>,
     compared: usize,
@@ -24,7 +23,6 @@ pub(super) fn play(lab: &Lab, script: &Script) -> Result<(History, Finding), Fau
         lab,
         subject: lab.begin()?,
         history: History::default(),
-        state: Vec::new(),
         seconds: 0,
         flaws: Vec::new(),
         compared: 0,
@@ -54,8 +52,8 @@ impl Player<'_> {
                 self.seconds += seconds;
                 Ok(())
             }
-            Action::Snapshot => self.snapshot(step),
-            Action::Restore => self.restore(step.line),
+            Action::Snapshot => self.snapshot(step).map(drop),
+            Action::Restore => self.restore(step),
             Action::Fill(fill) => self.call(step, false, &fill.text(), Some(fill.clone())),
         }
     }
@@ -119,33 +117,35 @@ impl Player<'_> {
         });
     }
 
-    fn snapshot(&mut self, step: &Step) -> Result<(), Fault> {
+    fn snapshot(&mut self, step: &Step) -> Result<Option<Vec<u8>>, Fault> {
         let at = self.history.after(self.history.events.len());
         match self.subject.snapshot(&at) {
             Ok(state) => {
-                self.state = state;
-                let answer = Reply::Ok(self.state.clone().into());
+                let answer = Reply::Ok(state.clone().into());
                 self.expect(step.expected.as_ref(), &answer, Some(saving(step.line)));
-                Ok(())
+                Ok(Some(state))
             }
             Err(fault) => {
                 self.flaws.push(unsaved(fault, Some(saving(step.line)))?);
                 let count = self.history.events.len();
                 self.subject = self.history.replay(self.lab, count, 0)?;
-                Ok(())
+                Ok(None)
             }
         }
     }
 
-    fn restore(&mut self, line: usize) -> Result<(), Fault> {
+    fn restore(&mut self, step: &Step) -> Result<(), Fault> {
+        let Some(state) = self.snapshot(step)? else {
+            return Ok(());
+        };
         let at = self.history.after(self.history.events.len());
-        match self.lab.restore(&self.state, &at) {
+        match self.lab.restore(&state, &at) {
             Ok(subject) => {
                 self.subject = subject;
                 Ok(())
             }
             Err(fault) => {
-                self.flaws.push(unsaved(fault, Some(saving(line)))?);
+                self.flaws.push(unread(fault, Some(saving(step.line)))?);
                 Ok(())
             }
         }
@@ -172,11 +172,20 @@ pub(super) fn trapped(call: Call, fault: Fault) -> Result<Flaw, Fault> {
     })
 }
 
-/// The flaw of a snapshot that cannot be written or read.
+/// The flaw of a snapshot that cannot be read.
+pub(super) fn unread(fault: Fault, call: Option<Call>) -> Result<Flaw, Fault> {
+    let rule = Rule::Restore;
+    Ok(Flaw {
+        rule,
+        ..unsaved(fault, call)?
+    })
+}
+
+/// The flaw of a snapshot that cannot be written.
 pub(super) fn unsaved(fault: Fault, call: Option<Call>) -> Result<Flaw, Fault> {
     let detail = of_guest(fault)?;
     Ok(Flaw {
-        rule: Rule::Restore,
+        rule: Rule::Unsaved,
         call,
         values: None,
         detail: Some(detail),

@@ -3,7 +3,7 @@
 
 use coracle_contract::{Fault, Reply};
 
-use super::play::unsaved;
+use super::play::{unread, unsaved};
 use super::{Finding, MAX_FLAWS, places};
 use crate::flaw::{Flaw, Rule, Values};
 use crate::history::{Difference, History, both, bytes};
@@ -19,6 +19,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<(Finding, Finding), 
     let mut walk = Walk {
         lab,
         history,
+        last_state: history.last_state(lab)?,
         calls: 0,
         ordered: true,
         restores: Vec::new(),
@@ -73,6 +74,7 @@ const NO_STATE: &str = "there is no snapshot to compare";
 struct Walk<'a> {
     lab: &'a Lab,
     history: &'a History,
+    last_state: Option<Vec<u8>>,
     calls: usize,
     /// Equal states have equal bytes, as far as is known.
     ordered: bool,
@@ -88,7 +90,7 @@ impl Walk<'_> {
             Err(fault) => {
                 let call = place.checked_sub(1).map(|last| &self.history.events[last]);
                 let call = call.map(|event| event.call.clone());
-                self.restores.push(unsaved(fault, call)?);
+                self.restores.push(unread(fault, call)?);
                 return Ok(());
             }
         };
@@ -116,6 +118,11 @@ impl Walk<'_> {
             Ok(Some(difference)) if self.ordered => {
                 self.restores.push(self.answered(place, difference));
             }
+            Ok(None) if self.ordered && self.last_state.is_some() => {
+                if twin.snapshot(&self.history.after(count)).ok() != self.last_state {
+                    self.restores.extend(self.drifted(place, state)?);
+                }
+            }
             Ok(_) => {}
             Err(fault) => {
                 let detail = super::play::of_guest(fault)?;
@@ -128,6 +135,34 @@ impl Walk<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The first call after which a machine that was restored at this place has another state.
+    fn drifted(&self, place: usize, state: &[u8]) -> Result<Option<Flaw>, Fault> {
+        let mut subject = self.history.replay(self.lab, place, 0)?;
+        let mut twin = self.lab.restore(state, &self.history.after(place))?;
+        for event in &self.history.events[place..] {
+            let after = [&mut subject, &mut twin].map(|machine| {
+                event.run(machine, 0)?;
+                machine.snapshot(&event.at(0))
+            });
+            // A state that cannot be saved is a flaw of its own.
+            let [Ok(expected), Ok(found)] = after else {
+                break;
+            };
+            if expected != found {
+                return Ok(Some(Flaw {
+                    rule: match is_reordered(&expected, &found) {
+                        true => Rule::SnapshotOrder,
+                        false => Rule::Drift,
+                    },
+                    call: Some(event.call.clone()),
+                    values: Some(states(&expected, &found, ("never stopped", "restored"))),
+                    detail: Some(self.since(place)),
+                }));
+            }
+        }
+        Ok(None)
     }
 
     fn since(&self, restored: usize) -> String {

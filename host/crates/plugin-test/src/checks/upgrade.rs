@@ -1,11 +1,13 @@
 //! Lets an older build answer the first calls, and this one the rest, from every point on.
 
 use coracle_contract::{Fault, Reply};
+use serde_json::Value;
 
 use super::play::of_guest;
 use super::{Finding, places};
+use crate::fields;
 use crate::flaw::{Flaw, Rule, Values};
-use crate::history::{Event, History, both};
+use crate::history::{History, both, brief};
 use crate::subject::Lab;
 
 /// Most points at which an upgrade is tried.
@@ -13,7 +15,8 @@ const MAX_UPGRADES: usize = 50;
 
 pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding, Fault> {
     let mut subject = older.begin()?;
-    let (mut done, mut tried) = (0, 0);
+    let last_state = history.last_state(lab)?.and_then(|it| fields::read(&it));
+    let (mut done, mut tried, mut note) = (0, 0, String::new());
     for place in places(history, MAX_UPGRADES) {
         let calls = history.events[done..place].iter();
         for (event, answer) in calls.zip(&history.answers[done..]) {
@@ -30,54 +33,97 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
             }
         }
         done = place;
-        let at = history.after(place);
-        let state = subject.snapshot(&at)?;
-        let last = place.checked_sub(1).map(|last| &history.events[last]);
-        let since = last.map_or_else(
-            || "The upgrade was before the first command.".to_owned(),
-            |event| format!("The upgrade was after {}.", event.call),
-        );
-        let mut upgraded = match lab.restore(&state, &at) {
-            Ok(upgraded) => upgraded,
+        let state = match subject.snapshot(&history.after(place)) {
+            Ok(state) => state,
             Err(fault) => {
-                let detail = format!("{since} {}", of_guest(fault)?);
-                return Ok(flawed(None, None, detail));
+                return of_guest(fault)
+                    .map(|_| Finding::Skipped("the older build cannot save its state"));
             }
         };
-        tried += 1;
-        let rest = place..history.events.len();
-        let compared = match history.compare(&mut upgraded, rest) {
-            Ok(compared) => compared,
-            Err(fault) => {
-                let detail = format!("{since} {}", of_guest(fault)?);
-                return Ok(flawed(None, None, detail));
+        let taken = take_over(lab, history, place, &state, last_state.as_ref());
+        match taken.or_else(|fault| Ok::<_, Fault>(Taken::Badly(flaw(Some(of_guest(fault)?)))))? {
+            Taken::Well => {}
+            Taken::ButFor(field) => {
+                note = format!(
+                    "; some answers differ, because `{field}` is new and begins at the upgrade"
+                )
             }
-        };
-        if let Some(difference) = compared {
-            let expected = &history.answers[difference.place];
-            let (first, second) = both(expected, &difference.found);
-            let values = Values {
-                first: ("new build from the beginning", first),
-                second: ("new build after the upgrade", second),
-            };
-            let event = &history.events[difference.place];
-            return Ok(flawed(Some(event), Some(values), since));
+            Taken::Badly(mut flaw) => {
+                let since = match place.checked_sub(1) {
+                    Some(last) => format!("The upgrade was after {}. ", history.events[last].call),
+                    None => "The upgrade was before the first command. ".to_owned(),
+                };
+                flaw.detail.get_or_insert_default().insert_str(0, &since);
+                return Ok(Finding::Flawed(vec![flaw]));
+            }
         }
+        tried += 1;
     }
     Ok(Finding::Good(format!(
-        "the older build's state is taken over at each of {tried} points"
+        "the older build's state is taken over at each of {tried} points{note}"
     )))
+}
+
+/// How a state was taken over.
+enum Taken {
+    Well,
+    /// This field is new. It cannot know what happened before, and all the others are right.
+    ButFor(String),
+    Badly(Flaw),
+}
+
+/// Goes on from the older build's state at this place. `wanted` is the state in which the new build ends by itself.
+fn take_over(
+    lab: &Lab,
+    history: &History,
+    place: usize,
+    state: &[u8],
+    wanted: Option<&Value>,
+) -> Result<Taken, Fault> {
+    let (at, count) = (history.after(place), history.events.len());
+    let mut upgraded = lab.restore(state, &at)?;
+    let both_states = fields::read(state).zip(fields::read(&upgraded.snapshot(&at)?));
+    let difference = history.compare(&mut upgraded, place..count)?;
+    for event in &history.events[difference.as_ref().map_or(count, |it| it.place + 1)..] {
+        event.run(&mut upgraded, 0)?;
+    }
+    let end = fields::read(&upgraded.snapshot(&history.after(count))?);
+    // A build that converts the old fields ends as if it had always run.
+    let both_states = both_states.filter(|_| end.as_ref() != wanted);
+    let lost = both_states
+        .as_ref()
+        .and_then(|(old, new)| fields::lacking(old, new));
+    let lost = lost.map(|field| format!("The state has lost `{}`.", brief(field.as_bytes())));
+    let Some(difference) = difference else {
+        return Ok(lost.map_or(Taken::Well, |lost| Taken::Badly(flaw(Some(lost)))));
+    };
+    if let Some((old, new)) = &both_states
+        && lost.is_none()
+        && fields::agree(old, end.as_ref(), wanted)
+        && let Some(field) = fields::lacking(new, old)
+    {
+        return Ok(Taken::ButFor(brief(field.as_bytes())));
+    }
+    let (first, second) = both(&history.answers[difference.place], &difference.found);
+    Ok(Taken::Badly(Flaw {
+        call: Some(history.events[difference.place].call.clone()),
+        values: Some(Values {
+            first: ("new build from the beginning", first),
+            second: ("new build after the upgrade", second),
+        }),
+        ..flaw(lost)
+    }))
 }
 
 fn refuses(reply: &Reply) -> bool {
     matches!(reply, Reply::Refused(_))
 }
 
-fn flawed(event: Option<&Event>, values: Option<Values>, detail: String) -> Finding {
-    Finding::Flawed(vec![Flaw {
+fn flaw(detail: Option<String>) -> Flaw {
+    Flaw {
         rule: Rule::Upgrade,
-        call: event.map(|event| event.call.clone()),
-        values,
-        detail: Some(detail),
-    }])
+        call: None,
+        values: None,
+        detail,
+    }
 }
