@@ -2,6 +2,7 @@ package coracle
 
 import (
 	"bytes"
+	"cmp"
 	secure "crypto/rand"
 	"encoding"
 	"encoding/binary"
@@ -100,8 +101,12 @@ func restore(from source) *[4]uint32 {
 	if state, ok := state.(writer); ok {
 		return result(state.Restore(from))
 	}
-	forget(reflect.ValueOf(state).Elem())
-	decoder := json.NewDecoder(from)
+	saved, err := io.ReadAll(from)
+	if err != nil {
+		return result(err)
+	}
+	forget(reflect.ValueOf(state).Elem(), func() []byte { return saved })
+	decoder := json.NewDecoder(bytes.NewReader(saved))
 	decoder.DisallowUnknownFields()
 	return result(decoder.Decode(state))
 }
@@ -179,20 +184,43 @@ func lost(t reflect.Type, path string, seen map[reflect.Type]bool) error {
 	return nil
 }
 
-// forget empties what main has filled, for JSON only adds to it.
-func forget(v reflect.Value) {
+// forget empties what main has filled, for JSON only adds to it. A field that is new keeps its first value: saved has nothing
+// for it. To look there takes long, and most fields are empty anyway.
+func forget(v reflect.Value, saved func() []byte) {
 	switch v.Kind() {
 	case reflect.Map:
-		v.Set(reflect.MakeMap(v.Type()))
+		if v.Len() == 0 || saved() != nil {
+			v.Set(reflect.MakeMap(v.Type()))
+		}
 	case reflect.Slice, reflect.Pointer:
-		v.SetZero()
+		if !v.IsNil() && saved() != nil {
+			v.SetZero()
+		}
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if field := v.Type().Field(i); field.IsExported() && field.Tag.Get("json") != "-" {
-				forget(v.Field(i))
+				forget(v.Field(i), func() []byte { return member(saved(), field) })
 			}
 		}
 	}
+}
+
+// member returns what a saved object has for a field, or nil. A field that is left out when it is empty has null.
+func member(object []byte, field reflect.StructField) []byte {
+	name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
+	var members map[string]json.RawMessage
+	if json.Unmarshal(object, &members); members == nil || field.Anonymous && name == "" {
+		return object
+	}
+	for key, value := range members {
+		if strings.EqualFold(key, cmp.Or(name, field.Name)) {
+			return value
+		}
+	}
+	if strings.Contains(options, "omit") {
+		return []byte("null")
+	}
+	return nil
 }
 
 // explain ends the call after a panic, and says in the log where it was.
