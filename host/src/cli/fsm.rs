@@ -376,7 +376,14 @@ pub(super) async fn upgrade(
     coracle_client::check_fsm_name(fsm).map_err(|e| Failure::usage(e.to_string()))?;
     let digest = resolve(client, plugin).await?;
     let label = format!("upgrading {fsm}");
-    Ok(progress::during(&label, client.upgrade(fsm, digest)).await?)
+    let upgraded = progress::during(&label, client.upgrade(fsm, digest)).await?;
+    if let Some(why) = &upgraded.unsaved {
+        console::say(&format!(
+            "warning: the old plugin could not save its state: {why}\n\
+             The new one has repeated all commands since the last snapshot. Where it treats them otherwise, the state is another one."
+        ));
+    }
+    Ok(upgraded)
 }
 
 fn print(fsms: &[FsmInfo]) -> Result<(), Failure> {

@@ -230,6 +230,10 @@ pub struct Upgrade {
 pub struct Upgraded {
     /// The log index from which on the new plugin runs.
     pub index: u64,
+    /// Why the old plugin could not save its state, if so. The new one has then begun with the last snapshot and repeated the
+    /// commands since, and may have come to another state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsaved: Option<String>,
 }
 
 /// Body of `PATCH /v1/fsms/{fsm}/limits`.

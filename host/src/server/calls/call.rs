@@ -5,7 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use coracle_client::{Code, Stage};
-use coracle_contract::{Digest, Limits};
+use coracle_contract::{Digest, Explanation, Limits};
 use coracle_driver::task::{Answer, NotApplied, Outcome};
 use coracle_proto::{GroupId, Index, LogId};
 use serde::{Deserialize, Serialize};
@@ -160,6 +160,11 @@ pub(crate) enum CallReply {
     Identity(Identity),
     /// How far a node is with a plugin, and for how long it waits or compiles.
     Staging { stage: Stage, seconds: u64 },
+    /// An upgrade is in force whose new plugin has repeated the latest commands, because the old one could not be saved.
+    Repeated {
+        index: u64,
+        unsaved: Box<Explanation>,
+    },
 }
 
 /// Bytes that no log may show.
@@ -190,7 +195,12 @@ pub(crate) fn from_answer(answer: Answer) -> Result<CallReply, Failure> {
                         replayed,
                     });
                 }
-                Outcome::Done => return Ok(CallReply::At { index }),
+                Outcome::Done => {
+                    return Ok(match detail {
+                        Some(unsaved) => CallReply::Repeated { index, unsaved },
+                        None => CallReply::At { index },
+                    });
+                }
                 Outcome::Refused(reply) => Why::Refused { reply },
                 Outcome::Failed(class) => Why::Failed { class },
                 Outcome::Skipped => Why::Skipped,

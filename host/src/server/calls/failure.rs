@@ -578,16 +578,21 @@ fn stands(applied: Index, stuck: Option<Index>) -> String {
 }
 
 fn host_entry(step: Step, class: Option<FailureClass>, message: &[u8]) -> String {
+    // In an upgrade there are two.
+    let plugin = match step {
+        Step::Snapshot => "the plugin that runs now",
+        _ => "the plugin",
+    };
     match (step, class) {
         (Step::Begin, _) => "commands were applied before it could begin from the snapshot".into(),
         (Step::Snapshot, Some(FailureClass::BadResult)) => {
             "the snapshot is too large: it may have `snapshot_bytes`, and four times the fsm's memory".into()
         }
-        (step, Some(class)) => format!("`{step}` of the plugin failed: {}", how(class)),
+        (step, Some(class)) => format!("`{step}` of {plugin} failed: {}", how(class)),
         (step, None) => {
             let message = String::from_utf8_lossy(message);
             let message = printable(&message);
-            format!("`{step}` of the plugin refused: {message}")
+            format!("`{step}` of {plugin} refused: {message}")
         }
     }
 }

@@ -337,9 +337,14 @@ impl Service for Calls {
                 plugin: Digest(plugin.0),
             };
             let upgraded = self.at_leader(call, deadline).await;
-            let index = at(upgraded.map_err(|failure| failure.of(&name))?)?;
+            let upgraded = upgraded.map_err(|failure| failure.of(&name))?;
+            let unsaved = match &upgraded {
+                CallReply::Repeated { unsaved, .. } => Some(unsaved.to_string()),
+                _ => None,
+            };
+            let index = at(upgraded)?;
             self.wait_applied(group, index, deadline).await?;
-            Ok(Upgraded { index })
+            Ok(Upgraded { index, unsaved })
         })
     }
 
@@ -572,7 +577,7 @@ fn hash_key(key: &str) -> [u8; 16] {
 /// Where an entry of the host was applied.
 pub(crate) fn at(reply: CallReply) -> Result<u64, Failure> {
     match reply {
-        CallReply::At { index } => Ok(index),
+        CallReply::At { index } | CallReply::Repeated { index, .. } => Ok(index),
         _ => Err(Why::Nonsense.into()),
     }
 }

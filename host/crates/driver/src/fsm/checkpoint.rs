@@ -73,7 +73,11 @@ impl Worker {
             return Ok(self.keep_old(&failure, fuel));
         }
         match self.activate_by_tail(environment, spec) {
-            Ok(()) => Ok((DONE, None)),
+            Ok(()) => {
+                // The new one may have read old commands in another way, which whoever asked must know.
+                self.explained.insert(0, failure.detail);
+                Ok((DONE, None))
+            }
             Err(Trouble::Guest(failure)) => Ok(self.keep_old(&failure, fuel)),
             Err(Trouble::Stop(stop)) => Err(stop),
         }

@@ -301,7 +301,10 @@ impl Service for Fake {
     }
 
     fn upgrade(self: Arc<Self>, _: String, _: DigestHex, _: Instant) -> Future<Upgraded> {
-        ready(Ok(Upgraded { index: 40 }))
+        ready(Ok(Upgraded {
+            index: 40,
+            unsaved: None,
+        }))
     }
 
     fn set_limits(

@@ -151,6 +151,10 @@ fn replies() -> Vec<CallReply> {
             stage: Stage::Compiling,
             seconds: 300,
         },
+        R::Repeated {
+            index: 7,
+            unsaved: Box::new("no".into()),
+        },
     ]
 }
 

@@ -154,9 +154,17 @@ fn an_upgrade_from_one_that_cannot_be_saved_repeats_the_tail() {
     rig.keyed(&[("put a 1", Some("k")), ("append a 2", None)]);
     rig.take_reports();
 
-    let activated = outcome(rig.host(HostEntry::Activate(next(&[("version", "v2:")]))));
+    let activated = rig.host(HostEntry::Activate(next(&[("version", "v2:")])));
 
-    assert_eq!(activated, Outcome::Done);
+    let is_told_why = matches!(
+        activated,
+        Answer::Applied {
+            detail: Some(_),
+            ..
+        }
+    );
+    assert!(is_told_why);
+    assert_eq!(outcome(activated), Outcome::Done);
     assert!(rig.reports.iter().any(|report| matches!(
         report,
         Report::Progress(Progress::CheckpointDue { urgent: true })
