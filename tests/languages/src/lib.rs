@@ -1,12 +1,16 @@
 //! Makes plugins with `coracle new` and `coracle build`, as their authors do.
 
-#![allow(clippy::print_stdout, reason = "a test says what it skips")]
+mod dev;
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::sync::OnceLock;
 
 use coracle_it::binary;
 use tempfile::TempDir;
+
+pub use dev::Dev;
 
 /// The languages that `coracle new` knows.
 pub const LANGUAGES: [&str; 8] = [
@@ -20,15 +24,7 @@ pub const LANGUAGES: [&str; 8] = [
     "python",
 ];
 
-/// The templates that a language has.
-pub fn templates(language: &str) -> &'static [&'static str] {
-    match language {
-        "c" | "cpp" | "zig" => &["counter", "kv"],
-        _ => &["counter", "kv", "lock", "queue", "ledger"],
-    }
-}
-
-/// Whether everything is tested, as `CORACLE_LANGUAGES=all` asks; otherwise what shows that each language works.
+/// Whether `CORACLE_LANGUAGES=all` asks for every template, and for a failure where tools are missing.
 pub fn everything() -> bool {
     std::env::var("CORACLE_LANGUAGES").is_ok_and(|wanted| wanted == "all")
 }
@@ -41,23 +37,25 @@ pub struct Project {
 }
 
 impl Project {
-    /// Begins one from a template. None, with a word about it, if the tools of the language are not installed.
+    /// Begins one from a template. None, with a word about it, if the tools of the language cannot be had. Projects in Rust
+    /// share cargo's folder, so each needs a name of its own.
     ///
     /// # Panics
     /// If `coracle new` fails.
-    pub fn new(language: &str, template: &str) -> Option<Self> {
+    pub fn new(name: &str, language: &str, template: &str) -> Option<Self> {
         let home = tempfile::tempdir().expect("a temporary folder");
-        let project = Self {
-            home,
-            name: template.to_owned(),
-        };
-        let new = ["new", template, "--lang", language, "--template", template];
-        succeed(coracle(project.home.path(), &new));
-        let doctor = coracle(&project.folder(), &["doctor", "--lang", language]);
-        match doctor.status.success() {
-            true => Some(project),
-            false => skipped(language, &String::from_utf8_lossy(&doctor.stdout)),
+        let new = ["new", name, "--lang", language, "--template", template];
+        succeed(command(home.path(), &new).output().expect("coracle runs"));
+        let name = name.to_owned();
+        let project = Self { home, name };
+        let doctor = project.coracle(&["doctor", "--lang", language]);
+        if !doctor.status.success() {
+            return skipped(language, &String::from_utf8_lossy(&doctor.stdout));
         }
+        if language.ends_with("script") && !has_packages(&project.folder()) {
+            return skipped(language, "npm cannot find its packages");
+        }
+        Some(project)
     }
 
     /// Its folder.
@@ -67,7 +65,19 @@ impl Project {
 
     /// Runs the command line in the folder.
     pub fn coracle(&self, arguments: &[&str]) -> Output {
-        coracle(&self.folder(), arguments)
+        let output = command(&self.folder(), arguments).output();
+        output.expect("coracle runs")
+    }
+
+    /// Replaces a text wherever it stands in one of its files.
+    ///
+    /// # Panics
+    /// If the text is not there.
+    pub fn edit(&self, file: &str, old: &str, new: &str) {
+        let file = self.folder().join(file);
+        let text = std::fs::read_to_string(&file).expect("a file of the project");
+        assert!(text.contains(old), "{old} is not in {text}");
+        std::fs::write(file, text.replace(old, new)).expect("it can be written");
     }
 
     /// Where its component is once it is built.
@@ -78,18 +88,32 @@ impl Project {
 
 fn skipped(language: &str, why: &str) -> Option<Project> {
     assert!(!everything(), "{language} cannot be built: {why}");
-    println!("skipped {language}: {why}");
+    // What `println!` writes is hidden when a test passes.
+    let _ = writeln!(std::io::stderr(), "skipped {language}: {why}");
     None
 }
 
-fn coracle(folder: &Path, arguments: &[&str]) -> Output {
+fn has_packages(project: &Path) -> bool {
+    static HAS: OnceLock<bool> = OnceLock::new();
+    *HAS.get_or_init(|| {
+        let mut npm = Command::new("npm");
+        let tried = npm
+            .args(["install", "--dry-run"])
+            .current_dir(project)
+            .output();
+        tried.is_ok_and(|output| output.status.success())
+    })
+}
+
+fn command(folder: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(binary());
     command.current_dir(folder).args(arguments);
     // Projects in Rust have the same dependencies.
     let programs = binary();
     let target = programs.ancestors().nth(2).expect("target/debug/coracle");
     command.env("CARGO_TARGET_DIR", target.join("languages"));
-    command.output().expect("coracle runs")
+    command.env("npm_config_prefer_offline", "true");
+    command
 }
 
 /// What a command prints that must succeed.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use coracle_languages::{Project, everything, succeed};
+use coracle_languages::{Project, succeed};
 
 /// Each with its language and the rules that may be named for it.
 const FLAWED: &[(&str, &str, &[&str])] = &[
@@ -25,6 +25,7 @@ const FLAWED: &[(&str, &str, &[&str])] = &[
     ("seats", "zig", &["trap"]),
     ("subscribers", "javascript", &["lost-state"]),
     ("todo", "rust", &["upgrade"]),
+    ("tickets", "javascript", &["drift"]),
     ("transfer", "zig", &["refused-writes"]),
     ("visits", "c", &["lost-state"]),
 ];
@@ -32,11 +33,8 @@ const FLAWED: &[(&str, &str, &[&str])] = &[
 #[test]
 fn every_flaw_is_named() {
     let mut missed = Vec::new();
-    // Zig builds three of the languages in a moment.
-    let quick = |language: &str| ["c", "cpp", "zig"].contains(&language);
-    let chosen = FLAWED.iter().filter(|it| quick(it.1) || everything());
-    for (name, language, rules) in chosen {
-        let Some(project) = Project::new(language, "counter") else {
+    for (name, language, rules) in FLAWED {
+        let Some(project) = Project::new(name, language, "counter") else {
             continue;
         };
         let sources = Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -86,4 +84,19 @@ fn copy(from: &Path, to: &Path) {
             fs::copy(entry.path(), target).expect("a copy");
         }
     }
+}
+
+#[test]
+fn new_fields_and_random_answers_are_no_flaws() {
+    let Some(project) = Project::new("sound", "go", "counter") else {
+        return;
+    };
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("sound");
+    succeed(project.coracle(&["build"]));
+    fs::rename(project.component(), project.folder().join("old.wasm")).expect("it was built");
+    copy(&sources, &project.folder());
+
+    let report = succeed(project.coracle(&["test", "--from", "old.wasm"]));
+
+    assert!(report.contains("`/calls` is new"), "{report}");
 }

@@ -53,6 +53,17 @@ fn listings_are_the_templates() {
     }
 }
 
+#[test]
+fn the_smallest_machines_have_at_most_fifteen_lines_of_code() {
+    for language in ["rust", "python", "javascript", "go"] {
+        let page = page(language);
+        let first = blocks(&page).into_iter().find(|it| it.0 != "console");
+        let lines = first.expect("a listing").1.lines();
+        let code = lines.filter(|line| !line.is_empty() && !line.starts_with('/'));
+        assert!(code.count() <= 15, "{language}");
+    }
+}
+
 /// The sources of plugins with a flaw, without indentation.
 fn flawed(folder: &Path) -> Vec<String> {
     let entries = fs::read_dir(folder)
@@ -84,7 +95,7 @@ fn what_goes_wrong_is_what_the_test_catches() {
 fn commands_lead_from_nothing_to_a_machine_that_answers() {
     let cluster = Cluster::start(3);
     for language in LANGUAGES {
-        let Some(project) = Project::new(language, "counter") else {
+        let Some(project) = Project::new("counter", language, "counter") else {
             continue;
         };
         println!("{language}");
@@ -94,6 +105,7 @@ fn commands_lead_from_nothing_to_a_machine_that_answers() {
             .filter(|(kind, _)| *kind == "console");
         let lines: Vec<&str> = consoles.flat_map(|(_, text)| text.lines()).collect();
         let mut asked = 0;
+        // `Project::new` has done the first lines, and `coracle dev` has tests of its own.
         for (at, line) in lines.iter().enumerate() {
             let words: Vec<&str> = line.split(' ').collect();
             let printed = match words[..] {

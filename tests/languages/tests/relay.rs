@@ -3,27 +3,27 @@
 use std::time::Duration;
 
 use coracle_it::{Cluster, Load};
-use coracle_languages::{LANGUAGES, Project, everything, succeed};
+use coracle_languages::{LANGUAGES, Project};
+
+/// The script of `kv` is the suite of conformance: one file for all SDKs, with the bytes of each answer, refusal and snapshot.
+fn conforming(language: &str) -> Option<Project> {
+    let project = Project::new("kv", language, "kv")?;
+    let tested = project.coracle(&["test"]);
+    assert!(tested.status.success(), "{language}: {tested:?}");
+    Some(project)
+}
 
 #[test]
-fn one_state_is_carried_through_all_languages_under_load() {
-    // It takes minutes.
-    if !everything() {
-        return;
-    }
-    let projects = LANGUAGES.map(|language| (language, Project::new(language, "kv")));
+fn all_sdks_conform_and_carry_one_state_under_load() {
+    let projects = LANGUAGES.map(|language| (language, conforming(language)));
     let built = projects.iter().filter_map(|(language, project)| {
-        let project = project.as_ref()?;
-        succeed(project.coracle(&["build"]));
-        let component = project.component();
+        let component = project.as_ref()?.component();
         Some((*language, component.display().to_string()))
     });
     let built: Vec<_> = built.collect();
     let (first, rest) = built.split_first().expect("there is at least Rust");
     let cluster = Cluster::start(3);
-    // Interpreters need more than the others to read a state.
-    let fuel = "state_fuel_per_mib=1000000000";
-    cluster.coracle_ok(&["fsm", "create", "kv", &first.1, "--limit", fuel]);
+    cluster.coracle_ok(&["fsm", "create", "kv", &first.1]);
     // Every key that is written is read again in the end.
     let load = Load::start_calm(&cluster, "kv", Duration::from_millis(100));
     load.wait_for(30);
@@ -34,9 +34,11 @@ fn one_state_is_carried_through_all_languages_under_load() {
         load.wait_for(30);
         let carried = cluster.coracle_ok(&["query", "kv", "get", "before"]);
         assert_eq!(carried.trim_end(), *language);
+        load.pause();
+        cluster.converged_chain("kv");
+        load.resume();
         println!("{language} has taken over");
     }
 
     load.check(&cluster);
-    cluster.converged_chain("kv");
 }

@@ -1,15 +1,35 @@
-//! What `coracle new` makes answers its script, byte for byte, in every language.
+//! What `coracle new` makes answers its script, byte for byte, in every language. The tests of the pages have `counter`, and the
+//! relay has `kv`.
 
-use coracle_languages::{LANGUAGES, Project, everything, succeed, templates};
+use std::path::Path;
+use std::process::Command;
+
+use coracle_languages::{Project, everything, succeed};
 
 #[test]
-fn every_template_passes_its_test_as_it_stands() {
-    // Those that the other tests leave out.
-    for language in LANGUAGES.into_iter().filter(|_| everything()) {
-        for template in templates(language) {
-            let project = Project::new(language, template).expect("its tools are there");
-            println!("{language} {template}");
-            succeed(project.coracle(&["test"]));
+fn templates_pass_their_tests_as_they_stand() {
+    for language in ["rust", "go", "javascript", "typescript", "python"] {
+        // The pages show `lock`. The others ask nothing more of an SDK.
+        let templates = match (everything(), language) {
+            (true, _) => &["lock", "ledger", "queue"][..],
+            (false, "typescript") => &[],
+            (false, _) => &["lock"],
+        };
+        for template in templates {
+            if let Some(project) = Project::new(template, language, template) {
+                println!("{language} {template}");
+                succeed(project.coracle(&["test"]));
+            }
         }
+    }
+}
+
+#[test]
+fn the_sdk_for_python_passes_its_own_tests() {
+    if Project::new("units", "python", "counter").is_some() {
+        let sdk = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../guest-sdk/python");
+        let mut python = Command::new("python3");
+        python.current_dir(sdk).args(["-B", "-m", "unittest"]);
+        succeed(python.output().expect("Python runs"));
     }
 }

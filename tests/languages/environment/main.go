@@ -1,0 +1,17 @@
+package main
+
+import (
+	"fmt"
+	"machine/coracle"
+	"math/rand"
+)
+
+type Witness struct{}
+
+func (*Witness) Apply(key string) (string, error) {
+	return fmt.Sprintf("%s %s %t", coracle.Config(key), coracle.Client(), rand.Int() != rand.Int()), nil
+}
+
+func (*Witness) Query(string) (any, error) { return nil, nil }
+
+func main() { coracle.Run(&Witness{}) }

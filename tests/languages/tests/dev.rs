@@ -1,0 +1,68 @@
+//! An author saves a file while `coracle dev` runs.
+
+use coracle_languages::{Dev, Project};
+
+/// For each language: the place in its counter that refuses a negative total, what stands there, and a bug instead.
+const BUGS: &[(&str, &str, &str, &str)] = &[
+    ("rust", "src/lib.rs:7", "ok_or(WHY)?", "unwrap()"),
+    ("c", "main.c:8", "return refuse(WHY)", "__builtin_trap()"),
+    (
+        "cpp",
+        "main.cpp:9",
+        "return std::unexpected(WHY)",
+        "__builtin_trap()",
+    ),
+    (
+        "zig",
+        "main.zig:10",
+        "return coracle.refuse(WHY, .{})",
+        "@panic(\"a bug\")",
+    ),
+    (
+        "go",
+        "main.go:13",
+        "return 0, errors.New(WHY)",
+        "panic(errors.New(\"a bug\"))",
+    ),
+    ("javascript", "main.js:10", "Refusal(WHY)", "Error()"),
+    ("typescript", "main.ts:10", "Refusal(WHY)", "Error()"),
+    ("python", "main.py\", line 10", "Refused(WHY)", "KeyError()"),
+];
+
+const WHY: &str = "\"the total cannot be negative\"";
+
+#[test]
+fn a_new_build_goes_on_with_the_state_and_its_bug_is_shown_with_file_and_line() {
+    for (language, place, refusal, bug) in BUGS {
+        let Some(project) = Project::new("bug", language, "counter") else {
+            continue;
+        };
+        let mut dev = Dev::start(&project);
+        dev.enter("apply 70001", "70001");
+
+        let file = place.split([':', '"']).next().expect("a file");
+        project.edit(file, &refusal.replace("WHY", WHY), bug);
+
+        dev.wait_for("with its state");
+        dev.enter("apply -80000", "trapped");
+        let told = dev.enter("apply 1111000000", "1111070001");
+        assert!(told.contains(place), "{language}: {told}");
+    }
+}
+
+#[test]
+fn a_build_that_fails_changes_nothing_and_one_that_refuses_the_state_begins_anew() {
+    let Some(project) = Project::new("anew", "rust", "counter") else {
+        return;
+    };
+    let mut dev = Dev::start(&project);
+    dev.enter("apply 70001", "70001");
+
+    project.edit("src/lib.rs", "total: u64", "sum: u64");
+    dev.wait_for("could not compile");
+    dev.enter("apply 1", "70002");
+
+    project.edit("src/lib.rs", "self.total", "self.sum");
+    dev.wait_for("with an empty state");
+    dev.enter("apply 5005", "5005");
+}
