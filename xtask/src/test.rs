@@ -17,7 +17,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     let programs = build_programs(&["coracle", "coracle-chaos", "coracle-sim"], false)?;
     step(
         "testing every crate, the plugins natively, and real processes",
-        with(&plugins, &mut cargo("test --workspace"))
+        with(&plugins, &mut cargo("test --workspace --no-fail-fast"))
             .env("CORACLE_FUZZ_SEED", fresh_seed().to_string()),
     )?;
     step(
