@@ -75,7 +75,7 @@ json *json_push(json *list, int kind);                   // new, at the end
 json *json_set(json *value, int kind);                   // emptied
 void json_remove(json *parent, json *item);
 
-// The log index of the command: larger than that of any command before it.
+// The log index of the command. It never falls, but commands that came together have the same.
 uint64_t coracle_index(void);
 
 // A setting that was given when the machine was created, or NULL; free it.

@@ -66,7 +66,7 @@ struct Answer {
 };
 using Result = std::expected<Answer, std::string>;
 
-// The log index of the command: larger than that of any command before it.
+// The log index of the command. It never falls, but commands that came together have the same.
 std::uint64_t index();
 
 // A setting that was given when the machine was created.

@@ -18,7 +18,7 @@ export class Refusal extends Error {
 /** Wants a whole number up to 2^53. */
 export function Integer(value: unknown): value is number;
 
-/** The number of the log entry: larger than that of any command before, also after a restart. */
+/** The number of the log entry. It never falls, but commands that came together have the same. */
 export function index(): number;
 
 /** A setting that was given when the machine was created. */

@@ -46,7 +46,7 @@ pub fn refuse(comptime format: []const u8, arguments: anytype) error{Refused} {
 }
 var refusal: []const u8 = undefined;
 
-/// The log index of the command: larger than that of any command before it.
+/// The log index of the command. It never falls, but commands that came together have the same.
 pub fn index() u64 {
     return environment.index();
 }

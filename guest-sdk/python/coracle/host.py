@@ -17,7 +17,7 @@ except ImportError:
 
 
 def index() -> int:
-    """The number of the log entry that is being applied. It only grows, so it can serve as an id or a fencing token."""
+    """The number of the log entry that is being applied. It never falls, but commands that came together have the same."""
     return environment.index()
 
 

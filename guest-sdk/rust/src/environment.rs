@@ -11,8 +11,8 @@ impl Environment {
         self.0.time()
     }
 
-    /// The log index of the entry: larger than that of any entry before it, so that it can serve as
-    /// a fencing token. In queries: that of the last entry that was applied.
+    /// The log index of the entry. It never falls, but commands that came together have the same.
+    /// In queries: that of the last entry that was applied.
     pub fn index(&self) -> u64 {
         self.0.index()
     }
