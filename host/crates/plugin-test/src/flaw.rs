@@ -69,7 +69,7 @@ rules! {
         "`restore` must read all that `snapshot` writes.",
     Lost "lost-state"
         "A restored machine answers otherwise than one that never stopped."
-        "The state is the same, so the answer depends on something that is not saved: a variable outside of the state, a cache, an address in memory, the order of a set, or a random generator.",
+        "The state is the same, so the answer depends on something that is not saved: a variable outside of the state, a cache, an address in memory, the order of a map or set, or a random generator.",
     Drift "drift"
         "A restored machine comes to another state than one that never stopped."
         "A command depends on something that is not saved: a variable outside of the state, or an object that stands in two places of it and is two objects after a restore.",

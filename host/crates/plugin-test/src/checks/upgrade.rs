@@ -43,6 +43,7 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
         let taken = take_over(lab, history, place, &state, last_state.as_ref());
         match taken.or_else(|fault| Ok::<_, Fault>(Taken::Badly(flaw(Some(of_guest(fault)?)))))? {
             Taken::Well => {}
+            Taken::Without(field) => note = format!("; the new build does not keep `{field}`"),
             Taken::ButFor(field) => {
                 note = format!(
                     "; some answers differ, because `{field}` is new and begins at the upgrade"
@@ -69,6 +70,8 @@ enum Taken {
     Well,
     /// This field is new. It cannot know what happened before, and all the others are right.
     ButFor(String),
+    /// This field is gone, and the new build does not miss it.
+    Without(String),
     Badly(Flaw),
 }
 
@@ -88,17 +91,23 @@ fn take_over(
         event.run(&mut upgraded, 0)?;
     }
     let end = fields::read(&upgraded.snapshot(&history.after(count))?);
-    // A build that converts the old fields ends as if it had always run.
-    let both_states = both_states.filter(|_| end.as_ref() != wanted);
-    let lost = both_states
+    let gone = both_states
         .as_ref()
         .and_then(|(old, new)| fields::lacking(old, new));
-    let lost = lost.map(|field| format!("The state has lost `{}`.", brief(field.as_bytes())));
+    let gone = gone.map(|field| brief(field.as_bytes()));
+    // A build that converts a field, or has no use for it, ends as if it had always run.
+    let ends_otherwise = end.as_ref() != wanted;
+    let lost = gone.as_ref().filter(|_| ends_otherwise);
+    let lost = lost.map(|field| format!("The state has lost `{field}`."));
     let Some(difference) = difference else {
-        return Ok(lost.map_or(Taken::Well, |lost| Taken::Badly(flaw(Some(lost)))));
+        return Ok(match lost {
+            Some(_) => Taken::Badly(flaw(lost)),
+            None => gone.map_or(Taken::Well, Taken::Without),
+        });
     };
     if let Some((old, new)) = &both_states
-        && lost.is_none()
+        && ends_otherwise
+        && gone.is_none()
         && fields::agree(old, end.as_ref(), wanted)
         && let Some(field) = fields::lacking(new, old)
     {
