@@ -8,7 +8,7 @@ use counter::Counter;
 #[test]
 fn the_readme_shows_this_plugin_as_it_is() {
     let source = include_str!("../../../guest-sdk/rust/templates/counter.rs");
-    let begin = source.find("use coracle_guest").unwrap();
+    let begin = source.find("coracle_guest::").unwrap();
     assert!(include_str!("../../../README.md").contains(source[begin..].trim()));
 }
 

@@ -18,7 +18,8 @@ const FLAWED: &[(&str, &str, &[&str])] = &[
     ("lru", "go", &["query-writes"]),
     ("motto", "c", &["leak"]),
     ("notes", "c", &["unread-state"]),
-    ("pool", "go", &["order"]),
+    // It answers with the first key of a map only, in which no order can be seen.
+    ("pool", "go", &["lost-state"]),
     ("prices", "c", &["upgrade"]),
     ("raffle", "python", &["lost-state", "order"]),
     ("ranking", "cpp", &["cost"]),

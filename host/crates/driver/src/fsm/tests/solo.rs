@@ -40,6 +40,10 @@ fn its_answers_and_its_chain_are_those_of_the_cluster() {
     let mut answers = rig.keyed(&[("put a 1", Some("once")), ("trap", None), ("get a", None)]);
     rig.checkpoint();
     answers.extend(rig.keyed(&[("put a 1", Some("once")), ("get b", None)]));
+    let Answer::Applied { detail, .. } = &mut answers[1] else {
+        panic!("the trap was not applied");
+    };
+    assert!(detail.take().is_some(), "only a client is told why");
 
     let mut solo = solo(&Arc::default(), None);
     let through = rig.log.last();
