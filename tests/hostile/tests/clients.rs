@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use coracle_client::QueryOptions;
+use coracle_client::{ClientError, QueryOptions};
 use coracle_it::{Cluster, eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -203,11 +203,26 @@ async fn talk(mut stream: TcpStream, says: &[u8], then: Then) {
     }
 }
 
+/// Asks until a connection is made. A crowd fills the kernel's queue of new connections now and then, which drops
+/// anybody's; the kernel tries again after a second, and a client gives up after two.
+fn reach<T>(
+    cluster: &Cluster,
+    ask: impl AsyncFn() -> Result<T, ClientError>,
+) -> Result<T, ClientError> {
+    let began = Instant::now();
+    loop {
+        match cluster.run(ask()) {
+            Err(ClientError::Unreachable { .. }) if began.elapsed() < PROBE => {}
+            answer => return answer,
+        }
+    }
+}
+
 /// One that behaves, on connections of its own.
 fn is_served(cluster: &Cluster, round: usize) -> Result<(), String> {
     let client = cluster.client();
     let value = format!("{round}");
-    let answered = cluster.run(async {
+    let answered = reach(cluster, async || {
         client.status().await?;
         client.apply("kv", format!("put k {value}").into()).await?;
         let options = QueryOptions::default();
@@ -241,7 +256,7 @@ fn is_live(cluster: &Cluster) -> Result<(), String> {
 
 /// Memory of the node's process.
 fn memory(cluster: &Cluster) -> Result<u64, String> {
-    let metrics = cluster.run(cluster.client().metrics());
+    let metrics = reach(cluster, async || cluster.client().metrics().await);
     let metrics = metrics.map_err(|error| error.to_string())?;
     let mut lines = metrics.lines();
     let bytes = lines.find_map(|line| line.strip_prefix("coracle_process_resident_memory_bytes "));
