@@ -106,7 +106,9 @@ fn has_packages(project: &Path) -> bool {
 }
 
 fn command(folder: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(binary());
+    // Nodes compile at this priority. Builds of another test must not keep them from it until their time is over.
+    let mut command = Command::new("nice");
+    command.args(["-n", "10"]).arg(binary());
     command.current_dir(folder).args(arguments);
     // Projects in Rust have the same dependencies.
     let programs = binary();
