@@ -73,9 +73,9 @@ struct Now {
 }
 
 impl Now {
-    /// How much it has held for how long.
-    fn weight(&self) -> u128 {
-        self.held as u128 * self.since.elapsed().as_micros()
+    /// How much it has held for how long. All that are compared are weighed at the same moment.
+    fn weight(&self, at: Instant) -> u128 {
+        self.held as u128 * at.duration_since(self.since).as_micros()
     }
 
     /// When its client is not there any more, unless it sends or takes something.
@@ -124,7 +124,7 @@ impl Clients {
 
     /// Ends the connection whose client has been silent for longest, if there is a silent one.
     pub(super) fn end_most_silent(&self) {
-        self.end(|now| Some((!now.asked, now.silent?.elapsed())));
+        self.end(|now| Some((!now.asked, Reverse(now.silent?))));
     }
 
     /// Ends the connection for which `blame` answers the most; whether there was one.
@@ -144,7 +144,8 @@ impl Clients {
     }
 
     fn make_room(&self) {
-        let blame = |now: &Now| (now.silent.is_some() && now.held > 0).then(|| now.weight());
+        let at = Instant::now();
+        let blame = |now: &Now| (now.silent.is_some() && now.held > 0).then(|| now.weight(at));
         while self.held.load(Ordering::Relaxed) > HELD_BYTES && self.end(blame) {}
     }
 
@@ -301,6 +302,16 @@ mod tests {
         first.is_waited_for();
         clients.end_most_silent();
         assert!(!is_open(&first));
+    }
+
+    #[test]
+    fn the_time_that_it_takes_to_look_through_them_makes_nobody_more_silent() {
+        let clients = Arc::new(Clients::default());
+        let all: Vec<_> = (0..100).map(|_| clients.add()).collect();
+        let since = Some(Instant::now());
+        all.iter().for_each(|it| it.state.now().silent = since);
+        clients.end_most_silent();
+        assert!(!is_open(&all[0]));
     }
 
     #[test]
