@@ -253,15 +253,14 @@ impl Global {
     }
 
     fn client_of(&self, endpoints: Vec<Endpoint>) -> Result<Client, Failure> {
-        let mut builder = self.builder(endpoints)?;
-        if let Some(timeout) = self.timeout {
-            builder = builder.timeout(timeout).admin_timeout(timeout);
-        }
-        Ok(builder.build()?)
+        Ok(self.builder(endpoints)?.build()?)
     }
 
     fn builder(&self, endpoints: Vec<Endpoint>) -> Result<ClientBuilder, Failure> {
         let mut builder = Client::builder(endpoints);
+        if let Some(timeout) = self.timeout {
+            builder = builder.timeout(timeout).admin_timeout(timeout);
+        }
         if let Some(authority) = self.authority()? {
             builder = builder.authority(authority);
         }

@@ -38,6 +38,7 @@ const USAGE: &str = "usage: cargo xtask VERB
   mutants [--quarter | --mutant NAME] [--seeds N] [-o json] [--list]
                               switch deliberate bugs on, and see whether the tests notice
   bench [ARGS]                run the benchmarks; arguments go to `coracle-bench`
+  bench --peers [--help]      measure a cluster beside etcd, and write the tables of docs/performance.md
 ";
 
 fn main() -> ExitCode {

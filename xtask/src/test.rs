@@ -9,7 +9,7 @@ use crate::{
     runs::{Failure, say, step},
     seed::fresh_seed,
     sim,
-    workspace::{cargo, peers},
+    workspace::{cargo, peers, root},
 };
 
 pub(crate) fn run() -> Result<(), Failure> {
@@ -40,6 +40,16 @@ pub(crate) fn run() -> Result<(), Failure> {
 /// `bench ARGS`.
 pub(crate) fn bench(arguments: &[String]) -> Result<(), Failure> {
     let plugins = plugins::build()?;
+    if let [first, rest @ ..] = arguments
+        && first == "--peers"
+    {
+        let mut bench = Command::new(root().join("tests/bench/peers/measure.py"));
+        bench.arg(build_programs(&["coracle"], true)?.join("coracle"));
+        return step(
+            "measuring beside etcd",
+            bench.arg(plugins.join("kv.wasm")).args(rest),
+        );
+    }
     let programs = build_programs(&["coracle-bench"], true)?;
     let mut bench = Command::new(programs.join("coracle-bench"));
     bench.args(arguments);

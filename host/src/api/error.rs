@@ -25,9 +25,8 @@ impl ApiError {
 
     /// The guest ran the command and said no.
     pub fn refused(reply: Vec<u8>) -> Self {
-        let problem = Problem::new(Code::Refused, "the fsm ran it and refused it");
         Self {
-            problem: Box::new(problem.with_reply(reply)),
+            problem: Box::new(Problem::refused(reply)),
             replayed: false,
         }
     }
@@ -99,6 +98,11 @@ impl ApiError {
     pub fn with_replayed(mut self, replayed: bool) -> Self {
         self.replayed = replayed;
         self
+    }
+
+    /// The problem, to be sent in a frame.
+    pub fn into_problem(self) -> Box<Problem> {
+        self.problem
     }
 
     /// The problem as it is sent.

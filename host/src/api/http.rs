@@ -1,8 +1,10 @@
 //! HTTP over a [`Service`]: paths, headers, bodies, bounds.
 
 mod access;
+mod apply;
 mod audit;
 mod authority;
+mod batch;
 mod bodies;
 mod caller;
 mod clients;
@@ -15,6 +17,7 @@ mod gate;
 mod leader;
 mod members;
 mod metrics;
+mod native;
 mod node;
 mod openapi;
 mod operation;
@@ -31,7 +34,7 @@ mod tests;
 
 use std::fmt;
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -50,7 +53,6 @@ pub(crate) use caller::unauthorized;
 use gate::Places;
 use operation::Operation;
 use request::Time;
-use rustix::process::{Resource, getrlimit};
 pub use serve::serve;
 
 /// Bounds of the HTTP interface.
@@ -93,8 +95,8 @@ impl HttpLimits {
     /// Connections that may be open. They take at most half of the files that the process may have open: the
     /// log, the snapshots and the other nodes need some, too.
     fn connections(&self) -> usize {
-        let files = getrlimit(Resource::Nofile).current;
-        let files = files.and_then(|files| usize::try_from(files).ok());
+        static FILES: LazyLock<Option<u64>> = LazyLock::new(serve::allow_files);
+        let files = FILES.and_then(|files| usize::try_from(files).ok());
         files.map_or(self.connections, |files| self.connections.min(files / 2))
     }
 }
@@ -113,18 +115,19 @@ const MAX_UPLOADS: usize = 4;
 const MAX_DOWNLOADS: usize = 64;
 
 /// What every handler has.
-#[derive(Clone)]
-struct Api {
+type Api = Arc<Shared>;
+
+struct Shared {
     service: Arc<dyn Service>,
     limits: watch::Receiver<HttpLimits>,
     metrics: Arc<Metrics>,
     places: Arc<Places>,
     uploads: Arc<Places>,
     downloads: Arc<Places>,
-    denials: Arc<audit::Denials>,
+    denials: audit::Denials,
 }
 
-impl fmt::Debug for Api {
+impl fmt::Debug for Shared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Api")
             .field("limits", &self.limits())
@@ -132,7 +135,7 @@ impl fmt::Debug for Api {
     }
 }
 
-impl Api {
+impl Shared {
     fn limits(&self) -> HttpLimits {
         *self.limits.borrow()
     }
@@ -170,21 +173,28 @@ fn operations() -> Vec<Operation> {
     parts.into_iter().flatten().collect()
 }
 
+/// Everything that a node serves on its port for clients.
+#[derive(Debug, Clone)]
+pub struct Routes {
+    router: Router,
+    api: Api,
+}
+
 /// All paths. The limits may change while it serves.
 pub(crate) fn router(
     service: Arc<dyn Service>,
     limits: watch::Receiver<HttpLimits>,
     metrics: Arc<Metrics>,
-) -> Router {
-    let api = Api {
+) -> Routes {
+    let api = Arc::new(Shared {
         service,
         limits,
         metrics: Arc::clone(&metrics),
         places: Arc::default(),
         uploads: Arc::default(),
         downloads: Arc::default(),
-        denials: Arc::default(),
-    };
+        denials: audit::Denials::default(),
+    });
     let operations = operations();
     let described = Bytes::from(openapi::describe(&operations).to_string());
     let describe = move || ready(([(CONTENT_TYPE, "application/json")], described.clone()));
@@ -194,16 +204,22 @@ pub(crate) fn router(
         paths.push(operation.path);
         let state = (api.clone(), operation.entrance);
         let admit = middleware::from_fn_with_state(state, gate::admit);
-        all = all.route(operation.path, operation.handler.layer(admit));
+        let handler = match operation.admits_itself {
+            true => operation.handler,
+            false => operation.handler.layer(admit),
+        };
+        all = all.route(operation.path, handler);
     }
     paths.dedup();
     let unknown = move |uri: Uri| ready(unknown_path(&uri, &paths));
-    all.method_not_allowed_fallback(wrong_method)
+    let router = all
+        .method_not_allowed_fallback(wrong_method)
         .fallback(unknown)
         .layer(middleware::from_fn(page::refuse))
         .layer(middleware::from_fn_with_state(metrics, metrics::measure))
         .layer(DefaultBodyLimit::disable())
-        .with_state(api)
+        .with_state(api.clone());
+    Routes { router, api }
 }
 
 /// Names the paths that begin like the one that was asked for, or all.

@@ -6,11 +6,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     Barrier, Check, Code, ConfigChange, ConfigChanged, ConfigView, Consistency, CreateFsm,
     DigestHex, Drained, EventFilter, FsmInfo, Leaders, Leadership, LimitsSet, PluginInfo,
-    QueryOptions, Removed, SignPlugin, Skip, Skipped, Snapshotted, Spread, Staging, Status,
-    Upgraded, Version,
+    QueryOptions, Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Staging,
+    Status, Upgraded, Version,
 };
 use tokio::time::Instant;
 
@@ -114,6 +115,35 @@ pub trait Service:
         key: Option<String>,
         deadline: Instant,
     ) -> Future<Applied> {
+        not_served()
+    }
+
+    /// Names a new session with an fsm; none if that cannot have sessions now.
+    fn open_session(self: Arc<Self>, fsm: String, deadline: Instant) -> Future<Option<SessionId>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// Applies the first commands of a run, as a rule all. At the leader, runs that are first polled in their order enter
+    /// the log in that order, unless one has to wait for its tenant's share.
+    fn apply_run(
+        self: Arc<Self>,
+        caller: Caller,
+        fsm: String,
+        run: Run,
+        deadline: Instant,
+    ) -> Future<Answers> {
+        not_served()
+    }
+
+    /// Answers the first of these queries, as a rule all, from one read point.
+    fn query_all(
+        self: Arc<Self>,
+        caller: Caller,
+        fsm: String,
+        queries: Arc<[Bytes]>,
+        options: QueryOptions,
+        deadline: Instant,
+    ) -> Future<Answers> {
         not_served()
     }
 

@@ -9,21 +9,19 @@ use serde_json::Map;
 
 use super::{Failure, Global, console};
 
-/// Most requests at once with `--lines`.
-const MAX_CONCURRENCY: u64 = 1024;
-
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Prints the answer of the fsm; with -o json {\"index\":I,\"replayed\":BOOL,\"reply\":TEXT}, or reply_base64
 where the answer is not UTF-8. A command is applied once, however often it has to be sent.
 
-With --lines each line of the file is a command. Blank lines are skipped, and the first one that
-fails ends it. At the end it prints how many were applied.
+With --lines each line of the file is a command; blank lines are skipped. They are applied in their
+order and each once, also when the leader changes. Nothing is applied after a line that fails. A load
+that was interrupted goes on with --resume and the session that it named when it began.
 
 Examples:
   coracle apply kv put boat coracle
   coracle apply kv --key order-17 put order 17     the same key is applied once
-  coracle apply kv --lines commands.txt --concurrency 64
+  coracle apply kv --lines commands.txt
   generate | coracle apply kv --lines - -o json")]
 pub(super) struct Apply {
     /// The fsm
@@ -37,22 +35,15 @@ pub(super) struct Apply {
     /// Apply each line of a file, or of stdin (-), instead of a command
     #[arg(long, value_name = "FILE|-", conflicts_with_all = ["command", "key"])]
     lines: Option<PathBuf>,
-    /// Number of lines that are sent at once; more than 1 is faster and does not keep their order
-    #[arg(
-        long,
-        value_name = "N",
-        default_value_t = 1,
-        requires = "lines",
-        value_parser = clap::value_parser!(u64).range(1..=MAX_CONCURRENCY)
-    )]
-    concurrency: u64,
+    #[command(flatten)]
+    how: lines::How,
 }
 
 impl Apply {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
         if let Some(file) = &self.lines {
-            return lines::run(&client, &self.fsm, file, self.concurrency, global.json()).await;
+            return lines::run(&client, &self.fsm, file, &self.how, global.json()).await;
         }
         let command = self.command.join(" ").into();
         let applied = match &self.key {

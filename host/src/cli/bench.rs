@@ -37,7 +37,8 @@ pub(super) enum Bench {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Measures the cluster of --endpoint; without one, three nodes in this process, as in the demo. Each
-client sends one command after the other (`put KEY VALUE`, BYTES in all) to the leader. FSYNCS/S
+client sends one command after the other (`put KEY VALUE`, BYTES in all) to the leader. The clients
+are tasks that share a connection and a session, as in a program that uses the library. FSYNCS/S
 are those of the node with the most. The last line is what the disk can do alone: 4 KiB writes to
 one file in --dir, each followed by fdatasync.
 
@@ -66,6 +67,15 @@ pub(super) struct Apply {
     /// The fsm; it must understand `put KEY VALUE`
     #[arg(long, value_name = "NAME", default_value = "kv")]
     fsm: String,
+    /// Use so many fsms (NAME, NAME-2, ...), each with that number of clients
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1024))]
+    fsms: u64,
+    /// Write so many different keys
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
+    keys: u64,
+    /// Send one request of HTTP for each command, on a connection for each client
+    #[arg(long)]
+    http: bool,
     #[command(flatten)]
     at: Where,
 }
@@ -105,7 +115,11 @@ impl Apply {
 
     async fn measure(&self, global: &Global, nodes: Vec<Endpoint>) -> Result<Report, Failure> {
         let client = global.client_of(nodes.clone())?;
-        self.at.provide(&client, &self.fsm).await?;
+        let others = (2..=self.fsms).map(|number| format!("{}-{number}", self.fsm));
+        let fsms: Vec<String> = std::iter::once(self.fsm.clone()).chain(others).collect();
+        for fsm in &fsms {
+            self.at.provide(&client, fsm).await?;
+        }
         let dir = self.at.dir.clone().unwrap_or_else(std::env::temp_dir);
         let raw = disk::fdatasyncs_per_second(dir);
         let raw = progress::during("measuring the disk", raw).await?;
@@ -113,7 +127,9 @@ impl Apply {
         for &size in &self.sizes {
             for &clients in &self.clients {
                 let load = load::Load {
-                    fsm: &self.fsm,
+                    fsms: &fsms,
+                    http: self.http,
+                    keys: self.keys,
                     clients,
                     size,
                     time: self.time(),

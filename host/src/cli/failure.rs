@@ -36,7 +36,7 @@ impl Exit {
             ClientError::Request(_) => Self::Usage,
             ClientError::Unreachable(_) => Self::NoEndpoint,
             ClientError::NoAnswer(_) => Self::Unavailable,
-            ClientError::Unknown(_) => Self::TimedOut,
+            ClientError::Unknown(_) | ClientError::Forgotten => Self::TimedOut,
             ClientError::Protocol(_) => Self::Other,
             ClientError::Problem(problem) => Self::of_problem(problem),
         }
@@ -68,9 +68,12 @@ impl Exit {
                 Outcome::Unknown => Self::TimedOut,
                 Outcome::Applied | Outcome::NotApplied => Self::Unavailable,
             },
-            Code::KeyReused | Code::Conflict | Code::Quota | Code::WouldLoseQuorum => {
-                Self::Conflict
-            }
+            Code::KeyReused
+            | Code::Conflict
+            | Code::Quota
+            | Code::WouldLoseQuorum
+            | Code::OutOfOrder
+            | Code::SessionEnded => Self::Conflict,
             Code::NotFound => Self::NotFound,
             Code::Forbidden | Code::Unauthorized => Self::Forbidden,
             Code::InvalidPlugin
@@ -114,6 +117,15 @@ impl Failure {
     /// Adds a hint that says what to do.
     pub(super) fn hint(mut self, hint: &str) -> Self {
         self.hint = Some(hint.to_owned());
+        self
+    }
+
+    /// Adds to the hint that there may be.
+    pub(super) fn then(mut self, hint: &str) -> Self {
+        self.hint = Some(
+            self.hint
+                .map_or_else(|| hint.to_owned(), |first| format!("{first}; {hint}")),
+        );
         self
     }
 
@@ -232,7 +244,7 @@ fn remedy(error: &ClientError) -> Option<String> {
             }
             _ => return None,
         },
-        ClientError::Request(_) => return None,
+        ClientError::Request(_) | ClientError::Forgotten => return None,
     };
     Some(text.to_owned())
 }
@@ -278,6 +290,8 @@ mod tests {
                     Code::KeyReused,
                     Code::Quota,
                     Code::WouldLoseQuorum,
+                    Code::OutOfOrder,
+                    Code::SessionEnded,
                 ],
             ),
             (

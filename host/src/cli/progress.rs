@@ -135,8 +135,15 @@ fn line(label: &str, unit: Unit, done: u64, total: Option<u64>, elapsed: Duratio
         let percent = done.saturating_mul(100).checked_div(total).unwrap_or(100);
         format!(" of {total} ({percent} %)")
     });
+    let rate = done as f64 / elapsed.as_secs_f64();
+    let left = total.and_then(|total| {
+        Duration::try_from_secs_f64(total.saturating_sub(done) as f64 / rate).ok()
+    });
+    let left = left.map_or_else(String::new, |left| {
+        format!(", {} left", HumanDuration(left))
+    });
     format!(
-        "{label}: {done}{of} {word} after {}",
+        "{label}: {done}{of} {word} after {}, {rate:.0}/s{left}",
         HumanDuration(elapsed)
     )
 }
@@ -182,9 +189,12 @@ mod tests {
     fn a_line_says_how_far_it_is() {
         let second = Duration::from_secs(1);
         let text = line("uploading", Unit::Bytes, 50, Some(200), second);
-        assert_eq!(text, "uploading: 50 of 200 (25 %) bytes after 1 second");
+        assert_eq!(
+            text,
+            "uploading: 50 of 200 (25 %) bytes after 1 second, 50/s, 3 seconds left"
+        );
         let text = line("applying", Unit::Commands, 7, None, second);
-        assert_eq!(text, "applying: 7 commands after 1 second");
+        assert_eq!(text, "applying: 7 commands after 1 second, 7/s");
         assert!(line("x", Unit::Bytes, 0, Some(0), second).contains("100 %"));
     }
 }

@@ -158,10 +158,10 @@ impl Raft {
     }
 
     /// A proposal has ended.
-    pub(crate) fn proposed(&self, ended: Ended) {
+    pub(crate) fn proposed(&self, ended: Ended, commands: usize) {
         self.proposals
             .get_or_create(&Result { result: ended })
-            .inc();
+            .inc_by(commands as u64);
     }
 
     /// A snapshot begins to move.

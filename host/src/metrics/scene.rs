@@ -41,7 +41,7 @@ pub(crate) struct GroupScene {
     /// Its consensus.
     pub(crate) status: GroupStatus,
     /// Its worker.
-    pub(crate) worker: Option<WorkerStatus>,
+    pub(crate) worker: Option<std::sync::Arc<WorkerStatus>>,
     /// State of the fsm here, in a word.
     pub(crate) state: String,
     /// Name, version and digest of its plugin.

@@ -19,6 +19,7 @@ pub(super) mod members;
 pub(super) mod reads;
 pub(super) mod scrape;
 pub(super) mod service;
+mod sessions;
 pub(super) mod skip;
 pub(super) mod snapshots;
 pub(super) mod spread;
@@ -86,8 +87,13 @@ impl Calls {
             inbox: inbox.clone(),
             known: Arc::clone(&known),
             calls: OnceLock::new(),
+            clients: tokio::runtime::Handle::current(),
         });
-        let transport = Transport::start(transport, Arc::<PeerHandler>::clone(&handler))?;
+        let transport = {
+            let runtime = super::peers::runtime()?;
+            let _within = runtime.enter();
+            Transport::start(transport, Arc::<PeerHandler>::clone(&handler))?
+        };
         transport.set_bulk_rate(settings.get().snapshot.rate_bytes);
         let peers = Arc::new(Peers { node, transport });
         let files = shelf.files.clone();

@@ -10,6 +10,7 @@ use std::num::NonZero;
 use std::sync::Arc;
 use std::time::{Duration, Instant as StdInstant};
 
+use bytes::Bytes;
 use coracle_client::Code;
 use coracle_contract::Reply;
 use coracle_driver::fsm::QueryError;
@@ -23,7 +24,12 @@ use super::alarm::Alarm;
 use super::calls::failure::{Failure, Why};
 use super::fsms::pool::{Pool, Threads};
 use super::fsms::workers::{Query, ReaderActor, ReaderTask, WorkerActor};
-use crate::api::Message;
+
+/// Queries that came together, and who asks them.
+pub(super) type Queries = (Arc<[Bytes]>, Option<String>);
+
+/// The index that a query has seen, and its reply.
+pub(super) type Found = Result<(Index, Bytes), Failure>;
 
 /// Fsms that apply commands, or answer queries, at the same time. More of them wait for each other.
 const MAX_THREADS: usize = 512;
@@ -100,19 +106,19 @@ impl Fsms {
         }
     }
 
-    /// Answers a query from a state that has applied `min_index`, and says what it had applied.
+    /// Answers the first of these queries, at least one, from a state that has applied `min_index`.
     pub(super) async fn query(
         &self,
         group: GroupId,
-        message: Message,
+        queries: Queries,
         min_index: Index,
         deadline: Instant,
-    ) -> Result<(Index, Vec<u8>), Failure> {
+    ) -> Result<Vec<Found>, Failure> {
         let (answer, receiver) = oneshot::channel();
         let query = ReaderTask::Query(Query {
             came: StdInstant::now(),
             min_index,
-            message,
+            queries,
             answer,
         });
         let asked = self.readers.tell(group, query, MAX_WAITING_QUERIES);
@@ -120,12 +126,7 @@ impl Fsms {
             return Err(Why::Busy.into());
         }
         match timeout_at(deadline, receiver).await {
-            Ok(Ok(Ok((index, Reply::Ok(reply))))) => Ok((index, reply.into())),
-            Ok(Ok(Ok((_, Reply::Refused(reply))))) => Err(Why::Refused {
-                reply: reply.into(),
-            }
-            .into()),
-            Ok(Ok(Err(error))) => Err(query_failed(error)),
+            Ok(Ok(results)) => Ok(results.into_iter().map(found).collect()),
             Ok(Err(_)) => Err(Why::NotHosted.into()),
             Err(_) => Err(Why::Late.into()),
         }
@@ -143,6 +144,16 @@ impl Fsms {
             GroupId::SYSTEM => &self.system,
             _ => &self.workers,
         }
+    }
+}
+
+fn found(result: Result<(Index, Reply), QueryError>) -> Found {
+    match result.map_err(query_failed)? {
+        (index, Reply::Ok(reply)) => Ok((index, reply)),
+        (_, Reply::Refused(reply)) => Err(Why::Refused {
+            reply: reply.into(),
+        }
+        .into()),
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) struct Known {
     founders: Vec<NodeId>,
     directory: DirectoryHandle,
     leaders: Mutex<BTreeMap<GroupId, LeaderChange>>,
-    workers: Mutex<BTreeMap<GroupId, watch::Sender<WorkerStatus>>>,
+    workers: Mutex<BTreeMap<GroupId, watch::Sender<Arc<WorkerStatus>>>>,
     changes: watch::Sender<u64>,
     touch: Mutex<Touch>,
 }
@@ -181,7 +181,7 @@ impl Known {
     }
 
     /// What the worker of a group last said of itself; nothing if the group is not hosted here.
-    pub(super) fn worker(&self, group: GroupId) -> Option<WorkerStatus> {
+    pub(super) fn worker(&self, group: GroupId) -> Option<Arc<WorkerStatus>> {
         let workers = self.workers();
         workers.get(&group).map(|worker| worker.borrow().clone())
     }
@@ -204,22 +204,27 @@ impl Known {
     pub(super) fn all_workers(&self) -> BTreeMap<GroupId, WorkerStatus> {
         let workers = self.workers();
         let statuses = workers.iter();
-        let statuses = statuses.map(|(group, worker)| (*group, worker.borrow().clone()));
+        let statuses =
+            statuses.map(|(group, worker)| (*group, WorkerStatus::clone(&worker.borrow())));
         statuses.collect()
     }
 
     /// Follows the worker of a group.
-    pub(super) fn watch_worker(&self, group: GroupId) -> Option<watch::Receiver<WorkerStatus>> {
+    pub(super) fn watch_worker(
+        &self,
+        group: GroupId,
+    ) -> Option<watch::Receiver<Arc<WorkerStatus>>> {
         self.workers().get(&group).map(watch::Sender::subscribe)
     }
 
     /// A group begins to be hosted here.
     pub(super) fn add_worker(&self, group: GroupId, status: WorkerStatus) {
-        self.workers().insert(group, watch::Sender::new(status));
+        self.workers()
+            .insert(group, watch::Sender::new(Arc::new(status)));
     }
 
     /// A worker has moved on. Nothing, if its group was removed meanwhile: it may be at work still.
-    pub(super) fn set_worker(&self, group: GroupId, status: WorkerStatus) {
+    pub(super) fn set_worker(&self, group: GroupId, status: Arc<WorkerStatus>) {
         if let Some(worker) = self.workers().get(&group) {
             worker.send_replace(status);
         }
@@ -311,7 +316,7 @@ impl Known {
         self.leaders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn workers(&self) -> MutexGuard<'_, BTreeMap<GroupId, watch::Sender<WorkerStatus>>> {
+    fn workers(&self) -> MutexGuard<'_, BTreeMap<GroupId, watch::Sender<Arc<WorkerStatus>>>> {
         self.workers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -2,13 +2,14 @@
 
 pub(super) mod handler;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use coracle_client::Code;
 use coracle_proto::NodeId;
 use coracle_proto::quorum::majority;
 use coracle_transport::{BulkError, BulkReader, RequestError, Transport};
+use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -22,6 +23,24 @@ const SILENCE: Duration = Duration::from_secs(30);
 
 /// Between two looks whether a node that is waited for still hears.
 const LISTENING_PAUSE: Duration = Duration::from_secs(5);
+
+/// The traffic between nodes gets a thread for so many processors.
+const PROCESSORS_PER_THREAD: usize = 4;
+
+/// The threads of this process that carry the traffic between nodes. No heartbeat waits there behind a client.
+pub(super) fn runtime() -> anyhow::Result<&'static Runtime> {
+    static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        Builder::new_multi_thread()
+            .worker_threads(processors.div_ceil(PROCESSORS_PER_THREAD))
+            .thread_name("peers")
+            .enable_all()
+            .build()
+    });
+    RUNTIME
+        .as_ref()
+        .map_err(|error| anyhow::anyhow!("cannot start threads: {error}"))
+}
 
 #[derive(Debug)]
 pub(super) struct Peers {

@@ -1,7 +1,7 @@
 //! The queue between two threads of a node.
 
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// A queue whose readers take what there is, all at once or a little at a time.
@@ -40,7 +40,7 @@ impl<T> Queue<T> {
         }
         state.items.push_back(item);
         if state.items.len() == 1 {
-            self.filled.notify_one();
+            self.wake(state);
         }
     }
 
@@ -53,7 +53,7 @@ impl<T> Queue<T> {
         let before = state.items.len();
         state.items.extend(items);
         if before == 0 && !state.items.is_empty() {
-            self.filled.notify_one();
+            self.wake(state);
         }
     }
 
@@ -65,9 +65,15 @@ impl<T> Queue<T> {
         }
         state.items.push_back(item);
         if state.items.len() == 1 {
-            self.filled.notify_one();
+            self.wake(state);
         }
         Ok(())
+    }
+
+    /// A reader that was woken under the lock would at once wait for it.
+    fn wake(&self, state: MutexGuard<'_, State<T>>) {
+        drop(state);
+        self.filled.notify_one();
     }
 
     /// Waits until something is there, the queue is closed, or `patience` ran out; moves all that

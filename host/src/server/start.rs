@@ -29,6 +29,9 @@ use crate::metrics::Metrics;
 /// For other nodes to take leaderships over, when the node stops. Each takes a few round trips.
 const HANDOVER: Duration = Duration::from_secs(5);
 
+/// Connections that wait to be accepted. With the usual 128, clients that come in a crowd lose a second or more.
+const BACKLOG: i32 = 4096;
+
 /// For requests in progress, when the node stops.
 const DRAIN: Duration = Duration::from_secs(2);
 
@@ -109,6 +112,7 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
     let listener = TcpListener::bind(config.listen.http)
         .await
         .with_context(|| format!("cannot listen on {} for HTTP", config.listen.http))?;
+    rustix::net::listen(&listener, BACKLOG).context("cannot listen for HTTP")?;
     let http = listener.local_addr()?;
     let metrics = Arc::new(Metrics::new());
     let opened = {

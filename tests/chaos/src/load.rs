@@ -9,8 +9,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_client::{Client, ClientError, Consistency, Outcome as Applied, QueryOptions};
+use coracle_client::{
+    Client, ClientError, Consistency, Outcome as Applied, QueryOptions, SessionOptions,
+};
 use coracle_history::{Action, History, Outcome, ReadKind, Recorder, Session};
+use futures_util::{StreamExt as _, stream};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
@@ -46,6 +49,9 @@ const READS: u64 = 70;
 
 /// Longest pause between two operations, in milliseconds.
 const MAX_PAUSE_MS: u64 = 30;
+
+/// Commands that a client gives to a session at once.
+const PIPELINED: u64 = 16;
 
 /// Streams of the seed from here on are those of the clients.
 const STREAM: u64 = 100;
@@ -232,7 +238,8 @@ impl Worker {
                 };
                 self.write(at, key, action, true).await;
             }
-            55..70 => {
+            55..57 => self.pipeline().await,
+            57..70 => {
                 let key = format!("u{}-{}", self.id, self.count);
                 self.write(usize::MAX, key, Action::Put(value), true).await;
             }
@@ -278,6 +285,44 @@ impl Worker {
             self.shared.done.fetch_add(1, Ordering::Relaxed);
         }
         self.note(at, id, &answer, value);
+    }
+
+    /// A chain of commands in one session, of which each succeeds only right behind the one before.
+    async fn pipeline(&mut self) {
+        let key = format!("p{}-{}", self.id, self.count);
+        let value = |step: u64| format!("{key}-{step}");
+        let actions = (1..PIPELINED).map(|step| Action::Cas {
+            old: value(step - 1),
+            new: value(step),
+        });
+        let actions: Vec<Action> = std::iter::once(Action::Put(value(0)))
+            .chain(actions)
+            .collect();
+        let Ok(session) = self.patient.session(FSM, SessionOptions::default()).await else {
+            self.count -= 1;
+            return;
+        };
+        self.count += PIPELINED - 1;
+        let begin = self.timeline.now();
+        let bodies: Vec<Bytes> = actions.iter().map(|it| it.body(&key).into()).collect();
+        let mut answers = session.apply(stream::iter(bodies));
+        for action in actions {
+            let id = self
+                .recorder
+                .invoke(begin, FSM, key.clone(), action.clone(), None);
+            let answer = match answers.next().await {
+                Some(Ok(applied)) => Answer::of(&action, applied.index, false, &applied.reply),
+                // Any order is linearizable for commands that were given at once, but a session has promised this one.
+                Some(Err(error)) => match failed(&action, &error) {
+                    Answer::Is(index, _) => {
+                        Answer::Is(index, Outcome::Value("?out of order".into()))
+                    }
+                    answer => answer,
+                },
+                None => Answer::Unknown,
+            };
+            self.note(usize::MAX, id, &answer, None);
+        }
     }
 
     async fn attempt(&self, action: &Action, body: &str, session: Option<Session>) -> Answer {

@@ -6,10 +6,12 @@ use coracle_proto::{Configuration, GroupId, LogId, NodeId};
 
 use super::chain::Chain;
 use super::header::{SessionSummary, SnapshotHeader};
-use super::sessions::{Session, Sessions, body_digest};
+use super::keys::{Keyed, body_digest};
+use super::sessions::Sessions;
 use super::state_file::{read_sessions, write_sessions};
+use super::verdict::Verdict;
 use crate::task::Outcome;
-use crate::{Section, SnapshotError, SnapshotReader, SnapshotWriter};
+use crate::{Section, Sequence, SnapshotError, SnapshotReader, SnapshotWriter};
 
 /// The session section of a snapshot, in memory.
 #[derive(Debug, Default)]
@@ -93,7 +95,16 @@ pub fn sessions(replies: &[Vec<u8>]) -> Vec<u8> {
     for (index, reply) in (1..).zip(replies) {
         let mut key = [0; 16];
         key[..8].copy_from_slice(&u64::to_le_bytes(index));
-        table.insert(Session {
+        let sequence = Sequence {
+            session: key,
+            since: 0,
+            first: 0,
+            acknowledged: 0,
+            strict: false,
+        };
+        let verdict = Verdict::Applied(Outcome::Ok(reply.clone()));
+        table.advance(sequence, LogId { term: 2, index }, &[verdict]);
+        table.keys.insert(Keyed {
             key,
             body: body_digest(reply),
             position: LogId { term: 2, index },

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
 
+use super::batch::{Format, commands::Commands};
 use super::clients::Clients;
 use super::{HttpLimits, events, request, serve, snapshots};
 use crate::api::Service;
@@ -61,6 +62,34 @@ pub async fn read_uri(uri: &str) -> Option<bool> {
     Some(named.is_ok() || filtered.unwrap_or(false))
 }
 
+/// The commands of a batch whose body comes in these pieces, and whether it was good to its end.
+pub async fn read_batch(
+    pieces: Vec<Vec<u8>>,
+    packed: bool,
+    limit: usize,
+) -> (Vec<bytes::Bytes>, bool) {
+    let pieces = futures_util::stream::iter(pieces.into_iter().map(Ok::<_, std::io::Error>));
+    let format = if packed {
+        Format::Packed
+    } else {
+        Format::Lines
+    };
+    let client = Arc::new(Arc::new(Clients::default()).add());
+    let mut commands = Commands::new(
+        axum::body::Body::from_stream(pieces),
+        format,
+        limit,
+        &client,
+    );
+    let mut all = Vec::new();
+    loop {
+        match commands.next().await {
+            Ok(Some(part)) => all.extend(part.bodies),
+            end => return (all, end.is_ok()),
+        }
+    }
+}
+
 /// Reads a JSON body.
 pub fn read_json<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
     request::json(body).ok()
@@ -71,7 +100,7 @@ pub fn read_json<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
 pub async fn converse(
     service: Arc<dyn Service>,
     limits: HttpLimits,
-    (pieces, http2): (&[Vec<u8>], bool),
+    (pieces, protocol): (&[Vec<u8>], coracle_transport::Protocol),
     most: usize,
 ) -> Vec<u8> {
     let bounds = watch::Sender::new(limits);
@@ -87,12 +116,7 @@ pub async fn converse(
             client: Arc::new(Arc::new(Clients::default()).add()),
         },
     };
-    let serve = async {
-        match http2 {
-            true => connection.http2(node, closed).await,
-            false => connection.http1(node, closed).await,
-        }
-    };
+    let serve = connection.speak(protocol, node, closed);
     let (from, mut to) = tokio::io::split(client);
     let talk = async {
         for piece in pieces {

@@ -358,7 +358,7 @@ mutants! {
                 "entry.index" => "self.commit"
         DedupTooEarly "dedup-too-early"
             "Keys are forgotten after two commands."
-            "host/crates/driver/src/fsm/sessions.rs":
+            "host/crates/driver/src/fsm/keys.rs":
                 "self.order.len() > SESSION_COMMANDS" => "self.order.len() > 2"
         SessionsExpireLocally "sessions-expire-locally"
             "Keys are forgotten when this node happens to be idle."

@@ -16,7 +16,7 @@ use crate::invariants::{Check, Invariants};
 use crate::plan::{MS, Plan};
 use crate::random::Random;
 use load::{Kind, Operation};
-pub(crate) use outcome::unversioned;
+pub(crate) use outcome::{of_outcome, unversioned};
 
 /// Earlier attempts whose late answers are still of interest.
 const LATE_ATTEMPTS: usize = 200;
@@ -275,7 +275,10 @@ impl Client {
                 self.give_up_unless_keyed();
                 self.ask(now, invariants)
             }
-            Answer::NotApplied(_) | Answer::Unknown { .. } => {
+            Answer::NotApplied(_)
+            | Answer::Unknown { .. }
+            | Answer::Run { .. }
+            | Answer::Forgotten { .. } => {
                 self.elsewhere();
                 self.give_up_unless_keyed();
                 Wish::Sleep(self.random.between(5, 80) * MS)
@@ -366,7 +369,7 @@ impl Client {
 }
 
 /// The idempotency key of a client's operation.
-fn session_key(client: u64, number: u64) -> [u8; 16] {
+pub(crate) fn session_key(client: u64, number: u64) -> [u8; 16] {
     (u128::from(client) << 64 | u128::from(number)).to_le_bytes()
 }
 
@@ -413,7 +416,7 @@ impl Client {
                 position, outcome, ..
             } => {
                 let waits = self.operation.as_ref().is_some_and(|it| it.id == Some(id));
-                match outcome::of_outcome(&action, outcome) {
+                match of_outcome(&action, outcome) {
                     Some(heard) if waits => self.heard(now, position.index, Some(heard)),
                     Some(heard) => self.recorder.answered(id, now, position.index, heard),
                     None => {}

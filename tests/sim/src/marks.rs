@@ -5,6 +5,8 @@
 pub const MARKS: &[&str] = &[
     "checkpoints",
     "command answered again",
+    "command of a run replayed",
+    "run out of order",
     "command replayed from the sessions",
     "commit of a joint configuration",
     "commit of a configuration with a witness",

@@ -83,6 +83,7 @@ fn fewer_kinds(mut tape: Tape) -> Tape {
         tape = attempt(tape, |plan| without(&mut plan.faults));
     }
     tape = attempt(tape, |plan| plan.traps = 0);
+    tape = attempt(tape, |plan| plan.pipelines = 0);
     attempt(tape, |plan| plan.leases = 0)
 }
 

@@ -110,6 +110,9 @@ pub struct Plan {
     pub groups: u64,
     /// Clients.
     pub clients: u64,
+    /// Further clients, which pipeline.
+    #[serde(default)]
+    pub pipelines: u64,
     /// The nodes' log.
     pub storage: Storage,
     /// How long the faults last, in nanoseconds of simulated time.
@@ -364,6 +367,8 @@ impl Plan {
         faults.wipe &= !atlas.unbounded;
         let mut settings = Settings::draw(&mut random);
         settings.anchor_commits = faults.anchor_commits();
+        let errand_time = *operators.pick(&[5, 50, 1000]) * MS;
+        settings.notice_time = *operators.pick(&[0, 2, 2, 10]);
         Self {
             seed,
             nodes,
@@ -385,7 +390,8 @@ impl Plan {
             settings,
             disk_latency: *random.pick(&[1, 4, 15]) * MS,
             network_latency: *random.pick(&[2, 8, 25]) * MS,
-            errand_time: *operators.pick(&[5, 50, 1000]) * MS,
+            errand_time,
+            pipelines: *operators.pick(&[0, 0, 1, 2]),
         }
     }
 }

@@ -54,6 +54,8 @@ pub struct Settings {
     pub checkpoint_entries: u64,
     /// Commits after which the anchor is written although no hard state changed.
     pub anchor_commits: u64,
+    /// Milliseconds; see [`NodeConfig::notice_time`].
+    pub notice_time: u64,
 }
 
 impl Default for Settings {
@@ -80,6 +82,7 @@ impl Default for Settings {
             applied_hint_entries: 16,
             checkpoint_entries: 60,
             anchor_commits: 8,
+            notice_time: 0,
         }
     }
 }
@@ -110,6 +113,7 @@ impl Settings {
             applied_hint_entries: *random.pick(&[1, 16]),
             checkpoint_entries: *random.pick(&[12, 25, 60, 10_000]),
             anchor_commits: 8,
+            notice_time: 0,
         }
     }
 
@@ -140,6 +144,7 @@ impl Settings {
             max_log_read_bytes: self.max_log_read_bytes,
             retained_entries: self.retained_entries,
             applied_hint_entries: self.applied_hint_entries,
+            notice_time: Duration::from_millis(self.notice_time),
             ..default
         }
     }

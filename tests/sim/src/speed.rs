@@ -17,6 +17,7 @@ pub fn plan(storage: Storage) -> Plan {
         spares: 0,
         groups: 1,
         clients: 6,
+        pipelines: 0,
         storage,
         safety: TIME,
         faults: Faults::default(),

@@ -11,6 +11,7 @@ mod members;
 mod nodes;
 mod notable;
 mod operator;
+mod pipelines;
 #[cfg(test)]
 mod planted;
 mod plugins;
@@ -24,8 +25,8 @@ mod waiters;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use coracle_driver::Event;
 use coracle_driver::task::{Answer, NotApplied, Outcome, WaiterId};
+use coracle_driver::{Event, Proposal};
 use coracle_history::History;
 use coracle_proto::{Envelope, GroupId, NodeId, ReadMode};
 
@@ -46,6 +47,7 @@ use errands::Errands;
 use imports::Imports;
 use nodes::Retain;
 use operator::Orders;
+use pipelines::Pipeline;
 use poison::Poisoned;
 use stewards::Part;
 use transfer::Transfer;
@@ -121,6 +123,8 @@ enum Action {
         client: usize,
         unanswered: Option<WaiterId>,
     },
+    /// A client that pipelines sends something.
+    Pipe { pipeline: usize },
     /// A snapshot transfer goes one step on.
     Transfer { id: u64 },
     /// The nemesis strikes.
@@ -172,6 +176,7 @@ pub(crate) struct World {
     nemesis: Nemesis,
     processes: BTreeMap<NodeId, Process>,
     clients: Vec<Client>,
+    pipelines: Vec<Pipeline>,
     transfers: BTreeMap<u64, Transfer>,
     invariants: Invariants,
     trace: Trace,
@@ -271,6 +276,9 @@ impl World {
         let processes = processes.collect();
         let clients = (1..=plan.clients).map(|id| Client::new(id, &plan, random.fork()));
         let clients = clients.collect();
+        let pipelines = (0..plan.pipelines)
+            .map(|number| Pipeline::new(number, random.fork()))
+            .collect();
         Self {
             now: 0,
             sequence: 0,
@@ -279,6 +287,7 @@ impl World {
             nemesis,
             processes,
             clients,
+            pipelines,
             transfers: BTreeMap::new(),
             invariants: Invariants::new(plan.nodes, plan.spares, &plan.settings),
             trace: Trace::new(print),
@@ -338,6 +347,9 @@ impl World {
             let unanswered = None;
             self.after(0, Action::Wake { client, unanswered });
         }
+        for pipeline in 0..self.pipelines.len() {
+            self.after(0, Action::Pipe { pipeline });
+        }
         self.strike_later();
         self.run_until(self.plan.safety)?;
         self.heal()?;
@@ -396,6 +408,7 @@ impl World {
                 let wish = self.clients[client].wake(self.now, &self.invariants, unanswered);
                 self.grant(client, wish);
             }
+            Action::Pipe { pipeline } => self.pipe(pipeline),
             Action::Transfer { id } => self.transfer(id)?,
             Action::Strike => self.strike()?,
             Action::Kill { node, life } => self.kill(node, life),
@@ -452,7 +465,7 @@ impl World {
             },
             Ask::Command(command) => Event::Propose {
                 group,
-                command,
+                proposal: Proposal::Command(command),
                 waiter,
             },
         };
@@ -465,7 +478,7 @@ impl World {
             return self.administered(waiter, answer);
         }
         let Some(client) = self.clients.iter().position(|client| client.owns(waiter)) else {
-            return Ok(());
+            return self.piped(waiter, answer);
         };
         match answer {
             Answer::Applied { replayed: true, .. } => {

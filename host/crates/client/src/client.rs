@@ -7,10 +7,13 @@ mod collect;
 pub(crate) mod events;
 mod https;
 mod members;
+mod native;
 pub(crate) mod operate;
 pub(crate) mod send;
+mod session;
 mod snapshots;
 mod tenants;
+mod tries;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,7 +38,9 @@ use crate::model::{
 use crate::{ClientError, Endpoint, header, random_key};
 use body::{Body, OnProgress};
 pub use events::EventStream;
+use native::{Lanes, Links};
 use send::{Call, Reply};
+pub use session::{Session, SessionOptions};
 
 /// How long an idle connection is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -50,12 +55,15 @@ const DEFAULT_ADMIN_TIMEOUT: Duration = Duration::from_secs(300);
 #[derive(Debug, Clone)]
 pub struct Client {
     inner: Arc<Inner>,
+    /// Apart from the rest, which their tasks hold: they end with the last clone. None if everything goes by HTTP.
+    lanes: Option<Arc<Lanes>>,
 }
 
 #[derive(Debug)]
 struct Inner {
     http: hyper_util::client::legacy::Client<HttpsConnector<HttpConnector>, Body>,
     endpoints: Vec<Endpoint>,
+    links: Links,
     /// Goes with every request.
     authorization: Option<HeaderValue>,
     /// Position of the endpoint that answered last.
@@ -74,6 +82,7 @@ pub struct ClientBuilder {
     timeout: Duration,
     admin_timeout: Duration,
     retries: bool,
+    native: bool,
 }
 
 /// An access token, which no log may show.
@@ -116,10 +125,18 @@ impl ClientBuilder {
         self
     }
 
-    /// Whether to ask again where that is safe, with a generated key for each apply. Default on.
+    /// Whether to ask again where that is safe. Default on.
     #[must_use]
     pub fn retries(mut self, retries: bool) -> Self {
         self.retries = retries;
+        self
+    }
+
+    /// Whether commands and queries go by the native protocol where an endpoint speaks it. Otherwise each is a request of
+    /// HTTP. Default on.
+    #[must_use]
+    pub fn native(mut self, native: bool) -> Self {
+        self.native = native;
         self
     }
 
@@ -132,7 +149,7 @@ impl ClientBuilder {
         if self.endpoints.is_empty() {
             return Err(ClientError::Request("no endpoint is given".into()));
         }
-        let authorization = self.token.map(|Token(token)| {
+        let authorization = self.token.as_ref().map(|Token(token)| {
             let value = HeaderValue::from_str(&format!("Bearer {token}"));
             let none =
                 |_| ClientError::Request("the token has characters that no token has".into());
@@ -141,14 +158,17 @@ impl ClientBuilder {
             Ok::<_, ClientError>(value)
         });
         let authorization = authorization.transpose()?;
-        let connector = https::connector(&self.endpoints, self.authority.as_deref())?;
+        let tls = https::tls(&self.endpoints, self.authority.as_deref())?;
+        let links = Links::new(&self.endpoints, tls.clone(), self.token.as_ref());
         let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(MAX_IDLE_PER_ENDPOINT)
-            .build(connector);
+            .build(https::connector(tls));
         Ok(Client {
+            lanes: self.native.then(Arc::default),
             inner: Arc::new(Inner {
+                links,
                 http,
                 endpoints: self.endpoints,
                 authorization,
@@ -208,7 +228,7 @@ pub struct Applied {
     pub index: u64,
     /// The fsm's answer.
     pub reply: Bytes,
-    /// True if an earlier request with the same key did it.
+    /// True if an earlier attempt, or an earlier request with the same key, did it.
     pub replayed: bool,
 }
 
@@ -237,6 +257,7 @@ impl Client {
             timeout: DEFAULT_TIMEOUT,
             admin_timeout: DEFAULT_ADMIN_TIMEOUT,
             retries: true,
+            native: true,
         }
     }
 
@@ -245,12 +266,23 @@ impl Client {
         &self.inner.endpoints
     }
 
-    /// Applies a command, exactly once if retries are on (a key is generated), else at most once.
+    /// Applies a command, exactly once if retries are on, else at most once. Commands that tasks give at the same time
+    /// travel together, in no order that is promised; a [`Session`] keeps their order.
     ///
     /// # Errors
     ///
     /// See [`ClientError`]; a refusal is a [`ClientError::Problem`] with the fsm's bytes.
     pub async fn apply(&self, fsm: &str, command: Bytes) -> Result<Applied, ClientError> {
+        if let Some(lanes) = &self.lanes
+            && let Some(applied) = lanes.apply(&self.inner, fsm, &command).await
+        {
+            return applied;
+        }
+        // Boxed, so that the usual way does not carry the size of this one.
+        Box::pin(self.apply_by_http(fsm, command)).await
+    }
+
+    async fn apply_by_http(&self, fsm: &str, command: Bytes) -> Result<Applied, ClientError> {
         if !self.inner.retries {
             return self.apply_call(fsm, command, None).await;
         }
@@ -307,6 +339,20 @@ impl Client {
     ///
     /// See [`ClientError`].
     pub async fn query(
+        &self,
+        fsm: &str,
+        request: Bytes,
+        options: QueryOptions,
+    ) -> Result<Queried, ClientError> {
+        if let Some(lanes) = &self.lanes
+            && let Some(queried) = lanes.query(&self.inner, fsm, &request, options).await
+        {
+            return queried;
+        }
+        Box::pin(self.query_by_http(fsm, request, options)).await
+    }
+
+    async fn query_by_http(
         &self,
         fsm: &str,
         request: Bytes,

@@ -27,6 +27,13 @@ impl Endpoint {
         self.scheme == Scheme::HTTPS
     }
 
+    /// Host and port.
+    pub(crate) fn address(&self) -> (&str, u16) {
+        let usual = if self.is_https() { 443 } else { 80 };
+        let host = self.authority.host().trim_matches(['[', ']']);
+        (host, self.authority.port_u16().unwrap_or(usual))
+    }
+
     /// The URL of a path below this endpoint.
     pub(crate) fn uri(&self, path: &PathAndQuery) -> Uri {
         let mut parts = http::uri::Parts::default();

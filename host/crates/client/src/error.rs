@@ -40,6 +40,9 @@ pub enum ClientError {
     /// The answer does not follow the interface: the endpoint is no Coracle node.
     #[error("no coracle node: {0}")]
     Protocol(AttemptError),
+    /// The command had its turn earlier in its session and is not run again; its answer is no longer kept.
+    #[error("the command had its turn before, and its answer is no longer kept")]
+    Forgotten,
 }
 
 impl ClientError {
@@ -48,7 +51,7 @@ impl ClientError {
         match self {
             Self::Request(_) | Self::Unreachable(_) | Self::NoAnswer(_) => Outcome::NotApplied,
             Self::Problem(problem) => problem.outcome,
-            Self::Unknown(_) | Self::Protocol(_) => Outcome::Unknown,
+            Self::Unknown(_) | Self::Protocol(_) | Self::Forgotten => Outcome::Unknown,
         }
     }
 

@@ -21,6 +21,10 @@ pub const MIN_INDEX: &str = "coracle-min-index";
 /// Request: how long the server may take, e.g. `500ms`, `5s`, `1m`.
 pub const TIMEOUT: &str = "coracle-timeout";
 
+/// Reply to a batch: its session. Request: go on with that session.
+pub const SESSION: &str = "coracle-session";
+/// Request that goes on with a session: so many of its first commands are not in the body.
+pub const OMITTED: &str = "coracle-omitted";
 /// Request: follow the events after this one.
 pub const LAST_EVENT_ID: &str = "last-event-id";
 
@@ -29,3 +33,7 @@ pub const MAX_KEY_BYTES: usize = 128;
 
 /// Media type of a [`Problem`](crate::Problem).
 pub const PROBLEM_MEDIA_TYPE: &str = "application/problem+json";
+/// Media type of a batch with one command in each line, and of its answers.
+pub const LINES_MEDIA_TYPE: &str = "application/x-ndjson";
+/// Media type of a batch of packed commands, and of its answers.
+pub const PACKED_MEDIA_TYPE: &str = "application/x-coracle-packed";

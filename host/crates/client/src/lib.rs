@@ -1,4 +1,7 @@
-//! The client library of Coracle: applies commands, queries and administers a cluster over HTTP.
+//! The client library of Coracle: applies commands, queries and administers a cluster.
+//!
+//! Commands and queries go by the native protocol ([`wire`]), everything else by HTTP. What many tasks ask of one
+//! [`Client`] at the same time travels together. A [`Session`] applies any number of commands in their order.
 //!
 //! Bodies, headers and errors of the interface are defined here only; the server uses the same
 //! types.
@@ -39,8 +42,10 @@ mod members;
 mod model;
 mod policy;
 mod problem;
+mod session_id;
 mod snapshots;
 mod tenants;
+pub mod wire;
 
 pub use access::{
     AccessCreated, AccessInfo, AccessList, AccessRevoked, CreateAccess, Role, UnknownRole,
@@ -48,7 +53,10 @@ pub use access::{
 pub use audit::{AuditTrail, Deed};
 pub use authority::{AuthorityInfo, FinishAuthority};
 pub use client::operate::*;
-pub use client::{Applied, Client, ClientBuilder, Consistency, EventStream, Queried, QueryOptions};
+pub use client::{
+    Applied, Client, ClientBuilder, Consistency, EventStream, Queried, QueryOptions, Session,
+    SessionOptions,
+};
 pub use duration::{InvalidDuration, parse_duration};
 pub use endpoint::{Endpoint, InvalidEndpoint};
 pub use error::{AttemptError, ClientError};
@@ -66,6 +74,7 @@ pub use model::{
     Stage, Staging, Status, Upgrade, Upgraded, check_fsm_name,
 };
 pub use problem::{Code, Outcome, Problem};
+pub use session_id::{InvalidSession, SessionId};
 pub use snapshots::{
     ImageReceived, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo, SnapshotList,
 };

@@ -60,6 +60,9 @@ pub(crate) fn settles(problem: &Problem) -> bool {
                 | Code::Internal
                 | Code::Unauthorized
                 | Code::Forbidden
+                | Code::Quota
+                | Code::OutOfOrder
+                | Code::SessionEnded
         )
 }
 

@@ -90,11 +90,15 @@ pub enum Code {
     Quota,
     /// The tenant has used more by the second than it may.
     Throttled,
+    /// An earlier command of the session has not had its turn yet.
+    OutOfOrder,
+    /// The session has ended, or belongs to an fsm that is gone.
+    SessionEnded,
 }
 
 impl Code {
     /// Every code, in the order of the documentation.
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 37] = [
         Self::Refused,
         Self::Trap,
         Self::Fuel,
@@ -130,6 +134,8 @@ impl Code {
         Self::Unauthorized,
         Self::Quota,
         Self::Throttled,
+        Self::OutOfOrder,
+        Self::SessionEnded,
     ];
 
     /// The HTTP status it is sent with.
@@ -141,7 +147,7 @@ impl Code {
             Self::NotFound => 404,
             Self::MethodNotAllowed => 405,
             Self::SlowRequest => 408,
-            Self::KeyReused | Self::Conflict => 409,
+            Self::KeyReused | Self::Conflict | Self::OutOfOrder | Self::SessionEnded => 409,
             Self::WouldLoseQuorum => 412,
             Self::TooLarge => 413,
             Self::Quota | Self::Throttled => 429,
@@ -233,6 +239,8 @@ impl Code {
             Self::Forbidden => "forbidden",
             Self::Quota => "over the quota",
             Self::Throttled => "too much at once",
+            Self::OutOfOrder => "out of order",
+            Self::SessionEnded => "the session has ended",
             Self::Internal => "internal error",
         }
     }
@@ -302,6 +310,11 @@ impl Problem {
         }
     }
 
+    /// The guest ran a command or a query, and said no with these bytes.
+    pub fn refused(reply: Vec<u8>) -> Self {
+        Self::new(Code::Refused, "the fsm ran it and refused it").with_reply(reply)
+    }
+
     /// Puts the guest's bytes where their encoding belongs.
     #[must_use]
     pub fn with_reply(mut self, reply: Vec<u8>) -> Self {
@@ -332,8 +345,8 @@ mod tests {
         names.sort();
         names.dedup();
         assert_eq!(names.len(), Code::ALL.len());
-        // `Throttled` is declared last: its position is the number of codes before it.
-        assert_eq!(Code::Throttled as usize + 1, Code::ALL.len());
+        // `SessionEnded` is declared last: its position is the number of codes before it.
+        assert_eq!(Code::SessionEnded as usize + 1, Code::ALL.len());
     }
 
     #[test]

@@ -13,6 +13,7 @@ mod log;
 mod node;
 pub mod payload;
 pub mod recording;
+mod run;
 mod snapshot;
 pub mod steward;
 pub mod task;
@@ -26,6 +27,7 @@ pub use node::{
     Entropy, Event, GroupStatus, LeaderChange, Node, NodeConfig, Outbox, ReplicaKind, SendSnapshot,
     Stranger,
 };
+pub use run::{Proposal, Run, Sequence};
 pub use snapshot::{
     Section, SnapshotError, SnapshotReader, SnapshotReceiver, SnapshotStore, SnapshotWriter,
 };

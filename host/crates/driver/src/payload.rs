@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! kind u8 | version u8 | time u64 | seed [32] | body           all little-endian, unpadded
-//! Commands:          n u32 | n x (flags u8 | key [16] if 1 | caller if 2) | frame
+//! Commands:          n u32 | n x (flags u8 | key [16] if 1 | caller if 2 | run if 4) | frame
 //! caller:            len u8 | name
+//! run:               commands u32 | session [16] | since u64 | first u64 | acknowledged u64 | strict u8
 //! frame:             see `coracle_contract::write_commands`
 //! Create, Activate:  a MachineSpec in postcard
 //! Checkpoint, Retire: nothing
@@ -22,6 +23,7 @@ use bytes::{BufMut, Bytes};
 use coracle_proto::Index;
 
 use crate::task::{Command, HostEntry};
+use crate::{Proposal, Run, Sequence};
 
 /// Commands in one batch, at most.
 pub const MAX_GROUP_COMMANDS: usize = 256;
@@ -50,6 +52,7 @@ const SKIP: u8 = 8;
 
 const HAS_KEY: u8 = 1;
 const HAS_CALLER: u8 = 2;
+const BEGINS_RUN: u8 = 4;
 
 /// Something large that an entry names by its digest. It is on a majority of the nodes before the entry
 /// is, and a replica without it stands still there.
@@ -96,7 +99,7 @@ pub enum Body {
     Epoch(u32),
     /// Refuse everything from here on.
     Retire,
-    /// Replace state and sessions by those of an image.
+    /// Replace state and idempotency keys by those of an image.
     Restore {
         /// Digest of the image's file.
         image: Digest,
@@ -114,8 +117,18 @@ pub enum Body {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
     headers: Vec<CommandHeader>,
+    runs: Vec<RunHeader>,
     bodies: Vec<Range<usize>>,
     frame: Bytes,
+}
+
+/// What the host keeps beside the commands of a run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RunHeader {
+    /// Which commands of the batch they are; never none.
+    pub ordinals: Range<usize>,
+    /// Where they stand in their session.
+    pub sequence: Sequence,
 }
 
 /// What the host keeps beside one command.
@@ -141,6 +154,19 @@ impl Batch {
     /// The host's section.
     pub fn headers(&self) -> &[CommandHeader] {
         &self.headers
+    }
+
+    /// The runs among its commands, in their order.
+    pub fn runs(&self) -> &[RunHeader] {
+        &self.runs
+    }
+
+    /// The run to which the command at `ordinal` belongs.
+    pub fn run_of(&self, ordinal: usize) -> Option<&RunHeader> {
+        let at = self.runs.partition_point(|run| run.ordinals.end <= ordinal);
+        self.runs
+            .get(at)
+            .filter(|run| run.ordinals.start <= ordinal)
     }
 
     /// Who gave the command at `ordinal`.
@@ -216,6 +242,12 @@ pub enum PayloadError {
         /// In the frame.
         bodies: usize,
     },
+    /// A run is empty, longer than its batch, or has another run or a key inside.
+    #[error("payload: the run at command {ordinal} is malformed")]
+    Run {
+        /// Where that shows.
+        ordinal: usize,
+    },
     /// The frame is malformed.
     #[error("payload: {0}")]
     Frame(#[from] FrameError),
@@ -227,28 +259,54 @@ pub enum PayloadError {
     },
 }
 
-/// Encodes a batch of commands. Bodies are below 4 GiB: the caller has checked its limits.
+/// Encodes a batch of commands that belong to no session.
 pub fn encode_commands(time: u64, seed: [u8; 32], commands: &[Command]) -> Bytes {
-    let bytes: usize = commands.iter().map(|c| 1 + 16 + 4 + c.body.len()).sum();
-    let mut out = Vec::with_capacity(HEAD + 8 + bytes);
+    let proposals: Vec<_> = commands.iter().cloned().map(Proposal::Command).collect();
+    encode_proposals(time, seed, &proposals)
+}
+
+/// Encodes a batch of commands. Bodies are below 4 GiB: the caller has checked its limits.
+pub fn encode_proposals(time: u64, seed: [u8; 32], proposals: &[Proposal]) -> Bytes {
+    let bodies: Vec<&Bytes> = proposals.iter().flat_map(Proposal::bodies).collect();
+    let bytes: usize = bodies.iter().map(|body| MIN_COMMAND + body.len()).sum();
+    let mut out = Vec::with_capacity(HEAD + 8 + bytes + proposals.len() * size_of::<Sequence>());
     put_head(&mut out, COMMANDS, time, seed);
-    out.put_u32_le(commands.len() as u32);
-    for command in commands {
-        // The directory gives no longer names.
-        let caller = command.caller.as_deref().map(str::as_bytes);
-        let caller = caller.map(|name| &name[..name.len().min(usize::from(u8::MAX))]);
-        let has = |flag, is_there: bool| if is_there { flag } else { 0 };
-        out.put_u8(has(HAS_KEY, command.key.is_some()) | has(HAS_CALLER, caller.is_some()));
-        if let Some(key) = command.key {
-            out.put_slice(&key);
-        }
-        if let Some(caller) = caller {
-            out.put_u8(caller.len() as u8);
-            out.put_slice(caller);
+    out.put_u32_le(bodies.len() as u32);
+    for proposal in proposals {
+        match proposal {
+            Proposal::Command(it) => put_header(&mut out, 0, it.key, it.caller.as_deref()),
+            Proposal::Run(run) => put_run(&mut out, run),
         }
     }
-    write_commands(&mut out, commands.iter().map(|c| c.body.as_ref()));
+    write_commands(&mut out, bodies.iter().map(|body| body.as_ref()));
     out.into()
+}
+
+fn put_header(out: &mut Vec<u8>, flags: u8, key: Option<[u8; 16]>, caller: Option<&str>) {
+    // The directory gives no longer names.
+    let caller = caller.map(|name| &name.as_bytes()[..name.len().min(usize::from(u8::MAX))]);
+    let has = |flag, is_there: bool| if is_there { flag } else { 0 };
+    out.put_u8(flags | has(HAS_KEY, key.is_some()) | has(HAS_CALLER, caller.is_some()));
+    if let Some(key) = key {
+        out.put_slice(&key);
+    }
+    if let Some(caller) = caller {
+        out.put_u8(caller.len() as u8);
+        out.put_slice(caller);
+    }
+}
+
+fn put_run(out: &mut Vec<u8>, run: &Run) {
+    put_header(out, BEGINS_RUN, None, run.caller.as_deref());
+    out.put_u32_le(run.bodies.len() as u32);
+    out.put_slice(&run.sequence.session);
+    out.put_u64_le(run.sequence.since);
+    out.put_u64_le(run.sequence.first);
+    out.put_u64_le(run.sequence.acknowledged);
+    out.put_u8(u8::from(run.sequence.strict));
+    for _ in 1..run.bodies.len() {
+        put_header(out, 0, None, run.caller.as_deref());
+    }
 }
 
 /// Encodes an entry of the host itself.
@@ -362,7 +420,7 @@ fn put_head(out: &mut Vec<u8>, kind: u8, time: u64, seed: [u8; 32]) {
 }
 
 fn batch(payload: &Bytes, reader: &mut Reader<'_>) -> Result<Batch, PayloadError> {
-    let headers = reader.headers()?;
+    let (headers, runs) = reader.headers()?;
     let frame = payload.slice(reader.at..);
     reader.at = payload.len();
     let bodies = read_commands(&frame)?;
@@ -374,6 +432,7 @@ fn batch(payload: &Bytes, reader: &mut Reader<'_>) -> Result<Batch, PayloadError
     }
     Ok(Batch {
         headers,
+        runs,
         bodies,
         frame,
     })
@@ -422,20 +481,47 @@ impl<'a> Reader<'a> {
         Ok((kind, self.u64()?, self.array()?))
     }
 
-    fn headers(&mut self) -> Result<Vec<CommandHeader>, PayloadError> {
-        let count = self.u32()?;
+    fn headers(&mut self) -> Result<(Vec<CommandHeader>, Vec<RunHeader>), PayloadError> {
+        let count = self.u32()? as usize;
         // A count that cannot be true must not reserve memory.
-        let mut headers = Vec::with_capacity((count as usize).min(self.left() / MIN_COMMAND));
-        for _ in 0..count {
-            headers.push(self.header()?);
+        let mut headers = Vec::with_capacity(count.min(self.left() / MIN_COMMAND));
+        let (mut runs, mut run_end) = (Vec::new(), 0);
+        for ordinal in 0..count {
+            let (header, begins_run) = self.header()?;
+            if begins_run {
+                let run = self.run(ordinal)?;
+                if ordinal < run_end || run.ordinals.is_empty() || run.ordinals.end > count {
+                    return Err(PayloadError::Run { ordinal });
+                }
+                run_end = run.ordinals.end;
+                runs.push(run);
+            }
+            if ordinal < run_end && header.key.is_some() {
+                return Err(PayloadError::Run { ordinal });
+            }
+            headers.push(header);
         }
-        Ok(headers)
+        Ok((headers, runs))
     }
 
-    fn header(&mut self) -> Result<CommandHeader, PayloadError> {
+    fn run(&mut self, ordinal: usize) -> Result<RunHeader, PayloadError> {
+        Ok(RunHeader {
+            ordinals: ordinal..ordinal.saturating_add(self.u32()? as usize),
+            sequence: Sequence {
+                session: self.array()?,
+                since: self.u64()?,
+                first: self.u64()?,
+                acknowledged: self.u64()?,
+                strict: self.flag()?,
+            },
+        })
+    }
+
+    /// The header of a command, and whether a run begins with it.
+    fn header(&mut self) -> Result<(CommandHeader, bool), PayloadError> {
         let offset = self.at;
         let [flags] = self.array()?;
-        if flags & !(HAS_KEY | HAS_CALLER) != 0 {
+        if flags & !(HAS_KEY | HAS_CALLER | BEGINS_RUN) != 0 {
             return Err(PayloadError::Flags { flags, offset });
         }
         let mut header = CommandHeader::default();
@@ -446,7 +532,7 @@ impl<'a> Reader<'a> {
             let [length] = self.array()?;
             header.caller = Some(self.take(usize::from(length))?.to_vec());
         }
-        Ok(header)
+        Ok((header, flags & BEGINS_RUN != 0))
     }
 
     fn spec(&mut self) -> Result<MachineSpec, PayloadError> {
@@ -460,13 +546,14 @@ impl<'a> Reader<'a> {
     }
 
     fn restore(&mut self) -> Result<Body, PayloadError> {
-        let image = Digest(self.array()?);
+        let (image, fresh) = (Digest(self.array()?), self.flag()?);
+        Ok(Body::Restore { image, fresh })
+    }
+
+    fn flag(&mut self) -> Result<bool, PayloadError> {
         let offset = self.at;
         match self.array()? {
-            [fresh @ (0 | 1)] => Ok(Body::Restore {
-                image,
-                fresh: fresh == 1,
-            }),
+            [flag @ (0 | 1)] => Ok(flag == 1),
             [flags] => Err(PayloadError::Flags { flags, offset }),
         }
     }

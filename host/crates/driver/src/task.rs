@@ -38,7 +38,7 @@ pub enum HostEntry {
     Epoch(u32),
     /// Refuse everything from here on; the group is about to be removed.
     Retire,
-    /// Replace the state and the sessions by those of an image at this index.
+    /// Replace the state and the idempotency keys by those of an image at this index.
     Restore {
         /// Digest of the image's file, in its trailer.
         image: Digest,
@@ -65,6 +65,20 @@ pub enum Answer {
         replayed: bool,
         /// If it failed just now, what this node can say of that.
         detail: Option<Box<Explanation>>,
+    },
+    /// What became of the first commands of a [`Run`](crate::Run), at least one. The others are to be sent again.
+    Run {
+        /// Index of its entry.
+        index: Index,
+        /// In the order of the commands.
+        answers: Vec<Self>,
+        /// Further commands were applied whose replies are too large to come along.
+        withheld: bool,
+    },
+    /// A command of a session had its turn earlier, and its outcome is no longer kept.
+    Forgotten {
+        /// The same is true of all commands of the session below this number.
+        below: u64,
     },
     /// The state machine has applied `index`, which is fresh enough for this read.
     ReadAt {
@@ -158,6 +172,10 @@ pub enum NotApplied {
     NoGroup,
     /// The same key was used before with another body.
     KeyReused,
+    /// An earlier command of its session has not had its turn yet.
+    OutOfOrder,
+    /// Its session has ended.
+    SessionEnded,
     /// The group is retired, suspended, or its state machine never started.
     Unavailable {
         /// Which of these, and why.
@@ -240,7 +258,7 @@ pub enum Task {
         /// Last index.
         through: Index,
     },
-    /// These clients wait for the entry at `position`: one waiter per command of its group, or
+    /// These clients wait for the entry at `position`: one waiter per [`Proposal`](crate::Proposal) in it, or
     /// one for a host entry.
     Expect {
         /// Where it was appended.

@@ -57,8 +57,14 @@ const SECOND: Epoch = Epoch {
     ..FIRST
 };
 
+/// Nothing changes for guests. Nodes that run it read entries with sessions.
+const THIRD: Epoch = Epoch {
+    number: 3,
+    ..SECOND
+};
+
 /// The epochs that this build runs, oldest first.
-pub const EPOCHS: &[Epoch] = &[FIRST, SECOND];
+pub const EPOCHS: &[Epoch] = &[FIRST, SECOND, THIRD];
 
 /// The same and one that exists for tests only, in which calls of imports are dear and recursion
 /// ends early. A release build does not have it.
@@ -66,8 +72,9 @@ pub const EPOCHS: &[Epoch] = &[FIRST, SECOND];
 pub const TEST_EPOCHS: &[Epoch] = &[
     FIRST,
     SECOND,
+    THIRD,
     Epoch {
-        number: 3,
+        number: 4,
         import_fuel: 100_000,
         stack_bytes: 8 << 20,
         ..SECOND

@@ -25,6 +25,17 @@ const RENEWAL: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The name of HTTP/2 in the handshake.
 const HTTP2: &[u8] = b"h2";
 
+/// That of the native protocol of clients.
+const NATIVE: &[u8] = b"coracle-client/1";
+
+/// What a client speaks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    Http1,
+    Http2,
+    Native,
+}
+
 /// Makes encrypted connections of those that clients open.
 #[derive(Clone)]
 pub struct Https {
@@ -50,8 +61,7 @@ pub struct AuthorityFiles {
 #[derive(Debug)]
 pub struct Encrypted<S> {
     pub stream: TlsStream<S>,
-    /// Whether the client speaks HTTP/2, or HTTP/1.1.
-    pub http2: bool,
+    pub protocol: Protocol,
     /// SHA-256 of the public key for which the client has shown a certificate of the cluster's authority.
     pub client: Option<[u8; 32]>,
 }
@@ -93,7 +103,7 @@ impl Https {
             .map_err(tls_error)?
             .with_client_cert_verifier(clients)
             .with_cert_resolver(Arc::<Certificates>::clone(&self.certificates));
-        config.alpn_protocols = vec![HTTP2.to_vec(), b"http/1.1".to_vec()];
+        config.alpn_protocols = vec![NATIVE.to_vec(), HTTP2.to_vec(), b"http/1.1".to_vec()];
         let tls = TlsAcceptor::from(Arc::new(config));
         *current = Some(Acceptor {
             authorities: trusted,
@@ -117,7 +127,11 @@ impl Https {
         let shown = session.peer_certificates().and_then(<[_]>::first);
         let client = shown.map(identity::pin_of).transpose();
         Ok(Encrypted {
-            http2: session.alpn_protocol() == Some(HTTP2),
+            protocol: match session.alpn_protocol() {
+                Some(HTTP2) => Protocol::Http2,
+                Some(NATIVE) => Protocol::Native,
+                _ => Protocol::Http1,
+            },
             client: client.map_err(io::Error::other)?,
             stream,
         })

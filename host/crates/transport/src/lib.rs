@@ -41,7 +41,7 @@ pub use bulk::{BulkError, BulkReader, BulkSource, BytesSource, Progress};
 pub use config::{Config, TransportError, TransportOptions};
 pub use failure::{FailureKind, PeerFailure};
 pub use handler::{BoxFuture, Handler, Refusal};
-pub use https::{AuthorityFiles, Encrypted, Https};
+pub use https::{AuthorityFiles, Encrypted, Https, Protocol};
 pub use lane::{DropReason, Lane, Overflow};
 pub use limits::{
     APPEND_LANES, HELD_CONTROL_BYTES, JOIN_BURST, JOIN_INTERVAL, MAX_BATCH_ENVELOPES,

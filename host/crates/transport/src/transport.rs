@@ -43,6 +43,8 @@ pub struct Transport {
     local_addr: SocketAddr,
     shared: Arc<Shared>,
     tasks: Mutex<Tasks>,
+    /// The runtime in which it was started carries all of its connections.
+    runtime: tokio::runtime::Handle,
 }
 
 #[derive(Default)]
@@ -73,6 +75,7 @@ impl Transport {
             local_addr,
             shared,
             tasks: Mutex::default(),
+            runtime: tokio::runtime::Handle::current(),
         };
         transport.tasks().accept = Some(accept);
         for (node, addr) in config.peers {
@@ -87,7 +90,7 @@ impl Transport {
         self.local_addr
     }
 
-    /// Adds a peer, or moves it to another address. Must be called within a tokio runtime. This
+    /// Adds a peer, or moves it to another address. This
     /// node itself, and any after `shutdown`, is ignored.
     pub fn set_peer(&self, node: NodeId, addr: SocketAddr) {
         let mut tasks = self.tasks();
@@ -100,7 +103,9 @@ impl Transport {
         }
         let peer = Arc::new(Peer::new(node, addr, &self.shared.limits));
         self.shared.peers().insert(node, Arc::clone(&peer));
-        let task = tokio::spawn(peer::run(Arc::clone(&self.shared), peer));
+        let task = self
+            .runtime
+            .spawn(peer::run(Arc::clone(&self.shared), peer));
         tasks.peers.insert(node, task);
     }
 

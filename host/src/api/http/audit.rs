@@ -103,12 +103,12 @@ pub(super) fn outcome(response: &Response) -> String {
 pub(super) struct Denials(Mutex<Option<(StdInstant, u32)>>);
 
 impl Denials {
-    pub(super) fn log(&self, parts: &Parts, entrance: Entrance, error: &ApiError) {
+    pub(super) fn log(&self, came: Option<&Came>, entrance: Entrance, error: &ApiError) {
         if let Some(unshown) = self.admit() {
             if unshown > 0 {
                 warn!(unshown, "further requests were refused");
             }
-            let from = parts.extensions.get::<Came>().map(|came| came.from);
+            let from = came.map(|came| came.from);
             let reason = &error.problem().detail;
             warn!(?from, what = entrance.name, reason, "a request is refused");
         }

@@ -16,13 +16,21 @@ use super::gate::With;
 pub(super) const PIECE_BYTES: usize = 64 << 10;
 
 /// What a connection holds of a body, until this is dropped.
-struct Held {
+pub(super) struct Held {
     client: Arc<Client>,
     bytes: usize,
 }
 
 impl Held {
-    fn add(&mut self, bytes: usize) {
+    pub(super) fn new(client: &Arc<Client>, bytes: usize) -> Self {
+        client.hold(bytes);
+        Self {
+            client: Arc::clone(client),
+            bytes,
+        }
+    }
+
+    pub(super) fn add(&mut self, bytes: usize) {
         self.bytes += bytes;
         self.client.hold(bytes);
     }
@@ -51,8 +59,7 @@ pub(super) struct Coming {
 
 impl Coming {
     pub(super) fn new(body: Incoming, client: &Arc<Client>) -> Self {
-        let (client, bytes) = (Arc::clone(client), 0);
-        let held = Held { client, bytes };
+        let held = Held::new(client, 0);
         Self { body, held }
     }
 }
@@ -95,10 +102,11 @@ pub(super) struct Going {
 
 impl Going {
     pub(super) fn new(body: Body, client: &Arc<Client>) -> Self {
-        let (client, bytes) = (Arc::clone(client), 0);
-        let mut held = Held { client, bytes };
         // Of a body that is made as it goes, nothing is there yet.
-        held.add(usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX));
+        let held = Held::new(
+            client,
+            usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX),
+        );
         let rest = Bytes::new();
         Self { body, rest, held }
     }
@@ -141,6 +149,10 @@ impl HttpBody for Going {
         let count = self.rest.len().min(PIECE_BYTES);
         // A copy: the last piece would keep the memory of all the others.
         let piece = Bytes::copy_from_slice(&self.rest.split_to(count));
+        if self.rest.is_empty() {
+            // So would the empty rest.
+            self.rest = Bytes::new();
+        }
         Poll::Ready(Some(Ok(self.counted(Frame::data(piece)))))
     }
 

@@ -27,22 +27,41 @@ pub(super) async fn check(
     place: &Scope,
     entrance: Entrance,
 ) -> Result<Option<Caller>, ApiError> {
-    let role = match entrance.needs {
-        Needs::Nothing => return Ok(None),
-        Needs::Role(role) | Needs::Cluster(role) | Needs::Somewhere(role) => role,
-    };
-    let shown = parts.extensions.get::<Came>().and_then(|came| came.shown);
-    let token = match token(&parts.headers)? {
-        Some(token) => access::digest(token),
-        // The cluster knows a client's certificate by its key, as it knows a token by its digest.
-        None => Digest(shown.ok_or_else(|| unauthorized("no access token came"))?),
-    };
-    let time = api.time(&parts.headers)?;
+    if entrance.needs == Needs::Nothing {
+        return Ok(None);
+    }
+    let token = known_by(token(&parts.headers)?, parts.extensions.get())?;
+    admit(api, token, place, entrance, api.time(&parts.headers)?)
+        .await
+        .map(Some)
+}
+
+/// By what the cluster knows a client.
+pub(super) fn known_by(token: Option<&str>, came: Option<&Came>) -> Result<Digest, ApiError> {
+    // It knows a client's certificate by its key, as it knows a token by its digest.
+    let shown = || came.and_then(|came| came.shown).map(Digest);
+    token
+        .map(access::digest)
+        .or_else(shown)
+        .ok_or_else(|| unauthorized("no access token came"))
+}
+
+/// The bearer of this token, if that is good for what is asked.
+pub(super) async fn admit(
+    api: &Api,
+    token: Digest,
+    place: &Scope,
+    entrance: Entrance,
+    time: request::Time,
+) -> Result<Caller, ApiError> {
     // What takes no place is for an operator whose cluster may be in trouble.
     let known = api
         .service()
         .caller(token, !entrance.gated, time.deadline());
     let caller = time.read(known).await?;
+    let (Needs::Role(role) | Needs::Cluster(role) | Needs::Somewhere(role)) = entrance.needs else {
+        return Ok(caller);
+    };
     let place = match entrance.needs {
         Needs::Cluster(_) => &Scope::Cluster,
         _ => place,
@@ -52,7 +71,7 @@ pub(super) async fn check(
         _ => caller.access.allows(role, place),
     };
     match allowed {
-        true => Ok(Some(caller)),
+        true => Ok(caller),
         false => Err(denied(&caller, role.word(), place)),
     }
 }

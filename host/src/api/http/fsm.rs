@@ -8,13 +8,13 @@ use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Barrier, Code, Consistency, CreateFsm, FsmInfo, FsmList, LimitsSet, QueryOptions, Removed,
-    SetLimits, Skip, Skipped, Snapshotted, Upgrade, Upgraded, header,
+    Barrier, CreateFsm, FsmInfo, FsmList, LimitsSet, QueryOptions, Removed, SetLimits, Skip,
+    Skipped, Snapshotted, Upgrade, Upgraded, header,
 };
 
-use super::operation::{DEPLOY, Operation, READ, SOMEWHERE, WRITE, delete, get, patch, post, put};
+use super::operation::{DEPLOY, Operation, READ, SOMEWHERE, delete, get, patch, post, put};
 use super::{Api, request};
-use crate::api::{ApiError, Applied, Caller, Queried};
+use crate::api::{ApiError, Caller, Queried};
 
 /// Time for creation, upgrade, snapshot and removal that name none: plugins are compiled.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(300);
@@ -53,16 +53,7 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .headers(TIMEOUT)
         .answers::<Removed>(),
-        post(
-            WRITE,
-            "/v1/fsms/{fsm}/apply",
-            apply,
-            "apply",
-            "Applies a command, which may change the state.",
-        )
-        .headers(&[header::TIMEOUT, header::IDEMPOTENCY_KEY])
-        .takes_bytes(|limits| limits.command_bytes)
-        .answers_bytes(),
+        super::apply::operation(),
         post(
             READ,
             "/v1/fsms/{fsm}/query",
@@ -129,23 +120,6 @@ pub(super) fn operations() -> Vec<Operation> {
     ]
 }
 
-async fn apply(
-    State(api): State<Api>,
-    Extension(caller): Extension<Caller>,
-    name: Name,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Result<Applied, ApiError> {
-    let name = request::fsm_name(name)?;
-    let key = request::key(&headers)?.map(|key| caller.own_key(key));
-    let time = api.time(&headers)?;
-    let command = caller.message(body);
-    let service = api.service();
-    let applied = service.apply(name.clone(), command, key, time.deadline());
-    let applied = time.act(applied).await;
-    applied.map_err(|error| caller.may_see(&name, error))
-}
-
 async fn query(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
@@ -159,13 +133,7 @@ async fn query(
         min_index: request::min_index(&headers)?,
         max_staleness: request::max_staleness(&headers)?,
     };
-    if options.max_staleness.is_some() && options.consistency != Consistency::Stale {
-        let detail = format!(
-            "a bound of staleness is for stale queries, and this one is {}",
-            options.consistency.word()
-        );
-        return Err(ApiError::new(Code::BadRequest, detail));
-    }
+    request::check_options(options)?;
     let time = api.time(&headers)?;
     let query = caller.message(body);
     let service = api.service();

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use axum::body::Body;
 use axum::extract::{FromRequestParts as _, RawPathParams, Request, State};
-use axum::http::HeaderValue;
 use axum::http::header::{AUTHORIZATION, CONNECTION};
 use axum::http::request::Parts;
 use axum::middleware::Next;
@@ -27,6 +27,9 @@ use crate::api::Caller;
 
 /// A request takes one place, and one more for each so many bytes of its body.
 const BYTES_PER_PLACE: usize = 256 << 10;
+
+/// What each command or query of a batch counts beside its bytes.
+const BYTES_PER_COMMAND: usize = 1 << 10;
 
 /// A token that was good so long ago still is, as far as anybody promises.
 const SOON: Duration = Duration::from_millis(100);
@@ -51,43 +54,34 @@ pub(super) struct Entrance {
     pub(super) gated: bool,
 }
 
+impl Entrance {
+    /// For an operation that takes a place and a small body, and is not in the audit trail.
+    pub(super) const fn of(name: &'static str, needs: Needs) -> Self {
+        Self {
+            name,
+            recorded: false,
+            needs,
+            body_bytes: |_| super::JSON_BYTES,
+            gated: true,
+        }
+    }
+}
+
 /// Sees who asks, reads the body, and lets the request in or answers at once that there are too many.
 pub(super) async fn admit(
     State((api, entrance)): State<(Api, Entrance)>,
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
-    let limits = api.limits();
     let (mut parts, body) = request.into_parts();
     let place = place_of(&mut parts).await;
-    let mut caller = match caller::check(&api, &parts, &place, entrance).await {
-        Ok(caller) => caller,
-        Err(error) => {
-            api.denials.log(&parts, entrance, &error);
-            request::discard(&parts.headers, body).await;
-            return Err(error);
-        }
+    let (mut caller, body) = match identify(&api, &parts, body, &place, entrance).await {
+        Ok(identified) => identified,
+        Err(refused) => return Ok(refused),
     };
-    let came = parts.extensions.get::<Came>();
-    let tenant = caller.as_ref().and_then(|it| it.access.scope.tenant());
-    if let (Some(came), Some(tenant)) = (came, tenant)
-        && let Err(error) = came.client.belongs_to(tenant, &*api.service)
-    {
-        request::discard(&parts.headers, body).await;
-        // It would take the place of one that may stay.
-        let mut refused = error.into_response();
-        let headers = refused.headers_mut();
-        headers.insert(CONNECTION, HeaderValue::from_static("close"));
-        return Ok(refused);
-    }
-    let began = Instant::now();
-    let body = request::bytes(&parts.headers, body, (entrance.body_bytes)(&limits)).await?;
-    if began.elapsed() > SOON {
-        // Its token may have been revoked while the body came.
-        caller = caller::check(&api, &parts, &place, entrance).await?;
-    }
+    let body = receive(&api, (&parts, body), &place, entrance, &mut caller).await?;
     let (body, _taken) = match entrance.gated {
-        true => take(&api, (caller.as_ref(), &place), body, limits.places())?,
+        true => take(&api, (caller.as_ref(), &place), body)?,
         false => (body, None),
     };
     let mut deed = None;
@@ -104,12 +98,91 @@ pub(super) async fn admit(
     Ok(response)
 }
 
+/// Sees who asks. The body of a request that is refused is read and thrown away.
+pub(super) async fn identify(
+    api: &Api,
+    parts: &Parts,
+    body: Body,
+    place: &Scope,
+    entrance: Entrance,
+) -> Result<(Option<Caller>, Body), Response> {
+    let came = parts.extensions.get::<Came>();
+    let refused = match caller::check(api, parts, place, entrance).await {
+        Ok(caller) => match came
+            .zip(caller.as_ref())
+            .map(|(came, it)| count(api, came, it))
+        {
+            // It would take the place of one that may stay.
+            Some(Err(error)) => ([(CONNECTION, "close")], error).into_response(),
+            _ => return Ok((caller, body)),
+        },
+        Err(error) => {
+            api.denials.log(came, entrance, &error);
+            error.into_response()
+        }
+    };
+    request::discard(&parts.headers, body).await;
+    Err(refused)
+}
+
+/// Has a connection count for the caller's tenant.
+pub(super) fn count(api: &Api, came: &Came, caller: &Caller) -> Result<(), ApiError> {
+    let tenant = caller.access.scope.tenant();
+    tenant.map_or(Ok(()), |tenant| {
+        came.client.belongs_to(tenant, &*api.service)
+    })
+}
+
+/// Reads the whole body.
+pub(super) async fn receive(
+    api: &Api,
+    (parts, body): (&Parts, Body),
+    place: &Scope,
+    entrance: Entrance,
+    caller: &mut Option<Caller>,
+) -> Result<Bytes, ApiError> {
+    let began = Instant::now();
+    let body = request::bytes(&parts.headers, body, (entrance.body_bytes)(&api.limits())).await?;
+    if began.elapsed() > SOON {
+        // Its token may have been revoked while the body came.
+        *caller = caller::check(api, parts, place, entrance).await?;
+    }
+    Ok(body)
+}
+
+/// Takes the places for a batch. They are free again when the last copy of its bodies is gone.
+pub(super) fn take_for_batch(
+    api: &Api,
+    fsm: &str,
+    bodies: &mut Arc<[Bytes]>,
+) -> Result<Arc<Place>, ApiError> {
+    let bytes = bodies
+        .iter()
+        .map(|body| body.len() + BYTES_PER_COMMAND)
+        .sum();
+    let taken = take_for(api, fsm, bytes)?;
+    if let Some(first) = Arc::make_mut(bodies).first_mut() {
+        *first = Bytes::from_owner(With(std::mem::take(first), Arc::clone(&taken)));
+    }
+    Ok(taken)
+}
+
+pub(super) fn take_for(api: &Api, fsm: &str, bytes: usize) -> Result<Arc<Place>, ApiError> {
+    let taken = api.take_place(&api.places, fsm, bytes, api.limits().places());
+    taken.map(Arc::new).ok_or_else(|| {
+        api.metrics.api.turned_away.inc();
+        ApiError::new(
+            Code::Busy,
+            format!("too many requests are in progress{}", whose(fsm)),
+        )
+    })
+}
+
 /// Takes a place for a request. It is free again when the request is answered and its body is gone.
-fn take(
+pub(super) fn take(
     api: &Api,
     (caller, place): (Option<&Caller>, &Scope),
     body: Bytes,
-    limit: usize,
 ) -> Result<(Bytes, Option<Arc<Place>>), ApiError> {
     let tenant = caller.and_then(|it| it.access.scope.tenant());
     let fsm = match (place, tenant) {
@@ -118,12 +191,7 @@ fn take(
         (_, Some(tenant)) => format!("{tenant}/"),
         _ => String::new(),
     };
-    let Some(taken) = api.take_place(&api.places, &fsm, body.len(), limit) else {
-        api.metrics.api.turned_away.inc();
-        let detail = format!("too many requests are in progress{}", whose(&fsm));
-        return Err(ApiError::new(Code::Busy, detail));
-    };
-    let taken = Arc::new(taken);
+    let taken = take_for(api, &fsm, body.len())?;
     let body = Bytes::from_owner(With(body, Arc::clone(&taken)));
     Ok((body, Some(taken)))
 }
@@ -186,7 +254,7 @@ pub(super) struct Place {
     count: usize,
 }
 
-impl Api {
+impl super::Shared {
     /// One of the places, in which its tenant has the share that its weight says.
     pub(super) fn take_place(
         &self,

@@ -43,10 +43,10 @@ pub(super) async fn measure(
 }
 
 /// Counts a request until it is answered or its client has gone.
-struct Inflight<'a>(&'a Metrics);
+pub(super) struct Inflight<'a>(&'a Metrics);
 
 impl<'a> Inflight<'a> {
-    fn begin(metrics: &'a Metrics) -> Self {
+    pub(super) fn begin(metrics: &'a Metrics) -> Self {
         metrics.api.inflight.inc();
         Self(metrics)
     }

@@ -8,7 +8,7 @@ use schemars::transform::RecursiveTransform;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use super::operation::{Content, Needs, Operation};
+use super::operation::{Content, Needs, OCTETS, Operation};
 
 /// Describes all operations, as OpenAPI 3.1 wants it.
 pub(super) fn describe(operations: &[Operation]) -> Value {
@@ -106,6 +106,10 @@ fn content(content: &Content, schemas: &mut SchemaGenerator) -> Value {
         Content::Json(draw) | Content::OptionalJson(draw) => {
             json!({ "application/json": { "schema": draw(schemas) } })
         }
+        Content::Commands => {
+            let bytes = json!({ "schema": { "type": "string", "format": "binary" } });
+            json!({ OCTETS: bytes, header::LINES_MEDIA_TYPE: bytes, header::PACKED_MEDIA_TYPE: bytes })
+        }
         Content::Raw(media_type) => {
             json!({ *media_type: { "schema": { "type": "string", "format": "binary" } } })
         }
@@ -144,6 +148,9 @@ fn in_header(name: &str) -> Value {
             json!({ "type": "string", "enum": ["linearizable", "leader", "lease", "stale"] })
         }
         header::IDEMPOTENCY_KEY => json!({ "type": "string", "pattern": "^[!-~]{1,128}$" }),
+        header::SESSION => {
+            json!({ "type": "string", "pattern": "^[1-9][0-9]{0,15}-[1-9][0-9]{0,15}-[0-9a-f]{32}$" })
+        }
         header::TIMEOUT => {
             json!({ "type": "string", "pattern": "^([1-9][0-9]{0,4}ms|[1-9][0-9]?s|[1-5][0-9]{2}s|[1-9]m)$" })
         }

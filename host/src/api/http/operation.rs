@@ -6,7 +6,7 @@ use coracle_driver::directory::Role;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use super::gate::Entrance;
-use super::{Api, HttpLimits, JSON_BYTES, SETTINGS_BYTES};
+use super::{Api, HttpLimits, SETTINGS_BYTES};
 
 /// What the access token that comes with a request must be good for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +41,8 @@ pub(super) struct Operation {
     pub(super) path: &'static str,
     pub(super) handler: MethodRouter<Api>,
     pub(super) entrance: Entrance,
+    /// Its handler sees who asks and reads the body, which is otherwise done before it.
+    pub(super) admits_itself: bool,
     /// What it does, in one line.
     pub(super) summary: &'static str,
     /// What may stand behind the question mark.
@@ -62,10 +64,12 @@ pub(super) enum Content {
     OptionalJson(Draw),
     /// Anything, under this media type.
     Raw(&'static str),
+    /// One command or answer, or a batch of them.
+    Commands,
 }
 
 /// The media type of commands, plugins and snapshots.
-const OCTETS: &str = "application/octet-stream";
+pub(super) const OCTETS: &str = "application/octet-stream";
 
 macro_rules! methods {
     ($($method:ident $filter:ident)*) => {$(
@@ -82,14 +86,12 @@ macro_rules! methods {
                 path,
                 handler: on(MethodFilter::$filter, handler),
                 entrance: Entrance {
-                    name,
                     // Commands and queries are in the log of their fsm, or change nothing.
                     recorded: stringify!($method) != "get"
                         && !matches!(needs, Needs::Nothing | Needs::Role(Role::Read | Role::Write)),
-                    needs,
-                    body_bytes: |_| JSON_BYTES,
-                    gated: true,
+                    ..Entrance::of(name, needs)
                 },
+                admits_itself: false,
                 summary,
                 query: None,
                 headers: &[],

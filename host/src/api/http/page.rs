@@ -22,6 +22,11 @@ const FORMS: [&str; 2] = ["text/plain", "multipart/form-data"];
 
 /// Passes on what a program sends.
 pub(super) async fn refuse(request: Request, next: Next) -> Result<Response, ApiError> {
+    check_request(&request)?;
+    Ok(next.run(request).await)
+}
+
+pub(super) fn check_request(request: &Request) -> Result<(), ApiError> {
     let way = request.extensions().get::<Came>().map(|came| came.way);
     // HTTP/2 has the host in the address.
     let authority = request.uri().authority().map(|it| it.as_str());
@@ -30,8 +35,7 @@ pub(super) async fn refuse(request: Request, next: Next) -> Result<Response, Api
         request.method(),
         authority,
         request.headers(),
-    )?;
-    Ok(next.run(request).await)
+    )
 }
 
 fn check(

@@ -9,7 +9,9 @@ use axum::extract::rejection::PathRejection;
 use axum::http::HeaderMap;
 use axum::http::header::{CONTENT_LENGTH, EXPECT};
 use bytes::{Bytes, BytesMut};
-use coracle_client::{Code, Consistency, Outcome, check_fsm_name, header, parse_duration};
+use coracle_client::{
+    Code, Consistency, Outcome, QueryOptions, check_fsm_name, header, parse_duration,
+};
 use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -17,7 +19,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::{ApiError, HttpLimits};
 
 /// How long a client may be silent while it sends a body.
-const SILENCE: Duration = Duration::from_secs(20);
+pub(super) const SILENCE: Duration = Duration::from_secs(20);
 /// A body that is too large is read up to here before the answer: a client that is still sending
 /// would see a reset connection instead of the answer.
 const DRAIN_BYTES: usize = 64 << 20;
@@ -28,7 +30,7 @@ const GRACE: Duration = Duration::from_millis(250);
 /// Characters of a bad value repeated in an error.
 const SHOWN: usize = 80;
 
-fn bad_request(detail: String) -> ApiError {
+pub(super) fn bad_request(detail: String) -> ApiError {
     ApiError::new(Code::BadRequest, detail)
 }
 
@@ -95,6 +97,27 @@ pub(super) fn max_staleness(headers: &HeaderMap) -> Result<Option<Duration>, Api
         .map_err(|e| bad_request(format!("header {}: {e}", header::MAX_STALENESS)))
 }
 
+/// Refuses settings of a query that do not go together.
+pub(super) fn check_options(options: QueryOptions) -> Result<(), ApiError> {
+    if options.max_staleness.is_none() || options.consistency == Consistency::Stale {
+        return Ok(());
+    }
+    let word = options.consistency.word();
+    Err(bad_request(format!(
+        "a bound of staleness is for stale queries, and this one is {word}"
+    )))
+}
+
+/// A header's value, if it is given.
+pub(super) fn parsed<T: std::str::FromStr>(
+    headers: &HeaderMap,
+    name: &str,
+    want: &str,
+) -> Result<Option<T>, ApiError> {
+    let parse = |text: &str| text.parse().map_err(|_| bad_header(name, text, want));
+    single(headers, name)?.map(parse).transpose()
+}
+
 /// `Coracle-Min-Index`.
 pub(super) fn min_index(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
     let Some(text) = single(headers, header::MIN_INDEX)? else {
@@ -109,12 +132,7 @@ pub(super) fn min_index(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
 
 /// `Last-Event-ID`.
 pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
-    let Some(text) = single(headers, header::LAST_EVENT_ID)? else {
-        return Ok(None);
-    };
-    let id = text.parse();
-    id.map(Some)
-        .map_err(|_| bad_header(header::LAST_EVENT_ID, text, "the id of an event"))
+    parsed(headers, header::LAST_EVENT_ID, "the id of an event")
 }
 
 /// `Coracle-Timeout`, or `default`.
@@ -184,13 +202,13 @@ pub(super) async fn bytes(
         return Err(too_large(&length.to_string(), limit));
     }
     let mut parts = Parts::default();
-    loop {
+    while !hyper::body::Body::is_end_stream(&body) {
         let frame = timeout(SILENCE, body.frame()).await.map_err(|_| {
             let detail = format!("nothing came for {SILENCE:?}, after {} bytes", parts.len());
             ApiError::new(Code::SlowRequest, detail)
         })?;
         let Some(frame) = frame else {
-            return Ok(parts.join());
+            break;
         };
         let frame = frame.map_err(|e| bad_request(format!("the body broke off: {e}")))?;
         let Ok(part) = frame.into_data() else {
@@ -202,6 +220,7 @@ pub(super) async fn bytes(
         }
         parts.add(part);
     }
+    Ok(parts.join())
 }
 
 /// What has come of a body. One that comes in one piece, as most commands do, is not copied.

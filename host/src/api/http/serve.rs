@@ -1,7 +1,7 @@
 //! The listener: a bounded number of connections, each with a time limit for its headers.
 //!
-//! One port serves HTTP and HTTPS. The first byte of a connection tells them apart: a TLS client begins with 0x16, and no
-//! method of HTTP does.
+//! One port serves HTTP and the native protocol, with TLS and without. The first byte of a connection tells them apart: a
+//! TLS client begins with 0x16, a native one with 0xc0, and no method of HTTP with either.
 
 use std::convert::Infallible;
 use std::io;
@@ -10,8 +10,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
-use coracle_transport::{Encrypted, Https};
+use axum::body::Body;
+use coracle_client::wire::PREFACE;
+use coracle_transport::{Encrypted, Https, Protocol};
+use futures_util::FutureExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::{Service as _, service_fn};
@@ -27,10 +29,10 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::HttpLimits;
 use super::bodies::{Coming, Going, PIECE_BYTES};
 use super::clients::{Client, Clients, HEAD_TIMEOUT};
 use super::stream::{MAX_REQUESTS, RECEIVE_BYTES, SEND_BYTES, Shared};
+use super::{HttpLimits, Routes, apply, native};
 
 /// Bytes of the head of a request.
 const HEAD_BYTES: usize = 64 << 10;
@@ -45,12 +47,11 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Dropping the future cuts every connection.
 pub async fn serve(
     listener: TcpListener,
-    router: Router,
+    router: Routes,
     limits: HttpLimits,
     https: Https,
     shutdown: impl Future<Output = ()>,
 ) {
-    allow_files();
     let places = Arc::new(Semaphore::new(limits.connections()));
     let clients = Arc::new(Clients::default());
     let (closing, _) = watch::channel(false);
@@ -95,17 +96,12 @@ pub async fn serve(
                         },
                     };
                     match entered {
-                        Ok(Ok(Entered::Plain(stream, way))) => {
-                            with(way, None).http1(stream, closing).await;
-                        }
-                        Ok(Ok(Entered::Encrypted(it))) if it.http2 => {
-                            with(Way::Encrypted, it.client)
-                                .http2(it.stream, closing)
-                                .await;
+                        Ok(Ok(Entered::Plain(stream, way, protocol))) => {
+                            with(way, None).speak(protocol, stream, closing).await;
                         }
                         Ok(Ok(Entered::Encrypted(it))) => {
                             with(Way::Encrypted, it.client)
-                                .http1(it.stream, closing)
+                                .speak(it.protocol, it.stream, closing)
                                 .await;
                         }
                         Ok(Err(error)) => tracing::debug!(%error, %from, "no TLS connection"),
@@ -140,7 +136,7 @@ pub(super) enum Way {
 }
 
 enum Entered {
-    Plain(TcpStream, Way),
+    Plain(TcpStream, Way, Protocol),
     Encrypted(Box<Encrypted<TcpStream>>),
 }
 
@@ -150,22 +146,26 @@ async fn enter(stream: TcpStream, from: SocketAddr, https: &Https) -> io::Result
     stream.peek(&mut first).await?;
     Ok(match (first, from.ip().to_canonical().is_loopback()) {
         ([TLS_HANDSHAKE], _) => Entered::Encrypted(Box::new(https.accept(stream).await?)),
-        (_, true) => Entered::Plain(stream, Way::Local),
-        (_, false) => Entered::Plain(stream, Way::Exposed),
+        ([first], true) if first == PREFACE[0] => {
+            Entered::Plain(stream, Way::Local, Protocol::Native)
+        }
+        (_, true) => Entered::Plain(stream, Way::Local, Protocol::Http1),
+        (_, false) => Entered::Plain(stream, Way::Exposed, Protocol::Http1),
     })
 }
 
-async fn closed(closing: &mut watch::Receiver<bool>) {
+pub(super) async fn closed(closing: &mut watch::Receiver<bool>) {
     while !*closing.borrow() && closing.changed().await.is_ok() {}
 }
 
-/// The system allows a process more open files than it has at first, if it asks.
-fn allow_files() {
+/// The system allows a process more open files than it has at first, if it asks. Returns how many.
+pub(super) fn allow_files() -> Option<u64> {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, files) {
         tracing::warn!(%error, "cannot raise the number of files that may be open");
     }
+    getrlimit(Resource::Nofile).current
 }
 
 fn prepare(stream: &TcpStream) -> io::Result<()> {
@@ -196,12 +196,25 @@ pub(super) struct Came {
 
 /// A connection, without its bytes.
 pub(super) struct Connection {
-    pub(super) router: Router,
+    pub(super) router: Routes,
     pub(super) came: Came,
 }
 
 impl Connection {
-    pub(super) async fn http1(
+    pub(super) async fn speak(
+        self,
+        protocol: Protocol,
+        stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+        closing: watch::Receiver<bool>,
+    ) {
+        match protocol {
+            Protocol::Http1 => self.http1(stream, closing).await,
+            Protocol::Http2 => self.http2(stream, closing).await,
+            Protocol::Native => native::serve(&self.router.api, &self.came, stream, closing).await,
+        }
+    }
+
+    async fn http1(
         self,
         stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
         closing: watch::Receiver<bool>,
@@ -220,7 +233,7 @@ impl Connection {
         finish(connection, &client, closing).await;
     }
 
-    pub(super) async fn http2(
+    async fn http2(
         self,
         stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
         closing: watch::Receiver<bool>,
@@ -253,8 +266,15 @@ impl Connection {
             ..self.came.clone()
         });
         client.asks();
-        let api = TowerToHyperService::new(self.router.clone());
-        let answer = api.call(request.map(|body| Coming::new(body, &client)));
+        let request = request.map(|body| Body::new(Coming::new(body, &client)));
+        let answer = match apply::addressee(&request) {
+            Some(fsm) => apply::at_once(self.router.api.clone(), fsm, request)
+                .map(Ok)
+                .boxed(),
+            None => TowerToHyperService::new(self.router.router.clone())
+                .call(request)
+                .boxed(),
+        };
         async move { Ok(answer.await?.map(|body| Going::new(body, &client))) }
     }
 }

@@ -71,6 +71,7 @@ impl Server {
 
     fn client(&self) -> Client {
         Client::builder(vec![self.endpoint()])
+            .native(false)
             .token("admin")
             .build()
             .expect("client")
@@ -592,6 +593,7 @@ async fn a_client_goes_on_to_the_next_endpoint() {
     let server = Server::start(HttpLimits::default()).await;
     let endpoints = vec![dead_endpoint.parse().expect("endpoint"), server.endpoint()];
     let client = Client::builder(endpoints.clone())
+        .native(false)
         .token("admin")
         .retries(false)
         .build()
@@ -613,7 +615,7 @@ async fn a_client_goes_on_to_the_next_endpoint() {
 async fn a_lost_answer_is_asked_for_again_only_with_a_key() {
     let server = Server::start(HttpLimits::default()).await;
     let limit = Duration::from_secs(5);
-    let builder = Client::builder(vec![server.endpoint()]);
+    let builder = Client::builder(vec![server.endpoint()]).native(false);
     let builder = builder.token("admin").timeout(limit);
 
     server.service.lose_next_answer();

@@ -1,29 +1,61 @@
 //! One command per line.
 
+use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read as _};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use std::thread;
 use std::time::Instant;
 
 use bytes::Bytes;
-use coracle_client::{Applied, Client, ClientError};
+use clap::Args;
+use coracle_client::{Client, ClientError, Code, Outcome, Session, SessionId, SessionOptions};
+use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
 use tokio::sync::mpsc;
-use tokio::task::{JoinError, JoinSet};
 
 use super::super::progress::{Progress, Unit};
 use super::super::{Failure, console};
 
-/// Lines read ahead of what is sent.
-const READ_AHEAD: usize = 1024;
+/// Bytes that are read at once, and how many such pieces are read ahead of what is sent.
+const READ_BYTES: usize = 64 << 10;
+const READ_AHEAD: usize = 4;
 /// Bytes of a line; more is certainly no command.
 const MAX_LINE_BYTES: u64 = 64 << 20;
+
+#[derive(Debug, Args)]
+pub(super) struct How {
+    /// Go on after lines that fail, which is also faster; the exit code is that of the first
+    #[arg(long, conflicts_with = "command")]
+    keep_going: bool,
+    /// Go on with an interrupted load; the lines and the options must be the same
+    #[arg(long, value_name = "SESSION", conflicts_with = "command")]
+    resume: Option<SessionId>,
+    /// Leave out the lines before this one
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 1,
+        conflicts_with = "command"
+    )]
+    from_line: u64,
+    /// The most lines that are on their way at once
+    #[arg(
+        long, value_name = "N", default_value_t = SessionOptions::default().window,
+        conflicts_with = "command", value_parser = clap::value_parser!(u16).range(1..)
+    )]
+    concurrency: u16,
+}
 
 /// What is printed at the end.
 #[derive(Debug, Default, Serialize)]
 struct Summary {
     count: u64,
+    failed: u64,
+    /// Lines that had their turn before the load was resumed.
+    earlier: u64,
+    session: Option<String>,
     seconds: f64,
     rate: f64,
     last_index: u64,
@@ -37,85 +69,114 @@ struct Line {
     offset: u64,
 }
 
-type Done = (Line, Result<Applied, ClientError>);
+/// The lines of one read.
+type Piece = Result<Vec<Line>, Failure>;
 
 pub(super) async fn run(
     client: &Client,
     fsm: &str,
     file: &Path,
-    concurrency: u64,
+    how: &How,
     json: bool,
 ) -> Result<(), Failure> {
     let (source, total) = open(file)?;
-    let (sender, receiver) = mpsc::channel(READ_AHEAD);
+    let (sender, pieces) = mpsc::channel(READ_AHEAD);
     thread::spawn(move || read(source, &sender));
     let started = Instant::now();
-    let mut summary = Summary::default();
-    let result = apply(client, fsm, receiver, concurrency, total, &mut summary).await;
-    summary.seconds = started.elapsed().as_secs_f64();
-    summary.rate = summary.count as f64 / summary.seconds.max(f64::MIN_POSITIVE);
-    if json {
-        console::json(&summary)?;
-    } else {
-        let Summary {
-            count,
-            seconds,
-            rate,
-            last_index,
-        } = &summary;
-        let text = format!(
-            "applied {count} commands in {seconds:.2} s, {rate:.0}/s, last index {last_index}"
-        );
-        console::data(&text)?;
-    }
+    let options = SessionOptions {
+        strict: !how.keep_going,
+        window: how.concurrency,
+        resume: how.resume,
+    };
+    let session = client.session(fsm, options).await?;
+    console::say(&match session.id() {
+        Some(id) => format!("if this is interrupted, go on with --resume {id}"),
+        None => "no session can be had (a proxy, or a node that is old or was never seen): one line at a time".into(),
+    });
+    let unit = total.map_or(Unit::Commands, |_| Unit::Bytes);
+    let mut load = Load {
+        how,
+        unit,
+        progress: Progress::new(format!("applying to {fsm}"), unit, total),
+        summary: Summary {
+            session: session.id().map(|id| id.to_string()),
+            ..Summary::default()
+        },
+    };
+    let result = load.apply(session, pieces).await;
+    load.progress.finish();
+    load.summary.print(started, json)?;
     result
 }
 
+impl Summary {
+    fn print(mut self, started: Instant, json: bool) -> Result<(), Failure> {
+        self.seconds = started.elapsed().as_secs_f64();
+        self.rate = self.count as f64 / self.seconds.max(f64::MIN_POSITIVE);
+        if json {
+            return console::json(&self);
+        }
+        let mut text = format!(
+            "applied {} commands in {:.2} s, {:.0}/s, last index {}",
+            self.count, self.seconds, self.rate, self.last_index
+        );
+        for (count, what) in [(self.failed, "failed"), (self.earlier, "were done before")] {
+            if count > 0 {
+                text += &format!("; {count} {what}");
+            }
+        }
+        console::data(&text)
+    }
+}
+
 /// The source, and its size if it has one.
-fn open(file: &Path) -> Result<(Box<dyn BufRead + Send>, Option<u64>), Failure> {
+fn open(file: &Path) -> Result<(Box<dyn Read + Send>, Option<u64>), Failure> {
     if file == Path::new("-") {
-        return Ok((Box::new(BufReader::new(io::stdin())), None));
+        return Ok((Box::new(io::stdin()), None));
     }
     let failed = |e| Failure::other(format!("cannot read {}: {e}", file.display()));
     let opened = File::open(file).map_err(failed)?;
     let metadata = opened.metadata().map_err(failed)?;
     let total = metadata.is_file().then_some(metadata.len());
-    Ok((Box::new(BufReader::new(opened)), total))
+    Ok((Box::new(opened), total))
 }
 
 /// Reads lines until the end, an error, or until nobody takes them any more.
-fn read(mut source: Box<dyn BufRead + Send>, sender: &mpsc::Sender<Result<Line, Failure>>) {
-    let mut offset = 0;
+fn read(source: impl Read, sender: &mpsc::Sender<Piece>) {
+    let mut source = BufReader::with_capacity(READ_BYTES, source);
+    let (mut lines, mut offset) = (Vec::new(), 0);
     for number in 1.. {
+        // What is there goes before anything is waited for.
+        let must_read = !source.buffer().contains(&b'\n');
+        if must_read
+            && sender
+                .blocking_send(Ok(std::mem::take(&mut lines)))
+                .is_err()
+        {
+            return;
+        }
         let mut line = Vec::new();
-        let next = match (&mut source)
+        let wrong = match (&mut source)
             .take(MAX_LINE_BYTES)
             .read_until(b'\n', &mut line)
         {
             Ok(0) => return,
-            Ok(n) if n as u64 == MAX_LINE_BYTES => Err(Failure::other(format!(
-                "line {number} has more than {n} bytes"
-            ))),
+            Ok(n) if n as u64 == MAX_LINE_BYTES => format!("line {number} has more than {n} bytes"),
+            Err(e) => format!("cannot read line {number}: {e}"),
             Ok(n) => {
                 offset += n as u64;
-                Ok(Line {
-                    number,
-                    command: trim(line).into(),
-                    offset,
-                })
+                if !line.trim_ascii().is_empty() {
+                    lines.push(Line {
+                        number,
+                        command: trim(line).into(),
+                        offset,
+                    });
+                }
+                continue;
             }
-            Err(e) => Err(Failure::other(format!("cannot read line {number}: {e}"))),
         };
-        let last = next.is_err();
-        if next
-            .as_ref()
-            .is_ok_and(|line| line.command.trim_ascii().is_empty())
-        {
-            continue;
-        }
-        if sender.blocking_send(next).is_err() || last {
-            return;
-        }
+        let _unheard = sender.blocking_send(Err(Failure::other(wrong)));
+        return;
     }
 }
 
@@ -130,71 +191,79 @@ fn trim(mut line: Vec<u8>) -> Vec<u8> {
     line
 }
 
-async fn apply(
-    client: &Client,
-    fsm: &str,
-    mut lines: mpsc::Receiver<Result<Line, Failure>>,
-    concurrency: u64,
-    total: Option<u64>,
-    summary: &mut Summary,
-) -> Result<(), Failure> {
-    let unit = if total.is_some() {
-        Unit::Bytes
-    } else {
-        Unit::Commands
-    };
-    let progress = Progress::new(format!("applying to {fsm}"), unit, total);
-    let mut tasks: JoinSet<Done> = JoinSet::new();
-    let mut failure = None;
-    while failure.is_none()
-        && let Some(line) = lines.recv().await
-    {
-        match line {
-            Ok(line) => {
-                let (client, fsm) = (client.clone(), fsm.to_owned());
-                tasks.spawn(async move {
-                    let result = client.apply(&fsm, line.command.clone()).await;
-                    (line, result)
-                });
-            }
-            Err(error) => failure = Some(error),
-        }
-        if tasks.len() as u64 >= concurrency {
-            let done = tasks.join_next().await;
-            failure = failure.or(done.and_then(|done| settle(done, &progress, unit, summary)));
-        }
-    }
-    while let Some(done) = tasks.join_next().await {
-        // The first that failed is why it stops.
-        failure = failure.or(settle(done, &progress, unit, summary));
-    }
-    progress.finish();
-    failure.map_or(Ok(()), Err)
+struct Load<'a> {
+    how: &'a How,
+    unit: Unit,
+    progress: Progress,
+    summary: Summary,
 }
 
-/// Counts what is done; answers what went wrong.
-fn settle(
-    done: Result<Done, JoinError>,
-    progress: &Progress,
-    unit: Unit,
-    summary: &mut Summary,
-) -> Option<Failure> {
-    let (line, result) = match done {
-        Ok(done) => done,
-        Err(error) => return Some(Failure::other(error.to_string())),
-    };
-    match result {
-        Ok(applied) => {
-            summary.count += 1;
-            summary.last_index = summary.last_index.max(applied.index);
-            progress.set(if unit == Unit::Bytes {
-                line.offset
-            } else {
-                summary.count
+impl Load<'_> {
+    async fn apply(
+        &mut self,
+        session: Session,
+        mut pieces: mpsc::Receiver<Piece>,
+    ) -> Result<(), Failure> {
+        let (sent, unread) = (RefCell::new(VecDeque::new()), RefCell::new(None));
+        let from_line = self.how.from_line;
+        let lines = stream::poll_fn(|context| pieces.poll_recv(context)).flat_map(|piece| {
+            let lines = piece
+                .map_err(|failure| unread.replace(Some(failure)))
+                .unwrap_or_default();
+            stream::iter(
+                lines
+                    .into_iter()
+                    .filter(move |line| line.number >= from_line),
+            )
+        });
+        let mut answers = session.apply(lines.map(|line| {
+            sent.borrow_mut().push_back((line.number, line.offset));
+            line.command
+        }));
+        let mut first = None;
+        while let Some(answer) = answers.next().await {
+            let (number, offset) = sent.borrow_mut().pop_front().unwrap_or_default();
+            let is_resumed = self.how.resume.is_some() && self.summary.count == 0;
+            match answer {
+                Err(ClientError::Forgotten) if is_resumed => self.summary.earlier += 1,
+                Ok(applied) if is_resumed && applied.replayed => self.summary.earlier += 1,
+                Err(ClientError::Forgotten) => self.summary.count += 1,
+                Ok(applied) => {
+                    (self.summary.count, self.summary.last_index) =
+                        (self.summary.count + 1, applied.index)
+                }
+                Err(error) => first = first.or(Some(self.failed(number, error)?)),
+            }
+            self.progress.set(match self.unit {
+                Unit::Bytes => offset,
+                Unit::Commands => self.summary.count,
             });
-            None
         }
-        Err(error) => Some(Failure::from(error).at(&format!("line {}", line.number))),
+        unread.take().or(first).map_or(Ok(()), Err)
+    }
+
+    /// The failure of a line; an error if the load ends there.
+    fn failed(&mut self, number: u64, error: ClientError) -> Result<Failure, Failure> {
+        let had_its_turn = error.problem().is_some_and(|it| it.index.is_some());
+        let is_certain = error.outcome() != Outcome::Unknown;
+        // Of a resumed session that has ended, nobody knows how far it had got.
+        let has_ended = error.code() == Some(Code::SessionEnded);
+        let failure = Failure::from(error).at(&format!("line {number}"));
+        self.summary.failed += u64::from(had_its_turn);
+        if had_its_turn && self.how.keep_going {
+            console::say(failure.message());
+            return Ok(failure);
+        }
+        Err(match &self.summary.session {
+            _ if had_its_turn => failure.then(&format!(
+                "no later line was applied: mend it and go on with --from-line {number}"
+            )),
+            Some(id) if !is_certain => failure.hint(&format!(
+                "this line and later ones may have been applied; go on with --resume {id}"
+            )),
+            Some(id) if !has_ended => failure.then(&format!("go on with --resume {id}")),
+            _ => failure,
+        })
     }
 }
 
@@ -204,12 +273,13 @@ mod tests {
 
     fn read_all(text: &'static [u8]) -> Vec<(u64, Vec<u8>, u64)> {
         let (sender, mut receiver) = mpsc::channel(16);
-        read(Box::new(text), &sender);
+        read(text, &sender);
         drop(sender);
         let mut lines = Vec::new();
-        while let Some(line) = receiver.blocking_recv() {
-            let line = line.expect("readable");
-            lines.push((line.number, line.command.to_vec(), line.offset));
+        while let Some(piece) = receiver.blocking_recv() {
+            for line in piece.expect("readable") {
+                lines.push((line.number, line.command.to_vec(), line.offset));
+            }
         }
         lines
     }

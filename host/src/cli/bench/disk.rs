@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::super::Failure;
 
 const WRITE_BYTES: usize = 4096;
-const TIME: Duration = Duration::from_secs(2);
+const TIME: Duration = Duration::from_millis(500);
 
 /// Rate of 4 KiB writes, each followed by fdatasync, to one file in `dir`.
 pub(super) async fn fdatasyncs_per_second(dir: PathBuf) -> Result<f64, Failure> {

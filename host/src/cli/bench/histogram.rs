@@ -1,5 +1,6 @@
 //! Latencies in bounded memory: buckets that grow with the value, each at most 1/32 wide.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Bits of precision below the highest one.
@@ -7,31 +8,34 @@ const PRECISION: u32 = 5;
 const SUB_BUCKETS: usize = 1 << PRECISION;
 /// 2^40 microseconds are twelve days.
 const MAX_BITS: u32 = 40;
-const BUCKETS: usize = SUB_BUCKETS * (MAX_BITS - PRECISION + 2) as usize;
 
 #[derive(Debug, Clone)]
 pub(super) struct Histogram {
-    counts: Vec<u64>,
+    /// Only the buckets in use: there may be a hundred thousand clients.
+    counts: BTreeMap<usize, u64>,
     total: u64,
 }
 
 impl Histogram {
     pub(super) fn new() -> Self {
         Self {
-            counts: vec![0; BUCKETS],
+            counts: BTreeMap::new(),
             total: 0,
         }
     }
 
     pub(super) fn record(&mut self, latency: Duration) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
-        self.counts[bucket(micros.min((1 << MAX_BITS) - 1))] += 1;
+        *self
+            .counts
+            .entry(bucket(micros.min((1 << MAX_BITS) - 1)))
+            .or_default() += 1;
         self.total += 1;
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        for (mine, theirs) in self.counts.iter_mut().zip(&other.counts) {
-            *mine += theirs;
+        for (bucket, theirs) in &other.counts {
+            *self.counts.entry(*bucket).or_default() += theirs;
         }
         self.total += other.total;
     }
@@ -44,7 +48,7 @@ impl Histogram {
     pub(super) fn quantile_ms(&self, share: f64) -> f64 {
         let rank = (self.total as f64 * share).ceil().max(1.0) as u64;
         let mut seen = 0;
-        for (bucket, count) in self.counts.iter().enumerate() {
+        for (&bucket, count) in &self.counts {
             seen += count;
             if seen >= rank {
                 return upper_bound(bucket) as f64 / 1e3;

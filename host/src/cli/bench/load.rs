@@ -10,14 +10,15 @@ use tokio::task::JoinSet;
 use super::super::{Failure, Global};
 use super::histogram::Histogram;
 
-/// Keys written; more would only measure the growth of the map.
-const KEYS: u64 = 10_000;
 /// A client that fails this often in a row gives up.
 const MAX_FAILURES: u32 = 10;
 
 /// One measurement.
 pub(super) struct Load<'a> {
-    pub(super) fsm: &'a str,
+    /// Each has so many clients.
+    pub(super) fsms: &'a [String],
+    pub(super) http: bool,
+    pub(super) keys: u64,
     pub(super) clients: u64,
     pub(super) size: u64,
     pub(super) time: Duration,
@@ -54,13 +55,25 @@ struct Sent {
 impl Load<'_> {
     pub(super) async fn run(&self, global: &Global, nodes: &[Endpoint]) -> Result<Cell, Failure> {
         let before = statuses(global, nodes).await?;
-        let client = client(global, leader_first(self.fsm, nodes, &before))?;
+        let builder = global.builder(leader_first(&self.fsms[0], nodes, &before))?;
+        let client = builder.native(!self.http).build()?;
         let started = Instant::now();
         let mut tasks = JoinSet::new();
-        for number in 0..self.clients {
+        let fsms = self
+            .fsms
+            .iter()
+            .flat_map(|fsm| (0..self.clients).map(move |number| (fsm, number)));
+        for (fsm, number) in fsms {
             let client = client.clone();
-            let (fsm, size) = (self.fsm.to_owned(), self.size);
-            tasks.spawn(send(client, fsm, number, size, started + self.time));
+            let (step, count) = (self.clients, self.keys);
+            let keys = (0..).map(move |turn| (number + turn * step) % count);
+            tasks.spawn(send(
+                client,
+                fsm.clone(),
+                keys,
+                self.size,
+                started + self.time,
+            ));
         }
         let mut all = Sent {
             latencies: Histogram::new(),
@@ -91,25 +104,23 @@ impl Load<'_> {
     }
 }
 
-/// Without retries and so without keys: what is measured is the command, not the session table.
-fn client(global: &Global, nodes: Vec<Endpoint>) -> Result<Client, Failure> {
-    let mut builder = global.builder(nodes)?.retries(false);
-    if let Some(timeout) = global.timeout {
-        builder = builder.timeout(timeout);
-    }
-    Ok(builder.build()?)
-}
-
-async fn send(client: Client, fsm: String, number: u64, size: u64, end: Instant) -> Sent {
+async fn send(
+    client: Client,
+    fsm: String,
+    mut keys: impl Iterator<Item = u64>,
+    size: u64,
+    end: Instant,
+) -> Sent {
     let mut sent = Sent {
         latencies: Histogram::new(),
         errors: 0,
         last_error: None,
     };
     let mut failures = 0;
-    let mut key = number;
-    while Instant::now() < end && failures < MAX_FAILURES {
-        key = (key * 31 + 7) % KEYS;
+    while Instant::now() < end
+        && failures < MAX_FAILURES
+        && let Some(key) = keys.next()
+    {
         let started = Instant::now();
         match client.apply(&fsm, command(key, size)).await {
             Ok(_) => {
@@ -128,15 +139,15 @@ async fn send(client: Client, fsm: String, number: u64, size: u64, end: Instant)
 
 /// `put kNNNN xxx...`, `size` bytes in all.
 fn command(key: u64, size: u64) -> Bytes {
-    let mut text = format!("put k{key:04} ");
-    let missing = usize::try_from(size)
-        .unwrap_or(usize::MAX)
-        .saturating_sub(text.len());
-    text.extend(std::iter::repeat_n('x', missing.max(1)));
+    let mut text = format!("put k{key:04} x").into_bytes();
+    text.resize(text.len().max(size as usize), b'x');
     text.into()
 }
 
-async fn statuses(global: &Global, nodes: &[Endpoint]) -> Result<Vec<Option<Status>>, Failure> {
+pub(super) async fn statuses(
+    global: &Global,
+    nodes: &[Endpoint],
+) -> Result<Vec<Option<Status>>, Failure> {
     let mut statuses = Vec::new();
     for node in nodes {
         statuses.push(global.client_of(vec![node.clone()])?.status().await.ok());
@@ -145,7 +156,11 @@ async fn statuses(global: &Global, nodes: &[Endpoint]) -> Result<Vec<Option<Stat
 }
 
 /// The endpoints, that of the fsm's leader first.
-fn leader_first(fsm: &str, nodes: &[Endpoint], statuses: &[Option<Status>]) -> Vec<Endpoint> {
+pub(super) fn leader_first(
+    fsm: &str,
+    nodes: &[Endpoint],
+    statuses: &[Option<Status>],
+) -> Vec<Endpoint> {
     let leads = |status: &Status| {
         status
             .fsms

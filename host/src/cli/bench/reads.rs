@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use super::super::{Failure, Global, console, progress};
 use super::cluster::Where;
 use super::histogram::Histogram;
+use super::load::{leader_first, statuses};
 use super::{MAX_CLIENTS, MAX_SECONDS};
 
 /// A client that fails this often in a row gives up.
@@ -25,7 +26,7 @@ const MODES: [(&str, Consistency); 4] = [
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Each client sends one query after the other (`get bench`), the clients spread over all endpoints.
+Each client sends one query after the other (`get bench`) to the leader. They share a connection.
 
 Example:
   coracle bench reads kv.wasm --clients 1,64")]
@@ -117,12 +118,13 @@ impl Reads {
         consistency: Consistency,
         clients: u64,
     ) -> Result<Cell, Failure> {
+        let statuses = statuses(global, nodes).await?;
+        let client = global.client_of(leader_first(&self.fsm, nodes, &statuses))?;
         let began = Instant::now();
         let end = began + Duration::from_secs(self.seconds);
         let mut tasks = JoinSet::new();
-        for endpoint in nodes.iter().cycle().take(clients as usize) {
-            let client = global.client_of(vec![endpoint.clone()])?;
-            tasks.spawn(ask(client, self.fsm.clone(), consistency, end));
+        for _ in 0..clients {
+            tasks.spawn(ask(client.clone(), self.fsm.clone(), consistency, end));
         }
         let mut all = Histogram::new();
         let mut errors = 0;

@@ -80,7 +80,10 @@ impl Calls {
         let turn = self.turn(group, deadline).await?;
         let seen = self.read_point(group, ReadMode::Index, deadline).await?;
         self.wait_applied(group, seen, deadline).await?;
-        let current = self.known.worker(group).and_then(|status| status.spec);
+        let current = self
+            .known
+            .worker(group)
+            .and_then(|status| status.spec.clone());
         let current = current.ok_or_else(|| Why::Starting { fsm: name.into() })?;
         let change = change(current, seen, deadline.max(Instant::now() + CHANGE_TIMEOUT));
         let task = tokio::spawn(async move {

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_client::{Code, Stage};
-use coracle_contract::{Digest, Explanation, Limits};
+use coracle_contract::{Digest, Explanation, Limits, read_commands, write_commands};
+use coracle_driver::Sequence;
+use coracle_driver::payload::MAX_GROUP_COMMANDS;
 use coracle_driver::task::{Answer, NotApplied, Outcome};
 use coracle_proto::{GroupId, Index, LogId};
 use serde::{Deserialize, Serialize};
@@ -120,6 +123,16 @@ pub(crate) enum Call {
     },
     /// How far the node that is asked is with this plugin.
     Staging { plugin: Digest },
+    /// Since which index a new session exists: at the leader of the group.
+    OpenSession { group: u64 },
+    /// Apply commands of a session at the leader of the group.
+    Run {
+        group: u64,
+        sequence: Sequence,
+        caller: Option<String>,
+        #[serde(skip)]
+        bodies: Arc<[Bytes]>,
+    },
 }
 
 /// The answer to a [`Call`].
@@ -165,6 +178,63 @@ pub(crate) enum CallReply {
         index: u64,
         unsaved: Box<Explanation>,
     },
+    /// What became of the first commands of a run.
+    Run { each: Vec<RunReply>, withheld: bool },
+}
+
+/// What became of one command of a run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RunReply {
+    Ok {
+        index: Index,
+        reply: Vec<u8>,
+        replayed: bool,
+    },
+    Refused {
+        index: Index,
+        reply: Vec<u8>,
+    },
+    /// A failure travels without its detail, which is therefore beside it.
+    Failed(Box<Failure>, Option<Box<Explanation>>),
+    Forgotten {
+        below: u64,
+    },
+}
+
+impl RunReply {
+    /// `entry`: the index of the run.
+    fn of(answer: Answer, entry: Index) -> Self {
+        match answer {
+            Answer::Applied {
+                position,
+                outcome: Outcome::Ok(reply),
+                replayed,
+                ..
+            } => Self::Ok {
+                index: position.index,
+                reply,
+                replayed,
+            },
+            Answer::Applied {
+                position,
+                outcome: Outcome::Refused(reply),
+                ..
+            } => Self::Refused {
+                index: position.index,
+                reply,
+            },
+            Answer::Forgotten { below } => Self::Forgotten { below },
+            other => {
+                let mut failure = from_answer(other)
+                    .err()
+                    .unwrap_or_else(|| Why::Nonsense.into());
+                // By the index a client knows that the command had its turn.
+                failure.index.get_or_insert(entry);
+                let detail = failure.detail.take();
+                Self::Failed(Box::new(failure), detail)
+            }
+        }
+    }
 }
 
 /// Bytes that no log may show.
@@ -221,6 +291,18 @@ pub(crate) fn from_answer(answer: Answer) -> Result<CallReply, Failure> {
                 ..why.into()
             })
         }
+        Answer::Run {
+            index,
+            answers,
+            withheld,
+        } => Ok(CallReply::Run {
+            each: answers
+                .into_iter()
+                .map(|it| RunReply::of(it, index))
+                .collect(),
+            withheld,
+        }),
+        Answer::Forgotten { .. } => Err(Why::Nonsense.into()),
         Answer::ReadAt { index } | Answer::Changed { index } => Ok(CallReply::At { index }),
         Answer::Transferred { leader } => Ok(CallReply::Leader {
             node: leader.node.0,
@@ -251,6 +333,8 @@ fn not_applied(why: NotApplied) -> Why {
         NotApplied::Starved { reason } => Why::Starved { cause: reason },
         NotApplied::Overwritten => Why::Overwritten,
         NotApplied::NoGroup => Why::NotHosted,
+        NotApplied::OutOfOrder => Why::OutOfOrder,
+        NotApplied::SessionEnded => Why::SessionEnded,
         NotApplied::KeyReused => Why::KeyReused,
         NotApplied::Unavailable { reason } => Why::Ended { cause: reason },
         NotApplied::TooLarge { bytes, limit } => Why::TooLarge { bytes, limit },
@@ -260,13 +344,18 @@ fn not_applied(why: NotApplied) -> Why {
 impl Call {
     /// Whether it changes nothing.
     pub(crate) fn is_read(&self) -> bool {
-        matches!(self, Self::Query { .. } | Self::ReadPoint { .. })
+        matches!(
+            self,
+            Self::Query { .. } | Self::ReadPoint { .. } | Self::OpenSession { .. }
+        )
     }
 
     /// The group whose leader it is for, if it names one.
     pub(crate) fn group(&self) -> Option<GroupId> {
         match self {
             Self::Apply { group, .. }
+            | Self::Run { group, .. }
+            | Self::OpenSession { group }
             | Self::Query { group, .. }
             | Self::ReadPoint { group, .. }
             | Self::Transfer { group, .. }
@@ -303,6 +392,8 @@ impl Call {
             Self::Apply { key, .. } => key.is_some(),
             Self::Query { .. }
             | Self::ReadPoint { .. }
+            | Self::Run { .. }
+            | Self::OpenSession { .. }
             | Self::Checkpoint { .. }
             | Self::Configure { .. }
             | Self::StageImage { .. }
@@ -356,6 +447,9 @@ impl Call {
         if let Self::Apply { body, .. } | Self::Query { body, .. } = self {
             bytes.extend_from_slice(body);
         }
+        if let Self::Run { bodies, .. } = self {
+            write_commands(&mut bytes, bodies.iter().map(AsRef::as_ref));
+        }
         bytes.into()
     }
 
@@ -371,6 +465,16 @@ impl Call {
                 *caller = name;
             }
             _ if name.is_some() => return Err("a name before a call that has none".to_owned()),
+            Self::Run { bodies, .. } => {
+                let places = read_commands(rest).map_err(|error| error.to_string())?;
+                if !(1..=MAX_GROUP_COMMANDS).contains(&places.len()) {
+                    return Err(format!("a run of {} commands", places.len()));
+                }
+                *bodies = places
+                    .into_iter()
+                    .map(|at| bytes.slice_ref(&rest[at]))
+                    .collect();
+            }
             _ if rest.is_empty() => {}
             _ => return Err(format!("{} bytes follow a call", rest.len())),
         }

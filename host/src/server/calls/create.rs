@@ -100,7 +100,7 @@ impl Calls {
         group: GroupId,
         deadline: Instant,
     ) -> Result<WorkerState, Failure> {
-        let started = || match self.known.worker(group)?.state {
+        let started = || match self.known.worker(group)?.state.clone() {
             WorkerState::Starting | WorkerState::WaitingForPlugin { .. } => None,
             state => Some(state),
         };

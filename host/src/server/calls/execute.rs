@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_client::{Code, Outcome};
 use coracle_contract::Digest;
-use coracle_driver::Event;
 use coracle_driver::directory::{DirectoryCommand, Refusal};
 use coracle_driver::fsm::WorkerState;
 use coracle_driver::payload::Attachment;
 use coracle_driver::task::{Command, HostEntry};
+use coracle_driver::{Event, Proposal, Run};
 use coracle_proto::{GroupId, Index, NodeId, ReadMode};
 use coracle_transport::BoxFuture;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -20,8 +20,9 @@ use crate::api::Message;
 use crate::join::wire::Request;
 use crate::metrics::Ended;
 use crate::server::Calls;
-use crate::server::calls::call::{Call, CallReply};
+use crate::server::calls::call::{Call, CallReply, RunReply};
 use crate::server::calls::failure::{Failure, Why};
+use crate::server::fsms::{Found, Queries};
 use crate::server::identity::Identity;
 use crate::server::usage::Shared;
 
@@ -42,17 +43,8 @@ impl Calls {
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
         match call {
-            Call::Apply {
-                group,
-                body,
-                key,
-                caller,
-            } => {
-                let group = GroupId(group);
-                let caller = self.if_asked(group, caller, deadline).await?;
-                let command = Command { body, key, caller };
-                self.apply_here(group, command, deadline).await
-            }
+            Call::Apply { .. } | Call::Run { .. } => self.propose_here(call, deadline).await,
+            Call::OpenSession { group } => self.open_here(GroupId(group), deadline).await,
             Call::Query {
                 group,
                 min_index,
@@ -72,7 +64,8 @@ impl Calls {
                     key: None,
                     caller: None,
                 };
-                self.apply_here(GroupId::SYSTEM, command, deadline).await
+                self.apply_here(GroupId::SYSTEM, Proposal::Command(command), deadline)
+                    .await
             }
             Call::ReadPoint { group, lease } => {
                 let mode = if lease {
@@ -163,6 +156,41 @@ impl Calls {
         }
     }
 
+    pub(super) async fn propose_here(
+        &self,
+        call: Call,
+        deadline: Instant,
+    ) -> Result<CallReply, Failure> {
+        let group = call.group().ok_or(Why::Nonsense)?;
+        let proposal = match call {
+            Call::Apply {
+                body, key, caller, ..
+            } => {
+                let caller = self.if_asked(group, caller, deadline).await?;
+                Proposal::Command(Command { body, key, caller })
+            }
+            Call::Run {
+                sequence,
+                caller,
+                bodies,
+                ..
+            } => {
+                self.check_leads(group)?;
+                let caller = self.if_asked(group, caller, deadline).await?;
+                if !self.has_sessions(group) {
+                    return Err(Why::NotHosted.into());
+                }
+                Proposal::Run(Run {
+                    sequence,
+                    bodies,
+                    caller,
+                })
+            }
+            _ => return Err(Why::Nonsense.into()),
+        };
+        self.apply_here(group, proposal, deadline).await
+    }
+
     /// The name of whoever gives a command, if the fsm wants to know it. The log has it only then.
     async fn if_asked(
         &self,
@@ -189,7 +217,7 @@ impl Calls {
     pub(crate) async fn apply_here(
         &self,
         group: GroupId,
-        command: Command,
+        proposal: Proposal,
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
         self.check_serving(group)?;
@@ -197,16 +225,18 @@ impl Calls {
         self.wait_for_share(group, &[Shared::Processors, Shared::Log], deadline)
             .await?;
         let directory = self.known.directory();
-        let bytes = command.body.len();
-        self.known.usage.write(&directory, group, bytes);
+        if !directory.tenants.is_empty() {
+            self.known.usage.write(&directory, group, proposal.bytes());
+        }
+        let commands = proposal.bodies().len();
         let began = std::time::Instant::now();
         let proposed = self.inbox.ask(deadline, |waiter| Event::Propose {
             group,
-            command,
+            proposal,
             waiter,
         });
         let result = proposed.await;
-        self.count(&result, began);
+        self.count(&result, commands, began);
         result
     }
 
@@ -233,10 +263,25 @@ impl Calls {
         Ok(())
     }
 
-    fn count(&self, result: &Result<CallReply, Failure>, began: std::time::Instant) {
+    fn count(
+        &self,
+        result: &Result<CallReply, Failure>,
+        mut commands: usize,
+        began: std::time::Instant,
+    ) {
         let (ended, replayed) = match result {
-            Ok(CallReply::Applied { replayed, .. }) => (Ended::Applied, *replayed),
-            Ok(_) => (Ended::Applied, false),
+            Ok(CallReply::Applied { replayed, .. }) => (Ended::Applied, usize::from(*replayed)),
+            Ok(CallReply::Run { each, .. }) => {
+                let count = |is: fn(&&RunReply) -> bool| each.iter().filter(is).count();
+                let failed = count(|it| matches!(it, RunReply::Failed(..)));
+                self.metrics.raft.proposed(Ended::NotApplied, failed);
+                commands = each.len() - failed;
+                (
+                    Ended::Applied,
+                    count(|it| matches!(it, RunReply::Ok { replayed: true, .. })),
+                )
+            }
+            Ok(_) => (Ended::Applied, 0),
             Err(failure) if failure.code() == Code::NotLeader => return,
             Err(failure) => {
                 let ended = match failure.outcome() {
@@ -244,13 +289,11 @@ impl Calls {
                     Outcome::NotApplied => Ended::NotApplied,
                     Outcome::Unknown => Ended::Unknown,
                 };
-                (ended, failure.replayed)
+                (ended, usize::from(failure.replayed))
             }
         };
-        self.metrics.raft.proposed(ended);
-        if replayed {
-            self.metrics.api.replays.inc();
-        }
+        self.metrics.raft.proposed(ended, commands);
+        self.metrics.api.replays.inc_by(replayed as u64);
         if ended == Ended::Applied {
             let took = began.elapsed().as_secs_f64();
             self.metrics.raft.commit_latency.observe(took);
@@ -311,13 +354,30 @@ impl Calls {
         min_index: Index,
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
+        let queries = ([query.body].into(), query.caller);
+        let mut found = self
+            .queries_here(group, queries, min_index, deadline)
+            .await?;
+        let (index, reply) = found.pop().ok_or(Why::Nonsense)??;
+        Ok(CallReply::Queried {
+            index,
+            reply: reply.into(),
+        })
+    }
+
+    /// The same for the first of these queries, as a rule all.
+    pub(super) async fn queries_here(
+        &self,
+        group: GroupId,
+        queries: Queries,
+        min_index: Index,
+        deadline: Instant,
+    ) -> Result<Vec<Found>, Failure> {
         self.known.check_usage(group)?;
         self.wait_for_share(group, &[Shared::Processors], deadline)
             .await?;
         self.wait_applied(group, min_index, deadline).await?;
-        let answer = self.fsms.query(group, query, min_index, deadline);
-        let (index, reply) = answer.await?;
-        Ok(CallReply::Queried { index, reply })
+        self.fsms.query(group, queries, min_index, deadline).await
     }
 
     /// Waits until this node has applied `index` of a group.
@@ -398,7 +458,7 @@ impl Calls {
             key: None,
             caller: None,
         };
-        self.apply_here(GroupId::SYSTEM, command, deadline)
+        self.apply_here(GroupId::SYSTEM, Proposal::Command(command), deadline)
             .await
             .map_err(directory_refusal)
     }

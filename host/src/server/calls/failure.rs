@@ -298,6 +298,12 @@ pub(crate) enum Why {
         /// Seconds.
         wait: u64,
     },
+    #[error("an earlier command of the session has not been applied: send that one first")]
+    OutOfOrder,
+    #[error(
+        "one of its commands failed, it had to make room for newer sessions, or it belongs to another fsm"
+    )]
+    SessionEnded,
 }
 
 impl Why {
@@ -309,6 +315,8 @@ impl Why {
             Self::Uncommitted => Code::Uncommitted,
             Self::DiskFull => Code::DiskFull,
             Self::TooLarge { .. } => Code::TooLarge,
+            Self::OutOfOrder => Code::OutOfOrder,
+            Self::SessionEnded => Code::SessionEnded,
             Self::KeyReused => Code::KeyReused,
             Self::Suspended { .. } => Code::Suspended,
             Self::Refused { .. } => Code::Refused,

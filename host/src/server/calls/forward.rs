@@ -33,11 +33,41 @@ impl Calls {
         call: Call,
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
+        self.go_on(call, None, deadline).await
+    }
+
+    /// The same for commands. Nearly all come to the leader and succeed at once, and those need no more than that.
+    pub(super) async fn propose(
+        self: &Arc<Self>,
+        group: GroupId,
+        call: Call,
+        deadline: Instant,
+    ) -> Result<CallReply, Failure> {
+        let mut first = None;
+        if self.known.leader(group) == Some(self.node) {
+            match self.propose_here(call.clone(), deadline).await {
+                Ok(reply) => return Ok(reply),
+                Err(failure) => first = Some(failure),
+            }
+        }
+        Box::pin(self.go_on(call, first, deadline)).await
+    }
+
+    /// `first`: how an attempt has failed that was made already.
+    async fn go_on(
+        self: &Arc<Self>,
+        call: Call,
+        mut first: Option<Failure>,
+        deadline: Instant,
+    ) -> Result<CallReply, Failure> {
         let mut last = None;
         let mut open = None;
         let patience = Instant::now() + LEADERLESS_PATIENCE;
         loop {
-            let attempt = timeout_at(deadline, self.attempt(&call, deadline)).await;
+            let attempt = match first.take() {
+                Some(failure) => Ok(Err(failure)),
+                None => timeout_at(deadline, self.attempt(&call, deadline)).await,
+            };
             let failure = match attempt {
                 Ok(Ok(reply)) => return Ok(reply),
                 Ok(Err(failure)) if may_retry(&call, &failure) => failure,

@@ -3,14 +3,21 @@
 use std::sync::Arc;
 use std::time::Instant as StdInstant;
 
+use bytes::Bytes;
+use coracle_client::wire::{Answer, Answers};
 use coracle_client::{Consistency, QueryOptions};
 use coracle_proto::{GroupId, Index};
+use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use crate::api::{Message, Queried};
+use crate::api::{Caller, Message, Queried};
 use crate::server::Calls;
 use crate::server::calls::call::{Call, CallReply};
 use crate::server::calls::failure::{Failure, Why};
+use crate::server::fsms::Found;
+
+/// Queries of one batch that are brought to the leader at once, each by itself. Their replies may be large.
+const FORWARDED_AT_ONCE: usize = 4;
 
 impl Calls {
     /// Answers a query of a group on these options.
@@ -21,35 +28,114 @@ impl Calls {
         options: QueryOptions,
         deadline: Instant,
     ) -> Result<Queried, Failure> {
-        let min_index = options.min_index.unwrap_or(0);
-        let here = self.known.worker(group).is_some();
-        match options.consistency {
-            Consistency::Stale => self.query_stale(group, query, options, deadline).await,
-            Consistency::Linearizable | Consistency::Lease if here => {
-                let lease = options.consistency == Consistency::Lease;
-                let point = self.confirm(group, lease, deadline).await?;
-                let point = point.max(min_index);
-                let reply = self.query_here(group, query, point, deadline).await?;
-                self.queried(group, reply, options.consistency)
+        let point = self.point_here(group, options, deadline).await?;
+        let reply = match point {
+            Some(point) => self.query_here(group, query, point, deadline).await?,
+            None => self.query_leader(group, query, options, deadline).await?,
+        };
+        let (index, reply) = found(reply)?;
+        let (node, staleness) = self.source(group, point.is_some(), options, index);
+        Ok(Queried {
+            index,
+            reply: reply.into(),
+            consistency: point.map_or(Consistency::Leader, |_| options.consistency),
+            term: self.known.term(group),
+            node,
+            staleness,
+        })
+    }
+
+    /// Answers the first of these queries, as a rule all.
+    pub(super) async fn answer_all(
+        self: &Arc<Self>,
+        caller: &Caller,
+        fsm: &str,
+        queries: Arc<[Bytes]>,
+        options: QueryOptions,
+        deadline: Instant,
+    ) -> Result<Answers, Failure> {
+        let group = self.group_of(fsm, deadline).await?;
+        let queries = self.at_once(fsm, queries)?;
+        let name = self.name_for(group, Some(caller.access.principal.clone()));
+        let point = self.point_here(group, options, deadline).await?;
+        let all = match point {
+            Some(point) => {
+                self.queries_here(group, (queries, name), point, deadline)
+                    .await?
             }
-            Consistency::Linearizable | Consistency::Lease | Consistency::Leader => {
-                let call = Call::Query {
-                    group: group.0,
-                    min_index,
-                    caller: query.caller,
-                    body: query.body,
+            None => {
+                let ask = |at: usize| {
+                    let query = Message {
+                        body: queries[at].clone(),
+                        caller: name.clone(),
+                    };
+                    async move { found(self.query_leader(group, query, options, deadline).await?) }
                 };
-                let reply = self.at_leader(call, deadline).await?;
-                let leader = self
-                    .known
-                    .leader(group)
-                    .map_or(self.node.0, |leader| leader.0);
-                let queried = self.queried(group, reply, Consistency::Leader)?;
-                Ok(Queried {
-                    node: leader,
-                    ..queried
-                })
+                join_all((0..queries.len().min(FORWARDED_AT_ONCE)).map(ask)).await
             }
+        };
+        let oldest = all.iter().flatten().map(|(index, _)| *index).min();
+        let (node, staleness) = self.source(group, point.is_some(), options, oldest.unwrap_or(0));
+        Ok(Answers {
+            node: Some(node),
+            term: self.known.term(group),
+            staleness,
+            withheld: false,
+            each: answers(caller, fsm, all)?,
+        })
+    }
+
+    /// The index from which on this node's state may answer; none if the leader has to.
+    async fn point_here(
+        self: &Arc<Self>,
+        group: GroupId,
+        options: QueryOptions,
+        deadline: Instant,
+    ) -> Result<Option<Index>, Failure> {
+        let point = match options.consistency {
+            Consistency::Stale => self.stale_point(group, options, deadline).await?,
+            Consistency::Leader if self.check_leads(group).is_err() => return Ok(None),
+            _ if self.known.worker(group).is_none() => return Ok(None),
+            consistency => {
+                self.confirm(group, consistency == Consistency::Lease, deadline)
+                    .await?
+            }
+        };
+        Ok(Some(point.max(options.min_index.unwrap_or(0))))
+    }
+
+    async fn query_leader(
+        self: &Arc<Self>,
+        group: GroupId,
+        query: Message,
+        options: QueryOptions,
+        deadline: Instant,
+    ) -> Result<CallReply, Failure> {
+        let call = Call::Query {
+            group: group.0,
+            min_index: options.min_index.unwrap_or(0),
+            caller: query.caller,
+            body: query.body,
+        };
+        self.at_leader(call, deadline).await
+    }
+
+    /// The node whose state has answered at `index`, and how old that may be.
+    fn source(
+        &self,
+        group: GroupId,
+        is_here: bool,
+        options: QueryOptions,
+        index: Index,
+    ) -> (u64, Option<std::time::Duration>) {
+        let node = self
+            .known
+            .leader(group)
+            .filter(|_| !is_here)
+            .unwrap_or(self.node);
+        match options.consistency {
+            Consistency::Stale => (node.0, self.known.freshness.age(group, index)),
+            _ => (node.0, Some(std::time::Duration::ZERO)),
         }
     }
 
@@ -76,23 +162,22 @@ impl Calls {
         }
     }
 
-    /// Answers from what this node has applied, if that is not older than it may be. If it is, one
+    /// What this node has applied will do, if that is not older than it may be. If it is, one
     /// question to the leader makes it fresh, for all that ask within the bound.
-    async fn query_stale(
+    async fn stale_point(
         self: &Arc<Self>,
         group: GroupId,
-        query: Message,
         options: QueryOptions,
         deadline: Instant,
-    ) -> Result<Queried, Failure> {
-        let mut min_index = options.min_index.unwrap_or(0);
+    ) -> Result<Index, Failure> {
+        let mut min_index = 0;
         let applied = || self.known.worker(group).map_or(0, |status| status.applied);
         if let Some(most) = options.max_staleness {
             let fresh = |age: Option<std::time::Duration>| age.is_some_and(|age| age <= most);
             if !fresh(self.known.freshness.age(group, applied())) {
                 match self.confirm(group, false, deadline).await {
                     Ok(point) => {
-                        min_index = min_index.max(point);
+                        min_index = point;
                         self.wait_applied(group, point, deadline).await?;
                     }
                     Err(failure) => return Err(self.too_stale(group, most, Some(failure))),
@@ -102,13 +187,7 @@ impl Calls {
                 return Err(self.too_stale(group, most, None));
             }
         }
-        let reply = self.query_here(group, query, min_index, deadline).await?;
-        let queried = self.queried(group, reply, Consistency::Stale)?;
-        let staleness = self.known.freshness.age(group, queried.index);
-        Ok(Queried {
-            staleness,
-            ..queried
-        })
+        Ok(min_index)
     }
 
     fn too_stale(
@@ -128,23 +207,31 @@ impl Calls {
         }
         .into()
     }
+}
 
-    fn queried(
-        &self,
-        group: GroupId,
-        reply: CallReply,
-        consistency: Consistency,
-    ) -> Result<Queried, Failure> {
-        let CallReply::Queried { index, reply } = reply else {
-            return Err(Why::Nonsense.into());
-        };
-        Ok(Queried {
-            index,
-            reply,
-            consistency,
-            term: self.known.term(group),
-            node: self.node.0,
-            staleness: (consistency != Consistency::Stale).then_some(std::time::Duration::ZERO),
-        })
+fn found(reply: CallReply) -> Found {
+    match reply {
+        CallReply::Queried { index, reply } => Ok((index, reply.into())),
+        _ => Err(Why::Nonsense.into()),
     }
+}
+
+/// What the guest has made of the first queries. Any other failure is the node's, and worth another try.
+fn answers(caller: &Caller, fsm: &str, all: Vec<Found>) -> Result<Vec<Answer>, Failure> {
+    let mut each = Vec::with_capacity(all.len());
+    for found in all {
+        each.push(match found {
+            Ok((index, reply)) => Answer::Ok(index, reply),
+            Err(Failure {
+                why: Why::Refused { reply },
+                ..
+            }) => Answer::Refused(0, reply.into()),
+            Err(failure) if matches!(failure.why, Why::Failed { .. }) => {
+                Answer::Failed(caller.may_see(fsm, failure.of(fsm)).into_problem())
+            }
+            Err(failure) if each.is_empty() => return Err(failure),
+            Err(_) => break,
+        });
+    }
+    Ok(each)
 }

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     Barrier, Check, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, DigestHex, Drained,
     EventFilter, FsmInfo, FsmState, Leaders, Leadership, LimitsSet, PluginInfo, QueryOptions,
-    Removed, SignPlugin, Skip, Skipped, Snapshotted, Spread, Stage, Staging, Status, Upgraded,
-    Version,
+    Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Stage, Staging, Status,
+    Upgraded, Version,
 };
 use coracle_contract::{Digest, UnknownLimit};
 use coracle_driver::directory::{
@@ -39,15 +40,14 @@ impl Service for Calls {
         deadline: Instant,
     ) -> Future<Applied> {
         Box::pin(async move {
-            let group = self.resolve(&fsm, deadline).await?.group;
-            let Message { body, caller } = self.for_fsm(group, command);
+            let group = self.group_of(&fsm, deadline).await?;
             let call = Call::Apply {
                 group: group.0,
                 key: key.map(|key| hash_key(&key)),
-                caller,
-                body,
+                caller: self.name_for(group, command.caller),
+                body: command.body,
             };
-            let applied = self.at_leader(call, deadline).await;
+            let applied = self.propose(group, call, deadline).await;
             match applied.map_err(|failure| failure.of(&fsm))? {
                 CallReply::Applied {
                     index,
@@ -66,6 +66,35 @@ impl Service for Calls {
         })
     }
 
+    fn open_session(self: Arc<Self>, fsm: String, deadline: Instant) -> Future<Option<SessionId>> {
+        Box::pin(async move { Ok(self.name_session(&fsm, deadline).await?) })
+    }
+
+    fn apply_run(
+        self: Arc<Self>,
+        caller: Caller,
+        fsm: String,
+        run: Run,
+        deadline: Instant,
+    ) -> Future<Answers> {
+        Box::pin(async move { Ok(self.run(&caller, &fsm, run, deadline).await?) })
+    }
+
+    fn query_all(
+        self: Arc<Self>,
+        caller: Caller,
+        fsm: String,
+        queries: Arc<[Bytes]>,
+        options: QueryOptions,
+        deadline: Instant,
+    ) -> Future<Answers> {
+        Box::pin(async move {
+            Ok(self
+                .answer_all(&caller, &fsm, queries, options, deadline)
+                .await?)
+        })
+    }
+
     fn query(
         self: Arc<Self>,
         fsm: String,
@@ -74,8 +103,11 @@ impl Service for Calls {
         deadline: Instant,
     ) -> Future<Queried> {
         Box::pin(async move {
-            let group = self.resolve(&fsm, deadline).await?.group;
-            let query = self.for_fsm(group, query);
+            let group = self.group_of(&fsm, deadline).await?;
+            let query = Message {
+                caller: self.name_for(group, query.caller),
+                ..query
+            };
             let answer = self.answer(group, query, options, deadline).await;
             answer.map_err(|failure| failure.of(&fsm))
         })
@@ -83,7 +115,7 @@ impl Service for Calls {
 
     fn barrier(self: Arc<Self>, fsm: String, deadline: Instant) -> Future<Barrier> {
         Box::pin(async move {
-            let group = self.resolve(&fsm, deadline).await?.group;
+            let group = self.group_of(&fsm, deadline).await?;
             let index = self.confirm(group, false, deadline).await?;
             self.wait_applied(group, index, deadline).await?;
             let node = self.node.0;
@@ -96,7 +128,7 @@ impl Service for Calls {
             let Some(name) = fsm else {
                 return Ok(self.leaderships());
             };
-            let group = self.resolve(&name, deadline).await?.group;
+            let group = self.group_of(&name, deadline).await?;
             let groups = vec![self.leadership(Some(name), group)];
             Ok(Leaders { groups })
         })
@@ -110,7 +142,7 @@ impl Service for Calls {
     ) -> Future<Leadership> {
         Box::pin(async move {
             let group = match &fsm {
-                Some(name) => self.resolve(name, deadline).await?.group,
+                Some(name) => self.group_of(name, deadline).await?,
                 None => GroupId::SYSTEM,
             };
             Ok(self.change_leader(fsm, group, action, deadline).await?)
@@ -310,7 +342,7 @@ impl Service for Calls {
 
     fn remove_fsm(self: Arc<Self>, name: String, deadline: Instant) -> Future<Removed> {
         Box::pin(async move {
-            let group = self.resolve(&name, deadline).await?.group;
+            let group = self.group_of(&name, deadline).await?;
             let call = Call::RemoveFsm { name: name.clone() };
             self.at_leader(call, deadline).await?;
             let is_gone = || {
@@ -330,7 +362,7 @@ impl Service for Calls {
         deadline: Instant,
     ) -> Future<Upgraded> {
         Box::pin(async move {
-            let group = self.resolve(&name, deadline).await?.group;
+            let group = self.group_of(&name, deadline).await?;
             let call = Call::Upgrade {
                 group: group.0,
                 name: name.clone(),
@@ -355,7 +387,7 @@ impl Service for Calls {
         deadline: Instant,
     ) -> Future<LimitsSet> {
         Box::pin(async move {
-            let group = self.resolve(&name, deadline).await?.group;
+            let group = self.group_of(&name, deadline).await?;
             let call = Call::SetLimits {
                 group: group.0,
                 name: name.clone(),
@@ -372,7 +404,7 @@ impl Service for Calls {
 
     fn skip(self: Arc<Self>, name: String, skip: Skip, deadline: Instant) -> Future<Skipped> {
         Box::pin(async move {
-            let group = self.resolve(&name, deadline).await?.group.0;
+            let group = self.group_of(&name, deadline).await?.0;
             let Skip { index, force } = skip;
             let call = Call::Skip {
                 group,
@@ -386,7 +418,7 @@ impl Service for Calls {
 
     fn snapshot(self: Arc<Self>, name: String, deadline: Instant) -> Future<Snapshotted> {
         Box::pin(async move {
-            let group = self.resolve(&name, deadline).await?.group.0;
+            let group = self.group_of(&name, deadline).await?.0;
             let taken = self.at_leader(Call::Checkpoint { group }, deadline).await;
             let index = at(taken.map_err(|failure| failure.of(&name))?)?;
             Ok(Snapshotted { index })
@@ -462,6 +494,18 @@ impl Calls {
         fsm.ok_or(Why::NoFsm { name }.into())
     }
 
+    /// The same where only its group is wanted.
+    pub(super) async fn group_of(
+        self: &Arc<Self>,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<GroupId, Failure> {
+        match self.known.directory().fsm(name) {
+            Some(fsm) => Ok(fsm.group),
+            None => Ok(Box::pin(self.resolve(name, deadline)).await?.group),
+        }
+    }
+
     fn known_plugin(&self, caller: &Caller, id: &Digest) -> Result<PluginInfo, ApiError> {
         let directory = self.known.directory();
         let known = directory.plugins.get(id);
@@ -470,15 +514,9 @@ impl Calls {
         known.ok_or_else(|| Failure::from(Why::NoPlugin { plugin: *id }).into())
     }
 
-    /// Without the sender's name, if the fsm is known not to ask for it.
-    fn for_fsm(&self, group: GroupId, message: Message) -> Message {
-        match self.known.asks_caller(group) {
-            Some(false) => Message {
-                caller: None,
-                ..message
-            },
-            _ => message,
-        }
+    /// The sender's name, unless the fsm is known not to ask for it.
+    pub(super) fn name_for(&self, group: GroupId, caller: Option<String>) -> Option<String> {
+        caller.filter(|_| self.known.asks_caller(group) != Some(false))
     }
 
     /// Waits until this node's copy of the directory holds all that was acknowledged by now.
@@ -509,7 +547,7 @@ impl Calls {
             None if self.known.is_elsewhere(&self.known.directory(), fsm) => FsmState::Elsewhere,
             None => FsmState::Starting,
         };
-        let spec = worker.and_then(|status| status.spec);
+        let spec = worker.and_then(|status| status.spec.clone());
         let limits = match &spec {
             Some(spec) => spec.limits,
             None => self.known.directory().limits_of(fsm),
@@ -567,7 +605,7 @@ fn check(name: &str, ok: bool, otherwise: &str) -> Check {
 }
 
 /// Keys are of any length; the session table keeps a hash.
-fn hash_key(key: &str) -> [u8; 16] {
+pub(super) fn hash_key(key: &str) -> [u8; 16] {
     let hash = Sha256::digest(key.as_bytes());
     let mut short = [0; 16];
     short.copy_from_slice(&hash[..16]);

@@ -95,7 +95,7 @@ impl Calls {
                 fsm: name.clone(),
                 group: fsm.group,
                 leader: self.known.leader(fsm.group)?,
-                configuration: self.known.worker(fsm.group)?.configuration,
+                configuration: self.known.worker(fsm.group)?.configuration.clone(),
             })
         });
         led.collect()

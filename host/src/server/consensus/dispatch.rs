@@ -197,6 +197,14 @@ impl Dispatch {
             let what = Happening::SnapshotInstalled { index };
             self.reports.known.tell(group, what);
         }
+        // The worker may be busy for long with later entries, which this read need not see.
+        if let Task::Read { waiter, index } = task
+            && let Some(status) = self.reports.known.worker(group)
+            && status.state == fsm::WorkerState::Running
+            && status.applied >= index
+        {
+            return self.reports.inbox.answer(waiter, Answer::ReadAt { index });
+        }
         let Some(task) = self.fsms.tell(group, task) else {
             return;
         };

@@ -31,6 +31,11 @@ const END: Duration = Duration::from_secs(5);
 pub(crate) trait Actor: Send + 'static {
     /// What it is told.
     type Message: Send;
+    /// Whether this message is not worth a turn, and stays in the mailbox until another one comes.
+    fn can_wait(_: &Self::Message) -> bool {
+        false
+    }
+
     /// Handles some of what is waiting. True: run again even without new messages.
     fn handle(&mut self, messages: &mut VecDeque<Self::Message>) -> bool;
     /// It was taken out of the pool: whoever still waits for it, in a message or elsewhere, is to
@@ -240,8 +245,9 @@ impl<A: Actor> Pool<A> {
         if mailbox.removed || mailbox.messages.len() >= limit {
             return Err(message);
         }
+        let can_wait = A::can_wait(&message);
         mailbox.messages.push_back(message);
-        if !mailbox.scheduled {
+        if !mailbox.scheduled && !can_wait {
             mailbox.scheduled = true;
             drop(mailbox);
             self.crew.push(slot);
@@ -302,9 +308,13 @@ fn run_once<A: Actor>(crew: &Arc<Crew<A>>, slot: Arc<Slot<A>>, urgency: &mut Opt
     for message in messages.into_iter().rev() {
         mailbox.messages.push_front(message);
     }
-    if again || mailbox.removed || !mailbox.messages.is_empty() {
+    if again || mailbox.removed || !mailbox.messages.iter().all(A::can_wait) {
         drop(mailbox);
-        crew.push(slot);
+        // This thread is about to look for work, so no other has to be woken.
+        let mut ready = crew.ready();
+        if !ready.stopped {
+            ready.slots.push_back(slot);
+        }
     } else {
         mailbox.scheduled = false;
     }

@@ -15,11 +15,11 @@ use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::oneshot;
 use tracing::{error, trace, warn};
 
-use crate::api::Message;
 use crate::server::Calls;
 use crate::server::alarm::Alarm;
 use crate::server::clock::Clock;
 use crate::server::consensus::Inbox;
+use crate::server::fsms::Queries;
 use crate::server::fsms::pool::{Actor, processor_time};
 use crate::server::known::Known;
 use crate::server::settings::Settings;
@@ -29,6 +29,10 @@ const ENTRIES_PER_TURN: usize = 64;
 
 /// Queries one fsm may answer before another has its turn.
 const QUERIES_PER_TURN: usize = 64;
+
+/// After so long, or so many bytes of replies, queries that came together are answered as far as they have got.
+const BATCH_TIME: Duration = Duration::from_millis(10);
+const BATCH_REPLY_BYTES: usize = 1 << 20;
 
 /// A twin that nobody asked for so long gives its memory back.
 const IDLE_AFTER: Duration = Duration::from_secs(60);
@@ -183,6 +187,11 @@ impl WorkerActor {
 impl Actor for WorkerActor {
     type Message = Task;
 
+    /// Who waits for an entry is of no interest before that entry is to be applied.
+    fn can_wait(task: &Task) -> bool {
+        matches!(task, Task::Expect { .. })
+    }
+
     fn handle(&mut self, tasks: &mut VecDeque<Task>) -> bool {
         for task in tasks.drain(..) {
             self.worker.push(task);
@@ -190,10 +199,12 @@ impl Actor for WorkerActor {
         let options = self.reports.settings.worker_options();
         self.worker.set_options(options);
         let (began, before_run) = (Instant::now(), processor_time());
-        let (reports, more) = self.worker.run(ENTRIES_PER_TURN);
+        // No answer waits for the entries behind its own.
+        let entries = self.worker.until_an_answer().unwrap_or(ENTRIES_PER_TURN);
+        let (reports, more) = self.worker.run(entries.min(ENTRIES_PER_TURN));
         let took = processor_time().saturating_sub(before_run);
         self.memory.set(self.worker.remembered_bytes());
-        let status = self.worker.status();
+        let status = Arc::new(self.worker.status());
         let entries = status.totals.entries - self.entries;
         if entries > 0 {
             let mean = began.elapsed().as_secs_f64() / entries as f64;
@@ -217,9 +228,11 @@ impl Actor for WorkerActor {
             error!(group = %self.group, reason, "an fsm waits for room on this node");
         }
         let changed = turned || self.group == GroupId::SYSTEM;
-        self.count(before.as_ref(), &status, took);
+        self.count(before.as_deref(), &status, took);
         // First what can be seen, then the answers: who was answered may look at once.
-        self.reports.known.set_worker(self.group, status.clone());
+        self.reports
+            .known
+            .set_worker(self.group, Arc::clone(&status));
         if let Some(before) = before {
             self.tell_changes(&before, &status);
         }
@@ -251,13 +264,13 @@ pub(crate) enum ReaderTask {
     Sweep,
 }
 
-/// A query on its way to a reader.
+/// Queries on their way to a reader.
 #[derive(Debug)]
 pub(crate) struct Query {
     pub(crate) came: Instant,
     pub(crate) min_index: Index,
-    pub(crate) message: Message,
-    pub(crate) answer: oneshot::Sender<Result<(Index, Reply), QueryError>>,
+    pub(crate) queries: Queries,
+    pub(crate) answer: oneshot::Sender<Vec<Result<(Index, Reply), QueryError>>>,
 }
 
 /// A group's reader twin.
@@ -280,25 +293,42 @@ impl ReaderActor {
         }
     }
 
+    fn ask(&mut self, query: &Query) -> Vec<Result<(Index, Reply), QueryError>> {
+        let (bodies, caller) = &query.queries;
+        let (began, caller) = (self.clock.now(), caller.as_deref().map(str::as_bytes));
+        let (mut results, mut bytes) = (Vec::with_capacity(bodies.len()), 0);
+        for body in bodies.iter() {
+            let now = self.clock.now();
+            let result = match results.last() {
+                None => self.reader.query(now, query.min_index, body, caller),
+                Some(Ok(_)) if bytes < BATCH_REPLY_BYTES && now.since(began) < BATCH_TIME => {
+                    self.reader.query_too(now, query.min_index, body, caller)
+                }
+                Some(_) => break,
+            };
+            if let Ok((_, Reply::Ok(reply) | Reply::Refused(reply))) = &result {
+                bytes += reply.len();
+            }
+            results.push(result);
+        }
+        results
+    }
+
     fn answer(&mut self, query: Query) {
         if query.answer.is_closed() {
             return;
         }
         let before = self.reader.status().fuel;
-        let Message { body, caller } = query.message;
-        let caller = caller.as_deref().map(str::as_bytes);
-        let result = self
-            .reader
-            .query(self.clock.now(), query.min_index, &body, caller);
+        let results = self.ask(&query);
         if self.group != GroupId::SYSTEM {
-            let used = (1, self.reader.status().fuel - before);
+            let used = (results.len() as u64, self.reader.status().fuel - before);
             self.known
                 .usage
                 .add(&self.known.directory(), self.group, used);
         }
         self.times.observe(query.came.elapsed().as_secs_f64());
         // The client may have gone meanwhile.
-        let _ = query.answer.send(result);
+        let _ = query.answer.send(results);
     }
 }
 

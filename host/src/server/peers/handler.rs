@@ -34,6 +34,8 @@ pub(crate) struct PeerHandler {
     pub(crate) known: Arc<Known>,
     /// What carries out calls; it is there a moment later, since it calls peers itself.
     pub(crate) calls: OnceLock<Weak<Calls>>,
+    /// The runtime that serves clients, also those whose calls a peer brings.
+    pub(crate) clients: tokio::runtime::Handle,
 }
 
 impl PeerHandler {
@@ -86,7 +88,8 @@ impl Handler for PeerHandler {
 
     fn request(&self, from: NodeId, body: Bytes) -> BoxFuture<Bytes> {
         let calls = self.calls();
-        Box::pin(async move {
+        let mut task = tokio::task::JoinSet::new();
+        let answer = async move {
             let result = match (calls, Call::decode(&body)) {
                 (Some(calls), Ok(Call::Moved { quic })) => moved(&calls, from, &quic),
                 (Some(calls), Ok(Call::AuthorityKey)) => calls.share_authority(from),
@@ -108,6 +111,11 @@ impl Handler for PeerHandler {
                 }
             };
             encode_result(&result)
+        };
+        task.spawn_on(answer, &self.clients);
+        Box::pin(async move {
+            let answer = task.join_next().await.and_then(Result::ok);
+            answer.unwrap_or_else(|| encode_result(&Err(Why::Stopped.into())))
         })
     }
 

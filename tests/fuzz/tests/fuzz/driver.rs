@@ -49,6 +49,19 @@ fn payloads() -> Vec<Vec<u8>> {
         HostEntry::Skip { index: 5 },
     ];
     let mut all = vec![payload::encode_commands(7, [1; 32], &commands).to_vec()];
+    let sequence = coracle_driver::Sequence {
+        session: [3; 16],
+        since: 7,
+        first: 5,
+        acknowledged: 3,
+        strict: true,
+    };
+    let run = coracle_driver::Run {
+        sequence,
+        bodies: ["a".into(), "b".into()].into(),
+        caller: None,
+    };
+    all.push(payload::encode_proposals(7, [1; 32], &[coracle_driver::Proposal::Run(run)]).to_vec());
     all.extend(hosts.map(|entry| payload::encode_host(7, [1; 32], &entry).to_vec()));
     all
 }
@@ -56,6 +69,13 @@ fn payloads() -> Vec<Vec<u8>> {
 /// As the entry would be written again, where it can be: a name is always text.
 fn encoded_again(decoded: &payload::Payload) -> Option<Bytes> {
     let entry = match &decoded.body {
+        Body::Commands(group) if !group.runs().is_empty() => {
+            for run in group.runs() {
+                assert!(!run.ordinals.is_empty() && run.ordinals.end <= group.len());
+                assert!(run.ordinals.clone().all(|at| group.run_of(at) == Some(run)));
+            }
+            return None;
+        }
         Body::Commands(group) => {
             let headers = group.headers().iter().enumerate();
             let commands = headers.map(|(at, header)| {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use coracle::api::http::{HttpLimits, fuzzing};
 use coracle_fuzz::{Tape, damaged, peak_bytes};
+use coracle_transport::Protocol;
 
 use crate::http_service::Echo;
 
@@ -25,6 +26,7 @@ const MAX_SAID: usize = 256 << 10;
 const REQUESTS: &[&str] = &[
     "POST /v1/fsms/kv/apply HTTP/1.1\r\nauthorization: Bearer a\r\nhost: n1\r\ncontent-length: 9\r\n\r\nput a one",
     "POST /v1/fsms/kv/apply HTTP/1.1\r\nauthorization: Bearer a\r\nhost: n1\r\nidempotency-key: k\r\ncoracle-timeout: 1s\r\ntransfer-encoding: chunked\r\n\r\n3\r\nput\r\n4;x=y\r\n a 1\r\n0\r\n\r\n",
+    "POST /v1/fsms/kv/apply HTTP/1.1\r\nauthorization: Bearer a\r\ncontent-type: application/x-ndjson\r\ncoracle-session: 1-2-00000000000000000000000000000003\r\ncoracle-omitted: 5\r\ncontent-length: 5\r\n\r\na\n\nb\n",
     "POST /v1/fsms/kv/query HTTP/1.1\r\nauthorization: Bearer a\r\ncoracle-consistency: lease\r\ncontent-length: 5\r\n\r\nget a",
     "PUT /v1/fsms/kv HTTP/1.1\r\nauthorization: Bearer a\r\nexpect: 100-continue\r\ncontent-length: 2\r\n\r\n{}",
     "GET /v1/events?kinds=leader-changed&from=7 HTTP/1.1\r\nauthorization: Bearer a\r\nlast-event-id: 3\r\n\r\n",
@@ -78,12 +80,12 @@ fn pieces(tape: &mut Tape<'_>) -> Vec<Vec<u8>> {
     pieces
 }
 
-fn runtime() -> tokio::runtime::Runtime {
+pub(crate) fn runtime() -> tokio::runtime::Runtime {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_time().build().expect("a runtime")
 }
 
-fn limits() -> HttpLimits {
+pub(crate) fn limits() -> HttpLimits {
     HttpLimits {
         command_bytes: BODY_BYTES,
         plugin_bytes: BODY_BYTES,
@@ -98,7 +100,8 @@ fn connection() {
     fuzz!(1_000, 300, |tape: &[u8]| {
         let pieces = pieces(&mut Tape::new(tape));
         let (said, peak) = peak_bytes(|| {
-            let talk = fuzzing::converse(Arc::new(Echo), limits, (&pieces, false), MAX_SAID);
+            let talk =
+                fuzzing::converse(Arc::new(Echo), limits, (&pieces, Protocol::Http1), MAX_SAID);
             runtime.block_on(talk)
         });
         assert!(peak <= CONNECTION_BYTES, "{peak} bytes of memory");
@@ -153,7 +156,8 @@ fn http2() {
         let mut pieces = vec![PREFACE.to_vec()];
         pieces.extend((0..1 + tape.below(8)).map(|_| frame(&mut tape)));
         let (said, peak) = peak_bytes(|| {
-            let talk = fuzzing::converse(Arc::new(Echo), limits, (&pieces, true), MAX_SAID);
+            let talk =
+                fuzzing::converse(Arc::new(Echo), limits, (&pieces, Protocol::Http2), MAX_SAID);
             runtime.block_on(talk)
         });
         assert!(peak <= CONNECTION_BYTES, "{peak} bytes of memory");

@@ -7,7 +7,8 @@ use coracle::api::{
     AccessService, Applied, AuthorityService, Caller, Future, MemberService, Message, Queried,
     Service, SnapshotService, TenantService,
 };
-use coracle_client::QueryOptions;
+use coracle_client::wire::{Answer, Answers, Run};
+use coracle_client::{QueryOptions, Version};
 use coracle_contract::Digest;
 use coracle_driver::directory::AccessToken;
 use tokio::time::Instant;
@@ -30,6 +31,27 @@ impl Service for Echo {
             reply: command.body.to_vec(),
             replayed: key.is_some(),
             node: 1,
+        })))
+    }
+
+    fn apply_run(self: Arc<Self>, _: Caller, _: String, run: Run, _: Instant) -> Future<Answers> {
+        let each = run
+            .bodies
+            .iter()
+            .map(|body| Answer::Ok(7, body.clone()))
+            .collect();
+        Box::pin(ready(Ok(Answers {
+            each,
+            ..Answers::default()
+        })))
+    }
+
+    fn version(self: Arc<Self>) -> Future<Version> {
+        Box::pin(ready(Ok(Version {
+            node: 1,
+            version: String::new(),
+            contracts: Vec::new(),
+            epochs: Vec::new(),
         })))
     }
 

@@ -23,6 +23,7 @@ mod http_connection;
 mod http_service;
 mod log_records;
 mod log_store;
+mod native;
 mod plugins;
 mod proto;
 mod raft_step;

@@ -27,6 +27,7 @@ mod reads;
 mod recover;
 mod replay;
 mod requests;
+mod sessions;
 mod shutdown;
 mod snapshots;
 mod tenants;

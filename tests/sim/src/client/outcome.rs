@@ -5,7 +5,7 @@ use coracle_driver::task::{NotApplied, Outcome as Replicated};
 use coracle_history::{Action, Outcome};
 
 /// What the state machine's answer to a command says. `None`: nothing about a key.
-pub(super) fn of_outcome(action: &Action, outcome: &Replicated) -> Option<Outcome> {
+pub(crate) fn of_outcome(action: &Action, outcome: &Replicated) -> Option<Outcome> {
     match outcome {
         Replicated::Ok(bytes) if action.only_reads() => {
             Outcome::of(action, false, unversioned(bytes))

@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use coracle_contract::{Digest, FailureClass};
-use coracle_driver::payload::{Body, decode};
+use coracle_driver::payload::{Batch, Body, RunHeader, decode};
 use coracle_driver::task::{Command, Outcome};
 use coracle_history::{Action, Logged, Outcome as Said};
 use coracle_proto::{Entry, EntryKind, GroupId, Index};
 
 use super::{Check, Violation, violated};
-use crate::client::session_of;
+use crate::client::{session_key, session_of};
 
 const NAME: &str = "exactly once";
 
@@ -36,6 +36,8 @@ pub(super) struct ExactlyOnce {
     skipped: BTreeSet<Index>,
     /// What was restored, and where.
     restored: Vec<(Index, State)>,
+    /// By the client of each session: where its commands had their turns, and how many it has acknowledged.
+    turns: BTreeMap<u64, (Vec<Index>, u64)>,
     /// All commands since it was created.
     log: Vec<(Index, u32, Command)>,
 }
@@ -68,6 +70,10 @@ pub(super) enum Fate {
     Again(Name, Index),
     /// It fails.
     Trap,
+    /// An earlier command of its session is missing.
+    OutOfOrder,
+    /// It is a repetition of what its client has acknowledged.
+    Forgotten,
 }
 
 /// By what a command is known.
@@ -128,6 +134,12 @@ impl ExactlyOnce {
             Body::Commands(group) => {
                 let mut fates = Vec::with_capacity(group.len());
                 for (ordinal, header) in group.headers().iter().enumerate() {
+                    if let Some(run) = group.run_of(ordinal) {
+                        if run.ordinals.start == ordinal && self.runs {
+                            fates.extend(self.run(entry.index, &group, run)?);
+                        }
+                        continue;
+                    }
                     let body = Bytes::copy_from_slice(group.body(ordinal));
                     let key = header.key;
                     let command = Command {
@@ -162,7 +174,7 @@ impl ExactlyOnce {
                 let effects = self.effects.get(name)?;
                 effects.iter().find(|effect| effect.index == *index)
             }
-            Fate::Trap => None,
+            Fate::Trap | Fate::OutOfOrder | Fate::Forgotten => None,
         }
     }
 
@@ -191,6 +203,39 @@ impl ExactlyOnce {
     /// Whether a state was ever restored.
     pub(super) fn is_restored(&self) -> bool {
         !self.restored.is_empty()
+    }
+
+    fn run(
+        &mut self,
+        index: Index,
+        batch: &Batch,
+        run: &RunHeader,
+    ) -> Result<Vec<Fate>, Violation> {
+        let client = session_of(run.sequence.session).client;
+        let (mut turns, acknowledged) = self.turns.get(&client).cloned().unwrap_or_default();
+        if run.sequence.first > turns.len() as u64 {
+            return Ok(vec![Fate::OutOfOrder; run.ordinals.len()]);
+        }
+        let mut fates = Vec::new();
+        for (number, ordinal) in (run.sequence.first..).zip(run.ordinals.clone()) {
+            let key = session_key(client, number);
+            match turns.get(number as usize) {
+                Some(_) if number < acknowledged => fates.push(Fate::Forgotten),
+                Some(first) => fates.push(Fate::Again(Name::Key(key), *first)),
+                None => {
+                    let command = Command {
+                        body: Bytes::copy_from_slice(batch.body(ordinal)),
+                        key: Some(key),
+                        caller: None,
+                    };
+                    fates.extend(self.command(index, ordinal as u32, command)?);
+                    turns.push(index);
+                }
+            }
+        }
+        self.turns
+            .insert(client, (turns, acknowledged.max(run.sequence.acknowledged)));
+        Ok(fates)
     }
 
     fn command(

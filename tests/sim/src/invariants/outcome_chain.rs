@@ -167,6 +167,10 @@ impl OutcomeChain {
         fate: &Fate,
         meaning: &ExactlyOnce,
     ) -> Option<()> {
+        if let Fate::OutOfOrder | Fate::Forgotten = fate {
+            hasher.update([if *fate == Fate::OutOfOrder { 7 } else { 9 }]);
+            return Some(());
+        }
         let Some(effect) = meaning.effect(fate) else {
             hasher.update([0, 2, FailureClass::Trap as u8]);
             return Some(());

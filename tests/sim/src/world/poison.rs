@@ -52,7 +52,7 @@ impl World {
         };
         let event = Event::Propose {
             group,
-            command,
+            proposal: coracle_driver::Proposal::Command(command),
             waiter,
         };
         self.tell(node, event);

@@ -108,6 +108,7 @@ impl World {
     /// What all clients asked and were told, and the log.
     pub(super) fn history(&self) -> History {
         let recorded = self.clients.iter().flat_map(|client| client.recorded());
+        let recorded = recorded.chain(self.pipelines.iter().flat_map(|it| it.recorded()));
         History {
             origin: format!("seed {}", self.plan.seed),
             operations: recorded.cloned().collect(),

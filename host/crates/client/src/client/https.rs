@@ -12,13 +12,13 @@ use rustls::{ClientConfig, RootCertStore};
 use crate::{ClientError, Endpoint};
 
 /// How long a connection may take to be made.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Makes connections to these endpoints. `authority` has certificates in PEM.
-pub(super) fn connector(
+/// How connections to these endpoints are encrypted. `authority` has certificates in PEM.
+pub(super) fn tls(
     endpoints: &[Endpoint],
     authority: Option<&str>,
-) -> Result<HttpsConnector<HttpConnector>, ClientError> {
+) -> Result<ClientConfig, ClientError> {
     let encrypted = endpoints.iter().find(|endpoint| endpoint.is_https());
     if let (Some(endpoint), None) = (encrypted, authority) {
         let reason =
@@ -43,10 +43,15 @@ pub(super) fn connector(
         .map_err(|error| ClientError::Request(error.to_string()))?
         .with_root_certificates(roots)
         .with_no_client_auth();
+    Ok(tls)
+}
+
+/// Makes connections for HTTP.
+pub(super) fn connector(tls: ClientConfig) -> HttpsConnector<HttpConnector> {
     let mut http = HttpConnector::new();
     http.set_connect_timeout(Some(CONNECT_TIMEOUT));
     http.set_nodelay(true);
     http.enforce_http(false);
     let builder = HttpsConnectorBuilder::new().with_tls_config(tls);
-    Ok(builder.https_or_http().enable_http1().wrap_connector(http))
+    builder.https_or_http().enable_http1().wrap_connector(http)
 }

@@ -1,4 +1,4 @@
-//! Sending a request: as many attempts as its rules and its time allow.
+//! Sending a request by HTTP.
 
 use std::time::Duration;
 
@@ -8,29 +8,16 @@ use http::uri::PathAndQuery;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::body::{Body, OnProgress};
 use super::collect::collect;
+use super::tries::{Failed, GRACE, Tries};
 use super::{Client, header_number};
-use crate::policy::{self, Failure, Next};
-use crate::{AttemptError, ClientError, Endpoint, Outcome, Problem, header};
+use crate::{AttemptError, ClientError, Endpoint, Problem, header};
 
 /// Largest reply taken.
-const MAX_REPLY_BYTES: usize = 64 << 20;
-/// First and longest pause between attempts.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
-/// An attempt that may be repeated elsewhere gets this share of the time, but not less than
-/// [`MIN_ATTEMPT`]: a node that hangs must not use it all up.
-const ATTEMPT_SHARE: u32 = 3;
-const MIN_ATTEMPT: Duration = Duration::from_secs(1);
-/// The node is told to give up this much before the client does, so that its answer arrives.
-const GRACE: Duration = Duration::from_millis(500);
-/// How long to go round endpoints that all refuse to connect: nodes that restart together are back
-/// by then, and who named the wrong ones is told soon.
-const UNREACHABLE_PATIENCE: Duration = Duration::from_secs(2);
-/// Attempts kept for the error message.
-const MAX_ATTEMPTS_REPORTED: usize = 8;
+pub(super) const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// A request, independent of the endpoint.
 #[derive(Debug)]
@@ -55,14 +42,6 @@ pub(crate) struct Reply {
     endpoint: Endpoint,
     pub(super) headers: HeaderMap,
     pub(crate) body: Bytes,
-}
-
-/// How an attempt ended without success.
-enum Failed {
-    NotSent(AttemptError),
-    Lost(AttemptError),
-    Problem(Box<Problem>),
-    Protocol(AttemptError),
 }
 
 impl Call {
@@ -92,108 +71,20 @@ impl Call {
     }
 }
 
-/// The attempts so far.
-#[derive(Default)]
-struct History {
-    attempts: Vec<AttemptError>,
-    /// Consecutive endpoints that took no connection.
-    unreachable: usize,
-    /// An earlier attempt may have been applied.
-    in_doubt: bool,
-}
-
-impl History {
-    /// Keeps the last error of each endpoint only, because a request may go round many times.
-    fn note(&mut self, attempt: AttemptError) {
-        self.attempts.retain(|a| a.endpoint != attempt.endpoint);
-        if self.attempts.len() == MAX_ATTEMPTS_REPORTED {
-            self.attempts.remove(0);
-        }
-        self.attempts.push(attempt);
-    }
-
-    fn give_up(self, last: Option<Box<Problem>>, read_only: bool) -> ClientError {
-        match last {
-            Some(problem) if policy::settles(&problem) => ClientError::Problem(problem),
-            Some(problem) if problem.outcome == Outcome::Unknown => ClientError::Problem(problem),
-            _ if self.in_doubt && read_only => ClientError::NoAnswer(self.attempts),
-            _ if self.in_doubt => ClientError::Unknown(self.attempts),
-            Some(problem) => ClientError::Problem(problem),
-            None => ClientError::Unreachable(self.attempts),
-        }
-    }
-}
-
 impl Client {
     pub(super) async fn send(&self, call: &Call) -> Result<Reply, ClientError> {
-        let deadline = Instant::now() + call.limit;
-        let mut history = History::default();
-        let patience = Instant::now() + UNREACHABLE_PATIENCE;
-        let mut pause = BACKOFF.0;
+        let mut tries = Tries::new(&self.inner, Instant::now() + call.limit);
+        (tries.repeatable, tries.long, tries.read_only) =
+            (call.repeatable, call.long, call.read_only);
         loop {
             let at = self.inner.current();
-            let endpoint = &self.inner.endpoints[at];
-            let failed = match self.attempt(call, endpoint, deadline).await {
+            match self
+                .attempt(call, &self.inner.endpoints[at], tries.limit())
+                .await
+            {
                 Ok(reply) => return Ok(reply),
-                Err(failed) => failed,
-            };
-            let (next, problem) = self.judge(call, endpoint, failed, &mut history)?;
-            let nobody = history.unreachable >= self.inner.endpoints.len();
-            let exhausted = nobody && (!self.inner.retries || Instant::now() >= patience);
-            if nobody {
-                history.unreachable = 0;
+                Err(failed) => tries.again(at, failed).await?,
             }
-            let wait = if next == Next::Backoff || nobody {
-                pause
-            } else {
-                Duration::ZERO
-            };
-            let too_late = Instant::now() + wait >= deadline;
-            if next == Next::GiveUp || exhausted || too_late {
-                return Err(history.give_up(problem, call.read_only));
-            }
-            self.inner.move_on(at);
-            sleep(wait).await;
-            pause = (pause * 2).min(BACKOFF.1);
-        }
-    }
-
-    /// Adds a failure to the history and decides what comes next.
-    fn judge(
-        &self,
-        call: &Call,
-        endpoint: &Endpoint,
-        failed: Failed,
-        history: &mut History,
-    ) -> Result<(Next, Option<Box<Problem>>), ClientError> {
-        let repeatable = call.repeatable && self.inner.retries;
-        match failed {
-            Failed::NotSent(attempt) => {
-                history.note(attempt);
-                history.unreachable += 1;
-                Ok((policy::next(&Failure::NotSent, repeatable), None))
-            }
-            Failed::Lost(attempt) => {
-                history.note(attempt);
-                history.unreachable = 0;
-                history.in_doubt = true;
-                Ok((policy::next(&Failure::Lost, repeatable), None))
-            }
-            Failed::Problem(problem) => {
-                let reason = format!("{}: {}", problem.title, problem.detail);
-                history.note(AttemptError {
-                    endpoint: endpoint.clone(),
-                    reason,
-                });
-                history.unreachable = 0;
-                history.in_doubt |= problem.outcome == Outcome::Unknown && problem.retryable;
-                let next = match policy::next(&Failure::Problem(&problem), repeatable) {
-                    Next::Backoff if !self.inner.retries => Next::GiveUp,
-                    next => next,
-                };
-                Ok((next, Some(problem)))
-            }
-            Failed::Protocol(attempt) => Err(ClientError::Protocol(attempt)),
         }
     }
 
@@ -209,15 +100,8 @@ impl Client {
         &self,
         call: &Call,
         endpoint: &Endpoint,
-        deadline: Instant,
+        limit: Duration,
     ) -> Result<Reply, Failed> {
-        let remaining = deadline.saturating_duration_since(Instant::now());
-        let may_move = call.repeatable && !call.long && self.inner.retries;
-        let limit = if may_move && self.inner.endpoints.len() > 1 {
-            remaining.min((call.limit / ATTEMPT_SHARE).max(MIN_ATTEMPT))
-        } else {
-            remaining
-        };
         let failure = |reason: String| AttemptError {
             endpoint: endpoint.clone(),
             reason,

@@ -8,7 +8,7 @@ use super::batch::BatchResult;
 use super::chain::Chain;
 use super::checkpoint::DONE;
 use super::history::{GuestFailure, Origin, Stop, Trouble, decode, environment};
-use super::sessions::Session;
+use super::keys::Keyed;
 use super::verdict::{Detour, Verdict};
 use super::worker::{Phase, Worker};
 use crate::payload::{Batch, Body};
@@ -138,10 +138,16 @@ impl Worker {
     }
 
     fn remember(&mut self, position: LogId, batch: &Batch, result: &BatchResult) {
+        for run in batch.runs() {
+            let verdicts = &result.verdicts[run.ordinals.clone()];
+            self.sessions.advance(run.sequence, position, verdicts);
+            self.became.runs.push(run.ordinals.clone());
+        }
+        self.sessions.make_room();
         for (header, verdict) in batch.headers().iter().zip(&result.verdicts) {
             let Some(key) = header.key else { continue };
             if let (Verdict::Applied(outcome), Some((body, _))) = (verdict, result.keys.get(&key)) {
-                let forgotten = self.sessions.insert(Session {
+                let forgotten = self.sessions.keys.insert(Keyed {
                     key,
                     body: *body,
                     position,

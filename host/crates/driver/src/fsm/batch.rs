@@ -1,17 +1,18 @@
 //! A batch of commands: one call; if it fails, one call per command (docs/design.md, "Groups and traps").
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_contract::{Digest, Environment, Explanation, FailureClass, Limits};
 use coracle_proto::LogId;
 
 use super::checkpoint::SKIPPED;
 use super::history::{Stop, Trouble};
+use super::keys::{Key, body_digest};
 use super::options::MAX_FAILURES;
-use super::sessions::{Key, body_digest};
+use super::runs::{Cutoff, take_back_the_rest};
 use super::verdict::{Detour, Verdict};
 use super::worker::Worker;
-use crate::payload::Batch;
+use crate::payload::{Batch, RunHeader};
 use crate::task::{Outcome, Step};
 
 /// What became of a batch.
@@ -24,11 +25,11 @@ pub(super) struct BatchResult {
     /// What a rebuild does.
     pub(super) detour: Detour,
     /// The keys that were used for the first time.
-    pub(super) keys: Keys,
+    pub(super) keys: NewKeys,
 }
 
 /// Digest of the body and ordinal of the first command with a key.
-pub(super) type Keys = BTreeMap<Key, (Digest, usize)>;
+pub(super) type NewKeys = BTreeMap<Key, (Digest, usize)>;
 
 /// What is to be done with one command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,39 +59,66 @@ impl Worker {
             false => self.call_batch(environment, batch, &calls)?,
         };
         let mut result = conclude(plans, outcomes, one_by_one, position);
+        take_back_the_rest(batch, &mut result.verdicts);
         result.keys = keys;
         Ok(result)
     }
 
     /// Decides what is called, from the replicated state alone.
-    fn plan(&self, batch: &Batch) -> (Vec<Plan>, Keys) {
-        let mut seen = Keys::new();
+    fn plan(&self, batch: &Batch) -> (Vec<Plan>, NewKeys) {
+        let mut seen = NewKeys::new();
+        let mut sessions = BTreeSet::new();
         let mut plans = Vec::with_capacity(batch.len());
-        for (ordinal, header) in batch.headers().iter().enumerate() {
-            let body = batch.body(ordinal);
-            let known = header
-                .key
-                .and_then(|key| self.known(key, body, ordinal, &mut seen));
-            plans.push(match (known, self.limits()) {
-                (_, None) => Plan::Cut(self.refusal()),
-                (Some(plan), _) => plan,
-                (None, Some(_)) if self.failures >= MAX_FAILURES => Plan::Cut(Verdict::Suspended),
-                (None, Some(limits)) if body.len() as u64 > limits.command_bytes => {
-                    Plan::Cut(Verdict::TooLarge {
-                        bytes: body.len() as u64,
-                        limit: limits.command_bytes,
-                    })
+        while let Some(header) = batch.headers().get(plans.len()) {
+            let ordinal = plans.len();
+            match batch.run_of(ordinal) {
+                Some(run) if sessions.insert(run.sequence.session) => {
+                    self.plan_run(batch, run, &mut plans)
                 }
-                (None, Some(_)) => Plan::Call,
-            });
+                // Its turn would depend on calls that are still to come, so no leader proposes this.
+                Some(run) => plans.resize(run.ordinals.end, Plan::Cut(Verdict::OutOfOrder)),
+                None => {
+                    let body = batch.body(ordinal);
+                    let known = header
+                        .key
+                        .and_then(|key| self.known(key, body, ordinal, &mut seen));
+                    plans.push(self.plan_command(known, body));
+                }
+            }
         }
         (plans, seen)
     }
 
+    fn plan_run(&self, batch: &Batch, run: &RunHeader, plans: &mut Vec<Plan>) {
+        let mut cutoff = Cutoff::default();
+        for (ordinal, known) in run.ordinals.clone().zip(self.sessions.known(run.sequence)) {
+            if cutoff.leaves_out(ordinal) {
+                break;
+            }
+            let plan = self.plan_command(known.map(Plan::Cut), batch.body(ordinal));
+            if let Plan::Cut(verdict) = &plan {
+                cutoff.note(run, verdict);
+            }
+            plans.push(plan);
+        }
+        plans.resize(run.ordinals.end, Plan::Cut(Verdict::OutOfOrder));
+    }
+
+    fn plan_command(&self, known: Option<Plan>, body: &[u8]) -> Plan {
+        let bytes = body.len() as u64;
+        match (known, self.limits().map(|limits| limits.command_bytes)) {
+            (_, None) => Plan::Cut(self.refusal()),
+            (Some(plan), _) => plan,
+            (None, Some(_)) if self.failures >= MAX_FAILURES => Plan::Cut(Verdict::Suspended),
+            (None, Some(limit)) if bytes > limit => Plan::Cut(Verdict::TooLarge { bytes, limit }),
+            (None, Some(_)) => Plan::Call,
+        }
+    }
+
     /// Whether this key was used before, in the table or earlier in this batch.
-    fn known(&self, key: Key, body: &[u8], ordinal: usize, seen: &mut Keys) -> Option<Plan> {
+    fn known(&self, key: Key, body: &[u8], ordinal: usize, seen: &mut NewKeys) -> Option<Plan> {
         let digest = body_digest(body);
-        if let Some(session) = self.sessions.get(&key) {
+        if let Some(session) = self.sessions.keys.get(&key) {
             return Some(Plan::Cut(if session.body == digest {
                 Verdict::Replayed {
                     position: session.position,
@@ -134,6 +162,14 @@ impl Worker {
         if live.is_some_and(|live| live.machine.asks_caller()) {
             return Ok((self.call_one_by_one(environment, batch, calls)?, false));
         }
+        // Within one call nothing keeps a guest from the command behind one that it has refused.
+        if batch
+            .runs()
+            .iter()
+            .any(|run| run.sequence.strict && run.ordinals.len() > 1)
+        {
+            return Ok((self.call_one_by_one(environment, batch, calls)?, true));
+        }
         let frame = if calls.len() == batch.len() {
             batch.frame().clone()
         } else {
@@ -166,7 +202,7 @@ impl Worker {
         let outcomes = self.call(environment, &frame, 1)?;
         let outcome = outcomes.map(|mut one| one.pop().expect("invariant: the count was checked"));
         Ok(outcome.map_err(|(class, detail)| {
-            self.explained.insert(ordinal, detail);
+            self.became.explained.insert(ordinal, detail);
             class
         }))
     }
@@ -180,7 +216,12 @@ impl Worker {
         let mut outcomes = vec![None; batch.len()];
         let mut applied: Vec<usize> = Vec::new();
         let mut failures = self.failures;
+        let mut cutoff = Cutoff::default();
         for &ordinal in calls {
+            if cutoff.leaves_out(ordinal) {
+                outcomes[ordinal] = Some(Verdict::OutOfOrder);
+                continue;
+            }
             if failures >= MAX_FAILURES {
                 outcomes[ordinal] = Some(Verdict::Suspended);
                 continue;
@@ -196,7 +237,10 @@ impl Worker {
                     Outcome::Failed(class)
                 }
             };
-            outcomes[ordinal] = Some(Verdict::Applied(outcome));
+            let verdict = outcomes[ordinal].insert(Verdict::Applied(outcome));
+            if let Some(run) = batch.run_of(ordinal) {
+                cutoff.note(run, verdict);
+            }
         }
         self.repeat_applied(environment, batch, &applied)?;
         Ok(outcomes)
@@ -271,31 +315,24 @@ fn conclude(
             left_out: Vec::new(),
             one_by_one,
         },
-        keys: Keys::new(),
+        keys: NewKeys::new(),
     };
     for (ordinal, (plan, outcome)) in plans.into_iter().zip(outcomes).enumerate() {
         let called = plan == Plan::Call;
         let verdict = match plan {
             Plan::Call => outcome.unwrap_or(Verdict::Suspended),
             Plan::Cut(verdict) => verdict,
-            Plan::Same(earlier) => repeated(&result.verdicts[earlier], position),
+            Plan::Same(earlier) => result.verdicts[earlier].repeated(position),
         };
         let failed = called && matches!(verdict, Verdict::Applied(Outcome::Failed(_)));
         result.failed += u32::from(failed);
-        if !called || failed || matches!(verdict, Verdict::Suspended | SKIPPED) {
+        if !called
+            || failed
+            || matches!(verdict, Verdict::Suspended | Verdict::OutOfOrder | SKIPPED)
+        {
             result.detour.left_out.push(ordinal);
         }
         result.verdicts.push(verdict);
     }
     result
-}
-
-fn repeated(first: &Verdict, position: LogId) -> Verdict {
-    match first {
-        Verdict::Applied(outcome) => Verdict::Replayed {
-            position,
-            outcome: outcome.clone(),
-        },
-        other => other.clone(),
-    }
 }

@@ -100,6 +100,9 @@ fn hash_verdict(hasher: &mut Sha256, verdict: &Verdict) {
         }
         Verdict::NotRunning => hasher.update([5]),
         Verdict::Retired => hasher.update([6]),
+        Verdict::OutOfOrder => hasher.update([7]),
+        Verdict::SessionEnded => hasher.update([8]),
+        Verdict::Forgotten { .. } => hasher.update([9]),
     }
 }
 

@@ -75,7 +75,7 @@ impl Worker {
         match self.activate_by_tail(environment, spec) {
             Ok(()) => {
                 // The new one may have read old commands in another way, which whoever asked must know.
-                self.explained.insert(0, failure.detail);
+                self.became.explained.insert(0, failure.detail);
                 Ok((DONE, None))
             }
             Err(Trouble::Guest(failure)) => Ok(self.keep_old(&failure, fuel)),
@@ -147,7 +147,7 @@ impl Worker {
             environment: *environment,
             spec: spec.clone(),
             sessions: SessionSummary {
-                commands: self.sessions.len() as u64,
+                commands: self.sessions.keys.len() as u64,
             },
             chain: self.chain.clone(),
             skipped: self.ahead.last_skipped(environment.index),
@@ -220,7 +220,7 @@ impl Worker {
     /// refuses, that says itself.
     pub(super) fn explain(&mut self, failure: &GuestFailure) {
         if failure.class.is_some() {
-            self.explained.insert(0, failure.detail.clone());
+            self.became.explained.insert(0, failure.detail.clone());
         }
     }
 

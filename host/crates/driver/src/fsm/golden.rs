@@ -6,7 +6,9 @@ use coracle_proto::{Configuration, GroupId, LogId, NodeId};
 
 use super::chain::Chain;
 use super::header::{SessionSummary, SnapshotHeader};
-use super::sessions::Session;
+use super::keys::Keyed;
+use super::sessions::Record;
+use super::verdict::Verdict;
 use crate::task::{Outcome, Step};
 
 #[test]
@@ -50,7 +52,7 @@ fn the_header_of_a_snapshot_has_its_golden_bytes() {
 
 #[test]
 fn remembered_commands_have_their_golden_bytes() {
-    let session = |outcome| Session {
+    let session = |outcome| Keyed {
         key: [3; 16],
         body: Digest([4; 32]),
         position: LogId {
@@ -86,5 +88,43 @@ fn remembered_commands_have_their_golden_bytes() {
         ],
         |session| postcard::to_stdvec(session).expect("plain data encodes"),
         |bytes| postcard::from_bytes(bytes).expect("a session"),
+    );
+}
+
+#[test]
+fn the_records_of_sessions_have_their_golden_bytes() {
+    let (id, position) = (
+        [3; 16],
+        LogId {
+            term: 2,
+            index: 300,
+        },
+    );
+    let outcome = Outcome::Ok(b"done".to_vec());
+    check(
+        "golden/session-records.v1.hex",
+        &[
+            ("ended", Record::Ended(200)),
+            (
+                "session",
+                Record::Session {
+                    id,
+                    used: 300,
+                    kept_from: 5,
+                    stopped: true,
+                },
+            ),
+            (
+                "applied",
+                Record::Kept(id, Verdict::Replayed { position, outcome }),
+            ),
+            ("suspended", Record::Kept(id, Verdict::Suspended)),
+            (
+                "too-large",
+                Record::Kept(id, Verdict::TooLarge { bytes: 9, limit: 8 }),
+            ),
+        ],
+        |record| postcard::to_stdvec(record).expect("plain data encodes"),
+        |bytes| postcard::from_bytes(bytes).expect("a record"),
     );
 }

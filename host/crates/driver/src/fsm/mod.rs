@@ -15,9 +15,11 @@ mod freshness;
 pub mod fuzzing;
 mod header;
 mod history;
+mod keys;
 mod options;
 mod reader;
 mod restore;
+mod runs;
 mod sessions;
 mod shared;
 mod skip;
@@ -32,7 +34,8 @@ pub use chain::{CHAIN_INTERVAL, CHAIN_KEPT, ChainHead};
 pub use freshness::Freshness;
 pub use header::{HeaderError, SNAPSHOT_FORMAT, SessionSummary, SnapshotHeader};
 pub use options::{
-    MAX_FAILURES, ReaderOptions, SESSION_BYTES, SESSION_COMMANDS, WorkerContext, WorkerOptions,
+    MAX_FAILURES, MAX_SESSIONS, ReaderOptions, SESSION_BYTES, SESSION_COMMANDS, WorkerContext,
+    WorkerOptions,
 };
 pub use reader::{QueryError, Reader, ReaderStatus};
 pub use shared::Published;

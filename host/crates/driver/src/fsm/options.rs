@@ -16,6 +16,14 @@ pub const SESSION_COMMANDS: usize = 16_384;
 /// forgotten beyond, but never the newest.
 pub const SESSION_BYTES: usize = 16 << 20;
 
+/// Sessions per fsm; beyond, the one that was unused for longest ends. Their outcomes have [`SESSION_BYTES`] of their
+/// own. Part of the semantics.
+pub const MAX_SESSIONS: usize = 16_384;
+
+/// Once the replies to a run have so many bytes, no further call is made for it, and its client sends the rest again:
+/// a small run must not make an answer of any size. Part of the semantics.
+pub(super) const RUN_REPLY_BYTES: usize = 4 << 20;
+
 /// What one remembered command counts beside the bytes of its outcome.
 pub(super) const SESSION_OVERHEAD: usize = 128;
 

@@ -130,7 +130,31 @@ impl Reader {
         caller: Option<&[u8]>,
     ) -> Result<(Index, Reply), QueryError> {
         self.used = now;
-        let mut twin = self.follow(now, min_index)?;
+        let twin = self.follow(now, min_index)?;
+        self.ask(twin, request, caller)
+    }
+
+    /// Like [`query`](Self::query), for one that came together with the last: the state that was fresh enough for that one
+    /// answers, whatever was applied since.
+    pub fn query_too(
+        &mut self,
+        now: Instant,
+        min_index: Index,
+        request: &[u8],
+        caller: Option<&[u8]>,
+    ) -> Result<(Index, Reply), QueryError> {
+        match self.twin.take_if(|twin| twin.instance.at >= min_index) {
+            Some(twin) => self.ask(twin, request, caller),
+            None => self.query(now, min_index, request, caller),
+        }
+    }
+
+    fn ask(
+        &mut self,
+        mut twin: Twin,
+        request: &[u8],
+        caller: Option<&[u8]>,
+    ) -> Result<(Index, Reply), QueryError> {
         let environment = Environment {
             index: twin.instance.at,
             time: twin.instance.time,

@@ -16,7 +16,7 @@ use crate::task::Step;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef};
 
 impl Worker {
-    /// Replaces state and sessions by those of an image; plugin, config and limits stay. If
+    /// Replaces state and idempotency keys by those of an image; plugin, config and limits stay. If
     /// anything fails the old history goes on. `fresh`: only if nothing was applied yet.
     pub(super) fn restore(
         &mut self,
@@ -65,8 +65,10 @@ impl Worker {
         if let Err(error) = SnapshotHeader::decode(reader.header()) {
             return Err(Trouble::Guest(unreadable(error.to_string())));
         }
-        let sessions = match read_sessions(reader.as_mut()) {
-            Ok(Ok(sessions)) => sessions,
+        // Sessions follow the log and not the state: their clients go on where they are.
+        let mut sessions = self.sessions.clone();
+        sessions.keys = match read_sessions(reader.as_mut()) {
+            Ok(Ok(brought)) => brought.keys,
             Ok(Err(error)) => return Err(Trouble::Guest(unreadable(error.to_string()))),
             Err(_) => return Err(image_missing(image, "it is damaged").into()),
         };
@@ -103,7 +105,7 @@ impl Worker {
             environment: *environment,
             spec: spec.clone(),
             sessions: SessionSummary {
-                commands: sessions.len() as u64,
+                commands: sessions.keys.len() as u64,
             },
             chain: self.chain.clone(),
             skipped: self.ahead.last_skipped(environment.index),

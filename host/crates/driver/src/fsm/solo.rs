@@ -11,7 +11,7 @@ use super::history::{Stop, Trouble, decode};
 use super::options::{WorkerContext, WorkerOptions};
 use super::worker::{Worker, WorkerStatus};
 use crate::payload::Body;
-use crate::task::{Answer, Progress, Report, Task, WaiterId};
+use crate::task::{Answer, NotApplied, Progress, Report, Task, WaiterId};
 use crate::{Floor, LogError, LogReader, SnapshotRef, SnapshotStore};
 
 /// A replica that is fed by hand. Its calls need the stack that those of its machines need.
@@ -99,7 +99,8 @@ impl Solo {
         let Some(entry) = self.log.get(next) else {
             return Err(SoloError::Host(format!("entry {next} is missing")));
         };
-        let waiters = (0..commands(&entry)?).map(|ordinal| Some(WaiterId(ordinal as u64)));
+        let proposals = proposals(&entry)?;
+        let waiters = (0..proposals.len()).map(|ordinal| Some(WaiterId(ordinal as u64)));
         let (position, waiters) = (entry.id(), waiters.collect());
         self.worker.push(Task::Expect { position, waiters });
         self.worker.apply_up_to(next)?;
@@ -107,12 +108,8 @@ impl Solo {
         let mut answers = Vec::new();
         for report in std::mem::take(&mut self.worker.reports) {
             match report {
-                Report::Answer { mut answer, .. } => {
-                    // It is no part of the outcome: two builds fail in the same way at different lines.
-                    if let Answer::Applied { detail, .. } = &mut answer {
-                        *detail = None;
-                    }
-                    answers.push(answer);
+                Report::Answer { waiter, answer } => {
+                    answers.extend(for_each_command(answer, proposals[waiter.0 as usize]));
                 }
                 Report::Progress(Progress::Checkpointed(newest)) => self.forget_before(newest)?,
                 _ => {}
@@ -160,15 +157,34 @@ impl Solo {
     }
 }
 
-/// How many answers there will be.
-fn commands(entry: &Entry) -> Result<usize, Stop> {
+/// How many commands each proposal in the entry has.
+fn proposals(entry: &Entry) -> Result<Vec<usize>, Stop> {
     if entry.kind != EntryKind::Normal {
-        return Ok(0);
+        return Ok(Vec::new());
     }
-    Ok(match decode(entry)?.body {
-        Body::Commands(batch) => batch.len(),
-        _ => 1,
-    })
+    let Body::Commands(batch) = decode(entry)?.body else {
+        return Ok(vec![1]);
+    };
+    let begun = |ordinal| match batch.run_of(ordinal) {
+        Some(run) => (run.ordinals.start == ordinal).then(|| run.ordinals.len()),
+        None => Some(1),
+    };
+    Ok((0..batch.len()).filter_map(begun).collect())
+}
+
+fn for_each_command(answer: Answer, commands: usize) -> Vec<Answer> {
+    let mut answers = match answer {
+        Answer::Run { answers, .. } => answers,
+        answer => vec![answer; commands],
+    };
+    answers.resize(commands, Answer::NotApplied(NotApplied::OutOfOrder));
+    for answer in &mut answers {
+        // It is no part of the outcome: two builds fail in the same way at different lines.
+        if let Answer::Applied { detail, .. } = answer {
+            *detail = None;
+        }
+    }
+    answers
 }
 
 impl Given {

@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use super::checkpoint::overflow;
 use super::history::{Stop, Trouble};
 use super::options::{CHUNK_BYTES, MAX_SESSION_RECORD_BYTES, WorkerContext};
-use super::sessions::{Session, Sessions};
+use super::sessions::Sessions;
 use super::{HeaderError, SnapshotHeader};
 use crate::task::Step;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotWriter};
@@ -129,14 +129,21 @@ impl Source for StateSource {
     }
 }
 
-/// Writes the session section: per session a length (u32, little-endian) and postcard.
+/// Writes the session section: records in postcard, each behind its length (u32, little-endian). The keys come first.
+/// If there are sessions, an empty record follows, and then theirs.
 pub(super) fn write_sessions(
     writer: &mut dyn SnapshotWriter,
     sessions: &Sessions,
 ) -> Result<(), Stop> {
     let mut buffer = Vec::with_capacity(CHUNK_BYTES);
-    for session in sessions.iter() {
-        let record = postcard::to_stdvec(session).expect("invariant: plain data encodes");
+    let keys = sessions.keys.iter().map(postcard::to_stdvec);
+    let mut records = sessions
+        .records()
+        .map(|it| postcard::to_stdvec(&it))
+        .peekable();
+    let border = records.peek().map(|_| Ok(Vec::new()));
+    for record in keys.chain(border).chain(records) {
+        let record = record.expect("invariant: plain data encodes");
         buffer.extend((record.len() as u32).to_le_bytes());
         buffer.extend(record);
         if buffer.len() >= CHUNK_BYTES {
@@ -167,10 +174,10 @@ pub(super) fn read_header(
         return Err(damaged(reason));
     }
     let sessions = read_sessions(reader.as_mut())?.map_err(|error| damaged(error.to_string()))?;
-    if sessions.len() as u64 != header.sessions.commands {
+    if sessions.keys.len() as u64 != header.sessions.commands {
         let reason = format!(
             "{} sessions, its header says {}",
-            sessions.len(),
+            sessions.keys.len(),
             header.sessions.commands
         );
         return Err(damaged(reason));
@@ -182,12 +189,12 @@ pub(super) fn read_sessions(
     reader: &mut dyn SnapshotReader,
 ) -> Result<Result<Sessions, SessionsError>, Stop> {
     let mut sessions = Sessions::default();
-    let mut buffer = Vec::new();
+    let (mut buffer, mut behind_keys) = (Vec::new(), false);
     loop {
         let chunk = reader.read(Section::Sessions, CHUNK_BYTES)?;
         let end = chunk.is_empty();
         buffer.extend(chunk);
-        let used = match take_sessions(&buffer, &mut sessions) {
+        let used = match take_sessions(&buffer, &mut sessions, &mut behind_keys) {
             Ok(used) => used,
             Err(error) => return Ok(Err(error)),
         };
@@ -203,7 +210,11 @@ pub(super) fn read_sessions(
 }
 
 /// Decodes the complete records at the front; returns how many bytes they took.
-fn take_sessions(buffer: &[u8], sessions: &mut Sessions) -> Result<usize, SessionsError> {
+fn take_sessions(
+    buffer: &[u8],
+    sessions: &mut Sessions,
+    behind_keys: &mut bool,
+) -> Result<usize, SessionsError> {
     let mut rest = buffer;
     while let Some((len, after)) = rest.split_first_chunk() {
         let claimed = u32::from_le_bytes(*len) as usize;
@@ -213,8 +224,13 @@ fn take_sessions(buffer: &[u8], sessions: &mut Sessions) -> Result<usize, Sessio
         let Some((record, after)) = after.split_at_checked(claimed) else {
             break;
         };
-        let session: Session = postcard::from_bytes(record)?;
-        sessions.insert(session);
+        if *behind_keys {
+            sessions.restore(postcard::from_bytes(record)?);
+        } else if record.is_empty() {
+            *behind_keys = true;
+        } else {
+            sessions.keys.insert(postcard::from_bytes(record)?);
+        }
         rest = after;
     }
     Ok(buffer.len() - rest.len())

@@ -8,7 +8,7 @@ use crate::task::Outcome;
 pub struct Totals {
     /// Entries.
     pub entries: u64,
-    /// Commands in them, whatever became of them.
+    /// Commands in them, whatever became of them, but for those that are to be sent again.
     pub commands: u64,
     /// Commands to which the state machine said ok.
     pub ok: u64,
@@ -36,6 +36,7 @@ impl Totals {
                 Verdict::Applied(Outcome::Refused(_)) => self.refused += 1,
                 Verdict::Applied(Outcome::Failed(_)) => self.failed += 1,
                 Verdict::Replayed { .. } => self.replayed += 1,
+                Verdict::OutOfOrder => self.commands -= 1,
                 _ => {}
             }
         }

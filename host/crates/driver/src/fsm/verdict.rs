@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use coracle_contract::Explanation;
 use coracle_proto::{Index, LogId};
+use serde::{Deserialize, Serialize};
 
 use crate::task::{Answer, NotApplied, Outcome};
 
-/// What became of one command or host entry: a function of the log.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// What became of one command or host entry: a function of the log. Snapshots hold it: new variants go to the end.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Verdict {
     /// It was executed.
     Applied(Outcome),
@@ -24,9 +25,44 @@ pub(super) enum Verdict {
     NotRunning,
     /// The fsm is retired.
     Retired,
+    /// It is not its turn in its session.
+    OutOfOrder,
+    /// Its session has ended.
+    SessionEnded,
+    /// It is a retry, and the outcomes of its session below this number are no longer kept.
+    Forgotten { below: u64 },
 }
 
 impl Verdict {
+    /// Whether a command of a session is done with, now or earlier.
+    pub(super) fn had_its_turn(&self) -> bool {
+        !matches!(
+            self,
+            Self::OutOfOrder | Self::SessionEnded | Self::NotRunning | Self::Retired
+        )
+    }
+
+    /// Whether a strict session goes on after it.
+    pub(super) fn is_success(&self) -> bool {
+        match self {
+            Self::Applied(outcome) | Self::Replayed { outcome, .. } => {
+                matches!(outcome, Outcome::Ok(_))
+            }
+            other => matches!(other, Self::Forgotten { .. }),
+        }
+    }
+
+    /// What a retry gets of a command that had this verdict at `position`.
+    pub(super) fn repeated(&self, position: LogId) -> Self {
+        match self {
+            Self::Applied(outcome) => Self::Replayed {
+                position,
+                outcome: outcome.clone(),
+            },
+            other => other.clone(),
+        }
+    }
+
     /// Bytes of outcome it holds.
     pub(super) fn len(&self) -> usize {
         match self {
@@ -63,6 +99,9 @@ impl Verdict {
             Self::Suspended => Answer::NotApplied(NotApplied::Suspended {
                 reason: "too many commands failed since the last checkpoint".into(),
             }),
+            Self::OutOfOrder => Answer::NotApplied(NotApplied::OutOfOrder),
+            Self::SessionEnded => Answer::NotApplied(NotApplied::SessionEnded),
+            Self::Forgotten { below } => Answer::Forgotten { below: *below },
             Self::NotRunning => unavailable("the state machine is not running"),
             Self::Retired => unavailable("the fsm is retired"),
         }

@@ -6,7 +6,8 @@ use coracle_contract::Explanation;
 use coracle_proto::{Index, LogId, Term};
 
 use super::options::{MAX_WAITING, RECENT_BYTES, RECENT_ENTRIES};
-use super::verdict::{Explained, Verdict};
+use super::runs::Became;
+use super::verdict::Verdict;
 use crate::task::{Answer, Doubt, NotApplied, Report, WaiterId};
 
 /// Waiters of one group.
@@ -23,8 +24,7 @@ pub(super) struct Waiters {
 #[derive(Debug)]
 struct Recent {
     position: LogId,
-    verdicts: Vec<Verdict>,
-    explained: Explained,
+    became: Became,
     bytes: usize,
 }
 
@@ -32,6 +32,16 @@ impl Waiters {
     /// Memory of the outcomes that nobody has asked for yet.
     pub(super) fn recent_bytes(&self) -> usize {
         self.recent_bytes
+    }
+
+    /// The first entry that a command or a read waits for.
+    pub(super) fn first(&self) -> Option<Index> {
+        let command = self.waiting.keys().next().map(|(index, _)| index);
+        command
+            .into_iter()
+            .chain(self.reads.keys().next())
+            .min()
+            .copied()
     }
 
     /// Somebody waits for an entry.
@@ -56,7 +66,7 @@ impl Waiters {
         match found {
             Some(recent) => settle(
                 recent.position,
-                (&recent.verdicts, &recent.explained),
+                &recent.became,
                 position.term,
                 waiters,
                 reports,
@@ -66,12 +76,7 @@ impl Waiters {
     }
 
     /// An entry was applied.
-    pub(super) fn applied(
-        &mut self,
-        position: LogId,
-        (verdicts, explained): (Vec<Verdict>, Explained),
-        reports: &mut Vec<Report>,
-    ) {
+    pub(super) fn applied(&mut self, position: LogId, became: Became, reports: &mut Vec<Report>) {
         let mut asked = false;
         while let Some(first) = self.waiting.first_entry() {
             let (index, term) = *first.key();
@@ -79,11 +84,10 @@ impl Waiters {
                 break;
             }
             asked |= (index, term) == (position.index, position.term);
-            let became = (&verdicts[..], &explained);
-            settle(position, became, term, first.remove(), reports);
+            settle(position, &became, term, first.remove(), reports);
         }
         if !asked {
-            self.keep(position, verdicts, explained);
+            self.keep(position, became);
         }
     }
 
@@ -147,14 +151,13 @@ impl Waiters {
         self.waiting_reads = 0;
     }
 
-    fn keep(&mut self, position: LogId, verdicts: Vec<Verdict>, explained: Explained) {
-        let said: usize = explained.values().map(Explanation::len).sum();
-        let bytes = verdicts.iter().map(Verdict::len).sum::<usize>() + said;
+    fn keep(&mut self, position: LogId, became: Became) {
+        let said: usize = became.explained.values().map(Explanation::len).sum();
+        let bytes = became.verdicts.iter().map(Verdict::len).sum::<usize>() + said;
         self.recent_bytes += bytes;
         self.recent.push_back(Recent {
             position,
-            verdicts,
-            explained,
+            became,
             bytes,
         });
         while self.recent.len() > RECENT_ENTRIES || self.recent_bytes > RECENT_BYTES {
@@ -190,16 +193,18 @@ pub(super) fn unknown(waiters: Vec<Option<WaiterId>>, reason: Doubt, reports: &m
 /// Ends the waiters of `term` at an applied position.
 fn settle(
     position: LogId,
-    (verdicts, explained): (&[Verdict], &Explained),
+    became: &Became,
     term: Term,
     waiters: Vec<Option<WaiterId>>,
     reports: &mut Vec<Report>,
 ) {
-    for (ordinal, waiter) in waiters.into_iter().enumerate() {
+    let mut answers = became.answers(position);
+    for waiter in waiters {
+        let answer = answers.next();
         let Some(waiter) = waiter else { continue };
-        let answer = match verdicts.get(ordinal) {
+        let answer = match answer {
             _ if term != position.term => Answer::NotApplied(NotApplied::Overwritten),
-            Some(verdict) => verdict.answer(position, explained.get(&ordinal)),
+            Some(answer) => answer,
             None => Answer::Unknown {
                 reason: Doubt::NoOutcome,
             },

@@ -10,12 +10,13 @@ use super::chain::{Chain, ChainHead};
 use super::checkpoint::DONE;
 use super::history::{Instance, Origin, Stop, Trouble, read};
 use super::options::{WorkerContext, WorkerOptions};
+use super::runs::Became;
 use super::sessions::Sessions;
 use super::shared::{Published, Shared};
 use super::skip::{Ahead, can_be_skipped};
 use super::state_file::{StateSource, read_header};
 use super::totals::Totals;
-use super::verdict::{Detours, Explained, Verdict};
+use super::verdict::{Detours, Verdict};
 use super::waiters::{Waiters, halted_here, refuse_read, unknown};
 use crate::task::{Doubt, Outcome, Progress, Report, Task};
 use crate::{Floor, SnapshotRef};
@@ -62,7 +63,7 @@ pub struct Worker {
     stood_still: bool,
     pub(super) waiters: Waiters,
     /// Of the entry that is being applied.
-    pub(super) explained: Explained,
+    pub(super) became: Became,
     pub(super) reports: VecDeque<Report>,
     pub(super) shared: Arc<Mutex<Shared>>,
 }
@@ -212,7 +213,7 @@ impl Worker {
             waiting: None,
             stood_still: false,
             waiters: Waiters::default(),
-            explained: Explained::new(),
+            became: Became::default(),
             reports: VecDeque::new(),
             shared: Arc::default(),
         };
@@ -297,6 +298,11 @@ impl Worker {
         (std::mem::take(&mut self.reports).into(), more)
     }
 
+    /// How many entries there are to apply until somebody can be answered, if anybody waits.
+    pub fn until_an_answer(&self) -> Option<usize> {
+        usize::try_from(self.waiters.first()?.saturating_sub(self.applied)).ok()
+    }
+
     /// The replica is removed from this node: everybody who still waits is told.
     pub fn end(&mut self) -> Vec<Report> {
         self.live = None;
@@ -323,7 +329,7 @@ impl Worker {
             chains: self.chain.recent().collect(),
             snapshot_index: self.snapshot.as_ref().map_or(0, |s| s.last.index),
             configuration: self.configuration.clone(),
-            sessions: self.sessions.len(),
+            sessions: self.sessions.keys.len(),
             failures: self.failures,
             totals: self.totals,
             memory_bytes: self
@@ -589,7 +595,10 @@ impl Worker {
     /// Tells whoever waits what became of an entry.
     pub(super) fn answer(&mut self, position: LogId, verdicts: Vec<Verdict>) {
         let mut reports = Vec::new();
-        let became = (verdicts, std::mem::take(&mut self.explained));
+        let became = Became {
+            verdicts,
+            ..std::mem::take(&mut self.became)
+        };
         self.waiters.applied(position, became, &mut reports);
         self.reports.extend(reports);
     }

@@ -30,6 +30,8 @@ pub struct NodeConfig {
     pub max_inflight_groups: u64,
     /// How long commands wait at most for others to share their entry, while many are on their way.
     pub gather_time: Duration,
+    /// How long the notice of a commit waits at most for an entry that takes it along to a follower.
+    pub notice_time: Duration,
     /// Entries read from the log for lagging peers in one turn, in reads.
     pub max_log_reads: usize,
     /// Bytes of payload read from the log for lagging peers in one turn, above which the rest waits
@@ -62,6 +64,7 @@ impl NodeConfig {
             max_queued_bytes: 16 << 20,
             max_inflight_groups: 256,
             gather_time: Duration::from_millis(5),
+            notice_time: Duration::from_millis(2),
             max_log_reads: 16,
             max_log_read_bytes: 2 << 20,
             retained_entries: 10_000,

@@ -6,8 +6,8 @@ use coracle_proto::{
     ReadMode, ReplicaId, Term,
 };
 
-use crate::SnapshotRef;
-use crate::task::{Command, HostEntry, Progress, WaiterId};
+use crate::task::{HostEntry, Progress, WaiterId};
+use crate::{Proposal, SnapshotRef};
 
 use super::NodeConfig;
 
@@ -23,12 +23,12 @@ pub enum Event {
         /// Its id.
         id: PersistId,
     },
-    /// A client's command. Ends in exactly one answer to `waiter`, from here or from the worker.
+    /// A client's command, or a run of them. Ends in exactly one answer to `waiter`, from here or from the worker.
     Propose {
         /// The group.
         group: GroupId,
-        /// The command.
-        command: Command,
+        /// What is to be applied.
+        proposal: Proposal,
         /// Whom to answer.
         waiter: WaiterId,
     },

@@ -6,6 +6,7 @@ mod checkpoint;
 mod gather;
 mod hand_over;
 mod members;
+mod notices;
 mod propose;
 mod snapshot;
 mod witness;
@@ -30,6 +31,7 @@ use changes::Changes;
 use checkpoint::Checkpoint;
 use gather::Gathering;
 use hand_over::HandOver;
+use notices::Notices;
 use propose::Verdict;
 use snapshot::Snapshotting;
 
@@ -71,6 +73,7 @@ pub(super) struct Group {
 
     queue: CommandQueue,
     gathering: Gathering,
+    notices: Notices,
     /// What became of the proposal that is being made.
     verdict: Option<Verdict>,
     reads: BTreeMap<ReadId, WaiterId>,
@@ -164,6 +167,7 @@ impl Group {
             wanted: VecDeque::new(),
             queue: CommandQueue::default(),
             gathering: Gathering::default(),
+            notices: Notices::default(),
             verdict: None,
             reads: BTreeMap::new(),
             changes: Changes::default(),
@@ -190,7 +194,12 @@ impl Group {
         let core = self.raft.deadline().map(|(at, _)| at);
         let gathered = self.gathering.deadline();
         let gathered = gathered.filter(|_| !self.queue.is_empty());
-        let own = [self.changes.deadline(), self.hand_over.deadline(), gathered];
+        let own = [
+            self.changes.deadline(),
+            self.hand_over.deadline(),
+            gathered,
+            self.notices.deadline(),
+        ];
         own.into_iter().flatten().chain(core).min()
     }
 
@@ -238,6 +247,7 @@ impl Group {
 
     /// Fires the core's timer if it is due.
     pub(super) fn timeout(&mut self, turn: &mut Turn<'_>) {
+        self.notices.release(turn);
         self.give_up_snapshots(turn);
         self.give_up_changes(turn);
         self.hand_over(turn);
@@ -389,14 +399,22 @@ impl Group {
             return;
         }
         let mut effects = std::mem::take(&mut self.effects);
+        // Every node acts on what the directory says, so it has to hear that at once.
+        let may_wait = self.id != GroupId::SYSTEM && Notices::follow_from(&input);
         self.raft.step(turn.now, input, &mut effects);
+        if effects
+            .iter()
+            .any(|it| matches!(it, Effect::LeaderChanged { .. }))
+        {
+            self.notices = Notices::default();
+        }
         for effect in effects.drain(..) {
-            self.perform(turn, effect);
+            self.perform(turn, effect, may_wait);
         }
         self.effects = effects;
     }
 
-    fn perform(&mut self, turn: &mut Turn<'_>, effect: Effect) {
+    fn perform(&mut self, turn: &mut Turn<'_>, effect: Effect, may_wait: bool) {
         match effect {
             Effect::Persist {
                 id,
@@ -410,7 +428,7 @@ impl Group {
                 };
                 self.write(turn, Some(id), kind);
             }
-            Effect::Send(envelope) => turn.out.sends.push(envelope),
+            Effect::Send(envelope) => self.notices.send(turn, envelope, may_wait),
             Effect::ReadLog {
                 to,
                 from,
@@ -442,6 +460,8 @@ impl Group {
             Effect::ReadRefused { id, reason } => self.read_refused(turn, id, reason),
             Effect::TransferEnded { id, outcome } => self.transferred(turn, id, outcome),
             Effect::ConfigurationCommitted { configuration } => {
+                // This replica may be about to leave.
+                self.notices.release(turn);
                 self.configuration_committed(turn, configuration);
             }
             Effect::LeaderChanged { term, leader } => self.leader_changed(turn, term, leader),

@@ -33,10 +33,10 @@ impl Groups<'_> {
             Event::Persisted { group, id } => self.persisted(turn, group, id),
             Event::Propose {
                 group,
-                command,
+                proposal,
                 waiter,
             } => self.ask(turn, group, waiter, |replica, turn| {
-                replica.enqueue(turn, command, waiter);
+                replica.enqueue(turn, proposal, waiter);
             }),
             Event::ProposeHost {
                 group,

@@ -1,28 +1,32 @@
 //! Commands that wait to be proposed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
-use crate::task::{Command, NotApplied, WaiterId};
+use crate::Proposal;
+use crate::task::{NotApplied, WaiterId};
 
 use super::NodeConfig;
 
 /// Commands of one group that wait to be formed into entries, bounded in number and bytes.
 #[derive(Debug, Default)]
 pub(super) struct CommandQueue {
-    waiting: VecDeque<(Command, WaiterId)>,
+    waiting: VecDeque<(Proposal, WaiterId)>,
+    commands: usize,
     bytes: usize,
 }
 
 /// Commands that go into one entry, with whom to answer, in order.
 #[derive(Debug, Default)]
 pub(super) struct CommandGroup {
-    pub(super) commands: Vec<Command>,
+    pub(super) proposals: Vec<Proposal>,
     pub(super) waiters: Vec<WaiterId>,
+    pub(super) commands: usize,
+    bytes: usize,
 }
 
 impl CommandQueue {
     pub(super) fn len(&self) -> usize {
-        self.waiting.len()
+        self.commands
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -31,65 +35,70 @@ impl CommandQueue {
 
     /// Whether the next entry will be as large as entries may be.
     pub(super) fn fills_an_entry(&self, config: &NodeConfig) -> bool {
-        self.waiting.len() >= config.max_group_commands || self.bytes >= config.max_group_bytes
+        self.commands >= config.max_group_commands || self.bytes >= config.max_group_bytes
     }
 
-    /// Takes a command in, or says why not.
+    /// Takes a proposal in, or says why not.
     pub(super) fn push(
         &mut self,
         config: &NodeConfig,
-        command: Command,
+        proposal: Proposal,
         waiter: WaiterId,
     ) -> Result<(), NotApplied> {
-        let bytes = command.body.len();
-        if bytes > config.max_command_bytes {
+        let limit = config.max_command_bytes;
+        if let Some(large) = proposal.bodies().iter().find(|body| body.len() > limit) {
             return Err(NotApplied::TooLarge {
-                bytes: bytes as u64,
-                limit: config.max_command_bytes as u64,
+                bytes: large.len() as u64,
+                limit: limit as u64,
             });
         }
-        if self.waiting.len() >= config.max_queued_commands
-            || self.bytes.saturating_add(bytes) > config.max_queued_bytes
-        {
+        let bytes = self.bytes.saturating_add(proposal.bytes());
+        let is_full =
+            self.commands >= config.max_queued_commands || bytes > config.max_queued_bytes;
+        // A run that is larger than the whole queue would never get in.
+        if is_full && !self.is_empty() {
             return Err(NotApplied::Busy);
         }
-        self.bytes += bytes;
-        self.waiting.push_back((command, waiter));
+        self.bytes = bytes;
+        self.commands += proposal.bodies().len();
+        self.waiting.push_back((proposal, waiter));
         Ok(())
     }
 
-    /// The commands of the next entry: as many as fit, but at least one.
+    /// The proposals of the next entry: as many as fit, but at least one, and no two of one session.
     pub(super) fn take(&mut self, config: &NodeConfig) -> CommandGroup {
         let mut group = CommandGroup::default();
-        let mut bytes = 0;
-        while let Some((command, _)) = self.waiting.front() {
-            bytes += command.body.len();
-            let full =
-                group.commands.len() >= config.max_group_commands || bytes > config.max_group_bytes;
-            if full && !group.commands.is_empty() {
+        let mut sessions = BTreeSet::new();
+        while let Some((proposal, waiter)) = self.waiting.pop_front() {
+            let commands = group.commands + proposal.bodies().len();
+            let bytes = group.bytes + proposal.bytes();
+            let is_second = proposal.session().is_some_and(|it| !sessions.insert(it));
+            let full = commands > config.max_group_commands || bytes > config.max_group_bytes;
+            if is_second || (full && group.commands > 0) {
+                self.waiting.push_front((proposal, waiter));
                 break;
             }
-            if let Some((command, waiter)) = self.waiting.pop_front() {
-                self.bytes -= command.body.len();
-                group.commands.push(command);
-                group.waiters.push(waiter);
-            }
+            (group.commands, group.bytes) = (commands, bytes);
+            group.proposals.push(proposal);
+            group.waiters.push(waiter);
         }
+        self.commands -= group.commands;
+        self.bytes -= group.bytes;
         group
     }
 
     /// Puts commands back that could not be proposed yet.
     pub(super) fn put_back(&mut self, group: CommandGroup) {
-        let pairs = group.commands.into_iter().zip(group.waiters);
-        for (command, waiter) in pairs.rev() {
-            self.bytes += command.body.len();
-            self.waiting.push_front((command, waiter));
+        self.commands += group.commands;
+        self.bytes += group.bytes;
+        for pair in group.proposals.into_iter().zip(group.waiters).rev() {
+            self.waiting.push_front(pair);
         }
     }
 
     /// Everybody who waits; the queue is empty then.
     pub(super) fn drain(&mut self) -> Vec<WaiterId> {
-        self.bytes = 0;
+        (self.commands, self.bytes) = (0, 0);
         self.waiting.drain(..).map(|(_, waiter)| waiter).collect()
     }
 }
@@ -119,7 +128,7 @@ mod tests {
         assert_eq!(sizes(&queue.take(&config)), [50]);
         assert_eq!(sizes(&queue.take(&config)), [1, 1, 1]);
         assert_eq!(queue.drain(), [WaiterId(7)]);
-        assert!(queue.take(&config).commands.is_empty());
+        assert!(queue.take(&config).proposals.is_empty());
     }
 
     #[test]
@@ -159,15 +168,15 @@ mod tests {
         );
     }
 
-    fn command(bytes: usize) -> Command {
-        Command {
+    fn command(bytes: usize) -> Proposal {
+        Proposal::Command(crate::task::Command {
             body: Bytes::from(vec![7; bytes]),
             key: None,
             caller: None,
-        }
+        })
     }
 
     fn sizes(group: &CommandGroup) -> Vec<usize> {
-        group.commands.iter().map(|c| c.body.len()).collect()
+        group.proposals.iter().map(Proposal::bytes).collect()
     }
 }

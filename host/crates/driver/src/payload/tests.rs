@@ -89,6 +89,46 @@ fn every_payload_has_its_golden_bytes() {
 }
 
 #[test]
+fn a_run_has_its_golden_bytes_and_stays_inside_its_batch() {
+    let sequence = Sequence {
+        session: [3; 16],
+        since: 300,
+        first: 5,
+        acknowledged: 3,
+        strict: true,
+    };
+    let run = Run {
+        sequence,
+        bodies: ["ab".into(), "".into()].into(),
+        caller: None,
+    };
+    let encode =
+        |run: &Run| encode_proposals(0x0102, [9; 32], &[Proposal::Run(run.clone())]).to_vec();
+    for count in [0, 3] {
+        let mut raw = encode(&run);
+        raw[HEAD + 5] = count;
+        assert_eq!(decode(&raw.into()), Err(PayloadError::Run { ordinal: 0 }));
+    }
+    coracle_golden::check(
+        "golden/payload-run.v1.hex",
+        &[("run", run)],
+        encode,
+        |bytes| {
+            let batch = decoded_group(&Bytes::copy_from_slice(bytes));
+            let RunHeader { ordinals, sequence } = batch.runs()[0].clone();
+            let bodies = ordinals
+                .map(|at| Bytes::copy_from_slice(batch.body(at)))
+                .collect();
+            Run {
+                sequence,
+                bodies,
+                caller: None,
+            }
+        },
+    );
+}
+
+#[test]
 fn an_entry_that_has_another_skipped_is_known_without_decoding_the_rest() {
     let host = |entry| encode_host(1, [0; 32], &entry);
     assert_eq!(skips(&host(HostEntry::Skip { index: 7 })), Some(7));
@@ -144,8 +184,8 @@ fn what_does_not_fit_is_named() {
         PayloadError::Version { version: 2 }
     ));
     assert!(matches!(
-        with(&|raw| raw[HEAD + 4] = 4),
-        PayloadError::Flags { flags: 4, .. }
+        with(&|raw| raw[HEAD + 4] = 8),
+        PayloadError::Flags { flags: 8, .. }
     ));
     assert!(matches!(
         with(&|raw| raw[HEAD + 5] = 2),

@@ -180,7 +180,9 @@ async fn what_a_guest_wrote_when_it_failed_is_for_those_who_may_deploy_it() {
         ("deploy-kv", true),
         ("admin", true),
     ] {
-        let client = Client::builder(vec![server.endpoint()]).token(token);
+        let client = Client::builder(vec![server.endpoint()])
+            .native(false)
+            .token(token);
         let client = client.build().expect("client");
         let failed = client.apply("kv", "trap".into()).await;
         let problem = client_problem(failed.expect_err("it trapped"));

@@ -106,6 +106,19 @@ fn calls() -> Vec<Call> {
             limits: BTreeMap::from([("reply_bytes".into(), 9)]),
         },
         C::Staging { plugin: DIGEST },
+        C::OpenSession { group: 9 },
+        C::Run {
+            group: 9,
+            sequence: Sequence {
+                session: [3; 16],
+                since: 300,
+                first: 5,
+                acknowledged: 3,
+                strict: true,
+            },
+            caller: Some("ann".into()),
+            bodies: ["put a 1".into(), "".into()].into(),
+        },
     ]
 }
 
@@ -154,6 +167,22 @@ fn replies() -> Vec<CallReply> {
         R::Repeated {
             index: 7,
             unsaved: Box::new("no".into()),
+        },
+        R::Run {
+            each: vec![
+                RunReply::Forgotten { below: 6 },
+                RunReply::Ok {
+                    index,
+                    reply: b"yes".to_vec(),
+                    replayed: true,
+                },
+                RunReply::Refused {
+                    index,
+                    reply: b"no".to_vec(),
+                },
+                RunReply::Failed(Box::new(Why::Skipped.into()), None),
+            ],
+            withheld: false,
         },
     ]
 }
@@ -296,6 +325,8 @@ fn reasons() -> Vec<Why> {
             most: 100,
             wait: 60,
         },
+        W::OutOfOrder,
+        W::SessionEnded,
     ]
 }
 

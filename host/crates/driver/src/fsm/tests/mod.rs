@@ -2,6 +2,7 @@
 
 mod checkpoints;
 mod groups;
+mod keys;
 mod memory;
 mod queries;
 mod random;

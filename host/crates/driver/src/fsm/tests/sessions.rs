@@ -1,93 +1,183 @@
-use coracle_contract::FailureClass;
+//! Sessions: order, repetitions, and what is kept of them.
 
-use super::rig::{Rig, ok, outcome};
-use crate::task::{Answer, NotApplied, Outcome};
+use bytes::Bytes;
+use coracle_proto::EntryKind;
 
-fn replay_of(answer: &Answer) -> Option<(u64, Outcome)> {
+use super::rig::{Rig, command};
+use crate::fsm::MAX_SESSIONS;
+use crate::payload::encode_proposals;
+use crate::task::{Answer, Outcome};
+use crate::{Proposal, Run, Sequence};
+
+const ADD: &str = "add n 1";
+
+fn at(session: u128, first: u64) -> Sequence {
+    Sequence {
+        session: session.to_le_bytes(),
+        since: 1,
+        first,
+        acknowledged: 0,
+        strict: false,
+    }
+}
+
+fn run(sequence: Sequence, bodies: &[&str]) -> Proposal {
+    let bodies = bodies
+        .iter()
+        .map(|body| Bytes::copy_from_slice(body.as_bytes()))
+        .collect();
+    Proposal::Run(Run {
+        sequence,
+        bodies,
+        caller: None,
+    })
+}
+
+/// Replies as they are, long ones as `long`; a star marks what is replayed.
+fn shown(answer: &Answer) -> String {
     match answer {
+        Answer::Run { answers, .. } => answers.iter().map(shown).collect::<Vec<_>>().join(" "),
         Answer::Applied {
-            position,
-            outcome,
-            replayed: true,
-            ..
-        } => Some((position.index, outcome.clone())),
-        _ => None,
+            outcome, replayed, ..
+        } => {
+            let word = match outcome {
+                Outcome::Ok(reply) if reply.len() > 9 => "long".into(),
+                Outcome::Ok(reply) => String::from_utf8_lossy(reply),
+                _ => "no".into(),
+            };
+            format!("{word}{}", if *replayed { "*" } else { "" })
+        }
+        Answer::Forgotten { .. } => "forgotten".into(),
+        Answer::NotApplied(why) => format!("{why:?}"),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn entry(rig: &mut Rig, proposals: &[Proposal]) -> Vec<String> {
+    let position = rig.append(EntryKind::Normal, encode_proposals(0, [0; 32], proposals));
+    rig.apply(position, proposals.len())
+        .iter()
+        .map(shown)
+        .collect()
+}
+
+fn send(rig: &mut Rig, sequence: Sequence, bodies: &[&str]) -> String {
+    entry(rig, &[run(sequence, bodies)]).remove(0)
+}
+
+#[test]
+fn a_gap_is_refused_and_an_overlap_is_applied_once_also_behind_a_snapshot() {
+    let rig = &mut Rig::created(&[]);
+    assert_eq!(send(rig, at(1, 1), &[ADD]), "OutOfOrder");
+    assert_eq!(send(rig, at(1, 0), &[ADD; 2]), "1 2");
+    rig.checkpoint();
+    rig.restart();
+    assert_eq!(send(rig, at(1, 3), &[ADD]), "OutOfOrder");
+    assert_eq!(
+        send(
+            rig,
+            Sequence {
+                acknowledged: 1,
+                ..at(1, 1)
+            },
+            &[ADD; 2]
+        ),
+        "2* 3"
+    );
+    assert_eq!(send(rig, at(1, 0), &[ADD; 4]), "forgotten 2* 3* 4");
+    assert_eq!(send(rig, at(1, u64::MAX), &[ADD; 2]), "OutOfOrder");
+    assert_eq!(rig.ask("get n"), "4");
+}
+
+#[test]
+fn runs_and_single_commands_share_an_entry_and_each_gets_its_own_answer() {
+    let rig = &mut Rig::created(&[]);
+    let single = Proposal::Command(command(ADD, Some("key")));
+    let all = [
+        run(at(1, 0), &[ADD, "trap", ADD]),
+        single,
+        run(at(1, 0), &[ADD]),
+        run(at(2, 0), &[ADD]),
+    ];
+    assert_eq!(entry(rig, &all), ["1 no 2", "3", "OutOfOrder", "4"]);
+    assert_eq!(rig.ask("history"), rig.history());
+}
+
+#[test]
+fn a_strict_session_ends_with_its_first_failure_and_its_neighbour_goes_on() {
+    for failing in ["get nothing", "trap", &"x".repeat(2 << 20)] {
+        let rig = &mut Rig::created(&[]);
+        let strict = |first| Sequence {
+            strict: true,
+            ..at(1, first)
+        };
+        let answers = entry(
+            rig,
+            &[run(strict(0), &[ADD, failing, ADD]), run(at(2, 0), &[ADD])],
+        );
+        assert!(
+            answers[0].starts_with("1 ") && answers[1] == "2",
+            "{answers:?}"
+        );
+        assert_eq!(rig.ask("history"), rig.history());
+        rig.checkpoint();
+        rig.restart();
+        for first in [2, 3] {
+            assert_eq!(send(rig, strict(first), &[ADD]), "SessionEnded");
+        }
+        assert_eq!(
+            send(rig, strict(0), &[ADD, failing, ADD]).replace('*', ""),
+            answers[0]
+        );
+        assert_eq!(rig.ask("get n"), "2");
     }
 }
 
 #[test]
-fn a_retry_has_no_second_effect_and_gets_the_first_outcome() {
-    let mut rig = Rig::created(&[]);
-
-    let first = rig.keyed(&[("append a 1", Some("k"))]).remove(0);
-    let retry = rig.keyed(&[("append a 1", Some("k"))]).remove(0);
-
-    assert_eq!(outcome(first), ok("1"));
-    assert_eq!(replay_of(&retry), Some((2, ok("1"))));
-    assert_eq!(rig.ask("get a"), "1");
-}
-
-#[test]
-fn a_retry_in_the_same_group_is_cut() {
-    let mut rig = Rig::created(&[]);
-
-    let answers = rig.keyed(&[
-        ("append a 1", Some("k")),
-        ("append a 1", Some("k")),
-        ("append a 2", None),
-    ]);
-
-    assert_eq!(replay_of(&answers[1]), Some((2, ok("1"))));
-    assert_eq!(outcome(answers[2].clone()), ok("12"));
-}
-
-#[test]
-fn a_key_with_another_body_is_refused_here_and_later() {
-    let mut rig = Rig::created(&[]);
-
-    let same = rig.keyed(&[("append a 1", Some("k")), ("append a 2", Some("k"))]);
-    let later = rig.keyed(&[("append a 3", Some("k"))]);
-
-    assert_eq!(same[1], Answer::NotApplied(NotApplied::KeyReused));
-    assert_eq!(later, [Answer::NotApplied(NotApplied::KeyReused)]);
-    assert_eq!(rig.ask("get a"), "1");
-}
-
-#[test]
-fn a_failure_is_remembered_like_any_outcome() {
-    let mut rig = Rig::created(&[]);
-    rig.keyed(&[("trap", Some("k")), ("put a 1", None)]);
-
-    let retry = rig.keyed(&[("trap", Some("k"))]).remove(0);
-
-    assert_eq!(
-        replay_of(&retry),
-        Some((2, Outcome::Failed(FailureClass::Trap)))
-    );
-    assert_eq!(rig.status().failures, 1);
-}
-
-#[test]
-fn retries_are_recognised_after_a_snapshot_a_restart_and_in_the_tail() {
-    let mut rig = Rig::created(&[]);
-    rig.keyed(&[("append a 1", Some("old")), ("trap", Some("trap"))]);
+fn a_session_that_had_to_make_room_never_begins_again() {
+    let rig = &mut Rig::created(&[]);
+    assert_eq!(send(rig, at(0, 0), &[ADD]), "1");
+    let others: Vec<_> = (1..=MAX_SESSIONS as u128)
+        .map(|id| run(at(id, 0), &["get n"]))
+        .collect();
+    entry(rig, &others);
     rig.checkpoint();
-    rig.keyed(&[("append a 2", Some("new"))]);
-
     rig.restart();
-    let answers = rig.keyed(&[
-        ("append a 1", Some("old")),
-        ("append a 2", Some("new")),
-        ("trap", Some("trap")),
-        ("append a 9", Some("old")),
-    ]);
-
-    assert_eq!(replay_of(&answers[0]), Some((2, ok("1"))));
-    assert_eq!(replay_of(&answers[1]), Some((4, ok("12"))));
+    assert_eq!(send(rig, at(0, 0), &[ADD]), "SessionEnded");
+    assert_eq!(send(rig, at(1, 1), &[ADD]), "2");
+    let since = rig.status().applied;
     assert_eq!(
-        replay_of(&answers[2]),
-        Some((2, Outcome::Failed(FailureClass::Trap)))
+        send(
+            rig,
+            Sequence {
+                since,
+                ..at(u128::MAX, 0)
+            },
+            &[ADD]
+        ),
+        "3"
     );
-    assert_eq!(answers[3], Answer::NotApplied(NotApplied::KeyReused));
-    assert_eq!(rig.ask("get a"), "12");
+}
+
+#[test]
+fn large_replies_end_a_run_early_and_are_forgotten_before_their_session_is() {
+    let rig = &mut Rig::created(&[]);
+    rig.commands(&[&format!("put large {}", "x".repeat(1_000_000))]);
+    let strict = |first| Sequence {
+        strict: true,
+        ..at(1, first)
+    };
+    for round in 0..5 {
+        assert_eq!(
+            send(rig, strict(5 * round), &["get large"; 9]),
+            ["long"; 5].join(" ")
+        );
+    }
+    assert!(rig.worker.remembered_bytes() < 17 << 20);
+    assert_eq!(send(rig, strict(0), &["get large"]), "forgotten");
+    assert_eq!(
+        send(rig, strict(15), &["get large"; 20]),
+        ["long*"; 5].join(" ")
+    );
+    assert_eq!(send(rig, strict(25), &[ADD]), "1");
 }

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use coracle_proto::{Input, LogId, ProposalId, RefuseReason};
 
-use crate::payload::{encode_commands, encode_host};
-use crate::task::{Answer, Command, Doubt, HostEntry, NotApplied, Task, WaiterId};
+use crate::Proposal;
+use crate::payload::{encode_host, encode_proposals};
+use crate::task::{Answer, Doubt, HostEntry, NotApplied, Task, WaiterId};
 
 use super::super::queue::CommandGroup;
 use super::availability::Availability;
@@ -24,10 +25,10 @@ impl Group {
     pub(in super::super) fn enqueue(
         &mut self,
         turn: &mut Turn<'_>,
-        command: Command,
+        proposal: Proposal,
         waiter: WaiterId,
     ) {
-        if let Err(refusal) = self.admit(turn, command, waiter) {
+        if let Err(refusal) = self.admit(turn, proposal, waiter) {
             turn.refuse(waiter, refusal);
         }
     }
@@ -35,7 +36,7 @@ impl Group {
     fn admit(
         &mut self,
         turn: &Turn<'_>,
-        command: Command,
+        proposal: Proposal,
         waiter: WaiterId,
     ) -> Result<(), NotApplied> {
         if let Some(refusal) = self.unavailable() {
@@ -52,7 +53,7 @@ impl Group {
         if let Some(refusal) = self.refusal() {
             return Err(refusal);
         }
-        let pushed = self.queue.push(turn.config, command, waiter);
+        let pushed = self.queue.push(turn.config, proposal, waiter);
         pushed.map_err(|refusal| match refusal {
             NotApplied::Busy if self.availability == Availability::Uncommitted => {
                 NotApplied::Uncommitted
@@ -156,7 +157,7 @@ impl Group {
             self.refuse_for_clock(turn, group.waiters);
             return true;
         };
-        let payload = encode_commands(time, turn.shared.entropy.bytes(), &group.commands);
+        let payload = encode_proposals(time, turn.shared.entropy.bytes(), &group.proposals);
         match self.propose(turn, payload) {
             // Room comes with the next commit.
             Some(Verdict::Refused(reason @ (RefuseReason::Busy | RefuseReason::Uncommitted)))
@@ -170,7 +171,7 @@ impl Group {
                 false
             }
             verdict => {
-                let commands = group.commands.len();
+                let commands = group.commands;
                 if let Some(position) = self.settle(turn, verdict, group.waiters) {
                     self.gathering.proposed(position.index, commands);
                 }

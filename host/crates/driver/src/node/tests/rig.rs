@@ -142,11 +142,11 @@ impl LogReader for EmptyLog {
 pub(super) fn propose(waiter: u64, body: &'static [u8]) -> Event {
     Event::Propose {
         group: GROUP,
-        command: Command {
+        proposal: crate::Proposal::Command(Command {
             body: Bytes::from_static(body),
             key: None,
             caller: None,
-        },
+        }),
         waiter: WaiterId(waiter),
     }
 }

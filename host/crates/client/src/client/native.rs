@@ -1,0 +1,127 @@
+//! Commands and queries by the native protocol. Each fsm has a lane for either: a task that sends together what callers
+//! have given meanwhile.
+
+mod commands;
+mod connection;
+mod links;
+mod queries;
+mod queue;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::Inner;
+use crate::wire::{Answer, MAX_BATCH_BYTES};
+use crate::{Applied, ClientError, Problem, Queried, QueryOptions, check_fsm_name};
+pub(super) use commands::{Commands, open};
+pub(super) use links::Links;
+pub(super) use queue::{Job, Queue, Told};
+
+/// Commands or queries that wait in one lane; further callers wait for room.
+const MAX_WAITING: usize = 8192;
+
+type ByFsm<T> = Mutex<BTreeMap<String, mpsc::Sender<Job<T>>>>;
+
+/// The lanes of one client.
+#[derive(Debug, Default)]
+pub(super) struct Lanes {
+    commands: ByFsm<Applied>,
+    queries: ByFsm<Queried>,
+}
+
+impl Lanes {
+    pub(super) async fn apply(
+        &self,
+        client: &Arc<Inner>,
+        fsm: &str,
+        body: &Bytes,
+    ) -> Told<Applied> {
+        let start = |queue| {
+            tokio::spawn(Commands::new(client, fsm, queue).run());
+        };
+        give(
+            &self.commands,
+            client,
+            fsm,
+            (body, QueryOptions::default()),
+            start,
+        )
+        .await
+    }
+
+    pub(super) async fn query(
+        &self,
+        client: &Arc<Inner>,
+        fsm: &str,
+        body: &Bytes,
+        options: QueryOptions,
+    ) -> Told<Queried> {
+        let start = |queue| {
+            tokio::spawn(queries::run(Arc::clone(client), fsm.to_owned(), queue));
+        };
+        give(&self.queries, client, fsm, (body, options), start).await
+    }
+}
+
+/// Gives a job to the lane of an fsm, which is started if there is none, and waits for it.
+async fn give<T>(
+    lanes: &ByFsm<T>,
+    client: &Inner,
+    fsm: &str,
+    (body, options): (&Bytes, QueryOptions),
+    start: impl Fn(Queue<T>),
+) -> Told<T> {
+    // It would travel alone anyway, and hold up the small ones behind it.
+    if body.len() > MAX_BATCH_BYTES {
+        return None;
+    }
+    let lane = {
+        let mut lanes = lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        match lanes.get(fsm).filter(|lane| !lane.is_closed()) {
+            Some(lane) => lane.clone(),
+            None => {
+                check_fsm_name(fsm).ok()?;
+                let (lane, queue) = Queue::new(MAX_WAITING);
+                start(queue.ending_when_idle());
+                lanes.retain(|_, lane| !lane.is_closed());
+                lanes.insert(fsm.to_owned(), lane.clone());
+                lane
+            }
+        }
+    };
+    let (job, told) = Job::new(body.clone(), options, Instant::now());
+    lane.send(job).await.ok()?;
+    told.await.unwrap_or_else(|_| Some(Err(client.abandoned())))
+}
+
+impl Inner {
+    /// The error for a job whose lane has gone with its runtime.
+    pub(super) fn abandoned(&self) -> ClientError {
+        ClientError::Unknown(vec![
+            self.links
+                .attempt(self.current(), "the client's runtime has ended"),
+        ])
+    }
+}
+
+/// An answer as its caller gets it.
+fn applied(answer: Answer) -> Result<Applied, ClientError> {
+    let replayed = matches!(answer, Answer::Replayed(..));
+    match answer {
+        Answer::Ok(index, reply) | Answer::Replayed(index, reply) => Ok(Applied {
+            index,
+            reply,
+            replayed,
+        }),
+        Answer::Refused(index, reply) => Err(ClientError::Problem(Box::new(Problem {
+            index: (index > 0).then_some(index),
+            ..Problem::refused(reply.into())
+        }))),
+        Answer::Failed(problem) => Err(ClientError::Problem(problem)),
+        Answer::Forgotten(_) => Err(ClientError::Forgotten),
+    }
+}

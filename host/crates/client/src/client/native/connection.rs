@@ -1,0 +1,179 @@
+//! One connection: a task that writes requests in their order, and hands each response to whoever waits for it.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::links::Target;
+use crate::client::IDLE_TIMEOUT;
+use crate::client::https::CONNECT_TIMEOUT;
+use crate::client::send::MAX_REPLY_BYTES;
+use crate::client::tries::Failed;
+use crate::wire::{ALPN, Ask, Head, PREFACE, Request, Response};
+
+/// Bytes that are read at once, and requests that are written at once.
+const READ_BYTES: usize = 16 << 10;
+const WRITTEN_AT_ONCE: usize = 16;
+
+/// A node that takes nothing for so long is gone.
+const STUCK: Duration = Duration::from_secs(120);
+
+/// What came of a request. None: the endpoint speaks only HTTP.
+pub(super) type Heard = Result<Option<Response>, Failed>;
+
+/// A request, and who waits for it. Each lane has few of them at a time, which bounds their queue.
+pub(super) type Asked = (Request, oneshot::Sender<Heard>);
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// Connects, and serves until the connection breaks, is idle, or nobody holds it any more.
+pub(super) async fn run(
+    target: Arc<Target>,
+    patience: Duration,
+    mut asked: mpsc::UnboundedReceiver<Asked>,
+) {
+    let not_sent = |error: io::Error| Err(Failed::NotSent(target.attempt(error)));
+    let rest = match timeout(patience, enter(&target, patience)).await {
+        Ok(Ok(Some((stream, Response::Welcome(node))))) => {
+            target.node.store(node, Ordering::Relaxed);
+            not_sent(converse(&target, stream, &mut asked).await)
+        }
+        Ok(Ok(Some((_, Response::Problem(problem))))) => Err(Failed::Problem(problem)),
+        Ok(Ok(_)) => {
+            target.speaks_only_http();
+            Ok(None)
+        }
+        Ok(Err(error)) => not_sent(error),
+        Err(elapsed) => not_sent(elapsed.into()),
+    };
+    asked.close();
+    while let Some((_, caller)) = asked.recv().await {
+        // The caller may have stopped waiting.
+        let _ = caller.send(rest.clone());
+    }
+}
+
+/// The connection and the response to its hello; none if something else than a node's native protocol answers.
+async fn enter(
+    target: &Target,
+    patience: Duration,
+) -> io::Result<Option<(Box<dyn Stream>, Response)>> {
+    let (host, port) = target.endpoint.address();
+    let tcp = timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port))).await??;
+    tcp.set_nodelay(true)?;
+    let mut stream: Box<dyn Stream> = if target.endpoint.is_https() {
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let tls = TlsConnector::from(Arc::clone(&target.tls))
+            .connect(name, tcp)
+            .await?;
+        if tls.get_ref().1.alpn_protocol() != Some(ALPN) {
+            return Ok(None);
+        }
+        Box::new(tls)
+    } else {
+        Box::new(tcp)
+    };
+    let hello = Request {
+        // A node that lets nobody in says why before the client gives up.
+        timeout: Some(patience * 3 / 4),
+        subject: target
+            .token
+            .as_ref()
+            .map(|token| token.0.clone())
+            .unwrap_or_default(),
+        ask: Ask::Hello,
+    };
+    let mut out = PREFACE.to_vec();
+    hello.encode(0, &mut out);
+    stream.write_all(&out).await?;
+    stream.flush().await?;
+    match read(&mut stream, &mut BytesMut::new()).await {
+        Ok((_, response)) => Ok(Some((stream, response))),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns why it has ended.
+async fn converse(
+    target: &Target,
+    stream: Box<dyn Stream>,
+    asked: &mut mpsc::UnboundedReceiver<Asked>,
+) -> io::Error {
+    let (mut from, mut to) = tokio::io::split(stream);
+    let callers = Mutex::new(HashMap::<u32, oneshot::Sender<Heard>>::new());
+    let callers = || callers.lock().unwrap_or_else(PoisonError::into_inner);
+    let writing = async {
+        let (mut batch, mut out, mut id) = (Vec::new(), Vec::new(), 0_u32);
+        loop {
+            match timeout(IDLE_TIMEOUT, asked.recv_many(&mut batch, WRITTEN_AT_ONCE)).await {
+                Ok(1..) => {}
+                Err(_) if !callers().is_empty() => continue,
+                _ => return Ok(()),
+            }
+            for (request, caller) in batch.drain(..) {
+                id = id.wrapping_add(1);
+                request.encode(id, &mut out);
+                callers().insert(id, caller);
+            }
+            let written = async { to.write_all(&out).await.and(to.flush().await) };
+            timeout(STUCK, written).await??;
+            out.clear();
+        }
+    };
+    let reading = async {
+        let mut buffer = BytesMut::new();
+        loop {
+            let (id, response) = read(&mut from, &mut buffer).await?;
+            let caller = callers().remove(&id);
+            let _gone = caller.map(|caller| caller.send(Ok(Some(response))));
+        }
+    };
+    // Reading comes first: nothing is to be written into a connection that is known to be closed.
+    let ended: io::Result<()> = tokio::select! {
+        biased;
+        ended = reading => ended,
+        ended = writing => ended,
+    };
+    let error = ended.err().unwrap_or_else(closed);
+    for (_, caller) in callers().drain() {
+        let _gone = caller.send(Err(Failed::Lost(target.attempt(&error))));
+    }
+    error
+}
+
+async fn read(
+    from: &mut (impl AsyncRead + Unpin),
+    buffer: &mut BytesMut,
+) -> io::Result<(u32, Response)> {
+    loop {
+        if let Some(head) = Head::peek(buffer) {
+            if head.length > MAX_REPLY_BYTES {
+                return Err(io::ErrorKind::InvalidData.into());
+            }
+            if let Some(frame) = head.take(buffer) {
+                let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+                return Ok((head.id, Response::decode(frame).map_err(invalid)?));
+            }
+        }
+        buffer.reserve(READ_BYTES);
+        if from.read_buf(buffer).await? == 0 {
+            return Err(closed());
+        }
+    }
+}
+
+fn closed() -> io::Error {
+    io::Error::other("the connection was closed")
+}

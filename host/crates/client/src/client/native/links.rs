@@ -1,0 +1,219 @@
+//! The connections of a client, one for each endpoint, and which node is behind which.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rustls::ClientConfig;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
+
+use super::connection::{self, Asked, Heard};
+use crate::client::https::CONNECT_TIMEOUT;
+use crate::client::tries::{Failed, GRACE, Tries};
+use crate::client::{Inner, Token};
+use crate::wire::{ALPN, Ask, Request, Response};
+use crate::{AttemptError, ClientError, Endpoint};
+
+/// Between two looks at an endpoint whose node is not known.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// An endpoint that spoke only HTTP is asked again after so long: it may have been upgraded.
+const HTTP_ONLY: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub(in crate::client) struct Links(Vec<Link>);
+
+#[derive(Debug)]
+struct Link {
+    target: Arc<Target>,
+    /// The way to the connection's task, and when that was started.
+    connection: Mutex<Option<(mpsc::UnboundedSender<Asked>, Instant)>>,
+}
+
+/// Where a connection goes, and what it has learned there.
+#[derive(Debug)]
+pub(super) struct Target {
+    pub(super) endpoint: Endpoint,
+    pub(super) tls: Arc<ClientConfig>,
+    pub(super) token: Option<Token>,
+    /// The id of the node; 0 if it is not known, or has not answered lately.
+    pub(super) node: AtomicU64,
+    spoke_http: Mutex<Option<Instant>>,
+}
+
+/// A request on its way.
+#[derive(Debug)]
+pub(super) struct Pending {
+    /// The position of its endpoint.
+    pub(super) at: usize,
+    pub(super) sent: Instant,
+    limit: Duration,
+    /// How many answers it may get.
+    bodies: usize,
+    heard: oneshot::Receiver<Heard>,
+    /// Keeps the connection open.
+    connection: Option<mpsc::UnboundedSender<Asked>>,
+}
+
+impl Target {
+    pub(super) fn attempt(&self, reason: impl ToString) -> AttemptError {
+        AttemptError {
+            endpoint: self.endpoint.clone(),
+            reason: reason.to_string(),
+        }
+    }
+
+    pub(super) fn speaks_only_http(&self) {
+        *lock(&self.spoke_http) = Some(Instant::now());
+    }
+}
+
+impl Link {
+    /// None if the endpoint speaks only HTTP.
+    fn connect(&self, patience: Duration) -> Option<mpsc::UnboundedSender<Asked>> {
+        let mut connection = lock(&self.connection);
+        if let Some((open, _)) = connection.as_ref().filter(|(it, _)| !it.is_closed()) {
+            return Some(open.clone());
+        }
+        if lock(&self.target.spoke_http).is_some_and(|then| then.elapsed() < HTTP_ONLY) {
+            return None;
+        }
+        let (open, asked) = mpsc::unbounded_channel();
+        tokio::spawn(connection::run(Arc::clone(&self.target), patience, asked));
+        *connection = Some((open.clone(), Instant::now()));
+        Some(open)
+    }
+}
+
+impl Links {
+    pub(in crate::client) fn new(
+        endpoints: &[Endpoint],
+        mut tls: ClientConfig,
+        token: Option<&Token>,
+    ) -> Self {
+        // A server that knows none of them would end the handshake, and look like one that cannot be reached.
+        tls.alpn_protocols = vec![ALPN.to_vec(), b"http/1.1".to_vec()];
+        let tls = Arc::new(tls);
+        let link = |endpoint: &Endpoint| Link {
+            target: Arc::new(Target {
+                endpoint: endpoint.clone(),
+                tls: Arc::clone(&tls),
+                token: token.cloned(),
+                node: AtomicU64::new(0),
+                spoke_http: Mutex::default(),
+            }),
+            connection: Mutex::default(),
+        };
+        Self(endpoints.iter().map(link).collect())
+    }
+
+    pub(super) fn attempt(&self, at: usize, reason: &str) -> AttemptError {
+        self.0[at].target.attempt(reason)
+    }
+
+    /// The endpoint of this node. If that is not known, the others are asked who they are, for the next time.
+    pub(super) fn find(&self, node: u64) -> Option<usize> {
+        let is = |link: &Link, node| link.target.node.load(Ordering::Relaxed) == node;
+        let found = self.0.iter().position(|link| is(link, node));
+        for link in self.0.iter().filter(|link| found.is_none() && is(link, 0)) {
+            let began = lock(&link.connection).as_ref().map(|(_, began)| *began);
+            if began.is_none_or(|began| began.elapsed() >= LOOK_INTERVAL) {
+                link.connect(CONNECT_TIMEOUT);
+            }
+        }
+        found
+    }
+
+    /// Sends a request behind those that were sent to this endpoint before.
+    pub(super) fn send(&self, at: usize, fsm: &str, ask: Ask, limit: Duration) -> Pending {
+        let bodies = match &ask {
+            Ask::Apply(run) => run.bodies.len(),
+            Ask::Query(_, bodies) => bodies.len(),
+            Ask::Hello | Ask::Open => 0,
+        };
+        let request = Request {
+            timeout: Some(limit),
+            subject: fsm.to_owned(),
+            ask,
+        };
+        let (caller, heard) = oneshot::channel();
+        let connection = self.0[at].connect(limit + GRACE / 2);
+        let _waits = match connection.as_ref() {
+            None => caller.send(Ok(None)),
+            Some(open) => open.send((request, caller)).or_else(|closed| {
+                let attempt = self.attempt(at, "the connection was closed");
+                closed.0.1.send(Err(Failed::NotSent(attempt)))
+            }),
+        };
+        Pending {
+            at,
+            sent: Instant::now(),
+            limit,
+            bodies,
+            heard,
+            connection,
+        }
+    }
+
+    /// Waits for the response, and checks that it fits the request. Nothing is lost if the wait is given up.
+    pub(super) async fn hear(&self, pending: &mut Pending) -> Heard {
+        let (link, limit) = (&self.0[pending.at], pending.limit);
+        let heard = timeout_at(pending.sent + limit + GRACE, &mut pending.heard).await;
+        let heard = heard.ok().and_then(Result::ok).unwrap_or_else(|| {
+            // A node answers in time, if only to say that it is late. Later requests get a new connection.
+            let used = pending.connection.as_ref();
+            lock(&link.connection)
+                .take_if(|(it, _)| used.is_some_and(|used| used.same_channel(it)));
+            Err(Failed::Lost(
+                link.target.attempt(format!("no answer within {limit:.1?}")),
+            ))
+        });
+        let fits = match &heard {
+            Ok(Some(Response::Problem(problem))) => return Err(Failed::Problem(problem.clone())),
+            Ok(Some(Response::Answers(it))) => (1..=pending.bodies).contains(&it.each.len()),
+            Ok(Some(other)) => matches!(other, Response::Opened(_)) && pending.bodies == 0,
+            Ok(None) | Err(_) => {
+                if lock(&link.connection)
+                    .as_ref()
+                    .is_none_or(|(it, _)| it.is_closed())
+                {
+                    link.target.node.store(0, Ordering::Relaxed);
+                }
+                true
+            }
+        };
+        match fits {
+            true => heard,
+            false => Err(Failed::Protocol(
+                link.target
+                    .attempt("its response is not one to the request"),
+            )),
+        }
+    }
+}
+
+impl Inner {
+    /// Asks for something that changes nothing, as often as it takes. None: it has to go by HTTP.
+    pub(super) async fn read(
+        &self,
+        fsm: &str,
+        ask: &Ask,
+        deadline: Instant,
+    ) -> Result<Option<Response>, ClientError> {
+        let mut tries = Tries::new(self, deadline);
+        tries.read_only = true;
+        loop {
+            let mut pending = self
+                .links
+                .send(self.current(), fsm, ask.clone(), tries.limit());
+            match self.links.hear(&mut pending).await {
+                Ok(response) => return Ok(response),
+                Err(failed) => tries.again(pending.at, failed).await?,
+            }
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,63 @@
+//! The lane for the queries of one fsm. Those of one frame share a read point.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+
+use super::applied;
+use super::queue::{Job, Queue};
+use crate::client::Inner;
+use crate::wire::{Ask, MAX_BATCH, Response};
+use crate::{ClientError, Code, Outcome, Queried};
+
+/// Frames of one lane that are on their way.
+const MAX_FRAMES: usize = 256;
+
+pub(super) async fn run(client: Arc<Inner>, fsm: String, mut queue: Queue<Queried>) {
+    let mut out = FuturesUnordered::new();
+    loop {
+        let frames = out.len();
+        tokio::select! {
+            biased;
+            Some(()) = out.next() => {}
+            Some(jobs) = queue.next(MAX_BATCH, frames > 0), if frames < MAX_FRAMES => {
+                out.push(ask(&client, &fsm, jobs));
+            }
+            else => return,
+        }
+    }
+}
+
+async fn ask(client: &Inner, fsm: &str, mut jobs: Vec<Job<Queried>>) {
+    while let Some(first) = jobs.first() {
+        let ask = Ask::Query(
+            first.options,
+            jobs.iter().map(|job| job.body.clone()).collect(),
+        );
+        let answers = match client.read(fsm, &ask, first.came + client.timeout).await {
+            Ok(Some(Response::Answers(answers))) => answers,
+            other => {
+                // That one is too large says nothing of the others.
+                let error = other.err().filter(|it| it.code() != Some(Code::TooLarge));
+                return jobs
+                    .into_iter()
+                    .for_each(|job| job.tell(error.clone().map(Err)));
+            }
+        };
+        let (node, term, staleness) = (answers.node, answers.term, answers.staleness);
+        for (job, answer) in jobs.drain(..answers.each.len()).zip(answers.each) {
+            let mut told = applied(answer);
+            if let Err(ClientError::Problem(problem)) = &mut told {
+                problem.outcome = Outcome::NotApplied;
+            }
+            job.tell(Some(told.map(|it| Queried {
+                index: it.index,
+                reply: it.reply,
+                node,
+                term,
+                staleness,
+            })));
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Idempotency keys: what came out of the last commands that carried a key, so that a retry gets
+//! the same answer and has no second effect.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use coracle_contract::Digest;
+use coracle_proto::LogId;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use super::options::{SESSION_BYTES, SESSION_COMMANDS, SESSION_OVERHEAD};
+use super::verdict::outcome_len;
+use crate::task::Outcome;
+
+/// A hashed key.
+pub(super) type Key = [u8; 16];
+
+/// What is remembered of one command.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Keyed {
+    pub(super) key: Key,
+    pub(super) body: Digest,
+    /// Of the entry in which it was applied.
+    pub(super) position: LogId,
+    pub(super) outcome: Outcome,
+}
+
+/// The table. First in, first out, bounded in commands and bytes.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Keys {
+    by_key: BTreeMap<Key, Keyed>,
+    order: VecDeque<Key>,
+    bytes: usize,
+}
+
+impl Keys {
+    pub(super) fn get(&self, key: &Key) -> Option<&Keyed> {
+        self.by_key.get(key)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.order.len()
+    }
+
+    /// Memory that they take.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Remembers a command. One whose key is known is left as it is: the first outcome counts.
+    /// Answers how many others are forgotten for it.
+    pub(super) fn insert(&mut self, keyed: Keyed) -> usize {
+        if self.by_key.contains_key(&keyed.key) {
+            return 0;
+        }
+        let before = self.order.len();
+        self.bytes += size(&keyed);
+        self.order.push_back(keyed.key);
+        self.by_key.insert(keyed.key, keyed);
+        while self.order.len() > 1 && self.is_full() {
+            self.evict();
+        }
+        before + 1 - self.order.len()
+    }
+
+    /// All of them, oldest first.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Keyed> {
+        self.order.iter().filter_map(|key| self.by_key.get(key))
+    }
+
+    fn is_full(&self) -> bool {
+        self.order.len() > SESSION_COMMANDS || self.bytes > SESSION_BYTES
+    }
+
+    fn evict(&mut self) {
+        let oldest = self.order.pop_front();
+        if let Some(keyed) = oldest.and_then(|key| self.by_key.remove(&key)) {
+            self.bytes -= size(&keyed);
+        }
+    }
+}
+
+/// Digest of a command's body.
+pub(super) fn body_digest(body: &[u8]) -> Digest {
+    Digest(Sha256::digest(body).into())
+}
+
+fn size(keyed: &Keyed) -> usize {
+    SESSION_OVERHEAD + outcome_len(&keyed.outcome)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn position(index: u64) -> LogId {
+        LogId { term: 1, index }
+    }
+
+    fn keyed(number: u64, outcome: usize) -> Keyed {
+        let mut key = [0; 16];
+        key[..8].copy_from_slice(&number.to_le_bytes());
+        Keyed {
+            key,
+            body: Digest([0; 32]),
+            position: position(number),
+            outcome: Outcome::Ok(vec![0; outcome]),
+        }
+    }
+
+    #[test]
+    fn the_oldest_is_forgotten_first_when_there_are_too_many() {
+        let mut keys = Keys::default();
+        for number in 0..=SESSION_COMMANDS as u64 {
+            keys.insert(keyed(number, 0));
+        }
+        assert_eq!(keys.len(), SESSION_COMMANDS);
+        assert!(keys.get(&keyed(0, 0).key).is_none());
+        assert!(keys.get(&keyed(1, 0).key).is_some());
+    }
+
+    #[test]
+    fn the_oldest_are_forgotten_when_there_are_too_many_bytes_but_never_the_newest() {
+        let mut keys = Keys::default();
+        keys.insert(keyed(1, 10));
+        keys.insert(keyed(2, SESSION_BYTES / 2));
+        assert_eq!(keys.insert(keyed(4, 2 * SESSION_BYTES)), 2);
+        assert_eq!(keys.insert(keyed(2, SESSION_BYTES)), 1);
+        assert_eq!(
+            keys.iter().map(|s| s.position.index).collect::<Vec<_>>(),
+            [2]
+        );
+        keys.insert(keyed(3, 10));
+        assert_eq!(
+            keys.iter().map(|s| s.position.index).collect::<Vec<_>>(),
+            [3]
+        );
+        assert_eq!(keys.bytes, SESSION_OVERHEAD + 10);
+    }
+
+    #[test]
+    fn the_first_outcome_of_a_key_stays() {
+        let mut keys = Keys::default();
+        keys.insert(keyed(1, 1));
+        keys.insert(Keyed {
+            position: position(9),
+            ..keyed(1, 2)
+        });
+        let kept = keys.get(&keyed(1, 0).key);
+        assert_eq!(kept.map(|s| s.position), Some(position(1)));
+        assert_eq!(keys.len(), 1);
+    }
+}

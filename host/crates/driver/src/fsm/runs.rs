@@ -1,0 +1,96 @@
+//! The runs of an entry: how far each gets, and what its client is told.
+
+use std::ops::Range;
+
+use coracle_proto::LogId;
+
+use super::options::RUN_REPLY_BYTES;
+use super::verdict::{Explained, Verdict};
+use crate::payload::{Batch, RunHeader};
+use crate::task::Answer;
+
+/// Follows the verdicts of a batch in their order, and says which commands their run does not get to.
+#[derive(Debug, Default)]
+pub(super) struct Cutoff {
+    /// The end of the run whose replies are counted.
+    end: usize,
+    bytes: usize,
+    is_cut: bool,
+}
+
+impl Cutoff {
+    pub(super) fn leaves_out(&self, ordinal: usize) -> bool {
+        self.is_cut && ordinal < self.end
+    }
+
+    /// The next command of this run has its verdict.
+    pub(super) fn note(&mut self, run: &RunHeader, verdict: &Verdict) {
+        if run.ordinals.end != self.end {
+            (self.end, self.bytes) = (run.ordinals.end, 0);
+        }
+        self.bytes += verdict.len();
+        self.is_cut = self.bytes >= RUN_REPLY_BYTES || ends(run, verdict);
+    }
+}
+
+fn ends(run: &RunHeader, verdict: &Verdict) -> bool {
+    !verdict.had_its_turn() || (run.sequence.strict && !verdict.is_success())
+}
+
+/// Nothing behind the end of a run was called. Some of it has a verdict all the same, which was clear before the calls.
+pub(super) fn take_back_the_rest(batch: &Batch, verdicts: &mut [Verdict]) {
+    for run in batch.runs() {
+        let its = &mut verdicts[run.ordinals.clone()];
+        if let Some(last) = its.iter().position(|verdict| ends(run, verdict)) {
+            its[last + 1..].fill(Verdict::OutOfOrder);
+        }
+    }
+}
+
+/// What became of an entry, for those who wait for it on this node.
+#[derive(Debug, Default)]
+pub(super) struct Became {
+    pub(super) verdicts: Vec<Verdict>,
+    pub(super) explained: Explained,
+    pub(super) runs: Vec<Range<usize>>,
+}
+
+impl Became {
+    /// One answer for each run, and for each command outside of one.
+    pub(super) fn answers(&self, position: LogId) -> impl Iterator<Item = Answer> {
+        let (mut runs, mut next) = (self.runs.iter().peekable(), 0);
+        std::iter::from_fn(move || {
+            let (ordinal, first) = (next, self.verdicts.get(next)?);
+            let run = runs.next_if(|run| run.start == ordinal);
+            next = run.map_or(ordinal + 1, |run| run.end);
+            Some(match run {
+                Some(run) if first.had_its_turn() => self.of_run(position, run.clone()),
+                _ => first.answer(position, self.explained.get(&ordinal)),
+            })
+        })
+    }
+
+    fn of_run(&self, position: LogId, ordinals: Range<usize>) -> Answer {
+        let (mut answers, mut bytes) = (Vec::with_capacity(ordinals.len()), 0);
+        for ordinal in ordinals {
+            let verdict = &self.verdicts[ordinal];
+            bytes += verdict.len();
+            // Only an fsm with raised limits makes so much. The session keeps the rest for the next try.
+            let is_full = bytes > 2 * RUN_REPLY_BYTES && !answers.is_empty();
+            if is_full || !verdict.had_its_turn() {
+                let withheld = verdict.had_its_turn();
+                return Answer::Run {
+                    index: position.index,
+                    answers,
+                    withheld,
+                };
+            }
+            answers.push(verdict.answer(position, self.explained.get(&ordinal)));
+        }
+        Answer::Run {
+            index: position.index,
+            answers,
+            withheld: false,
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! A batch over HTTP: the commands of one body are applied in their order while it comes, and answered as they are done.
+//! The node is the client of a session for it.
+
+pub(super) mod commands;
+mod replies;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, request::Parts};
+use axum::response::{IntoResponse as _, Response as HttpResponse};
+use coracle_client::wire::{Ask, Request, Response, Run};
+use coracle_client::{Code, Outcome, SessionId, header};
+use coracle_contract::Digest;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesOrdered;
+use tokio::time::{Instant, sleep};
+
+use super::request::{self, Time, bad_request};
+use super::serve::Came;
+use super::{Api, native};
+use crate::api::ApiError;
+use commands::{Commands, Part};
+use replies::Replies;
+
+/// Runs of one batch that are on their way, while this node leads and answers are [`QUICK`].
+const MAX_RUNS: usize = 8;
+const QUICK: Duration = Duration::from_millis(500);
+/// Before a run is tried again for which there was no room.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// How commands and answers are written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Format {
+    Lines,
+    Packed,
+}
+
+impl Format {
+    /// That of a request which is a batch.
+    pub(super) fn of(headers: &HeaderMap) -> Option<Self> {
+        let named = headers
+            .get(CONTENT_TYPE)?
+            .to_str()
+            .ok()?
+            .split(';')
+            .next()?
+            .trim();
+        [Self::Lines, Self::Packed]
+            .into_iter()
+            .find(|it| named.eq_ignore_ascii_case(it.media_type()))
+    }
+
+    fn media_type(self) -> &'static str {
+        match self {
+            Self::Lines => header::LINES_MEDIA_TYPE,
+            Self::Packed => header::PACKED_MEDIA_TYPE,
+        }
+    }
+}
+
+struct Batch {
+    api: Api,
+    came: Came,
+    token: Digest,
+    fsm: String,
+    /// For each run.
+    time: Time,
+}
+
+pub(super) async fn serve(
+    api: &Api,
+    (token, fsm): (Digest, String),
+    format: Format,
+    parts: &Parts,
+    body: Body,
+) -> Result<HttpResponse, ApiError> {
+    let came = parts
+        .extensions
+        .get::<Came>()
+        .expect("invariant: a connection says how it came")
+        .clone();
+    let time = api.time(&parts.headers)?;
+    let batch = Batch {
+        api: Arc::clone(api),
+        came,
+        token,
+        fsm,
+        time,
+    };
+    let (session, omitted) = match batch.session(&parts.headers).await {
+        Ok(begun) => begun,
+        Err(error) => {
+            request::discard(&parts.headers, body).await;
+            return Err(error);
+        }
+    };
+    let mut commands = Commands::new(body, format, api.limits().command_bytes, &batch.came.client);
+    // A client that waits for `100 Continue` gets that only before the head of the answer.
+    commands.receive().await?;
+    let (mut replies, body) = Replies::new(format, &batch.came.client, omitted);
+    tokio::spawn(async move {
+        let gone = replies.client_is_gone();
+        let ended = tokio::select! {
+            ended = batch.apply(session, &mut commands, &mut replies) => ended,
+            () = gone => return,
+        };
+        replies.end(ended).await;
+        commands.discard().await;
+    });
+    let headers = [
+        (CONTENT_TYPE.as_str(), format.media_type().to_owned()),
+        (header::SESSION, session.to_string()),
+    ];
+    Ok((headers, body).into_response())
+}
+
+impl Batch {
+    /// The session, and the number of the body's first command in it.
+    async fn session(&self, headers: &HeaderMap) -> Result<(SessionId, u64), ApiError> {
+        if headers.contains_key(header::IDEMPOTENCY_KEY) {
+            let hint = "repeat a batch with the header Coracle-Session of its first answer";
+            return Err(bad_request("a batch has no idempotency key".into()).with_hint(hint));
+        }
+        let session = request::parsed(headers, header::SESSION, "the name of a session")?;
+        match (session, request::parsed(headers, header::OMITTED, "a number of commands")?) {
+            (Some(session), omitted) => Ok((session, omitted.unwrap_or(0))),
+            (None, Some(1..)) => Err(bad_request("header Coracle-Omitted needs Coracle-Session".into())),
+            (None, _) => match self.ask(Ask::Open).await? {
+                Response::Opened(Some(session)) => Ok((session, 0)),
+                _ => Err(ApiError::new(Code::Unavailable, "the fsm takes no batches: it does not run, or a node of the cluster is not known to read them")
+                    .with_hint("see `coracle status`; start or upgrade all nodes, or send one command in each request")),
+            },
+        }
+    }
+
+    async fn ask(&self, ask: Ask) -> Result<Response, ApiError> {
+        let request = Request {
+            timeout: None,
+            subject: self.fsm.clone(),
+            ask,
+        };
+        native::answer(
+            &self.api,
+            Some(&self.came),
+            self.token,
+            (request, self.time),
+        )
+        .await
+    }
+
+    async fn apply(
+        &self,
+        session: SessionId,
+        commands: &mut Commands,
+        replies: &mut Replies,
+    ) -> Result<(), ApiError> {
+        let node = self.api.service().version().await?.node;
+        let (mut out, mut window) = (FuturesOrdered::new(), 1);
+        let (mut next, mut read) = (replies.answered(), None);
+        loop {
+            let has_room = read.is_none() && out.len() < window;
+            tokio::select! {
+                biased;
+                Some((part, sent, heard)) = out.next() => {
+                    let leader = self.conclude(session, part, heard, replies).await?;
+                    // A node that forwards runs does not keep their order.
+                    let goes_well = leader == Some(node) && Instant::now() - sent < QUICK;
+                    window = if goes_well { MAX_RUNS.min(window + 1) } else { 1 };
+                }
+                part = commands.next(), if has_room => match part {
+                    Ok(Some(part)) => {
+                        let (run, sent) = (run(session, next, replies, &part), Instant::now());
+                        next = next.saturating_add(part.bodies.len() as u64);
+                        out.push_back(async move { (part, sent, self.ask(run).await) });
+                    }
+                    // What is on its way is answered first.
+                    end => read = Some(end.map(drop)),
+                },
+                else => return read.unwrap_or(Ok(())),
+            }
+        }
+    }
+
+    /// Brings the oldest run to its end. Returns the leader if its first attempt was enough.
+    async fn conclude(
+        &self,
+        session: SessionId,
+        mut part: Part,
+        mut heard: Result<Response, ApiError>,
+        replies: &mut Replies,
+    ) -> Result<Option<u64>, ApiError> {
+        let (mut deadline, mut is_first, mut in_doubt) = (self.time.deadline(), true, false);
+        loop {
+            match heard {
+                Ok(Response::Answers(answers))
+                    if (1..=part.bodies.len()).contains(&answers.each.len()) =>
+                {
+                    let (leader, count) = (answers.node, answers.each.len());
+                    in_doubt |= answers.withheld;
+                    part.bodies.drain(..count);
+                    replies.answer(part.lines.drain(..count), answers).await;
+                    if part.bodies.is_empty() {
+                        return Ok(leader.filter(|_| is_first));
+                    }
+                    deadline = self.time.deadline();
+                }
+                Ok(_) => return Err(ApiError::new(Code::Internal, "a run got no answers")),
+                Err(error) if is_first && error.problem().code == Code::OutOfOrder => {}
+                Err(error) if error.problem().retryable && Instant::now() < deadline => {
+                    in_doubt |= error.problem().outcome == Outcome::Unknown;
+                    sleep(PAUSE).await;
+                }
+                Err(error) if in_doubt => return Err(error.with_outcome(Outcome::Unknown)),
+                Err(error) => return Err(error),
+            }
+            is_first = false;
+            heard = self
+                .ask(run(session, replies.answered(), replies, &part))
+                .await;
+        }
+    }
+}
+
+fn run(session: SessionId, first: u64, replies: &Replies, part: &Part) -> Ask {
+    Ask::Apply(Run {
+        session,
+        first,
+        acknowledged: replies.answered(),
+        strict: false,
+        bodies: part.bodies.as_slice().into(),
+    })
+}

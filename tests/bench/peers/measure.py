@@ -1,0 +1,158 @@
+#!/usr/bin/env python3
+"""Measures Coracle beside etcd, in turns, and writes the tables of docs/performance.md."""
+
+import argparse
+import os
+import re
+import shutil
+import socket
+import sys
+import tempfile
+import time
+from pathlib import Path
+from statistics import median
+
+sys.dont_write_bytecode = True
+from clusters import Coracle, Etcd, run
+
+HERE = Path(__file__).resolve().parent
+PAGE = HERE.parents[2] / "docs/performance.md"
+GO_SOURCES = Path("/usr/share/gocode")
+PACKAGES = ["etcd-server", "golang-etcd-server-dev", "golang-go"]
+LINES = 100_000
+
+
+def say(text):
+    print(text, file=sys.stderr, flush=True)
+
+
+def build(folder):
+    """The program that loads etcd, and the library that makes a steady disk."""
+    if not (shutil.which("etcd") and Path("/usr/bin/go").exists() and (GO_SOURCES / "src/go.etcd.io/etcd").exists()):
+        if os.geteuid() != 0 or not shutil.which("apt-get"):
+            raise SystemExit(f"etcd is missing; install it with `apt-get install {' '.join(PACKAGES)}`")
+        say(f"installing {', '.join(PACKAGES)}")
+        run("apt-get", "update")
+        run("apt-get", "install", "-y", "--no-install-recommends", *PACKAGES)
+    go = os.environ | {"GO111MODULE": "off", "GOPATH": str(GO_SOURCES)}
+    run("/usr/bin/go", "build", "-o", folder / "etcd_load", HERE / "etcd_load.go", env=go)
+    run("cc", "-shared", "-fPIC", "-o", folder / "steady_disk.so", HERE / "steady_disk.c")
+    return folder / "etcd_load", folder / "steady_disk.so"
+
+
+def round_trip_ms(trips=5000):
+    """Between two processes, by TCP."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        if (child := os.fork()) == 0:
+            echo = server.accept()[0]
+            while said := echo.recv(128):
+                echo.send(said)
+            os._exit(0)
+        with socket.create_connection(server.getsockname()) as client:
+            began = time.monotonic()
+            for _ in range(trips):
+                client.send(b"x")
+                client.recv(128)
+            took = time.monotonic() - began
+    os.waitpid(child, 0)
+    return took * 1000 / trips
+
+
+def turn(ours, steady, etcd):
+    """Rows of one round: what, our figure, the one beside it, and the goal for their ratio."""
+    many, theirs = ours.write(256), etcd.load("put", 256)["rate"]
+    http, deep = ours.write(256, "--http"), ours.write(4096)
+    yield "writes/s, 256 clients, native; etcd", many["rate"], theirs, ">= 10"
+    yield "writes/s, 4096 in flight, native; etcd with 256 clients", deep["rate"], theirs, ">= 15"
+    yield "the same; etcd with 4096 as well", deep["rate"], etcd.load("put", 4096)["rate"], ">= 15"
+    yield "writes/s, 256 clients, one HTTP request each; etcd", http["rate"], theirs, ">= 3"
+    yield "`apply --lines`, lines/s; etcd with 256 clients", ours.load(LINES), theirs, ">= 10"
+    yield "a batch by `curl`, lines/s; etcd with 256 clients", ours.curl(LINES), theirs, ""
+    one, calm, trip = ours.write(1), steady.write(1), round_trip_ms()
+    yield "writes/s, one client; etcd", one["rate"], etcd.load("put", 1)["rate"], ">= 1.5"
+    yield "p50 ms, one client, one disk for all; sync + round trip", one["p50_ms"], one["sync_ms"] + trip, "<= 3"
+    yield "p50 ms, one client, steady disks; sync + round trip", calm["p50_ms"], calm["sync_ms"] + trip, "<= 1.5"
+    yield "linearizable reads/s, 64 clients; etcd", ours.read(64), etcd.load("get", 64)["rate"], ">= 20"
+    yield "CPU us a command on three nodes, in batches; the goal", deep["cpu_us"], 8, "<= 1"
+
+
+def number(value):
+    return f"{value:.0f}" if value >= 100 else f"{value:.3g}"
+
+
+def table(head, rows):
+    lines = [head, ["---"] * len(head), *rows]
+    return "".join(f"| {' | '.join(map(str, line))} |\n" for line in lines)
+
+
+def judged(rounds):
+    for cells in zip(*rounds):
+        (what, *_), ours, others, (goal, *_) = zip(*cells)
+        ratios = [a / b for a, b in zip(ours, others)]
+        ratio = median(ratios)
+        if goal:
+            sign, bound = goal.split()
+            met = ratio >= float(bound) if sign == ">=" else ratio <= float(bound)
+            goal += ", met" if met else ", **missed**"
+        spread = f"{number(min(ratios))} to {number(max(ratios))}"
+        yield what, number(median(ours)), number(median(others)), number(ratio), spread, goal
+
+
+def growth(ours, rounds):
+    """The same load while the log, the state and the number of fsms grow."""
+    def row(what, cells):
+        say(what)
+        return what, *(number(median(it[key] for it in cells)) for key in ("rate", "cpu_us"))
+
+    done = 0
+    for before in (LINES, 10 * LINES, 100 * LINES):
+        while done < before:
+            ours.load(LINES)
+            done += LINES
+        cpu, rate = ours.cpu_seconds(), ours.load(5 * LINES)
+        yield row(f"a load behind {before} commands", [{"rate": rate, "cpu_us": (ours.cpu_seconds() - cpu) * 1e6 / (5 * LINES)}])
+        done += 5 * LINES
+    for keys in (2_000, 20_000, 200_000):
+        cells = [ours.write(4096, "--fsm", f"keys-{keys}", "--keys", keys) for _ in range(rounds)]
+        yield row(f"{keys} keys, 4096 in flight", cells)
+    ours.write(1, "--fsm", "many", "--fsms", 256, "--keys", 100)
+    for clients in (16, 256):
+        counts = (1, 16, 256)
+        turns = [[ours.write(clients, "--fsm", "many", "--fsms", it, "--keys", 100) for it in counts] for _ in range(rounds)]
+        for fsms, cells in zip(counts, zip(*turns)):
+            yield row(f"fsms: {fsms}, each with {clients} in flight", cells)
+
+
+def publish(name, text):
+    print(text, flush=True)
+    marked = re.compile(f"(<!-- {name} -->\n).*?(<!-- end -->)", re.DOTALL)
+    PAGE.write_text(marked.sub(lambda found: f"{found[1]}\n{text}\n{found[2]}", PAGE.read_text()))
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("coracle", type=os.path.abspath)
+    parser.add_argument("plugin", type=os.path.abspath)
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=int, default=2, help="for each measurement")
+    parser.add_argument("--only", choices=["peers", "growth"], help="one of the two tables")
+    asked = parser.parse_args()
+    ours = (asked.coracle, asked.plugin, asked.seconds)
+    if asked.only != "growth":
+        with tempfile.TemporaryDirectory() as folder:
+            client, disk = build(Path(folder))
+            with Coracle(*ours) as usual, Coracle(*ours, disk) as steady, Etcd(client, asked.seconds) as etcd:
+                rounds = []
+                for at in range(asked.rounds):
+                    say(f"round {at + 1} of {asked.rounds}")
+                    rounds.append(list(turn(usual, steady, etcd)))
+        head = ["what; beside what", "Coracle", "beside it", "ratio", "in single rounds", "goal"]
+        how = f"Medians of {asked.rounds} rounds on {os.cpu_count()} cores, with etcd {run('etcd', '--version').split()[2]}.\n\n"
+        publish("peers", how + table(head, judged(rounds)))
+    if asked.only != "peers":
+        with Coracle(*ours) as usual:
+            publish("growth", table(["load", "commands/s", "CPU us a command"], growth(usual, asked.rounds)))
+
+
+if __name__ == "__main__":
+    main()

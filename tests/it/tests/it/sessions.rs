@@ -1,0 +1,293 @@
+//! Many commands at once: by the native protocol, by `apply --lines`, and as a batch over HTTP.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::ops::Range;
+use std::process::{Child, Command, Stdio};
+
+use coracle_client::{Client, Code, QueryOptions};
+use coracle_it::{Cluster, TOKEN, eventually};
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+/// Lines of which each succeeds only right behind the one before, and only once.
+fn chain(steps: Range<u64>) -> String {
+    let line = |step| match step {
+        0 => "put n 1\n".to_owned(),
+        _ => format!("cas n {step} {}\n", step + 1),
+    };
+    steps.map(line).collect()
+}
+
+fn with_kv(nodes: u64) -> Cluster {
+    let cluster = Cluster::start(nodes);
+    cluster.create_fsm("kv", "kv", &[]);
+    wait_for_sessions(&cluster, "kv");
+    cluster
+}
+
+fn wait_for_sessions(cluster: &Cluster, fsm: &str) {
+    eventually("all nodes to be known to read sessions", || {
+        let session = cluster.run(cluster.client().session(fsm, Default::default()));
+        session
+            .map_err(|it| it.to_string())?
+            .id()
+            .ok_or_else(String::new)
+    });
+}
+
+/// Waits until the chain has got at least so far, and says how far it is.
+fn reaches(cluster: &Cluster, step: u64) -> u64 {
+    eventually("the chain to get on", || {
+        let said = cluster.coracle(&["query", "kv", "get", "n"]).stdout;
+        let said = String::from_utf8_lossy(&said).trim().to_owned();
+        said.parse().ok().filter(|now| *now >= step).ok_or(said)
+    })
+}
+
+fn piped(command: &mut Command) -> Child {
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap()
+}
+
+fn load(cluster: &Cluster, more: &[&str]) -> Child {
+    piped(
+        cluster
+            .command(&[
+                "apply",
+                "kv",
+                "--lines",
+                "-",
+                "-o",
+                "json",
+                "--timeout",
+                "60s",
+            ])
+            .args(more),
+    )
+}
+
+fn curl(cluster: &Cluster, node: u64, more: &[&str]) -> Child {
+    let mut curl = Command::new("curl");
+    curl.args([
+        "-si",
+        "--data-binary",
+        "@-",
+        "-H",
+        "Content-Type: application/x-ndjson",
+        "-H",
+        "Coracle-Timeout: 60s",
+    ]);
+    curl.args(["-H", &format!("Authorization: Bearer {TOKEN}")])
+        .args(more);
+    piped(curl.arg(format!("{}/v1/fsms/kv/apply", cluster.http(node))))
+}
+
+fn feed(child: &mut Child, lines: &str) {
+    child
+        .stdin
+        .as_mut()
+        .unwrap()
+        .write_all(lines.as_bytes())
+        .unwrap();
+}
+
+/// Its exit code, the JSON that it has printed, and all that it has said.
+fn finish(mut child: Child, lines: &str) -> (Option<i32>, Vec<Value>, String) {
+    feed(&mut child, lines);
+    let out = child.wait_with_output().unwrap();
+    let text = String::from_utf8_lossy(&out.stdout);
+    let values = serde_json::Deserializer::from_str(&text[text.find('{').unwrap_or(0)..]);
+    let values = values.into_iter().map_while(Result::ok).collect();
+    (
+        out.status.code(),
+        values,
+        format!("{text}{}", String::from_utf8_lossy(&out.stderr)),
+    )
+}
+
+#[test]
+fn a_load_loses_doubles_and_reorders_nothing_when_leaders_die() {
+    let mut cluster = with_kv(3);
+    let mut load = load(&cluster, &[]);
+    for round in 0..2 {
+        let leader = cluster.wait_for_fsm_leader("kv");
+        // More than the pipe and the window hold: when this returns, thousands are on their way.
+        feed(&mut load, &chain(round * 50_000..(round + 1) * 50_000));
+        cluster.kill(leader);
+        cluster.start_node(leader);
+    }
+    let (code, summary, said) = finish(load, "");
+    assert_eq!(
+        (code, &summary[0]["count"]),
+        (Some(0), &json!(100_000)),
+        "{said}"
+    );
+    assert_eq!(reaches(&cluster, 0), 100_000);
+    let (entries, _) = cluster.converged_chain("kv");
+    assert!(entries < 20_000, "{entries} entries");
+}
+
+#[test]
+fn a_load_is_resumed_after_a_kill_and_stops_at_a_line_that_fails() {
+    let cluster = with_kv(1);
+    let mut first = load(&cluster, &[]);
+    let mut told = BufReader::new(first.stderr.take().unwrap()).lines();
+    let line = told.next().unwrap().unwrap();
+    let session = line.rsplit(' ').next().unwrap();
+    feed(&mut first, &chain(0..5000));
+    reaches(&cluster, 1000);
+    first.kill().unwrap();
+    first.wait().unwrap();
+
+    let lines = chain(0..6000) + "nonsense\n" + &chain(6000..6010);
+    let (code, summary, said) = finish(load(&cluster, &["--resume", session]), &lines);
+    assert!(
+        code == Some(9) && said.contains("--from-line 6001"),
+        "{said}"
+    );
+    let [count, earlier] = ["count", "earlier"].map(|name| summary[0][name].as_u64().unwrap());
+    assert!(earlier >= 1000 && earlier + count == 6000, "{said}");
+    assert_eq!(reaches(&cluster, 0), 6000);
+
+    let (code, summary, said) = finish(
+        load(&cluster, &["--from-line", "6001", "--keep-going"]),
+        &lines,
+    );
+    assert_eq!(
+        (code, &summary[0]["failed"]),
+        (Some(9), &json!(1)),
+        "{said}"
+    );
+    assert_eq!(reaches(&cluster, 0), 6010);
+}
+
+#[test]
+fn a_batch_over_http_answers_each_line_and_goes_on_at_any_node() {
+    let cluster = with_kv(3);
+    let lines = format!("\nnonsense\r\n{}", chain(0..3000));
+    let (_, answers, said) = finish(curl(&cluster, 1, &[]), &lines);
+    assert_eq!(
+        (&answers[0]["line"], &answers[0]["problem"]["code"]),
+        (&json!(2), &json!("refused"))
+    );
+    assert!(
+        answers[1..=3000]
+            .iter()
+            .zip(3..)
+            .all(|(it, line)| it["line"] == line && it["reply"] == "ok")
+    );
+    assert_eq!(answers[3001], json!({ "done": true, "answered": 3001 }));
+    let session = said
+        .lines()
+        .find(|line| line.starts_with("coracle-session"))
+        .unwrap();
+
+    let (_, answers, _) = finish(
+        curl(&cluster, 2, &["-H", session]),
+        &(lines + &chain(3000..4000)),
+    );
+    assert!(answers[1..=3000].iter().all(|it| it["replayed"] == true));
+    let rest = |omitted| {
+        finish(
+            curl(&cluster, 3, &["-H", session, "-H", omitted]),
+            &chain(4000..5000),
+        )
+        .1
+    };
+    assert_eq!(
+        rest("Coracle-Omitted: 4002")[0]["problem"]["code"],
+        "out-of-order"
+    );
+    assert_eq!(
+        rest("Coracle-Omitted: 4001")[1000],
+        json!({ "done": true, "answered": 5001 })
+    );
+    assert_eq!(reaches(&cluster, 0), 5000);
+}
+
+#[test]
+fn tasks_share_entries_over_tls_and_each_gets_its_own_answer_until_the_token_is_revoked() {
+    let cluster = Cluster::start(3);
+    cluster.create_fsm("c", "counter", &[]);
+    wait_for_sessions(&cluster, "c");
+    let token = cluster.coracle_ok(&[
+        "token", "create", "access", "ann", "--role", "write", "--fsm", "c",
+    ]);
+    let endpoints =
+        [1, 2, 3].map(|id| cluster.http(id).replace("http:", "https:").parse().unwrap());
+    let authority = std::fs::read_to_string(cluster.folder().join("cluster/ca.crt")).unwrap();
+    let client = Client::builder(endpoints.into())
+        .token(token.trim())
+        .authority(authority)
+        .build()
+        .unwrap();
+    let number = |reply: &[u8]| String::from_utf8_lossy(reply).parse::<u64>().unwrap();
+    let add = |_| {
+        let client = client.clone();
+        async move {
+            let total = number(&client.apply("c", "1".into()).await.unwrap().reply);
+            let seen = client
+                .query("c", "total".into(), QueryOptions::default())
+                .await;
+            assert!(number(&seen.unwrap().reply) >= total);
+            total
+        }
+    };
+    let mut totals =
+        cluster.run(async { (0..3000).map(add).collect::<JoinSet<_>>().join_all().await });
+    totals.sort_unstable();
+    assert!(totals.into_iter().eq(1..=3000));
+    let metrics = cluster.run(cluster.client_of(&[1]).metrics()).unwrap();
+    assert!(
+        metrics.contains("route=\"native\"") && !metrics.contains("/apply"),
+        "{metrics}"
+    );
+    assert!(cluster.converged_chain("c").0 < 1000);
+
+    let code = |fsm| {
+        cluster
+            .run(client.apply(fsm, "1".into()))
+            .err()
+            .and_then(|it| it.code())
+    };
+    assert_eq!(code("other"), Some(Code::Forbidden));
+    let list = cluster.coracle_ok(&["token", "list"]);
+    let id = list
+        .lines()
+        .find(|line| line.contains("ann"))
+        .and_then(|line| line.split(' ').next());
+    cluster.coracle_ok(&["token", "revoke", id.unwrap()]);
+    eventually("the open connection to be of no use", || {
+        code("c")
+            .filter(|it| *it == Code::Unauthorized)
+            .ok_or_else(String::new)
+    });
+}
+
+#[test]
+fn a_client_goes_on_with_another_fsm_of_the_same_name_and_gets_all_of_many_large_replies() {
+    let cluster = with_kv(1);
+    let client = cluster.client();
+    cluster.run(client.apply("kv", "put n 1".into())).unwrap();
+    cluster.run(client.remove_fsm("kv")).unwrap();
+    cluster.create_fsm("kv", "kv", &[]);
+    cluster
+        .run(client.apply("kv", format!("put n {}", "x".repeat(60_000)).into()))
+        .unwrap();
+    let get = |_| {
+        let client = client.clone();
+        async move {
+            let applied = client.apply("kv", "get n".into()).await.unwrap();
+            let queried = client
+                .query("kv", "get n".into(), QueryOptions::default())
+                .await;
+            applied.reply.len() + queried.unwrap().reply.len()
+        }
+    };
+    let sizes = cluster.run(async { (0..200).map(get).collect::<JoinSet<_>>().join_all().await });
+    assert_eq!(sizes, [120_000; 200]);
+}
