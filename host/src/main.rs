@@ -19,9 +19,12 @@ fn main() -> ExitCode {
 #[allow(unsafe_code, reason = "there is no other way to tell the C library")]
 fn give_memory_back() {
     const LARGE_BYTES: i32 = 128 << 10;
-    // SAFETY: it sets a number, and no other thread runs yet.
+    // With less, the memory of each batch would be given back and fetched again.
+    const KEPT_BYTES: i32 = 2 << 20;
+    // SAFETY: it sets numbers, and no other thread runs yet.
     #[cfg(target_env = "gnu")]
     unsafe {
         libc::mallopt(libc::M_MMAP_THRESHOLD, LARGE_BYTES);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, KEPT_BYTES);
     }
 }

@@ -119,7 +119,12 @@ pub trait Service:
     }
 
     /// Names a new session with an fsm; none if that cannot have sessions now.
-    fn open_session(self: Arc<Self>, fsm: String, deadline: Instant) -> Future<Option<SessionId>> {
+    fn open_session(
+        self: Arc<Self>,
+        caller: Caller,
+        fsm: String,
+        deadline: Instant,
+    ) -> Future<Option<SessionId>> {
         Box::pin(std::future::ready(Ok(None)))
     }
 

@@ -1,5 +1,6 @@
 //! `coracle apply`: commands for an fsm.
 
+mod how;
 mod lines;
 
 use std::path::PathBuf;
@@ -36,7 +37,7 @@ pub(super) struct Apply {
     #[arg(long, value_name = "FILE|-", conflicts_with_all = ["command", "key"])]
     lines: Option<PathBuf>,
     #[command(flatten)]
-    how: lines::How,
+    how: how::How,
 }
 
 impl Apply {

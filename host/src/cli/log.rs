@@ -19,7 +19,8 @@ Shows the log index, the time, who gave the command if the plugin wants to know 
 that came at the same time share an index. What is in parentheses came from Coracle itself. Older entries than
 those are only in snapshots; `snapshot.retained_entries` says how many are kept.
 
-The log has no answers. With --outcomes the entries run once more, on a copy on this machine.
+The log has no answers, and it also has commands that were sent again or out of turn, which have no effect. With
+--outcomes the entries run once more, on a copy on this machine, and those are marked.
 
 Examples:
   coracle log kv

@@ -143,7 +143,7 @@ fn line(label: &str, unit: Unit, done: u64, total: Option<u64>, elapsed: Duratio
         format!(", {} left", HumanDuration(left))
     });
     format!(
-        "{label}: {done}{of} {word} after {}, {rate:.0}/s{left}",
+        "{label}: {done}{of} {word} after {}, {rate:.0} {word}/s{left}",
         HumanDuration(elapsed)
     )
 }
@@ -191,10 +191,10 @@ mod tests {
         let text = line("uploading", Unit::Bytes, 50, Some(200), second);
         assert_eq!(
             text,
-            "uploading: 50 of 200 (25 %) bytes after 1 second, 50/s, 3 seconds left"
+            "uploading: 50 of 200 (25 %) bytes after 1 second, 50 bytes/s, 3 seconds left"
         );
         let text = line("applying", Unit::Commands, 7, None, second);
-        assert_eq!(text, "applying: 7 commands after 1 second, 7/s");
+        assert_eq!(text, "applying: 7 commands after 1 second, 7 commands/s");
         assert!(line("x", Unit::Bytes, 0, Some(0), second).contains("100 %"));
     }
 }

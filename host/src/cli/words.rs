@@ -64,6 +64,9 @@ fn unusual(limits: &Limits) -> String {
 /// What became of a command: a word, and what the fsm said.
 fn said(answer: &Answer) -> (String, &[u8]) {
     let outcome = match answer {
+        Answer::Applied { replayed: true, .. } | Answer::Forgotten { .. } => {
+            return ("repeated".into(), &[]);
+        }
         Answer::Applied { outcome, .. } => outcome,
         Answer::NotApplied(why) => return (refusal(why), &[]),
         _ => return ("unknown".into(), &[]),
@@ -87,6 +90,8 @@ fn said(answer: &Answer) -> (String, &[u8]) {
 
 fn refusal(why: &NotApplied) -> String {
     match why {
+        NotApplied::OutOfOrder => "not-its-turn".into(),
+        NotApplied::SessionEnded => "session-ended".into(),
         NotApplied::KeyReused => "key-reused".into(),
         NotApplied::Suspended { .. } => "suspended".into(),
         NotApplied::TooLarge { bytes, limit } => {

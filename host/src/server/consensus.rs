@@ -29,6 +29,9 @@ use crate::metrics::Metrics;
 /// Events from peers and clients that may wait; more are refused (peers repeat, clients are told).
 const MAX_OUTSIDE_EVENTS: usize = 16_384;
 
+/// With more clients waiting, the requests that have come already are read before the thread is woken, once for all.
+const CROWD: usize = 24;
+
 /// Bytes of messages from peers that may wait; above, more are refused. One batch always fits.
 const MAX_WAITING_BYTES: usize = 64 << 20;
 
@@ -104,9 +107,17 @@ impl Inbox {
         let Ok(waiter) = self.waiters.enter() else {
             return busy();
         };
-        if !self.offer(event(waiter.id)) {
+        if self
+            .items
+            .leave(Item::Event(event(waiter.id)), MAX_OUTSIDE_EVENTS)
+            .is_err()
+        {
             return busy();
         }
+        if self.waiters.len() > CROWD {
+            tokio::task::yield_now().await;
+        }
+        self.items.ring();
         match tokio::time::timeout_at(deadline, waiter.wait()).await {
             Ok(Some(answer)) => from_answer(answer),
             Ok(None) => Err(Why::Stopped.into()),

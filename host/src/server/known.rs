@@ -238,12 +238,14 @@ impl Known {
         self.usage.forget(group);
     }
 
-    /// Whether the tenant of a group's fsm may use more of this node now.
-    pub(super) fn check_usage(&self, group: GroupId) -> Result<(), Why> {
-        match group {
-            GroupId::SYSTEM => Ok(()),
-            _ => self.usage.check(&self.directory(), group),
+    /// Lets so many commands or queries in, if the tenant of the group's fsm may use more of this node now.
+    pub(super) fn admit(&self, group: GroupId, count: usize) -> Result<(), Why> {
+        let directory = self.directory();
+        if group != GroupId::SYSTEM && !directory.tenants.is_empty() {
+            self.usage.check(&directory, group)?;
+            self.usage.begin(&directory, group, count);
         }
+        Ok(())
     }
 
     /// Whether the tenant of a group's fsm may begin a command though this is busy.

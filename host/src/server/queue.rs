@@ -19,6 +19,8 @@ pub(super) struct Queue<T> {
 struct State<T> {
     items: VecDeque<T>,
     closed: bool,
+    /// A reader was woken, and has not taken anything since.
+    woken: bool,
 }
 
 impl<T> Queue<T> {
@@ -27,6 +29,7 @@ impl<T> Queue<T> {
             state: Mutex::new(State {
                 items: VecDeque::new(),
                 closed: false,
+                woken: false,
             }),
             filled: Condvar::new(),
         }
@@ -39,9 +42,7 @@ impl<T> Queue<T> {
             return;
         }
         state.items.push_back(item);
-        if state.items.len() == 1 {
-            self.wake(state);
-        }
+        self.wake(state);
     }
 
     /// Adds many items, see `push`.
@@ -50,28 +51,35 @@ impl<T> Queue<T> {
         if state.closed {
             return;
         }
-        let before = state.items.len();
         state.items.extend(items);
-        if before == 0 && !state.items.is_empty() {
-            self.wake(state);
-        }
+        self.wake(state);
     }
 
     /// Adds an item unless `limit` or more are waiting; gives it back if so.
     pub(super) fn offer(&self, item: T, limit: usize) -> Result<(), T> {
+        self.leave(item, limit).map(|()| self.ring())
+    }
+
+    /// Wakes a reader for what was left.
+    pub(super) fn ring(&self) {
+        self.wake(self.state.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    /// Like `offer`, but no reader is woken for it.
+    pub(super) fn leave(&self, item: T, limit: usize) -> Result<(), T> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.closed || state.items.len() >= limit {
             return Err(item);
         }
         state.items.push_back(item);
-        if state.items.len() == 1 {
-            self.wake(state);
-        }
         Ok(())
     }
 
     /// A reader that was woken under the lock would at once wait for it.
-    fn wake(&self, state: MutexGuard<'_, State<T>>) {
+    fn wake(&self, mut state: MutexGuard<'_, State<T>>) {
+        if state.items.is_empty() || std::mem::replace(&mut state.woken, true) {
+            return;
+        }
         drop(state);
         self.filled.notify_one();
     }
@@ -91,6 +99,7 @@ impl<T> Queue<T> {
                 waited.unwrap_or_else(PoisonError::into_inner).0
             }
         };
+        state.woken = false;
         let count = state.items.len().min(most);
         into.extend(state.items.drain(..count));
         if !state.items.is_empty() {

@@ -96,20 +96,26 @@ struct Used {
     average: f64,
     /// Of the quota, if there is one.
     owed: f64,
+    /// What was let in and is not done. It counts as owed, or a client that pipelines would get anything in at once.
+    begun: f64,
 }
 
 impl Used {
     /// The same some seconds later.
     fn after(self, seconds: f64, most: Option<&u64>) -> Self {
+        let left =
+            |amount: f64| most.map_or(0.0, |most| (amount - seconds * *most as f64).max(0.0));
         Self {
             average: self.average * (-seconds / MEMORY).exp(),
-            owed: most.map_or(0.0, |most| (self.owed - seconds * *most as f64).max(0.0)),
+            owed: left(self.owed),
+            begun: left(self.owed + self.begun) - left(self.owed),
         }
     }
 
     fn add(&mut self, amount: u64) {
         self.average += amount as f64 / MEMORY;
         self.owed += amount as f64;
+        self.begun = (self.begun - amount as f64).max(0.0);
     }
 }
 
@@ -155,7 +161,7 @@ impl Account {
         ];
         kinds.into_iter().find_map(|(quota, used)| {
             let most = *quotas.get(&quota)?;
-            let too_much = used.owed - most as f64 * MEMORY;
+            let too_much = used.owed + used.begun - most as f64 * MEMORY;
             let wait = match most {
                 0 => LONGEST_WAIT,
                 _ => too_much / most as f64,
@@ -205,6 +211,14 @@ impl Usage {
                 account.totals.throttled += 1;
                 Err(excess)
             }
+        }
+    }
+
+    /// A group's tenant begins so many commands or queries.
+    pub(super) fn begin(&self, directory: &DirectoryState, group: GroupId, count: usize) {
+        let mut books = self.books();
+        if let Some(tenant) = books.owner(directory, group) {
+            books.account(directory, &tenant).commands.begun += count as f64;
         }
     }
 
@@ -478,5 +492,18 @@ mod tests {
         usage.add(&directory, group, (1000, 0));
         usage.forget(group);
         assert!(usage.check_tenant(&directory, "shop").is_err());
+    }
+
+    #[test]
+    fn what_was_let_in_counts_before_it_is_done_and_only_once() {
+        let quotas: Quotas = [(Quota::CommandsPerSecond, 100)].into();
+        let mut account = Account::new(Instant::now());
+        account.commands.begun = 900.0;
+        account.add((900, 0));
+        assert_eq!(account.excess("shop", &quotas), None);
+        account.commands.begun = 150.0;
+        assert!(account.excess("shop", &quotas).is_some());
+        account.bring_to(account.at + Duration::from_secs(1), Some(&quotas));
+        assert_eq!(account.excess("shop", &quotas), None);
     }
 }

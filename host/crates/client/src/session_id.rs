@@ -10,13 +10,13 @@ pub struct SessionId {
     pub group: u64,
     /// An index that was applied before the session began.
     pub since: u64,
-    /// Drawn at random.
+    /// Drawn at random, with a checksum.
     pub nonce: u128,
 }
 
 /// Error for a text that is not the name of a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("want the name of a session: two numbers and 32 hexadecimal digits, joined by dashes")]
+#[error("want the name of a session, whole and as it was given")]
 pub struct InvalidSession;
 
 impl fmt::Display for SessionId {

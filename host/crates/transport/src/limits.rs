@@ -96,3 +96,7 @@ pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// At shutdown, how often to look whether the socket is closed.
 pub(crate) const RELEASE_POLL: Duration = Duration::from_millis(1);
+/// Packets that a peer may take before it acknowledges them; fewer than the first congestion window has.
+pub(crate) const UNACKNOWLEDGED_PACKETS: VarInt = VarInt::from_u32(7);
+/// How long it may wait with that.
+pub(crate) const ACKNOWLEDGE_WITHIN: Duration = Duration::from_millis(5);

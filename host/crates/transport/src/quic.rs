@@ -7,17 +7,17 @@ use coracle_proto::NodeId;
 use quinn::congestion::CubicConfig;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{
-    ClientConfig, Endpoint, EndpointConfig, IdleTimeout, ServerConfig, TokioRuntime,
-    TransportConfig, VarInt,
+    AckFrequencyConfig, ClientConfig, Endpoint, EndpointConfig, IdleTimeout, ServerConfig,
+    TokioRuntime, TransportConfig, VarInt,
 };
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::config::{TransportError, TransportOptions};
 use crate::handler::Refusal;
 use crate::limits::{
-    BULK_SEND_WINDOW_BYTES, CONNECTION_WINDOW_BYTES, INCOMING_BUFFER_BYTES, MAX_BI_STREAMS,
-    MAX_INCOMING, MAX_UNI_STREAMS, RAFT_SEND_WINDOW_BYTES, SOCKET_BUFFER_BYTES,
-    STREAM_WINDOW_BYTES,
+    ACKNOWLEDGE_WITHIN, BULK_SEND_WINDOW_BYTES, CONNECTION_WINDOW_BYTES, INCOMING_BUFFER_BYTES,
+    MAX_BI_STREAMS, MAX_INCOMING, MAX_UNI_STREAMS, RAFT_SEND_WINDOW_BYTES, SOCKET_BUFFER_BYTES,
+    STREAM_WINDOW_BYTES, UNACKNOWLEDGED_PACKETS,
 };
 use crate::tls::{ALPN_BULK, Tls};
 
@@ -113,8 +113,14 @@ fn transport(
     let idle = IdleTimeout::try_from(limits.idle_timeout).map_err(|error| TransportError::Tls {
         reason: format!("idle timeout {:?}: {error}", limits.idle_timeout),
     })?;
+    // Messages go one way on a connection, so each acknowledgement is a packet of its own and wakes a thread.
+    let mut acknowledgements = AckFrequencyConfig::default();
+    acknowledgements
+        .ack_eliciting_threshold(UNACKNOWLEDGED_PACKETS)
+        .max_ack_delay(Some(ACKNOWLEDGE_WITHIN));
     let mut config = TransportConfig::default();
     config
+        .ack_frequency_config(Some(acknowledgements))
         .max_idle_timeout(Some(idle))
         .keep_alive_interval(Some(limits.keep_alive_interval))
         .initial_rtt(limits.initial_rtt)

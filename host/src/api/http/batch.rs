@@ -8,16 +8,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, request::Parts};
 use axum::response::{IntoResponse as _, Response as HttpResponse};
-use coracle_client::wire::{Ask, Request, Response, Run};
+use coracle_client::wire::{Answer, Ask, Request, Response, Run};
 use coracle_client::{Code, Outcome, SessionId, header};
 use coracle_contract::Digest;
 use futures_util::StreamExt as _;
+use futures_util::future::poll_immediate;
 use futures_util::stream::FuturesOrdered;
+use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, sleep};
 
+use super::bodies::Held;
 use super::request::{self, Time, bad_request};
 use super::serve::Came;
 use super::{Api, native};
@@ -68,6 +71,8 @@ struct Batch {
     fsm: String,
     /// For each run.
     time: Time,
+    /// An earlier request may have applied any of its commands.
+    resumed: bool,
 }
 
 pub(super) async fn serve(
@@ -83,13 +88,14 @@ pub(super) async fn serve(
         .expect("invariant: a connection says how it came")
         .clone();
     let time = api.time(&parts.headers)?;
-    let batch = Batch {
+    let batch = Arc::new(Batch {
+        resumed: parts.headers.contains_key(header::SESSION),
         api: Arc::clone(api),
         came,
         token,
         fsm,
         time,
-    };
+    });
     let (session, omitted) = match batch.session(&parts.headers).await {
         Ok(begun) => begun,
         Err(error) => {
@@ -120,6 +126,14 @@ pub(super) async fn serve(
 impl Batch {
     /// The session, and the number of the body's first command in it.
     async fn session(&self, headers: &HeaderMap) -> Result<(SessionId, u64), ApiError> {
+        if headers
+            .get(CONTENT_ENCODING)
+            .is_some_and(|it| it != "identity")
+        {
+            return Err(bad_request(
+                "header Content-Encoding: a batch must not be compressed".into(),
+            ));
+        }
         if headers.contains_key(header::IDEMPOTENCY_KEY) {
             let hint = "repeat a batch with the header Coracle-Session of its first answer";
             return Err(bad_request("a batch has no idempotency key".into()).with_hint(hint));
@@ -151,8 +165,31 @@ impl Batch {
         .await
     }
 
+    /// Sends a run behind those before it. It gives its places back when it is done, also while an older one holds it up.
+    async fn begin(
+        self: &Arc<Self>,
+        run: Ask,
+        part: &Part,
+    ) -> JoinHandle<(Result<Response, ApiError>, Held)> {
+        let batch = Arc::clone(self);
+        let mut held = Held::new(
+            &self.came.client,
+            part.bodies.iter().map(|it| it.len()).sum(),
+        );
+        let mut asked = Box::pin(async move {
+            let heard = batch.ask(run).await;
+            held.add(bytes_of(&heard));
+            (heard, held)
+        });
+        // Tasks do not begin in their order.
+        match poll_immediate(&mut asked).await {
+            Some(done) => tokio::spawn(std::future::ready(done)),
+            None => tokio::spawn(asked),
+        }
+    }
+
     async fn apply(
-        &self,
+        self: &Arc<Self>,
         session: SessionId,
         commands: &mut Commands,
         replies: &mut Replies,
@@ -165,6 +202,8 @@ impl Batch {
             tokio::select! {
                 biased;
                 Some((part, sent, heard)) = out.next() => {
+                    let lost = |error: JoinError| ApiError::new(Code::Internal, error.to_string());
+                    let (heard, _held) = Result::map_err(heard, lost)?;
                     let leader = self.conclude(session, part, heard, replies).await?;
                     // A node that forwards runs does not keep their order.
                     let goes_well = leader == Some(node) && Instant::now() - sent < QUICK;
@@ -174,7 +213,8 @@ impl Batch {
                     Ok(Some(part)) => {
                         let (run, sent) = (run(session, next, replies, &part), Instant::now());
                         next = next.saturating_add(part.bodies.len() as u64);
-                        out.push_back(async move { (part, sent, self.ask(run).await) });
+                        let asked = self.begin(run, &part).await;
+                        out.push_back(async move { (part, sent, asked.await) });
                     }
                     // What is on its way is answered first.
                     end => read = Some(end.map(drop)),
@@ -192,7 +232,7 @@ impl Batch {
         mut heard: Result<Response, ApiError>,
         replies: &mut Replies,
     ) -> Result<Option<u64>, ApiError> {
-        let (mut deadline, mut is_first, mut in_doubt) = (self.time.deadline(), true, false);
+        let (mut deadline, mut is_first, mut in_doubt) = (self.time.deadline(), true, self.resumed);
         loop {
             match heard {
                 Ok(Response::Answers(answers))
@@ -209,7 +249,7 @@ impl Batch {
                 }
                 Ok(_) => return Err(ApiError::new(Code::Internal, "a run got no answers")),
                 Err(error) if is_first && error.problem().code == Code::OutOfOrder => {}
-                Err(error) if error.problem().retryable && Instant::now() < deadline => {
+                Err(error) if passes(&error) && Instant::now() < deadline => {
                     in_doubt |= error.problem().outcome == Outcome::Unknown;
                     sleep(PAUSE).await;
                 }
@@ -222,6 +262,24 @@ impl Batch {
                 .await;
         }
     }
+}
+
+/// Whether it is worth another try. A suspended fsm goes on after the checkpoint that is on its way.
+fn passes(error: &ApiError) -> bool {
+    error.problem().retryable || error.problem().code == Code::Suspended
+}
+
+fn bytes_of(heard: &Result<Response, ApiError>) -> usize {
+    let Ok(Response::Answers(answers)) = heard else {
+        return 0;
+    };
+    let bytes = |answer: &Answer| match answer {
+        Answer::Ok(_, reply) | Answer::Replayed(_, reply) | Answer::Refused(_, reply) => {
+            reply.len()
+        }
+        Answer::Failed(_) | Answer::Forgotten(_) => 0,
+    };
+    answers.each.iter().map(bytes).sum()
 }
 
 fn run(session: SessionId, first: u64, replies: &Replies, part: &Part) -> Ask {

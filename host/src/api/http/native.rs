@@ -156,7 +156,10 @@ pub(super) async fn answer(
     Ok(match request.ask {
         Ask::Hello | Ask::Open => {
             let _taken = gate::take_for(api, &fsm, 0)?;
-            Response::Opened(time.read(service.open_session(fsm, deadline)).await?)
+            Response::Opened(
+                time.read(service.open_session(caller, fsm, deadline))
+                    .await?,
+            )
         }
         Ask::Apply(mut run) => {
             let _taken = gate::take_for_batch(api, &fsm, &mut run.bodies)?;

@@ -9,44 +9,20 @@ use std::thread;
 use std::time::Instant;
 
 use bytes::Bytes;
-use clap::Args;
-use coracle_client::{Client, ClientError, Code, Outcome, Session, SessionId, SessionOptions};
+use coracle_client::{Client, ClientError, Code, Outcome, Session};
 use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::super::progress::{Progress, Unit};
 use super::super::{Failure, console};
+use super::how::How;
 
 /// Bytes that are read at once, and how many such pieces are read ahead of what is sent.
 const READ_BYTES: usize = 64 << 10;
 const READ_AHEAD: usize = 4;
 /// Bytes of a line; more is certainly no command.
 const MAX_LINE_BYTES: u64 = 64 << 20;
-
-#[derive(Debug, Args)]
-pub(super) struct How {
-    /// Go on after lines that fail, which is also faster; the exit code is that of the first
-    #[arg(long, conflicts_with = "command")]
-    keep_going: bool,
-    /// Go on with an interrupted load; the lines and the options must be the same
-    #[arg(long, value_name = "SESSION", conflicts_with = "command")]
-    resume: Option<SessionId>,
-    /// Leave out the lines before this one
-    #[arg(
-        long,
-        value_name = "N",
-        default_value_t = 1,
-        conflicts_with = "command"
-    )]
-    from_line: u64,
-    /// The most lines that are on their way at once
-    #[arg(
-        long, value_name = "N", default_value_t = SessionOptions::default().window,
-        conflicts_with = "command", value_parser = clap::value_parser!(u16).range(1..)
-    )]
-    concurrency: u16,
-}
 
 /// What is printed at the end.
 #[derive(Debug, Default, Serialize)]
@@ -55,6 +31,8 @@ struct Summary {
     failed: u64,
     /// Lines that had their turn before the load was resumed.
     earlier: u64,
+    /// Lines of which nobody knows any more whether they have failed.
+    forgotten: u64,
     session: Option<String>,
     seconds: f64,
     rate: f64,
@@ -79,17 +57,14 @@ pub(super) async fn run(
     how: &How,
     json: bool,
 ) -> Result<(), Failure> {
+    let how = &how.as_it_began()?;
     let (source, total) = open(file)?;
     let (sender, pieces) = mpsc::channel(READ_AHEAD);
     thread::spawn(move || read(source, &sender));
     let started = Instant::now();
-    let options = SessionOptions {
-        strict: !how.keep_going,
-        window: how.concurrency,
-        resume: how.resume,
-    };
-    let session = client.session(fsm, options).await?;
-    console::say(&match session.id() {
+    let session = client.session(fsm, how.options()).await?;
+    let name = session.id().map(|id| how.name(id));
+    console::say(&match &name {
         Some(id) => format!("if this is interrupted, go on with --resume {id}"),
         None => "no session can be had (a proxy, or a node that is old or was never seen): one line at a time".into(),
     });
@@ -99,7 +74,7 @@ pub(super) async fn run(
         unit,
         progress: Progress::new(format!("applying to {fsm}"), unit, total),
         summary: Summary {
-            session: session.id().map(|id| id.to_string()),
+            session: name,
             ..Summary::default()
         },
     };
@@ -120,7 +95,11 @@ impl Summary {
             "applied {} commands in {:.2} s, {:.0}/s, last index {}",
             self.count, self.seconds, self.rate, self.last_index
         );
-        for (count, what) in [(self.failed, "failed"), (self.earlier, "were done before")] {
+        for (count, what) in [
+            (self.failed, "failed"),
+            (self.earlier, "were done before"),
+            (self.forgotten, "had their turn before, and may have failed"),
+        ] {
             if count > 0 {
                 text += &format!("; {count} {what}");
             }
@@ -225,6 +204,7 @@ impl Load<'_> {
             let (number, offset) = sent.borrow_mut().pop_front().unwrap_or_default();
             let is_resumed = self.how.resume.is_some() && self.summary.count == 0;
             match answer {
+                Err(ClientError::Forgotten) if self.how.keep_going => self.summary.forgotten += 1,
                 Err(ClientError::Forgotten) if is_resumed => self.summary.earlier += 1,
                 Ok(applied) if is_resumed && applied.replayed => self.summary.earlier += 1,
                 Err(ClientError::Forgotten) => self.summary.count += 1,
@@ -246,8 +226,12 @@ impl Load<'_> {
     fn failed(&mut self, number: u64, error: ClientError) -> Result<Failure, Failure> {
         let had_its_turn = error.problem().is_some_and(|it| it.index.is_some());
         let is_certain = error.outcome() != Outcome::Unknown;
-        // Of a resumed session that has ended, nobody knows how far it had got.
-        let has_ended = error.code() == Some(Code::SessionEnded);
+        let has_ended = matches!(error.code(), Some(Code::SessionEnded | Code::BadRequest));
+        let mend = if error.code() == Some(Code::TooLarge) {
+            "shorten the line, and "
+        } else {
+            ""
+        };
         let failure = Failure::from(error).at(&format!("line {number}"));
         self.summary.failed += u64::from(had_its_turn);
         if had_its_turn && self.how.keep_going {
@@ -261,7 +245,7 @@ impl Load<'_> {
             Some(id) if !is_certain => failure.hint(&format!(
                 "this line and later ones may have been applied; go on with --resume {id}"
             )),
-            Some(id) if !has_ended => failure.then(&format!("go on with --resume {id}")),
+            Some(id) if !has_ended => failure.then(&format!("{mend}go on with --resume {id}")),
             _ => failure,
         })
     }

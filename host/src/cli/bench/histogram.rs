@@ -1,6 +1,7 @@
 //! Latencies in bounded memory: buckets that grow with the value, each at most 1/32 wide.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// Bits of precision below the highest one.
@@ -8,48 +9,36 @@ const PRECISION: u32 = 5;
 const SUB_BUCKETS: usize = 1 << PRECISION;
 /// 2^40 microseconds are twelve days.
 const MAX_BITS: u32 = 40;
+const BUCKETS: usize = SUB_BUCKETS * (MAX_BITS - PRECISION + 2) as usize;
 
+/// All clients of a measurement share one: there may be a hundred thousand of them.
 #[derive(Debug, Clone)]
 pub(super) struct Histogram {
-    /// Only the buckets in use: there may be a hundred thousand clients.
-    counts: BTreeMap<usize, u64>,
-    total: u64,
+    counts: Arc<[AtomicU64]>,
 }
 
 impl Histogram {
     pub(super) fn new() -> Self {
         Self {
-            counts: BTreeMap::new(),
-            total: 0,
+            counts: (0..BUCKETS).map(|_| AtomicU64::new(0)).collect(),
         }
     }
 
-    pub(super) fn record(&mut self, latency: Duration) {
+    pub(super) fn record(&self, latency: Duration) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
-        *self
-            .counts
-            .entry(bucket(micros.min((1 << MAX_BITS) - 1)))
-            .or_default() += 1;
-        self.total += 1;
-    }
-
-    pub(super) fn merge(&mut self, other: &Self) {
-        for (bucket, theirs) in &other.counts {
-            *self.counts.entry(*bucket).or_default() += theirs;
-        }
-        self.total += other.total;
+        self.counts[bucket(micros.min((1 << MAX_BITS) - 1))].fetch_add(1, Relaxed);
     }
 
     pub(super) fn total(&self) -> u64 {
-        self.total
+        self.counts.iter().map(|count| count.load(Relaxed)).sum()
     }
 
     /// The latency in milliseconds that a share of all (0 to 1) does not exceed.
     pub(super) fn quantile_ms(&self, share: f64) -> f64 {
-        let rank = (self.total as f64 * share).ceil().max(1.0) as u64;
+        let rank = (self.total() as f64 * share).ceil().max(1.0) as u64;
         let mut seen = 0;
-        for (&bucket, count) in &self.counts {
-            seen += count;
+        for (bucket, count) in self.counts.iter().enumerate() {
+            seen += count.load(Relaxed);
             if seen >= rank {
                 return upper_bound(bucket) as f64 / 1e3;
             }
@@ -86,7 +75,7 @@ mod tests {
 
     #[test]
     fn quantiles_are_those_of_the_values() {
-        let mut histogram = Histogram::new();
+        let histogram = Histogram::new();
         for micros in 1..=1000 {
             histogram.record(Duration::from_micros(micros));
         }

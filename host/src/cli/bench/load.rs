@@ -1,5 +1,6 @@
 //! Clients that send one command after the other.
 
+use std::io::Write as _;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -58,7 +59,7 @@ impl Load<'_> {
         let builder = global.builder(leader_first(&self.fsms[0], nodes, &before))?;
         let client = builder.native(!self.http).build()?;
         let started = Instant::now();
-        let mut tasks = JoinSet::new();
+        let (mut tasks, latencies) = (JoinSet::new(), Histogram::new());
         let fsms = self
             .fsms
             .iter()
@@ -69,6 +70,7 @@ impl Load<'_> {
             let keys = (0..).map(move |turn| (number + turn * step) % count);
             tasks.spawn(send(
                 client,
+                latencies.clone(),
                 fsm.clone(),
                 keys,
                 self.size,
@@ -76,13 +78,12 @@ impl Load<'_> {
             ));
         }
         let mut all = Sent {
-            latencies: Histogram::new(),
+            latencies,
             errors: 0,
             last_error: None,
         };
         while let Some(sent) = tasks.join_next().await {
             let sent = sent.map_err(|e| Failure::other(e.to_string()))?;
-            all.latencies.merge(&sent.latencies);
             all.errors += sent.errors;
             all.last_error = sent.last_error.or(all.last_error);
         }
@@ -106,22 +107,23 @@ impl Load<'_> {
 
 async fn send(
     client: Client,
+    latencies: Histogram,
     fsm: String,
     mut keys: impl Iterator<Item = u64>,
     size: u64,
     end: Instant,
 ) -> Sent {
     let mut sent = Sent {
-        latencies: Histogram::new(),
+        latencies,
         errors: 0,
         last_error: None,
     };
     let mut failures = 0;
-    while Instant::now() < end
+    while let started = Instant::now()
+        && started < end
         && failures < MAX_FAILURES
         && let Some(key) = keys.next()
     {
-        let started = Instant::now();
         match client.apply(&fsm, command(key, size)).await {
             Ok(_) => {
                 sent.latencies.record(started.elapsed());
@@ -139,7 +141,8 @@ async fn send(
 
 /// `put kNNNN xxx...`, `size` bytes in all.
 fn command(key: u64, size: u64) -> Bytes {
-    let mut text = format!("put k{key:04} x").into_bytes();
+    let mut text = Vec::with_capacity(size as usize);
+    write!(text, "put k{key:04} x").expect("invariant: a Vec takes everything");
     text.resize(text.len().max(size as usize), b'x');
     text.into()
 }

@@ -122,15 +122,19 @@ impl Reads {
         let client = global.client_of(leader_first(&self.fsm, nodes, &statuses))?;
         let began = Instant::now();
         let end = began + Duration::from_secs(self.seconds);
-        let mut tasks = JoinSet::new();
+        let (mut tasks, all) = (JoinSet::new(), Histogram::new());
         for _ in 0..clients {
-            tasks.spawn(ask(client.clone(), self.fsm.clone(), consistency, end));
+            tasks.spawn(ask(
+                client.clone(),
+                all.clone(),
+                self.fsm.clone(),
+                consistency,
+                end,
+            ));
         }
-        let mut all = Histogram::new();
         let mut errors = 0;
         while let Some(asked) = tasks.join_next().await {
-            let (latencies, failed) = asked.map_err(|e| Failure::other(e.to_string()))?;
-            all.merge(&latencies);
+            let failed = asked.map_err(|e| Failure::other(e.to_string()))?;
             errors += failed;
         }
         Ok(Cell {
@@ -146,19 +150,21 @@ impl Reads {
 
 async fn ask(
     client: Client,
+    latencies: Histogram,
     fsm: String,
     consistency: Consistency,
     end: Instant,
-) -> (Histogram, u64) {
-    let mut latencies = Histogram::new();
+) -> u64 {
     let mut errors = 0;
     let mut in_a_row = 0;
     let options = QueryOptions {
         consistency,
         ..QueryOptions::default()
     };
-    while Instant::now() < end && in_a_row < MAX_FAILURES {
-        let began = Instant::now();
+    while let began = Instant::now()
+        && began < end
+        && in_a_row < MAX_FAILURES
+    {
         match client.query(&fsm, "get bench".into(), options).await {
             Ok(_) => {
                 latencies.record(began.elapsed());
@@ -170,5 +176,5 @@ async fn ask(
             }
         }
     }
-    (latencies, errors)
+    errors
 }

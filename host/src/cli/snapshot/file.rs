@@ -77,7 +77,7 @@ impl Image {
             "digest         {}, verified\nbytes          {}\ngroup          g{}\n\
              last entry     {}/{}\ntime           {}\nconfiguration  {}\n\
              plugin         {}\nconfig         {}\ncontract       {}, engine epoch {}\n\
-             sessions       {} in {} bytes\nstate          {} bytes",
+             remembered     {} keys; with the sessions {} bytes\nstate          {} bytes",
             self.digest,
             self.bytes,
             self.group,

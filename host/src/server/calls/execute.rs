@@ -221,14 +221,16 @@ impl Calls {
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
         self.check_serving(group)?;
-        self.known.check_usage(group)?;
+        let commands = proposal.bodies().len();
+        // They count at the leader, however often they come by here on their way.
+        self.known
+            .admit(group, self.check_leads(group).map_or(0, |()| commands))?;
         self.wait_for_share(group, &[Shared::Processors, Shared::Log], deadline)
             .await?;
         let directory = self.known.directory();
         if !directory.tenants.is_empty() {
             self.known.usage.write(&directory, group, proposal.bytes());
         }
-        let commands = proposal.bodies().len();
         let began = std::time::Instant::now();
         let proposed = self.inbox.ask(deadline, |waiter| Event::Propose {
             group,
@@ -373,7 +375,7 @@ impl Calls {
         min_index: Index,
         deadline: Instant,
     ) -> Result<Vec<Found>, Failure> {
-        self.known.check_usage(group)?;
+        self.known.admit(group, queries.0.len())?;
         self.wait_for_share(group, &[Shared::Processors], deadline)
             .await?;
         self.wait_applied(group, min_index, deadline).await?;

@@ -71,6 +71,10 @@ impl Calls {
             let failure = match attempt {
                 Ok(Ok(reply)) => return Ok(reply),
                 Ok(Err(failure)) if may_retry(&call, &failure) => failure,
+                // What the log says of a run is in its answers, never in its failure.
+                Ok(Err(failure)) if matches!(call, Call::Run { .. }) => {
+                    return Err(open.unwrap_or(failure));
+                }
                 Ok(Err(failure)) => return Err(settle(failure, open)),
                 Err(_) if call.is_read() => return Err(no_leader(last)),
                 Err(_) => return Err(Why::TooLong.into()),

@@ -66,8 +66,13 @@ impl Service for Calls {
         })
     }
 
-    fn open_session(self: Arc<Self>, fsm: String, deadline: Instant) -> Future<Option<SessionId>> {
-        Box::pin(async move { Ok(self.name_session(&fsm, deadline).await?) })
+    fn open_session(
+        self: Arc<Self>,
+        caller: Caller,
+        fsm: String,
+        deadline: Instant,
+    ) -> Future<Option<SessionId>> {
+        Box::pin(async move { Ok(self.name_session(&caller, &fsm, deadline).await?) })
     }
 
     fn apply_run(

@@ -20,13 +20,17 @@ use crate::server::storage::fill_random;
 /// The first engine epoch in which logs have sessions.
 const SESSION_EPOCH: u32 = 3;
 
-/// A tenant's quota for one second makes at least so many batches. Commands count when they are applied, so with
-/// larger batches a tenant would get far into debt and then wait for long.
+/// A tenant's quota for one second makes at least so many batches. With larger ones it would
+/// get far into debt and then wait for long.
 const BATCHES_PER_QUOTA: u64 = 4;
+
+/// Commands in a batch of a tenant with a quota of fuel, which is known only afterwards.
+const METERED_BATCH: u64 = 16;
 
 impl Calls {
     pub(super) async fn name_session(
         self: &Arc<Self>,
+        caller: &Caller,
         fsm: &str,
         deadline: Instant,
     ) -> Result<Option<SessionId>, Failure> {
@@ -40,11 +44,14 @@ impl Calls {
         let mut nonce = [0; 16];
         fill_random(&mut nonce)
             .map_err(|error| Failure::not_applied(Code::Internal, error.to_string()))?;
-        Ok(Some(SessionId {
-            group,
-            since,
-            nonce: u128::from_le_bytes(nonce),
-        }))
+        Ok(Some(sealed(
+            caller,
+            SessionId {
+                group,
+                since,
+                nonce: u128::from_le_bytes(nonce),
+            },
+        )))
     }
 
     /// The index since which a new session exists, if the fsm can have one; this node must lead.
@@ -90,6 +97,10 @@ impl Calls {
         deadline: Instant,
     ) -> Result<Answers, Failure> {
         let group = self.group_of(fsm, deadline).await?;
+        if sealed(caller, run.session) != run.session {
+            let words = "no such session was given to this principal: check its name, and use the token that has begun it";
+            return Err(Failure::not_applied(Code::BadRequest, words));
+        }
         if group.0 != run.session.group {
             return Err(Why::SessionEnded.into());
         }
@@ -120,11 +131,10 @@ impl Calls {
     /// The first commands or queries of a batch, which are served now.
     pub(super) fn at_once(&self, fsm: &str, bodies: Arc<[Bytes]>) -> Result<Arc<[Bytes]>, Failure> {
         let directory = self.known.directory();
-        let quota = directory
-            .tenants
-            .get(tenant_of(fsm))
-            .and_then(|it| it.get(&Quota::CommandsPerSecond));
-        let most = quota.map_or(u64::MAX, |quota| (quota / BATCHES_PER_QUOTA).max(1));
+        let quota = |quota| directory.tenants.get(tenant_of(fsm))?.get(&quota);
+        let most =
+            quota(Quota::CommandsPerSecond).map_or(u64::MAX, |it| (it / BATCHES_PER_QUOTA).max(1));
+        let most = quota(Quota::FuelPerSecond).map_or(most, |_| most.min(METERED_BATCH));
         let limit = self.settings.get().limits.command_bytes;
         let sizes = || bodies.iter().map(|body| body.len() as u64);
         match sizes()
@@ -141,6 +151,16 @@ impl Calls {
             count => Ok(bodies[..count].into()),
         }
     }
+}
+
+/// With a checksum in the last bits. A name that is mistyped, or is another principal's, would be a new session, in which
+/// everything is applied again. Whoever forges it harms only himself.
+fn sealed(caller: &Caller, mut session: SessionId) -> SessionId {
+    let last_bits = u128::from(u32::MAX);
+    session.nonce &= !last_bits;
+    session.nonce |=
+        u128::from_le_bytes(hash_key(&caller.own_key(session.to_string()))) & last_bits;
+    session
 }
 
 fn answer(caller: &Caller, fsm: &str, reply: RunReply) -> Answer {

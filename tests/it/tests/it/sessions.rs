@@ -143,6 +143,16 @@ fn a_load_is_resumed_after_a_kill_and_stops_at_a_line_that_fails() {
     first.kill().unwrap();
     first.wait().unwrap();
 
+    let mistyped = format!(
+        "{}{}",
+        &session[..session.len() - 1],
+        u8::from(session.ends_with('0'))
+    );
+    let (_, _, said) = finish(load(&cluster, &["--resume", &mistyped]), &chain(0..1));
+    assert!(said.contains("no such session"), "{said}");
+    let shifted = load(&cluster, &["--resume", session, "--from-line", "3"]);
+    assert_eq!(finish(shifted, "").0, Some(2));
+
     let lines = chain(0..6000) + "nonsense\n" + &chain(6000..6010);
     let (code, summary, said) = finish(load(&cluster, &["--resume", session]), &lines);
     assert!(
@@ -290,4 +300,17 @@ fn a_client_goes_on_with_another_fsm_of_the_same_name_and_gets_all_of_many_large
     };
     let sizes = cluster.run(async { (0..200).map(get).collect::<JoinSet<_>>().join_all().await });
     assert_eq!(sizes, [120_000; 200]);
+}
+
+#[test]
+fn a_batch_loses_nothing_when_its_traps_suspend_the_fsm() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "hostile", &[]);
+    wait_for_sessions(&cluster, "kv");
+    let lines = "panic\n".repeat(64) + &"ok\n".repeat(1000);
+    let (_, answers, _) = finish(curl(&cluster, 1, &[]), &lines);
+    assert_eq!(
+        answers.iter().filter(|it| it["reply"] == "ok").count(),
+        1000
+    );
 }

@@ -12,11 +12,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::Inner;
+use super::tries::GRACE;
 use crate::wire::{Answer, MAX_BATCH_BYTES};
-use crate::{Applied, ClientError, Problem, Queried, QueryOptions, check_fsm_name};
+use crate::{Applied, AttemptError, ClientError, Problem, Queried, QueryOptions, check_fsm_name};
 pub(super) use commands::{Commands, open};
 pub(super) use links::Links;
 pub(super) use queue::{Job, Queue, Told};
@@ -49,6 +50,7 @@ impl Lanes {
             fsm,
             (body, QueryOptions::default()),
             start,
+            ClientError::Unknown,
         )
         .await
     }
@@ -63,7 +65,15 @@ impl Lanes {
         let start = |queue| {
             tokio::spawn(queries::run(Arc::clone(client), fsm.to_owned(), queue));
         };
-        give(&self.queries, client, fsm, (body, options), start).await
+        give(
+            &self.queries,
+            client,
+            fsm,
+            (body, options),
+            start,
+            ClientError::NoAnswer,
+        )
+        .await
     }
 }
 
@@ -74,6 +84,7 @@ async fn give<T>(
     fsm: &str,
     (body, options): (&Bytes, QueryOptions),
     start: impl Fn(Queue<T>),
+    unanswered: fn(Vec<AttemptError>) -> ClientError,
 ) -> Told<T> {
     // It would travel alone anyway, and hold up the small ones behind it.
     if body.len() > MAX_BATCH_BYTES {
@@ -93,18 +104,28 @@ async fn give<T>(
             }
         }
     };
-    let (job, told) = Job::new(body.clone(), options, Instant::now());
-    lane.send(job).await.ok()?;
-    told.await.unwrap_or_else(|_| Some(Err(client.abandoned())))
+    let now = Instant::now();
+    let (job, told) = Job::new(body.clone(), options, now);
+    let told = async {
+        match lane.send(job).await {
+            Ok(()) => told.await.ok(),
+            Err(_) => Some(None),
+        }
+    };
+    // The lane keeps the time itself, unless the runtime in which it was started has ended or stands still.
+    let told = timeout_at(now + client.timeout + 4 * GRACE, told).await;
+    told.ok()
+        .flatten()
+        .unwrap_or_else(|| Some(Err(unanswered(client.unanswered()))))
 }
 
 impl Inner {
-    /// The error for a job whose lane has gone with its runtime.
-    pub(super) fn abandoned(&self) -> ClientError {
-        ClientError::Unknown(vec![
-            self.links
-                .attempt(self.current(), "the client's runtime has ended"),
-        ])
+    /// What there is to say of a job of which its lane says nothing.
+    pub(super) fn unanswered(&self) -> Vec<AttemptError> {
+        vec![self.links.attempt(
+            self.current(),
+            "the task that sends for this client does not answer",
+        )]
     }
 }
 

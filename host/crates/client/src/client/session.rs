@@ -124,8 +124,7 @@ impl Session {
     ) -> impl Stream<Item = Result<Applied, ClientError>> + Unpin {
         let window = usize::from(self.options.window.max(1));
         let (lane, queue) = Queue::new(window);
-        let task =
-            Commands::new(&self.client.inner, &self.fsm, queue).ordered(id, self.options.strict);
+        let task = Commands::new(&self.client.inner, &self.fsm, queue).ordered(id, self.options);
         // Nothing more is sent once the answers are dropped.
         let mut running = tokio::task::JoinSet::new();
         running.spawn(task.run());
@@ -154,13 +153,8 @@ impl Session {
             let told = ready!(Pin::new(told).poll(context));
             bytes -= *size;
             waiting.pop_front();
-            let told = told.unwrap_or_else(|_| Some(Err(self.client.inner.abandoned())));
-            let no_node = || {
-                Err(ClientError::Request(
-                    "an endpoint speaks only HTTP: name the nodes themselves".into(),
-                ))
-            };
-            Poll::Ready(Some(told.unwrap_or_else(no_node)))
+            let unknown = || Err(ClientError::Unknown(self.client.inner.unanswered()));
+            Poll::Ready(Some(told.ok().flatten().unwrap_or_else(unknown)))
         })
     }
 }

@@ -118,7 +118,6 @@ fn the_records_of_sessions_have_their_golden_bytes() {
                 "applied",
                 Record::Kept(id, Verdict::Replayed { position, outcome }),
             ),
-            ("suspended", Record::Kept(id, Verdict::Suspended)),
             (
                 "too-large",
                 Record::Kept(id, Verdict::TooLarge { bytes: 9, limit: 8 }),

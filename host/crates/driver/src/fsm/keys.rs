@@ -1,6 +1,7 @@
 //! Idempotency keys: what came out of the last commands that carried a key, so that a retry gets
 //! the same answer and has no second effect.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 use coracle_contract::Digest;
@@ -28,14 +29,18 @@ pub(super) struct Keyed {
 /// The table. First in, first out, bounded in commands and bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Keys {
-    by_key: BTreeMap<Key, Keyed>,
-    order: VecDeque<Key>,
+    /// The number of each key. It is searched at random places, so it holds nothing else.
+    by_key: BTreeMap<u128, usize>,
+    order: VecDeque<Keyed>,
+    /// The number of the oldest.
+    first: usize,
     bytes: usize,
 }
 
 impl Keys {
     pub(super) fn get(&self, key: &Key) -> Option<&Keyed> {
-        self.by_key.get(key)
+        let number = self.by_key.get(&u128::from_le_bytes(*key))?;
+        self.order.get(number.wrapping_sub(self.first))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -50,13 +55,13 @@ impl Keys {
     /// Remembers a command. One whose key is known is left as it is: the first outcome counts.
     /// Answers how many others are forgotten for it.
     pub(super) fn insert(&mut self, keyed: Keyed) -> usize {
-        if self.by_key.contains_key(&keyed.key) {
+        let Entry::Vacant(place) = self.by_key.entry(u128::from_le_bytes(keyed.key)) else {
             return 0;
-        }
+        };
         let before = self.order.len();
         self.bytes += size(&keyed);
-        self.order.push_back(keyed.key);
-        self.by_key.insert(keyed.key, keyed);
+        self.order.push_back(keyed);
+        place.insert(self.first.wrapping_add(before));
         while self.order.len() > 1 && self.is_full() {
             self.evict();
         }
@@ -65,7 +70,7 @@ impl Keys {
 
     /// All of them, oldest first.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Keyed> {
-        self.order.iter().filter_map(|key| self.by_key.get(key))
+        self.order.iter()
     }
 
     fn is_full(&self) -> bool {
@@ -73,8 +78,9 @@ impl Keys {
     }
 
     fn evict(&mut self) {
-        let oldest = self.order.pop_front();
-        if let Some(keyed) = oldest.and_then(|key| self.by_key.remove(&key)) {
+        if let Some(keyed) = self.order.pop_front() {
+            self.by_key.remove(&u128::from_le_bytes(keyed.key));
+            self.first = self.first.wrapping_add(1);
             self.bytes -= size(&keyed);
         }
     }

@@ -38,7 +38,11 @@ impl Verdict {
     pub(super) fn had_its_turn(&self) -> bool {
         !matches!(
             self,
-            Self::OutOfOrder | Self::SessionEnded | Self::NotRunning | Self::Retired
+            Self::OutOfOrder
+                | Self::SessionEnded
+                | Self::Suspended
+                | Self::NotRunning
+                | Self::Retired
         )
     }
 

@@ -40,6 +40,8 @@ struct Line<'a> {
     index: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     replayed: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    forgotten: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     reply: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -148,7 +150,7 @@ fn line(number: u64, answer: &Answer) -> Line<'_> {
         Answer::Failed(problem) => {
             (line.index, line.problem) = (problem.index, Some(problem.clone()))
         }
-        Answer::Forgotten(_) => {}
+        Answer::Forgotten(_) => line.forgotten = true,
     }
     line
 }

@@ -16,7 +16,7 @@ use super::queue::{Job, Queue};
 use crate::client::Inner;
 use crate::client::tries::{Failed, Tries};
 use crate::wire::{Answer, Answers, Ask, MAX_BATCH, Response, Run};
-use crate::{Applied, ClientError, Code, Problem, SessionId};
+use crate::{Applied, ClientError, Code, Problem, SessionId, SessionOptions};
 
 /// Runs of one lane that are on their way.
 const MAX_RUNS: usize = 16;
@@ -36,6 +36,8 @@ pub(in crate::client) struct Commands {
     /// Whether the lane ends with its session. Otherwise its commands do not depend on one another.
     ordered: bool,
     strict: bool,
+    /// Somebody else has sent the first commands, and how far that got is not known yet.
+    resumed: bool,
     /// The number of the next command, and of the first one without an answer.
     next: u64,
     answered: u64,
@@ -70,6 +72,7 @@ impl Commands {
             session: None,
             ordered: false,
             strict: false,
+            resumed: false,
             next: 0,
             answered: 0,
             forgotten: 0,
@@ -81,11 +84,12 @@ impl Commands {
     }
 
     /// The same for this session only.
-    pub(in crate::client) fn ordered(self, session: SessionId, strict: bool) -> Self {
+    pub(in crate::client) fn ordered(self, session: SessionId, options: SessionOptions) -> Self {
         Self {
             session: Some(session),
             ordered: true,
-            strict,
+            strict: options.strict,
+            resumed: options.resume.is_some(),
             window: FIRST_WINDOW,
             ..self
         }
@@ -106,7 +110,11 @@ impl Commands {
     }
 
     /// Sends a run for the first time.
-    async fn begin(&mut self, jobs: Vec<Job<Applied>>) {
+    async fn begin(&mut self, mut jobs: Vec<Job<Applied>>) {
+        jobs.retain(|job| self.ordered || job.is_wanted());
+        if jobs.is_empty() {
+            return;
+        }
         let (first, deadline) = (self.next, self.deadline(&jobs));
         if Instant::now() >= deadline {
             let problem = Problem::new(
@@ -193,6 +201,7 @@ impl Commands {
     ) -> Result<(), GivenUp> {
         let client = Arc::clone(&self.client);
         let mut tries = Tries::new(&client, self.deadline(jobs));
+        tries.in_doubt = self.resumed;
         let (mut most, mut is_first) = (jobs.len(), true);
         loop {
             match heard {
@@ -206,9 +215,18 @@ impl Commands {
                     }
                     tries.go_on_until(self.deadline(jobs));
                 }
+                Ok(_) if self.ordered => {
+                    let attempt = client.links.attempt(at, "it speaks only HTTP");
+                    self.leader = None;
+                    tries.again(at, Failed::NotSent(attempt)).await?;
+                }
                 Ok(_) => return Err(tries.in_doubt.then(|| tries.give_up(None))),
                 Err(Failed::Problem(problem)) if is_first && problem.code == Code::OutOfOrder => {}
-                Err(failed) => {
+                Err(mut failed) => {
+                    if let Failed::Problem(problem) = &mut failed {
+                        // The checkpoint that ends it is on its way.
+                        problem.retryable |= self.ordered && problem.code == Code::Suspended;
+                    }
                     self.leader = None;
                     let again = tries.again(at, failed).await;
                     again.map_err(|error| self.given_up(error, &tries))?;
@@ -236,6 +254,7 @@ impl Commands {
             if let Answer::Forgotten(below) = answer {
                 (self.forgotten, self.direct) = (below, None);
             }
+            self.resumed &= !matches!(answer, Answer::Ok(..));
             job.tell(Some(applied(answer)));
         }
     }

@@ -46,6 +46,7 @@ pub(super) async fn run(
     let not_sent = |error: io::Error| Err(Failed::NotSent(target.attempt(error)));
     let rest = match timeout(patience, enter(&target, patience)).await {
         Ok(Ok(Some((stream, Response::Welcome(node))))) => {
+            target.has_welcomed.store(true, Ordering::Relaxed);
             target.node.store(node, Ordering::Relaxed);
             not_sent(converse(&target, stream, &mut asked).await)
         }
@@ -101,6 +102,10 @@ async fn enter(
     match read(&mut stream, &mut BytesMut::new()).await {
         Ok((_, response)) => Ok(Some((stream, response))),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
+        // Some proxies hang up on what is no HTTP.
+        Err(_) if !target.endpoint.is_https() && !target.has_welcomed.load(Ordering::Relaxed) => {
+            Ok(None)
+        }
         Err(error) => Err(error),
     }
 }

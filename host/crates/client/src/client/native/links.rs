@@ -1,6 +1,6 @@
 //! The connections of a client, one for each endpoint, and which node is behind which.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -38,6 +38,7 @@ pub(super) struct Target {
     pub(super) token: Option<Token>,
     /// The id of the node; 0 if it is not known, or has not answered lately.
     pub(super) node: AtomicU64,
+    pub(super) has_welcomed: AtomicBool,
     spoke_http: Mutex<Option<Instant>>,
 }
 
@@ -100,6 +101,7 @@ impl Links {
                 tls: Arc::clone(&tls),
                 token: token.cloned(),
                 node: AtomicU64::new(0),
+                has_welcomed: AtomicBool::new(false),
                 spoke_http: Mutex::default(),
             }),
             connection: Mutex::default(),

@@ -46,6 +46,10 @@ impl<T> Job<T> {
         )
     }
 
+    pub(super) fn is_wanted(&self) -> bool {
+        !self.caller.is_closed()
+    }
+
     pub(super) fn tell(self, told: Told<T>) {
         // The caller may have stopped waiting.
         let _ = self.caller.send(told);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use coracle_proto::EntryKind;
 
 use super::rig::{Rig, command};
-use crate::fsm::MAX_SESSIONS;
+use crate::fsm::{MAX_FAILURES, MAX_SESSIONS};
 use crate::payload::encode_proposals;
 use crate::task::{Answer, Outcome};
 use crate::{Proposal, Run, Sequence};
@@ -180,4 +180,19 @@ fn large_replies_end_a_run_early_and_are_forgotten_before_their_session_is() {
         ["long*"; 5].join(" ")
     );
     assert_eq!(send(rig, strict(25), &[ADD]), "1");
+}
+
+#[test]
+fn a_command_that_meets_a_suspended_fsm_keeps_its_turn() {
+    let rig = &mut Rig::created(&[]);
+    let mut bodies = vec!["trap"; MAX_FAILURES as usize];
+    bodies.push(ADD);
+    assert_eq!(
+        send(rig, at(1, 0), &bodies),
+        ["no"; MAX_FAILURES as usize].join(" ")
+    );
+    let next = at(1, MAX_FAILURES.into());
+    assert!(send(rig, next, &[ADD]).starts_with("Suspended"));
+    rig.checkpoint();
+    assert_eq!(send(rig, next, &[ADD]), "1");
 }

@@ -1,0 +1,87 @@
+//! The options of `--lines`, and the name by which a load is resumed.
+
+use clap::Args;
+use coracle_client::{InvalidSession, SessionId, SessionOptions};
+
+use super::super::Failure;
+
+#[derive(Debug, Clone, Copy, Args)]
+pub(super) struct How {
+    /// Go on after lines that fail, which is also faster; the exit code is that of the first
+    #[arg(long, conflicts_with = "command")]
+    pub(super) keep_going: bool,
+    /// Go on with an interrupted load; the lines must be the same, and the fsm not restored since
+    #[arg(long, value_name = "SESSION", value_parser = begun, conflicts_with = "command")]
+    pub(super) resume: Option<Begun>,
+    /// Leave out the lines before this one
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 1,
+        conflicts_with = "command"
+    )]
+    pub(super) from_line: u64,
+    /// The most lines that are on their way at once
+    #[arg(
+        long, value_name = "N", default_value_t = SessionOptions::default().window,
+        conflicts_with = "command", value_parser = clap::value_parser!(u16).range(1..)
+    )]
+    concurrency: u16,
+}
+
+/// How a load was begun. With another first line, each number of its session would stand for another command.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Begun {
+    session: SessionId,
+    from_line: u64,
+    keep_going: bool,
+}
+
+impl How {
+    /// What `--resume` takes.
+    pub(super) fn name(&self, session: SessionId) -> String {
+        let mode = if self.keep_going { "k" } else { "s" };
+        format!("{mode}{}-{session}", self.from_line)
+    }
+
+    /// With the options of the load that is resumed, if one is.
+    pub(super) fn as_it_began(self) -> Result<Self, Failure> {
+        let Some(Begun {
+            from_line,
+            keep_going,
+            ..
+        }) = self.resume
+        else {
+            return Ok(self);
+        };
+        if ![1, from_line].contains(&self.from_line) || (self.keep_going && !keep_going) {
+            let hint = "leave out --from-line and --keep-going to go on with it, or --resume to begin a new load";
+            return Err(Failure::usage("this load was begun with other options").hint(hint));
+        }
+        Ok(Self {
+            keep_going,
+            from_line,
+            ..self
+        })
+    }
+
+    pub(super) fn options(&self) -> SessionOptions {
+        SessionOptions {
+            strict: !self.keep_going,
+            window: self.concurrency,
+            resume: self.resume.map(|begun| begun.session),
+        }
+    }
+}
+
+fn begun(name: &str) -> Result<Begun, InvalidSession> {
+    let rest = name
+        .strip_prefix(['k', 's'])
+        .and_then(|rest| rest.split_once('-'));
+    let (from_line, session) = rest.ok_or(InvalidSession)?;
+    Ok(Begun {
+        session: session.parse()?,
+        from_line: from_line.parse().map_err(|_| InvalidSession)?,
+        keep_going: name.starts_with('k'),
+    })
+}
