@@ -267,9 +267,8 @@ fn fall_behind(
     super::start(run, behind)
 }
 
-/// Fills the table of sessions with large outcomes.
+/// Fills the table of idempotency keys with large outcomes.
 fn forget(run: &mut Run, fired: &dyn Fn() -> bool) {
-    // With retries each command has a key of its own.
     let Ok(client) = client_of(&run.awake(), REQUEST, true) else {
         return;
     };
@@ -284,6 +283,9 @@ fn forget(run: &mut Run, fired: &dyn Fn() -> bool) {
             return;
         }
         // It may be the one that nobody is left to answer.
-        let _whatever = run.runtime.block_on(client.apply(FORGETFUL, command));
+        let key = coracle_client::random_key().unwrap_or_default();
+        let _whatever = run
+            .runtime
+            .block_on(client.apply_with_key(FORGETFUL, command, &key));
     }
 }
