@@ -9,6 +9,7 @@ import socket
 import sys
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 from statistics import median
 
@@ -98,29 +99,36 @@ def judged(rounds):
         yield what, number(median(ours)), number(median(others)), number(ratio), spread, goal
 
 
-def growth(ours, rounds):
-    """The same load while the log, the state and the number of fsms grow."""
-    def row(what, cells):
-        say(what)
-        return what, *(number(median(it[key] for it in cells)) for key in ("rate", "cpu_us"))
+def in_turns(rounds, loads):
+    say(", ".join(loads))
+    turns = [[load() for load in loads.values()] for _ in range(rounds)]
+    for what, cells in zip(loads, zip(*turns)):
+        yield what, *(number(median(it[key] for it in cells)) for key in ("rate", "cpu_us"))
 
-    done = 0
-    for before in (LINES, 10 * LINES, 100 * LINES):
-        while done < before:
-            ours.load(LINES)
-            done += LINES
-        cpu, rate = ours.cpu_seconds(), ours.load(5 * LINES)
-        yield row(f"a load behind {before} commands", [{"rate": rate, "cpu_us": (ours.cpu_seconds() - cpu) * 1e6 / (5 * LINES)}])
-        done += 5 * LINES
-    for keys in (2_000, 20_000, 200_000):
-        cells = [ours.write(4096, "--fsm", f"keys-{keys}", "--keys", keys) for _ in range(rounds)]
-        yield row(f"{keys} keys, 4096 in flight", cells)
-    ours.write(1, "--fsm", "many", "--fsms", 256, "--keys", 100)
-    for clients in (16, 256):
-        counts = (1, 16, 256)
-        turns = [[ours.write(clients, "--fsm", "many", "--fsms", it, "--keys", 100) for it in counts] for _ in range(rounds)]
-        for fsms, cells in zip(counts, zip(*turns)):
-            yield row(f"fsms: {fsms}, each with {clients} in flight", cells)
+
+def growth(cluster, rounds):
+    """The same load while the log, the state and the number of fsms grow."""
+    def short_load(ours):
+        before, rate = ours.cpu_seconds(), ours.load(LINES // 2)
+        return {"rate": rate, "cpu_us": (ours.cpu_seconds() - before) * 1e6 / (LINES // 2)}
+
+    with cluster() as young, cluster() as older, cluster() as old:
+        ages = {1: young, 10: older, 100: old}
+        for loads, ours in ages.items():
+            for _ in range(loads):
+                ours.load(LINES)
+        yield from in_turns(rounds, {f"`--lines` behind {n * LINES} commands": partial(short_load, it) for n, it in ages.items()})
+    with cluster() as ours:
+        yield from in_turns(rounds, {
+            f"{keys} keys, 4096 in flight": partial(ours.write, 4096, "--fsm", f"keys-{keys}", "--keys", keys)
+            for keys in (2_000, 20_000, 200_000)
+        })
+        many = ["--fsm", "many", "--keys", 100, "--fsms"]
+        ours.write(1, *many, 256)
+        for clients in (16, 256):
+            yield from in_turns(rounds, {
+                f"fsms: {fsms}, each with {clients} in flight": partial(ours.write, clients, *many, fsms) for fsms in (1, 16, 256)
+            })
 
 
 def publish(name, text):
@@ -150,8 +158,7 @@ def main():
         how = f"Medians of {asked.rounds} rounds on {os.cpu_count()} cores, with etcd {run('etcd', '--version').split()[2]}.\n\n"
         publish("peers", how + table(head, judged(rounds)))
     if asked.only != "peers":
-        with Coracle(*ours) as usual:
-            publish("growth", table(["load", "commands/s", "CPU us a command"], growth(usual, asked.rounds)))
+        publish("growth", table(["load", "commands/s", "CPU us a command"], growth(partial(Coracle, *ours), asked.rounds)))
 
 
 if __name__ == "__main__":
