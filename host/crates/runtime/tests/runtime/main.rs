@@ -37,7 +37,7 @@ const ENVIRONMENT: Environment = Environment {
 };
 
 /// The epoch that the tests run under, unless they say otherwise.
-const NEWEST: u32 = 2;
+const NEWEST: u32 = 3;
 
 fn engine() -> &'static Engine {
     static ENGINE: OnceLock<Engine> = OnceLock::new();
