@@ -1,4 +1,4 @@
-//! `POST /v1/fsms/{fsm}/apply`: one command, or a [batch](super::batch) of them.
+//! `POST /v1/fsms/{fsm}/apply`: one command, or a [batch] of them.
 //!
 //! Most requests are this one, and the router with its layers costs more than the command. So a connection brings it here
 //! by itself if the path is written in the usual way.
