@@ -439,6 +439,8 @@ mutants! {
             "A commit does not wait for the disk."
             "host/crates/log/src/backend.rs":
                 "self.failure.note(self.file.sync())" => "Ok(())"
+            "host/crates/log/src/journal.rs":
+                "self.file.sync().map_err(io_error(context))?;" => ""
     }
     Transport {
         SenderNotChecked "sender-not-checked"

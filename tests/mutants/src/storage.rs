@@ -98,6 +98,7 @@ impl Rig {
             store: [3; 16],
             cache_bytes: 1 << 20,
             recent_bytes: 0,
+            journal_bytes: 32 << 10,
             ballast_bytes: 0,
             low_water_bytes: 0,
             anchor_commits: 8,
@@ -144,6 +145,8 @@ impl Rig {
         self.running = None;
         self.disk.restart();
         self.disk.restore(Path::new(FILE), copy);
+        // It would make up for the last commits.
+        self.disk.restore(Path::new("log/journal"), &[]);
         match self.open() {
             Err(_) => Ok(()),
             Ok((_, reader, found)) => self.model.check(&found, &reader),

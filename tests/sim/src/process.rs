@@ -277,6 +277,7 @@ impl Process {
             store: [self.id.0 as u8; 16],
             cache_bytes: 1 << 20,
             recent_bytes: 4 << 10,
+            journal_bytes: 64 << 10,
             ballast_bytes,
             low_water_bytes,
             anchor_commits: plan.settings.anchor_commits,

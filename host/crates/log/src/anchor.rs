@@ -2,7 +2,7 @@
 //!
 //! A disk that lies about a sync, or a file restored from an old copy, gives redb an older state
 //! that looks perfectly sound, and a node that votes from it votes twice in a term. So the anchor
-//! names a commit as soon as it is durable, before anything that depends on it is sent. If redb
+//! names a commit as soon as it is durable, before anything that depends on it is sent. If the log
 //! does not hold the commit that the anchor names, acknowledged data is gone.
 //!
 //! The anchor is synced after a commit with a new term or vote and after every 256th. After the

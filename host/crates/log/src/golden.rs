@@ -10,6 +10,7 @@ use coracle_proto::{
 
 use crate::anchor::{self, Synced};
 use crate::identity::Identity;
+use crate::journal::Frame;
 use crate::record::{Cause, Record, ReplicaState};
 use crate::row;
 use crate::snapshot_format::{ChunkHead, Head, decode_trailer, encode_trailer};
@@ -135,6 +136,26 @@ fn a_row_has_its_golden_bytes() {
             assert_eq!((row.first, row.position, row.count), (3, 0, 1));
             assert!(row.intact);
             row.body.to_vec()
+        },
+    );
+}
+
+#[test]
+fn a_frame_of_the_journal_has_its_golden_bytes() {
+    check(
+        "golden/journal.v1.hex",
+        &[("seventh", (7, 3, b"a stream of records".to_vec()))],
+        |(commit, first, stream)| {
+            Frame {
+                synced: Synced::of(*commit, stream),
+                first: *first,
+                stream,
+            }
+            .encode(&identity().store)
+        },
+        |bytes| {
+            let frame = Frame::decode(bytes, &identity().store).expect("a frame");
+            (frame.synced.commit, frame.first, frame.stream.to_vec())
         },
     );
 }

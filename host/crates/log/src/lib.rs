@@ -1,7 +1,8 @@
 //! The durable log of a node on redb, and its snapshot files.
 //!
 //! All groups of a node share one file, so that one fsync serves them all. What is written together
-//! is a *commit*: a stream of checksummed records, cut into rows of a redb table. An index in
+//! is a *commit*: a stream of checksummed records, cut into rows of a redb table. Small
+//! commits wait in a journal until there are enough for one transaction. An index in
 //! memory knows what is live and where; every start builds it by reading every row, so that nothing
 //! damaged or missing goes unnoticed. An anchor beside redb tells when the disk has forgotten what
 //! it promised to keep. Begin with `store.rs`, which shows how these hang together;
@@ -21,6 +22,7 @@ mod golden;
 mod identity;
 mod images;
 mod index;
+mod journal;
 mod options;
 mod overlay;
 mod reader;

@@ -15,7 +15,9 @@ pub struct Options {
     pub cache_bytes: usize,
     /// Memory for payloads of recent entries, so that readers need not ask redb, in bytes.
     pub recent_bytes: usize,
-    /// Two fsyncs per commit: for tenants who might choose payloads that collide in redb's
+    /// Length of the journal, in bytes. With zero, each commit is a transaction of redb.
+    pub journal_bytes: usize,
+    /// Two fsyncs per transaction: for tenants who might choose payloads that collide in redb's
     /// checksums. The default is one.
     pub two_phase: bool,
     /// Bytes in a file that is given up when the disk is full, so that votes still find room.
@@ -40,6 +42,7 @@ impl Default for Options {
             store: [0; 16],
             cache_bytes: 64 * MIB,
             recent_bytes: 32 * MIB,
+            journal_bytes: 2 * MIB,
             two_phase: false,
             ballast_bytes: 16 * MIB as u64,
             low_water_bytes: 128 * MIB as u64,

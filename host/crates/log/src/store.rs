@@ -6,12 +6,15 @@
 //!
 //! ```text
 //! commit --- 1 rows ------- 2 anchor ------- 3 index ------- return --- vote, acknowledgement
-//!         ^     in redb,  ^   names the    ^    readers   ^
+//!         ^     written,  ^   names the    ^    readers   ^
 //!         |     fsynced   |   commit       |    see it    |
 //!         a               b                c              d        a crash may come here
 //! ```
 //!
-//! - **a**: redb still has the commit before. It is as if `commit` had not been called, and nobody
+//! The rows go to the [journal](crate::journal) if that has room for them, and else to redb, with
+//! all that the journal holds.
+//!
+//! - **a**: The log still has the commit before. It is as if `commit` had not been called, and nobody
 //!   was told otherwise.
 //! - **b**: The rows are there and the anchor names an older commit. That is more than was
 //!   promised: the next start replays the rows and moves the anchor to them.
@@ -22,7 +25,7 @@
 //! makes the next start refuse a sound log as [`LogError::Lost`]. An index that shows them lets a
 //! state machine apply an entry which is gone after a power cut.
 //!
-//! The anchor is what notices a disk that forgets: if it names a commit that redb does not hold,
+//! The anchor is what notices a disk that forgets: if it names a commit that the log does not hold,
 //! the node has lost what it acknowledged, and does not start. After an error no step is tried
 //! again ([`Store::guarded`]), because nobody knows what a failed write or sync has left behind.
 
@@ -40,6 +43,7 @@ use crate::collector::{Collector, Plan};
 use crate::errors::{again, io_error, lost, refused};
 use crate::identity::Identity;
 use crate::index::LogIndex;
+use crate::journal::{Frame, Journal};
 use crate::options::Options;
 use crate::reader::{Reader, Shared, read, wanted};
 use crate::recovered::recovered;
@@ -51,6 +55,7 @@ use crate::table::{Change, Table};
 const FOLDER: &str = "log";
 const LOG: &str = "log/log.redb";
 const LOG_TEMPORARY: &str = "log/log.redb.tmp";
+const JOURNAL: &str = "log/journal";
 const ANCHOR: &str = "log/anchor";
 const ANCHOR_TEMPORARY: &str = "log/anchor.tmp";
 const BALLAST: &str = "log/ballast";
@@ -60,6 +65,7 @@ const BALLAST: &str = "log/ballast";
 #[derive(Debug)]
 pub struct Store {
     shared: Arc<Shared>,
+    journal: Journal,
     anchor: Anchor,
     collector: Collector,
     /// Key of the next row.
@@ -108,11 +114,14 @@ impl Store {
             options.cache_bytes,
             options.two_phase,
         )?;
+        let (mut journal, gap) = open_journal(&*disk, &table, &options)?;
         let (mut anchor, unwitnessed) = open_anchor(&*disk, &table, &options)?;
         let index = LogIndex::new(options.recent_bytes);
         let collector = Collector::new(options.garbage_bytes);
         let accept = options.accept_loss;
         let replayed = replay(&table.view()?, anchor.claim(), index, collector, accept)?;
+        table.merge()?;
+        journal.wipe(options.journal_bytes)?;
         // If the last run ended in an error of the disk, what was read just now may be in memory
         // only. Should it get lost after all, this makes it known.
         anchor.renew(replayed.last)?;
@@ -125,6 +134,7 @@ impl Store {
         });
         let store = Self {
             shared: shared.clone(),
+            journal,
             anchor,
             collector: replayed.collector,
             next: replayed.next,
@@ -133,7 +143,7 @@ impl Store {
             anchor_commits: options.anchor_commits.max(1),
             hints: BTreeMap::new(),
             stopped: None,
-            loss: unwitnessed.or(replayed.loss),
+            loss: gap.or(unwitnessed).or(replayed.loss),
         };
         Ok((store, Reader(shared), recovered))
     }
@@ -141,7 +151,9 @@ impl Store {
     /// Whether a log was created in this folder, sound or not.
     pub fn has_state(disk: &dyn Disk) -> io::Result<bool> {
         let files = disk.list(Path::new(FOLDER))?;
-        Ok([LOG, ANCHOR].into_iter().any(|file| holds(&files, file)))
+        Ok([LOG, JOURNAL, ANCHOR]
+            .into_iter()
+            .any(|file| holds(&files, file)))
     }
 
     /// The node that the log in this folder belongs to.
@@ -166,8 +178,8 @@ impl Store {
                 batch.replace(group, replacement)?;
                 batch.finish()
             };
-            store.write_rows(&commit, &Plan::default())?;
-            store.take_over(commit)
+            let synced = store.write_rows(&commit, &Plan::default())?;
+            store.take_over(commit, synced)
         })
     }
 
@@ -200,8 +212,8 @@ impl Store {
             return Ok(());
         }
         self.shared.space.drop_ballast()?;
-        self.write_rows(&commit, &plan)?;
-        self.take_over(commit)
+        let synced = self.write_rows(&commit, &plan)?;
+        self.take_over(commit, synced)
     }
 
     /// Keeps the hints among the writes for the next commit. Returns whether there was nothing
@@ -243,29 +255,43 @@ impl Store {
     }
 
     /// Step 1: makes the commit's rows durable, and deletes old ones in the same transaction.
-    fn write_rows(&mut self, commit: &Commit, plan: &Plan) -> Result<(), LogError> {
+    fn write_rows(&mut self, commit: &Commit, plan: &Plan) -> Result<Synced, LogError> {
         let first = match plan.delete_below {
             Some(cut) => cut,
             None => self.collector.first().unwrap_or(self.next),
         };
-        self.shared.table.write(Change {
-            rows: rows(self.next, first, &commit.stream),
-            delete_below: plan.delete_below,
-            quick_repair: plan.delete_below.is_some(),
-        })?;
+        let (synced, stream) = (Synced::of(self.next, &commit.stream), &commit.stream);
+        let (frame, rows) = (
+            Frame {
+                synced,
+                first,
+                stream,
+            },
+            rows(self.next, first, stream),
+        );
+        if plan.delete_below.is_none() && self.journal.has_room_for(frame) {
+            self.journal.append(frame)?;
+            self.shared.table.hold(rows);
+        } else {
+            self.shared.table.write(Change {
+                rows,
+                delete_below: plan.delete_below,
+                quick_repair: plan.delete_below.is_some(),
+            })?;
+            self.journal.rewind();
+        }
         if let Some(cut) = plan.delete_below {
             self.collector.deleted_below(cut);
         }
         self.collector.stored(self.next, commit.stream.len());
-        Ok(())
+        Ok(synced)
     }
 
     /// Steps 2 and 3: the rows are durable, so the anchor may name them, and readers may see them.
-    fn take_over(&mut self, commit: Commit) -> Result<(), LogError> {
+    fn take_over(&mut self, commit: Commit, synced: Synced) -> Result<(), LogError> {
         self.hints.clear();
         self.unanchored_commits += 1;
         let rows = row_count(commit.stream.len()) as u64;
-        let synced = Synced::of(self.next, &commit.stream);
         self.unanchored = Some(synced);
         self.next += rows;
         if commit.vital || self.unanchored_commits >= self.anchor_commits {
@@ -299,8 +325,8 @@ impl Store {
         if !self.hints.is_empty() {
             let (commit, plan) = self.stage(&[])?;
             if !commit.stream.is_empty() {
-                self.write_rows(&commit, &plan)?;
-                self.take_over(commit)?;
+                let synced = self.write_rows(&commit, &plan)?;
+                self.take_over(commit, synced)?;
             }
         }
         self.shared.table.write(Change {
@@ -347,10 +373,13 @@ fn prepare(disk: &dyn Disk, options: &Options) -> Result<(), LogError> {
             disk.remove(Path::new(stray)).map_err(io_error(context))?;
         }
     }
-    match (holds(&files, LOG), holds(&files, ANCHOR)) {
+    let other = [ANCHOR, JOURNAL]
+        .into_iter()
+        .find(|file| holds(&files, file));
+    match (holds(&files, LOG), other) {
         (true, _) => Ok(()),
-        (false, true) => Err(lost(format!("there is {ANCHOR} but no {LOG}"))),
-        (false, false) => {
+        (false, Some(other)) => Err(lost(format!("there is {other} but no {LOG}"))),
+        (false, None) => {
             let identity = Identity {
                 store: options.store,
                 node: options.node,
@@ -358,6 +387,23 @@ fn prepare(disk: &dyn Disk, options: &Options) -> Result<(), LogError> {
             Table::create(disk, Path::new(LOG), Path::new(LOG_TEMPORARY), &identity)?;
             disk.sync_dir(folder).map_err(io_error(context))
         }
+    }
+}
+
+/// Opens the journal, and gives the table the rows that stand there only. Also describes what is missing between
+/// them, if [`Options::accept_loss`] is set.
+fn open_journal(
+    disk: &dyn Disk,
+    table: &Table,
+    options: &Options,
+) -> Result<(Journal, Option<String>), LogError> {
+    let journal = Journal::open(disk, Path::new(JOURNAL), table.identity()?.store)?;
+    let next = table.view()?.last_key()?.saturating_add(1);
+    match journal.replay(next, |it| {
+        table.hold(rows(it.synced.commit, it.first, it.stream))
+    })? {
+        Some(gap) if !options.accept_loss => Err(lost(gap)),
+        gap => Ok((journal, gap)),
     }
 }
 
@@ -379,7 +425,7 @@ fn open_anchor(
     let files = disk.list(folder).map_err(io_error(context))?;
     let mut loss = None;
     if !holds(&files, ANCHOR) {
-        if !table.view()?.is_empty()? {
+        if table.view()?.last_key()? > 0 {
             loss = Some(format!("there is {LOG} but no {ANCHOR}"));
         }
     } else {

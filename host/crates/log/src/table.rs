@@ -1,12 +1,13 @@
 //! The table of rows in redb. Only this file and [`crate::backend`] know redb.
 
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
+use bytes::Bytes;
 use coracle_driver::{Disk, File, LogError};
 use redb::{
-    Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata,
-    TableDefinition, WriteTransaction,
+    Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition,
+    WriteTransaction,
 };
 
 use crate::backend::{Backend, DiskFailure};
@@ -17,11 +18,16 @@ const ROWS: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("rows");
 const META: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("meta");
 const IDENTITY: &str = "identity";
 
+/// Rows in the order of their keys. Views share them until there is another one.
+type Unmerged = Arc<Vec<(u64, Bytes)>>;
+
 /// The open database.
 #[derive(Debug)]
 pub(crate) struct Table {
     /// `None` once closed.
     database: RwLock<Option<Database>>,
+    /// The newest rows, which are durable in the journal only. Its length is their limit.
+    unmerged: Mutex<Unmerged>,
     failure: DiskFailure,
     two_phase: bool,
 }
@@ -41,6 +47,7 @@ pub(crate) struct Change<I> {
 pub(crate) struct View<'a> {
     /// `None` only while it is dropped.
     rows: Option<ReadOnlyTable<u64, &'static [u8]>>,
+    unmerged: Unmerged,
     table: &'a Table,
 }
 
@@ -96,6 +103,7 @@ impl Table {
         .map_err(|error| failure.or(context, || error))?;
         Ok(Self {
             database: RwLock::new(Some(database)),
+            unmerged: Mutex::default(),
             failure,
             two_phase,
         })
@@ -136,12 +144,34 @@ impl Table {
         })
     }
 
+    /// Adds rows that are durable in the journal. The next transaction takes them along.
+    pub(crate) fn hold(&self, rows: impl Iterator<Item = (u64, Vec<u8>)>) {
+        Arc::make_mut(&mut self.unmerged()).extend(rows.map(|(key, row)| (key, row.into())));
+    }
+
+    /// Makes the rows from the journal durable in redb, if there are any.
+    pub(crate) fn merge(&self) -> Result<(), LogError> {
+        if self.unmerged().is_empty() {
+            return Ok(());
+        }
+        self.write(Change {
+            rows: std::iter::empty(),
+            delete_below: None,
+            quick_repair: false,
+        })
+    }
+
     /// One transaction, durable when this returns.
     pub(crate) fn write(
         &self,
         change: Change<impl Iterator<Item = (u64, Vec<u8>)>>,
     ) -> Result<(), LogError> {
         let context = "writing the log";
+        let unmerged = self.unmerged().clone();
+        let live = unmerged
+            .iter()
+            .filter(|(key, _)| *key >= change.delete_below.unwrap_or(0));
+        let new = change.rows.map(|(key, row)| (key, row.into()));
         self.transaction(context, change.quick_repair, |transaction| {
             let mut rows = transaction
                 .open_table(ROWS)
@@ -150,12 +180,18 @@ impl Table {
                 rows.retain_in(..cut, |_, _| false)
                     .map_err(|error| self.failed(context, error))?;
             }
-            for (key, value) in change.rows {
-                rows.insert(key, value.as_slice())
+            for (key, value) in live.cloned().chain(new) {
+                rows.insert(key, &*value)
                     .map_err(|error| self.failed(context, error))?;
             }
             Ok(())
-        })
+        })?;
+        *self.unmerged() = Unmerged::default();
+        Ok(())
+    }
+
+    fn unmerged(&self) -> MutexGuard<'_, Unmerged> {
+        self.unmerged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn transaction(
@@ -183,8 +219,10 @@ impl Table {
         .map_err(|error| self.failure.or(context, || error))
     }
 
-    /// The table as of the last transaction. Short-lived: it keeps pages from being reused.
+    /// The table as of the last commit. Short-lived: it keeps pages from being reused.
     pub(crate) fn view(&self) -> Result<View<'_>, LogError> {
+        // First, so that rows which are merged meanwhile are in both places and not in neither.
+        let unmerged = self.unmerged().clone();
         let context = "reading the log";
         contained(context, || {
             self.with_database(|database| {
@@ -196,6 +234,7 @@ impl Table {
                     .map_err(|error| self.failed(context, error))?;
                 Ok(View {
                     rows: Some(rows),
+                    unmerged,
                     table: self,
                 })
             })
@@ -260,12 +299,18 @@ impl View<'_> {
         rows.ok_or_else(|| refused("reading the log", "the view has ended"))
     }
 
-    pub(crate) fn is_empty(&self) -> Result<bool, LogError> {
+    /// The key of the last row, or 0.
+    pub(crate) fn last_key(&self) -> Result<u64, LogError> {
+        if let Some((key, _)) = self.unmerged.last() {
+            return Ok(*key);
+        }
         let context = "reading the log";
         contained(context, || {
-            self.rows()?
-                .is_empty()
-                .map_err(|error| self.table.failed(context, error))
+            let last = self
+                .rows()?
+                .last()
+                .map_err(|error| self.table.failed(context, error))?;
+            Ok(last.map_or(0, |(key, _)| key.value()))
         })
     }
 
@@ -275,6 +320,9 @@ impl View<'_> {
         key: u64,
         work: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, LogError> {
+        if let Ok(at) = self.unmerged.binary_search_by_key(&key, |(key, _)| *key) {
+            return Ok(Some(work(&self.unmerged[at].1)));
+        }
         let context = "reading the log";
         contained(context, || {
             let value = self
@@ -285,7 +333,7 @@ impl View<'_> {
         })
     }
 
-    /// Gives every row to `work`, in the order of their keys.
+    /// Gives every row to `work`, in the order of their keys. Nobody may write meanwhile.
     pub(crate) fn each(
         &self,
         mut work: impl FnMut(u64, &[u8]) -> Result<(), LogError>,
@@ -300,7 +348,9 @@ impl View<'_> {
                 let (key, value) = row.map_err(|error| self.table.failed(context, error))?;
                 work(key.value(), value.value())?;
             }
-            Ok(())
+            self.unmerged
+                .iter()
+                .try_for_each(|(key, value)| work(*key, value))
         })
     }
 }

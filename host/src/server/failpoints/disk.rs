@@ -23,7 +23,7 @@ enum Kind {
 
 fn kind(path: &Path) -> Kind {
     let ends = |name| path.ends_with(name);
-    if ends("log/log.redb") {
+    if ends("log/log.redb") || ends("log/journal") {
         Kind::Log
     } else if ends("log/anchor") {
         Kind::Anchor

@@ -12,6 +12,7 @@ use coracle_proto::{
 };
 
 const LOG: &str = "log/log.redb";
+const JOURNAL: &str = "log/journal";
 const ANCHOR: &str = "log/anchor";
 
 /// redb writes its file in pages of this size.
@@ -26,6 +27,7 @@ fn options() -> Options {
         store: [7; 16],
         cache_bytes: 1 << 20,
         recent_bytes: 4096,
+        journal_bytes: 64 << 10,
         ballast_bytes: 0,
         low_water_bytes: 0,
         anchor_commits: 1,
@@ -89,6 +91,7 @@ fn append(group: u64, index: Index, len: usize) -> Write {
 /// A log that was once good, and what is in it.
 struct Good {
     log: Vec<u8>,
+    journal: Vec<u8>,
     anchor: Vec<u8>,
     /// The same log some commits earlier: what a lost write leaves behind.
     older: Vec<u8>,
@@ -132,15 +135,17 @@ fn fill(close: bool, len: usize) -> (MemoryDisk, Good) {
         store.close().expect("closes");
     }
     let contents = |path: &str| disk.contents(Path::new(path)).expect("is there");
-    let (log, anchor) = (contents(LOG), contents(ANCHOR));
+    let [log, journal, anchor] = [LOG, JOURNAL, ANCHOR].map(contents);
     drop(store);
     disk.restore(Path::new(LOG), &log);
+    disk.restore(Path::new(JOURNAL), &journal);
     disk.restore(Path::new(ANCHOR), &anchor);
     let (store, reader, recovered) = open(&disk).expect("opens again");
     let entries = entries(&reader).expect("are read");
     drop(store);
     let good = Good {
         log,
+        journal,
         anchor,
         older,
         recovered,
@@ -185,6 +190,7 @@ fn damaged_log() {
         let mut tape = Tape::new(tape);
         let (disk, good) = tape.pick(&seeds);
         let (mut log, mut anchor) = (good.log.clone(), good.anchor.clone());
+        let mut journal = good.journal.clone();
         // Where redb keeps what it finds everything else by, more often than chance would.
         match tape.byte() % 4 {
             0 => {
@@ -198,9 +204,11 @@ fn damaged_log() {
                 anchor[at] ^= 1 << (tape.byte() % 8);
                 damage(&mut tape, &mut log, &good.older);
             }
+            2 => damage(&mut tape, &mut journal, &[]),
             _ => damage(&mut tape, &mut log, &good.older),
         }
         disk.restore(Path::new(LOG), &log);
+        disk.restore(Path::new(JOURNAL), &journal);
         disk.restore(Path::new(ANCHOR), &anchor);
         within(MAX_BYTES, || check(disk, good));
     });

@@ -156,7 +156,7 @@ impl World {
         let place = match file {
             // Those that are there were synced long ago.
             FileKind::Snapshot => Some(PathBuf::from("snapshots")),
-            _ => path(process, file, 0),
+            _ => path(process, file, time),
         };
         let Some(place) = place else {
             return;
@@ -220,7 +220,7 @@ fn snapshots(process: &Process) -> Vec<(PathBuf, usize)> {
 fn path(process: &Process, file: FileKind, choice: u64) -> Option<PathBuf> {
     let files = process.disk.files();
     let is = |path: &&PathBuf| match file {
-        FileKind::Log => path.as_path() == Path::new("log/log.redb"),
+        FileKind::Log => path.ends_with("log/log.redb") || path.ends_with("log/journal"),
         FileKind::Anchor => path.as_path() == Path::new("log/anchor"),
         FileKind::Snapshot => path.starts_with("snapshots"),
     };

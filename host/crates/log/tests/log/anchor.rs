@@ -10,7 +10,6 @@ use coracle_proto::GroupId;
 
 use crate::fixture::*;
 
-const LOG: &str = "log/log.redb";
 const ANCHOR: &str = "log/anchor";
 const G: GroupId = GroupId(1);
 
@@ -72,10 +71,10 @@ fn a_log_that_falls_back_is_found_out_though_the_anchor_rots_as_well() {
     for commits in 0..4 {
         let disk = with_commits(commits);
         let (mut store, _reader, _) = open(&disk).unwrap();
-        let (mut old, mut next) = (read(&disk, LOG), commits);
+        let (mut old, mut next) = (Rows::of(&disk), commits);
         for _ in 0..2 {
             next += 1;
-            old = read(&disk, LOG);
+            old = Rows::of(&disk);
             let write = append(1, entries(1, next..=next, 20));
             store.commit(&[write]).unwrap();
         }
@@ -83,7 +82,7 @@ fn a_log_that_falls_back_is_found_out_though_the_anchor_rots_as_well() {
         drop(store);
         let anchor = read(&disk, ANCHOR);
         for rotten in without_a_slot(&anchor).chain(with_a_turned_bit(&anchor)) {
-            disk.restore(Path::new(LOG), &old);
+            old.restore(&disk);
             disk.restore(Path::new(ANCHOR), &rotten);
             let error = open(&disk).map(drop).unwrap_err();
             let typed = matches!(error, LogError::Lost { .. } | LogError::Damaged { .. });
@@ -96,10 +95,10 @@ fn a_log_that_falls_back_is_found_out_though_the_anchor_rots_as_well() {
 #[test]
 fn a_slot_that_is_lost_is_forgiven_if_the_log_is_past_the_others_and_refused_if_not() {
     let disk = with_commits(3);
-    let (log, anchor) = (read(&disk, LOG), read(&disk, ANCHOR));
+    let (log, anchor) = (Rows::of(&disk), read(&disk, ANCHOR));
     let mut forgiven = 0;
     for rotten in without_a_slot(&anchor) {
-        disk.restore(Path::new(LOG), &log);
+        log.restore(&disk);
         disk.restore(Path::new(ANCHOR), &rotten);
         match open(&disk) {
             Ok((_, _, recovered)) => {

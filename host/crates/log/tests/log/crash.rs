@@ -11,7 +11,6 @@ use coracle_proto::GroupId;
 
 use crate::fixture::*;
 
-const LOG: &str = "log/log.redb";
 const G: GroupId = GroupId(1);
 
 #[test]
@@ -59,7 +58,8 @@ fn a_vote_read_from_a_cache_that_was_never_written_is_missed_when_the_power_goes
         let disk = MemoryDisk::new();
         let (mut store, _reader) = hosted(&disk);
         disk.fail_after(0, Fault::Sync);
-        assert!(store.commit(&[vote(1, 9)]).is_err());
+        let past_the_journal = append(1, entries(1, 1..=1, 9000));
+        assert!(store.commit(&[vote(1, 9), past_the_journal]).is_err());
         disk.restart();
         drop(store);
         let Ok((store, _reader, recovered)) = open(&disk) else {
@@ -85,8 +85,11 @@ fn a_disk_that_lies_about_syncs_is_found_out_by_the_anchor() {
     for seed in 0..20 {
         let disk = MemoryDisk::new();
         let (mut store, _reader) = hosted(&disk);
-        disk.set_lying(Some(Path::new(LOG)));
-        store.commit(&[vote(1, 2)]).unwrap();
+        let (file, len) = [(LOG, 9000), (JOURNAL, 20)][seed as usize % 2];
+        disk.set_lying(Some(Path::new(file)));
+        store
+            .commit(&[vote(1, 2), append(1, entries(1, 1..=1, len))])
+            .unwrap();
         store.commit(&[vote(1, 3)]).unwrap();
         disk.crash(seed * 4);
         drop(store);
@@ -113,7 +116,7 @@ fn a_misdirected_write_is_found_out_or_does_no_harm() {
         let (mut store, _reader) = hosted(&disk);
         disk.fail_after(operations, Fault::Misdirect);
         let mut acknowledged = 0;
-        for index in 1..=12 {
+        for index in 1..=40 {
             let write = append(1, entries(1, index..=index, 3000));
             match store.commit(&[write]) {
                 Ok(()) => acknowledged = index,
@@ -147,11 +150,11 @@ fn an_old_copy_of_the_log_is_refused() {
     let disk = MemoryDisk::new();
     let (mut store, _reader) = hosted(&disk);
     store.close().unwrap();
-    let old = disk.contents(Path::new(LOG)).unwrap();
+    let old = Rows::of(&disk);
     let (mut store, _reader, _) = open(&disk).unwrap();
     store.commit(&[vote(1, 5)]).unwrap();
     store.close().unwrap();
-    disk.restore(Path::new(LOG), &old);
+    old.restore(&disk);
     let error = open(&disk).unwrap_err();
     assert!(matches!(error, LogError::Lost { .. }), "{error}");
 }
@@ -161,10 +164,10 @@ fn another_history_of_the_same_length_is_refused() {
     let disk = MemoryDisk::new();
     let (mut store, _reader) = hosted(&disk);
     store.close().unwrap();
-    let start = disk.contents(Path::new(LOG)).unwrap();
+    let start = Rows::of(&disk);
     let anchor = disk.contents(Path::new("log/anchor")).unwrap();
     let vote_and_copy = |term| {
-        disk.restore(Path::new(LOG), &start);
+        start.restore(&disk);
         disk.restore(Path::new("log/anchor"), &anchor);
         let (mut store, _reader, _) = open(&disk).unwrap();
         store.commit(&[vote(1, term)]).unwrap();
@@ -188,11 +191,11 @@ fn what_is_left_of_a_log_that_lost_data_can_be_opened_on_purpose() {
     let disk = MemoryDisk::new();
     let (mut store, _reader) = hosted(&disk);
     store.close().unwrap();
-    let old = disk.contents(Path::new(LOG)).unwrap();
+    let old = Rows::of(&disk);
     let (mut store, _reader, _) = open(&disk).unwrap();
     store.commit(&[vote(1, 5)]).unwrap();
     store.close().unwrap();
-    disk.restore(Path::new(LOG), &old);
+    old.restore(&disk);
     let options = Options {
         accept_loss: true,
         ..options()
@@ -283,7 +286,7 @@ fn low_water_is_reported_and_the_ballast_makes_room_for_votes() {
     };
     assert_eq!(used("log/ballast"), mib);
     store.commit(&[host(1, 0)]).unwrap();
-    disk.set_capacity(Some(used(LOG) + used("log/anchor") + mib + 1000));
+    disk.set_capacity(Some(disk.used_bytes() + 1000));
     assert!(reader.low_on_space() && store.low_on_space());
     store.commit(&[vote(1, 3)]).unwrap();
     assert_eq!(used("log/ballast"), 0);
@@ -297,7 +300,7 @@ fn a_start_anchors_what_it_found_beyond_the_anchor() {
         let disk = MemoryDisk::new();
         let (mut store, _reader) = hosted(&disk);
         store.close().unwrap();
-        let old = disk.contents(Path::new(LOG)).unwrap();
+        let old = Rows::of(&disk);
         let (mut store, _reader, _) = open(&disk).unwrap();
         disk.fail_after(operations, Fault::Crash);
         let error = store.commit(&[vote(1, 7)]).unwrap_err();
@@ -309,7 +312,7 @@ fn a_start_anchors_what_it_found_beyond_the_anchor() {
     let (_store, _reader, recovered) = open(&disk).unwrap();
     assert_eq!(recovered.groups[&G].initial.hard_state, voted(7));
     disk.restart();
-    disk.restore(Path::new(LOG), &old);
+    old.restore(&disk);
     let error = open(&disk).unwrap_err();
     assert!(matches!(error, LogError::Lost { .. }), "{error}");
 }
@@ -321,11 +324,11 @@ fn a_log_that_falls_back_by_one_commit_is_found_out_though_no_vote_changed() {
     let disk = MemoryDisk::new();
     let (mut store, _reader) = hosted(&disk);
     store.commit(&[append(1, entries(1, 1..=1, 20))]).unwrap();
-    let old = disk.contents(Path::new(LOG)).unwrap();
+    let old = Rows::of(&disk);
     store.commit(&[append(1, entries(1, 2..=2, 20))]).unwrap();
     disk.restart();
     drop(store);
-    disk.restore(Path::new(LOG), &old);
+    old.restore(&disk);
     let error = open(&disk).unwrap_err();
     assert!(matches!(error, LogError::Lost { .. }), "{error}");
 }

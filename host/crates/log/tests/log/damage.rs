@@ -8,7 +8,6 @@ use coracle_proto::GroupId;
 
 use crate::fixture::*;
 
-const LOG: &str = "log/log.redb";
 const G: GroupId = GroupId(1);
 
 fn filled() -> MemoryDisk {

@@ -1,5 +1,6 @@
 //! What the tests say writes with.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -20,6 +21,8 @@ pub(crate) fn options() -> Options {
         store: [7; 16],
         cache_bytes: 1024 * 1024,
         recent_bytes: 4096,
+        // Sixteen small commits, so that every test goes through the journal, past it, and across merges.
+        journal_bytes: 64 * 1024,
         ballast_bytes: 0,
         low_water_bytes: 0,
         anchor_commits: 16,
@@ -30,6 +33,24 @@ pub(crate) fn options() -> Options {
 
 pub(crate) fn open(disk: &MemoryDisk) -> Result<(Store, Reader, Recovered), LogError> {
     Store::open(Arc::new(disk.clone()), options())
+}
+
+pub(crate) const LOG: &str = "log/log.redb";
+pub(crate) const JOURNAL: &str = "log/journal";
+
+/// A copy of the two files that hold rows.
+pub(crate) struct Rows([(&'static str, Vec<u8>); 2]);
+
+impl Rows {
+    pub(crate) fn of(disk: &MemoryDisk) -> Self {
+        Self([LOG, JOURNAL].map(|file| (file, disk.contents(Path::new(file)).unwrap())))
+    }
+
+    pub(crate) fn restore(&self, disk: &MemoryDisk) {
+        for (file, bytes) in &self.0 {
+            disk.restore(Path::new(file), bytes);
+        }
+    }
 }
 
 /// A store in which group 1 is hosted.

@@ -7,6 +7,7 @@ mod attachments;
 mod crash;
 mod damage;
 mod fixture;
+mod journal;
 mod model;
 mod real_disk;
 mod snapshots;

@@ -1,0 +1,181 @@
+//! The journal: a small file in front of redb, in which a commit costs one write and one sync.
+//!
+//! redb writes seven pages for the smallest transaction. So small commits stand here, one behind the other, until the
+//! file is full. Then one transaction *merges* them into redb, and the journal begins at its start again.
+//!
+//! ```text
+//! frame   u64 first key of the commit | u64 lowest key in the table | u32 length | seal | stream | zeros to the block's end
+//! seal    SHA-256 of: name of the store | the 20 bytes before the seal | SHA-256 of the stream
+//! ```
+//!
+//! A frame shares no block with another, so a torn write harms nothing that was acknowledged. Behind the last frame stand
+//! the remains of earlier rounds, and their commands came from clients. None of those can pass for a frame, because no
+//! client knows the store's random name.
+
+use std::path::Path;
+
+use coracle_contract::Digest;
+use coracle_driver::{Disk, File, LogError};
+use sha2::{Digest as _, Sha256};
+
+use crate::anchor::Synced;
+use crate::errors::io_error;
+use crate::fields::Fields;
+use crate::row::row_count;
+
+const BLOCK_BYTES: usize = 4096;
+const HEAD_BYTES: usize = 8 + 8 + 4 + 32;
+/// No journal is longer, whatever the options or the file say.
+const MAX_BYTES: usize = 8 << 20;
+/// A commit of which fewer would fit is not worth being written twice.
+const FEWEST_FRAMES: usize = 8;
+
+/// One commit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Frame<'a> {
+    pub(crate) synced: Synced,
+    /// The lowest key in the table.
+    pub(crate) first: u64,
+    pub(crate) stream: &'a [u8],
+}
+
+/// The journal's file, open.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    file: Box<dyn File>,
+    store: [u8; 16],
+    bytes: usize,
+    /// Where the next frame goes.
+    at: usize,
+}
+
+impl Journal {
+    /// Opens the file or creates it. It takes nothing before [`wipe`](Self::wipe).
+    pub(crate) fn open(disk: &dyn Disk, path: &Path, store: [u8; 16]) -> Result<Self, LogError> {
+        let context = "opening the journal";
+        let file = disk.open(path, true).map_err(io_error(context))?;
+        disk.sync_dir(path.parent().unwrap_or(path))
+            .map_err(io_error(context))?;
+        Ok(Self {
+            file,
+            store,
+            bytes: 0,
+            at: 0,
+        })
+    }
+
+    /// Gives `take` the commits that follow the table, whose next key is `next`. Describes what is missing, if a
+    /// later one stands behind a gap: that was written only after those in the gap were durable.
+    pub(crate) fn replay(
+        &self,
+        mut next: u64,
+        mut take: impl FnMut(Frame<'_>),
+    ) -> Result<Option<String>, LogError> {
+        let context = "reading the journal";
+        let len = self.file.len().map_err(io_error(context))?;
+        let mut bytes = vec![0; len.min(MAX_BYTES as u64) as usize];
+        self.file
+            .read_at(0, &mut bytes)
+            .map_err(io_error(context))?;
+        for at in (0..bytes.len()).step_by(BLOCK_BYTES) {
+            let block = &bytes[at..bytes.len().min(at + MAX_BYTES / FEWEST_FRAMES)];
+            match Frame::decode(block, &self.store).map(|frame| (frame.synced.commit, frame)) {
+                Some((commit, frame)) if commit == next => {
+                    next = next.saturating_add(row_count(frame.stream.len()) as u64);
+                    take(frame);
+                }
+                Some((commit, _)) if commit > next => {
+                    return Ok(Some(format!(
+                        "the journal holds commit {commit}, but commit {next} before it is gone"
+                    )));
+                }
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Fills the file with so many zeros. A sync of blocks that are there need not wait for the file system's own journal.
+    pub(crate) fn wipe(&mut self, bytes: usize) -> Result<(), LogError> {
+        let context = "preparing the journal";
+        (self.bytes, self.at) = (bytes.min(MAX_BYTES) / BLOCK_BYTES * BLOCK_BYTES, 0);
+        self.file
+            .set_len(self.bytes as u64)
+            .map_err(io_error(context))?;
+        // After one large write the kernel would keep large pages, and go through all of one for each frame.
+        for at in (0..self.bytes as u64).step_by(BLOCK_BYTES) {
+            self.file
+                .write_at(at, &[0; BLOCK_BYTES])
+                .map_err(io_error(context))?;
+        }
+        self.file.sync().map_err(io_error(context))
+    }
+
+    pub(crate) fn has_room_for(&self, frame: Frame<'_>) -> bool {
+        frame.bytes() <= (self.bytes - self.at).min(self.bytes / FEWEST_FRAMES)
+    }
+
+    /// Adds a frame for which there is room. It is durable when this returns.
+    pub(crate) fn append(&mut self, frame: Frame<'_>) -> Result<(), LogError> {
+        let context = "writing the log's journal";
+        let mut blocks = frame.encode(&self.store);
+        blocks.resize(frame.bytes(), 0);
+        self.file
+            .write_at(self.at as u64, &blocks)
+            .map_err(io_error(context))?;
+        self.file.sync().map_err(io_error(context))?;
+        self.at += blocks.len();
+        Ok(())
+    }
+
+    /// All frames are durable in redb, so they may be written over.
+    pub(crate) fn rewind(&mut self) {
+        self.at = 0;
+    }
+}
+
+impl<'a> Frame<'a> {
+    fn bytes(&self) -> usize {
+        (HEAD_BYTES + self.stream.len()).next_multiple_of(BLOCK_BYTES)
+    }
+
+    fn head(&self) -> Vec<u8> {
+        let length = (self.stream.len() as u32).to_le_bytes();
+        [
+            &self.synced.commit.to_le_bytes()[..],
+            &self.first.to_le_bytes(),
+            &length,
+        ]
+        .concat()
+    }
+
+    fn seal(&self, store: &[u8; 16]) -> Digest {
+        let hasher = Sha256::new_with_prefix(store).chain_update(self.head());
+        Digest(hasher.chain_update(self.synced.digest.0).finalize().into())
+    }
+
+    pub(crate) fn encode(&self, store: &[u8; 16]) -> Vec<u8> {
+        let mut out = Vec::with_capacity(self.bytes());
+        out.extend(self.head());
+        out.extend(self.seal(store).0);
+        out.extend(self.stream);
+        out
+    }
+
+    /// The frame at the beginning of these bytes, if there is a sound one.
+    pub(crate) fn decode(bytes: &'a [u8], store: &[u8; 16]) -> Option<Self> {
+        let mut fields = Fields(bytes);
+        let (commit, first) = (fields.u64().ok()?, fields.u64().ok()?);
+        let (length, seal) = (fields.u32().ok()?, Digest(fields.array().ok()?));
+        let stream = fields
+            .bytes(length as usize)
+            .ok()
+            .filter(|it| !it.is_empty())?;
+        let frame = Self {
+            synced: Synced::of(commit, stream),
+            first,
+            stream,
+        };
+        (frame.seal(store) == seal).then_some(frame)
+    }
+}
