@@ -63,7 +63,7 @@ impl NodeConfig {
             max_queued_commands: 8192,
             max_queued_bytes: 16 << 20,
             max_inflight_groups: 256,
-            gather_time: Duration::from_millis(5),
+            gather_time: Duration::from_millis(15),
             notice_time: Duration::from_millis(2),
             max_log_reads: 16,
             max_log_read_bytes: 2 << 20,

@@ -301,7 +301,7 @@ impl Group {
             return;
         }
         self.applied = index;
-        self.gathering.applied(index);
+        self.gathering.applied(turn.now, index);
         self.checkpoint.reached(index);
         // If there is still none, the worker says so again.
         self.uncreated = false;

@@ -53,6 +53,7 @@ impl Group {
         if let Some(refusal) = self.refusal() {
             return Err(refusal);
         }
+        self.gathering.came(turn.now);
         let pushed = self.queue.push(turn.config, proposal, waiter);
         pushed.map_err(|refusal| match refusal {
             NotApplied::Busy if self.availability == Availability::Uncommitted => {
@@ -171,9 +172,10 @@ impl Group {
                 false
             }
             verdict => {
-                let commands = group.commands;
+                let (commands, proposals) = (group.commands, group.proposals.len());
                 if let Some(position) = self.settle(turn, verdict, group.waiters) {
-                    self.gathering.proposed(position.index, commands);
+                    self.gathering
+                        .proposed(turn.now, position.index, commands, proposals);
                 }
                 true
             }

@@ -120,6 +120,35 @@ fn commands_gather_while_many_are_on_their_way_until_they_fill_an_entry_or_have_
     assert_ne!(bench.node.deadline(), Some(until));
 }
 
+/// A leader whose last entry had so many clients, and took 2 ms.
+fn behind(clients: u64) -> Bench {
+    let mut bench = Bench::leading();
+    let out = bench.turn((0..clients).map(|waiter| propose(waiter, b"a")));
+    bench.persist(&out);
+    bench.now.0 += 2 * SECOND / 1000;
+    bench.turn([applied(2)]);
+    bench
+}
+
+#[test]
+fn a_crowd_gathers_until_a_lull_or_for_four_times_what_its_entry_took_and_a_few_clients_never_wait()
+{
+    let goes = |bench: &mut Bench| !appended(&bench.turn([propose(99, b"a")])).is_empty();
+    assert!(goes(&mut behind(23)));
+
+    let mut bench = behind(24);
+    assert!(!goes(&mut bench));
+    bench.now.0 += SECOND / 1000;
+    assert_eq!(bench.node.deadline(), Some(bench.now));
+    assert_eq!(appended(&bench.turn([])).len(), 1);
+
+    let mut bench = behind(24);
+    for half_milliseconds in 1..=16 {
+        bench.now.0 += SECOND / 2000;
+        assert_eq!(goes(&mut bench), half_milliseconds == 16);
+    }
+}
+
 #[test]
 fn who_does_not_lead_refuses_at_once_and_names_the_leader() {
     let mut bench = Bench::new(&[1, 2, 3]);
