@@ -27,6 +27,9 @@ pub const MAX_BATCH: usize = 256;
 /// The most bytes of commands or queries in one frame; a larger one goes alone.
 pub const MAX_BATCH_BYTES: usize = 256 << 10;
 
+/// A smaller frame is copied out of the buffer into which it was read, or it would keep all of that alive while it waits.
+const SMALL_BYTES: usize = 4 << 10;
+
 /// What is wrong with a frame.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
@@ -65,8 +68,11 @@ impl Head {
     /// Takes the frame with this head out of a buffer, if all of it is there.
     pub fn take(self, buffer: &mut BytesMut) -> Option<Bytes> {
         let end = Self::BYTES.saturating_add(self.length);
-        // A copy, because a small command that waits would keep the whole buffer alive.
-        let frame = Bytes::copy_from_slice(buffer.get(Self::BYTES..end)?);
+        let frame = buffer.get(Self::BYTES..end)?;
+        if frame.len() >= SMALL_BYTES {
+            return Some(buffer.split_to(end).freeze().slice(Self::BYTES..));
+        }
+        let frame = Bytes::copy_from_slice(frame);
         buffer.advance(end);
         Some(frame)
     }

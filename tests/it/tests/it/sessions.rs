@@ -314,3 +314,64 @@ fn a_batch_loses_nothing_when_its_traps_suspend_the_fsm() {
         1000
     );
 }
+
+#[test]
+fn packed_commands_may_hold_any_bytes_and_are_answered_in_their_order() {
+    let cluster = with_kv(1);
+    let pack = |commands: &[&str]| {
+        let mut frame = (commands.len() as u32).to_le_bytes().to_vec();
+        for command in commands {
+            frame.extend((command.len() as u32).to_le_bytes());
+            frame.extend(command.bytes());
+        }
+        frame
+    };
+    let long = "one\ntwo".repeat(3000);
+    let body = [
+        pack(&[&format!("put n {long}"), "get n"]),
+        pack(&[]),
+        pack(&["put n the-last", "get n"]),
+    ];
+    let mut curl = Command::new("curl");
+    curl.args([
+        "-sf",
+        "--data-binary",
+        "@-",
+        "-H",
+        "Content-Type: application/x-coracle-packed",
+    ]);
+    let mut curl = piped(curl.args([
+        "--oauth2-bearer",
+        TOKEN,
+        &format!("{}/v1/fsms/kv/apply", cluster.http(1)),
+    ]));
+    curl.stdin
+        .take()
+        .unwrap()
+        .write_all(&body.concat())
+        .unwrap();
+    let said = curl.wait_with_output().unwrap().stdout;
+    let said = String::from_utf8_lossy(&said);
+    assert!(said.find(&long).unwrap() < said.find("the-last").unwrap());
+}
+
+#[test]
+fn commands_that_nobody_waits_for_any_more_hold_up_no_others_and_count_once_at_most() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("c", "counter", &[]);
+    wait_for_sessions(&cluster, "c");
+    let client = cluster.client();
+    let total = cluster.run(async {
+        for _ in 0..100 {
+            tokio::select! {
+                            biased;
+                            _ = client.apply("c", "1".into()) => {}
+                            () = tokio::task::yield_now() => {}
+            }
+            client.apply("c", "1000".into()).await.unwrap();
+        }
+        client.apply("c", "0".into()).await.unwrap().reply
+    });
+    let total: u64 = String::from_utf8_lossy(&total).parse().unwrap();
+    assert!((100_000..=100_100).contains(&total), "{total}");
+}

@@ -107,14 +107,17 @@ impl Commands {
                 return Err(ApiError::new(Code::TooLarge, detail));
             }
             let Some(end) = end else { break };
-            let command = &self.buffer[start..start + length];
+            let command = self
+                .buffer
+                .split_to(end)
+                .freeze()
+                .slice(start..start + length);
             (self.line, self.searched, self.left) = (self.line + 1, 0, self.left.saturating_sub(1));
             if self.format == Format::Packed || !command.trim_ascii().is_empty() {
                 bytes += length;
-                part.bodies.push(Bytes::copy_from_slice(command));
+                part.bodies.push(command);
                 part.lines.push(self.line);
             }
-            self.buffer.advance(end);
         }
         Ok(part)
     }

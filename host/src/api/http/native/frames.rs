@@ -71,7 +71,11 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
                     self.let_go(head.length);
                     return Ok((head.id, Ok(frame)));
                 }
-                _ => self.buffer.reserve(READ_BYTES),
+                // No more than a piece for what is only announced.
+                Some(head) => self
+                    .buffer
+                    .reserve((Head::BYTES + head.length - self.buffer.len()).min(PIECE_BYTES)),
+                None => self.buffer.reserve(READ_BYTES),
             }
             match self.from.read_buf(&mut self.buffer).await? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
