@@ -1,5 +1,6 @@
 //! HTTP and forwarding.
 
+use std::borrow::Cow;
 use std::time::Instant;
 
 use prometheus_client::metrics::counter::Counter;
@@ -43,8 +44,8 @@ impl Api {
     }
 
     /// A request was answered.
-    pub(crate) fn answered(&self, route: &str, code: u16, began: Instant) {
-        let route = route.to_owned();
+    pub(crate) fn answered(&self, route: impl Into<Cow<'static, str>>, code: u16, began: Instant) {
+        let route = route.into();
         self.seconds
             .get_or_create(&Route {
                 route: route.clone(),

@@ -1,5 +1,6 @@
 //! Labels. Every set of values is closed, or bounded by a named limit.
 
+use std::borrow::Cow;
 use std::hash::Hash;
 
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
@@ -112,12 +113,12 @@ pub(super) struct Part {
 /// A path as it was registered, never as it was asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(super) struct Route {
-    pub(super) route: String,
+    pub(super) route: Cow<'static, str>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(super) struct RouteCode {
-    pub(super) route: String,
+    pub(super) route: Cow<'static, str>,
     pub(super) code: u16,
 }
 

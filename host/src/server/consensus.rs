@@ -8,7 +8,7 @@ pub(super) mod waiters;
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -50,6 +50,8 @@ pub(super) struct Inbox {
     items: Arc<Queue<Item>>,
     received: Arc<Received>,
     waiters: Arc<Waiters>,
+    /// A task is about to wake the thread.
+    rings: Arc<AtomicBool>,
 }
 
 /// Bytes of messages from peers that wait.
@@ -78,6 +80,7 @@ impl Inbox {
             items: Arc::new(Queue::new()),
             received: Arc::default(),
             waiters: Arc::default(),
+            rings: Arc::default(),
         }
     }
 
@@ -114,14 +117,26 @@ impl Inbox {
         {
             return busy();
         }
-        if self.waiters.len() > CROWD {
-            tokio::task::yield_now().await;
-        }
-        self.items.ring();
+        self.ring();
         match tokio::time::timeout_at(deadline, waiter.wait()).await {
             Ok(Some(answer)) => from_answer(answer),
             Ok(None) => Err(Why::Stopped.into()),
             Err(_) => Err(Why::Late.into()),
+        }
+    }
+
+    /// Wakes the thread. For a crowd one task does that, behind the tasks whose requests have come already.
+    fn ring(&self) {
+        if self.waiters.len() <= CROWD {
+            return self.items.ring();
+        }
+        if !self.rings.swap(true, Ordering::SeqCst) {
+            let inbox = self.clone();
+            tokio::spawn(async move {
+                tokio::task::yield_now().await;
+                inbox.rings.store(false, Ordering::SeqCst);
+                inbox.items.ring();
+            });
         }
     }
 

@@ -90,6 +90,8 @@ async fn serve(api: &Api, fsm: String, request: Request) -> Result<Response, Api
     let (body, _taken) = gate::take(api, (Some(&caller), &place), body)?;
     let key = request::key(&parts.headers)?.map(|key| caller.own_key(key));
     let time = api.time(&parts.headers)?;
+    // The next request can use this memory while it is still in the cache.
+    drop((parts, place));
     let applied = api
         .service()
         .apply(fsm.clone(), caller.message(body), key, time.deadline());

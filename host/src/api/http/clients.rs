@@ -249,7 +249,10 @@ impl Client {
         loop {
             match self.clients.patience(self.key.0) {
                 None => sleep(HEAD_TIMEOUT).await,
-                Some(until) if until > Instant::now() => sleep_until(until).await,
+                // A client that has its answer meanwhile has less time than that.
+                Some(until) if until > Instant::now() => {
+                    sleep_until(until.min(Instant::now() + HEAD_TIMEOUT)).await
+                }
                 Some(_) => return,
             }
         }

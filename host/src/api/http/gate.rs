@@ -186,12 +186,12 @@ pub(super) fn take(
 ) -> Result<(Bytes, Option<Arc<Place>>), ApiError> {
     let tenant = caller.and_then(|it| it.access.scope.tenant());
     let fsm = match (place, tenant) {
-        (Scope::Fsm(name), _) => name.clone(),
+        (Scope::Fsm(name), _) => name,
         // It counts for the tenant, beside its fsms.
-        (_, Some(tenant)) => format!("{tenant}/"),
-        _ => String::new(),
+        (_, Some(tenant)) => &format!("{tenant}/"),
+        _ => "",
     };
-    let taken = take_for(api, &fsm, body.len())?;
+    let taken = take_for(api, fsm, body.len())?;
     let body = Bytes::from_owner(With(body, Arc::clone(&taken)));
     Ok((body, Some(taken)))
 }
@@ -288,8 +288,8 @@ impl Places {
             return None;
         }
         taken.all += count;
-        *taken.by_fsm.entry(fsm.to_owned()).or_default() += count;
-        *taken.by_owner.entry(owner(fsm).to_owned()).or_default() += count;
+        add(&mut taken.by_fsm, fsm, count);
+        add(&mut taken.by_owner, owner(fsm), count);
         Some(Place {
             places: Arc::clone(self),
             fsm: fsm.to_owned(),
@@ -308,6 +308,13 @@ impl Drop for Place {
         taken.all -= self.count;
         give_back(&mut taken.by_fsm, &self.fsm, self.count);
         give_back(&mut taken.by_owner, owner(&self.fsm), self.count);
+    }
+}
+
+fn add(taken: &mut BTreeMap<String, usize>, name: &str, count: usize) {
+    match taken.get_mut(name) {
+        Some(its) => *its += count,
+        None => drop(taken.insert(name.to_owned(), count)),
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) async fn measure(
     let response = next.run(request).await;
     metrics
         .api
-        .answered(&route, response.status().as_u16(), began);
+        .answered(route, response.status().as_u16(), began);
     response
 }
 

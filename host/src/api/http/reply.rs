@@ -2,13 +2,16 @@
 
 use axum::Json;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use coracle_client::{Code, Outcome, header};
 
 use super::super::{ApiError, Applied, Queried};
 use super::audit::Failed;
 
+const INDEX: HeaderName = HeaderName::from_static(header::INDEX);
+const NODE: HeaderName = HeaderName::from_static(header::NODE);
+const TERM: HeaderName = HeaderName::from_static(header::TERM);
 const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream");
 const PROBLEM: HeaderValue = HeaderValue::from_static(header::PROBLEM_MEDIA_TYPE);
 const BEARER: HeaderValue = HeaderValue::from_static("Bearer");
@@ -21,9 +24,9 @@ impl IntoResponse for Applied {
         let mut response = self.reply.into_response();
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, OCTETS);
-        headers.insert(header::INDEX, HeaderValue::from(self.index));
-        headers.insert(header::NODE, HeaderValue::from(self.node));
-        headers.insert(header::TERM, HeaderValue::from(self.term));
+        headers.insert(INDEX, HeaderValue::from(self.index));
+        headers.insert(NODE, HeaderValue::from(self.node));
+        headers.insert(TERM, HeaderValue::from(self.term));
         if self.replayed {
             headers.insert(header::IDEMPOTENCY_REPLAYED, TRUE);
         }
@@ -36,12 +39,12 @@ impl IntoResponse for Queried {
         let mut response = self.reply.into_response();
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, OCTETS);
-        headers.insert(header::INDEX, HeaderValue::from(self.index));
+        headers.insert(INDEX, HeaderValue::from(self.index));
         let given = HeaderValue::from_static(self.consistency.word());
         headers.insert(header::CONSISTENCY, given);
-        headers.insert(header::NODE, HeaderValue::from(self.node));
+        headers.insert(NODE, HeaderValue::from(self.node));
         if let Some(term) = self.term {
-            headers.insert(header::TERM, HeaderValue::from(term));
+            headers.insert(TERM, HeaderValue::from(term));
         }
         if let Some(staleness) = self.staleness {
             let millis = u64::try_from(staleness.as_millis()).unwrap_or(u64::MAX);
@@ -61,7 +64,7 @@ impl IntoResponse for ApiError {
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, PROBLEM);
         if let Some(index) = problem.index {
-            headers.insert(header::INDEX, HeaderValue::from(index));
+            headers.insert(INDEX, HeaderValue::from(index));
         }
         if problem.retryable && problem.outcome == Outcome::NotApplied {
             let known = problem.retry_after.map(HeaderValue::from);

@@ -13,7 +13,8 @@ use std::time::Duration;
 use axum::body::Body;
 use coracle_client::wire::PREFACE;
 use coracle_transport::{Encrypted, Https, Protocol};
-use futures_util::FutureExt as _;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::{Service as _, service_fn};
@@ -220,9 +221,10 @@ impl Connection {
         closing: watch::Receiver<bool>,
     ) {
         let mut builder = http1::Builder::new();
+        // `must_leave` watches the time for a head, without a timer for each request.
         builder
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEAD_TIMEOUT)
+            .header_read_timeout(None)
+            .writev(false)
             .max_buf_size(HEAD_BYTES);
         let client = Arc::clone(&self.came.client);
         let service = service_fn(|request| {
@@ -289,13 +291,20 @@ async fn finish<C: GracefulConnection>(
     C::Error: std::fmt::Display,
 {
     let mut connection = pin!(connection);
+    let must_leave = async {
+        tokio::select! {
+            () = client.must_leave() => true,
+            () = closed(&mut closing) => false,
+        }
+    };
+    // In a set it is polled only when it has woken the task, and not with every request.
+    let mut must_leave = FuturesUnordered::from_iter([must_leave]);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
-        () = client.must_leave() => {
-            tracing::debug!("a connection ends whose client is silent");
-            return;
-        }
-        () = closed(&mut closing) => {
+        must_leave = must_leave.next() => {
+            if must_leave == Some(true) {
+                return tracing::debug!("a connection ends whose client is silent");
+            }
             connection.as_mut().graceful_shutdown();
             connection.await
         }

@@ -1,8 +1,8 @@
 //! Idempotency keys: what came out of the last commands that carried a key, so that a retry gets
 //! the same answer and has no second effect.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
+use std::collections::hash_map::Entry;
 
 use coracle_contract::Digest;
 use coracle_proto::LogId;
@@ -30,7 +30,11 @@ pub(super) struct Keyed {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Keys {
     /// The number of each key. It is searched at random places, so it holds nothing else.
-    by_key: BTreeMap<u128, usize>,
+    #[expect(
+        clippy::disallowed_types,
+        reason = "nobody goes through it, so its order is never seen"
+    )]
+    by_key: std::collections::HashMap<u128, usize>,
     order: VecDeque<Keyed>,
     /// The number of the oldest.
     first: usize,
