@@ -197,15 +197,17 @@ fn an_old_copy_of_the_log_is_refused() {
     cluster.create_fsm("kv", "kv", &[]);
     cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
     cluster.stop(3);
-    let log = files(&cluster.data(3), "redb").remove(0);
-    let old = std::fs::read(&log).unwrap();
+    let log = ["log/log.redb", "log/journal"].map(|file| cluster.data(3).join(file));
+    let old = log.map(|file| (std::fs::read(&file).unwrap(), file));
     cluster.start_node(3);
     for number in 0..20 {
         cluster.coracle_ok(&["apply", "kv", "put", "a", &number.to_string()]);
     }
     cluster.converged_chain("kv");
     cluster.stop(3);
-    std::fs::write(&log, old).unwrap();
+    for (bytes, file) in old {
+        std::fs::write(file, bytes).unwrap();
+    }
 
     cluster.start_node(3);
     let status = cluster.wait_for_exit(3);
