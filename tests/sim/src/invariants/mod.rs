@@ -303,6 +303,10 @@ impl Invariants {
                 group.added(at, shadow, configuration.index)?;
             }
         }
+        // What it sends in this turn may still be from the replica before.
+        if let WriteKind::Host { .. } = write.kind {
+            group.changing.insert(at);
+        }
         group.own_word.written(at);
         if matches!(write.kind, WriteKind::Remove | WriteKind::Host { .. }) {
             group.state_machine_safety.crashed(at);
