@@ -439,7 +439,7 @@ mod tests {
             "coracle snapshot restore kv",
             "coracle log",
             "coracle log kv --save d --from 3",
-            "coracle replay kv",
+            "coracle replay kv --from 3",
             "coracle bench apply --clients 0",
         ] {
             assert!(Cli::try_parse_from(line.split(' ')).is_err(), "{line}");

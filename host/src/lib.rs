@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod api;
+mod bundle;
 pub mod cli;
 pub mod config;
 pub mod events;

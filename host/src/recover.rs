@@ -55,6 +55,9 @@ pub fn recover(request: &Request, said: &dyn Fn(&str)) -> Result<Report, Recover
     let folders = look(&locked, said)?;
     folder::check_distinct(&folders)?;
     same::check_one_cluster(&folders)?;
+    folders
+        .iter()
+        .for_each(|folder| folder.warn_of_quarantines(said));
     let directory = directory::best(&folders);
     let plan = Plan::make(&folders, request.survivors.as_ref(), directory.as_ref())?;
     let mut report = report::report(&folders, &plan, directory.as_ref());

@@ -11,7 +11,7 @@ use coracle_client::{
     Barrier, Check, Code, ConfigChange, ConfigChanged, ConfigView, Consistency, CreateFsm,
     DigestHex, Drained, EventFilter, FsmInfo, Leaders, Leadership, LimitsSet, PluginInfo,
     QueryOptions, Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Staging,
-    Status, Upgraded, Version,
+    Status, Trust, Trusted, Upgraded, Version,
 };
 use tokio::time::Instant;
 
@@ -310,6 +310,11 @@ pub trait Service:
 
     /// Skips an entry at which an fsm stands still; answers when it goes on.
     fn skip(self: Arc<Self>, name: String, skip: Skip, deadline: Instant) -> Future<Skipped> {
+        not_served()
+    }
+
+    /// Has the state of one node count, where the replicas of an fsm have diverged.
+    fn trust(self: Arc<Self>, name: String, trust: Trust, deadline: Instant) -> Future<Trusted> {
         not_served()
     }
 

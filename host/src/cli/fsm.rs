@@ -25,6 +25,8 @@ pub(super) enum Fsm {
     Place(Place),
     /// Skip an entry of the log at which an fsm stands still on every node
     Skip(SkipEntry),
+    /// Choose whose state counts, where the replicas of an fsm have diverged without a majority
+    Trust(Trust),
     /// Remove an fsm and its data, for good
     Remove {
         /// The fsm
@@ -172,6 +174,37 @@ impl SkipEntry {
     }
 }
 
+#[derive(Debug, Args)]
+#[command(after_help = "\
+An fsm is `diverged` in `coracle status` when its replicas have come to different outcomes and no
+majority of them agrees. Each has left a bundle in the folder `diverged` of its data, and `coracle
+replay BUNDLE` says whether this machine agrees with it. The fsm goes on from the chosen node's newest
+snapshot and the log behind it. The others give their state up.
+
+Example:
+  coracle fsm trust kv n2")]
+pub(super) struct Trust {
+    /// The fsm
+    name: String,
+    /// The node whose state is to count
+    node: String,
+}
+
+impl Trust {
+    async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
+        let node = members::resolve(&client.members().await?, &self.node)?;
+        let trusted = client.trust(&self.name, node).await?;
+        if global.json() {
+            return console::json(&trusted);
+        }
+        console::say(&format!(
+            "fsm {} goes on with the state of n{node}",
+            self.name
+        ));
+        Ok(())
+    }
+}
+
 impl Place {
     async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
         let list = client.members().await?;
@@ -235,6 +268,7 @@ impl Fsm {
             }
             Self::Limits(limits) => limits.run(&client, global).await,
             Self::Place(place) => place.run(&client, global).await,
+            Self::Trust(trust) => trust.run(&client, global).await,
             Self::Skip(skip) => skip.run(&client, global).await,
             Self::Remove { name } => {
                 let label = format!("removing {name}");

@@ -15,10 +15,7 @@ use tokio::time::{Duration, timeout};
 
 use super::progress::{Progress, Unit};
 use super::{Failure, Global, console, plugin, snapshot};
-
-const ENTRIES: &str = "entries";
-const PLUGIN: &str = "plugin.wasm";
-const SNAPSHOT: &str = "begin.snapshot";
+use crate::bundle::{ENTRIES, PLUGIN, SNAPSHOT};
 
 /// Bytes of entries in one history. They are kept in memory.
 const MAX_BYTES: usize = 1 << 30;

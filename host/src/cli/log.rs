@@ -133,7 +133,7 @@ fn show(entry: &Entry, answers: &[Answer], json: bool) -> Result<(), Failure> {
 }
 
 /// A line for each command.
-fn lines(entry: &Entry, answers: &[Answer]) -> Vec<String> {
+pub(super) fn lines(entry: &Entry, answers: &[Answer]) -> Vec<String> {
     let (time, content) = words::content(entry);
     let time = time.map_or_else(|| "-".to_owned(), |it| moment(it / 1_000_000_000));
     let line = |at: usize, who: &str, what: &str| {

@@ -1,5 +1,6 @@
 //! `coracle replay`: whether another build of a plugin answers as the old one did.
 
+mod bundle;
 pub(super) mod sides;
 
 use std::path::PathBuf;
@@ -26,22 +27,26 @@ have it. The exit code is 1 if it cannot, or if any outcome differs.
 A cluster keeps the latest entries only: `coracle log FSM` shows them. A saved snapshot has none, so of that the
 replay shows whether the new build can restore it.
 
+A replica that has diverged leaves a bundle, which is a history with what came out of it there.
+Without --plugin the replay shows the first entry of which this machine makes something else.
+
 Examples:
   coracle replay kv --plugin kv-v2.wasm
   coracle log kv --save kv.history && coracle replay kv.history --plugin kv-v2.wasm
-  coracle replay kv.snapshot --plugin kv-v2.wasm")]
+  coracle replay kv.snapshot --plugin kv-v2.wasm
+  coracle replay n3/data/diverged/g9-1200")]
 pub(super) struct Replay {
     /// The fsm; or a folder of `coracle log --save`, or a saved snapshot, which need no cluster
     #[arg(value_name = "FSM|HISTORY|SNAPSHOT")]
     source: PathBuf,
-    /// The new build
+    /// The new build; a bundle needs none
     #[arg(long, value_name = "FILE")]
-    plugin: PathBuf,
+    plugin: Option<PathBuf>,
     /// The log index of the first entry for the new build [default: the first there is]
-    #[arg(long, value_name = "INDEX")]
+    #[arg(long, value_name = "INDEX", requires = "plugin")]
     from: Option<Index>,
     /// The log index of the last entry [default: the last there is]
-    #[arg(long, value_name = "INDEX")]
+    #[arg(long, value_name = "INDEX", requires = "plugin")]
     to: Option<Index>,
 }
 
@@ -69,7 +74,10 @@ struct Difference {
 
 impl Replay {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let new = plugin::read(&self.plugin)?;
+        let Some(new) = &self.plugin else {
+            return bundle::run(global, &self.source).await;
+        };
+        let new = plugin::read(new)?;
         let history = History::of(global, &self.source).await?;
         let (from, to) = self.range(&history)?;
         let replay = sides::with_stack(move || replay(&history, &new, from, to));

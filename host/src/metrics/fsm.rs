@@ -29,6 +29,7 @@ pub(crate) struct Fsms {
     throttled: Family<Tenant, Counter>,
     state: Family<FsmState, Gauge>,
     plugin: Family<FsmPlugin, Gauge>,
+    pub(crate) quarantines: Counter,
     /// Time a worker took for one entry, mean of a turn.
     pub(crate) apply: PerGroup,
     /// Time from a query to its answer at the reader.
@@ -72,6 +73,10 @@ impl Fsms {
             ),
             state: c.gauges("fsm_state", "1 for the state the fsm is in here"),
             plugin: c.gauges("plugin_info", "1 for the plugin an fsm runs"),
+            quarantines: c.counter(
+                "fsm_quarantines",
+                "Replicas that were quarantined here because their chain differed",
+            ),
             apply: c.per_group(
                 "fsm_apply_seconds",
                 "Time to apply one entry, mean of a turn",

@@ -8,7 +8,7 @@ use coracle_log::{Options, Overlay, Reader, RealDisk, SnapshotFiles, Store};
 use coracle_proto::{GroupId, NodeId};
 
 use super::error::{RecoverError, io_error, log_error, snapshot_error};
-use crate::server::SNAPSHOTS;
+use crate::server::{Quarantines, SNAPSHOTS};
 
 /// A data folder that is locked, so that no node can start with it.
 #[derive(Debug)]
@@ -85,6 +85,27 @@ impl Locked {
 }
 
 impl Folder {
+    /// The best log says nothing about whose state is right, so the operator has to know.
+    pub(super) fn warn_of_quarantines(&self, said: &dyn Fn(&str)) {
+        let groups = &self.recovered.groups;
+        let quarantines = match Quarantines::open(&self.path, groups.keys().copied()) {
+            Ok(quarantines) => quarantines,
+            Err(error) => return said(&format!("warning: {error:#}")),
+        };
+        for (group, found) in groups {
+            let snapshot = found.floor.snapshot.as_ref().map_or(0, |it| it.last.index);
+            if quarantines
+                .take(*group)
+                .is_some_and(|it| it.through >= snapshot)
+            {
+                said(&format!(
+                    "warning: {group} is quarantined on {}, and its state there may be wrong",
+                    self.node
+                ));
+            }
+        }
+    }
+
     /// Verifies the file of a snapshot.
     pub(super) fn check(&self, group: GroupId, snapshot: &SnapshotRef) -> Result<(), String> {
         self.snapshots

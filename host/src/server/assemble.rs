@@ -105,7 +105,7 @@ pub(super) fn assemble(
     let (strangers, met) = mpsc::channel(MAX_STRANGERS);
     let writes = Arc::new(Queue::new());
     let dispatch = Dispatch {
-        reports: Reports::to(&calls),
+        reports: Reports::to(&calls, recovered.groups.keys().copied())?,
         fsms: Arc::clone(&calls.fsms),
         engine: Arc::clone(&calls.library.plugins.engine),
         peers: Arc::clone(&calls.peers),
@@ -135,6 +135,7 @@ pub(super) fn assemble(
         tokio::spawn(Arc::clone(&calls.transfers).run(transferred)),
         tokio::spawn(Arc::clone(&calls.fsms).sweep()),
         tokio::spawn(Arc::clone(&calls).learn_access()),
+        tokio::spawn(Arc::clone(&calls).compare_chains()),
         tokio::spawn(identity::keep(Arc::clone(&calls))),
         tokio::spawn(audit::follow(
             Arc::clone(&calls.known),

@@ -10,6 +10,7 @@ pub(super) mod authority;
 pub(super) mod call;
 pub(super) mod configure;
 pub(super) mod create;
+mod divergence;
 pub(super) mod execute;
 pub(super) mod failure;
 pub(super) mod forward;

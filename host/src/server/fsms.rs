@@ -1,19 +1,23 @@
 //! The fsms that this node runs: for each a worker, which applies the log, and a reader, which answers
 //! queries. They run on pools of threads.
 
+mod bundles;
 pub(super) mod freshness;
 pub(super) mod machines;
 pub(super) mod pool;
+pub(super) mod quarantines;
 pub(super) mod workers;
 
+use std::collections::BTreeMap;
 use std::num::NonZero;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant as StdInstant};
 
 use bytes::Bytes;
 use coracle_client::Code;
 use coracle_contract::Reply;
-use coracle_driver::fsm::QueryError;
+use coracle_driver::divergence::Testimony;
+use coracle_driver::fsm::{Published, QueryError};
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index};
 use coracle_runtime::{STACK_BYTES, Urgency};
@@ -50,6 +54,8 @@ pub(super) struct Fsms {
     system: Pool<WorkerActor>,
     workers: Pool<WorkerActor>,
     readers: Pool<ReaderActor>,
+    /// What can be asked of the workers without waiting for their turn.
+    published: Mutex<BTreeMap<GroupId, Published>>,
     /// Looked up once: the system reads several files for it.
     processors: usize,
 }
@@ -67,18 +73,21 @@ impl Fsms {
             system: Pool::new(threads("system", 1, Urgency::Node), alarm),
             workers: Pool::new(threads("fsm", MAX_THREADS, Urgency::Guest), alarm),
             readers: Pool::new(threads("reader", MAX_THREADS, Urgency::Guest), alarm),
+            published: Mutex::default(),
             processors: std::thread::available_parallelism().map_or(1, NonZero::get),
         }
     }
 
     /// Begins to run the fsm of a group.
     pub(super) fn add(&self, group: GroupId, worker: WorkerActor, reader: ReaderActor) {
+        self.published().insert(group, worker.published());
         self.workers(group).add(group, worker);
         self.readers.add(group, reader);
     }
 
     /// Runs it no more.
     pub(super) fn remove(&self, group: GroupId) {
+        self.published().remove(&group);
         self.workers(group).remove(group);
         self.readers.remove(group);
     }
@@ -88,6 +97,17 @@ impl Fsms {
         self.workers(group)
             .tell(group, task, MAX_WAITING_TASKS)
             .err()
+    }
+
+    /// What the replica of a group says of its chain at this index.
+    pub(super) fn testimony(&self, group: GroupId, index: Index) -> Option<Testimony> {
+        self.published().get(&group)?.testimony(index)
+    }
+
+    fn published(&self) -> MutexGuard<'_, BTreeMap<GroupId, Published>> {
+        self.published
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether no processor is left for one more.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use coracle_client::{Happening, RecoveredInfo};
 use coracle_driver::LeaderChange;
 use coracle_driver::directory::{DirectoryHandle, DirectoryState, Fsm, NodeRole};
+use coracle_driver::divergence::Quarantine;
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
 use coracle_proto::{GroupId, Index, NodeId};
 use tokio::sync::watch;
@@ -207,6 +208,24 @@ impl Known {
         let statuses =
             statuses.map(|(group, worker)| (*group, WorkerStatus::clone(&worker.borrow())));
         statuses.collect()
+    }
+
+    /// What the workers of the groups that this node leads last said of themselves.
+    pub(super) fn led_workers(&self) -> Vec<Arc<WorkerStatus>> {
+        let led: Vec<_> = self
+            .leaders()
+            .values()
+            .filter(|it| it.leads)
+            .map(|it| it.group)
+            .collect();
+        led.into_iter()
+            .filter_map(|group| self.worker(group))
+            .collect()
+    }
+
+    /// The quarantine of this node's replica of a group, if it is in one.
+    pub(super) fn quarantine(&self, group: GroupId) -> Option<Quarantine> {
+        self.worker(group)?.quarantine()
     }
 
     /// Follows the worker of a group.

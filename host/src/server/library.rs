@@ -43,7 +43,7 @@ pub(super) struct Library {
     pub(super) uses: Arc<Uses>,
     /// The entries that name them.
     pub(super) log: Reader,
-    room: Room,
+    pub(super) room: Room,
     peers: Arc<Peers>,
     known: Arc<Known>,
     /// Bytes of a plugin that is fetched.

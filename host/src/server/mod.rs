@@ -42,6 +42,7 @@ mod usage;
 use calls::Calls;
 
 pub(crate) use calls::members::MAX_TOKEN_TTL;
+pub(crate) use fsms::quarantines::Quarantines;
 pub use settings::LogControl;
 pub use start::{Handle, run, run_with, start};
 pub use storage::{CLUSTER, FIRST_START, SNAPSHOTS};

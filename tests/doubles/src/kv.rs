@@ -28,6 +28,7 @@ pub struct NativeKvs {
     /// Epochs above it are not known, unless it is 0.
     newest_epoch: AtomicU32,
     immune: Arc<AtomicBool>,
+    flaw: Arc<AtomicU32>,
     starved: AtomicBool,
 }
 
@@ -56,6 +57,11 @@ impl NativeKvs {
         self.immune.store(immune, Ordering::Relaxed);
     }
 
+    /// From now on the command `astray` is answered with this number, unless it is 0: the replicas here diverge.
+    pub fn set_flaw(&self, flaw: u32) {
+        self.flaw.store(flaw, Ordering::Relaxed);
+    }
+
     /// Whether there is no memory for a further instance from now on.
     pub fn set_starved(&self, starved: bool) {
         self.starved.store(starved, Ordering::Relaxed);
@@ -81,6 +87,7 @@ pub struct NativeKv {
     slack: bool,
     limits: Limits,
     immune: Arc<AtomicBool>,
+    flaw: Arc<AtomicU32>,
 }
 
 impl Machines for NativeKvs {
@@ -112,6 +119,7 @@ impl Machines for NativeKvs {
             slack,
             limits: spec.limits,
             immune: Arc::clone(&self.immune),
+            flaw: Arc::clone(&self.flaw),
         };
         match source {
             Some(source) => {
@@ -244,6 +252,9 @@ impl NativeKv {
             ["fuel"] => Err(self.fail(FailureClass::Fuel)),
             ["memory"] => Err(self.fail(FailureClass::Memory)),
             ["stack"] => Err(self.fail(FailureClass::Stack)),
+            ["astray", ..] if let flaw @ 1.. = self.flaw.load(Ordering::Relaxed) => {
+                ok(flaw.to_string())
+            }
             ["host-fault", ..] if !self.immune.load(Ordering::Relaxed) => {
                 Err(Fault::Host("asked for".into()))
             }

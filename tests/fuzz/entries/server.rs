@@ -198,3 +198,9 @@ pub fn read_join_answer(bytes: &[u8]) -> Option<Vec<u8>> {
     let answer = wire::decode_answer(bytes).ok()?;
     Some(wire::encode_answer(&answer))
 }
+
+/// Whether this is the file of a quarantine, or the report of a bundle.
+pub fn tells_of_divergence(bytes: &[u8]) -> bool {
+    serde_json::from_slice::<coracle_driver::divergence::Quarantine>(bytes).is_ok()
+        || serde_json::from_slice::<crate::bundle::Report>(bytes).is_ok()
+}

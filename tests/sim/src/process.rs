@@ -9,6 +9,7 @@ use coracle_contract::{Digest, Machines};
 use coracle_doubles::disk::MemoryDisk;
 use coracle_doubles::kv::NativeKvs;
 use coracle_driver::directory::{DirectoryHandle, NativeMachines};
+use coracle_driver::divergence::{Comparisons, Quarantine};
 use coracle_driver::fsm::{
     Freshness, Reader as Queries, ReaderOptions, Worker, WorkerContext, WorkerOptions, WorkerState,
 };
@@ -58,7 +59,9 @@ pub(crate) struct Process {
     pub(crate) plugins: Arc<NativeKvs>,
     /// It runs a release with a bug, and stands still at some commands.
     pub(crate) weak: bool,
-    /// When each was last stored or asked for.
+    /// The last quarantine of each replica, as a host has it on the disk.
+    pub(crate) quarantines: BTreeMap<GroupId, Quarantine>,
+    /// When each plugin was last stored or asked for.
     pub(crate) stored: BTreeMap<Digest, Instant>,
     /// Its disk has lost what it had promised: it never runs again.
     pub(crate) lost: bool,
@@ -102,6 +105,8 @@ pub(crate) struct Running {
     pub(crate) readers: BTreeMap<GroupId, Queries>,
     /// What it knows of the directory.
     pub(crate) directory: DirectoryHandle,
+    /// Of the groups that it leads.
+    pub(crate) comparisons: Comparisons,
     /// Its steward.
     pub(crate) watch: Watch,
     /// The peers that it has a connection with, and their lives.
@@ -158,6 +163,7 @@ impl Process {
             hung_until: 0,
             plugins: Arc::new(plugins),
             weak: false,
+            quarantines: BTreeMap::new(),
             stored: BTreeMap::new(),
             lost: false,
             joined: founds,
@@ -231,6 +237,7 @@ impl Process {
             readers: BTreeMap::new(),
             machines: Arc::new(NativeMachines::new(directory.clone(), plugins)),
             directory,
+            comparisons: Comparisons::default(),
             watch: Watch::new(self.id, mark, plan.nodes),
             accepted: BTreeMap::new(),
             states: BTreeMap::new(),
@@ -253,6 +260,11 @@ impl Process {
             }
             let term = found.initial.hard_state.term;
             running.terms.insert(*group, term);
+        }
+        for (group, worker) in &mut running.workers {
+            if let Some(quarantine) = self.quarantines.get(group) {
+                worker.resume_quarantine(*quarantine);
+            }
         }
         self.running = Some(running);
         Ok(recovered)

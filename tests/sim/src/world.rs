@@ -3,6 +3,7 @@
 mod attacks;
 mod cluster;
 mod disks;
+mod divergence;
 mod errands;
 mod fetches;
 mod imports;
@@ -25,7 +26,8 @@ mod waiters;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use coracle_driver::task::{Answer, NotApplied, Outcome, WaiterId};
+use coracle_driver::divergence::Ruling;
+use coracle_driver::task::{Answer, NotApplied, Outcome, Task, WaiterId};
 use coracle_driver::{Event, Proposal};
 use coracle_history::History;
 use coracle_proto::{Envelope, GroupId, NodeId, ReadMode};
@@ -43,6 +45,7 @@ use crate::tape::Tape;
 use crate::trace::Trace;
 use crate::witness::Witness;
 use cluster::Cluster;
+use divergence::Divergence;
 use errands::Errands;
 use imports::Imports;
 use nodes::Retain;
@@ -156,6 +159,14 @@ enum Action {
     },
     /// An operator looks whether an fsm stands still.
     Inspect,
+    /// Leaders compare the chains of their replicas.
+    Compare,
+    /// A replica hears what follows from that.
+    Rule {
+        node: NodeId,
+        group: GroupId,
+        ruling: Ruling,
+    },
     /// A node may lead again.
     Undrain { node: NodeId },
     /// An event for a node, if it runs.
@@ -205,6 +216,7 @@ pub(crate) struct World {
     cluster: Cluster,
     imports: Imports,
     poisoned: Poisoned,
+    divergence: Divergence,
     /// Until then new leaders are killed.
     hunt_until: u64,
     /// Faults are over.
@@ -307,6 +319,7 @@ impl World {
             cluster: Cluster::default(),
             imports: Imports::default(),
             poisoned: Poisoned::default(),
+            divergence: Divergence::default(),
             hunt_until: 0,
             healed: false,
             resting: false,
@@ -350,6 +363,7 @@ impl World {
         for pipeline in 0..self.pipelines.len() {
             self.after(0, Action::Pipe { pipeline });
         }
+        self.after(divergence::INTERVAL, Action::Compare);
         self.strike_later();
         self.run_until(self.plan.safety)?;
         self.heal()?;
@@ -425,6 +439,12 @@ impl World {
             Action::GiveUp { number } => self.end_errand(number, false),
             Action::Order { number, unanswered } => self.go_on_ordering(number, unanswered),
             Action::Inspect => self.inspect(),
+            Action::Compare => self.compare()?,
+            Action::Rule {
+                node,
+                group,
+                ruling,
+            } => self.push(node, group, Task::Rule(ruling)),
             Action::Undrain { node } => self.undrain(node),
             Action::Tell { node, event } => self.tell(node, event),
             Action::Start { node } => self.start(node)?,

@@ -32,8 +32,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::model::{
     CreateFsm, DigestHex, FsmInfo, FsmList, LimitsSet, PluginInfo, PluginList, Probe, Removed,
-    SetLimits, SignPlugin, Skip, Skipped, Snapshotted, Staging, Status, Upgrade, Upgraded,
-    check_fsm_name,
+    SetLimits, SignPlugin, Skip, Skipped, Snapshotted, Staging, Status, Trust, Trusted, Upgrade,
+    Upgraded, check_fsm_name,
 };
 use crate::{ClientError, Endpoint, header, random_key};
 use body::{Body, OnProgress};
@@ -518,6 +518,17 @@ impl Client {
         let limit = self.inner.admin_timeout;
         let path = fsm_path(name, "/skip")?;
         self.send_json_within(limit, Method::POST, path, &skip)
+            .await
+    }
+
+    /// Has the state of one node count, where the replicas of an fsm have diverged; returns when it goes on there.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn trust(&self, name: &str, node: u64) -> Result<Trusted, ClientError> {
+        let (limit, path) = (self.inner.admin_timeout, fsm_path(name, "/trust")?);
+        self.send_json_within(limit, Method::POST, path, &Trust { node })
             .await
     }
 

@@ -100,6 +100,15 @@ pub enum Happening {
         /// The reason, for people.
         reason: String,
     },
+    /// The replica on this node has stopped, because its outcome chain differs from that of another.
+    FsmQuarantined {
+        /// The log index at which the chains were compared.
+        index: u64,
+        /// Whether another state counts. If not, the whole fsm stands still.
+        outvoted: bool,
+    },
+    /// The replica on this node serves again.
+    FsmQuarantineEnded,
     /// This node has a connection to another one.
     PeerUp {
         /// The other node.
@@ -216,6 +225,8 @@ impl Happening {
             | Self::FsmStarted { .. }
             | Self::FsmUpgraded { .. }
             | Self::FsmRemoved
+            | Self::FsmQuarantined { .. }
+            | Self::FsmQuarantineEnded
             | Self::FsmHalted { .. } => EventKind::Fsm,
             Self::PeerUp { .. } | Self::PeerDown { .. } => EventKind::Peer,
             Self::ConfigChanged { .. } | Self::Draining { .. } => EventKind::Node,

@@ -71,7 +71,7 @@ pub use model::{
     ChainHead, Check, CreateFsm, DigestHex, FSM_NAME_PATTERN, FsmInfo, FsmList, FsmState,
     FsmStatus, InvalidDigest, InvalidName, LimitsSet, NAME_PATTERN, NodeStaging, PluginInfo,
     PluginList, Probe, RecoveredInfo, Removed, SetLimits, SignPlugin, Skip, Skipped, Snapshotted,
-    Stage, Staging, Status, Upgrade, Upgraded, check_fsm_name,
+    Stage, Staging, Status, Trust, Trusted, Upgrade, Upgraded, check_fsm_name,
 };
 pub use problem::{Code, Outcome, Problem};
 pub use session_id::{InvalidSession, SessionId};

@@ -251,6 +251,21 @@ pub struct LimitsSet {
     pub index: u64,
 }
 
+/// Body of `POST /v1/fsms/{fsm}/trust`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Trust {
+    /// The node whose state is to count.
+    pub node: u64,
+}
+
+/// Reply of `POST /v1/fsms/{fsm}/trust`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Trusted {
+    /// The nodes that give their state up for it.
+    pub outvoted: Vec<u64>,
+}
+
 /// Body of `POST /v1/fsms/{fsm}/skip`: an entry of its log at which the fsm stands still.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -293,6 +308,10 @@ pub enum FsmState {
     Waiting,
     /// A fault of this node has stopped the fsm here.
     Halted,
+    /// This node's replica has diverged from the majority. It goes on by itself, from a snapshot of another node.
+    Quarantined,
+    /// The replicas have diverged and no majority of them agrees, so the fsm stands still.
+    Diverged,
     /// The fsm is being removed.
     Retired,
     /// The fsm runs on other nodes.
@@ -308,6 +327,8 @@ impl fmt::Display for FsmState {
             Self::Suspended => "suspended",
             Self::Waiting => "waiting",
             Self::Halted => "halted",
+            Self::Quarantined => "quarantined",
+            Self::Diverged => "diverged",
             Self::Retired => "retired",
             Self::Elsewhere => "elsewhere",
         })

@@ -8,6 +8,7 @@
 
 pub mod directory;
 mod disk;
+pub mod divergence;
 pub mod fsm;
 mod log;
 mod node;

@@ -9,6 +9,7 @@ use coracle_proto::{ChangeRefusal, Index, LogId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
 use crate::SnapshotRef;
+use crate::divergence::{Quarantine, Ruling};
 
 /// The host's name for a waiting client. Ends in exactly one [`Answer`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -280,6 +281,8 @@ pub enum Task {
     },
     /// What it waits for may be there now, or there may be room: try again.
     Retry,
+    /// The chains of the replicas were compared, and this one is to stop or may go on.
+    Rule(Ruling),
     /// A plugin that was missing has arrived: try again.
     PluginArrived {
         /// Which.
@@ -333,4 +336,6 @@ pub enum Progress {
     /// A fault of this host halted the worker, for this reason. The replica votes on and applies nothing,
     /// until it says [`Applied`](Self::Applied) again.
     Halted(String),
+    /// As [`Halted`](Self::Halted), and no other replica may be given its snapshots.
+    Quarantined(Quarantine),
 }

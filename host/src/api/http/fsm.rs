@@ -9,7 +9,7 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
     Barrier, CreateFsm, FsmInfo, FsmList, LimitsSet, QueryOptions, Removed, SetLimits, Skip,
-    Skipped, Snapshotted, Upgrade, Upgraded, header,
+    Skipped, Snapshotted, Trust, Trusted, Upgrade, Upgraded, header,
 };
 
 use super::operation::{DEPLOY, Operation, READ, SOMEWHERE, delete, get, patch, post, put};
@@ -108,6 +108,16 @@ pub(super) fn operations() -> Vec<Operation> {
         .headers(TIMEOUT)
         .takes::<Skip>()
         .answers::<Skipped>(),
+        post(
+            DEPLOY,
+            "/v1/fsms/{fsm}/trust",
+            trust,
+            "trust",
+            "Has the state of one node count, where the replicas have diverged.",
+        )
+        .headers(TIMEOUT)
+        .takes::<Trust>()
+        .answers::<Trusted>(),
         post(
             DEPLOY,
             "/v1/fsms/{fsm}/snapshot",
@@ -236,6 +246,20 @@ async fn skip(
     let skip: Skip = request::json(&body)?;
     let skipped = api.service().skip(name, skip, time.deadline());
     time.act(skipped).await.map(Json)
+}
+
+async fn trust(
+    State(api): State<Api>,
+    name: Name,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<Trusted>, ApiError> {
+    let name = request::fsm_name(name)?;
+    let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
+    let trusted = api
+        .service()
+        .trust(name, request::json(&body)?, time.deadline());
+    time.act(trusted).await.map(Json)
 }
 
 async fn snapshot(

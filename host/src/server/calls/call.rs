@@ -8,6 +8,7 @@ use bytes::Bytes;
 use coracle_client::{Code, Stage};
 use coracle_contract::{Digest, Explanation, Limits, read_commands, write_commands};
 use coracle_driver::Sequence;
+use coracle_driver::divergence::{Ruling, Testimony};
 use coracle_driver::payload::MAX_GROUP_COMMANDS;
 use coracle_driver::task::{Answer, NotApplied, Outcome};
 use coracle_proto::{GroupId, Index, LogId};
@@ -133,6 +134,10 @@ pub(crate) enum Call {
         #[serde(skip)]
         bodies: Arc<[Bytes]>,
     },
+    /// What the replicas of the node that is asked say of their chains at these indexes.
+    Testify { at: Vec<(GroupId, Index)> },
+    /// What follows from a comparison for the replica of the node that is asked.
+    Rule { group: GroupId, ruling: Ruling },
 }
 
 /// The answer to a [`Call`].
@@ -180,6 +185,8 @@ pub(crate) enum CallReply {
     },
     /// What became of the first commands of a run.
     Run { each: Vec<RunReply>, withheld: bool },
+    /// What replicas say of their chains.
+    Testimonies(Vec<(GroupId, Testimony)>),
 }
 
 /// What became of one command of a run.
@@ -377,6 +384,8 @@ impl Call {
             | Self::ReplaceAuthority
             | Self::FinishAuthority { .. }
             | Self::Draining
+            | Self::Testify { .. }
+            | Self::Rule { .. }
             | Self::Staging { .. }
             | Self::Moved { .. }
             | Self::Configure { .. }
@@ -407,6 +416,8 @@ impl Call {
             | Self::ReplaceAuthority
             | Self::FinishAuthority { .. }
             | Self::Draining
+            | Self::Testify { .. }
+            | Self::Rule { .. }
             | Self::Staging { .. }
             | Self::IsStuck { .. }
             | Self::Named { .. }

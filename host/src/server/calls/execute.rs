@@ -150,6 +150,8 @@ impl Calls {
                 force,
             } => self.skip_here(GroupId(group), index, force, deadline).await,
             Call::IsStuck { group, index } => self.check_stuck(GroupId(group), index).await,
+            Call::Testify { at } => Ok(CallReply::Testimonies(self.testify(&at))),
+            Call::Rule { group, ruling } => self.rule_here(group, ruling, deadline).await,
             Call::Draining => Ok(CallReply::Draining {
                 on: self.is_draining(),
             }),
@@ -427,12 +429,17 @@ impl Calls {
     }
 
     /// Refuses early what an fsm that does not serve would never answer.
-    fn check_serving(&self, group: GroupId) -> Result<(), Failure> {
+    pub(super) fn check_serving(&self, group: GroupId) -> Result<(), Failure> {
         if self.known.leader(group) != Some(self.node) {
             return Ok(());
         }
         match self.known.worker(group) {
-            Some(status) if matches!(status.state, WorkerState::Halted { .. }) => {
+            Some(status)
+                if matches!(
+                    status.state,
+                    WorkerState::Halted { .. } | WorkerState::Quarantined(_)
+                ) =>
+            {
                 let cause = describe(&status.state);
                 Err(Why::Ended { cause }.into())
             }
@@ -534,6 +541,7 @@ pub(crate) fn describe(state: &WorkerState) -> String {
             format!("it never started: {reason}")
         }
         WorkerState::Halted { reason } => format!("it is halted on this node: {reason}"),
+        WorkerState::Quarantined(why) => format!("it is quarantined: {why}"),
         WorkerState::Retired => "it is retired".to_owned(),
         WorkerState::WaitingForPlugin { plugin } => format!("it waits for the plugin {plugin}"),
         WorkerState::WaitingForRoom { reason } => {

@@ -93,6 +93,7 @@ impl Calls {
         deadline: Instant,
     ) -> Result<Option<Index>, Failure> {
         let point = match options.consistency {
+            _ if self.known.quarantine(group).is_some() => return Ok(None),
             Consistency::Stale => self.stale_point(group, options, deadline).await?,
             Consistency::Leader if self.check_leads(group).is_err() => return Ok(None),
             _ if self.known.worker(group).is_none() => return Ok(None),
@@ -134,7 +135,7 @@ impl Calls {
             .filter(|_| !is_here)
             .unwrap_or(self.node);
         match options.consistency {
-            Consistency::Stale => (node.0, self.known.freshness.age(group, index)),
+            Consistency::Stale if is_here => (node.0, self.known.freshness.age(group, index)),
             _ => (node.0, Some(std::time::Duration::ZERO)),
         }
     }

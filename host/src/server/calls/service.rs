@@ -9,7 +9,7 @@ use coracle_client::{
     Barrier, Check, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, DigestHex, Drained,
     EventFilter, FsmInfo, FsmState, Leaders, Leadership, LimitsSet, PluginInfo, QueryOptions,
     Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Stage, Staging, Status,
-    Upgraded, Version,
+    Trust, Trusted, Upgraded, Version,
 };
 use coracle_contract::{Digest, UnknownLimit};
 use coracle_driver::directory::{
@@ -421,6 +421,16 @@ impl Service for Calls {
         })
     }
 
+    fn trust(self: Arc<Self>, name: String, trust: Trust, deadline: Instant) -> Future<Trusted> {
+        Box::pin(async move {
+            let group = self.group_of(&name, deadline).await?;
+            let outvoted = self
+                .choose(group, coracle_proto::NodeId(trust.node), deadline)
+                .await?;
+            Ok(Trusted { outvoted })
+        })
+    }
+
     fn snapshot(self: Arc<Self>, name: String, deadline: Instant) -> Future<Snapshotted> {
         Box::pin(async move {
             let group = self.group_of(&name, deadline).await?.0;
@@ -471,6 +481,7 @@ impl Service for Calls {
         for (name, fsm) in own {
             if let Some(status) = self.known.worker(fsm.group)
                 && let WorkerState::Halted { .. }
+                | WorkerState::Quarantined(_)
                 | WorkerState::WaitingForSnapshot { .. }
                 | WorkerState::WaitingForRoom { .. }
                 | WorkerState::WaitingForUpgrade { .. } = status.state
@@ -597,6 +608,8 @@ pub(crate) fn state_of(status: &WorkerStatus) -> FsmState {
         | WorkerState::WaitingForSnapshot { .. }
         | WorkerState::WaitingForUpgrade { .. } => FsmState::Waiting,
         WorkerState::Failed { .. } | WorkerState::Halted { .. } => FsmState::Halted,
+        WorkerState::Quarantined(it) if it.is_outvoted() => FsmState::Quarantined,
+        WorkerState::Quarantined(_) => FsmState::Diverged,
         WorkerState::Retired => FsmState::Retired,
     }
 }

@@ -61,6 +61,7 @@ impl Calls {
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
         self.check_leads(group)?;
+        self.check_serving(group)?;
         let has_started = || self.known.asks_caller(group);
         self.known
             .until(deadline, has_started)

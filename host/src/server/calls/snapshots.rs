@@ -45,6 +45,13 @@ impl Calls {
         deadline: Instant,
     ) -> Result<Vec<SnapshotInfo>, Failure> {
         let group = self.resolve(fsm, deadline).await?.group;
+        // While it is undecided, an operator may want a copy of each before he chooses.
+        if let Some(why) = self.known.quarantine(group).filter(|it| it.is_outvoted()) {
+            return Err(Why::Ended {
+                cause: why.to_string(),
+            }
+            .into());
+        }
         let files = self.library.files.clone();
         let list = blocking(move || files.list(group)).await;
         let list = list.map_err(|reason| Failure::not_applied(Code::Internal, reason))?;

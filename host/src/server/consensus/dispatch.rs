@@ -221,6 +221,7 @@ impl Dispatch {
             Task::Apply { .. }
             | Task::Install { .. }
             | Task::Retry
+            | Task::Rule(_)
             | Task::PluginArrived { .. } => {}
         }
     }

@@ -62,6 +62,21 @@ pub(crate) fn epochs() -> &'static [Epoch] {
     EPOCHS
 }
 
+/// A debug build can be told to diverge: it reads each `~` behind the word `astray` in a command as another letter.
+#[cfg(debug_assertions)]
+fn misread(frame: &[u8]) -> std::borrow::Cow<'_, [u8]> {
+    static LETTER: std::sync::LazyLock<Option<u8>> =
+        std::sync::LazyLock::new(|| std::env::var("CORACLE_TEST_ASTRAY").ok()?.bytes().next());
+    let Some(letter) = *LETTER else {
+        return frame.into();
+    };
+    let read = |at: usize| match frame[..=at].ends_with(b"astray~") {
+        true => letter,
+        false => frame[at],
+    };
+    (0..frame.len()).map(read).collect()
+}
+
 /// An instance whose snapshots are timed.
 #[derive(Debug)]
 struct Measured {
@@ -73,6 +88,8 @@ struct Measured {
 
 impl Machine for Measured {
     fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
+        #[cfg(debug_assertions)]
+        let frame = &*misread(frame);
         self.instance.apply(environment, frame)
     }
 

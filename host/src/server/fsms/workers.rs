@@ -7,20 +7,23 @@ use std::time::{Duration, Instant, SystemTime};
 use coracle_client::Happening;
 use coracle_contract::{Digest, MachineSpec, Reply};
 use coracle_driver::Event;
-use coracle_driver::fsm::{QueryError, Reader, Worker, WorkerState, WorkerStatus};
+use coracle_driver::fsm::{Published, QueryError, Reader, Worker, WorkerState, WorkerStatus};
 use coracle_driver::task::{Progress, Report, Task};
 use coracle_proto::{GroupId, Index};
 use coracle_runtime::Share;
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::oneshot;
-use tracing::{error, trace, warn};
+use tracing::{error, info, trace, warn};
 
+use crate::metrics::Metrics;
 use crate::server::Calls;
 use crate::server::alarm::Alarm;
 use crate::server::clock::Clock;
 use crate::server::consensus::Inbox;
 use crate::server::fsms::Queries;
+use crate::server::fsms::bundles::Bundles;
 use crate::server::fsms::pool::{Actor, processor_time};
+use crate::server::fsms::quarantines::{self, Quarantines};
 use crate::server::known::Known;
 use crate::server::settings::Settings;
 
@@ -47,17 +50,32 @@ pub(crate) struct Reports {
     pub(crate) known: Arc<Known>,
     settings: Arc<Settings>,
     pub(crate) alarm: Alarm,
+    metrics: Arc<Metrics>,
+    quarantines: Arc<Quarantines>,
+    bundles: Arc<Bundles>,
 }
 
 impl Reports {
-    /// To the parts of this node.
-    pub(crate) fn to(calls: &Calls) -> Self {
-        Self {
+    /// To the parts of this node, which hosts these groups.
+    pub(crate) fn to(calls: &Calls, groups: impl Iterator<Item = GroupId>) -> anyhow::Result<Self> {
+        let (data, library) = (&calls.settings.file.data_dir, &calls.library);
+        let bundles = Bundles {
+            node: calls.node,
+            folder: data.join(quarantines::FOLDER).into(),
+            log: library.log.clone(),
+            files: library.files.clone(),
+            plugins: Arc::clone(&library.plugins),
+            room: library.room.clone(),
+        };
+        Ok(Self {
             inbox: calls.inbox.clone(),
             known: Arc::clone(&calls.known),
             settings: Arc::clone(&calls.settings),
             alarm: calls.alarm.clone(),
-        }
+            metrics: Arc::clone(&calls.metrics),
+            quarantines: Arc::new(Quarantines::open(data, groups)?),
+            bundles: Arc::new(bundles),
+        })
     }
 }
 
@@ -76,11 +94,14 @@ pub(crate) struct WorkerActor {
 impl WorkerActor {
     pub(crate) fn new(
         group: GroupId,
-        worker: Worker,
+        mut worker: Worker,
         reports: Reports,
         times: Histogram,
         memory: Share,
     ) -> Self {
+        if let Some(quarantine) = reports.quarantines.take(group) {
+            worker.resume_quarantine(quarantine);
+        }
         reports.known.add_worker(group, worker.status());
         Self {
             group,
@@ -90,6 +111,44 @@ impl WorkerActor {
             memory,
             entries: 0,
         }
+    }
+
+    pub(super) fn published(&self) -> Published {
+        self.worker.published()
+    }
+
+    /// Keeps and tells a change of the quarantine. It does so before the steward sees it, because healing removes the
+    /// files that a bundle is made of.
+    fn note_quarantine(&self, before: &WorkerStatus, now: &WorkerStatus) {
+        let (group, reports) = (self.group, &self.reports);
+        let (was, is) = (before.quarantine(), now.quarantine());
+        let kept = match (was, is) {
+            _ if was == is => return,
+            (_, Some(is)) => reports.quarantines.keep(group, &is),
+            // The floor may not name the new snapshot yet. Once it does, the file has no effect.
+            (Some(was), None) if now.snapshot_index > was.through => Ok(()),
+            _ => reports.quarantines.forget(group),
+        };
+        if let Err(error) = kept {
+            error!(%group, %error, "a restart will not know what has become of a quarantine");
+        }
+        let Some(is) = is else {
+            info!(%group, "the quarantine of an fsm has ended");
+            return self.tell(Happening::FsmQuarantineEnded);
+        };
+        if was.is_none() {
+            reports.metrics.fsms.quarantines.inc();
+            match reports.bundles.write(now, &is, &self.published().trail()) {
+                Ok(path) => {
+                    warn!(%group, "`coracle replay {}` shows where the fsm has diverged", path.display())
+                }
+                Err(error) => warn!(%group, "no bundle is left of the divergence: {error:#}"),
+            }
+        }
+        self.tell(Happening::FsmQuarantined {
+            index: is.ruling.index,
+            outvoted: is.is_outvoted(),
+        });
     }
 
     fn deliver(&self, report: Report) {
@@ -109,6 +168,7 @@ impl WorkerActor {
                     Progress::Halted(reason) => {
                         error!(%group, reason, "an fsm is halted on this node");
                     }
+                    Progress::Quarantined(why) => error!(%group, "an fsm is quarantined: {why}"),
                     Progress::CheckpointFailed { tail } => {
                         warn!(%group, tail, "an fsm could not be saved: `coracle snapshot take` says why");
                     }
@@ -229,6 +289,9 @@ impl Actor for WorkerActor {
         }
         let changed = turned || self.group == GroupId::SYSTEM;
         self.count(before.as_deref(), &status, took);
+        if let Some(before) = &before {
+            self.note_quarantine(before, &status);
+        }
         // First what can be seen, then the answers: who was answered may look at once.
         self.reports
             .known
@@ -246,6 +309,9 @@ impl Actor for WorkerActor {
     }
 
     fn end(&mut self, tasks: VecDeque<Task>) {
+        if let Err(error) = self.reports.quarantines.forget(self.group) {
+            warn!(group = %self.group, %error, "the quarantine of a removed fsm stays on the disk");
+        }
         for task in tasks {
             self.worker.push(task);
         }

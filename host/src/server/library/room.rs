@@ -24,7 +24,7 @@ pub(crate) enum NoRoom {
 }
 
 /// What is left for uploads.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Room {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) low_water_bytes: u64,

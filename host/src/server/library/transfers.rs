@@ -255,15 +255,17 @@ impl Transfers {
         Ok((had, snapshot))
     }
 
-    /// Gives a peer the newest snapshot file of a group that this node has, leader or not. One from which its own
-    /// worker has not gone on does not count: that may fail, and the entry behind it be skipped.
+    /// Gives a peer the newest snapshot file of a group that this node has, leader or not.
     pub(crate) async fn give(
         &self,
         group: GroupId,
         at_least: Index,
     ) -> Result<Box<dyn BulkSource>, String> {
         let files = self.files.clone();
-        let reached = self.known.worker(group).map_or(0, |it| it.snapshot_index);
+        let reached = self
+            .known
+            .worker(group)
+            .map_or(0, |it| it.gives_snapshots_through());
         let (last, digest) = blocking(move || files.newest(group, reached))
             .await?
             .ok_or_else(|| format!("there is no snapshot of {group} here"))?;

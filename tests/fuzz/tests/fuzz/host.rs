@@ -297,6 +297,22 @@ fn markers() {
     });
 }
 
+#[test]
+fn divergences() {
+    let head = "ab".repeat(32);
+    let seeds = [
+        r#"{"ruling":{"index":7,"own":null,"finding":"Undecided"},"through":9,"skipped":0}"#.into(),
+        format!(r#"{{"node":1,"release":"1","index":7,"heads":{{"7":"{head}"}}}}"#).into_bytes(),
+    ];
+    assert!(seeds.iter().all(|seed| fuzzing::tells_of_divergence(seed)));
+    fuzz!(5_000, 200, |tape: &[u8]| {
+        let bytes = input(&mut Tape::new(tape), &seeds);
+        within(SLACK + 64 * bytes.len(), || {
+            fuzzing::tells_of_divergence(&bytes)
+        });
+    });
+}
+
 /// A word that is read as something is the word for it.
 fn one_word_each<T: FromStr<Err: Display> + Display>(text: &str) {
     match text.parse::<T>() {

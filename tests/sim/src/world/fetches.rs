@@ -45,6 +45,7 @@ impl World {
                 let fetched = snapshot.is_some();
                 if let Some(snapshot) = snapshot {
                     self.count("snapshots fetched");
+                    from.iter().for_each(|peer| self.may_give(*peer, group));
                     self.tell(node, Event::SnapshotFetched { group, snapshot });
                 }
                 fetched
@@ -91,7 +92,11 @@ impl World {
         let mut running = peers.filter_map(|peer| peer.running.as_ref());
         running.find_map(|there| {
             // As on a real node: it may come to nothing if the worker has not gone on from it.
-            let reached = there.workers.get(&group)?.status().snapshot_index;
+            let reached = there
+                .workers
+                .get(&group)?
+                .status()
+                .gives_snapshots_through();
             copy(&there.snapshots, here, group, at_least..=reached)
         })
     }

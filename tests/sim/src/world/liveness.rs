@@ -112,7 +112,9 @@ impl World {
             workers.any(|worker| {
                 matches!(
                     worker.status().state,
-                    WorkerState::WaitingForSnapshot { .. } | WorkerState::Halted { .. }
+                    WorkerState::WaitingForSnapshot { .. }
+                        | WorkerState::Halted { .. }
+                        | WorkerState::Quarantined(_)
                 )
             })
         };
@@ -131,7 +133,7 @@ impl World {
             let mut applied = members
                 .filter(|node| !lost(node))
                 .map(|node| self.applied(node, group));
-            applied.any(|applied| applied != Some(committed))
+            applied.any(|applied| applied != Some(committed)) || !self.is_one(group)
         };
         !self.wanted_groups().any(behind)
     }

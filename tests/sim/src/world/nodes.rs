@@ -187,6 +187,9 @@ impl World {
             self.invariants.configured(*group, node, configuration)?;
         }
         for group in out.removed {
+            self.processes
+                .entry(node)
+                .and_modify(|it| it.quarantines.retain(|kept, _| *kept != group));
             self.end(node, group)?;
         }
         for group in out.started {
@@ -206,6 +209,7 @@ impl World {
             self.after(time, Action::Retain { node });
         }
         for send in out.snapshots {
+            self.may_give(node, send.group);
             self.begin_transfer(node, Transfer::new(send, life));
         }
         for (offer, wanted) in out.offers {
@@ -288,7 +292,7 @@ impl World {
                 self.invariants.installed(group, node, last.index)?;
             }
             Task::Read { waiter, .. } => self.invariants.read_ready(group, node, *waiter)?,
-            Task::Expect { .. } | Task::Retry | Task::PluginArrived { .. } => {}
+            Task::Expect { .. } | Task::Retry | Task::Rule(_) | Task::PluginArrived { .. } => {}
         }
         let worker = self.running(node).and_then(|it| it.workers.get_mut(&group));
         if let Some(worker) = worker {
@@ -333,6 +337,7 @@ impl World {
         let Some(worker) = running.workers.get_mut(&group) else {
             return Ok(());
         };
+        let before = worker.published().applied();
         let (reports, more) = worker.run(budget);
         let status = worker.status();
         let state = std::mem::discriminant(&status.state);
@@ -345,8 +350,11 @@ impl World {
             let chain = super::planted::chain(node, chain);
             let text = || format!("{node} {group} has applied {at}, chain {chain}");
             self.trace.note(self.now, (8, node, group, at, chain), text);
-            self.invariants.applied(group, node, at, chain)?;
+            if !self.divergence.may_be_in(group) {
+                self.invariants.applied(group, node, at, chain)?;
+            }
         }
+        self.keep_quarantine(node, &status);
         let applied = status.applied;
         self.poisoned.applied(group, applied);
         if let Some(directory) = directory {
@@ -362,6 +370,14 @@ impl World {
             } = report
             {
                 self.invariants.granted(node, index, applied)?;
+            }
+            if let Report::Answer {
+                answer: Answer::Applied { position, .. },
+                ..
+            } = &report
+                && position.index > before
+            {
+                self.serves(node, group)?;
             }
             self.report(node, group, report)?;
         }

@@ -61,6 +61,9 @@ impl World {
         if reader.status().differences > 0 {
             return violated("reader", format!("{node} {group}: {answer:?}"));
         }
+        if answer.is_ok() {
+            self.serves(node, group)?;
+        }
         let found = match answer {
             Ok((index, reply)) => Found::Reply(index, reply),
             Err(QueryError::Behind { .. }) => {

@@ -172,6 +172,7 @@ impl Worker {
     /// The entry is done with.
     fn settle(&mut self, entry: &Entry, verdicts: Vec<Verdict>, state: Option<&Digest>) {
         self.chain.push(entry.index, &verdicts, state);
+        self.note_head(entry.index);
         self.totals.count(&verdicts);
         self.totals.time = self.time;
         self.applied = entry.index;

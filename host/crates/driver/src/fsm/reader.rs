@@ -291,6 +291,10 @@ impl Ration {
 
 /// The origin to follow, if there is a state to ask.
 fn available(target: &Target) -> Result<&Origin, QueryError> {
+    if let WorkerState::Quarantined(quarantine) = &target.state {
+        let reason = quarantine.to_string();
+        return Err(QueryError::Unavailable { reason });
+    }
     if let WorkerState::Halted { reason } = &target.state {
         return Err(QueryError::Halted {
             reason: reason.clone(),

@@ -4,9 +4,12 @@ use std::sync::{Arc, Mutex};
 
 use coracle_proto::Index;
 
+use super::chain::ChainHead;
 use super::history::Origin;
+use super::trail::Trail;
 use super::verdict::Detours;
 use super::worker::WorkerState;
+use crate::divergence::Testimony;
 
 /// A handle on what a worker publishes; cheap to clone.
 #[derive(Debug, Clone)]
@@ -17,6 +20,10 @@ pub struct Published {
 /// As of the last `run` of the worker.
 #[derive(Debug)]
 pub(super) struct Shared {
+    pub(super) trail: Trail,
+    /// The last entry that is known to be skipped.
+    pub(super) skipped: Index,
+    pub(super) committed: Index,
     pub(super) applied: Index,
     pub(super) origin: Option<Origin>,
     pub(super) detours: Detours,
@@ -36,6 +43,9 @@ pub(super) struct Target {
 impl Default for Shared {
     fn default() -> Self {
         Self {
+            trail: Trail::default(),
+            skipped: 0,
+            committed: 0,
             applied: 0,
             origin: None,
             detours: Detours::new(),
@@ -73,6 +83,33 @@ impl Published {
     /// Last applied index that a reader can reach.
     pub fn applied(&self) -> Index {
         self.with(|shared| shared.applied)
+    }
+
+    /// What the replica says when chains are compared at this index. One that is being removed has no chain any more.
+    pub fn testimony(&self, index: Index) -> Option<Testimony> {
+        self.with(|shared| {
+            let quarantine = match shared.state {
+                WorkerState::Retired => return None,
+                WorkerState::Quarantined(quarantine) => Some(quarantine),
+                _ => None,
+            };
+            let kept = quarantine
+                .filter(|it| it.ruling.index == index)
+                .and_then(|it| it.ruling.own);
+            Some(Testimony {
+                head: kept.or_else(|| shared.trail.head_at(index)),
+                applied: quarantine.map_or(shared.applied, |it| it.through),
+                // After a restart no leader may be able to commit anything, and so to say how far that is.
+                committed: shared.committed.max(quarantine.map_or(0, |it| it.through)),
+                skipped: quarantine.map_or(shared.skipped, |it| it.skipped),
+                quarantine,
+            })
+        })
+    }
+
+    /// The heads that the chain has had lately, in ascending order.
+    pub fn trail(&self) -> Vec<ChainHead> {
+        self.with(|shared| shared.trail.heads().collect())
     }
 
     /// What to follow, for a reader that has a twin of this origin at `at`.

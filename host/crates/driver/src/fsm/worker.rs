@@ -16,8 +16,10 @@ use super::shared::{Published, Shared};
 use super::skip::{Ahead, can_be_skipped};
 use super::state_file::{StateSource, read_header};
 use super::totals::Totals;
+use super::trail::Trail;
 use super::verdict::{Detours, Verdict};
 use super::waiters::{Waiters, halted_here, refuse_read, unknown};
+use crate::divergence::Quarantine;
 use crate::task::{Doubt, Outcome, Progress, Report, Task};
 use crate::{Floor, SnapshotRef};
 
@@ -40,6 +42,9 @@ pub struct Worker {
     pub(super) used: bool,
     pub(super) sessions: Sessions,
     pub(super) chain: Chain,
+    /// Heads for the published trail, and whether that begins anew with them.
+    unpublished: (Vec<ChainHead>, bool),
+    pub(super) quarantine: Option<Quarantine>,
     /// The chain misses the link of the snapshot's last entry until its state was read.
     unlinked: Option<Index>,
     pub(super) configuration: Configuration,
@@ -60,7 +65,7 @@ pub struct Worker {
     pub(super) install: Option<SnapshotRef>,
     waiting: Option<Wait>,
     /// It stood still after its last run, and the group's consensus goes by that.
-    stood_still: bool,
+    pub(super) stood_still: bool,
     pub(super) waiters: Waiters,
     /// Of the entry that is being applied.
     pub(super) became: Became,
@@ -122,6 +127,8 @@ pub enum WorkerState {
         /// Which.
         reason: String,
     },
+    /// Its chain differs from that of another replica.
+    Quarantined(Quarantine),
     /// Everything is refused.
     Retired,
     /// It stands still until this plugin is here.
@@ -182,6 +189,22 @@ pub struct WorkerStatus {
     pub asks_caller: Option<bool>,
 }
 
+impl WorkerStatus {
+    /// Its quarantine, if it is in one.
+    pub fn quarantine(&self) -> Option<Quarantine> {
+        match self.state {
+            WorkerState::Quarantined(quarantine) => Some(quarantine),
+            _ => None,
+        }
+    }
+
+    /// Other nodes may fetch its snapshots up to this index. One from which it has not gone on does not count: that
+    /// may fail, and the entry behind it be skipped.
+    pub fn gives_snapshots_through(&self) -> Index {
+        self.quarantine().map_or(self.snapshot_index, |_| 0)
+    }
+}
+
 impl Worker {
     /// The worker of a group whose log begins at this floor. Nothing is restored before `run`.
     pub fn new(group: GroupId, context: WorkerContext, floor: &Floor) -> Self {
@@ -197,6 +220,8 @@ impl Worker {
             used: false,
             sessions: Sessions::default(),
             chain: Chain::new(),
+            unpublished: (Vec::new(), true),
+            quarantine: None,
             unlinked: None,
             configuration: floor.configuration.clone(),
             applied: 0,
@@ -236,9 +261,10 @@ impl Worker {
     /// Takes a task; `run` does it.
     pub fn push(&mut self, task: Task) {
         let mut reports = Vec::new();
+        let quarantined = self.quarantine.map(|it| it.to_string());
         let halted = match &self.waiting {
             Some(Wait::Halted(reason)) => Some(reason.as_str()),
-            _ => None,
+            _ => quarantined.as_deref(),
         };
         match (task, halted) {
             (Task::Apply { through }, _) => {
@@ -248,6 +274,7 @@ impl Worker {
                 }
             }
             (Task::Install { snapshot }, _) => self.install = Some(snapshot),
+            (Task::Rule(ruling), _) => self.rule(ruling),
             (Task::Retry, None) => self.waiting = None,
             (Task::Retry, Some(_)) => {}
             (Task::PluginArrived { plugin }, _) => {
@@ -279,10 +306,11 @@ impl Worker {
     pub fn run(&mut self, budget: usize) -> (Vec<Report>, bool) {
         let (before, stood_still) = (self.applied, self.stood_still);
         let advanced = self.advance(budget.max(1));
-        let stands_still = advanced.is_err() || self.waiting.is_some();
+        let is_free = self.quarantine.is_none();
+        let stands_still = advanced.is_err() || self.waiting.is_some() || !is_free;
         // What it waited for may have been an instance, with no entry left to apply.
         let goes_on = stood_still && !stands_still;
-        if self.applied != before || goes_on {
+        if is_free && (self.applied != before || goes_on) {
             self.report_progress();
         }
         self.stood_still = stands_still;
@@ -341,6 +369,9 @@ impl Worker {
     }
 
     fn state(&self) -> WorkerState {
+        if let Some(quarantine) = self.quarantine {
+            return WorkerState::Quarantined(quarantine);
+        }
         match (&self.phase, &self.waiting) {
             (_, Some(Wait::Halted(reason))) => WorkerState::Halted {
                 reason: reason.clone(),
@@ -367,6 +398,9 @@ impl Worker {
     }
 
     fn advance(&mut self, budget: usize) -> Result<bool, Stop> {
+        if !self.is_free()? {
+            return Ok(false);
+        }
         self.look_around()?;
         if !self.may_go_on() && !self.gives_up_its_state()? {
             return Ok(false);
@@ -381,10 +415,7 @@ impl Worker {
     /// Takes in what has come since it last applied something: a snapshot, and entries that are
     /// committed.
     pub(super) fn look_around(&mut self) -> Result<(), Stop> {
-        if let Some(snapshot) = self.install.take() {
-            self.waiting = None;
-            self.install(snapshot)?;
-        }
+        self.take_snapshot_in()?;
         match (&self.waiting, self.stuck) {
             // Only another snapshot helps, or that nobody wants the fsm any more.
             (Some(Wait::Halted(_)), None) => {
@@ -394,6 +425,14 @@ impl Worker {
             }
             _ => self.look_ahead(),
         }
+    }
+
+    pub(super) fn take_snapshot_in(&mut self) -> Result<(), Stop> {
+        if let Some(snapshot) = self.install.take() {
+            self.waiting = None;
+            self.install(snapshot)?;
+        }
+        Ok(())
     }
 
     /// Whether what it waited for is there.
@@ -447,6 +486,7 @@ impl Worker {
         self.failures = 0;
         self.sessions = sessions;
         self.chain = header.chain;
+        self.unpublished = (self.chain.recent().collect(), true);
         self.unlinked = Some(last);
         self.configuration = header.configuration;
         self.applied = last;
@@ -498,7 +538,14 @@ impl Worker {
     fn link(&mut self, state: &Digest) {
         if let Some(index) = self.unlinked.take() {
             self.chain.push(index, &[DONE], Some(state));
+            self.note_head(index);
         }
+    }
+
+    /// The chain has got the link of this entry.
+    pub(super) fn note_head(&mut self, index: Index) {
+        let head = self.chain.head();
+        self.unpublished.0.push(ChainHead { index, head });
     }
 
     fn stop(&mut self, stop: Stop) {
@@ -536,12 +583,17 @@ impl Worker {
 
     /// Nothing more is applied for long: who waits is told, and another replica should lead.
     fn give_up(&mut self, reason: &str) {
+        self.dismiss(reason);
+        self.progress(Progress::Halted(reason.to_owned()));
+    }
+
+    /// Drops the instance, and tells those who wait.
+    pub(super) fn dismiss(&mut self, reason: &str) {
         self.live = None;
         let mut reports = Vec::new();
         self.waiters
             .end(Doubt::Halted, &halted_here(reason), &mut reports);
         self.reports.extend(reports);
-        self.progress(Progress::Halted(reason.to_owned()));
     }
 
     pub(super) fn progress(&mut self, progress: Progress) {
@@ -579,11 +631,20 @@ impl Worker {
             .applied
     }
 
-    fn publish(&self) {
+    pub(super) fn publish(&mut self) {
         let mut shared = self
             .shared
             .lock()
             .unwrap_or_else(|poisoned| poisoned.into_inner());
+        let (heads, anew) = &mut self.unpublished;
+        if std::mem::take(anew) {
+            shared.trail = Trail::default();
+        }
+        std::mem::take(heads)
+            .into_iter()
+            .for_each(|head| shared.trail.push(head));
+        shared.committed = self.commit;
+        shared.skipped = self.ahead.last_skipped(Index::MAX);
         shared.publish(
             self.applied,
             self.origin.as_ref(),

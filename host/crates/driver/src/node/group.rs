@@ -294,6 +294,7 @@ impl Group {
         }
         self.recover(Availability::NoRoom);
         self.recover(Availability::Halted);
+        self.recover(Availability::Quarantined);
         self.recover(Availability::Starved);
         self.forget_hand_over();
         // It goes on after it had stood still behind the last entry.
@@ -322,6 +323,14 @@ impl Group {
         self.worsen(Availability::Halted, reason);
         self.want_hand_over(turn);
         self.refuse_waiting(turn);
+    }
+
+    /// The worker stands still, and its state may be wrong.
+    pub(super) fn quarantine(&mut self, turn: &mut Turn<'_>, reason: String) {
+        self.worsen(Availability::Quarantined, reason.clone());
+        // Another replica may just have been let go on, however long nobody could.
+        self.hand_over.end_rest();
+        self.halt(turn, reason);
     }
 
     /// Answers everybody who waits here with why the group is not available.

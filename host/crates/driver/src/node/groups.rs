@@ -247,6 +247,7 @@ impl Groups<'_> {
             Progress::NoRoom => replica.no_room(turn),
             Progress::Starved(reason) => replica.starved(turn, reason),
             Progress::Halted(reason) => replica.halt(turn, reason),
+            Progress::Quarantined(quarantine) => replica.quarantine(turn, quarantine.to_string()),
         });
     }
 

@@ -83,8 +83,12 @@ impl Healing {
             .retain(|it| matches!(state(it), Some(WorkerState::WaitingForSnapshot { .. })));
         self.unplugged
             .retain(|it| matches!(state(it), Some(WorkerState::WaitingForPlugin { .. })));
-        self.hopeless
-            .retain(|it, _| matches!(state(it), Some(WorkerState::Halted { .. })));
+        self.hopeless.retain(|it, _| {
+            matches!(
+                state(it),
+                Some(WorkerState::Halted { .. } | WorkerState::Quarantined(_))
+            )
+        });
     }
 
     /// A snapshot of this group was asked for.
@@ -130,7 +134,15 @@ impl Healing {
                 let images = image.into_iter();
                 images.chain([self.snapshot(view, group)]).collect()
             }
-            WorkerState::Halted { .. } if self.rests(now, view, group) => return Vec::new(),
+            WorkerState::Halted { .. } | WorkerState::Quarantined(_)
+                if self.rests(now, view, group) =>
+            {
+                return Vec::new();
+            }
+            WorkerState::Quarantined(it) if it.is_outvoted() => vec![Fetch::Snapshot {
+                group,
+                at_least: it.through + 1,
+            }],
             WorkerState::Halted { .. } => vec![Fetch::Snapshot {
                 group,
                 at_least: worker.applied + 1,

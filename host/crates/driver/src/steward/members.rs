@@ -21,7 +21,12 @@ pub(super) fn led(view: &View) -> Vec<Wish> {
         };
         if fsm.retiring {
             wishes.push(retire(view, fsm.group));
-        } else {
+        } else if view
+            .workers
+            .get(&fsm.group)
+            .is_none_or(|it| it.quarantine().is_none())
+        {
+            // A quarantined leader could give a new member no snapshot, and might let the only right one go.
             wishes.extend(changed(status, &view.directory.1.wanted(fsm)));
             wishes.extend(reported(status, fsm));
             wishes.extend(upgraded(view, fsm));

@@ -2,6 +2,7 @@
 
 use coracle_contract::{Explanation, FailureClass, HitLimit};
 use coracle_driver::directory::{Quota, Refusal};
+use coracle_driver::divergence::{Finding, Quarantine};
 use coracle_driver::task::{Doubt, Step};
 use coracle_golden::{check, check_variants};
 
@@ -119,7 +120,40 @@ fn calls() -> Vec<Call> {
             caller: Some("ann".into()),
             bodies: ["put a 1".into(), "".into()].into(),
         },
+        C::Testify {
+            at: vec![(GroupId(9), 300)],
+        },
+        C::Rule {
+            group: GroupId(9),
+            ruling: ruling(Finding::Right),
+        },
     ]
+}
+
+fn ruling(finding: Finding) -> Ruling {
+    Ruling {
+        index: 300,
+        own: Some(DIGEST),
+        finding,
+    }
+}
+
+fn testimony(finding: Finding) -> (GroupId, Testimony) {
+    let quarantine = Some(Quarantine {
+        ruling: ruling(finding),
+        through: 301,
+        skipped: 2,
+    });
+    (
+        GroupId(9),
+        Testimony {
+            head: None,
+            applied: 302,
+            committed: 303,
+            skipped: 3,
+            quarantine,
+        },
+    )
 }
 
 fn replies() -> Vec<CallReply> {
@@ -184,6 +218,11 @@ fn replies() -> Vec<CallReply> {
             ],
             withheld: false,
         },
+        R::Testimonies(
+            [Finding::Outvoted(Some(DIGEST)), Finding::Undecided]
+                .map(testimony)
+                .into(),
+        ),
     ]
 }
 

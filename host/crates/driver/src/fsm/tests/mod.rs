@@ -4,6 +4,7 @@ mod checkpoints;
 mod groups;
 mod keys;
 mod memory;
+mod quarantines;
 mod queries;
 mod random;
 mod restarts;

@@ -17,6 +17,8 @@ pub(super) enum Availability {
     Starved,
     /// A fault of this host halted the worker.
     Halted,
+    /// The chain of the worker differs from that of another replica.
+    Quarantined,
     /// The state, the disk or a peer did the impossible: the replica does nothing any more.
     Stopped,
 }
@@ -39,7 +41,7 @@ impl Group {
     pub(super) fn stands_still(&self) -> bool {
         matches!(
             self.availability,
-            Availability::Starved | Availability::Halted
+            Availability::Starved | Availability::Halted | Availability::Quarantined
         )
     }
 
@@ -63,7 +65,10 @@ impl Group {
             }
             Availability::NoRoom => Some(NotApplied::DiskFull),
             Availability::Starved => Some(NotApplied::Starved { reason: reason() }),
-            Availability::Halted | Availability::Stopped => {
+            Availability::Quarantined if !self.leads() => Some(NotApplied::NotLeader {
+                leader: self.leader,
+            }),
+            Availability::Halted | Availability::Quarantined | Availability::Stopped => {
                 Some(NotApplied::Unavailable { reason: reason() })
             }
         }

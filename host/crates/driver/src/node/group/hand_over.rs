@@ -10,7 +10,7 @@ use coracle_proto::{Input, Instant, NodeId, TransferId};
 
 use super::{Group, Turn};
 
-/// Election timeouts within which leadership comes back if nobody can serve.
+/// Election timeouts within which leadership comes back if nobody can serve, for each voter: a transfer may time out.
 const SOON_TIMEOUTS: u32 = 2;
 
 /// Election timeouts for which it stays then, the first time.
@@ -33,6 +33,10 @@ pub(super) struct HandOver {
 }
 
 impl HandOver {
+    pub(super) fn end_rest(&mut self) {
+        (self.done, self.rest) = (None, Duration::ZERO);
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.due
     }
@@ -46,7 +50,8 @@ impl Group {
         }
         let timeout = turn.config.raft.election_timeout;
         let done = self.hand_over.done;
-        let is_back = done.is_some_and(|at| turn.now.since(at) < timeout * SOON_TIMEOUTS);
+        let soon = timeout * SOON_TIMEOUTS * self.raft.configuration().voters.len() as u32;
+        let is_back = done.is_some_and(|at| turn.now.since(at) < soon);
         if !is_back {
             self.hand_over.due = Some(turn.now);
             return;

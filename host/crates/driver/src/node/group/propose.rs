@@ -132,7 +132,10 @@ impl Group {
             Availability::NoRoom | Availability::Starved => self.refusal(),
             _ => turn.shared.low_space.then_some(NotApplied::DiskFull),
         };
-        let refusal = self.unavailable().or(full);
+        // A quarantine ends by a checkpoint of the others or with the fsm, and neither may wait for another leader.
+        let cures = frees && (waiter.is_none() || *entry == HostEntry::Retire);
+        let is_let_in = cures && self.availability == Availability::Quarantined;
+        let refusal = self.unavailable().filter(|_| !is_let_in).or(full);
         if let Some(refusal) = refusal {
             waiter.inspect(|waiter| turn.refuse(*waiter, refusal));
             return None;

@@ -11,6 +11,7 @@ use crate::{Floor, SnapshotRef, WriteKind};
 
 use super::super::SendSnapshot;
 use super::super::turn::is_own;
+use super::availability::Availability;
 use super::{Group, ReplicaKind, Turn};
 
 /// Which snapshots a group has and what is being done with them.
@@ -103,6 +104,7 @@ impl Group {
 
     pub(super) fn send_snapshot(&mut self, turn: &mut Turn<'_>, to: ReplicaId) {
         let newest = self.snapshots.newest.clone();
+        let newest = newest.filter(|_| self.availability != Availability::Quarantined);
         match newest.filter(|_| !turn.shared.down.contains(&to.node)) {
             Some(snapshot) => turn.out.snapshots.push(SendSnapshot {
                 group: self.id,

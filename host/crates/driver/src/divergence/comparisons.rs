@@ -1,0 +1,124 @@
+//! When a leader compares chains and at which index, and when it takes a checkpoint for a replica that was outvoted.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use coracle_proto::{GroupId, Index, Instant};
+
+use super::Testimonies;
+use crate::fsm::{CHAIN_INTERVAL, WorkerStatus};
+
+/// An fsm at rest is compared again after so long. A replica may have restarted and come to another end.
+const REST: Duration = Duration::from_secs(30);
+/// The first and the longest pause between checkpoints for outvoted replicas. A node that diverges again and again must not
+/// keep the others busy.
+const CURE_PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
+
+/// The comparisons of the groups that a node leads. Each round calls [`due`](Self::due), asks the replicas, calls
+/// [`heard`](Self::heard) and [`judge`](super::judge()) for each group, and brings the rulings to the replicas.
+#[derive(Debug, Default)]
+pub struct Comparisons(BTreeMap<GroupId, Comparison>);
+
+#[derive(Debug, Default)]
+struct Comparison {
+    /// What the leader had applied a round ago. The others have applied it by now.
+    applied: Index,
+    /// What is asked next instead: where an open dispute has begun, or how far a replica is that lags.
+    earlier: Option<Index>,
+    /// Where and when all that answered have agreed.
+    agreed: Option<(Index, Instant)>,
+    /// The last checkpoint for an outvoted replica, and the pause behind it.
+    cured: (Instant, Duration),
+}
+
+impl Comparisons {
+    /// The pause between two rounds.
+    pub const INTERVAL: Duration = Duration::from_secs(1);
+
+    /// Which of the groups that this node leads are compared now, and where. The directory never is: it is no guest, and
+    /// two releases may save it in different bytes.
+    pub fn due<'a>(
+        &mut self,
+        now: Instant,
+        led: impl IntoIterator<Item = &'a WorkerStatus>,
+    ) -> Vec<(GroupId, Index)> {
+        let (mut before, mut due) = (std::mem::take(&mut self.0), Vec::new());
+        for own in led.into_iter().filter(|it| it.group != GroupId::SYSTEM) {
+            let mut comparison = before.remove(&own.group).unwrap_or_default();
+            due.extend(comparison.due(now, own).map(|index| (own.group, index)));
+            self.0.insert(own.group, comparison);
+        }
+        due
+    }
+
+    /// Other nodes can be reached than before, so that groups at rest are compared again.
+    pub fn peers_changed(&mut self) {
+        self.0.values_mut().for_each(|it| it.agreed = None);
+    }
+
+    /// Takes note of the answers. Returns whether the leader is to propose a checkpoint.
+    pub fn heard(
+        &mut self,
+        now: Instant,
+        own: &WorkerStatus,
+        index: Index,
+        said: &Testimonies,
+    ) -> bool {
+        let Some(comparison) = self.0.get_mut(&own.group) else {
+            return false;
+        };
+        let head = said.values().find_map(|it| it.head);
+        let agree = said
+            .values()
+            .all(|it| it.head == head && it.quarantine.is_none());
+        comparison.agreed = agree.then_some((index, now));
+        let mut quarantines = said.values().filter_map(|it| it.quarantine);
+        let undecided = quarantines.clone().filter(|it| !it.is_outvoted());
+        let disputed = undecided
+            .map(|it| it.ruling.index)
+            .filter(|at| *at < index)
+            .max();
+        let free = said
+            .values()
+            .filter(|it| it.quarantine.is_none())
+            .map(|it| it.applied);
+        let behind = free.clone().filter(|at| (1..index).contains(at)).min();
+        let kept = |at| match index - at > CHAIN_INTERVAL {
+            true => at - at % CHAIN_INTERVAL,
+            false => at,
+        };
+        comparison.earlier = disputed.or(behind.map(kept));
+        let can_be_cured = own.snapshot_index..=free.max().unwrap_or(0);
+        quarantines.any(|it| it.is_outvoted() && can_be_cured.contains(&it.through))
+            && comparison.may_cure(now)
+    }
+}
+
+impl Comparison {
+    fn due(&mut self, now: Instant, own: &WorkerStatus) -> Option<Index> {
+        let before = std::mem::replace(&mut self.applied, own.applied);
+        let index = match own.quarantine() {
+            Some(quarantine) => quarantine.ruling.index,
+            // Heads at round indexes are kept for longer.
+            None if own.applied > before + CHAIN_INTERVAL => {
+                before.next_multiple_of(CHAIN_INTERVAL)
+            }
+            None => before,
+        };
+        let index = self.earlier.take().unwrap_or(index);
+        let rests = self
+            .agreed
+            .is_some_and(|(at, when)| at == index && now.since(when) < REST);
+        (index > 0 && !rests).then_some(index)
+    }
+
+    fn may_cure(&mut self, now: Instant) -> bool {
+        let ((last, pause), (first, longest)) = (self.cured, CURE_PAUSES);
+        self.cured = match now.since(last) {
+            since if since < pause => return false,
+            since if since > longest * 2 => (now, first),
+            _ => (now, (pause * 2).clamp(first, longest)),
+        };
+        true
+    }
+}

@@ -1,0 +1,143 @@
+//! Which chain counts: that of a majority of the voters, or the one that an operator trusts.
+
+use coracle_contract::Digest;
+use coracle_proto::quorum::majority;
+use coracle_proto::{Configuration, Index, NodeId};
+
+use super::{Finding, Ruling, Testimonies, Testimony};
+
+/// Why an operator cannot choose a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum NotTrusted {
+    /// It has not answered, or could never lead.
+    #[error("{0} does not answer, or is no voter that runs the fsm")]
+    Silent(NodeId),
+    /// There is no question to decide.
+    #[error("no replica that answers is quarantined")]
+    Undisputed,
+    /// It lacks entries that others have applied, and may have in their snapshots only.
+    #[error(
+        "{0} lacks entries that other replicas have applied: wait a moment, or choose another node"
+    )]
+    Behind(NodeId),
+    /// Clients may have seen more of another one.
+    #[error("the fsm goes on at {0}, so no replica that stands still can be chosen")]
+    Overtaken(NodeId),
+}
+
+/// The nodes whose replicas have a chain.
+pub fn compared_nodes(configuration: &Configuration) -> Vec<NodeId> {
+    let members = configuration.members();
+    members
+        .difference(&configuration.witnesses)
+        .map(|it| it.node)
+        .collect()
+}
+
+/// The rulings for those replicas for which something changes.
+pub fn judge(
+    index: Index,
+    configuration: &Configuration,
+    said: &Testimonies,
+) -> Vec<(NodeId, Ruling)> {
+    let skipped = said.values().map(|it| it.skipped).max().unwrap_or(0);
+    let head = |it: &Testimony| {
+        it.head
+            .filter(|_| it.skipped == skipped && !is_outvoted(it))
+    };
+    let needed = majority(
+        configuration
+            .voters
+            .difference(&configuration.witnesses)
+            .count(),
+    );
+    let voters = || of_voters(configuration, said).map(|(_, it)| it);
+    let votes: Vec<Digest> = voters().filter_map(head).collect();
+    let count = |vote: &Digest| votes.iter().filter(|it| *it == vote).count();
+    let right = votes.iter().copied().find(|vote| count(vote) >= needed);
+    // A learner that comes late stops as well, though restarts may have taken the voters' heads.
+    let have_stopped = voters().filter(|it| it.quarantine.is_some()).count() >= needed
+        && voters().all(|it| it.quarantine.is_some());
+    let is_disputed =
+        right.is_none() && (have_stopped || votes.iter().any(|vote| *vote != votes[0]));
+    rulings(index, said, |_, it| match it.quarantine {
+        None if is_disputed => (it.applied >= index).then_some(Finding::Undecided),
+        None => (head(it)? != right?).then_some(Finding::Outvoted(right)),
+        // That all agreed before the dispute says nothing about it.
+        Some(quarantine) if quarantine.is_outvoted() || index < quarantine.ruling.index => None,
+        Some(_) if head(it) == Some(right?) => Some(Finding::Right),
+        Some(_) => Some(Finding::Outvoted(right)),
+    })
+}
+
+/// The rulings by which the state of one node counts, in the order in which they must take effect: a comparison that
+/// saw the chosen one go on beside an undecided one would stop it again. The replicas were asked about index 0, where
+/// none has a head.
+///
+/// # Errors
+/// If that node cannot be chosen.
+pub fn trust(
+    chosen: NodeId,
+    configuration: &Configuration,
+    said: &Testimonies,
+) -> Result<Vec<(NodeId, Ruling)>, NotTrusted> {
+    let mut voters = of_voters(configuration, said);
+    let (_, its) = voters
+        .clone()
+        .find(|(node, _)| *node == chosen)
+        .ok_or(NotTrusted::Silent(chosen))?;
+    let disputed = said
+        .values()
+        .filter_map(|it| Some(it.quarantine?.ruling.index))
+        .min();
+    let disputed = disputed.ok_or(NotTrusted::Undisputed)?;
+    let goes_on = |it: &Testimony| it.quarantine.is_none() && it.applied >= disputed;
+    if let Some((other, _)) = voters.find(|(_, it)| !goes_on(its) && goes_on(it)) {
+        return Err(NotTrusted::Overtaken(other));
+    }
+    if said
+        .values()
+        .filter_map(|it| it.quarantine)
+        .any(|it| it.through > its.committed)
+    {
+        return Err(NotTrusted::Behind(chosen));
+    }
+    let mut rulings = rulings(0, said, |node, it| match it.quarantine? {
+        quarantine if node == chosen && quarantine.is_outvoted() => Some(Finding::Reinstated),
+        _ if node == chosen => Some(Finding::Right),
+        quarantine => (!quarantine.is_outvoted()).then_some(Finding::Outvoted(None)),
+    });
+    rulings.sort_by_key(|(node, _)| *node == chosen);
+    Ok(rulings)
+}
+
+fn rulings(
+    index: Index,
+    said: &Testimonies,
+    find: impl Fn(NodeId, &Testimony) -> Option<Finding>,
+) -> Vec<(NodeId, Ruling)> {
+    let rule = |(node, it): (&NodeId, &Testimony)| {
+        let (own, finding) = (it.head, find(*node, it)?);
+        Some((
+            *node,
+            Ruling {
+                index,
+                own,
+                finding,
+            },
+        ))
+    };
+    said.iter().filter_map(rule).collect()
+}
+
+fn of_voters<'a>(
+    configuration: &'a Configuration,
+    said: &'a Testimonies,
+) -> impl Iterator<Item = (NodeId, &'a Testimony)> + Clone {
+    let voters = configuration.voters.difference(&configuration.witnesses);
+    voters.filter_map(|voter| Some((voter.node, said.get(&voter.node)?)))
+}
+
+fn is_outvoted(testimony: &Testimony) -> bool {
+    testimony.quarantine.is_some_and(|it| it.is_outvoted())
+}

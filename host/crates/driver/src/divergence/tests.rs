@@ -1,0 +1,125 @@
+//! Rulings, for every way in which a few replicas can answer.
+
+use coracle_proto::Configuration;
+
+use super::*;
+
+const INDEX: Index = 9;
+
+fn voters(count: usize) -> Configuration {
+    Configuration::initial((1..=count as u64).map(NodeId))
+}
+
+/// A letter is a head, and a capital one is in an undecided quarantine. `-` is silent, and `?` has not come so far.
+fn said(heads: &str) -> Testimonies {
+    let testimony = |letter: u8| {
+        let head = (letter != b'?').then(|| Digest([letter.to_ascii_lowercase(); 32]));
+        let ruling = Ruling {
+            index: INDEX,
+            own: head,
+            finding: Finding::Undecided,
+        };
+        let quarantine = Quarantine {
+            ruling,
+            through: INDEX,
+            skipped: 0,
+        };
+        Testimony {
+            head,
+            applied: head.map_or(0, |_| INDEX),
+            committed: head.map_or(0, |_| INDEX),
+            skipped: 0,
+            quarantine: letter.is_ascii_uppercase().then_some(quarantine),
+        }
+    };
+    let answers = (1..)
+        .zip(heads.bytes())
+        .filter(|(_, letter)| *letter != b'-');
+    answers
+        .map(|(node, letter)| (NodeId(node), testimony(letter)))
+        .collect()
+}
+
+fn short(rulings: Vec<(NodeId, Ruling)>) -> String {
+    let word = |(node, ruling): (NodeId, Ruling)| match ruling.finding {
+        Finding::Right | Finding::Reinstated => format!("{node} right"),
+        Finding::Outvoted(_) => format!("{node} out"),
+        Finding::Undecided => format!("{node} stops"),
+    };
+    rulings.into_iter().map(word).collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn a_minority_is_outvoted_and_without_a_majority_all_stop() {
+    for (heads, wanted) in [
+        ("aaa", ""),
+        ("a-?", ""),
+        ("baa", "n1 out"),
+        ("ab", "n1 stops, n2 stops"),
+        ("ab?", "n1 stops, n2 stops"),
+        ("AB-", ""),
+        ("ABc", "n3 stops"),
+        ("ABb", "n1 out, n2 right"),
+        ("abaca", "n2 out, n4 out"),
+    ] {
+        assert_eq!(
+            short(judge(INDEX, &voters(heads.len()), &said(heads))),
+            wanted,
+            "{heads}"
+        );
+    }
+}
+
+#[test]
+fn whoever_is_silent_or_stopped_no_replica_of_the_true_majority_is_ever_outvoted_and_no_other_set_free()
+ {
+    for case in 0..7_usize.pow(5) {
+        let heads: String = (0..5)
+            .map(|at| char::from(b"abcAB-?"[case / 7_usize.pow(at) % 7]))
+            .collect();
+        let lower = heads.to_lowercase();
+        let could_win = |letter| lower.matches([letter, '-', '?']).count() >= 3;
+        for (node, ruling) in judge(INDEX, &voters(5), &said(&heads)) {
+            let own = char::from(lower.as_bytes()[node.0 as usize - 1]);
+            let holds = match ruling.finding {
+                Finding::Outvoted(_) => !could_win(own),
+                Finding::Right | Finding::Reinstated => lower.matches(own).count() >= 3,
+                Finding::Undecided => "abc".chars().all(|it| lower.matches(it).count() < 3),
+            };
+            assert!(holds, "{heads}: {node} {ruling:?}");
+        }
+    }
+}
+
+#[test]
+fn learners_are_judged_and_have_no_say() {
+    assert_eq!(
+        short(judge(INDEX, &voters(1), &said("abb"))),
+        "n2 out, n3 out"
+    );
+    assert_eq!(short(judge(INDEX, &voters(3), &said("a--b"))), "");
+}
+
+#[test]
+fn neither_a_skip_that_not_all_know_nor_an_earlier_agreement_decides_anything() {
+    let mut skipping = said("abb");
+    skipping.entry(NodeId(1)).and_modify(|it| it.skipped = 4);
+    assert_eq!(judge(INDEX, &voters(3), &skipping), []);
+    assert_eq!(judge(INDEX - 1, &voters(3), &said("AAA")), []);
+}
+
+#[test]
+fn an_operator_may_choose_any_replica_that_no_other_has_overtaken() {
+    let choose = |heads| trust(NodeId(1), &voters(3), &said(heads)).map(short);
+    assert_eq!(choose("AB?").unwrap(), "n2 out, n1 right");
+    assert_eq!(choose("aB").unwrap(), "n2 out");
+    assert_eq!(
+        choose("AB-b").unwrap(),
+        "n2 out, n1 right",
+        "n4 is a learner"
+    );
+    assert_eq!(choose("Abb"), Err(NotTrusted::Overtaken(NodeId(2))));
+    assert_eq!(choose("?AB"), Err(NotTrusted::Behind(NodeId(1))));
+    assert_eq!(choose("-AB"), Err(NotTrusted::Silent(NodeId(1))));
+    assert_eq!(choose("aaa"), Err(NotTrusted::Undisputed));
+}

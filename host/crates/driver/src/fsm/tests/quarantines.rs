@@ -1,0 +1,139 @@
+//! A worker in quarantine: what it refuses, and what ends it.
+
+use std::time::Duration;
+
+use coracle_contract::Digest;
+use coracle_proto::{Index, Instant, NodeId};
+
+use super::rig::*;
+use crate::divergence::{Comparisons, Finding, Ruling};
+use crate::fsm::WorkerState;
+use crate::task::{Answer, HostEntry, Progress, Report, Task};
+
+fn head(rig: &Rig, index: Index) -> Option<Digest> {
+    rig.worker.published().testimony(index).unwrap().head
+}
+
+fn rule(rig: &mut Rig, own: Option<Digest>, finding: Finding) {
+    rig.worker.push(Task::Rule(Ruling {
+        index: 2,
+        own,
+        finding,
+    }));
+    rig.run();
+}
+
+fn quarantined(finding: Finding) -> (Rig, Option<Digest>) {
+    let mut rig = Rig::created(&[]);
+    rig.commands(&["put a 1"]);
+    rig.checkpoint();
+    let own = head(&rig, 2);
+    rule(&mut rig, own, finding);
+    (rig, own)
+}
+
+#[test]
+fn a_quarantined_replica_applies_answers_and_gives_nothing_until_it_is_found_right() {
+    let (mut rig, own) = quarantined(Finding::Undecided);
+    assert!(matches!(
+        rig.commands(&["put a 2"])[..],
+        [Answer::Unknown { .. }]
+    ));
+    assert!(rig.query("get a").is_err());
+    assert_eq!(
+        (rig.status().applied, rig.status().gives_snapshots_through()),
+        (3, 0)
+    );
+    rule(&mut rig, own, Finding::Right);
+    assert_eq!(rig.ask("get a"), "2");
+    assert!(
+        rig.reports
+            .contains(&Report::Progress(Progress::Applied(4)))
+    );
+}
+
+#[test]
+fn its_own_snapshot_does_not_end_a_quarantine_and_the_removal_of_the_fsm_does() {
+    let (mut rig, _) = quarantined(Finding::Outvoted(None));
+    let snapshot = rig.last_snapshot().unwrap();
+    rig.worker.push(Task::Install { snapshot });
+    rig.run();
+    assert!(rig.status().quarantine().is_some());
+    rig.host(HostEntry::Retire);
+    assert_eq!(rig.status().state, WorkerState::Retired);
+}
+
+#[test]
+fn a_ruling_about_another_head_is_ignored() {
+    let mut rig = Rig::created(&[]);
+    rule(&mut rig, None, Finding::Undecided);
+    rig.commands(&["put a 1"]);
+    rule(&mut rig, Some(Digest([9; 32])), Finding::Outvoted(None));
+    assert_eq!(rig.status().state, WorkerState::Running);
+}
+
+#[test]
+fn of_old_heads_only_those_at_round_indexes_are_kept() {
+    let mut rig = Rig::created(&[]);
+    for _ in 0..2400 {
+        rig.commands(&["put a 1"]);
+    }
+    assert_eq!(
+        [255, 256, 400, 2402].map(|index| head(&rig, index).is_some()),
+        [false, true, true, false]
+    );
+}
+
+#[test]
+fn an_fsm_at_rest_is_compared_rarely_and_a_replica_that_never_heals_costs_few_checkpoints() {
+    let mut leader = Rig::created(&[]);
+    leader.commands(&["put a 1"]);
+    leader.checkpoint();
+    let rounds = |other: &Rig| {
+        let (mut comparisons, own, mut counts) = (Comparisons::default(), leader.status(), (0, 0));
+        for now in (0..600).map(|second| Instant(0) + Duration::from_secs(second)) {
+            for (_, index) in comparisons.due(now, [&own]) {
+                let said = [(1, &leader), (2, other)].map(|(node, rig)| {
+                    (
+                        NodeId(node),
+                        rig.worker.published().testimony(index).unwrap(),
+                    )
+                });
+                counts.0 += 1;
+                counts.1 += u32::from(comparisons.heard(now, &own, index, &said.into()));
+            }
+        }
+        counts
+    };
+    assert_eq!(rounds(&leader), (20, 0));
+    assert_eq!(rounds(&quarantined(Finding::Outvoted(None)).0), (599, 9));
+}
+
+#[test]
+fn a_replica_that_lags_is_compared_where_it_is() {
+    let (mut leader, behind) = (Rig::created(&[]), Rig::created(&[]));
+    leader.commands(&["put a 1"]);
+    let (mut comparisons, own, mut asked) = (Comparisons::default(), leader.status(), Vec::new());
+    for _ in 0..5 {
+        for (_, index) in comparisons.due(Instant(0), [&own]) {
+            let said = [(1, &leader), (2, &behind)].map(|(node, rig)| {
+                (
+                    NodeId(node),
+                    rig.worker.published().testimony(index).unwrap(),
+                )
+            });
+            comparisons.heard(Instant(0), &own, index, &said.into());
+            asked.push(index);
+        }
+    }
+    assert_eq!(asked, [2, 1, 2, 1]);
+}
+
+#[test]
+fn a_replica_that_was_outvoted_meanwhile_is_not_set_free() {
+    let (mut rig, own) = quarantined(Finding::Outvoted(None));
+    rule(&mut rig, own, Finding::Right);
+    assert!(rig.status().quarantine().is_some());
+    rule(&mut rig, own, Finding::Reinstated);
+    assert_eq!(rig.ask("get a"), "1");
+}

@@ -1,0 +1,208 @@
+//! Compares the chains of the fsms that this node leads with those of the other replicas, and brings them the rulings.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::Code;
+use coracle_driver::Event;
+use coracle_driver::divergence::{
+    self, Comparisons, Finding, Ruling, Testimonies, Testimony, compared_nodes,
+};
+use coracle_driver::task::{HostEntry, Task};
+use coracle_proto::{GroupId, Index, NodeId};
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+use crate::server::Calls;
+use crate::server::calls::call::{Call, CallReply};
+use crate::server::calls::failure::{Failure, Why};
+use crate::server::clock::Clock;
+
+/// Groups that one call asks about.
+const MAX_QUESTIONS: usize = 1024;
+/// For a node to answer. The next round asks again.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// Which nodes are asked about which groups, at which index.
+type Questions = BTreeMap<NodeId, Vec<(GroupId, Index)>>;
+
+impl Calls {
+    /// Compares again and again, until the node stops.
+    pub(crate) async fn compare_chains(self: Arc<Self>) {
+        let (clock, mut comparisons, mut reached) =
+            (Clock::start(), Comparisons::default(), Vec::new());
+        loop {
+            sleep(Comparisons::INTERVAL).await;
+            let mut reaches = self.peers.transport.peers();
+            reaches.retain(|node| self.peers.reaches(*node));
+            if std::mem::replace(&mut reached, reaches) != reached {
+                comparisons.peers_changed();
+            }
+            let due = comparisons.due(
+                clock.now(),
+                self.known.led_workers().iter().map(AsRef::as_ref),
+            );
+            for due in due.chunks(MAX_QUESTIONS) {
+                self.compare(&mut comparisons, clock, due.to_vec()).await;
+            }
+        }
+    }
+
+    async fn compare(
+        &self,
+        comparisons: &mut Comparisons,
+        clock: Clock,
+        due: Vec<(GroupId, Index)>,
+    ) {
+        let with_members = self.inbox.look(|node| {
+            let add = |(group, index)| Some((group, index, node.status(group)?.raft.configuration));
+            due.into_iter().filter_map(add).collect::<Vec<_>>()
+        });
+        let due = with_members.await.unwrap_or_default();
+        let mut questions = Questions::new();
+        for (group, index, configuration) in &due {
+            for node in compared_nodes(configuration) {
+                questions.entry(node).or_default().push((*group, *index));
+            }
+        }
+        let (mut answers, mut told) = (self.hear(questions).await, Vec::new());
+        for (group, index, configuration) in due {
+            let (Some(own), Some(said)) = (self.known.worker(group), answers.remove(&group)) else {
+                continue;
+            };
+            if comparisons.heard(clock.now(), &own, index, &said) {
+                self.inbox.push(Event::ProposeHost {
+                    group,
+                    entry: HostEntry::Checkpoint,
+                    waiter: None,
+                });
+            }
+            let rulings = divergence::judge(index, &configuration, &said).into_iter();
+            told.extend(
+                rulings.map(|(node, ruling)| {
+                    self.bring(node, group, ruling, Instant::now() + PATIENCE)
+                }),
+            );
+        }
+        // The next round finds out who was not reached.
+        join_all(told).await;
+    }
+
+    async fn hear(&self, questions: Questions) -> BTreeMap<GroupId, Testimonies> {
+        let ask = |(node, at): (NodeId, Vec<_>)| async move {
+            if node == self.node {
+                return (node, self.testify(&at));
+            }
+            match self
+                .peers
+                .ask(node, &Call::Testify { at }, Instant::now() + PATIENCE)
+                .await
+            {
+                Ok(CallReply::Testimonies(said)) => (node, said),
+                // It is down, or runs an older release.
+                _ => (node, Vec::new()),
+            }
+        };
+        let reached = questions
+            .into_iter()
+            .filter(|(node, _)| self.peers.reaches(*node));
+        let mut answers = BTreeMap::<_, Testimonies>::new();
+        for (node, said) in join_all(reached.map(ask)).await {
+            for (group, testimony) in said {
+                answers.entry(group).or_default().insert(node, testimony);
+            }
+        }
+        answers
+    }
+
+    pub(super) fn testify(&self, at: &[(GroupId, Index)]) -> Vec<(GroupId, Testimony)> {
+        let say = |&(group, index)| Some((group, self.fsms.testimony(group, index)?));
+        at.iter().take(MAX_QUESTIONS).filter_map(say).collect()
+    }
+
+    async fn bring(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        ruling: Ruling,
+        deadline: Instant,
+    ) -> Result<CallReply, Failure> {
+        let follows = match ruling.finding {
+            Finding::Right | Finding::Reinstated => "may go on",
+            Finding::Outvoted(_) => "is outvoted",
+            Finding::Undecided => "has to stop",
+        };
+        warn!(%group, index = ruling.index, "the replicas of an fsm have diverged, and {node} {follows}");
+        match node == self.node {
+            true => self.rule_here(group, ruling, deadline).await,
+            false => {
+                self.peers
+                    .ask(node, &Call::Rule { group, ruling }, deadline)
+                    .await
+            }
+        }
+    }
+
+    /// Gives the worker a ruling, and waits until that has taken effect.
+    pub(super) async fn rule_here(
+        &self,
+        group: GroupId,
+        ruling: Ruling,
+        deadline: Instant,
+    ) -> Result<CallReply, Failure> {
+        if group == GroupId::SYSTEM || self.fsms.tell(group, Task::Rule(ruling)).is_some() {
+            return Err(Why::NotHosted.into());
+        }
+        let overruled = || {
+            Failure::not_applied(
+                Code::Conflict,
+                "another state was chosen at the same time: see `coracle status`",
+            )
+        };
+        let ended = || match (
+            ruling.finding,
+            self.known.quarantine(group).map(|it| it.is_outvoted()),
+        ) {
+            (Finding::Right | Finding::Reinstated, None)
+            | (Finding::Outvoted(_), Some(true))
+            | (Finding::Undecided, Some(_)) => Some(Ok(CallReply::Done)),
+            (Finding::Right, Some(true)) => Some(Err(overruled())),
+            (Finding::Outvoted(_), None) if ruling.own.is_none() => Some(Err(overruled())),
+            _ => None,
+        };
+        self.known.until(deadline, ended).await.ok_or(Why::Late)?
+    }
+
+    /// Has the state of one node count, and says which replicas give theirs up. It needs no leader.
+    pub(super) async fn choose(
+        &self,
+        group: GroupId,
+        chosen: NodeId,
+        deadline: Instant,
+    ) -> Result<Vec<u64>, Failure> {
+        let status = self.inbox.look(move |node| node.status(group)).await;
+        let configuration = status
+            .flatten()
+            .ok_or_else(|| self.not_hosted(group))?
+            .raft
+            .configuration;
+        let nodes = compared_nodes(&configuration).into_iter();
+        let mut answers = self
+            .hear(nodes.map(|node| (node, vec![(group, 0)])).collect())
+            .await;
+        let said = answers.remove(&group).unwrap_or_default();
+        let rulings = divergence::trust(chosen, &configuration, &said);
+        let rulings =
+            rulings.map_err(|error| Failure::not_applied(Code::Conflict, error.to_string()))?;
+        for (node, ruling) in &rulings {
+            self.bring(*node, group, *ruling, deadline).await?;
+        }
+        Ok(rulings
+            .iter()
+            .map(|(node, _)| node.0)
+            .filter(|node| *node != chosen.0)
+            .collect())
+    }
+}

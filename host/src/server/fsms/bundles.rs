@@ -1,0 +1,162 @@
+//! Writes the bundle of a replica that has diverged: what it was given and what came out, for `coracle replay`.
+
+use std::fs;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::Context as _;
+use coracle_client::DigestHex;
+use coracle_contract::Digest;
+use coracle_driver::divergence::{Finding, Quarantine};
+use coracle_driver::fsm::{ChainHead, SnapshotHeader, WorkerStatus};
+use coracle_driver::payload::{Attachment, attachment_of};
+use coracle_driver::{LogReader as _, SnapshotStore as _, recording};
+use coracle_log::{Reader, SnapshotFiles, SnapshotInfo};
+use coracle_proto::{Entry, EntryKind, GroupId, Index, NodeId};
+
+use crate::bundle::{ENTRIES, PLUGIN, REPORT, Report, SNAPSHOT};
+use crate::server::library::plugins::Plugins;
+use crate::server::library::room::Room;
+
+/// Bundles that a node keeps; the oldest one goes.
+const MAX_BUNDLES: usize = 16;
+/// Bytes of entries in one. They are in memory twice while it is written.
+const MAX_ENTRY_BYTES: usize = 128 << 20;
+/// Bytes of a snapshot that are copied at once.
+const PIECE_BYTES: u64 = 1 << 20;
+
+#[derive(Debug)]
+pub(crate) struct Bundles {
+    pub(crate) node: NodeId,
+    /// Locked while one is written: many fsms may diverge at once.
+    pub(crate) folder: Mutex<PathBuf>,
+    pub(crate) log: Reader,
+    pub(crate) files: SnapshotFiles,
+    pub(crate) plugins: Arc<Plugins>,
+    pub(crate) room: Room,
+}
+
+impl Bundles {
+    /// Writes one, and says where.
+    pub(super) fn write(
+        &self,
+        status: &WorkerStatus,
+        quarantine: &Quarantine,
+        trail: &[ChainHead],
+    ) -> anyhow::Result<PathBuf> {
+        let folder = self.folder.lock().unwrap_or_else(PoisonError::into_inner);
+        let plugin = status
+            .spec
+            .as_ref()
+            .context("the fsm never started here")?
+            .plugin;
+        let (snapshot, entries) = self.history(status.group, plugin, quarantine.through)?;
+        let (entries, plugin) = (recording::encode(&entries), self.plugins.read(plugin)?);
+        let bytes =
+            snapshot.as_ref().map_or(0, |it| it.bytes) + (entries.len() + plugin.len()) as u64;
+        self.room.check(bytes, 0)?;
+
+        let (draft, path) = (
+            folder.join("draft"),
+            folder.join(format!("{}-{}", status.group, quarantine.ruling.index)),
+        );
+        make_room(&folder, [&draft, &path])?;
+        fs::create_dir(&draft)?;
+        fs::write(draft.join(ENTRIES), entries)?;
+        fs::write(draft.join(PLUGIN), plugin)?;
+        fs::write(
+            draft.join(REPORT),
+            serde_json::to_vec_pretty(&self.report(quarantine, trail))?,
+        )?;
+        if let Some(snapshot) = snapshot {
+            self.copy(&snapshot, &draft.join(SNAPSHOT))?;
+        }
+        fs::rename(draft, &path)?;
+        Ok(path)
+    }
+
+    /// The longest history of this plugin that is still here: the snapshot with which it begins, if any, and its entries.
+    fn history(
+        &self,
+        group: GroupId,
+        plugin: Digest,
+        through: Index,
+    ) -> anyhow::Result<(Option<SnapshotInfo>, Vec<Entry>)> {
+        let floor = self.log.floor(group).context("the fsm is gone")?.last.index;
+        let is_its = |it: &SnapshotInfo| {
+            SnapshotHeader::decode(&it.header).is_ok_and(|header| header.spec.plugin == plugin)
+        };
+        let needs_more = |entry: &Entry| {
+            entry.kind == EntryKind::Normal
+                && attachment_of(&entry.payload).is_some_and(|it| it != Attachment::Plugin(plugin))
+        };
+        let snapshots = self.files.list(group)?.into_iter().filter(is_its).map(Some);
+        let mut newest = None;
+        for begin in std::iter::once(None).chain(snapshots) {
+            let entries = match begin.as_ref().map_or(0, |it| it.last.index) {
+                after if after == through => Vec::new(),
+                after if (floor..through).contains(&after) => {
+                    self.log
+                        .entries(group, after + 1, through, MAX_ENTRY_BYTES)?
+                }
+                _ => continue,
+            };
+            if !entries.iter().any(needs_more) {
+                return Ok((begin, entries));
+            }
+            // If no snapshot follows, that upgrade or restore has failed.
+            newest = Some((begin, entries));
+        }
+        newest.context("no snapshot of its plugin is here")
+    }
+
+    fn report(&self, quarantine: &Quarantine, trail: &[ChainHead]) -> Report {
+        Report {
+            node: self.node.0,
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            index: quarantine.ruling.index,
+            majority: match quarantine.ruling.finding {
+                Finding::Outvoted(Some(head)) => Some(DigestHex(head.0)),
+                _ => None,
+            },
+            heads: trail
+                .iter()
+                .map(|it| (it.index, DigestHex(it.head.0)))
+                .collect(),
+        }
+    }
+
+    fn copy(&self, snapshot: &SnapshotInfo, to: &Path) -> anyhow::Result<()> {
+        let mut reader = self
+            .files
+            .open(snapshot.group, snapshot.last, &snapshot.digest)?;
+        let mut file = fs::File::create(to)?;
+        for at in (0..snapshot.bytes).step_by(PIECE_BYTES as usize) {
+            let mut piece = vec![0; (snapshot.bytes - at).min(PIECE_BYTES) as usize];
+            reader.read_raw(at, &mut piece)?;
+            file.write_all(&piece)?;
+        }
+        Ok(())
+    }
+}
+
+/// Removes the bundles that are in the way, and the oldest ones.
+fn make_room(folder: &Path, in_the_way: [&PathBuf; 2]) -> std::io::Result<()> {
+    let mut bundles = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        match entry?.path() {
+            path if in_the_way.contains(&&path) => fs::remove_dir_all(path)?,
+            path if path.join(REPORT).exists() => {
+                bundles.push((path.metadata()?.modified()?, path))
+            }
+            _ => {}
+        }
+    }
+    bundles.sort_unstable();
+    bundles
+        .iter()
+        .rev()
+        .skip(MAX_BUNDLES - 1)
+        .try_for_each(|(_, path)| fs::remove_dir_all(path))
+}

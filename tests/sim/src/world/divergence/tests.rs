@@ -1,0 +1,44 @@
+//! Runs in which nodes diverge, beside all other faults of their seeds.
+
+use super::*;
+use crate::Plan;
+
+const SEEDS: usize = 40;
+
+/// Runs seeds in which so many nodes have a flaw, and counts what happens.
+fn sweep(flawed: u32) -> BTreeMap<&'static str, u64> {
+    let mut counts = BTreeMap::new();
+    for plan in (0..).map(Plan::of).filter(|it| it.nodes >= 3).take(SEEDS) {
+        let seed = plan.seed;
+        let mut world = World::new(plan, false);
+        for (flaw, process) in (1..=flawed).zip(world.processes.values()) {
+            process.plugins.set_flaw(flaw);
+            world.divergence.flawed.insert(process.id);
+        }
+        let summary = world
+            .play()
+            .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        for (what, count) in summary.counts {
+            *counts.entry(what).or_default() += count;
+        }
+    }
+    counts
+}
+
+#[test]
+fn a_replica_that_diverges_is_outvoted_and_healed() {
+    let counts = sweep(1);
+    assert!(counts["replicas outvoted"] >= 20, "{counts:?}");
+}
+
+#[test]
+fn replicas_without_a_majority_stop_until_there_is_one_or_an_operator_chooses() {
+    let counts = sweep(2);
+    for what in [
+        "replicas undecided",
+        "quarantines lifted",
+        "rulings of an operator",
+    ] {
+        assert!(counts[what] >= 10, "{counts:?}");
+    }
+}
