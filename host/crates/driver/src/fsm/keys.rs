@@ -16,6 +16,9 @@ use crate::task::Outcome;
 /// A hashed key.
 pub(super) type Key = [u8; 16];
 
+#[expect(clippy::disallowed_types, reason = "its order is never looked at")]
+type Numbers = std::collections::HashMap<u128, usize>;
+
 /// What is remembered of one command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Keyed {
@@ -30,11 +33,7 @@ pub(super) struct Keyed {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Keys {
     /// The number of each key. It is searched at random places, so it holds nothing else.
-    #[expect(
-        clippy::disallowed_types,
-        reason = "nobody goes through it, so its order is never seen"
-    )]
-    by_key: std::collections::HashMap<u128, usize>,
+    by_key: Numbers,
     order: VecDeque<Keyed>,
     /// The number of the oldest.
     first: usize,
