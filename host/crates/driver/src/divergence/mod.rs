@@ -1,7 +1,7 @@
 //! Divergence: replicas have applied the same entries, and their outcome chains differ. Only a fault of a host can cause it.
 //!
 //! The leader of a group asks every replica for the head of its chain at one index ([`Comparisons`]), and makes a
-//! [`Ruling`] for each that has to stop or may go on ([`judge`]). For example, with three voters:
+//! [`Ruling`] for each that has to stop or may go on ([`judge()`]). For example, with three voters:
 //!
 //! ```text
 //! n1  n2  n3
