@@ -209,7 +209,7 @@ impl Plan {
     }
 
     fn lost_groups(&self, directory: Option<&DirectoryState>) -> BTreeMap<GroupId, String> {
-        let fsms = directory.into_iter().flat_map(|state| &state.fsms);
+        let fsms = directory.into_iter().flat_map(|state| state.fsms.iter());
         fsms.filter(|(_, fsm)| !self.groups.contains_key(&fsm.group))
             .map(|(name, fsm)| (fsm.group, name.clone()))
             .collect()

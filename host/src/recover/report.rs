@@ -142,7 +142,7 @@ pub(super) fn report(
 ) -> Report {
     let names: BTreeMap<GroupId, &str> = directory
         .into_iter()
-        .flat_map(|state| &state.fsms)
+        .flat_map(|state| state.fsms.iter())
         .map(|(name, fsm)| (fsm.group, name.as_str()))
         .collect();
     Report {

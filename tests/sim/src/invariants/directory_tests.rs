@@ -311,7 +311,7 @@ fn nothing_goes_that_is_wanted_and_every_fsm_has_a_place() {
             }
         },
         |state| {
-            state.fsms.clear();
+            state.fsms = Default::default();
         },
         |state| {
             let fsm = state.fsms.get_mut("kv").unwrap();

@@ -102,7 +102,7 @@ fn left(before: &DirectoryState, after: &DirectoryState) -> Check {
 
 /// An fsm is removed on purpose only, and every other has a node that votes and runs it.
 fn fsms(before: &DirectoryState, after: &DirectoryState) -> Check {
-    for (name, fsm) in &before.fsms {
+    for (name, fsm) in before.fsms.iter() {
         if !fsm.retiring && after.fsms.get(name).is_none_or(|it| it.group != fsm.group) {
             return violated(NAME, format!("{name} is gone and was wanted"));
         }

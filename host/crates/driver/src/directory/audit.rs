@@ -3,8 +3,9 @@
 //! An operation is written down before it begins, so that none is missing if a node dies, and again with its outcome.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::access::Scope;
 use super::state::{CommandResult, DirectoryState};
@@ -38,7 +39,18 @@ pub struct Deed {
 pub struct Trail {
     /// How often something was written down.
     pub last: u64,
-    pub deeds: VecDeque<Written>,
+    /// Shared with the copies of the directory, of which there is one for every entry of group 0.
+    #[serde(serialize_with = "write_deeds", deserialize_with = "read_deeds")]
+    pub deeds: VecDeque<Arc<Written>>,
+}
+
+fn write_deeds<S: Serializer>(deeds: &VecDeque<Arc<Written>>, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(deeds.iter().map(Arc::as_ref))
+}
+
+fn read_deeds<'de, D: Deserializer<'de>>(from: D) -> Result<VecDeque<Arc<Written>>, D::Error> {
+    let deeds = Vec::<Written>::deserialize(from)?;
+    Ok(deeds.into_iter().map(Arc::new).collect())
 }
 
 /// A deed in the trail.
@@ -68,12 +80,12 @@ impl DirectoryState {
         let trail = &mut self.trail;
         trail.last += 1;
         let number = trail.last;
-        trail.deeds.push_back(Written {
+        trail.deeds.push_back(Arc::new(Written {
             id,
             number,
             time,
             deed,
-        });
+        }));
         if trail.deeds.len() > MAX_DEEDS {
             trail.forget_one();
         }
@@ -86,6 +98,7 @@ impl DirectoryState {
         let trail = &mut self.trail;
         let newest_first = trail.deeds.iter_mut().rev();
         if let Some(written) = { newest_first }.find(|written| written.id == id) {
+            let written = Arc::make_mut(written);
             trail.last += 1;
             written.number = trail.last;
             written.deed.outcome = Some(outcome);
@@ -103,7 +116,7 @@ impl Trail {
         }
         let most = counts.into_iter().max_by_key(|(_, count)| *count);
         let most = most.map(|(tenant, _)| tenant);
-        let is_its = |written: &Written| Some(written.deed.place.tenant()) == most;
+        let is_its = |written: &Arc<Written>| Some(written.deed.place.tenant()) == most;
         if let Some(at) = self.deeds.iter().position(is_its) {
             self.deeds.remove(at);
         }

@@ -1,6 +1,7 @@
 //! Golden bytes of the directory: its commands, its refusals and its state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use coracle_contract::{Digest, Limits};
 use coracle_golden::{check, check_variants, read};
@@ -313,7 +314,7 @@ fn state() -> DirectoryState {
     };
     DirectoryState {
         plugins: BTreeMap::from([(PLUGIN, plugin())]),
-        fsms: BTreeMap::from([("fsm".into(), fsm)]),
+        fsms: [("fsm".into(), fsm)].into_iter().collect(),
         members: ClusterMembers {
             index: 41,
             cluster: "blue".into(),
@@ -329,12 +330,12 @@ fn state() -> DirectoryState {
         signatures: BTreeMap::from([(PLUGIN, BTreeSet::from([SIGNER]))]),
         trail: Trail {
             last: 2,
-            deeds: [Written {
+            deeds: [Arc::new(Written {
                 id: 8,
                 number: 2,
                 time: 1_800_000_000_000_000_000,
                 deed: deed(),
-            }]
+            })]
             .into(),
         },
         authorities: Authorities {

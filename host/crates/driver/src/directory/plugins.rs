@@ -133,7 +133,7 @@ impl DirectoryState {
     }
 
     fn change_plugins(&mut self, group: GroupId, change: impl FnOnce(&mut Fsm)) -> CommandResult {
-        match self.fsms.values_mut().find(|fsm| fsm.group == group) {
+        match self.fsms.of_mut(group) {
             Some(fsm) => change(fsm),
             None => return Err(Refusal::UnknownGroup { group: group.0 }),
         }

@@ -11,6 +11,7 @@ use super::audit::Trail;
 use super::authority::Authorities;
 use super::command::DirectoryCommand;
 use super::fsm::{Fsm, GroupMembers, NewFsm, Placement, Wanted};
+use super::fsms::Fsms;
 use super::members::ClusterMembers;
 use super::node::NodeRole;
 use super::plugins::Plugin;
@@ -33,7 +34,7 @@ pub(super) type CommandResult = Result<Vec<u8>, Refusal>;
 pub struct DirectoryState {
     /// The plugins that may be used.
     pub plugins: BTreeMap<Digest, Plugin>,
-    pub fsms: BTreeMap<String, Fsm>,
+    pub fsms: Fsms,
     /// The nodes, and who may join them.
     pub members: ClusterMembers,
     /// The plugins that no fsm uses, the one first that has been unused for longest.
@@ -63,8 +64,7 @@ impl DirectoryState {
 
     /// The name of the fsm of this group, and the fsm.
     pub fn fsm_of(&self, group: GroupId) -> Option<(&str, &Fsm)> {
-        let found = self.fsms.iter().find(|(_, fsm)| fsm.group == group);
-        found.map(|(name, fsm)| (name.as_str(), fsm))
+        self.fsms.of(group)
     }
 
     /// What an fsm may use now.
@@ -227,7 +227,7 @@ impl DirectoryState {
             self.check_nodes(&new.nodes)?;
         }
         let group = GroupId(index);
-        if self.fsms.values().any(|other| other.group == group) {
+        if self.fsm_of(group).is_some() {
             return Err(Refusal::SameEntry { index });
         }
         let fsm = Fsm {
@@ -266,8 +266,7 @@ impl DirectoryState {
 
     fn report_members(&mut self, group: GroupId, members: GroupMembers) -> CommandResult {
         let unknown = Refusal::UnknownGroup { group: group.0 };
-        let mut fsms = self.fsms.values_mut();
-        let fsm = fsms.find(|fsm| fsm.group == group).ok_or(unknown)?;
+        let fsm = self.fsms.of_mut(group).ok_or(unknown)?;
         // A deposed leader may be late with its report.
         if fsm
             .members
@@ -306,8 +305,10 @@ impl DirectoryState {
         let before = self.clone();
         let reply = change(self)?;
         let fsms = self.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
-        let mut placed = fsms.filter(|(_, fsm)| fsm.placement != Placement::All);
-        let Some((name, _)) = placed.find(|(_, fsm)| self.wanted(fsm).voters.is_empty()) else {
+        let homeless = fsms
+            .filter(|(_, fsm)| fsm.placement != Placement::All)
+            .find(|(_, fsm)| self.wanted(fsm).voters.is_empty());
+        let Some((name, _)) = homeless else {
             return Ok(reply);
         };
         let (name, node) = (name.clone(), node.0);
@@ -345,29 +346,25 @@ impl DirectoryState {
 
     /// The new node also runs the fsms that are placed on the old one.
     fn take_over(&mut self, old: NodeId, new: NodeId) {
-        for fsm in self.fsms.values_mut() {
-            if let Placement::Nodes(nodes) = &mut fsm.placement
-                && nodes.contains(&old)
+        self.fsms.change_places(|nodes| {
+            if nodes.contains(&old)
                 && let Err(at) = nodes.binary_search(&new)
             {
                 nodes.insert(at, new);
             }
-        }
+        });
     }
 
     fn drop_node(&mut self, index: Index, node: NodeId, expected: Option<Index>) -> CommandResult {
         let reply = self.members.drop_node(index, node, expected)?;
-        for fsm in self.fsms.values_mut() {
-            if let Placement::Nodes(nodes) = &mut fsm.placement {
-                nodes.retain(|placed| *placed != node);
-            }
-        }
+        self.fsms
+            .change_places(|nodes| nodes.retain(|placed| *placed != node));
         Ok(reply)
     }
 
     fn drop_fsm(&mut self, group: GroupId) -> CommandResult {
-        let found = self.fsms.iter().find(|(_, fsm)| fsm.group == group);
-        match found.map(|(name, fsm)| (name.clone(), fsm.retiring)) {
+        let found = self.fsm_of(group);
+        match found.map(|(name, fsm)| (name.to_owned(), fsm.retiring)) {
             Some((name, true)) => {
                 self.fsms.remove(&name);
                 self.limits.remove(&group);

@@ -1,0 +1,140 @@
+//! All fsms of the directory, by name and by group.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Index;
+
+use coracle_proto::{GroupId, NodeId};
+use serde::ser::SerializeMap as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::fsm::{Fsm, Placement};
+use super::pages::Pages;
+
+/// The fsms, encoded as a map by name. The directory is copied for every entry of group 0, so a copy shares
+/// with the original whatever has not changed.
+#[derive(Clone, Default)]
+pub struct Fsms {
+    by_name: Pages<String, Fsm>,
+    names: Pages<GroupId, String>,
+}
+
+impl Fsms {
+    /// Ascending by name.
+    pub fn iter(&self) -> impl Iterator<Item = (&String, &Fsm)> + Clone {
+        self.by_name.iter().map(|(name, fsm)| (name, fsm))
+    }
+
+    /// The names, ascending.
+    pub fn keys(&self) -> impl Iterator<Item = &String> + Clone {
+        self.iter().map(|(name, _)| name)
+    }
+
+    /// Ascending by name.
+    pub fn values(&self) -> impl Iterator<Item = &Fsm> + Clone {
+        self.iter().map(|(_, fsm)| fsm)
+    }
+
+    pub fn contains_key(&self, name: &str) -> bool {
+        self.get(name).is_some()
+    }
+
+    pub fn get(&self, name: &str) -> Option<&Fsm> {
+        self.by_name.get(name).map(|(_, fsm)| fsm)
+    }
+
+    /// To change anything but its group.
+    pub fn get_mut(&mut self, name: &str) -> Option<&mut Fsm> {
+        self.by_name.get_mut(name)
+    }
+
+    /// The groups whose fsms have come, gone or changed since `before`; some twice, and perhaps others too.
+    pub(crate) fn changed<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = GroupId> + 'a {
+        let (now, before) = (&self.by_name, &before.by_name);
+        let differ = now.unshared(before).chain(before.unshared(now));
+        differ.map(|(_, fsm)| fsm.group)
+    }
+
+    pub(super) fn of(&self, group: GroupId) -> Option<(&str, &Fsm)> {
+        let (_, name) = self.names.get(&group)?;
+        Some((name, self.get(name)?))
+    }
+
+    pub(super) fn of_mut(&mut self, group: GroupId) -> Option<&mut Fsm> {
+        let (_, name) = self.names.get(&group)?;
+        self.by_name.get_mut(name)
+    }
+
+    pub(super) fn insert(&mut self, name: String, fsm: Fsm) {
+        self.remove(&name);
+        self.names.insert(fsm.group, name.clone());
+        self.by_name.insert(name, fsm);
+    }
+
+    pub(super) fn remove(&mut self, name: &str) {
+        if let Some(removed) = self.by_name.remove(name) {
+            self.names.remove(&removed.1.group);
+        }
+    }
+
+    /// Changes the nodes of each fsm that is placed on some.
+    pub(super) fn change_places(&mut self, change: impl Fn(&mut Vec<NodeId>)) {
+        let before = self.clone();
+        for (name, _) in before
+            .iter()
+            .filter(|(_, fsm)| fsm.placement != Placement::All)
+        {
+            if let Some(Placement::Nodes(nodes)) = self.get_mut(name).map(|it| &mut it.placement) {
+                change(nodes);
+            }
+        }
+    }
+}
+
+impl Index<&str> for Fsms {
+    type Output = Fsm;
+
+    fn index(&self, name: &str) -> &Fsm {
+        self.get(name).expect("invariant: the name is one of these")
+    }
+}
+
+impl FromIterator<(String, Fsm)> for Fsms {
+    fn from_iter<I: IntoIterator<Item = (String, Fsm)>>(all: I) -> Self {
+        let mut fsms = Self::default();
+        for (name, fsm) in all {
+            fsms.insert(name, fsm);
+        }
+        fsms
+    }
+}
+
+impl PartialEq for Fsms {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for Fsms {}
+
+impl fmt::Debug for Fsms {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.iter()).finish()
+    }
+}
+
+impl Serialize for Fsms {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(Some(self.by_name.len()))?;
+        for (name, fsm) in self.iter() {
+            map.serialize_entry(name, fsm)?;
+        }
+        map.end()
+    }
+}
+
+impl<'de> Deserialize<'de> for Fsms {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        BTreeMap::<String, Fsm>::deserialize(deserializer).map(Self::from_iter)
+    }
+}
