@@ -40,8 +40,7 @@ impl Calls {
 
     /// Group 0 on this node, if it is here; the outer `None` says that the node stops.
     pub(in super::super) async fn system_status(&self) -> Option<Option<GroupStatus>> {
-        let statuses = self.inbox.look(|node| node.statuses()).await?;
-        Some(statuses.into_iter().find(|s| s.group == GroupId::SYSTEM))
+        self.inbox.look(|node| node.status(GroupId::SYSTEM)).await
     }
 
     fn member(

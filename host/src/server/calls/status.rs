@@ -12,7 +12,10 @@ impl Calls {
     /// The status; `None` if the node stops. Needs no leader.
     pub(crate) async fn cluster_status(&self) -> Option<Status> {
         let statuses = self.inbox.look(|node| node.statuses()).await?;
-        let of = |group: GroupId| statuses.iter().find(|status| status.group == group);
+        let of = |group: GroupId| {
+            let at = statuses.binary_search_by_key(&group, |status| status.group);
+            statuses.get(at.ok()?)
+        };
         let system = of(GroupId::SYSTEM);
         let directory = self.known.directory();
         let fsms = directory.fsms.iter();
