@@ -1,7 +1,7 @@
 //! What this node knows: the directory, who leads which group, and how its own fsms are. Anybody may
 //! look; who waits for something is woken by the next change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -38,6 +38,8 @@ pub(super) struct Known {
     directory: DirectoryHandle,
     leaders: Mutex<BTreeMap<GroupId, LeaderChange>>,
     workers: Mutex<BTreeMap<GroupId, watch::Sender<Arc<WorkerStatus>>>>,
+    /// The groups that the steward has to look at again; each that was ever hosted here at most once.
+    changed: Mutex<BTreeSet<GroupId>>,
     changes: watch::Sender<u64>,
     touch: Mutex<Touch>,
 }
@@ -93,6 +95,7 @@ impl Known {
             directory,
             leaders: Mutex::default(),
             workers: Mutex::default(),
+            changed: Mutex::default(),
             changes: watch::Sender::new(0),
             touch: Mutex::new(Touch {
                 current: false,
@@ -166,6 +169,7 @@ impl Known {
             };
         }
         self.leaders().insert(change.group, change);
+        self.note_change(change.group);
     }
 
     /// Since the start, this node has learnt everything that was acknowledged before.
@@ -240,12 +244,17 @@ impl Known {
     pub(super) fn add_worker(&self, group: GroupId, status: WorkerStatus) {
         self.workers()
             .insert(group, watch::Sender::new(Arc::new(status)));
+        self.note_change(group);
     }
 
     /// A worker has moved on. Nothing, if its group was removed meanwhile: it may be at work still.
     pub(super) fn set_worker(&self, group: GroupId, status: Arc<WorkerStatus>) {
-        if let Some(worker) = self.workers().get(&group) {
-            worker.send_replace(status);
+        let turned = self
+            .workers()
+            .get(&group)
+            .is_some_and(|worker| worker.send_replace(Arc::clone(&status)).state != status.state);
+        if turned {
+            self.note_change(group);
         }
     }
 
@@ -255,6 +264,17 @@ impl Known {
         self.leaders().remove(&group);
         self.freshness.forget(group);
         self.usage.forget(group);
+        self.note_change(group);
+    }
+
+    /// The steward is to see this group in its next look, which [`announce`](Self::announce) brings about.
+    pub(super) fn note_change(&self, group: GroupId) {
+        self.changed().insert(group);
+    }
+
+    /// The groups that have changed since this was last asked.
+    pub(super) fn take_changed(&self) -> BTreeSet<GroupId> {
+        std::mem::take(&mut self.changed())
     }
 
     /// Lets so many commands or queries in, if the tenant of the group's fsm may use more of this node now.
@@ -327,6 +347,10 @@ impl Known {
     /// Tells those who follow what happened to this node.
     pub(super) fn tell_all(&self, what: Happening) {
         self.events.tell(None, None, what);
+    }
+
+    fn changed(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
+        self.changed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn touch(&self) -> MutexGuard<'_, Touch> {

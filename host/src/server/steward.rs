@@ -10,7 +10,7 @@ use std::time::Duration;
 use coracle_contract::Digest;
 use coracle_driver::directory::Founder;
 use coracle_driver::steward::{Address, Ended, Errand, Peer, Steward, StewardConfig, View, Wish};
-use coracle_driver::{Event, Stranger};
+use coracle_driver::{Event, Node, Stranger};
 use coracle_proto::{Index, NodeId};
 use coracle_runtime::{CONTRACTS, EPOCHS};
 use coracle_transport::{PeerFailure, PeerState, Refusal};
@@ -45,6 +45,8 @@ pub(super) async fn run(
     let mut errands = Errands::default();
     let mut view = View::default();
     while !calls.alarm.is_stopping() {
+        let (directory, changed) = (calls.known.directory(), calls.known.take_changed());
+        view.only = steward.focus(clock.now(), directory, changed, &view.ended);
         if look(&calls, &mut view).await {
             if steward.trusts(&view) {
                 let members = &view.directory.1.members;
@@ -55,6 +57,9 @@ pub(super) async fn run(
             }
             view.strangers.clear();
             view.ended.clear();
+            // They are about a kilobyte for each group, and the next look takes new ones.
+            view.workers.clear();
+            view.groups.clear();
         }
         let pause = steward.deadline().since(clock.now()).max(SHORTEST_PAUSE);
         tokio::select! {
@@ -94,10 +99,21 @@ fn config(calls: &Calls, mark: Index, book: &AddressBook) -> StewardConfig {
 
 /// Renews what the steward sees. False if the node is too busy, or stops.
 async fn look(calls: &Calls, view: &mut View) -> bool {
-    view.stored = calls.library.uses.idle();
-    view.named = calls.library.log.attachments();
-    view.workers = calls.known.all_workers();
-    let Some(groups) = calls.inbox.look(|node| node.statuses()).await else {
+    let groups = match view.only.clone() {
+        None => {
+            view.stored = calls.library.uses.idle();
+            view.named = calls.library.log.attachments();
+            view.workers = calls.known.all_workers();
+            calls.inbox.look(Node::statuses).await
+        }
+        Some(only) => {
+            let worker = |group: &_| Some((*group, (*calls.known.worker(*group)?).clone()));
+            view.workers = only.iter().filter_map(worker).collect();
+            let some = move |node: &Node| only.iter().filter_map(|it| node.status(*it)).collect();
+            calls.inbox.look(some).await
+        }
+    };
+    let Some(groups) = groups else {
         return false;
     };
     view.groups = groups.into_iter().map(|it| (it.group, it)).collect();

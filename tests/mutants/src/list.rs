@@ -511,8 +511,8 @@ mutants! {
         RetiringDeleted "retiring-deleted"
             "The replicas of an fsm are deleted before its log says that it is over."
             "host/crates/driver/src/steward/hosting.rs":
-                "fsms.map(|fsm| (fsm.group, fsm)).collect()"
-                    => "fsms.filter(|fsm| !fsm.retiring).map(|fsm| (fsm.group, fsm)).collect()"
+                "directory.fsm_of(status.group)"
+                    => "directory.fsm_of(status.group).filter(|(_, fsm)| !fsm.retiring)"
         ForgottenTooEarly "forgotten-too-early"
             "The directory forgets an fsm before its log says that it is over."
             "host/crates/driver/src/steward/members.rs":

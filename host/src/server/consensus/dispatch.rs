@@ -115,8 +115,8 @@ impl Dispatch {
             let _ = self.strangers.try_send(stranger);
         }
         // What is no member any more is found by reconciling, which the announcement starts.
-        if !out.evicted.is_empty() {
-            out.evicted.clear();
+        for (group, _) in out.evicted.drain(..) {
+            self.reports.known.note_change(group);
             self.reports.known.announce();
         }
         for (group, reason) in out.fatal.drain(..) {
@@ -157,6 +157,7 @@ impl Dispatch {
             learners: nodes(&configuration.learners),
         };
         self.reports.known.tell(group, what);
+        self.reports.known.note_change(group);
         self.reports.known.announce();
     }
 

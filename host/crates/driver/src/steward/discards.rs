@@ -24,6 +24,10 @@ const UPLOAD_REST: Duration = Duration::from_secs(20 * 60);
 
 /// What is to go.
 pub(super) fn unneeded(now: Instant, view: &View) -> Vec<Wish> {
+    // What the logs name is known only from a look at all of them.
+    if view.only.is_some() {
+        return Vec::new();
+    }
     let directory = &view.directory.1;
     let goes = |what: &Attachment, since: Instant| match what {
         _ if view.named.get(what) == Some(&true) => false,

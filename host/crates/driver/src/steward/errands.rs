@@ -104,6 +104,21 @@ impl Subject {
     }
 }
 
+/// The group that an errand is for, if it is for one.
+pub(super) fn group_of(errand: &Errand) -> Option<GroupId> {
+    match Subject::of(errand) {
+        Subject::Members(group)
+        | Subject::Retirement(group)
+        | Subject::Epoch(group)
+        | Subject::Report(group)
+        | Subject::Plugin(group)
+        | Subject::Image(group)
+        | Subject::Snapshot(group)
+        | Subject::Room(group) => Some(group),
+        Subject::Nodes | Subject::AuthorityKey | Subject::Address => None,
+    }
+}
+
 /// What is under way and what rests.
 #[derive(Debug, Default)]
 pub(super) struct Errands {

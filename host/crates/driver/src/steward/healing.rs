@@ -78,16 +78,23 @@ impl Healing {
                 Fetch::AuthorityKey => {}
             }
         }
-        let state = |group: &GroupId| view.workers.get(group).map(|it| &it.state);
-        self.unhelped
-            .retain(|it| matches!(state(it), Some(WorkerState::WaitingForSnapshot { .. })));
-        self.unplugged
-            .retain(|it| matches!(state(it), Some(WorkerState::WaitingForPlugin { .. })));
-        self.hopeless.retain(|it, _| {
-            matches!(
-                state(it),
-                Some(WorkerState::Halted { .. } | WorkerState::Quarantined(_))
-            )
+        let may_be = |group: &GroupId, is: fn(&WorkerState) -> bool| {
+            !view.shows(*group) || view.workers.get(group).is_some_and(|it| is(&it.state))
+        };
+        self.unhelped.retain(|group| {
+            may_be(group, |it| {
+                matches!(it, WorkerState::WaitingForSnapshot { .. })
+            })
+        });
+        self.unplugged.retain(|group| {
+            may_be(group, |it| {
+                matches!(it, WorkerState::WaitingForPlugin { .. })
+            })
+        });
+        self.hopeless.retain(|group, _| {
+            may_be(group, |it| {
+                matches!(it, WorkerState::Halted { .. } | WorkerState::Quarantined(_))
+            })
         });
     }
 

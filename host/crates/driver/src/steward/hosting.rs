@@ -1,7 +1,5 @@
 //! Which replicas begin on this node, and which end.
 
-use std::collections::BTreeMap;
-
 use coracle_contract::MachineSpec;
 use coracle_proto::{Configuration, GroupId, Index, NodeId, ReplicaId, Role};
 
@@ -16,7 +14,7 @@ impl Steward {
     /// Fsms that begin on this node, and first entries that a leader has forgotten over a restart.
     pub(super) fn begun(&self, view: &View) -> Vec<Wish> {
         let epoch = common_epoch(view).max(self.config.epoch);
-        let fsms = view.directory.1.fsms.values();
+        let fsms = view.fsms().into_iter();
         let wanted = fsms.filter(|fsm| match view.groups.get(&fsm.group) {
             // Also if it is retiring: its log has to say so first, and that takes a majority.
             None => is_founder(self.config.node, fsm),
@@ -63,11 +61,9 @@ impl Steward {
 /// Replicas that are to go, for good.
 pub(super) fn ended(view: &View) -> Vec<Wish> {
     let (index, directory) = &view.directory;
-    let fsms = directory.fsms.values();
-    let fsms: BTreeMap<GroupId, &Fsm> = fsms.map(|fsm| (fsm.group, fsm)).collect();
     let groups = view.groups.values();
-    let gone = groups.filter(|status| match fsms.get(&status.group) {
-        Some(fsm) => has_left(status.raft.id, fsm),
+    let gone = groups.filter(|status| match directory.fsm_of(status.group) {
+        Some((_, fsm)) => has_left(status.raft.id, fsm),
         // One that was created after what this node has seen of the directory is not unwanted.
         None => status.group != GroupId::SYSTEM && status.group.0 <= *index,
     });

@@ -14,7 +14,7 @@ use super::{Errand, View, Wish, command};
 pub(super) fn led(view: &View) -> Vec<Wish> {
     let mut wishes = Vec::new();
     let epoch = common_epoch(view);
-    for fsm in view.directory.1.fsms.values() {
+    for fsm in view.fsms() {
         let status = view.groups.get(&fsm.group);
         let Some(status) = status.filter(|status| status.raft.role == Role::Leader) else {
             continue;

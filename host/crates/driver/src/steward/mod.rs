@@ -7,7 +7,8 @@
 //!
 //! Whoever polls it does three things, again and again:
 //!
-//! 1. Take a [`View`], in the order of its fields, and call [`Steward::turn`].
+//! 1. Take a [`View`], in the order of its fields, and call [`Steward::turn`]. It may be a view of only
+//!    those groups that [`Steward::focus`] asks for.
 //! 2. Carry the wishes out, in their order. An [`Errand`] takes time and runs beside the others; show
 //!    in [`View::ended`] how it ended.
 //! 3. Wait until [`Steward::deadline`], or until something has happened: an errand has ended, a leader
@@ -26,6 +27,7 @@
 
 mod discards;
 mod errands;
+mod focus;
 mod healing;
 mod hosting;
 mod members;
@@ -38,15 +40,17 @@ mod tests;
 mod view;
 mod wish;
 
-use std::time::Duration;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use coracle_contract::Digest;
 use coracle_proto::{GroupId, Index, Instant, NodeId};
 
-use crate::directory::{DirectoryCommand, Founder};
+use crate::directory::{DirectoryCommand, DirectoryState, Founder};
 use crate::fsm::WorkerState;
 
 use errands::Errands;
+use focus::Focus;
 use healing::Healing;
 use nodes::Nodes;
 
@@ -55,13 +59,6 @@ pub use plan::is_active;
 pub use spread::{Led, Move, spread};
 pub use view::{Ended, Peer, View};
 pub use wish::{Errand, Fetch, Stop, Wish};
-
-/// Without any change a steward looks again after this long.
-const INTERVAL: Duration = Duration::from_millis(500);
-
-/// The same while nothing is under way and all groups are silent: a look costs something for every
-/// group.
-const IDLE_INTERVAL: Duration = Duration::from_secs(4);
 
 /// What a steward is told once, when its node starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,6 +93,7 @@ pub struct Address {
 pub struct Steward {
     config: StewardConfig,
     errands: Errands,
+    focus: Focus,
     healing: Healing,
     nodes: Nodes,
     deadline: Instant,
@@ -108,12 +106,29 @@ impl Steward {
             nodes: Nodes::new(config.moved.clone()),
             config,
             errands: Errands::default(),
+            focus: Focus::default(),
             healing: Healing::default(),
             deadline: Instant::default(),
         }
     }
 
-    /// Looks at everything and returns what is to be done now, in this order.
+    /// The groups that the next turn has to see, for [`View::only`]; none if it has to see all.
+    ///
+    /// `changed`: the groups that have begun or ended here, or have another leader, configuration or state of
+    /// their worker, since the last call. `ended`: what the view is going to show.
+    pub fn focus(
+        &mut self,
+        now: Instant,
+        directory: Arc<DirectoryState>,
+        changed: impl IntoIterator<Item = GroupId>,
+        ended: &[Ended],
+    ) -> Option<BTreeSet<GroupId>> {
+        let ended = ended.iter().filter_map(|it| errands::group_of(&it.errand));
+        self.focus
+            .next(now, directory, changed.into_iter().chain(ended))
+    }
+
+    /// Looks at the view and returns what is to be done now, in this order.
     pub fn turn(&mut self, now: Instant, view: &View) -> Vec<Wish> {
         self.errands.note(now, &view.ended);
         let mut wishes = Vec::new();
@@ -128,12 +143,10 @@ impl Steward {
             wishes.extend(members::led(view));
             wishes.extend(discards::unneeded(now, view));
         }
+        self.focus.wanted(&wishes);
         wishes.retain(|wish| self.errands.admit(now, wish));
-        let interval = match self.is_idle(view) {
-            true => IDLE_INTERVAL,
-            false => INTERVAL,
-        };
-        let look = now + interval;
+        self.focus.trusts(now, self.trusts(view));
+        let look = self.focus.looked(now, view, self.is_idle(view));
         self.deadline = self.errands.deadline().map_or(look, |due| due.min(look));
         wishes
     }

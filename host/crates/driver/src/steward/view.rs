@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coracle_proto::{GroupId, Index, Instant, NodeId};
 
-use crate::directory::DirectoryState;
+use crate::directory::{DirectoryState, Fsm};
 use crate::fsm::WorkerStatus;
 use crate::payload::Attachment;
 use crate::{GroupStatus, Stranger};
@@ -17,6 +17,9 @@ use super::Errand;
 /// directory is older than the group.
 #[derive(Debug, Clone, Default)]
 pub struct View {
+    /// The groups that `workers` and `groups` are about ([`Steward::focus`](super::Steward::focus)); none if they
+    /// are about all. With some, `stored` and `named` are not looked at.
+    pub only: Option<BTreeSet<GroupId>>,
     /// The plugins and images that are here, and when each was last stored or asked for, by the clock of
     /// [`Steward::turn`](super::Steward::turn).
     pub stored: BTreeMap<Attachment, Instant>,
@@ -40,6 +43,23 @@ pub struct View {
     pub ended: Vec<Ended>,
     /// This node has not got the key with which new nodes are let in.
     pub lacks_authority: bool,
+}
+
+impl View {
+    /// Whether it says anything of this group, if only that it is not here.
+    pub(super) fn shows(&self, group: GroupId) -> bool {
+        self.only.as_ref().is_none_or(|only| only.contains(&group))
+    }
+
+    /// The fsms of the groups that it shows.
+    pub(super) fn fsms(&self) -> Vec<&Fsm> {
+        let directory = &self.directory.1;
+        let Some(only) = &self.only else {
+            return directory.fsms.values().collect();
+        };
+        let found = only.iter().filter_map(|group| directory.fsm_of(*group));
+        found.map(|(_, fsm)| fsm).collect()
+    }
 }
 
 /// How this node stands with another.

@@ -1,6 +1,7 @@
 //! What a steward wants, given what it sees.
 
 mod discards;
+mod focus;
 mod fsms;
 mod healing;
 mod nodes;

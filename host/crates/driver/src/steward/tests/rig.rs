@@ -163,6 +163,21 @@ impl Rig {
         self.turn()
     }
 
+    /// The same if it is shown only the groups that it asks for, and is told that these have changed.
+    pub(super) fn look(&mut self, millis: u64, changed: &[u64]) -> Vec<Wish> {
+        self.now += millis * MS;
+        let (now, view) = (Instant(self.now), &mut self.view);
+        let (directory, changed) = (view.directory.1.clone(), changed.iter().copied());
+        view.only = self
+            .steward
+            .focus(now, directory, changed.map(GroupId), &view.ended);
+        let mut shown = view.clone();
+        shown.groups.retain(|group, _| view.shows(*group));
+        shown.workers.retain(|group, _| view.shows(*group));
+        view.ended.clear();
+        self.steward.turn(now, &shown)
+    }
+
     /// What it wished for has ended.
     pub(super) fn end(&mut self, wish: &Wish, done: bool) {
         let Wish::Begin(errand) = wish.clone() else {

@@ -1,0 +1,101 @@
+//! Which groups a steward has to see: mostly those that have changed, and now and then all.
+//!
+//! What is wanted for the group of an fsm depends on no other such group. So a look at some groups leads to the same
+//! wishes for them as a look at all, and a change that nobody has named is only seen later.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_proto::{GroupId, Instant};
+
+use crate::Event;
+use crate::directory::DirectoryState;
+
+use super::{View, Wish, errands};
+
+/// Without any change a steward looks again after this long.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// A look at all groups costs some microseconds for each. If there are many, so much time for each passes
+/// between two such looks.
+const INTERVAL_PER_GROUP: Duration = Duration::from_micros(250);
+
+/// Both are so many times as long while nothing is under way and all groups are silent.
+const IDLE_FACTOR: u32 = 8;
+
+#[derive(Debug, Default)]
+pub(super) struct Focus {
+    /// Groups that have changed since the last turn, or for which something was wanted in it.
+    groups: BTreeSet<GroupId>,
+    /// The directory up to which its changes are in `groups`.
+    directory: Arc<DirectoryState>,
+    /// When all groups are to be seen.
+    all_due: Instant,
+    /// The time between two looks at all groups while something happens.
+    interval: Duration,
+    /// Whether the directory was trusted in the last turn.
+    trusted: bool,
+}
+
+impl Focus {
+    /// See [`Steward::focus`](super::Steward::focus).
+    pub(super) fn next(
+        &mut self,
+        now: Instant,
+        directory: Arc<DirectoryState>,
+        changed: impl IntoIterator<Item = GroupId>,
+    ) -> Option<BTreeSet<GroupId>> {
+        if !Arc::ptr_eq(&directory, &self.directory) {
+            self.groups
+                .extend(directory.fsms.changed(&self.directory.fsms));
+            // The members of every group follow the nodes.
+            if directory.members.nodes != self.directory.members.nodes {
+                self.all_due = now;
+            }
+            self.directory = directory;
+        }
+        self.groups.extend(changed);
+        self.groups.insert(GroupId::SYSTEM);
+        (now < self.all_due).then(|| self.groups.clone())
+    }
+
+    /// Takes note of all that was wanted in a turn, also of what has to wait.
+    pub(super) fn wanted(&mut self, wishes: &[Wish]) {
+        self.groups = wishes.iter().filter_map(group_of).collect();
+    }
+
+    /// Ends a turn, and returns when the next look is due.
+    pub(super) fn looked(&mut self, now: Instant, view: &View, is_idle: bool) -> Instant {
+        if view.only.is_some() {
+            // It was no idle time, and what has happened may have had effects that nobody names.
+            self.all_due = self.all_due.min(now + self.interval);
+            return self.all_due.min(now + INTERVAL);
+        }
+        let groups = u32::try_from(view.groups.len()).unwrap_or(u32::MAX);
+        self.interval = INTERVAL.max(INTERVAL_PER_GROUP * groups);
+        if is_idle {
+            self.all_due = now + self.interval * IDLE_FACTOR;
+            return self.all_due;
+        }
+        self.all_due = now + self.interval;
+        now + INTERVAL
+    }
+
+    /// What changed while the directory was not trusted has not been acted upon.
+    pub(super) fn trusts(&mut self, now: Instant, trusted: bool) {
+        if trusted && !self.trusted {
+            self.all_due = now;
+        }
+        self.trusted = trusted;
+    }
+}
+
+fn group_of(wish: &Wish) -> Option<GroupId> {
+    match wish {
+        Wish::Tell(Event::Host { group, .. } | Event::Remove { group, .. })
+        | Wish::Retry(group) => Some(*group),
+        Wish::Begin(errand) => errands::group_of(errand),
+        Wish::Tell(_) | Wish::Disconnect(_) | Wish::Stop(_) | Wish::Discard { .. } => None,
+    }
+}
