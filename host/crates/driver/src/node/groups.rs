@@ -15,7 +15,7 @@ use super::{Event, NodeConfig};
 
 /// The groups during one turn.
 pub(super) struct Groups<'a> {
-    pub(super) all: &'a mut BTreeMap<GroupId, Group>,
+    pub(super) all: &'a mut BTreeMap<GroupId, Box<Group>>,
     pub(super) hosting: &'a mut Hosting,
     pub(super) timers: &'a mut Timers,
     pub(super) proposing: &'a mut BTreeSet<GroupId>,
@@ -225,7 +225,7 @@ impl Groups<'_> {
                 if replica.has_worker() {
                     turn.out.started.push(group);
                 }
-                self.all.insert(group, replica);
+                self.all.insert(group, Box::new(replica));
                 for node in turn.shared.down.clone() {
                     self.step(turn, group, Input::PeerDown(node));
                 }
@@ -296,7 +296,7 @@ impl Groups<'_> {
         let as_decided = |replica: &Group| {
             replica.replica().born == born && replica.configuration_index() == configuration
         };
-        if !self.all.get(&group).is_some_and(as_decided) {
+        if !self.all.get(&group).is_some_and(|it| as_decided(it)) {
             return;
         }
         self.with(turn, group, Group::end);

@@ -43,7 +43,8 @@ pub struct Node {
     config: NodeConfig,
     log: Arc<dyn LogReader>,
     shared: Shared,
-    groups: BTreeMap<GroupId, Group>,
+    /// Boxed: a group is large, and with ascending keys half of the room in a map stays empty.
+    groups: BTreeMap<GroupId, Box<Group>>,
     hosting: Hosting,
     timers: Timers,
     /// Groups in which something waits to be proposed.
@@ -92,7 +93,7 @@ impl Node {
             if group.is_evicted() {
                 node.evicted.push((*id, group.replica()));
             }
-            node.groups.insert(*id, group);
+            node.groups.insert(*id, Box::new(group));
         }
         node
     }
@@ -134,23 +135,23 @@ impl Node {
 
     /// A picture of one group; `None` if it is not hosted here.
     pub fn status(&self, group: GroupId) -> Option<GroupStatus> {
-        self.groups.get(&group).map(Group::status)
+        self.groups.get(&group).map(|it| it.status())
     }
 
     /// A picture of all groups hosted here, ascending by id.
     pub fn statuses(&self) -> Vec<GroupStatus> {
-        self.groups.values().map(Group::status).collect()
+        self.groups.values().map(|it| it.status()).collect()
     }
 
     /// The last entry of a group that an earlier run of this node may have applied, 0 if there was none. What was
     /// applied and answered then is not remembered.
     pub fn inherited(&self, group: GroupId) -> Option<Index> {
-        self.groups.get(&group).map(Group::inherited)
+        self.groups.get(&group).map(|it| it.inherited())
     }
 
     /// Nodes that any group would like to talk to, ascending, without this one.
     pub fn contacts(&self) -> Vec<NodeId> {
-        let contacts: BTreeSet<_> = self.groups.values().flat_map(Group::contacts).collect();
+        let contacts: BTreeSet<_> = self.groups.values().flat_map(|it| it.contacts()).collect();
         let others = contacts.into_iter().filter(|id| *id != self.config.id);
         others.collect()
     }
