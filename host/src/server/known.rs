@@ -2,6 +2,7 @@
 //! look; who waits for something is woken by the next change.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -40,6 +41,8 @@ pub(super) struct Known {
     workers: Mutex<BTreeMap<GroupId, watch::Sender<Arc<WorkerStatus>>>>,
     /// The groups that the steward has to look at again; each that was ever hosted here at most once.
     changed: Mutex<BTreeSet<GroupId>>,
+    /// A group has changed, or its worker has done anything.
+    stirred: AtomicBool,
     changes: watch::Sender<u64>,
     touch: Mutex<Touch>,
 }
@@ -96,6 +99,7 @@ impl Known {
             leaders: Mutex::default(),
             workers: Mutex::default(),
             changed: Mutex::default(),
+            stirred: AtomicBool::new(false),
             changes: watch::Sender::new(0),
             touch: Mutex::new(Touch {
                 current: false,
@@ -253,6 +257,7 @@ impl Known {
             .workers()
             .get(&group)
             .is_some_and(|worker| worker.send_replace(Arc::clone(&status)).state != status.state);
+        self.stirred.store(true, Ordering::SeqCst);
         if turned {
             self.note_change(group);
         }
@@ -270,6 +275,12 @@ impl Known {
     /// The steward is to see this group in its next look, which [`announce`](Self::announce) brings about.
     pub(super) fn note_change(&self, group: GroupId) {
         self.changed().insert(group);
+        self.stirred.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether anything has happened in any group since this was last asked.
+    pub(super) fn take_stirred(&self) -> bool {
+        self.stirred.swap(false, Ordering::SeqCst)
     }
 
     /// The groups that have changed since this was last asked.

@@ -25,6 +25,26 @@ const MAX_QUESTIONS: usize = 1024;
 /// For a node to answer. The next round asks again.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// While nothing happens, one round in so many is held: it costs something for every group that this node leads.
+const CALM_ROUNDS: u64 = 5;
+/// Rounds that are held after something has happened. The second compares what the first has seen applied.
+const ROUNDS_AFTER: u64 = 2;
+
+/// Counts the rounds since anything has happened.
+#[derive(Debug, Default)]
+struct Calm(u64);
+
+impl Calm {
+    fn disturb(&mut self) {
+        self.0 = 0;
+    }
+
+    fn skips_round(&mut self) -> bool {
+        self.0 += 1;
+        self.0 > ROUNDS_AFTER && !self.0.is_multiple_of(CALM_ROUNDS)
+    }
+}
+
 /// Which nodes are asked about which groups, at which index.
 type Questions = BTreeMap<NodeId, Vec<(GroupId, Index)>>;
 
@@ -33,29 +53,40 @@ impl Calls {
     pub(crate) async fn compare_chains(self: Arc<Self>) {
         let (clock, mut comparisons, mut reached) =
             (Clock::start(), Comparisons::default(), Vec::new());
+        let mut calm = Calm::default();
         loop {
             sleep(Comparisons::INTERVAL).await;
             let mut reaches = self.peers.transport.peers();
             reaches.retain(|node| self.peers.reaches(*node));
             if std::mem::replace(&mut reached, reaches) != reached {
                 comparisons.peers_changed();
+                calm.disturb();
+            }
+            if self.known.take_stirred() {
+                calm.disturb();
+            }
+            if calm.skips_round() {
+                continue;
             }
             let due = comparisons.due(
                 clock.now(),
                 self.known.led_workers().iter().map(AsRef::as_ref),
             );
             for due in due.chunks(MAX_QUESTIONS) {
-                self.compare(&mut comparisons, clock, due.to_vec()).await;
+                if !self.compare(&mut comparisons, clock, due.to_vec()).await {
+                    calm.disturb();
+                }
             }
         }
     }
 
+    /// Returns whether all that answered have agreed.
     async fn compare(
         &self,
         comparisons: &mut Comparisons,
         clock: Clock,
         due: Vec<(GroupId, Index)>,
-    ) {
+    ) -> bool {
         let with_members = self.inbox.look(|node| {
             let add = |(group, index)| Some((group, index, node.status(group)?.raft.configuration));
             due.into_iter().filter_map(add).collect::<Vec<_>>()
@@ -68,6 +99,7 @@ impl Calls {
             }
         }
         let (mut answers, mut told) = (self.hear(questions).await, Vec::new());
+        let agreed = answers.values().all(agree);
         for (group, index, configuration) in due {
             let (Some(own), Some(said)) = (self.known.worker(group), answers.remove(&group)) else {
                 continue;
@@ -88,6 +120,7 @@ impl Calls {
         }
         // The next round finds out who was not reached.
         join_all(told).await;
+        agreed
     }
 
     async fn hear(&self, questions: Questions) -> BTreeMap<GroupId, Testimonies> {
@@ -204,5 +237,26 @@ impl Calls {
             .map(|(node, _)| node.0)
             .filter(|node| *node != chosen.0)
             .collect())
+    }
+}
+
+fn agree(said: &Testimonies) -> bool {
+    let head = said.values().find_map(|it| it.head);
+    said.values()
+        .all(|it| it.head == head && it.quarantine.is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_are_rare_only_while_nothing_happens() {
+        let held = |calm: &mut Calm| Vec::from_iter((1..=11).filter(|_| !calm.skips_round()));
+        let mut calm = Calm::default();
+        assert_eq!(held(&mut calm), [1, 2, 5, 10]);
+        assert_eq!(held(&mut calm), [4, 9]);
+        calm.disturb();
+        assert_eq!(held(&mut calm), [1, 2, 5, 10]);
     }
 }
