@@ -125,7 +125,8 @@ impl Tracer {
 
     /// The node's turn came to this. What is said and taken for committed rests on what was durable
     /// before, so writes come after it. A read may rest on members that were changed in the same turn: it
-    /// is granted after they are written, but before the replica that grants it ends.
+    /// is granted after they are written, but before the replica that grants it ends. So may a leader's commit: when one
+    /// of two voters is removed, the other commits alone what had waited for both.
     pub fn turned(&mut self, outbox: &Outbox, out: &mut String) {
         for change in &outbox.leadership {
             self.leadership(change, out);
@@ -135,18 +136,15 @@ impl Tracer {
         for envelope in outbox.sends.iter().filter(|it| !grants(it)) {
             self.send(envelope, out);
         }
-        for (group, task) in &outbox.tasks {
-            if let Task::Apply { through } = task {
-                let what = format_args!(r#""event":"commit","index":{through}"#);
-                self.line(out, *group, what);
-            }
-        }
+        let changed = self.changes_members(outbox);
+        self.commits(outbox, |group| !changed.contains(group), out);
         let ends = |write: &Write| matches!(write.kind, WriteKind::Remove);
         let end = outbox.writes.iter().position(ends);
         let (writes, ends) = outbox.writes.split_at(end.unwrap_or(outbox.writes.len()));
         for write in writes {
             self.write(write, out);
         }
+        self.commits(outbox, |group| changed.contains(group), out);
         for envelope in outbox.sends.iter().filter(grants) {
             self.send(envelope, out);
         }
@@ -160,6 +158,25 @@ impl Tracer {
         }
         for write in ends {
             self.write(write, out);
+        }
+    }
+
+    /// The groups that this node leads, and whose members it changes in this turn.
+    fn changes_members(&self, outbox: &Outbox) -> BTreeSet<GroupId> {
+        let changes = |write: &&Write| {
+            matches!(&write.kind, WriteKind::Append { entries, .. }
+                if entries.iter().any(|it| it.kind == EntryKind::Configuration))
+        };
+        let groups = outbox.writes.iter().filter(changes).map(|it| it.group);
+        groups.filter(|it| self.leads.contains(it)).collect()
+    }
+
+    fn commits(&mut self, outbox: &Outbox, of: impl Fn(&GroupId) -> bool, out: &mut String) {
+        for (group, task) in outbox.tasks.iter().filter(|(group, _)| of(group)) {
+            if let Task::Apply { through } = task {
+                let what = format_args!(r#""event":"commit","index":{through}"#);
+                self.line(out, *group, what);
+            }
         }
     }
 
