@@ -185,6 +185,8 @@ pub struct Snapshot {
     pub rate_bytes: u64,
     /// Snapshots kept per fsm, the newest included.
     pub keep: u64,
+    /// An fsm that is imaged gives up its memory when it has been idle for so long, for each 16 MiB of it; 0: never.
+    pub sleep_after_ms: u64,
 }
 
 /// Bounds of this node.
@@ -265,6 +267,7 @@ impl Default for Snapshot {
             retained_bytes: 16 << 20,
             rate_bytes: 0,
             keep: 2,
+            sleep_after_ms: 30_000,
         }
     }
 }

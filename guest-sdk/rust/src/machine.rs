@@ -60,14 +60,23 @@ pub trait StateMachine: Sized + 'static {
 
     /// Writes the whole state. `sink` is buffered; see [`state`](crate::state) for the usual forms.
     ///
+    /// The host keeps the state without it, in images. A plugin that leaves this and `restore` out
+    /// can never be upgraded, and no other plugin can take its state over.
+    ///
     /// # Errors
     /// The snapshot is not taken and the fsm goes on; the reason goes to the operator.
-    fn snapshot(&self, environment: &Environment, sink: &mut impl Write) -> Result<(), Error>;
+    fn snapshot(&self, environment: &Environment, sink: &mut impl Write) -> Result<(), Error> {
+        let _ = (environment, sink);
+        Err(Error::new("the plugin has no `snapshot`"))
+    }
 
     /// Creates the state machine from a snapshot: of this plugin or, in an upgrade, of its
     /// predecessor. It is an error to leave bytes unread.
     ///
     /// # Errors
     /// The upgrade is refused and the old plugin goes on; the reason goes to the operator.
-    fn restore(environment: &Environment, source: &mut impl BufRead) -> Result<Self, Error>;
+    fn restore(environment: &Environment, source: &mut impl BufRead) -> Result<Self, Error> {
+        let _ = (environment, source);
+        Err(Error::new("the plugin has no `restore`"))
+    }
 }

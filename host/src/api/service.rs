@@ -11,7 +11,7 @@ use coracle_client::{
     Barrier, Check, Code, ConfigChange, ConfigChanged, ConfigView, Consistency, CreateFsm,
     DigestHex, Drained, EventFilter, FsmInfo, Leaders, Leadership, LimitsSet, PluginInfo,
     QueryOptions, Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Staging,
-    Status, Trust, Trusted, Upgraded, Version,
+    Status, TakeSnapshot, Trust, Trusted, Upgraded, Version,
 };
 use tokio::time::Instant;
 
@@ -319,7 +319,12 @@ pub trait Service:
     }
 
     /// Takes a snapshot now.
-    fn snapshot(self: Arc<Self>, name: String, deadline: Instant) -> Future<Snapshotted> {
+    fn snapshot(
+        self: Arc<Self>,
+        name: String,
+        wanted: TakeSnapshot,
+        deadline: Instant,
+    ) -> Future<Snapshotted> {
         not_served()
     }
 

@@ -240,6 +240,7 @@ mod tests {
             group: 3,
             plugin: DigestHex([2; 32]),
             bytes: 1,
+            image_only: false,
             digest: DigestHex([3; 32]),
         });
         let begin = |entries: &[Entry]| {

@@ -13,6 +13,7 @@ use coracle_client::{Client, DigestHex, PluginInfo, SignPlugin, Stage, Staging};
 use coracle_contract::Digest;
 use coracle_driver::directory::Signer;
 use coracle_proto::NodeId;
+use coracle_runtime::{Engine, EngineOptions};
 use sha2::{Digest as _, Sha256};
 
 use super::progress::{Progress, Unit};
@@ -32,6 +33,11 @@ pub(super) enum Plugin {
     },
     /// List the plugins that the cluster has
     List,
+    /// Show what a plugin is, and whether nodes can take images of it; needs no cluster
+    Show {
+        /// The plugin
+        file: PathBuf,
+    },
     /// Make a key to sign plugins with, and print its public part
     Key {
         /// Where the private key goes
@@ -60,6 +66,7 @@ Examples:
 impl Plugin {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         match self {
+            Self::Show { file } => show(global, &read(file)?),
             Self::Key { file } => make_key(file),
             Self::Sign { file, key } => sign(file, key),
             Self::Verify { file } => {
@@ -89,6 +96,27 @@ impl Plugin {
             }
         }
     }
+}
+
+fn show(global: &Global, bytes: &[u8]) -> Result<(), Failure> {
+    let staged = Engine::new(EngineOptions::default()).and_then(|engine| engine.stage(bytes));
+    let plugin = staged.map_err(|error| Failure::other(format!("the plugin: {error}")))?;
+    let (name, version, digest) = (plugin.name(), plugin.version(), digest(bytes).to_string());
+    let obstacle = plugin.obstacle().map(|it| it.to_string());
+    if global.json() {
+        let (bytes, imaged) = (bytes.len(), obstacle.is_none());
+        return console::json(&serde_json::json!({
+            "name": name, "version": version, "digest": digest, "bytes": bytes, "imaged": imaged, "obstacle": obstacle,
+        }));
+    }
+    let mode = match obstacle {
+        None => "imaged: snapshots, failed commands and queries do not hold it up".to_owned(),
+        Some(obstacle) => format!("logical, because {obstacle} (see docs/images.md)"),
+    };
+    console::data(&format!(
+        "name     {name}\nversion  {version}\ndigest   {digest}\nbytes    {}\nmode     {mode}",
+        bytes.len()
+    ))
 }
 
 fn describe(info: &PluginInfo) -> String {

@@ -70,6 +70,9 @@ The file holds everything that was acknowledged before the call: a new snapshot 
 is any change since the newest one. The file is verified and durable when the command returns. If
 it is interrupted, the same command goes on where it stopped. Prints the snapshot's digest.
 
+Other plugins can restore the file too. With --last or --index it may have only an image, which fits
+no plugin but its own; that also works for a plugin without a `snapshot` function.
+
 Examples:
   coracle snapshot save kv kv.snapshot
   coracle snapshot save kv old.snapshot --last       works without a leader, too")]
@@ -115,13 +118,19 @@ async fn list(global: &Global, fsm: &str) -> Result<(), Failure> {
     if global.json() {
         return console::json(&list);
     }
-    let head = ["NODE", "INDEX", "TERM", "BYTES", "PLUGIN", "DIGEST"];
+    let head = ["NODE", "INDEX", "TERM", "BYTES", "FOR", "PLUGIN", "DIGEST"];
     let rows = list.snapshots.iter().map(|it| {
         vec![
             format!("n{}", list.node),
             it.index.to_string(),
             it.term.to_string(),
             it.bytes.to_string(),
+            if it.image_only {
+                "this plugin"
+            } else {
+                "any plugin"
+            }
+            .to_owned(),
             short(it.plugin),
             it.digest.to_string(),
         ]
@@ -165,14 +174,21 @@ impl Save {
             Failure::from(error).hint(&hint)
         })?;
         let newest = client.snapshots(fsm).await?.snapshots.pop();
-        if let Some(newest) = newest.filter(|it| it.index >= acknowledged.index) {
+        if let Some(newest) = newest.filter(|it| it.index >= acknowledged.index && !it.image_only) {
             return Ok(newest);
         }
         let label = format!("taking a snapshot of {fsm}");
-        let taken = progress::during(&label, client.snapshot(fsm)).await?;
+        let taken = progress::during(&label, client.export(fsm)).await?;
         // The leader has it now; the node that is asked may be a little behind.
         client.barrier(fsm).await?;
-        self.find(client, Some(taken.index)).await
+        let found = self.find(client, Some(taken.index)).await?;
+        if found.image_only {
+            let text =
+                format!("the node has saved only an image of {fsm}, for want of memory or disk");
+            let hint = "try again; `--last` saves the image, which fits only the same plugin";
+            return Err(Failure::other(text).hint(hint));
+        }
+        Ok(found)
     }
 
     /// A snapshot that the asked node has: the newest one unless an index is given.

@@ -45,6 +45,7 @@ fn of_body(body: Body) -> Content {
             unusual(&spec.limits)
         ),
         Body::Checkpoint => "(snapshot)".into(),
+        Body::Export => "(snapshot, for an export)".into(),
         Body::Epoch(epoch) => format!("(snapshot, and on in engine epoch {epoch})"),
         Body::Retire => "(removed)".into(),
         Body::Restore { image, .. } => format!("(restored from snapshot {})", short(&image)),

@@ -36,7 +36,11 @@ pub(crate) struct Fsms {
     pub(crate) query: PerGroup,
     /// Time for `snapshot` of a guest.
     pub(crate) snapshot: Histogram,
-    /// Time for instantiation and `restore` of a guest.
+    /// Time for which a guest stands still while its image is taken.
+    pub(crate) freeze: Histogram,
+    /// Time to write an image into a snapshot.
+    pub(crate) save: Histogram,
+    /// Time for instantiation and `restore` of a guest, or to load its image.
     pub(crate) restore: Histogram,
     /// Time to stage a plugin.
     pub(crate) compile: Histogram,
@@ -47,7 +51,7 @@ impl Fsms {
         Self {
             commands: c.counters("fsm_apply", "Commands applied here, by what came of them"),
             fuel: c.counters("fsm_fuel", "Fuel used by applied commands"),
-            memory: c.gauges("fsm_memory_bytes", "Memory of the instance that applies"),
+            memory: c.gauges("fsm_memory_bytes", "Memory of the instance that applies; 0 while the fsm sleeps"),
             all_memory: c.gauges(
                 "guest_memory_bytes",
                 "Memory for all fsms: what is used, and the limit",
@@ -59,7 +63,7 @@ impl Fsms {
             ),
             failures: c.gauges(
                 "fsm_failures",
-                "Commands that failed since the last snapshot: at 64 the fsm is suspended",
+                "Commands that failed since the last snapshot: at 64 an fsm that is not imaged is suspended",
             ),
             snapshot_index: c.gauges("fsm_snapshot_index", "Last index of the newest snapshot"),
             tenant_commands: c.counters(
@@ -83,6 +87,8 @@ impl Fsms {
             ),
             query: c.per_group("fsm_query_seconds", "Time to answer one query"),
             snapshot: c.seconds("fsm_snapshot_seconds", "Time of a guest's snapshot call"),
+            freeze: c.seconds("fsm_freeze_seconds", "Time for which a guest stands still while its image is taken"),
+            save: c.seconds("fsm_save_seconds", "Time to write an image into a snapshot, beside the commands"),
             restore: c.seconds(
                 "fsm_restore_seconds",
                 "Time to start a guest from a snapshot",

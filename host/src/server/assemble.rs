@@ -133,7 +133,9 @@ pub(super) fn assemble(
     let consensus = consensus(&calls, &recovered, reader, dispatch)?;
     let tasks = vec![
         tokio::spawn(Arc::clone(&calls.transfers).run(transferred)),
-        tokio::spawn(Arc::clone(&calls.fsms).sweep()),
+        tokio::spawn(
+            Arc::clone(&calls.fsms).sweep(Arc::clone(&calls.known), Arc::clone(&calls.settings)),
+        ),
         tokio::spawn(Arc::clone(&calls).learn_access()),
         tokio::spawn(Arc::clone(&calls).compare_chains()),
         tokio::spawn(identity::keep(Arc::clone(&calls))),

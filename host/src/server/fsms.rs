@@ -1,17 +1,20 @@
-//! The fsms that this node runs: for each a worker, which applies the log, and a reader, which answers
-//! queries. They run on pools of threads.
+//! The fsms that this node runs: for each a worker, which applies the log, readers, which answer queries, and a saver,
+//! which writes images. They run on pools of threads.
 
 mod bundles;
 pub(super) mod freshness;
+mod idle;
 pub(super) mod machines;
 pub(super) mod pool;
 pub(super) mod quarantines;
+pub(super) mod readers;
+mod savers;
 pub(super) mod workers;
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant as StdInstant};
+use std::time::Instant as StdInstant;
 
 use bytes::Bytes;
 use coracle_client::Code;
@@ -26,8 +29,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::alarm::Alarm;
 use super::calls::failure::{Failure, Why};
+use super::fsms::idle::Idle;
 use super::fsms::pool::{Pool, Threads};
-use super::fsms::workers::{Query, ReaderActor, ReaderTask, WorkerActor};
+use super::fsms::readers::{Counted, Load, MUCH, Query, ReaderActor};
+use super::fsms::savers::{SaverActor, Savers};
+use super::fsms::workers::WorkerActor;
+use super::known::Known;
+use super::settings::Settings;
 
 /// Queries that came together, and who asks them.
 pub(super) type Queries = (Arc<[Bytes]>, Option<String>);
@@ -35,7 +43,7 @@ pub(super) type Queries = (Arc<[Bytes]>, Option<String>);
 /// The index that a query has seen, and its reply.
 pub(super) type Found = Result<(Index, Bytes), Failure>;
 
-/// Fsms that apply commands, or answer queries, at the same time. More of them wait for each other.
+/// Fsms that apply commands, answer queries or are saved at the same time. More of them wait for each other.
 const MAX_THREADS: usize = 512;
 
 /// Tasks that may wait for one worker. The node asks for no more than its own limits allow; this
@@ -45,19 +53,30 @@ const MAX_WAITING_TASKS: usize = 1 << 20;
 /// Queries that may wait for one fsm's reader.
 const MAX_WAITING_QUERIES: usize = 4096;
 
-/// How often readers are asked whether they are idle.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
+/// Queries of one fsm that run at the same time, if there are so many processors.
+const MAX_LANES: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct Fsms {
     /// Group 0 has a thread of its own, which no tenant can hold up.
     system: Pool<WorkerActor>,
     workers: Pool<WorkerActor>,
-    readers: Pool<ReaderActor>,
-    /// What can be asked of the workers without waiting for their turn.
-    published: Mutex<BTreeMap<GroupId, Published>>,
+    /// One pool for each lane.
+    readers: Vec<Pool<ReaderActor>>,
+    savers: Arc<Savers>,
+    hosted: Mutex<BTreeMap<GroupId, Hosted>>,
     /// Looked up once: the system reads several files for it.
     processors: usize,
+}
+
+/// What is known of an fsm without waiting for its worker.
+#[derive(Debug)]
+struct Hosted {
+    published: Published,
+    /// Each lane gets a copy when it is first used.
+    reader: ReaderActor,
+    lanes: Vec<Load>,
+    idle: Idle,
 }
 
 impl Fsms {
@@ -69,27 +88,48 @@ impl Fsms {
             stack: STACK_BYTES,
             urgency,
         };
+        let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
+        let lanes = processors.clamp(2, MAX_LANES);
+        let lane = |_| Pool::new(threads("reader", MAX_THREADS, Urgency::Guest), alarm);
         Self {
             system: Pool::new(threads("system", 1, Urgency::Node), alarm),
             workers: Pool::new(threads("fsm", MAX_THREADS, Urgency::Guest), alarm),
-            readers: Pool::new(threads("reader", MAX_THREADS, Urgency::Guest), alarm),
-            published: Mutex::default(),
-            processors: std::thread::available_parallelism().map_or(1, NonZero::get),
+            readers: (0..lanes).map(lane).collect(),
+            savers: Arc::new(Pool::new(
+                threads("saver", MAX_THREADS, Urgency::Background),
+                alarm,
+            )),
+            hosted: Mutex::default(),
+            processors,
         }
     }
 
     /// Begins to run the fsm of a group.
-    pub(super) fn add(&self, group: GroupId, worker: WorkerActor, reader: ReaderActor) {
-        self.published().insert(group, worker.published());
+    pub(super) fn add(self: &Arc<Self>, group: GroupId, worker: WorkerActor, reader: ReaderActor) {
+        let hosted = Hosted {
+            published: worker.published(),
+            reader,
+            lanes: Vec::new(),
+            idle: Idle::default(),
+        };
+        self.hosted().insert(group, hosted);
+        let saver = SaverActor {
+            group,
+            saver: worker.saver(),
+            files: worker.reports.bundles.files.clone(),
+            fsms: Arc::downgrade(self),
+            metrics: Arc::clone(&worker.reports.metrics),
+        };
+        self.savers.add(group, saver);
         self.workers(group).add(group, worker);
-        self.readers.add(group, reader);
     }
 
     /// Runs it no more.
     pub(super) fn remove(&self, group: GroupId) {
-        self.published().remove(&group);
+        let _hosted = self.hosted().remove(&group);
         self.workers(group).remove(group);
-        self.readers.remove(group);
+        self.readers.iter().for_each(|lane| lane.remove(group));
+        self.savers.remove(group);
     }
 
     /// Gives the worker of a group something to do; gives it back if the group is not here.
@@ -101,29 +141,62 @@ impl Fsms {
 
     /// What the replica of a group says of its chain at this index.
     pub(super) fn testimony(&self, group: GroupId, index: Index) -> Option<Testimony> {
-        self.published().get(&group)?.testimony(index)
+        self.hosted().get(&group)?.published.testimony(index)
     }
 
-    fn published(&self) -> MutexGuard<'_, BTreeMap<GroupId, Published>> {
-        self.published
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    fn hosted(&self) -> MutexGuard<'_, BTreeMap<GroupId, Hosted>> {
+        self.hosted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether no processor is left for one more.
     pub(super) fn are_busy(&self) -> bool {
-        self.workers.working() + self.readers.working() >= self.processors
+        let readers: usize = self.readers.iter().map(Pool::working).sum();
+        self.workers.working() + readers >= self.processors
     }
 
-    /// Has readers that nobody asked for long give their memory back, again and again.
-    pub(super) async fn sweep(self: Arc<Self>) {
+    /// Has fsms that are idle give their memory back, again and again.
+    pub(super) async fn sweep(self: Arc<Self>, known: Arc<Known>, settings: Arc<Settings>) {
         loop {
-            tokio::time::sleep(SWEEP_INTERVAL).await;
-            for group in self.readers.groups() {
-                // One that is busy needs no sweeping.
-                let _ = self.readers.tell(group, ReaderTask::Sweep, 1);
+            tokio::time::sleep(idle::INTERVAL).await;
+            let (sleep_after, mut unused) = (settings.sleep_after(), Vec::new());
+            for (group, hosted) in self.hosted().iter_mut() {
+                if hosted.idle.pass(hosted.published.applied()) {
+                    unused.push(hosted.published.clone());
+                }
+                if hosted.published.has_image()
+                    && let Some(status) = known.worker(*group)
+                    && let Some(task) = hosted.idle.task(sleep_after, status.memory_bytes)
+                {
+                    let _gone = self.tell(*group, task);
+                }
+            }
+            if !unused.is_empty() {
+                tokio::task::spawn_blocking(move || unused.iter().for_each(Published::drop_twins));
             }
         }
+    }
+
+    /// The first lane that has not much to do, or else the one with the least.
+    fn lane(&self, group: GroupId) -> Option<(&Pool<ReaderActor>, Counted)> {
+        let mut all = self.hosted();
+        let hosted = all.get_mut(&group)?;
+        hosted.idle.queried();
+        // Without an image, each lane would restore a copy of the state.
+        let most = match hosted.published.has_image() {
+            true => self.readers.len(),
+            false => 1,
+        };
+        let waits = hosted.lanes.iter().take(most).map(|it| it.wait().max(MUCH));
+        let lane = match waits.zip(0..).min() {
+            Some((wait, lane)) if wait == MUCH || hosted.lanes.len() >= most => lane,
+            _ => {
+                let lane = hosted.lanes.len();
+                self.readers[lane].add(group, hosted.reader.clone());
+                hosted.lanes.push(Load::default());
+                lane
+            }
+        };
+        Some((&self.readers[lane], hosted.lanes[lane].count()))
     }
 
     /// Answers the first of these queries, at least one, from a state that has applied `min_index`.
@@ -135,13 +208,15 @@ impl Fsms {
         deadline: Instant,
     ) -> Result<Vec<Found>, Failure> {
         let (answer, receiver) = oneshot::channel();
-        let query = ReaderTask::Query(Query {
+        let (pool, lane) = self.lane(group).ok_or(Why::NotHosted)?;
+        let query = Query {
+            lane,
             came: StdInstant::now(),
             min_index,
             queries,
             answer,
-        });
-        let asked = self.readers.tell(group, query, MAX_WAITING_QUERIES);
+        };
+        let asked = pool.tell(group, query, MAX_WAITING_QUERIES);
         if asked.is_err() {
             return Err(Why::Busy.into());
         }
@@ -156,7 +231,8 @@ impl Fsms {
     pub(super) fn stop(&self) {
         self.system.stop();
         self.workers.stop();
-        self.readers.stop();
+        self.readers.iter().for_each(Pool::stop);
+        self.savers.stop();
     }
 
     fn workers(&self, group: GroupId) -> &Pool<WorkerActor> {

@@ -117,6 +117,11 @@ impl Settings {
         }
     }
 
+    /// For how long an fsm is idle before it sleeps; zero: for ever.
+    pub(super) fn sleep_after(&self) -> Duration {
+        Duration::from_millis(self.file.snapshot.sleep_after_ms)
+    }
+
     /// Limits of an fsm whose creator asks for none.
     pub(super) fn default_limits(&self) -> Limits {
         let limits = Limits::default().with(&self.file.fsm);

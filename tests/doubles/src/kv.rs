@@ -7,16 +7,19 @@
 //! `snapshot=refuse|trap|host-fault`, `restore=refuse|trap|host-fault`, `apply=trap`, `version=TEXT` (a prefix
 //! of what `get` answers), `caller=ask` (it gets one command in each call, with who gives it).
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use bytes::Bytes;
 use coracle_contract::{
-    Digest, Environment, FailureClass, Fault, Limits, Machine, MachineSpec, Machines, Reply, Sink,
-    Source, read_commands,
+    Digest, Environment, FailureClass, Fault, Image, Limits, Machine, MachineSpec, Machines, Pages,
+    Reply, Sink, Source, read_commands,
 };
 use sha2::{Digest as _, Sha256};
+
+use crate::image::NativeImage;
 
 /// Bytes of state read or written at once.
 const CHUNK: usize = 16 << 10;
@@ -30,6 +33,8 @@ pub struct NativeKvs {
     immune: Arc<AtomicBool>,
     flaw: Arc<AtomicU32>,
     starved: AtomicBool,
+    imaged: AtomicBool,
+    calls: Arc<AtomicU32>,
 }
 
 impl NativeKvs {
@@ -57,7 +62,8 @@ impl NativeKvs {
         self.immune.store(immune, Ordering::Relaxed);
     }
 
-    /// From now on the command `astray` is answered with this number, unless it is 0: the replicas here diverge.
+    /// From now on the command `astray` is answered with this number, unless it is 0: the replicas here diverge. The command
+    /// `aside` has them diverge in a way that only their images show.
     pub fn set_flaw(&self, flaw: u32) {
         self.flaw.store(flaw, Ordering::Relaxed);
     }
@@ -65,6 +71,43 @@ impl NativeKvs {
     /// Whether there is no memory for a further instance from now on.
     pub fn set_starved(&self, starved: bool) {
         self.starved.store(starved, Ordering::Relaxed);
+    }
+
+    /// Whether its instances can be frozen. All replicas of an fsm must be told the same, before it is created.
+    pub fn set_imaged(&self, imaged: bool) {
+        self.imaged.store(imaged, Ordering::Relaxed);
+    }
+
+    /// Calls of `apply` so far, on all its instances.
+    pub fn calls(&self) -> u32 {
+        self.calls.load(Ordering::Relaxed)
+    }
+
+    fn instantiate(&self, spec: &MachineSpec, slack: bool) -> Result<NativeKv, Fault> {
+        let newest = self.newest_epoch.load(Ordering::Relaxed);
+        if newest > 0 && spec.epoch > newest {
+            return Err(Fault::Unsupported("asked for".into()));
+        }
+        if self.starved.load(Ordering::Relaxed) {
+            return Err(Fault::NoRoom("asked for".into()));
+        }
+        Ok(NativeKv {
+            image: self
+                .imaged
+                .load(Ordering::Relaxed)
+                .then(NativeImage::default),
+            calls: Arc::clone(&self.calls),
+            map: BTreeMap::new(),
+            settings: spec.config.iter().cloned().collect(),
+            history: [0; 32],
+            fuel: 0,
+            caller: None,
+            poisoned: false,
+            slack,
+            limits: spec.limits,
+            immune: Arc::clone(&self.immune),
+            flaw: Arc::clone(&self.flaw),
+        })
     }
 
     fn absent(&self) -> std::sync::MutexGuard<'_, Vec<Digest>> {
@@ -81,6 +124,9 @@ pub struct NativeKv {
     settings: BTreeMap<String, String>,
     /// Everything this instance went through, one after the other.
     history: [u8; 32],
+    /// Its last one, if it is imaged.
+    image: Option<NativeImage>,
+    calls: Arc<AtomicU32>,
     fuel: u64,
     caller: Option<String>,
     poisoned: bool,
@@ -95,6 +141,32 @@ impl Machines for NativeKvs {
         !self.absent().contains(plugin)
     }
 
+    fn fork(
+        &self,
+        spec: &MachineSpec,
+        image: &dyn Image,
+        slack: bool,
+    ) -> Result<Box<dyn Machine>, Fault> {
+        let image = (image as &dyn Any).downcast_ref::<NativeImage>();
+        let image = image.expect("invariant: it is given its own images");
+        let mut machine = self.instantiate(spec, slack)?;
+        let state = postcard::from_bytes(&image.state());
+        (machine.map, machine.history) =
+            state.map_err(|_| machine.fail(FailureClass::BadResult))?;
+        machine.image = Some(image.clone());
+        Ok(Box::new(machine))
+    }
+
+    fn load(
+        &self,
+        spec: &MachineSpec,
+        outline: &[u8],
+        pages: &mut dyn Pages,
+    ) -> Result<Arc<dyn Image>, Fault> {
+        self.instantiate(spec, false)?;
+        NativeImage::load(outline, pages)
+    }
+
     fn start(
         &self,
         spec: &MachineSpec,
@@ -102,25 +174,7 @@ impl Machines for NativeKvs {
         source: Option<&mut dyn Source>,
         slack: bool,
     ) -> Result<Box<dyn Machine>, Fault> {
-        let newest = self.newest_epoch.load(Ordering::Relaxed);
-        if newest > 0 && spec.epoch > newest {
-            return Err(Fault::Unsupported("asked for".into()));
-        }
-        if self.starved.load(Ordering::Relaxed) {
-            return Err(Fault::NoRoom("asked for".into()));
-        }
-        let mut machine = NativeKv {
-            map: BTreeMap::new(),
-            settings: spec.config.iter().cloned().collect(),
-            history: [0; 32],
-            fuel: 0,
-            caller: None,
-            poisoned: false,
-            slack,
-            limits: spec.limits,
-            immune: Arc::clone(&self.immune),
-            flaw: Arc::clone(&self.flaw),
-        };
+        let mut machine = self.instantiate(spec, slack)?;
         match source {
             Some(source) => {
                 machine.fail_if_set("restore")?;
@@ -143,6 +197,7 @@ impl Machine for NativeKv {
     fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
         self.usable()?;
         self.poisoned = true;
+        self.calls.fetch_add(1, Ordering::Relaxed);
         if !self.slack {
             self.fail_if_set("apply")?;
         }
@@ -197,6 +252,18 @@ impl Machine for NativeKv {
         write_all(sink, second)?;
         self.poisoned = false;
         Ok(())
+    }
+
+    fn is_imaged(&self) -> bool {
+        self.image.is_some()
+    }
+
+    fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {
+        self.usable()?;
+        let state = postcard::to_stdvec(&(&self.map, self.history));
+        let older = self.image.take().expect("invariant: it is imaged");
+        let image = older.then(&state.expect("invariant: plain data encodes"));
+        Ok(Arc::new(self.image.insert(image).clone()))
     }
 
     fn set_limits(&mut self, limits: &Limits) {
@@ -254,6 +321,10 @@ impl NativeKv {
             ["stack"] => Err(self.fail(FailureClass::Stack)),
             ["astray", ..] if let flaw @ 1.. = self.flaw.load(Ordering::Relaxed) => {
                 ok(flaw.to_string())
+            }
+            ["aside", ..] => {
+                self.history[0] ^= self.flaw.load(Ordering::Relaxed) as u8;
+                Ok(Reply::Refused(Bytes::from_static(b"unknown command")))
             }
             ["host-fault", ..] if !self.immune.load(Ordering::Relaxed) => {
                 Err(Fault::Host("asked for".into()))

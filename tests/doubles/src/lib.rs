@@ -2,4 +2,5 @@
 //! a sandboxed plugin. Both fail on demand.
 
 pub mod disk;
+mod image;
 pub mod kv;

@@ -31,6 +31,7 @@ impl Compiled {
             code: vec![1; 100],
             instance_bytes: 0,
             lines: crate::lines::Lines::default(),
+            globals: Ok(1),
         };
         cache.store(&key, &code)?;
         let path = folder.join(key.file());

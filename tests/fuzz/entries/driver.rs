@@ -13,7 +13,7 @@ use super::verdict::Verdict;
 use crate::task::Outcome;
 use crate::{Section, Sequence, SnapshotError, SnapshotReader, SnapshotWriter};
 
-/// The session section of a snapshot, in memory.
+/// The sessions or the pages of a snapshot, in memory.
 #[derive(Debug, Default)]
 struct Memory {
     bytes: Bytes,
@@ -26,7 +26,7 @@ impl SnapshotReader for Memory {
     }
 
     fn read(&mut self, section: Section, max: usize) -> Result<Vec<u8>, SnapshotError> {
-        if section != Section::Sessions {
+        if section == Section::State {
             return Ok(Vec::new());
         }
         let len = max.min(self.bytes.len());
@@ -48,17 +48,13 @@ impl SnapshotWriter for Memory {
         Ok(())
     }
 
-    fn state_digest(&self) -> Digest {
-        Digest([0; 32])
-    }
-
     fn finish(self: Box<Self>) -> Result<Digest, SnapshotError> {
         Ok(Digest([0; 32]))
     }
 }
 
 /// A header in which every field says something.
-pub fn snapshot_header() -> Vec<u8> {
+pub fn snapshot_header(is_image: bool) -> Vec<u8> {
     let mut chain = Chain::new();
     for index in 1..=600 {
         chain.push(index, &[], None);
@@ -85,6 +81,13 @@ pub fn snapshot_header() -> Vec<u8> {
         sessions: SessionSummary { commands: 5 },
         chain,
         skipped: 500,
+        image: is_image.then(|| super::ImageSummary {
+            digest: Digest([5; 32]),
+            outline: vec![1, 2, 3],
+            has_state: true,
+            layers: 2,
+            pages: 300,
+        }),
     };
     header.encode()
 }
@@ -132,4 +135,20 @@ fn written(table: &Sessions) -> Vec<u8> {
         Ok(()) => writer.written,
         Err(_) => Vec::new(),
     }
+}
+
+/// How many pages these bytes give before they end or turn out to be malformed.
+pub fn read_pages(bytes: Bytes) -> usize {
+    use coracle_contract::Pages as _;
+    let written = Vec::new();
+    let mut file = Memory { bytes, written };
+    let mut pages = super::image_file::PageSource::new(&mut file);
+    std::iter::from_fn(|| pages.next().ok()?.map(drop)).count()
+}
+
+/// The section with all pages of an image.
+pub fn pages(image: &dyn coracle_contract::Image) -> Vec<u8> {
+    let (mut file, all) = (Memory::default(), image.changed_since(Default::default()));
+    super::image_file::write_pages(&mut file, image, &all).expect("memory has room");
+    file.written
 }

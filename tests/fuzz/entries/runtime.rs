@@ -35,6 +35,7 @@ pub fn compiler_answers() -> [Vec<u8>; 2] {
         code: vec![1; 50],
         instance_bytes: 0,
         lines: Lines::default(),
+        globals: Ok(1),
     };
     let refused = StageError::Imports(vec!["env".into()]);
     [Ok(code), Err(refused)]

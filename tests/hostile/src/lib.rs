@@ -110,6 +110,15 @@ impl Case {
         self
     }
 
+    /// No image can be taken of its plugin, so that every checkpoint calls `snapshot` and `restore`.
+    #[must_use]
+    pub fn logical(mut self) -> Self {
+        const HEAP: &str = "(core module $Heap";
+        let obstacle = format!("{HEAP} (global (mut funcref) (ref.null func))");
+        self.text = replaced(&self.text, HEAP, &obstacle);
+        self
+    }
+
     /// The plugin of an upgrade.
     #[must_use]
     pub fn next(mut self, text: impl Into<String>) -> Self {

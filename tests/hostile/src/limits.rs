@@ -79,6 +79,7 @@ pub fn limits() -> Vec<Case> {
         ),
         limited("no tables", "table_elements=0", Answered),
         limited("no fuel for a snapshot", "state_fuel_per_mib=0", Works)
+            .logical()
             .step("snapshot h", Fails("checkpoint-failed", "fuel"))
             .step("apply h a", Works)
             .step(
@@ -104,8 +105,14 @@ pub fn limits() -> Vec<Case> {
                 Fails("bad-result", " group_reply_bytes=4194304`"),
             ),
         limited("a snapshot of a byte", "snapshot_bytes=1", Works)
-            .step("snapshot h", Fails("checkpoint-failed", "too large"))
-            .step("snapshot h", Fails("checkpoint-failed", " snapshot_bytes="))
+            .step(
+                "snapshot save h $image",
+                Fails("checkpoint-failed", "too large"),
+            )
+            .step(
+                "snapshot save h $image",
+                Fails("checkpoint-failed", " snapshot_bytes="),
+            )
             .step("apply h a", Works),
         limited("no log lines", "log_bytes=0", Works)
             .step("apply h l", FUEL)

@@ -33,7 +33,7 @@ pub fn memories() -> Vec<Case> {
         several("six fsms with 40 MiB of memory each, all of it in use", in_use(40), Works),
         several("six fsms that recurse as deep as they may", with("", "(drop (drop (call $wide (i64.const 60000))))"), STACK),
         Case::created("a snapshot in pieces of 200 MiB", large_pieces())
-            .step("snapshot h", Answered)
+            .step("snapshot save h $image", Answered)
             .step("apply h a", Works),
         Case::created("traps of a machine with 40 MiB of state", in_use(40))
             .step("apply h r", Works)

@@ -39,9 +39,10 @@ pub fn slow_calls() -> Vec<Case> {
             .step("24 times query h p", Answered)
             .step("apply h a", Works),
         Case::created("a snapshot that computes", at(SNAPSHOT, SPIN))
-            .step("snapshot h", Fails("checkpoint-failed", "fuel"))
+            .step("snapshot save h $image", Fails("checkpoint-failed", "fuel"))
             .step("apply h a", Works),
         Case::new("a snapshot of nothing, again and again", empty_writes())
+            .logical()
             .step(LITTLE_FUEL, Works)
             .step("snapshot h", Fails("checkpoint-failed", "fuel"))
             .step("apply h a", Works)
@@ -102,7 +103,7 @@ pub fn slow_calls() -> Vec<Case> {
             .step("8 times apply h r --timeout 60s &", Answered)
             .step("fsm remove h", Works)
             .slow(),
-        Case::new("commands that fail until the fsm is suspended", counter())
+        Case::new("a hundred commands that fail", counter())
             .step("fsm create h $plugin", Works)
             .step("100 times apply h p", Answered)
             .step("apply h a", Works),
@@ -110,6 +111,7 @@ pub fn slow_calls() -> Vec<Case> {
             "a plugin that traps in its snapshot, and fails until it is suspended",
             at(SNAPSHOT, "unreachable"),
         )
+        .logical()
         .step("fsm create h $plugin", Works)
         .step("100 times apply h p", Answered)
         .step("apply h a", Fails("suspended", "too many commands failed")),

@@ -40,9 +40,9 @@ pub fn stacks() -> Vec<Case> {
             .step("query h g", STACK)
             .step("apply h a", Works),
         Case::created("recursion in snapshot", at(SNAPSHOT, RECURSE))
-            .step("snapshot h", Fails("checkpoint-failed", "too deep"))
+            .step("snapshot save h $image", Fails("checkpoint-failed", "too deep"))
             .step("apply h a", Works),
-        Case::created("recursion in restore", at(RESTORE, RECURSE))
+        Case::created("recursion in restore", at(RESTORE, RECURSE)).logical()
             .step("snapshot h", Fails("restore-failed", "too deep"))
             .step("apply h a", Works),
         Case::created("an upgrade to a plugin that recurses in restore", counter())

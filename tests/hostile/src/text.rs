@@ -42,7 +42,7 @@ pub fn texts() -> Vec<Case> {
             refusal(),
         )
         .step("fsm create h $plugin --config mode=r", Works)
-        .step("snapshot h", Fails("checkpoint-failed", "no")),
+        .step("snapshot save h $image", Fails("checkpoint-failed", "no")),
         Case::new("a setting that gives the terminal orders", counter())
             .step("fsm create h $plugin --config a=\u{1b}[2J\u{7}", Answered)
             .step("fsm show h", Answered),
@@ -100,6 +100,7 @@ pub fn texts() -> Vec<Case> {
             Fails("invalid-plugin", "core module"),
         ),
         Case::created("a state that grows with every snapshot", endless_snapshot())
+            .logical()
             .step("snapshot h", Fails("checkpoint-failed", "too large"))
             .step("snapshot h", Fails("checkpoint-failed", "too large"))
             .step("apply h a", Works),

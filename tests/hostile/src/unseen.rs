@@ -37,7 +37,7 @@ pub fn unseen() -> Vec<Case> {
             "20 million bytes for a function that is not there, in a snapshot",
             odd_bytes(20_000_000),
         )
-        .step("snapshot h", Fails("checkpoint-failed", ""))
+        .step("snapshot save h $image", Fails("checkpoint-failed", ""))
         .step("apply h a", Works),
         Case::refused(
             "a list of flags for a function that is not there",

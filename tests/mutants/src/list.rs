@@ -330,7 +330,7 @@ mutants! {
         SnapshotNotVerified "snapshot-not-verified"
             "A received snapshot file is taken without looking at its bytes."
             "host/crates/log/src/snapshot_receiver.rs":
-                "reader.verify(&digest)?;" => ""
+                "reader.verify()?;" => ""
         SnapshotMovesConfiguration "snapshot-moves-configuration"
             "The index of a snapshot becomes that of its configuration (matrixone#24966)."
             "proto/src/log.rs":

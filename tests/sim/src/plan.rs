@@ -369,6 +369,8 @@ impl Plan {
         settings.anchor_commits = faults.anchor_commits();
         let errand_time = *operators.pick(&[5, 50, 1000]) * MS;
         settings.notice_time = *operators.pick(&[0, 2, 2, 10]);
+        settings.focused = seed % 4 == 3;
+        settings.images = !seed.is_multiple_of(3);
         Self {
             seed,
             nodes,

@@ -97,6 +97,7 @@ const LOW_WATER_BYTES: u64 = 48 << 10;
 /// A process that runs.
 #[derive(Debug)]
 pub(crate) struct Running {
+    id: NodeId,
     /// Consensus.
     pub(crate) node: Node,
     /// State machines.
@@ -149,6 +150,7 @@ impl Process {
         let plugins = NativeKvs::new();
         crate::plugins().for_each(|plugin| plugins.set_present(plugin, false));
         plugins.set_immune(true);
+        plugins.set_imaged(plan.settings.images);
         Self {
             id,
             disk: MemoryDisk::new(),
@@ -232,6 +234,7 @@ impl Process {
         let directory = DirectoryHandle::default();
         let plugins = Arc::clone(&self.plugins) as Arc<dyn Machines>;
         let mut running = Running {
+            id: self.id,
             node,
             workers: BTreeMap::new(),
             readers: BTreeMap::new(),
@@ -359,6 +362,9 @@ impl Running {
             machines: Arc::clone(&self.machines),
             options: WorkerOptions {
                 checkpoint_entries: plan.settings.checkpoint_entries,
+                // No two replicas freeze at the same entries.
+                freeze_entries: [0, 3, 10, 1000][(self.id.0 + group.0) as usize % 4],
+                layered_pages: 0,
                 ..WorkerOptions::default()
             },
         };

@@ -56,6 +56,10 @@ pub struct Settings {
     pub anchor_commits: u64,
     /// Milliseconds; see [`NodeConfig::notice_time`].
     pub notice_time: u64,
+    /// Whether the fsms are imaged.
+    pub images: bool,
+    /// Whether stewards look at only some of the groups, most of the time.
+    pub focused: bool,
 }
 
 impl Default for Settings {
@@ -83,6 +87,8 @@ impl Default for Settings {
             checkpoint_entries: 60,
             anchor_commits: 8,
             notice_time: 0,
+            images: false,
+            focused: false,
         }
     }
 }
@@ -114,6 +120,8 @@ impl Settings {
             checkpoint_entries: *random.pick(&[12, 25, 60, 10_000]),
             anchor_commits: 8,
             notice_time: 0,
+            images: false,
+            focused: false,
         }
     }
 

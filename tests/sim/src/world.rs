@@ -6,6 +6,7 @@ mod disks;
 mod divergence;
 mod errands;
 mod fetches;
+mod images;
 mod imports;
 mod liveness;
 mod members;
@@ -104,6 +105,12 @@ enum Action {
     Written { node: NodeId, life: u64 },
     /// A worker applies.
     Work {
+        node: NodeId,
+        life: u64,
+        group: GroupId,
+    },
+    /// A saver writes an image.
+    Save {
         node: NodeId,
         life: u64,
         group: GroupId,
@@ -409,6 +416,7 @@ impl World {
             Action::Turn { node, life } => self.turn(node, life)?,
             Action::Written { node, life } => self.written(node, life)?,
             Action::Work { node, life, group } => self.work(node, life, group)?,
+            Action::Save { node, life, group } => self.save(node, life, group),
             Action::Retain { node } => self.retain_next(node)?,
             Action::Request {
                 to,

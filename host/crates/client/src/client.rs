@@ -544,6 +544,18 @@ impl Client {
             .json()
     }
 
+    /// The same for a snapshot that other plugins can restore.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn export(&self, name: &str) -> Result<Snapshotted, ClientError> {
+        let (limit, path) = (self.inner.admin_timeout, fsm_path(name, "/snapshot")?);
+        let wanted = crate::TakeSnapshot { export: true };
+        self.send_json_within(limit, Method::POST, path, &wanted)
+            .await
+    }
+
     /// Asks the first node that answers how it sees the cluster.
     ///
     /// # Errors

@@ -76,6 +76,6 @@ pub use model::{
 pub use problem::{Code, Outcome, Problem};
 pub use session_id::{InvalidSession, SessionId};
 pub use snapshots::{
-    ImageReceived, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo, SnapshotList,
+    ImageReceived, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo, SnapshotList, TakeSnapshot,
 };
 pub use tenants::{SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};

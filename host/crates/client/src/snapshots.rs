@@ -25,6 +25,17 @@ pub struct SnapshotInfo {
     pub bytes: u64,
     /// The digest in its trailer.
     pub digest: DigestHex,
+    /// It has only an image, which no other plugin can restore.
+    #[serde(default)]
+    pub image_only: bool,
+}
+
+/// Body of `POST /v1/fsms/{fsm}/snapshot`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct TakeSnapshot {
+    /// The snapshot is to have the logical form, which other plugins can restore, also if the fsm is imaged.
+    pub export: bool,
 }
 
 /// The snapshots of an fsm on one node, oldest first.

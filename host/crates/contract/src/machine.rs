@@ -1,11 +1,12 @@
 //! State machines as the host calls them, sandboxed or native.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Digest, Environment, Fault, Limits};
+use crate::{Digest, Environment, Fault, Image, Limits, Pages};
 
 /// Everything that a state machine can observe or a verdict depends on, beside its commands.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -104,6 +105,19 @@ pub trait Machine: Send + fmt::Debug {
     /// Any [`Fault`]; a failing sink is the host's.
     fn snapshot(&mut self, environment: &Environment, sink: &mut dyn Sink) -> Result<(), Fault>;
 
+    /// Whether it can be frozen. That follows from the plugin and the epoch in its spec, so it is the same on every replica.
+    fn is_imaged(&self) -> bool {
+        false
+    }
+
+    /// Takes an image, and goes on as if nothing had happened.
+    ///
+    /// # Errors
+    /// Only this host's.
+    fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {
+        Err(no_images())
+    }
+
     /// Has it go on under other limits, for its next snapshot: one that lacks fuel is saved with more.
     fn set_limits(&mut self, limits: &Limits) {
         let _ = limits;
@@ -119,7 +133,7 @@ pub trait Machine: Send + fmt::Debug {
         let _ = caller;
     }
 
-    /// Fuel used by successful calls of `apply` and `query` since the start. That of `apply` is the same on every
+    /// Fuel used by successful calls of `apply` and `query` since the start or fork. That of `apply` is the same on every
     /// replica.
     fn fuel_used(&self) -> u64;
 
@@ -146,4 +160,37 @@ pub trait Machines: Send + Sync + fmt::Debug {
         source: Option<&mut dyn Source>,
         slack: bool,
     ) -> Result<Box<dyn Machine>, Fault>;
+
+    /// A fresh instance that is what an image of the same plugin is. No export of the guest is called. `slack`: as for
+    /// `start`.
+    ///
+    /// # Errors
+    /// [`Fault::Failed`] if the image does not fit the plugin or its limits; others are this host's.
+    fn fork(
+        &self,
+        spec: &MachineSpec,
+        image: &dyn Image,
+        slack: bool,
+    ) -> Result<Box<dyn Machine>, Fault> {
+        let _ = (spec, image, slack);
+        Err(no_images())
+    }
+
+    /// An image that was saved: its [outline](Image::outline) and its pages.
+    ///
+    /// # Errors
+    /// As for `fork`, and those of the pages.
+    fn load(
+        &self,
+        spec: &MachineSpec,
+        outline: &[u8],
+        pages: &mut dyn Pages,
+    ) -> Result<Arc<dyn Image>, Fault> {
+        let _ = (spec, outline, pages);
+        Err(no_images())
+    }
+}
+
+fn no_images() -> Fault {
+    Fault::Host("this state machine has no images".into())
 }

@@ -30,6 +30,7 @@ pub use node::{
 };
 pub use run::{Proposal, Run, Sequence};
 pub use snapshot::{
-    Section, SnapshotError, SnapshotReader, SnapshotReceiver, SnapshotStore, SnapshotWriter,
+    MAX_LAYERS, Section, SnapshotError, SnapshotReader, SnapshotReceiver, SnapshotStore,
+    SnapshotWriter,
 };
 pub use trace::Tracer;

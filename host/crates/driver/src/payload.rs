@@ -7,7 +7,7 @@
 //! run:               commands u32 | session [16] | since u64 | first u64 | acknowledged u64 | strict u8
 //! frame:             see `coracle_contract::write_commands`
 //! Create, Activate:  a MachineSpec in postcard
-//! Checkpoint, Retire: nothing
+//! Checkpoint, Export, Retire: nothing
 //! Epoch:             epoch u32
 //! Restore:           digest of the image [32] | fresh u8
 //! Skip:              index u64
@@ -49,6 +49,7 @@ const RETIRE: u8 = 5;
 const RESTORE: u8 = 6;
 const EPOCH: u8 = 7;
 const SKIP: u8 = 8;
+const EXPORT: u8 = 9;
 
 const HAS_KEY: u8 = 1;
 const HAS_CALLER: u8 = 2;
@@ -111,6 +112,8 @@ pub enum Body {
         /// Its index.
         index: Index,
     },
+    /// Take a checkpoint at this index that has the logical form, also if the fsm is imaged.
+    Export,
 }
 
 /// A batch of commands: the host's section and the frame of the guest.
@@ -320,6 +323,7 @@ pub fn encode_host(time: u64, seed: [u8; 32], entry: &HostEntry) -> Bytes {
         HostEntry::Retire => (RETIRE, None),
         HostEntry::Restore { .. } => (RESTORE, None),
         HostEntry::Skip { .. } => (SKIP, None),
+        HostEntry::Export => (EXPORT, None),
     };
     put_head(&mut out, kind, time, seed);
     if let Some(spec) = spec {
@@ -400,6 +404,7 @@ pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
         CREATE => Body::Create(reader.spec()?),
         ACTIVATE => Body::Activate(reader.spec()?),
         CHECKPOINT => Body::Checkpoint,
+        EXPORT => Body::Export,
         EPOCH => Body::Epoch(reader.u32()?),
         RETIRE => Body::Retire,
         RESTORE => reader.restore()?,

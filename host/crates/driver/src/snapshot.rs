@@ -15,7 +15,12 @@ pub enum Section {
     Sessions = 1,
     /// The state machine's own bytes.
     State = 2,
+    /// The pages of an image. They are read from all layers, the lowest first.
+    Pages = 3,
 }
+
+/// Layers of one snapshot, at most.
+pub const MAX_LAYERS: usize = 16;
 
 /// Snapshot files of this node.
 pub trait SnapshotStore: Send + Sync + fmt::Debug {
@@ -26,6 +31,16 @@ pub trait SnapshotStore: Send + Sync + fmt::Debug {
         group: GroupId,
         last: LogId,
         header: &[u8],
+    ) -> Result<Box<dyn SnapshotWriter>, SnapshotError>;
+
+    /// As `create`, for a file that is a layer on another one. Whoever opens or sends it gets both, and the one below stays
+    /// for as long as this one does. [`SnapshotError::Missing`], at `finish`, if it is gone by then.
+    fn create_above(
+        &self,
+        group: GroupId,
+        last: LogId,
+        header: &[u8],
+        below: &SnapshotRef,
     ) -> Result<Box<dyn SnapshotWriter>, SnapshotError>;
 
     /// Opens the file this reference names, and checks its header and trailer.
@@ -79,12 +94,10 @@ pub trait SnapshotStore: Send + Sync + fmt::Debug {
     fn discard(&self, group: GroupId, snapshot: &SnapshotRef) -> Result<(), SnapshotError>;
 }
 
-/// A file being written: header, then sessions, then state, then the trailer.
+/// A file being written: header, then sessions, then state, then pages, then the trailer.
 pub trait SnapshotWriter: Send + fmt::Debug {
     /// Appends bytes to a section; sections in ascending order.
     fn write(&mut self, section: Section, bytes: &[u8]) -> Result<(), SnapshotError>;
-    /// Digest of the state section's bytes so far, for the outcome chain.
-    fn state_digest(&self) -> Digest;
     /// Writes the trailer, syncs, renames, syncs the folder. Returns the digest in the trailer.
     fn finish(self: Box<Self>) -> Result<Digest, SnapshotError>;
 }

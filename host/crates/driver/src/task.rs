@@ -51,6 +51,8 @@ pub enum HostEntry {
         /// Its index.
         index: Index,
     },
+    /// Take a checkpoint at this index that has the logical form, also if the fsm is imaged. From engine epoch 4 on.
+    Export,
 }
 
 /// What became of a command, a host entry or a read.
@@ -288,6 +290,16 @@ pub enum Task {
         /// Which.
         plugin: Digest,
     },
+    /// The [`Saver`](crate::fsm::Saver) has ended a file.
+    Saved,
+    /// The newest snapshot is damaged: the next one must not build on it.
+    SnapshotDamaged,
+    /// Nothing has happened for a moment: tidy up, if the fsm is imaged.
+    Rest,
+    /// Nothing has happened for long: give up all memory of the guest, if the fsm is imaged.
+    Sleep,
+    /// Somebody wants to query an fsm that sleeps. Entries wake it by themselves.
+    Wake,
 }
 
 /// What a worker tells the host.
@@ -303,6 +315,8 @@ pub enum Report {
     /// Something that the node, which runs the group's consensus, must know: pass it on as
     /// [`Event::Worker`](crate::Event::Worker).
     Progress(Progress),
+    /// An image waits to be written: have the [`Saver`](crate::fsm::Saver) run.
+    SaveDue,
     /// The log gave a damaged record: the whole node must stop. The record and what is wrong.
     LogFailed(String),
 }

@@ -189,11 +189,19 @@ fn the_parts_of_a_snapshot_file_have_their_golden_bytes() {
     let head = Head {
         group: GroupId(9),
         last: LogId { term: 2, index: 90 },
+        below: None,
         header: b"the header of the fsm".to_vec(),
     };
     check(
         "golden/snapshot-head.v1.hex",
-        &[("group-9", head)],
+        &[("group-9", head.clone())],
+        Head::encode,
+        |bytes| Head::decode(bytes).expect("a head"),
+    );
+    let below = Some((LogId { term: 1, index: 70 }, Digest([0xab; 32])));
+    check(
+        "golden/snapshot-head.v2.hex",
+        &[("layer", Head { below, ..head })],
         Head::encode,
         |bytes| Head::decode(bytes).expect("a head"),
     );
@@ -203,14 +211,15 @@ fn the_parts_of_a_snapshot_file_have_their_golden_bytes() {
         &[
             ("sessions", chunk(Section::Sessions)),
             ("state", chunk(Section::State)),
+            ("pages", chunk(Section::Pages)),
         ],
         |chunk| chunk.encode().to_vec(),
         |bytes| ChunkHead::decode(bytes.try_into().expect("nine bytes")).expect("a chunk"),
     );
     check(
         "golden/snapshot-trailer.v1.hex",
-        &[("length-300", Digest([0xef; 32]))],
-        |digest| encode_trailer(300, digest),
-        |bytes| decode_trailer(bytes.try_into().expect("45 bytes"), 300).expect("a trailer"),
+        &[("length-300", (300, Digest([0xef; 32])))],
+        |(len, digest)| encode_trailer(*len, digest),
+        |bytes| decode_trailer(bytes.try_into().expect("45 bytes")).expect("a trailer"),
     );
 }

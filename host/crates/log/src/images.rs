@@ -12,7 +12,7 @@ use coracle_proto::{GroupId, LogId};
 
 use crate::snapshot_files::{IMAGE_EXTENSION, SnapshotFiles, TEMPORARY_EXTENSION};
 use crate::snapshot_format::io_error;
-use crate::snapshot_reader::FileReader;
+use crate::snapshot_layers::FileReader;
 
 /// What a snapshot file says of itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,8 +35,10 @@ pub struct Inspected {
     pub info: SnapshotInfo,
     /// Bytes of remembered commands.
     pub session_bytes: u64,
-    /// Bytes of state.
+    /// Bytes of the logical form.
     pub state_bytes: u64,
+    /// Bytes of the pages of an image, compressed.
+    pub page_bytes: u64,
 }
 
 /// A file outside the data folder, which is only read.
@@ -74,11 +76,12 @@ pub fn inspect_snapshot(path: &Path) -> Result<Inspected, SnapshotError> {
         FileReader::new(Box::new(ReadOnly(file)), name.clone())
     };
     let (mut reader, digest) = open()?;
-    reader.verify(&digest)?;
+    reader.verify()?;
     let (mut reader, _) = open()?;
     let session_bytes = section_bytes(&mut reader, Section::Sessions)?;
     let state_bytes = section_bytes(&mut reader, Section::State)?;
     Ok(Inspected {
+        page_bytes: section_bytes(&mut reader, Section::Pages)?,
         info: info(&reader, digest),
         session_bytes,
         state_bytes,
@@ -112,7 +115,7 @@ impl SnapshotFiles {
         let files = self.0.of_group(group);
         let mut found = Vec::new();
         for file in files.map_err(io_error("reading the folder", &name))? {
-            match FileReader::open(&*self.0.disk, &file) {
+            match FileReader::within(&self.0, &file) {
                 Ok((reader, digest)) if reader.group() == group => {
                     found.push(info(&reader, digest));
                 }
@@ -204,7 +207,7 @@ impl SnapshotFiles {
 
     fn verify_image(&self, path: &Path, digest: &Digest) -> Result<SnapshotInfo, SnapshotError> {
         let (mut reader, found) = FileReader::open(&*self.0.disk, path)?;
-        reader.verify(&found)?;
+        reader.verify()?;
         if found != *digest {
             return Err(SnapshotError::Damaged {
                 file: path.display().to_string(),

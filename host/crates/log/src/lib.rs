@@ -33,6 +33,7 @@ mod replay;
 mod row;
 mod snapshot_files;
 mod snapshot_format;
+mod snapshot_layers;
 mod snapshot_reader;
 mod snapshot_receiver;
 mod snapshot_writer;

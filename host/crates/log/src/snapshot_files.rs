@@ -14,7 +14,7 @@ use coracle_driver::{
 use coracle_proto::{GroupId, Index, LogId};
 
 use crate::snapshot_format::{Head, MAX_HEADER_BYTES, io_error};
-use crate::snapshot_reader::FileReader;
+use crate::snapshot_layers::FileReader;
 use crate::snapshot_receiver::FileReceiver;
 use crate::snapshot_writer::FileWriter;
 
@@ -42,6 +42,8 @@ pub(crate) struct Folder {
     next: AtomicU64,
     /// Partial files that a receiver writes to.
     pub(crate) partial: Mutex<BTreeSet<PathBuf>>,
+    /// Held while files are removed, and while a layer gets its name: what is below that must not go meanwhile.
+    layers: Mutex<()>,
 }
 
 impl SnapshotFiles {
@@ -63,6 +65,7 @@ impl SnapshotFiles {
             path: folder.to_owned(),
             next: AtomicU64::new(0),
             partial: Mutex::default(),
+            layers: Mutex::default(),
         })))
     }
 }
@@ -75,7 +78,37 @@ impl SnapshotFiles {
         last: LogId,
         digest: &Digest,
     ) -> Result<(), SnapshotError> {
-        self.named(group, last, digest)?.verify(digest)
+        self.named(group, last, digest)?.verify()
+    }
+
+    fn begin(
+        &self,
+        group: GroupId,
+        last: LogId,
+        header: &[u8],
+        below: Option<(LogId, Digest)>,
+    ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
+        let temporary = self.0.temporary(group);
+        if header.len() > MAX_HEADER_BYTES {
+            return Err(SnapshotError::Damaged {
+                file: temporary.display().to_string(),
+                reason: format!(
+                    "its header has {} bytes, the limit is {MAX_HEADER_BYTES}",
+                    header.len()
+                ),
+            });
+        }
+        let head = Head {
+            group,
+            last,
+            below,
+            header: header.to_vec(),
+        };
+        Ok(Box::new(FileWriter::create(
+            self.0.clone(),
+            temporary,
+            head,
+        )?))
     }
 
     /// Opens the file of this name, which must hold what its name says.
@@ -86,7 +119,7 @@ impl SnapshotFiles {
         digest: &Digest,
     ) -> Result<FileReader, SnapshotError> {
         let path = self.0.named(group, last, digest);
-        let (reader, found) = FileReader::open(&*self.0.disk, &path)?;
+        let (reader, found) = FileReader::within(&self.0, &path)?;
         if found != *digest || (reader.group(), reader.last()) != (group, last) {
             return Err(SnapshotError::Damaged {
                 file: path.display().to_string(),
@@ -128,26 +161,17 @@ impl SnapshotStore for SnapshotFiles {
         last: LogId,
         header: &[u8],
     ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
-        let temporary = self.0.temporary(group);
-        if header.len() > MAX_HEADER_BYTES {
-            return Err(SnapshotError::Damaged {
-                file: temporary.display().to_string(),
-                reason: format!(
-                    "its header has {} bytes, the limit is {MAX_HEADER_BYTES}",
-                    header.len()
-                ),
-            });
-        }
-        let head = Head {
-            group,
-            last,
-            header: header.to_vec(),
-        };
-        Ok(Box::new(FileWriter::create(
-            self.0.clone(),
-            temporary,
-            head,
-        )?))
+        self.begin(group, last, header, None)
+    }
+
+    fn create_above(
+        &self,
+        group: GroupId,
+        last: LogId,
+        header: &[u8],
+        below: &SnapshotRef,
+    ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
+        self.begin(group, last, header, Some((below.last, below.digest)))
     }
 
     fn open(
@@ -198,7 +222,11 @@ impl SnapshotStore for SnapshotFiles {
         through: Index,
     ) -> Result<Option<(LogId, Digest)>, SnapshotError> {
         for path in self.0.files_of(group, EXTENSION)?.iter().rev() {
-            let (reader, digest) = FileReader::open(&*self.0.disk, path)?;
+            let (reader, digest) = match FileReader::within(&self.0, path) {
+                // It has just gone, or a layer below it was lost.
+                Err(SnapshotError::Missing { .. }) => continue,
+                opened => opened?,
+            };
             if reader.last().index <= through {
                 return Ok(Some((reader.last(), digest)));
             }
@@ -219,9 +247,22 @@ impl SnapshotStore for SnapshotFiles {
         let failed = || io_error("clearing the folder", &name);
         // A newer file was just finished and is about to be named, or is on its way in.
         let superseded = |file: &PathBuf| newest.is_none_or(|newest| file < newest);
-        let mut files = self.0.of_group(group).map_err(failed())?;
+        let _no_new_layer = self.0.layers();
+        let all = self.0.of_group(group).map_err(failed())?;
+        let mut files = all.clone();
         files.retain(|file| superseded(file) && !keep.contains(file));
         files.truncate(files.len().saturating_sub(older));
+        for file in all.iter().rev() {
+            if files.is_empty() || files.contains(file) {
+                continue;
+            }
+            match FileReader::within(&self.0, file) {
+                Ok((reader, _)) => files.retain(|it| !reader.needs.contains(it)),
+                // The next read may be sound again, so nothing goes that it might need.
+                Err(_) if keep.contains(file) => files.clear(),
+                Err(_) => {}
+            }
+        }
         for file in self.0.files_of(group, PARTIAL_EXTENSION)? {
             if superseded(&file) && !self.0.partials().contains(&file) {
                 files.push(file);
@@ -280,6 +321,10 @@ impl Folder {
         Ok(files)
     }
 
+    pub(crate) fn layers(&self) -> MutexGuard<'_, ()> {
+        self.layers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn partials(&self) -> MutexGuard<'_, BTreeSet<PathBuf>> {
         self.partial.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -303,7 +348,7 @@ impl Folder {
     }
 
     /// Sorted by name, a group's files are in the order of their indexes.
-    fn named(&self, group: GroupId, last: LogId, digest: &Digest) -> PathBuf {
+    pub(crate) fn named(&self, group: GroupId, last: LogId, digest: &Digest) -> PathBuf {
         let (index, term) = (last.index, last.term);
         let digest = digest.to_string();
         let digest = &digest[..2 * NAME_DIGEST_BYTES];

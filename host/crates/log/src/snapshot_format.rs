@@ -2,10 +2,13 @@
 //!
 //! ```text
 //! head      "coracles" | u32 format | u64 group | u64 term | u64 index
-//!           | u32 length | header of the fsm | u32 CRC-32C of all that
+//!           | u32 length | in format 2: below | header of the fsm | u32 CRC-32C of all that
 //! chunk     u8 section | u32 length | u32 CRC-32C of section, length and bytes | bytes
 //! trailer   u8 0 | u64 length of the file | SHA-256 of all before the trailer | u32 CRC-32C of the trailer
+//! below     u64 term | u64 index | SHA-256 in its trailer
 //! ```
+//!
+//! A file of format 2 is a *layer* on the one that it names, see [`crate::snapshot_layers`].
 //!
 //! Numbers are little-endian. `header` is what the driver says of the state (`SnapshotHeader`).
 
@@ -17,6 +20,7 @@ use crate::fields::{Fields, Malformed, put_log_id};
 
 const MAGIC: [u8; 8] = *b"coracles";
 const FORMAT: u32 = 1;
+const LAYER_FORMAT: u32 = 2;
 
 /// Bytes before the caller's header.
 pub(crate) const HEADER_START_BYTES: usize = 8 + 4 + 8 + 16 + 4;
@@ -39,6 +43,8 @@ const TRAILER_TAG: u8 = 0;
 pub(crate) struct Head {
     pub(crate) group: GroupId,
     pub(crate) last: LogId,
+    /// The last entry and the digest of the file on which this one is a layer.
+    pub(crate) below: Option<(LogId, Digest)>,
     pub(crate) header: Vec<u8>,
 }
 
@@ -53,10 +59,17 @@ pub(crate) struct ChunkHead {
 impl Head {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
-        out.extend_from_slice(&FORMAT.to_le_bytes());
+        let (mut format, mut below) = (FORMAT, Vec::new());
+        if let Some((last, digest)) = self.below {
+            format = LAYER_FORMAT;
+            put_log_id(&mut below, last);
+            below.extend(digest.0);
+        }
+        out.extend_from_slice(&format.to_le_bytes());
         out.extend_from_slice(&self.group.0.to_le_bytes());
         put_log_id(&mut out, self.last);
-        out.extend_from_slice(&(self.header.len() as u32).to_le_bytes());
+        out.extend_from_slice(&((below.len() + self.header.len()) as u32).to_le_bytes());
+        out.extend_from_slice(&below);
         out.extend_from_slice(&self.header);
         out.extend_from_slice(&crc32c::crc32c(&out).to_le_bytes());
         out
@@ -68,7 +81,7 @@ impl Head {
         if fields.array()? != MAGIC {
             return Err(Malformed("it is no snapshot file"));
         }
-        if fields.u32()? != FORMAT {
+        if ![FORMAT, LAYER_FORMAT].contains(&fields.u32()?) {
             return Err(Malformed("its format is not known to this version"));
         }
         fields.bytes(8 + 16)?;
@@ -86,13 +99,19 @@ impl Head {
             return Err(Malformed("the checksum of its header does not match"));
         }
         let mut fields = Fields(covered);
-        fields.bytes(8 + 4)?;
+        fields.bytes(8)?;
+        let format = fields.u32()?;
         let group = GroupId(fields.u64()?);
         let last = fields.log_id()?;
         fields.u32()?;
+        let below = match format {
+            LAYER_FORMAT => Some((fields.log_id()?, Digest(fields.array()?))),
+            _ => None,
+        };
         Ok(Self {
             group,
             last,
+            below,
             header: fields.0.to_vec(),
         })
     }
@@ -120,6 +139,7 @@ impl ChunkHead {
         let section = match fields.u8()? {
             1 => Section::Sessions,
             2 => Section::State,
+            3 => Section::Pages,
             _ => return Err(Malformed("a chunk is of an unknown section")),
         };
         let len = fields.u32()? as usize;
@@ -157,8 +177,8 @@ pub(crate) fn encode_trailer(len: u64, digest: &Digest) -> Vec<u8> {
     out
 }
 
-/// The digest in a trailer at the end of a file of `len` bytes.
-pub(crate) fn decode_trailer(bytes: &[u8; TRAILER_BYTES], len: u64) -> Result<Digest, Malformed> {
+/// The length and the digest in a trailer.
+pub(crate) fn decode_trailer(bytes: &[u8; TRAILER_BYTES]) -> Result<(u64, Digest), Malformed> {
     let (covered, checksum) = bytes.split_at(TRAILER_BYTES - 4);
     if checksum != crc32c::crc32c(covered).to_le_bytes() {
         return Err(Malformed("the checksum of its trailer does not match"));
@@ -167,10 +187,7 @@ pub(crate) fn decode_trailer(bytes: &[u8; TRAILER_BYTES], len: u64) -> Result<Di
     if fields.u8()? != TRAILER_TAG {
         return Err(Malformed("it has no trailer"));
     }
-    if fields.u64()? != len {
-        return Err(Malformed("it has not the length its trailer says"));
-    }
-    Ok(Digest(fields.array()?))
+    Ok((fields.u64()?, Digest(fields.array()?)))
 }
 
 /// Damage in a file of this name.

@@ -1,10 +1,11 @@
-//! Reading a snapshot file.
+//! Reading one layer of a snapshot file.
 
 use std::io;
-use std::path::Path;
+use std::ops::Range;
+use std::sync::Arc;
 
 use coracle_contract::Digest;
-use coracle_driver::{Disk, File, Section, SnapshotError, SnapshotReader};
+use coracle_driver::{File, Section, SnapshotError};
 use coracle_proto::{GroupId, LogId};
 use sha2::{Digest as _, Sha256};
 
@@ -14,13 +15,16 @@ use crate::snapshot_format::{
     decode_trailer, io_error,
 };
 
-/// A file whose header and trailer are sound.
+/// One layer whose head and trailer are sound. Most snapshots have only one.
 #[derive(Debug)]
-pub(crate) struct FileReader {
-    file: Box<dyn File>,
-    name: String,
-    head: Head,
-    file_len: u64,
+pub(crate) struct Layer {
+    pub(crate) file: Arc<dyn File>,
+    pub(crate) name: String,
+    pub(crate) head: Head,
+    /// That in its trailer.
+    pub(crate) digest: Digest,
+    /// Where it stands in the file.
+    pub(crate) bytes: Range<u64>,
     /// Where the next chunk begins, and where the trailer does.
     at: u64,
     end: u64,
@@ -30,72 +34,62 @@ pub(crate) struct FileReader {
     taken: usize,
 }
 
-impl FileReader {
-    /// Opens a file; also returns the digest in its trailer.
-    pub(crate) fn open(disk: &dyn Disk, path: &Path) -> Result<(Self, Digest), SnapshotError> {
-        let name = path.display().to_string();
-        match disk.open(path, false) {
-            Ok(file) => Self::new(file, name),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                Err(SnapshotError::Missing { file: name })
-            }
-            Err(error) => Err(io_error("opening", &name)(error)),
-        }
-    }
-
-    pub(crate) fn new(file: Box<dyn File>, name: String) -> Result<(Self, Digest), SnapshotError> {
-        let file_len = file.len().map_err(io_error("opening", &name))?;
-        let end = file_len.saturating_sub(TRAILER_BYTES as u64);
-        let mut reader = Self {
+impl Layer {
+    /// The layer of a file that ends here.
+    pub(crate) fn ending(
+        file: Arc<dyn File>,
+        name: String,
+        end: u64,
+    ) -> Result<Self, SnapshotError> {
+        let mut layer = Self {
             file,
             name,
             head: Head {
                 group: GroupId(0),
                 last: LogId::default(),
+                below: None,
                 header: Vec::new(),
             },
-            file_len,
+            digest: Digest([0; 32]),
+            bytes: 0..end,
             at: 0,
-            end,
+            end: end.saturating_sub(TRAILER_BYTES as u64),
             section: Section::Sessions,
             chunk: Vec::new(),
             taken: 0,
         };
         let mut trailer = [0; TRAILER_BYTES];
-        reader.fill(end, &mut trailer)?;
-        let digest = decode_trailer(&trailer, file_len).map_err(damaged(&reader.name))?;
-        reader.read_head()?;
-        Ok((reader, digest))
+        layer.fill(layer.end, &mut trailer)?;
+        let (len, digest) = decode_trailer(&trailer).map_err(damaged(&layer.name))?;
+        let start = end.checked_sub(len).ok_or_else(|| layer.misfit())?;
+        (layer.bytes.start, layer.digest) = (start, digest);
+        layer.read_head()?;
+        match layer.head.below {
+            None if start > 0 => Err(layer.misfit()),
+            _ => Ok(layer),
+        }
+    }
+
+    fn misfit(&self) -> SnapshotError {
+        self.damaged("it has not the length its trailer says")
     }
 
     fn read_head(&mut self) -> Result<(), SnapshotError> {
         let mut start = [0; HEADER_START_BYTES];
-        self.fill(0, &mut start)?;
+        self.fill(self.bytes.start, &mut start)?;
         let len = Head::encoded_len(&start).map_err(damaged(&self.name))?;
-        if len as u64 > self.end {
+        if self.bytes.start + len as u64 > self.end {
             return Err(self.damaged("its header does not fit into it"));
         }
         let mut bytes = vec![0; len];
-        self.fill(0, &mut bytes)?;
+        self.fill(self.bytes.start, &mut bytes)?;
         self.head = Head::decode(&bytes).map_err(damaged(&self.name))?;
-        self.at = len as u64;
+        self.at = self.bytes.start + len as u64;
         Ok(())
     }
 
-    pub(crate) fn group(&self) -> GroupId {
-        self.head.group
-    }
-
-    pub(crate) fn last(&self) -> LogId {
-        self.head.last
-    }
-
-    pub(crate) fn into_head(self) -> Head {
-        self.head
-    }
-
-    /// Reads the whole file: every chunk's checksum, and the digest of everything.
-    pub(crate) fn verify(&mut self, digest: &Digest) -> Result<(), SnapshotError> {
+    /// Reads all of it: every chunk's checksum, and the digest of everything.
+    pub(crate) fn verify(&mut self) -> Result<(), SnapshotError> {
         let mut hasher = Sha256::new();
         hasher.update(self.head.encode());
         let mut section = Section::Sessions;
@@ -107,7 +101,7 @@ impl FileReader {
             hasher.update(chunk.encode());
             hasher.update(&self.chunk);
         }
-        match hasher.finalize().as_slice() == digest.0 {
+        match hasher.finalize().as_slice() == self.digest.0 {
             true => Ok(()),
             false => Err(self.damaged("its digest does not match")),
         }
@@ -139,7 +133,7 @@ impl FileReader {
     }
 
     /// An end of file where the trailer promised bytes is damage, not an error of the disk.
-    fn fill(&self, offset: u64, buffer: &mut [u8]) -> Result<(), SnapshotError> {
+    pub(crate) fn fill(&self, offset: u64, buffer: &mut [u8]) -> Result<(), SnapshotError> {
         match self.file.read_at(offset, buffer) {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
@@ -149,17 +143,12 @@ impl FileReader {
         }
     }
 
-    fn damaged(&self, reason: &'static str) -> SnapshotError {
+    pub(crate) fn damaged(&self, reason: &'static str) -> SnapshotError {
         damaged(&self.name)(Malformed(reason))
     }
-}
 
-impl SnapshotReader for FileReader {
-    fn header(&self) -> &[u8] {
-        &self.head.header
-    }
-
-    fn read(&mut self, section: Section, max: usize) -> Result<Vec<u8>, SnapshotError> {
+    /// See [`SnapshotReader::read`](coracle_driver::SnapshotReader::read).
+    pub(crate) fn read(&mut self, section: Section, max: usize) -> Result<Vec<u8>, SnapshotError> {
         loop {
             let here = self.section as u8;
             if here > section as u8 {
@@ -176,13 +165,5 @@ impl SnapshotReader for FileReader {
         let bytes = self.chunk[self.taken..self.taken + len].to_vec();
         self.taken += len;
         Ok(bytes)
-    }
-
-    fn file_len(&self) -> u64 {
-        self.file_len
-    }
-
-    fn read_raw(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), SnapshotError> {
-        self.fill(offset, buffer)
     }
 }

@@ -9,7 +9,7 @@ use coracle_proto::{GroupId, LogId};
 
 use crate::snapshot_files::Folder;
 use crate::snapshot_format::io_error;
-use crate::snapshot_reader::FileReader;
+use crate::snapshot_layers::FileReader;
 use crate::snapshot_writer::Temporary;
 
 /// A file on its way in, under a temporary name.
@@ -70,7 +70,7 @@ impl SnapshotReceiver for FileReceiver {
         self.temporary.discard();
         let disk = &*self.temporary.folder.disk;
         let (mut reader, digest) = FileReader::open(disk, &self.temporary.path)?;
-        reader.verify(&digest)?;
+        reader.verify()?;
         let head = reader.into_head();
         if head.group != self.group {
             let (found, wanted) = (head.group, self.group);

@@ -11,6 +11,7 @@ use crate::snapshot_files::Folder;
 use crate::snapshot_format::{
     ChunkHead, Head, MAX_CHUNK_BYTES, TRAILER_BYTES, encode_trailer, io_error,
 };
+use crate::snapshot_layers::FileReader;
 
 /// A file being written under a temporary name.
 #[derive(Debug)]
@@ -19,7 +20,6 @@ pub(crate) struct FileWriter {
     head: Head,
     len: u64,
     digest: Sha256,
-    state_digest: Sha256,
     section: Section,
     /// The chunk being filled.
     chunk: Vec<u8>,
@@ -82,6 +82,10 @@ impl Temporary {
 
     pub(crate) fn publish(mut self, head: &Head, digest: &Digest) -> Result<(), SnapshotError> {
         self.file.sync().map_err(io_error("syncing", &self.name))?;
+        let _nothing_goes = head.below.map(|_| self.folder.layers());
+        if head.below.is_some() {
+            FileReader::within(&self.folder, &self.path)?;
+        }
         self.folder.publish(&self.path, head, digest)?;
         self.fate = Fate::Published;
         Ok(())
@@ -109,7 +113,6 @@ impl FileWriter {
             temporary: Temporary::create(folder, path)?,
             len: 0,
             digest: Sha256::new(),
-            state_digest: Sha256::new(),
             section: Section::Sessions,
             chunk: Vec::with_capacity(MAX_CHUNK_BYTES),
             head,
@@ -148,9 +151,6 @@ impl SnapshotWriter for FileWriter {
             self.flush()?;
             self.section = section;
         }
-        if section == Section::State {
-            self.state_digest.update(bytes);
-        }
         while !bytes.is_empty() {
             let room = MAX_CHUNK_BYTES - self.chunk.len();
             let (now, later) = bytes.split_at(room.min(bytes.len()));
@@ -161,10 +161,6 @@ impl SnapshotWriter for FileWriter {
             }
         }
         Ok(())
-    }
-
-    fn state_digest(&self) -> Digest {
-        Digest(self.state_digest.clone().finalize().into())
     }
 
     fn finish(mut self: Box<Self>) -> Result<Digest, SnapshotError> {

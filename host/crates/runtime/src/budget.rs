@@ -8,6 +8,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::image::Arena;
+
 /// What there is for the guests of this node.
 #[derive(Debug, Clone)]
 pub(crate) struct Budgets {
@@ -15,6 +17,8 @@ pub(crate) struct Budgets {
     pub(crate) memory: Arc<Budget>,
     /// Addresses set aside for their memories, used or not.
     pub(crate) addresses: Arc<Budget>,
+    /// Where the pages of their images are. The process that compiles has none.
+    pub(crate) arena: Option<Arc<Arena>>,
 }
 
 /// Half of the addresses that a process has on every machine we run on.
@@ -49,10 +53,11 @@ pub(crate) struct NoMemory {
 }
 
 impl Budgets {
-    pub(crate) fn new(memory_bytes: u64) -> Self {
+    pub(crate) fn new(memory_bytes: u64, arena: Option<Arena>) -> Self {
         Self {
             memory: Budget::new("memory (limits.guest_memory_bytes)", memory_bytes),
             addresses: Budget::new("address space", ADDRESSES),
+            arena: arena.map(Arc::new),
         }
     }
 }
@@ -78,6 +83,11 @@ impl Budget {
 }
 
 impl Share {
+    /// Nothing yet, of the same budget.
+    pub(crate) fn another(&self) -> Self {
+        self.budget.share()
+    }
+
     /// Takes more.
     pub(crate) fn grow(&mut self, bytes: u64) -> Result<(), NoMemory> {
         let Budget { of, limit, used } = &*self.budget;

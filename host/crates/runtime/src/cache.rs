@@ -44,7 +44,7 @@ impl CacheKey {
     }
 
     fn context(&self) -> Vec<u8> {
-        let mut context = b"coracle aot 3".to_vec();
+        let mut context = b"coracle aot 4".to_vec();
         context.extend(self.digest);
         context.extend(self.epoch.to_le_bytes());
         context.extend(self.compatibility.to_le_bytes());

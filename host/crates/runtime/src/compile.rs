@@ -18,6 +18,7 @@ use crate::epoch::Epoch;
 use crate::exports::{Description, Guest};
 use crate::frames;
 use crate::functions::Functions;
+use crate::image::{self, Obstacle};
 use crate::inspect::{Inspection, inspect};
 use crate::lines::Lines;
 use crate::stage::{Caps, MAX_LABEL, StageError};
@@ -43,6 +44,8 @@ pub(crate) struct Compiled {
     /// What an instance takes beside its memories and tables.
     pub(crate) instance_bytes: u64,
     pub(crate) lines: Lines,
+    /// How many globals its images have, or why it has none.
+    pub(crate) globals: Result<u32, Obstacle>,
 }
 
 /// Compiles a component on a thread with the stack that it needs. What was compiled of `functions` is not compiled
@@ -71,6 +74,14 @@ fn compile_here(
         true => instrument(bytes, &inspection, &order.epoch)?,
         false => bytes.to_vec(),
     };
+    let imaged = match order.epoch.images {
+        true => image::instrument(&instrumented, &inspection)?,
+        false => Err(Obstacle::Epoch),
+    };
+    let (instrumented, globals) = match imaged {
+        Ok((bytes, globals)) => (bytes, Ok(globals)),
+        Err(obstacle) => (instrumented, Err(obstacle)),
+    };
     let lines = Lines::read(bytes, &instrumented).unwrap_or_default();
     let mut config = deterministic_config(&order.epoch);
     config.generate_address_map(!lines.is_empty());
@@ -83,8 +94,15 @@ fn compile_here(
         true => native(order, &inspection, machine_code)?,
         false => machine_code(OptLevel::Speed)?,
     };
-    let budgets = Budgets::new(u64::MAX);
-    let guest = Guest::link(order.epoch, &component, &budgets, 0, Lines::default())?;
+    let budgets = Budgets::new(u64::MAX, None);
+    let guest = Guest::link(
+        order.epoch,
+        &component,
+        &budgets,
+        0,
+        Lines::default(),
+        globals,
+    )?;
     let Description { name, version } = guest.describe(&Limits::default())?;
     let code = component.serialize().map_err(not_compiled)?;
     if converts_strings(&code) {
@@ -96,6 +114,7 @@ fn compile_here(
         code,
         instance_bytes: inspection.instance_bytes,
         lines,
+        globals,
     })
 }
 

@@ -20,6 +20,9 @@ use wasmparser::{BinaryReader, CodeSectionReader, FunctionBody, Operator};
 
 use crate::epoch::Epoch;
 use crate::inspect::{FunctionFacts, Inspection, ModuleFacts, ShadowFrame};
+use crate::rewrite::{
+    appended, encoded, miscounted, push_section, rewrite_modules, rewrite_sections, value_type,
+};
 use crate::stage::StageError;
 
 /// A call tree that needs no more than this is not counted.
@@ -53,7 +56,18 @@ pub(crate) fn instrument(
         budget: epoch.stack_bytes / instances.max(1),
     };
     let mut modules = inspection.modules.iter().zip(&counted);
-    rewrite_component(bytes, &mut modules, &pass)
+    rewrite_modules(bytes, &mut |module| {
+        let (facts, counted) = modules.next().ok_or_else(miscounted)?;
+        let pass = ModulePass {
+            facts,
+            counted,
+            pass,
+        };
+        match counted.contains(&true) {
+            true => pass.rewrite(module),
+            false => Ok(module.to_vec()),
+        }
+    })
 }
 
 /// How many instructions stand before a function's own, if the pass has added so many in all. Its own follow one for one.
@@ -70,41 +84,6 @@ struct Pass<'a> {
     epoch: &'a Epoch,
     /// Bytes that the frames of one instance may use.
     budget: u64,
-}
-
-type Modules<'a, 'b> = &'a mut dyn Iterator<Item = (&'b ModuleFacts, &'b Vec<bool>)>;
-
-fn rewrite_component(
-    bytes: &[u8],
-    modules: Modules<'_, '_>,
-    pass: &Pass<'_>,
-) -> Result<Vec<u8>, StageError> {
-    const CORE_MODULE: u8 = wasm_encoder::ComponentSectionId::CoreModule as u8;
-    const COMPONENT: u8 = wasm_encoder::ComponentSectionId::Component as u8;
-    rewrite_sections(bytes, |id, data, out| {
-        match id {
-            CORE_MODULE => {
-                let (facts, counted) = modules.next().ok_or_else(miscounted)?;
-                if counted.contains(&true) {
-                    push_section(
-                        out,
-                        id,
-                        &ModulePass {
-                            facts,
-                            counted,
-                            pass: *pass,
-                        }
-                        .rewrite(data)?,
-                    );
-                } else {
-                    push_section(out, id, data);
-                }
-            }
-            COMPONENT => push_section(out, id, &rewrite_component(data, modules, pass)?),
-            _ => push_section(out, id, data),
-        }
-        Ok(())
-    })
 }
 
 /// Which functions are counted: those whose call tree is unknown, endless or large.
@@ -401,67 +380,6 @@ impl ModulePass<'_> {
     }
 }
 
-/// Copies the header and hands over section by section.
-fn rewrite_sections(
-    bytes: &[u8],
-    mut section: impl FnMut(u8, &[u8], &mut Vec<u8>) -> Result<(), StageError>,
-) -> Result<Vec<u8>, StageError> {
-    const HEADER: usize = 8;
-    let header = bytes.get(..HEADER).ok_or_else(miscounted)?;
-    let mut out = header.to_vec();
-    let mut reader = BinaryReader::new(&bytes[HEADER..], 0);
-    while !reader.eof() {
-        let id = reader.read_u8()?;
-        let len = reader.read_var_u32()? as usize;
-        section(id, reader.read_bytes(len)?, &mut out)?;
-    }
-    Ok(out)
-}
-
-fn push_section(out: &mut Vec<u8>, id: u8, data: &[u8]) {
-    out.push(id);
-    data.encode(out);
-}
-
-/// A section (count, items) with the items of another added.
-fn appended(section: &[u8], more: &[u8]) -> Result<Vec<u8>, StageError> {
-    let mut first = BinaryReader::new(section, 0);
-    let mut second = BinaryReader::new(more, 0);
-    let count = first.read_var_u32()? + second.read_var_u32()?;
-    let mut out = Vec::with_capacity(section.len() + more.len() + 5);
-    count.encode(&mut out);
-    out.extend(&section[first.original_position()..]);
-    out.extend(&more[second.original_position()..]);
-    Ok(out)
-}
-
-/// A section's content without its length.
-fn encoded(section: &impl Encode) -> Vec<u8> {
-    let mut with_len = Vec::new();
-    section.encode(&mut with_len);
-    let mut reader = BinaryReader::new(&with_len, 0);
-    let skip = reader
-        .read_var_u32()
-        .map_or(0, |_| reader.original_position());
-    with_len.split_off(skip)
-}
-
-fn value_type(ty: wasmparser::ValType) -> ValType {
-    match ty {
-        wasmparser::ValType::I32 => ValType::I32,
-        wasmparser::ValType::I64 => ValType::I64,
-        wasmparser::ValType::F32 => ValType::F32,
-        wasmparser::ValType::F64 => ValType::F64,
-        wasmparser::ValType::V128 => ValType::V128,
-        wasmparser::ValType::Ref(reference) if reference.is_extern_ref() => ValType::EXTERNREF,
-        wasmparser::ValType::Ref(_) => ValType::FUNCREF,
-    }
-}
-
 fn as_i32(bytes: u64) -> i32 {
     i32::try_from(bytes).unwrap_or(i32::MAX)
-}
-
-fn miscounted() -> StageError {
-    StageError::Invalid("the instrumentation pass lost count of the sections".into())
 }

@@ -18,6 +18,7 @@ use crate::costs::fair;
 use crate::epoch::{EPOCHS, Epoch};
 use crate::exports::Guest;
 use crate::functions::Functions;
+use crate::image::{Arena, Creator};
 use crate::process::compile_apart;
 use crate::stage::{Caps, Plugin, StageError};
 
@@ -75,6 +76,8 @@ pub struct EngineOptions {
     pub epochs: &'static [Epoch],
     /// Memory for all guests together, with their code.
     pub guest_memory_bytes: u64,
+    /// Off only to compare: forks copy all pages then, as they do on a kernel that cannot share them.
+    pub share_pages: bool,
     /// Off only to compare: outcomes are the same without it.
     pub optimiser: bool,
     /// Off only to measure what the depth counter costs: without it a recursion without end is a
@@ -93,6 +96,7 @@ impl Default for EngineOptions {
             remember: false,
             epochs: EPOCHS,
             guest_memory_bytes: u64::MAX,
+            share_pages: true,
             optimiser: true,
             depth_counter: true,
         }
@@ -142,13 +146,15 @@ impl Engine {
             }
             _ => None,
         };
+        let arena = Arena::new(options.share_pages);
+        let arena = arena.map_err(|error| StageError::Engine(format!("no images: {error}")))?;
         Ok(Self {
             epochs: epochs.collect::<Result<_, StageError>>()?,
             cache,
             caps: options.caps,
             compiler: options.compiler,
             functions: options.remember.then(Arc::default),
-            budgets: Budgets::new(options.guest_memory_bytes),
+            budgets: Budgets::new(options.guest_memory_bytes, Some(arena)),
             optimiser: options.optimiser,
             depth_counter: options.depth_counter,
         })
@@ -290,6 +296,7 @@ fn load(
         budgets,
         compiled.instance_bytes,
         compiled.lines,
+        compiled.globals,
     )?;
     Ok(Plugin::new(compiled.name, compiled.version, guest))
 }
@@ -330,6 +337,9 @@ pub(crate) fn deterministic_config(epoch: &Epoch) -> Config {
         .memory_reservation(MEMORY_RESERVATION)
         .memory_may_move(false)
         .signals_based_traps(true);
+    if epoch.images {
+        config.with_host_memory(Arc::new(Creator));
+    }
     config
         .strategy(Strategy::Cranelift)
         .cranelift_opt_level(OptLevel::Speed)

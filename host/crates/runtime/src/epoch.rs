@@ -31,6 +31,8 @@ pub struct Epoch {
     pub many_memories: bool,
     /// The earliest time that the monotonic clock shows. Go ends where it shows zero.
     pub first_moment: u64,
+    /// Whether the host takes images of the plugins that allow it (docs/images.md).
+    pub images: bool,
 }
 
 /// Pinned by the vectors in tests/runtime/golden.rs.
@@ -43,6 +45,7 @@ const FIRST: Epoch = Epoch {
     fair_costs: false,
     many_memories: false,
     first_moment: 0,
+    images: false,
 };
 
 /// Likewise. Limits in fuel become twice as high when an fsm enters it.
@@ -63,8 +66,15 @@ const THIRD: Epoch = Epoch {
     ..SECOND
 };
 
+/// Nothing changes within a call. A checkpoint saves an image where it can, and the guest does not notice it.
+const FOURTH: Epoch = Epoch {
+    number: 4,
+    images: true,
+    ..THIRD
+};
+
 /// The epochs that this build runs, oldest first.
-pub const EPOCHS: &[Epoch] = &[FIRST, SECOND, THIRD];
+pub const EPOCHS: &[Epoch] = &[FIRST, SECOND, THIRD, FOURTH];
 
 /// The same and one that exists for tests only, in which calls of imports are dear and recursion
 /// ends early. A release build does not have it.
@@ -73,10 +83,11 @@ pub const TEST_EPOCHS: &[Epoch] = &[
     FIRST,
     SECOND,
     THIRD,
+    FOURTH,
     Epoch {
-        number: 4,
+        number: 5,
         import_fuel: 100_000,
         stack_bytes: 8 << 20,
-        ..SECOND
+        ..FOURTH
     },
 ];

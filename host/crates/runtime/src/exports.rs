@@ -14,6 +14,7 @@ use crate::chatter::Chatter;
 use crate::engine::MEMORY_RESERVATION;
 use crate::epoch::Epoch;
 use crate::fault::classify;
+use crate::image::{Body, Obstacle, with_memories};
 use crate::imports::{SinkHandle, SourceHandle, linker};
 use crate::inspect::{CALLER, MACHINE};
 use crate::lines::Lines;
@@ -24,7 +25,7 @@ use crate::store::{Data, Settings};
 const DESCRIPTION_BYTES: usize = 4 << 10;
 
 /// Handles of resources that an instance may have. Part of the semantics.
-const MAX_HANDLES: usize = 100_000;
+pub(crate) const MAX_HANDLES: usize = 100_000;
 
 /// Types of the functions as the engine checks them.
 pub(crate) type Described = (Description,);
@@ -46,12 +47,13 @@ pub(crate) struct Exports {
     init: ComponentExportIndex,
     apply: ComponentExportIndex,
     query: ComponentExportIndex,
-    snapshot: ComponentExportIndex,
-    restore: ComponentExportIndex,
+    snapshot: Option<ComponentExportIndex>,
+    restore: Option<ComponentExportIndex>,
 }
 
 impl Exports {
-    pub(crate) fn find(component: &Component) -> Result<Self, StageError> {
+    /// A plugin that is imaged can do without `snapshot` and `restore`.
+    pub(crate) fn find(component: &Component, is_imaged: bool) -> Result<Self, StageError> {
         let machine = component
             .get_export_index(None, MACHINE)
             .ok_or(StageError::NoMachine)?;
@@ -60,13 +62,17 @@ impl Exports {
                 .get_export_index(Some(&machine), name)
                 .ok_or_else(|| StageError::Contract(format!("{MACHINE} has no {name}")))
         };
+        let optional = |name| match find(name) {
+            Err(_) if is_imaged => Ok(None),
+            found => found.map(Some),
+        };
         Ok(Self {
             describe: find("describe")?,
             init: find("init")?,
             apply: find("apply")?,
             query: find("query")?,
-            snapshot: find("snapshot")?,
-            restore: find("restore")?,
+            snapshot: optional("snapshot")?,
+            restore: optional("restore")?,
         })
     }
 }
@@ -78,8 +84,8 @@ pub(crate) struct Functions {
     pub(crate) init: Func,
     pub(crate) apply: Func,
     pub(crate) query: Func,
-    pub(crate) snapshot: Func,
-    pub(crate) restore: Func,
+    pub(crate) snapshot: Option<Func>,
+    pub(crate) restore: Option<Func>,
 }
 
 impl Functions {
@@ -90,8 +96,8 @@ impl Functions {
             init: get(&exports.init)?,
             apply: get(&exports.apply)?,
             query: get(&exports.query)?,
-            snapshot: get(&exports.snapshot)?,
-            restore: get(&exports.restore)?,
+            snapshot: exports.snapshot.as_ref().and_then(&mut get),
+            restore: exports.restore.as_ref().and_then(&mut get),
         })
     }
 
@@ -100,10 +106,12 @@ impl Functions {
         self.init.typed::<(), Started>(store)?;
         self.apply.typed::<(&[u8],), Applied>(store)?;
         self.query.typed::<(&[u8],), Answered>(store)?;
-        self.snapshot
-            .typed::<(Resource<SinkHandle>,), Started>(store)?;
-        self.restore
-            .typed::<(Resource<SourceHandle>,), Started>(store)?;
+        if let Some(snapshot) = self.snapshot {
+            snapshot.typed::<(Resource<SinkHandle>,), Started>(store)?;
+        }
+        if let Some(restore) = self.restore {
+            restore.typed::<(Resource<SourceHandle>,), Started>(store)?;
+        }
         Ok(())
     }
 }
@@ -113,9 +121,11 @@ pub(crate) struct Guest {
     pub(crate) epoch: Epoch,
     /// Whether it wants to know who gives a command.
     pub(crate) asks_caller: bool,
+    /// How many globals its images have, or why it has none.
+    pub(crate) globals: Result<u32, Obstacle>,
     pre: InstancePre<Data>,
     exports: Exports,
-    budgets: Budgets,
+    pub(crate) budgets: Budgets,
     /// Addresses that the memories of an instance take.
     addresses: u64,
     /// What an instance takes beside its memories and tables.
@@ -133,6 +143,7 @@ impl Guest {
         budgets: &Budgets,
         instance_bytes: u64,
         lines: Lines,
+        globals: Result<u32, Obstacle>,
     ) -> Result<Self, StageError> {
         let mut code = budgets.memory.share();
         let image = component.image_range();
@@ -148,7 +159,8 @@ impl Guest {
             epoch,
             asks_caller: imports.any(|(name, _)| name.starts_with(CALLER)),
             pre: linked.map_err(|error| StageError::Contract(format!("{error:#}")))?,
-            exports: Exports::find(component)?,
+            globals,
+            exports: Exports::find(component, globals.is_ok())?,
             budgets: budgets.clone(),
             addresses: memories * MEMORY_RESERVATION,
             instance_bytes,
@@ -158,12 +170,14 @@ impl Guest {
         })
     }
 
-    /// A fresh instance in a store of its own, its start fuel partly used. Sees constants only.
+    /// A fresh instance in a store of its own, its start fuel partly used. Sees constants only. `is_frozen`: images will be
+    /// taken of it, if the plugin allows that.
     pub(crate) fn instantiate(
         &self,
         limits: &Limits,
         settings: Settings,
-    ) -> Result<(Store<Data>, Functions), Fault> {
+        is_frozen: bool,
+    ) -> Result<(Store<Data>, Functions, Option<Body>), Fault> {
         let engine = self.pre.engine();
         let mut addresses = self.budgets.addresses.share();
         addresses
@@ -173,19 +187,23 @@ impl Guest {
         own.grow(self.instance_bytes)
             .map_err(|none| Fault::NoRoom(none.to_string()))?;
         let mut store = Store::new(engine, self.data(limits, settings, [addresses, own]));
+        if is_frozen && self.globals.is_ok() {
+            store.data_mut().limiter.count_images();
+        }
         store.limiter(|data| &mut data.limiter);
         store.set_max_component_handles(MAX_HANDLES);
         store.set_hostcall_fuel(copied_bytes(limits.reply_bytes));
         store
             .set_fuel(limits.start_fuel)
             .map_err(|error| Fault::Host(format!("{error:#}")))?;
-        let bound = self
-            .pre
-            .instantiate(&mut store)
+        let (bound, memories) = with_memories(|| self.pre.instantiate(&mut store))
             .map_err(|error| classify(&error, store.data_mut()))?;
         let functions = Functions::bind(&self.exports, &bound, &mut store)
             .ok_or_else(|| Fault::Host("a function found at stage is gone".into()))?;
-        Ok((store, functions))
+        let body = self
+            .globals
+            .map(|globals| Body::new(bound, memories, globals));
+        Ok((store, functions, body.ok()))
     }
 
     fn data(&self, limits: &Limits, settings: Settings, taken: [Share; 2]) -> Data {
@@ -196,8 +214,8 @@ impl Guest {
 
     /// Checks the types of the exports and asks the plugin what it is.
     pub(crate) fn describe(&self, limits: &Limits) -> Result<Description, StageError> {
-        let (mut store, functions) = self
-            .instantiate(limits, Settings::default())
+        let (mut store, functions, _) = self
+            .instantiate(limits, Settings::default(), false)
             .map_err(|fault| StageError::of(fault, StageError::Instantiate))?;
         functions
             .check(&store)

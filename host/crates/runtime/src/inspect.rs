@@ -78,14 +78,19 @@ pub(crate) struct Inspection {
     pub(crate) instance_bytes: u64,
 }
 
-/// What the depth counter must know of a core module.
+/// What the passes must know of a core module.
 #[derive(Debug, Default)]
 pub(crate) struct ModuleFacts {
     /// Results of each type.
     pub(crate) results: Vec<Vec<ValType>>,
     pub(crate) imported_functions: u32,
     pub(crate) globals: u32,
+    imported_memories: u32,
     memories: u64,
+    /// The index and type of each mutable global that it defines.
+    pub(crate) mutable_globals: Vec<(u32, ValType)>,
+    /// Whether it has an instruction that changes a table or drops a segment.
+    pub(crate) changes_tables: bool,
     /// Elements that each instance keeps to fill tables with.
     elements: u64,
     /// Per global whether it may be a toolchain's stack pointer.
@@ -129,6 +134,28 @@ pub(crate) fn inspect(bytes: &[u8], caps: &Caps) -> Result<Inspection, StageErro
     Walk::new(caps).run(bytes)
 }
 
+/// Validates all of an inspected component but the bodies of its functions, and shows each part.
+pub(crate) fn walk_sections(
+    bytes: &[u8],
+    mut each: impl FnMut(Payload<'_>, ValidPayload<'_>) -> Result<(), StageError>,
+) -> Result<(), StageError> {
+    let (parser, mut validator) = reader();
+    for payload in parser.parse_all(bytes) {
+        let payload = payload?;
+        let valid = validator.payload(&payload)?;
+        each(payload, valid)?;
+    }
+    Ok(())
+}
+
+fn reader() -> (Parser, Validator) {
+    let features = FEATURES.union(WasmFeatures::MULTI_MEMORY);
+    let mut parser = Parser::new(0);
+    // How an immediate may be spelt depends on what is on.
+    parser.set_features(features);
+    (parser, Validator::new_with_features(features))
+}
+
 impl Inspection {
     /// The sum over all instances of core modules. One of an unknown module may be of any.
     fn over_instances(&self, of: fn(&ModuleFacts) -> u64) -> u64 {
@@ -140,6 +167,11 @@ impl Inspection {
 }
 
 impl ModuleFacts {
+    /// The indexes of the memories that it defines.
+    pub(crate) fn own_memories(&self) -> std::ops::Range<u32> {
+        self.imported_memories..self.imported_memories + self.memories as u32
+    }
+
     fn add_global(&mut self, may_be_stack_pointer: bool) {
         self.globals += 1;
         self.stack_pointers.push(may_be_stack_pointer);
@@ -186,12 +218,8 @@ impl<'a> Walk<'a> {
     }
 
     fn run(mut self, bytes: &[u8]) -> Result<Inspection, StageError> {
-        let features = FEATURES.union(WasmFeatures::MULTI_MEMORY);
-        let mut validator = Validator::new_with_features(features);
+        let (parser, mut validator) = reader();
         let mut allocations = FuncValidatorAllocations::default();
-        let mut parser = Parser::new(0);
-        // How an immediate may be spelt depends on what is on.
-        parser.set_features(features);
         for payload in parser.parse_all(bytes) {
             let payload = payload?;
             plausible(&payload)?;
@@ -204,8 +232,8 @@ impl<'a> Walk<'a> {
                     )?;
                     let ty = function.ty;
                     let mut function = function.into_validator(allocations);
-                    let mut facts = function_facts(ty, &mut function, &body)?;
                     let module = self.module()?;
+                    let mut facts = function_facts(ty, &mut function, &body, module)?;
                     facts.shadow = facts
                         .shadow
                         .filter(|f| module.stack_pointers[f.pointer as usize]);
@@ -259,6 +287,7 @@ impl<'a> Walk<'a> {
                     match import?.ty {
                         TypeRef::Func(_) => self.module()?.imported_functions += 1,
                         TypeRef::Global(_) => self.module()?.add_global(true),
+                        TypeRef::Memory(_) => self.module()?.imported_memories += 1,
                         _ => {}
                     }
                 }
@@ -271,10 +300,15 @@ impl<'a> Walk<'a> {
             }
             Payload::GlobalSection(section) => {
                 for global in section {
-                    let first = global?.init_expr.get_operators_reader().read()?;
+                    let (global, module) = (global?, self.module()?);
+                    if global.ty.mutable {
+                        let ty = global.ty.content_type;
+                        module.mutable_globals.push((module.globals, ty));
+                    }
+                    let first = global.init_expr.get_operators_reader().read()?;
                     let pointer =
                         matches!(first, Operator::I32Const { value } if is_stack_top(value));
-                    self.module()?.add_global(pointer);
+                    module.add_global(pointer);
                 }
             }
             Payload::ElementSection(section) => {
@@ -368,6 +402,7 @@ fn function_facts<T: wasmparser::WasmModuleResources>(
     ty: u32,
     function: &mut wasmparser::FuncValidator<T>,
     body: &FunctionBody<'_>,
+    module: &mut ModuleFacts,
 ) -> Result<FunctionFacts, StageError> {
     let mut reader = body.get_binary_reader();
     function.read_locals(&mut reader)?;
@@ -380,6 +415,13 @@ fn function_facts<T: wasmparser::WasmModuleResources>(
         match operator {
             Operator::Call { function_index } => calls.push(function_index),
             Operator::CallIndirect { .. } => indirect = true,
+            Operator::TableSet { .. }
+            | Operator::TableGrow { .. }
+            | Operator::TableFill { .. }
+            | Operator::TableCopy { .. }
+            | Operator::TableInit { .. }
+            | Operator::ElemDrop { .. }
+            | Operator::DataDrop { .. } => module.changes_tables = true,
             _ => {}
         }
     }

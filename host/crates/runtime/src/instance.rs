@@ -1,23 +1,22 @@
 //! A running instance and the calls into it.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use coracle_contract::{
-    Environment, Explanation, FailureClass, Fault, FrameError, HitLimit, Limits, Machine,
+    Environment, Explanation, FailureClass, Fault, FrameError, HitLimit, Image, Limits, Machine,
     MachineSpec, OUTCOME_HEADER, Reply, Sink, Source, read_commands, read_outcomes,
 };
 use wasmtime::Store;
-use wasmtime::component::Resource;
 
 use crate::exchange::{with_sink, with_source};
 use crate::exports::{Answered, Applied, Functions, Guest, Started, copied_bytes};
 use crate::fault::{classify, failed};
+use crate::image::{Body, Frozen, Kind};
 use crate::imports::{SinkHandle, SourceHandle};
 use crate::random::{CONSTANT, Call, Random};
 use crate::stage::Plugin;
-use crate::store::{Data, Settings};
+use crate::store::Data;
 
 /// A snapshot may have so many times the bytes of the instance's memory, and one MiB more, so that
 /// a guest without state cannot fill disks. Part of the semantics.
@@ -46,39 +45,65 @@ impl Plugin {
         source: Option<&mut dyn Source>,
         slack: bool,
     ) -> Result<Instance, Fault> {
-        let limits = if slack {
-            slackened(&spec.limits)
-        } else {
-            spec.limits
-        };
-        let settings: BTreeMap<_, _> = spec
-            .config
-            .iter()
-            .map(|(k, v)| (k.clone().into_bytes(), v.clone().into_bytes()))
-            .collect();
-        let settings = Arc::new(settings);
-        let guest = &*self.guest;
-        if guest.epoch.number != spec.epoch {
-            let compiled = guest.epoch.number;
-            return Err(Fault::Host(format!(
-                "the plugin is compiled for epoch {compiled}, not {}",
-                spec.epoch
-            )));
-        }
         match source {
             None => {
-                let mut instance = Instance::new(guest, limits, settings)?;
+                let mut instance = self.instantiate(spec, slack)?;
                 instance.init(environment)?;
                 Ok(instance)
             }
             Some(source) => with_source(source, |port| {
-                let mut instance = Instance::new(guest, limits, settings)?;
+                let mut instance = self.instantiate(spec, slack)?;
                 instance.store.data_mut().source = Some(port);
                 let restored = instance.restore(environment);
                 instance.store.data_mut().source = None;
                 restored.map(|()| instance)
             }),
         }
+    }
+
+    /// A fresh instance that is what an image of this plugin is. It shares its pages with that until it writes to them.
+    ///
+    /// # Errors
+    /// [`Fault::Failed`] if the image does not fit the plugin or its limits; others if this host fails.
+    pub fn fork(
+        &self,
+        spec: &MachineSpec,
+        image: &dyn Image,
+        slack: bool,
+    ) -> Result<Instance, Fault> {
+        let image = Frozen::of(image)?;
+        let mut instance = self.instantiate(spec, slack)?;
+        let body = instance.body.as_mut().ok_or_else(not_imaged)?;
+        body.take_on(&mut instance.store, image)?;
+        instance.last = image.last;
+        Ok(instance)
+    }
+
+    fn instantiate(&self, spec: &MachineSpec, slack: bool) -> Result<Instance, Fault> {
+        let compiled = self.guest.epoch.number;
+        if compiled != spec.epoch {
+            return Err(Fault::Host(format!(
+                "the plugin is compiled for epoch {compiled}, not {}",
+                spec.epoch
+            )));
+        }
+        let limits = match slack {
+            true => slackened(&spec.limits),
+            false => spec.limits,
+        };
+        let settings = spec.config.iter().cloned();
+        let settings = settings.map(|(key, value)| (key.into_bytes(), value.into_bytes()));
+        let settings = Arc::new(settings.collect());
+        let (store, functions, body) = self.guest.instantiate(&limits, settings, !slack)?;
+        Ok(Instance {
+            store,
+            functions,
+            body,
+            guest: Arc::clone(&self.guest),
+            fuel_used: 0,
+            last: (0, 0),
+            poisoned: false,
+        })
     }
 }
 
@@ -89,26 +114,16 @@ impl Plugin {
 pub struct Instance {
     store: Store<Data>,
     functions: Functions,
+    /// None if it is not imaged.
+    body: Option<Body>,
+    guest: Arc<Guest>,
     fuel_used: u64,
-    asks_caller: bool,
     /// Index of the last entry applied, and how many calls it has had.
     last: (u64, u32),
     poisoned: bool,
 }
 
 impl Instance {
-    fn new(guest: &Guest, limits: Limits, settings: Settings) -> Result<Self, Fault> {
-        let (store, functions) = guest.instantiate(&limits, settings)?;
-        Ok(Self {
-            store,
-            functions,
-            fuel_used: 0,
-            asks_caller: guest.asks_caller,
-            last: (0, 0),
-            poisoned: false,
-        })
-    }
-
     fn init(&mut self, environment: &Environment) -> Result<(), Fault> {
         // What instantiation left of it.
         let fuel = self.store.get_fuel().map_err(host)?;
@@ -131,9 +146,9 @@ impl Instance {
             ("state_fuel_per_mib", self.state_fuel()),
             self.limits().reply_bytes,
         )?;
-        let restore = self.functions.restore;
+        let restore = self.functions.restore.ok_or_else(|| lacks("restore"))?;
         let (result,) = self.finish(|store| {
-            let source = Resource::<SourceHandle>::new_own(0);
+            let source = store.data_mut().handles.give::<SourceHandle>(Kind::Source);
             restore.typed::<_, Started>(&*store)?.call(store, (source,))
         })?;
         result.map_err(Fault::Refused)
@@ -148,9 +163,9 @@ impl Instance {
             // What does not fit is found when it is written.
             self.limits().snapshot_bytes.max(MIN_COPIED_BYTES),
         )?;
-        let snapshot = self.functions.snapshot;
+        let snapshot = self.functions.snapshot.ok_or_else(|| lacks("snapshot"))?;
         let (result,) = self.finish(|store| {
-            let sink = Resource::<SinkHandle>::new_own(0);
+            let sink = store.data_mut().handles.give::<SinkHandle>(Kind::Sink);
             snapshot.typed::<_, Started>(&*store)?.call(store, (sink,))
         })?;
         result.map_err(Fault::Refused)
@@ -165,6 +180,15 @@ impl Instance {
         self.limits().state_fuel_per_mib.saturating_mul(mib + 1)
     }
 
+    fn usable(&self) -> Result<(), Fault> {
+        if self.poisoned {
+            return Err(Fault::Host(
+                "the instance is poisoned by an earlier failure".into(),
+            ));
+        }
+        Ok(())
+    }
+
     fn begin(
         &mut self,
         environment: &Environment,
@@ -172,11 +196,7 @@ impl Instance {
         (fuel_from, fuel): (&'static str, u64),
         copied: u64,
     ) -> Result<(), Fault> {
-        if self.poisoned {
-            return Err(Fault::Host(
-                "the instance is poisoned by an earlier failure".into(),
-            ));
-        }
+        self.usable()?;
         self.store
             .data_mut()
             .begin_call(environment, random, fuel_from);
@@ -275,12 +295,24 @@ impl Machine for Instance {
         })
     }
 
+    fn is_imaged(&self) -> bool {
+        self.body.is_some()
+    }
+
+    fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {
+        self.usable()?;
+        let body = self.body.as_mut().ok_or_else(not_imaged)?;
+        let frozen = body.freeze(&mut self.store, &self.guest.budgets, self.last);
+        self.poisoned = frozen.is_err();
+        Ok(Arc::new(frozen?))
+    }
+
     fn set_limits(&mut self, limits: &Limits) {
         self.store.data_mut().set_limits(limits);
     }
 
     fn asks_caller(&self) -> bool {
-        self.asks_caller
+        self.guest.asks_caller
     }
 
     fn set_caller(&mut self, caller: Option<&[u8]>) {
@@ -319,6 +351,15 @@ fn bad_outcomes(error: &FrameError, limits: &Limits) -> Fault {
     };
     let lines = vec![error.to_string()];
     failed(FailureClass::BadResult, Explanation { lines, limit })
+}
+
+/// A function that a plugin leaves out refuses.
+fn lacks(function: &str) -> Fault {
+    Fault::Refused(format!("the plugin has no `{function}`").into_bytes())
+}
+
+fn not_imaged() -> Fault {
+    Fault::Host("the plugin is not imaged".into())
 }
 
 fn host(error: wasmtime::Error) -> Fault {

@@ -20,6 +20,7 @@ mod functions;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../tests/fuzz/entries/runtime.rs"]
 pub mod fuzzing;
+mod image;
 mod imports;
 mod inspect;
 mod instance;
@@ -28,6 +29,7 @@ mod lines;
 mod output;
 mod process;
 mod random;
+mod rewrite;
 mod sections;
 mod sole;
 mod stage;
@@ -40,6 +42,7 @@ pub use engine::{CONTRACTS, Engine, EngineOptions, STACK_BYTES};
 #[cfg(debug_assertions)]
 pub use epoch::TEST_EPOCHS;
 pub use epoch::{EPOCHS, Epoch};
+pub use image::Obstacle;
 pub use instance::Instance;
 pub use process::{COMPILE, serve_compiler};
 pub use sole::SolePlugin;

@@ -25,6 +25,8 @@ pub(crate) struct Limiter {
     hit: Option<(&'static str, u64)>,
     /// What it has of the node's memory.
     share: Share,
+    /// How often each byte of its memories counts for that.
+    times: u64,
 }
 
 impl Limiter {
@@ -37,7 +39,13 @@ impl Limiter {
             refused: false,
             hit: None,
             share,
+            times: 1,
         }
+    }
+
+    /// Its images take as much again. That is asked for when a memory grows, because a freeze cannot be refused.
+    pub(crate) fn count_images(&mut self) {
+        self.times = 2;
     }
 
     /// What it has stays, also if that is more.
@@ -106,7 +114,8 @@ impl ResourceLimiter for Limiter {
             maximum,
         );
         if granted {
-            self.share.grow(desired.saturating_sub(current) as u64)?;
+            self.share
+                .grow(self.times * desired.saturating_sub(current) as u64)?;
         }
         Ok(granted)
     }

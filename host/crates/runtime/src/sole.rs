@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use coracle_contract::{Digest, Environment, Fault, Machine, MachineSpec, Machines, Source};
+use coracle_contract::{
+    Digest, Environment, Fault, Image, Machine, MachineSpec, Machines, Pages, Source,
+};
+use sha2::{Digest as _, Sha256};
 
 use crate::{Engine, Plugin, StageError};
 
@@ -31,13 +34,15 @@ impl SolePlugin {
         })
     }
 
-    fn staged_for(&self, epoch: u32) -> Result<Plugin, StageError> {
+    fn staged_for(&self, spec: &MachineSpec) -> Result<Plugin, Fault> {
+        self.engine.knows(spec)?;
         let mut staged = self.staged.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(plugin) = staged.get(&epoch) {
+        if let Some(plugin) = staged.get(&spec.epoch) {
             return Ok(plugin.clone());
         }
-        let plugin = self.engine.stage_for(&self.bytes, epoch)?;
-        staged.insert(epoch, plugin.clone());
+        let plugin = self.engine.stage_for(&self.bytes, spec.epoch);
+        let plugin = plugin.map_err(|error| Fault::Host(error.to_string()))?;
+        staged.insert(spec.epoch, plugin.clone());
         Ok(plugin)
     }
 }
@@ -54,9 +59,30 @@ impl Machines for SolePlugin {
         source: Option<&mut dyn Source>,
         slack: bool,
     ) -> Result<Box<dyn Machine>, Fault> {
-        self.engine.knows(spec)?;
-        let plugin = self.staged_for(spec.epoch);
-        let plugin = plugin.map_err(|error| Fault::Host(error.to_string()))?;
+        let plugin = self.staged_for(spec)?;
         Ok(Box::new(plugin.start(spec, environment, source, slack)?))
+    }
+
+    fn fork(
+        &self,
+        spec: &MachineSpec,
+        image: &dyn Image,
+        slack: bool,
+    ) -> Result<Box<dyn Machine>, Fault> {
+        Ok(Box::new(self.staged_for(spec)?.fork(spec, image, slack)?))
+    }
+
+    fn load(
+        &self,
+        spec: &MachineSpec,
+        outline: &[u8],
+        pages: &mut dyn Pages,
+    ) -> Result<Arc<dyn Image>, Fault> {
+        if spec.plugin.0 != *Sha256::digest(&self.bytes) {
+            return Err(Fault::Refused(
+                "the state is an image of another plugin".into(),
+            ));
+        }
+        self.staged_for(spec)?.load(spec, outline, pages)
     }
 }

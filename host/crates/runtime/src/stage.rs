@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use wasmparser::WasmFeatures;
 
 use crate::exports::Guest;
+use crate::image::Obstacle;
 use crate::inspect::MACHINE;
 
 /// Most bytes of a plugin's name or version.
@@ -234,6 +235,11 @@ impl Plugin {
     /// What it calls itself.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Why the host cannot take images of it; none if it can.
+    pub fn obstacle(&self) -> Option<Obstacle> {
+        self.guest.globals.err()
     }
 
     /// The version it gives itself.

@@ -10,6 +10,7 @@ use crate::budget::Share;
 use crate::chatter::Chatter;
 use crate::epoch::Epoch;
 use crate::exchange::{SinkPort, SourcePort};
+use crate::image::Handles;
 use crate::limiter::Limiter;
 use crate::lines::Lines;
 use crate::output::Output;
@@ -39,6 +40,7 @@ pub(crate) struct Data {
     /// Only during `restore`.
     pub(crate) source: Option<SourcePort>,
     pub(crate) epoch: Epoch,
+    pub(crate) handles: Handles,
     /// Addresses for its memories, and what the engine keeps for it.
     _taken: [Share; 2],
 }
@@ -67,6 +69,7 @@ impl Data {
             sink: None,
             source: None,
             epoch,
+            handles: Handles::default(),
             _taken: taken,
         }
     }

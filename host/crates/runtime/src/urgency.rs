@@ -21,6 +21,8 @@ pub enum Urgency {
     Guest,
     /// Guests that compute for long.
     Patient,
+    /// Writing snapshots, for which no command waits.
+    Background,
 }
 
 impl Urgency {
@@ -29,13 +31,14 @@ impl Urgency {
         match self {
             Self::Node => 0,
             Self::Guest | Self::Patient => 5,
+            Self::Background => 15,
         }
     }
 
     /// The length of its turns; zero: what is usual.
     fn turn(self) -> Duration {
         match self {
-            Self::Node | Self::Guest => Duration::ZERO,
+            Self::Node | Self::Guest | Self::Background => Duration::ZERO,
             Self::Patient => Duration::from_millis(100),
         }
     }

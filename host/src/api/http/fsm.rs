@@ -9,7 +9,7 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
     Barrier, CreateFsm, FsmInfo, FsmList, LimitsSet, QueryOptions, Removed, SetLimits, Skip,
-    Skipped, Snapshotted, Trust, Trusted, Upgrade, Upgraded, header,
+    Skipped, Snapshotted, TakeSnapshot, Trust, Trusted, Upgrade, Upgraded, header,
 };
 
 use super::operation::{DEPLOY, Operation, READ, SOMEWHERE, delete, get, patch, post, put};
@@ -126,6 +126,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Takes a snapshot now.",
         )
         .headers(TIMEOUT)
+        .may_take::<TakeSnapshot>()
         .answers::<Snapshotted>(),
     ]
 }
@@ -266,9 +267,14 @@ async fn snapshot(
     State(api): State<Api>,
     name: Name,
     headers: HeaderMap,
+    body: Bytes,
 ) -> Result<Json<Snapshotted>, ApiError> {
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
-    let taken = api.service().snapshot(name, time.deadline());
+    let wanted = match body.is_empty() {
+        true => TakeSnapshot::default(),
+        false => request::json(&body)?,
+    };
+    let taken = api.service().snapshot(name, wanted, time.deadline());
     time.act(taken).await.map(Json)
 }

@@ -74,7 +74,9 @@ fn replay(history: &History, report: &Report) -> Result<Found, Failure> {
         let Some(applied) = side.step()?.filter(|it| it.entry == *entry) else {
             break;
         };
-        let is_ours = |head: &coracle_client::DigestHex| head.to_string() == side.chain();
+        let is_ours = |head: &coracle_client::DigestHex| {
+            side.head_at(entry.index).is_some_and(|own| own.0 == head.0)
+        };
         if entry.index == report.index {
             found.agrees_with_majority = report.majority.as_ref().map(is_ours);
         }

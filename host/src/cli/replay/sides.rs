@@ -6,6 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use coracle_contract::Digest;
 use coracle_driver::fsm::{Applied, SnapshotHeader, Solo, SoloError};
 use coracle_driver::{SnapshotRef, SnapshotStore as _};
 use coracle_log::{RealDisk, SnapshotFiles, inspect_snapshot};
@@ -157,6 +158,11 @@ impl Side {
         self.solo.status().spec.is_some()
     }
 
+    /// What it would say if chains were compared at the entry that it has just applied.
+    pub(super) fn head_at(&self, index: Index) -> Option<Digest> {
+        self.solo.head_at(index)
+    }
+
     /// The digest of all that came out, as `coracle status` shows it.
     pub(super) fn chain(&self) -> String {
         self.solo.status().chain.to_string()
@@ -180,12 +186,7 @@ fn copy(
     }
     let (digest, header) = receiver.finish(None).map_err(failed)?;
     let header = SnapshotHeader::decode(&header).map_err(failed)?;
-    Ok(SnapshotRef {
-        last: header.last,
-        configuration: header.configuration,
-        digest,
-        plugin: header.spec.plugin,
-    })
+    Ok(header.reference(digest))
 }
 
 fn failed(error: impl Display) -> Failure {

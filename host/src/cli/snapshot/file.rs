@@ -37,6 +37,9 @@ pub(in super::super) struct Image {
     sessions: u64,
     session_bytes: u64,
     state_bytes: u64,
+    /// Compressed.
+    image_bytes: u64,
+    image_only: bool,
     #[serde(skip)]
     limits: Limits,
 }
@@ -46,6 +49,7 @@ pub(in super::super) fn inspect(path: &Path) -> Result<Image, Failure> {
     let found = inspect_snapshot(path).map_err(|e| Failure::other(e.to_string()))?;
     let header = SnapshotHeader::decode(&found.info.header)
         .map_err(|e| Failure::other(format!("{}: {e}", path.display())))?;
+    let image_only = !header.has_state();
     let spec = header.spec;
     Ok(Image {
         digest: DigestHex(found.info.digest.0),
@@ -62,6 +66,8 @@ pub(in super::super) fn inspect(path: &Path) -> Result<Image, Failure> {
         sessions: header.sessions.commands,
         session_bytes: found.session_bytes,
         state_bytes: found.state_bytes,
+        image_bytes: found.page_bytes,
+        image_only,
         limits: spec.limits,
     })
 }
@@ -73,11 +79,19 @@ impl Image {
             .iter()
             .map(|(k, v)| format!("{k}={v}"))
             .collect();
+        let state = match self.image_only {
+            true => "none, so no other plugin can restore this file".to_owned(),
+            false => format!("{} bytes", self.state_bytes),
+        };
+        let image = match self.image_bytes {
+            0 => "none".to_owned(),
+            bytes => format!("{bytes} bytes"),
+        };
         format!(
             "digest         {}, verified\nbytes          {}\ngroup          g{}\n\
              last entry     {}/{}\ntime           {}\nconfiguration  {}\n\
              plugin         {}\nconfig         {}\ncontract       {}, engine epoch {}\n\
-             remembered     {} keys; with the sessions {} bytes\nstate          {} bytes",
+             remembered     {} keys; with the sessions {} bytes\nstate          {state}\nimage          {image}",
             self.digest,
             self.bytes,
             self.group,
@@ -91,7 +105,6 @@ impl Image {
             self.epoch,
             self.sessions,
             self.session_bytes,
-            self.state_bytes,
         )
     }
 

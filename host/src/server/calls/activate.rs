@@ -144,7 +144,7 @@ impl Calls {
         activated
     }
 
-    async fn turn(
+    pub(super) async fn turn(
         &self,
         group: GroupId,
         deadline: Instant,

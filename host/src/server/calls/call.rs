@@ -138,6 +138,8 @@ pub(crate) enum Call {
     Testify { at: Vec<(GroupId, Index)> },
     /// What follows from a comparison for the replica of the node that is asked.
     Rule { group: GroupId, ruling: Ruling },
+    /// Take a checkpoint that has the logical form: at the leader of the group.
+    Export { group: u64 },
 }
 
 /// The answer to a [`Call`].
@@ -371,6 +373,7 @@ impl Call {
             | Self::Restore { group, .. }
             | Self::Skip { group, .. }
             | Self::IsStuck { group, .. }
+            | Self::Export { group }
             | Self::Checkpoint { group } => Some(GroupId(*group)),
             Self::Directory { .. }
             | Self::CreateFsm { .. }
@@ -403,6 +406,7 @@ impl Call {
             | Self::ReadPoint { .. }
             | Self::Run { .. }
             | Self::OpenSession { .. }
+            | Self::Export { .. }
             | Self::Checkpoint { .. }
             | Self::Configure { .. }
             | Self::StageImage { .. }

@@ -74,13 +74,15 @@ impl Calls {
         voters.into_iter().collect()
     }
 
-    /// Has the directory create the fsm. Two creations in one entry would want the same group id: the
-    /// directory refuses the second, which then goes into a later entry.
+    /// Has the directory create the fsm. Two creations in one entry would want the same group id, so they take
+    /// turns. One whose client has given up may still be on its way; then the directory refuses the second, which
+    /// goes into a later entry.
     async fn register(
         &self,
         command: &DirectoryCommand,
         deadline: Instant,
     ) -> Result<GroupId, Failure> {
+        let _turn = self.turn(GroupId::SYSTEM, deadline).await?;
         loop {
             match self.directory_here(command, deadline).await {
                 Ok(CallReply::Applied { index, reply, .. }) => {

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use coracle_client::{Code, Outcome};
 use coracle_contract::Digest;
 use coracle_driver::directory::{DirectoryCommand, Refusal};
-use coracle_driver::fsm::WorkerState;
+use coracle_driver::fsm::{Mode, WorkerState, WorkerStatus};
 use coracle_driver::payload::Attachment;
-use coracle_driver::task::{Command, HostEntry};
+use coracle_driver::task::{Command, HostEntry, Task};
 use coracle_driver::{Event, Proposal, Run};
 use coracle_proto::{GroupId, Index, NodeId, ReadMode};
 use coracle_transport::BoxFuture;
@@ -22,6 +22,7 @@ use crate::metrics::Ended;
 use crate::server::Calls;
 use crate::server::calls::call::{Call, CallReply, RunReply};
 use crate::server::calls::failure::{Failure, Why};
+use crate::server::fsms::machines::IMAGE_EPOCH;
 use crate::server::fsms::{Found, Queries};
 use crate::server::identity::Identity;
 use crate::server::usage::Shared;
@@ -105,6 +106,16 @@ impl Calls {
             Call::Checkpoint { group } => {
                 self.host_entry(GroupId(group), HostEntry::Checkpoint, deadline)
                     .await
+            }
+            Call::Export { group } => {
+                // Only nodes that can take images can read the other entry.
+                let status = self.known.worker(GroupId(group));
+                let epoch = status.and_then(|it| Some(it.spec.as_ref()?.epoch));
+                let entry = match epoch.is_some_and(|epoch| epoch >= IMAGE_EPOCH) {
+                    true => HostEntry::Export,
+                    false => HostEntry::Checkpoint,
+                };
+                self.host_entry(GroupId(group), entry, deadline).await
             }
             Call::Member { command, force } => self.member_here(&command, force, deadline).await,
             Call::Join {
@@ -381,7 +392,22 @@ impl Calls {
         self.wait_for_share(group, &[Shared::Processors], deadline)
             .await?;
         self.wait_applied(group, min_index, deadline).await?;
+        self.wake(group, deadline).await;
         self.fsms.query(group, queries, min_index, deadline).await
+    }
+
+    /// Wakes an fsm that sleeps, or its reader would load the image for itself alone.
+    async fn wake(&self, group: GroupId, deadline: Instant) {
+        let sleeps = |status: &Arc<WorkerStatus>| {
+            status.mode == Mode::Asleep && status.state == WorkerState::Running
+        };
+        if self.known.worker(group).as_ref().is_some_and(sleeps)
+            && let Some(mut status) = self.known.watch_worker(group)
+            && self.fsms.tell(group, Task::Wake).is_none()
+        {
+            // If it does not wake, the query says why.
+            let _awake = timeout_at(deadline, status.wait_for(|it| !sleeps(it))).await;
+        }
     }
 
     /// Waits until this node has applied `index` of a group.

@@ -9,7 +9,7 @@ use coracle_client::{
     Barrier, Check, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, DigestHex, Drained,
     EventFilter, FsmInfo, FsmState, Leaders, Leadership, LimitsSet, PluginInfo, QueryOptions,
     Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Stage, Staging, Status,
-    Trust, Trusted, Upgraded, Version,
+    TakeSnapshot, Trust, Trusted, Upgraded, Version,
 };
 use coracle_contract::{Digest, UnknownLimit};
 use coracle_driver::directory::{
@@ -28,7 +28,7 @@ use crate::server::Calls;
 use crate::server::calls::call::{Call, CallReply};
 use crate::server::calls::execute::describe;
 use crate::server::calls::failure::{Failure, Why};
-use crate::server::fsms::machines::epochs;
+use crate::server::fsms::machines::{IMAGE_EPOCH, epochs};
 use crate::signature::{Signature, SignatureError};
 
 impl Service for Calls {
@@ -431,11 +431,26 @@ impl Service for Calls {
         })
     }
 
-    fn snapshot(self: Arc<Self>, name: String, deadline: Instant) -> Future<Snapshotted> {
+    fn snapshot(
+        self: Arc<Self>,
+        name: String,
+        wanted: TakeSnapshot,
+        deadline: Instant,
+    ) -> Future<Snapshotted> {
         Box::pin(async move {
-            let group = self.group_of(&name, deadline).await?.0;
-            let taken = self.at_leader(Call::Checkpoint { group }, deadline).await;
+            let group = self.group_of(&name, deadline).await?;
+            // Otherwise the leader may run an older release, whose checkpoints all have the logical form.
+            let is_logical = self
+                .known
+                .worker(group)
+                .is_some_and(|it| it.spec.as_ref().is_some_and(|it| it.epoch < IMAGE_EPOCH));
+            let call = match wanted.export && !is_logical {
+                true => Call::Export { group: group.0 },
+                false => Call::Checkpoint { group: group.0 },
+            };
+            let taken = self.at_leader(call, deadline).await;
             let index = at(taken.map_err(|failure| failure.of(&name))?)?;
+            self.wait_saved(group, index, deadline).await;
             Ok(Snapshotted { index })
         })
     }

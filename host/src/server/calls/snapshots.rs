@@ -7,11 +7,11 @@ use coracle_client::{
     Code, DigestHex, ImageReceived, Restore, Restored, SnapshotInfo, SnapshotList,
 };
 use coracle_contract::Digest;
-use coracle_driver::fsm::SnapshotHeader;
+use coracle_driver::fsm::{SnapshotHeader, WorkerState};
 use coracle_driver::{LogError, LogReader as _, SnapshotReader, SnapshotStore as _, recording};
 use coracle_log::{Reader, SnapshotInfo as FileInfo};
 use coracle_proto::{Entry, GroupId, Index, LogId};
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::api::{Caller, Future, OpenSnapshot, SnapshotService};
 use crate::server::Calls;
@@ -19,6 +19,9 @@ use crate::server::calls::call::Call;
 use crate::server::calls::failure::{Failure, Why};
 use crate::server::calls::service::at;
 use crate::server::library::transfers::blocking;
+
+/// What is left of the time of a request for its answer.
+const LAST_MOMENT: Duration = Duration::from_millis(100);
 
 /// A snapshot file that is open.
 struct Opened {
@@ -39,6 +42,16 @@ impl OpenSnapshot for Opened {
 }
 
 impl Calls {
+    /// Waits until this node has a snapshot that the leader has: whoever asked for it may want to fetch it here. One that
+    /// is behind for another reason is not waited for.
+    pub(super) async fn wait_saved(&self, group: GroupId, index: Index, deadline: Instant) {
+        if let Some(mut status) = self.known.watch_worker(group) {
+            let saved = status
+                .wait_for(|it| it.snapshot_index >= index || it.state != WorkerState::Running);
+            let _late = timeout_at(deadline - LAST_MOMENT, saved).await;
+        }
+    }
+
     async fn listed(
         self: &Arc<Self>,
         fsm: &str,
@@ -143,6 +156,7 @@ fn info(file: &FileInfo) -> Option<SnapshotInfo> {
         group: file.group.0,
         plugin: DigestHex(header.spec.plugin.0),
         bytes: file.bytes,
+        image_only: !header.has_state(),
         digest: DigestHex(file.digest.0),
     })
 }

@@ -19,7 +19,8 @@ use tracing::{debug, error, info, trace, warn};
 
 use crate::metrics::Metrics;
 use crate::server::fsms::Fsms;
-use crate::server::fsms::workers::{ReaderActor, Reports, WorkerActor};
+use crate::server::fsms::readers::ReaderActor;
+use crate::server::fsms::workers::{Reports, WorkerActor};
 use crate::server::library::transfers::Transfer;
 use crate::server::peers::Peers;
 use crate::server::queue::Queue;
@@ -222,6 +223,11 @@ impl Dispatch {
             Task::Apply { .. }
             | Task::Install { .. }
             | Task::Retry
+            | Task::Saved
+            | Task::SnapshotDamaged
+            | Task::Rest
+            | Task::Sleep
+            | Task::Wake
             | Task::Rule(_)
             | Task::PluginArrived { .. } => {}
         }

@@ -4,7 +4,8 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use coracle_contract::{
-    Digest, Environment, Fault, Limits, Machine, MachineSpec, Machines, Reply, Sink, Source,
+    Digest, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Pages, Reply, Sink,
+    Source,
 };
 use coracle_proto::Index;
 
@@ -33,6 +34,27 @@ fn check(place: Place) -> Result<(), Fault> {
 impl Machines for FailingMachines {
     fn has(&self, plugin: &Digest) -> bool {
         self.0.has(plugin)
+    }
+
+    fn fork(
+        &self,
+        spec: &MachineSpec,
+        image: &dyn Image,
+        slack: bool,
+    ) -> Result<Box<dyn Machine>, Fault> {
+        let (machine, plugin) = (self.0.fork(spec, image, slack)?, spec.plugin);
+        Ok(Box::new(FailingMachine { machine, plugin }))
+    }
+
+    fn load(
+        &self,
+        spec: &MachineSpec,
+        outline: &[u8],
+        pages: &mut dyn Pages,
+    ) -> Result<Arc<dyn Image>, Fault> {
+        check(Place::BeforeRestore)?;
+        let image = self.0.load(spec, outline, pages)?;
+        check(Place::AfterRestore).map(|()| image)
     }
 
     fn start(
@@ -85,6 +107,14 @@ impl Machine for FailingMachine {
         self.machine.snapshot(environment, sink)?;
         SAVED.set(Some((self.plugin, environment.index)));
         check(Place::AfterCheckpoint)
+    }
+
+    fn is_imaged(&self) -> bool {
+        self.machine.is_imaged()
+    }
+
+    fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {
+        self.machine.freeze()
     }
 
     fn set_limits(&mut self, limits: &Limits) {

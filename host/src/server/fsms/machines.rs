@@ -4,12 +4,16 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use coracle_contract::{
-    Digest, Environment, Fault, Limits, Machine, MachineSpec, Machines, Reply, Sink, Source,
+    Digest, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Pages, Reply, Sink,
+    Source,
 };
 use coracle_runtime::{EPOCHS, Epoch, Instance, Plugin};
 
 use crate::metrics::Metrics;
 use crate::server::library::plugins::Plugins;
+
+/// The first engine epoch with images.
+pub(crate) const IMAGE_EPOCH: u32 = 4;
 
 /// Starts instances of this node's plugins.
 #[derive(Debug)]
@@ -22,11 +26,42 @@ impl Sandboxes {
     pub(crate) fn new(plugins: Arc<Plugins>, metrics: Arc<Metrics>) -> Self {
         Self { plugins, metrics }
     }
+
+    fn measured(&self, instance: Instance, plugin: Arc<Plugin>) -> Box<dyn Machine> {
+        Box::new(Measured {
+            instance,
+            metrics: Arc::clone(&self.metrics),
+            _plugin: plugin,
+        })
+    }
 }
 
 impl Machines for Sandboxes {
     fn has(&self, plugin: &Digest) -> bool {
         self.plugins.has(plugin)
+    }
+
+    fn fork(
+        &self,
+        spec: &MachineSpec,
+        image: &dyn Image,
+        slack: bool,
+    ) -> Result<Box<dyn Machine>, Fault> {
+        let plugin = self.plugins.running(spec)?;
+        Ok(self.measured(plugin.fork(spec, image, slack)?, plugin))
+    }
+
+    fn load(
+        &self,
+        spec: &MachineSpec,
+        outline: &[u8],
+        pages: &mut dyn Pages,
+    ) -> Result<Arc<dyn Image>, Fault> {
+        let (plugin, began) = (self.plugins.running(spec)?, Instant::now());
+        let image = plugin.load(spec, outline, pages)?;
+        let took = began.elapsed().as_secs_f64();
+        self.metrics.fsms.restore.observe(took);
+        Ok(image)
     }
 
     fn start(
@@ -44,11 +79,7 @@ impl Machines for Sandboxes {
             let took = began.elapsed().as_secs_f64();
             self.metrics.fsms.restore.observe(took);
         }
-        Ok(Box::new(Measured {
-            instance,
-            metrics: Arc::clone(&self.metrics),
-            _plugin: plugin,
-        }))
+        Ok(self.measured(instance, plugin))
     }
 }
 
@@ -77,7 +108,7 @@ fn misread(frame: &[u8]) -> std::borrow::Cow<'_, [u8]> {
     (0..frame.len()).map(read).collect()
 }
 
-/// An instance whose snapshots are timed.
+/// An instance whose snapshots and freezes are timed.
 #[derive(Debug)]
 struct Measured {
     instance: Instance,
@@ -102,6 +133,18 @@ impl Machine for Measured {
         let result = self.instance.snapshot(environment, sink);
         let took = began.elapsed().as_secs_f64();
         self.metrics.fsms.snapshot.observe(took);
+        result
+    }
+
+    fn is_imaged(&self) -> bool {
+        self.instance.is_imaged()
+    }
+
+    fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {
+        let began = Instant::now();
+        let result = self.instance.freeze();
+        let took = began.elapsed().as_secs_f64();
+        self.metrics.fsms.freeze.observe(took);
         result
     }
 

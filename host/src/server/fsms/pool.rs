@@ -329,7 +329,7 @@ impl<A: Actor> Turns<A> {
         current: &mut Option<Urgency>,
     ) -> bool {
         let urgency = match (usual, self.owed) {
-            (Urgency::Node, _) | (_, 0) => usual,
+            (Urgency::Node | Urgency::Background, _) | (_, 0) => usual,
             _ => Urgency::Patient,
         };
         if *current != Some(urgency) {

@@ -1,44 +1,32 @@
-//! The driver's workers and readers as actors of the pools.
+//! The driver's workers as actors of the pools.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use coracle_client::Happening;
-use coracle_contract::{Digest, MachineSpec, Reply};
+use coracle_contract::{Digest, MachineSpec};
 use coracle_driver::Event;
-use coracle_driver::fsm::{Published, QueryError, Reader, Worker, WorkerState, WorkerStatus};
+use coracle_driver::fsm::{Published, Saver, Worker, WorkerState, WorkerStatus};
 use coracle_driver::task::{Progress, Report, Task};
-use coracle_proto::{GroupId, Index};
+use coracle_proto::GroupId;
 use coracle_runtime::Share;
 use prometheus_client::metrics::histogram::Histogram;
-use tokio::sync::oneshot;
 use tracing::{error, info, trace, warn};
 
 use crate::metrics::Metrics;
 use crate::server::Calls;
 use crate::server::alarm::Alarm;
-use crate::server::clock::Clock;
 use crate::server::consensus::Inbox;
-use crate::server::fsms::Queries;
 use crate::server::fsms::bundles::Bundles;
 use crate::server::fsms::pool::{Actor, processor_time};
 use crate::server::fsms::quarantines::{self, Quarantines};
+use crate::server::fsms::savers::Savers;
 use crate::server::known::Known;
 use crate::server::settings::Settings;
 
 /// Entries one fsm may apply before another has its turn on the thread.
 const ENTRIES_PER_TURN: usize = 64;
-
-/// Queries one fsm may answer before another has its turn.
-const QUERIES_PER_TURN: usize = 64;
-
-/// After so long, or so many bytes of replies, queries that came together are answered as far as they have got.
-const BATCH_TIME: Duration = Duration::from_millis(10);
-const BATCH_REPLY_BYTES: usize = 1 << 20;
-
-/// A twin that nobody asked for so long gives its memory back.
-const IDLE_AFTER: Duration = Duration::from_secs(60);
 
 /// What was applied longer ago than this is not counted when it is applied again.
 const RECENT: Duration = Duration::from_secs(10);
@@ -50,9 +38,10 @@ pub(crate) struct Reports {
     pub(crate) known: Arc<Known>,
     settings: Arc<Settings>,
     pub(crate) alarm: Alarm,
-    metrics: Arc<Metrics>,
+    pub(super) metrics: Arc<Metrics>,
     quarantines: Arc<Quarantines>,
-    bundles: Arc<Bundles>,
+    pub(super) bundles: Arc<Bundles>,
+    savers: Arc<Savers>,
 }
 
 impl Reports {
@@ -75,6 +64,7 @@ impl Reports {
             metrics: Arc::clone(&calls.metrics),
             quarantines: Arc::new(Quarantines::open(data, groups)?),
             bundles: Arc::new(bundles),
+            savers: Arc::clone(&calls.fsms.savers),
         })
     }
 }
@@ -83,7 +73,7 @@ impl Reports {
 pub(crate) struct WorkerActor {
     group: GroupId,
     worker: Worker,
-    reports: Reports,
+    pub(super) reports: Reports,
     times: Histogram,
     /// What it has of the memory for guests, beside its instance.
     memory: Share,
@@ -115,6 +105,10 @@ impl WorkerActor {
 
     pub(super) fn published(&self) -> Published {
         self.worker.published()
+    }
+
+    pub(super) fn saver(&self) -> Saver {
+        self.worker.saver()
     }
 
     /// Keeps and tells a change of the quarantine. It does so before the steward sees it, because healing removes the
@@ -160,6 +154,7 @@ impl WorkerActor {
                 crate::server::failpoints::pass(crate::server::failpoints::Place::BeforeAnswer);
                 self.reports.inbox.answer(waiter, answer);
             }
+            Report::SaveDue => self.reports.savers.tell_due(group),
             Report::LogFailed(reason) => {
                 self.reports.alarm.raise(format!("group {group}: {reason}"));
             }
@@ -319,101 +314,4 @@ impl Actor for WorkerActor {
             self.deliver(report);
         }
     }
-}
-
-/// What a reader is told.
-#[derive(Debug)]
-pub(crate) enum ReaderTask {
-    /// Answer this.
-    Query(Query),
-    /// Give memory back if nobody asked lately.
-    Sweep,
-}
-
-/// Queries on their way to a reader.
-#[derive(Debug)]
-pub(crate) struct Query {
-    pub(crate) came: Instant,
-    pub(crate) min_index: Index,
-    pub(crate) queries: Queries,
-    pub(crate) answer: oneshot::Sender<Vec<Result<(Index, Reply), QueryError>>>,
-}
-
-/// A group's reader twin.
-pub(crate) struct ReaderActor {
-    group: GroupId,
-    reader: Reader,
-    known: Arc<Known>,
-    clock: Clock,
-    times: Histogram,
-}
-
-impl ReaderActor {
-    pub(crate) fn new(group: GroupId, reader: Reader, known: Arc<Known>, times: Histogram) -> Self {
-        Self {
-            group,
-            reader,
-            known,
-            clock: Clock::start(),
-            times,
-        }
-    }
-
-    fn ask(&mut self, query: &Query) -> Vec<Result<(Index, Reply), QueryError>> {
-        let (bodies, caller) = &query.queries;
-        let (began, caller) = (self.clock.now(), caller.as_deref().map(str::as_bytes));
-        let (mut results, mut bytes) = (Vec::with_capacity(bodies.len()), 0);
-        for body in bodies.iter() {
-            let now = self.clock.now();
-            let result = match results.last() {
-                None => self.reader.query(now, query.min_index, body, caller),
-                Some(Ok(_)) if bytes < BATCH_REPLY_BYTES && now.since(began) < BATCH_TIME => {
-                    self.reader.query_too(now, query.min_index, body, caller)
-                }
-                Some(_) => break,
-            };
-            if let Ok((_, Reply::Ok(reply) | Reply::Refused(reply))) = &result {
-                bytes += reply.len();
-            }
-            results.push(result);
-        }
-        results
-    }
-
-    fn answer(&mut self, query: Query) {
-        if query.answer.is_closed() {
-            return;
-        }
-        let before = self.reader.status().fuel;
-        let results = self.ask(&query);
-        if self.group != GroupId::SYSTEM {
-            let used = (results.len() as u64, self.reader.status().fuel - before);
-            self.known
-                .usage
-                .add(&self.known.directory(), self.group, used);
-        }
-        self.times.observe(query.came.elapsed().as_secs_f64());
-        // The client may have gone meanwhile.
-        let _ = query.answer.send(results);
-    }
-}
-
-impl Actor for ReaderActor {
-    type Message = ReaderTask;
-
-    fn handle(&mut self, tasks: &mut VecDeque<ReaderTask>) -> bool {
-        let count = tasks.len().min(QUERIES_PER_TURN);
-        for task in tasks.drain(..count) {
-            match task {
-                ReaderTask::Query(query) => self.answer(query),
-                ReaderTask::Sweep => {
-                    self.reader.drop_if_idle(self.clock.now(), IDLE_AFTER);
-                }
-            }
-        }
-        false
-    }
-
-    // Whoever asked learns it by the end of its channel.
-    fn end(&mut self, _: VecDeque<ReaderTask>) {}
 }

@@ -246,13 +246,7 @@ impl Transfers {
         let (_, header) = blocking(move || receiver.finish(offered)).await?;
         let header = SnapshotHeader::decode(&header).map_err(|error| error.to_string())?;
         info!(%group, %from, %last, total, "snapshot received");
-        let snapshot = SnapshotRef {
-            last: header.last,
-            configuration: header.configuration,
-            digest,
-            plugin: header.spec.plugin,
-        };
-        Ok((had, snapshot))
+        Ok((had, header.reference(digest)))
     }
 
     /// Gives a peer the newest snapshot file of a group that this node has, leader or not.

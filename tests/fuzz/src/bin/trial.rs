@@ -1,16 +1,17 @@
 //! Tries one plugin, the component on standard input: has it compiled with and without the optimiser, starts it and
-//! calls it. Prints what became of it, one thing a line; panics if something must not happen.
+//! calls it. Without the optimiser, each call goes to a fork of an image that was saved and loaded. Prints what became of it, one thing a line; panics if something must not happen.
 
 use std::io::{self, Read as _};
 use std::process::ExitCode;
 use std::thread;
 
 use coracle_contract::{
-    Digest, Environment, FailureClass, Fault, Limits, Machine as _, MachineSpec, Reply, Sink,
-    write_commands,
+    Digest, Environment, FailureClass, Fault, Generation, Image, Limits, Machine as _, MachineSpec,
+    PAGE_BYTES, Page, Pages, Reply, Sink, write_commands,
 };
 use coracle_runtime::{
-    COMPILE, CONTRACTS, Engine, EngineOptions, STACK_BYTES, StageError, serve_compiler,
+    COMPILE, CONTRACTS, Engine, EngineOptions, Instance, Plugin, STACK_BYTES, StageError,
+    serve_compiler,
 };
 
 /// Fuel of each call: enough to use up the stack.
@@ -53,7 +54,7 @@ fn trial_of(component: &[u8]) {
     let [fast, plain] = [true, false].map(|optimiser| outcomes(component, optimiser));
     match (fast, plain) {
         (Ok(fast), Ok(plain)) => {
-            assert_eq!(fast, plain, "with the optimiser, and without it");
+            assert_eq!(fast, plain, "with the optimiser, and in forks without it");
             for outcome in fast {
                 println!("{}", named(&outcome));
             }
@@ -95,11 +96,17 @@ fn outcomes(component: &[u8], optimiser: bool) -> Result<Vec<Outcome>, StageErro
         Ok(instance) => instance,
         Err(fault) => return Ok(vec![failed(fault)]),
     };
+    let (mut fuel, mut environment) = (0, ENVIRONMENT);
     for command in [b"a", b"r", b"r", b"a"] {
+        if !optimiser && instance.is_imaged() {
+            fuel += instance.fuel_used();
+            instance = reloaded(&plugin, &spec, instance).expect("an image can be loaded");
+        }
         let mut frame = Vec::new();
         write_commands(&mut frame, [&command[..]].into_iter());
-        match instance.apply(&ENVIRONMENT, &frame) {
-            Ok(replies) => outcomes.push(Outcome::Replied(replies, instance.fuel_used())),
+        environment.index += 1;
+        match instance.apply(&environment, &frame) {
+            Ok(replies) => outcomes.push(Outcome::Replied(replies, fuel + instance.fuel_used())),
             Err(fault) => {
                 outcomes.push(failed(fault));
                 return Ok(outcomes);
@@ -112,6 +119,34 @@ fn outcomes(component: &[u8], optimiser: bool) -> Result<Vec<Outcome>, StageErro
         Err(fault) => outcomes.push(failed(fault)),
     }
     Ok(outcomes)
+}
+
+fn reloaded(
+    plugin: &Plugin,
+    spec: &MachineSpec,
+    mut instance: Instance,
+) -> Result<Instance, Fault> {
+    let image = instance.freeze()?;
+    let numbers = image.changed_since(Generation::default()).into_iter();
+    let mut pages = Copied(&*image, numbers, [0; PAGE_BYTES]);
+    plugin.fork(
+        spec,
+        &*plugin.load(spec, &image.outline(), &mut pages)?,
+        false,
+    )
+}
+
+/// An image, the numbers of its pages that are still to come, and the last one.
+struct Copied<'a>(&'a dyn Image, std::vec::IntoIter<u32>, Page);
+
+impl Pages for Copied<'_> {
+    fn next(&mut self) -> Result<Option<(u32, &Page)>, Fault> {
+        let Some(number) = self.1.next() else {
+            return Ok(None);
+        };
+        self.0.read(number, &mut self.2)?;
+        Ok(Some((number, &self.2)))
+    }
 }
 
 #[derive(Default)]

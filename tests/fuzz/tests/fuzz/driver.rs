@@ -40,6 +40,7 @@ fn payloads() -> Vec<Vec<u8>> {
         HostEntry::Create(spec()),
         HostEntry::Activate(spec()),
         HostEntry::Checkpoint,
+        HostEntry::Export,
         HostEntry::Epoch(2),
         HostEntry::Retire,
         HostEntry::Restore {
@@ -95,6 +96,7 @@ fn encoded_again(decoded: &payload::Payload) -> Option<Bytes> {
         }
         Body::Create(spec) => HostEntry::Create(spec.clone()),
         Body::Activate(spec) => HostEntry::Activate(spec.clone()),
+        Body::Export => HostEntry::Export,
         Body::Checkpoint => HostEntry::Checkpoint,
         Body::Epoch(epoch) => HostEntry::Epoch(*epoch),
         Body::Retire => HostEntry::Retire,
@@ -213,7 +215,7 @@ fn sessions() {
 
 #[test]
 fn snapshot_header() {
-    let seeds = [fuzzing::snapshot_header()];
+    let seeds = [false, true].map(fuzzing::snapshot_header);
     assert!(
         SnapshotHeader::decode(&seeds[0]).is_ok(),
         "the seed is sound"
@@ -225,6 +227,31 @@ fn snapshot_header() {
             let again = SnapshotHeader::decode(&header.encode());
             assert_eq!(again, Ok(header), "it comes back");
         }
+    });
+}
+
+#[test]
+fn image_pages() {
+    use coracle_contract::{Environment, Machines as _};
+    let machines = coracle_doubles::kv::NativeKvs::new();
+    machines.set_imaged(true);
+    let (index, time, seed) = (1, 0, [0; 32]);
+    let machine = machines.start(&spec(), &Environment { index, time, seed }, None, false);
+    let image = machine
+        .and_then(|mut it| it.freeze())
+        .expect("it is imaged");
+    let seeds = [fuzzing::pages(&*image)];
+    assert_eq!(
+        fuzzing::read_pages(seeds[0].clone().into()),
+        7,
+        "the seed is sound"
+    );
+    fuzz!(5_000, 200, |tape: &[u8]| {
+        let bytes = input(&mut Tape::new(tape), &seeds);
+        // A block has 64 KiB, packed and unpacked.
+        within(SLACK + (256 << 10) + 2 * bytes.len(), || {
+            fuzzing::read_pages(bytes.clone().into())
+        });
     });
 }
 

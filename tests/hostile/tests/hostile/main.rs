@@ -62,11 +62,11 @@ fn ordinary_plugins_work() {
 #[test]
 fn an_fsm_that_does_not_fit_into_the_memory_for_guests_waits_and_harms_nobody() {
     let _turn = runner::turn();
-    let cluster = Cluster::start_with(3, "\n[limits]\nguest_memory_bytes = 120_000_000\n");
+    let cluster = Cluster::start_with(3, "\n[limits]\nguest_memory_bytes = 200_000_000\n");
     cluster.create_fsm("kv", "kv", &[]);
     let load = Load::start(&cluster, "kv");
     load.wait_for(10);
-    // 64 MiB each, from the beginning.
+    // 64 MiB each, from the beginning, which count twice: an image is kept of them.
     let large = coracle_hostile::component(&coracle_hostile::with_memory(1024));
     let file = cluster.folder().join("large.wasm");
     fs::write(&file, large).expect("a folder");

@@ -1,5 +1,8 @@
 //! How much memory the nodes have.
 
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+
 use coracle_it::Cluster;
 
 pub(crate) const MIB: u64 = 1 << 20;
@@ -18,7 +21,7 @@ impl Memory {
             cluster
                 .ids()
                 .iter()
-                .map(|node| bytes(cluster, *node, "VmRSS:"))
+                .map(|node| held(cluster, *node))
                 .collect(),
         )
     }
@@ -33,7 +36,7 @@ impl Memory {
     /// Whether each node has little more than it had.
     pub(crate) fn is_back(&self, cluster: &Cluster, more: u64) -> Result<(), String> {
         for (node, before) in cluster.ids().into_iter().zip(&self.0) {
-            let now = bytes(cluster, node, "VmRSS:");
+            let now = held(cluster, node);
             if now > before + more {
                 return Err(format!(
                     "n{node} had {} MiB and has {}",
@@ -44,6 +47,21 @@ impl Memory {
         }
         Ok(())
     }
+}
+
+/// The memory of a node, with the pages of its images. Those are in a file, and may be mapped nowhere.
+fn held(cluster: &Cluster, node: u64) -> u64 {
+    let process = cluster.process_id(node).expect("it runs");
+    let files = std::fs::read_dir(format!("/proc/{process}/fd")).expect("the files of a child");
+    let is_arena = |file: &PathBuf| {
+        std::fs::read_link(file).is_ok_and(|it| it.to_string_lossy().contains("coracle-images"))
+    };
+    let arena = files.filter_map(|it| Some(it.ok()?.path())).find(is_arena);
+    let blocks = arena
+        .and_then(|it| it.metadata().ok())
+        .expect("an arena")
+        .blocks();
+    bytes(cluster, node, "VmRSS:") + 512 * blocks
 }
 
 /// What the operating system says of a node's memory.

@@ -25,15 +25,11 @@ fn an_fsm_moves_to_a_new_epoch_when_all_nodes_run_it_and_waits_on_a_node_that_do
         cluster.stop(id);
         cluster.start_node_with(id, &UPGRADED);
         cluster.wait_for_leader();
-        assert_eq!(
-            time(&cluster),
-            None,
-            "node 3 does not know the fourth epoch"
-        );
+        assert_eq!(time(&cluster), None, "node 3 does not know the fifth epoch");
     }
     cluster.stop(3);
     cluster.start_node_with(3, &UPGRADED);
-    eventually("the fsm to move to the fourth epoch", || {
+    eventually("the fsm to move to the fifth epoch", || {
         match time(&cluster) {
             Some(Code::Fuel) => Ok(()),
             other => Err(format!("{other:?}")),
@@ -45,7 +41,8 @@ fn an_fsm_moves_to_a_new_epoch_when_all_nodes_run_it_and_waits_on_a_node_that_do
     cluster.start_node(3);
     eventually("node 3 to say what it needs", || {
         let log = cluster.log(3);
-        let says = log.contains("engine epoch 4 is not known to this binary, which runs 1, 2, 3");
+        let says =
+            log.contains("engine epoch 5 is not known to this binary, which runs 1, 2, 3, 4");
         says.then_some(()).ok_or(log)
     });
     cluster.coracle_ok(&["apply", "h", "ok"]);

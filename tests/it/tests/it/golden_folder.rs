@@ -89,7 +89,8 @@ fn the_golden_folder_of_an_earlier_commit_is_opened_answers_and_goes_on() {
     }
     let mut cluster = open_folder();
     let ask = |cluster: &Cluster, fsm, question| {
-        let answer = cluster.coracle_ok(&["query", fsm, question]);
+        // The fsm stands still while its plugin is compiled for a newer epoch.
+        let answer = cluster.coracle_ok(&["query", fsm, question, "--timeout", "60s"]);
         answer.trim_end().to_owned()
     };
 

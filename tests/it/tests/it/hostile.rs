@@ -78,7 +78,7 @@ fn an_fsm_whose_init_fails_is_refused_with_the_reason() {
 }
 
 #[test]
-fn a_checkpoint_that_fails_changes_nothing() {
+fn an_export_that_fails_changes_nothing() {
     let cluster = Cluster::start(3);
     for (name, setting) in [
         ("trap", "snapshot-trap=true"),
@@ -87,7 +87,8 @@ fn a_checkpoint_that_fails_changes_nothing() {
         cluster.create_fsm(name, "hostile", &[setting]);
         cluster.coracle_ok(&["apply", name, "ok"]);
 
-        let output = cluster.coracle(&["snapshot", name]);
+        let file = cluster.folder().join(name);
+        let output = cluster.coracle(&["snapshot", "save", name, file.to_str().unwrap()]);
 
         assert_eq!(
             output.status.code(),

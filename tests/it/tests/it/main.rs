@@ -16,6 +16,7 @@ mod golden_folder;
 mod hostile;
 mod https;
 mod identity;
+mod images;
 mod join;
 mod leadership;
 mod lifecycle;

@@ -56,7 +56,8 @@ fn an_upgrade_whose_restore_traps_leaves_the_old_plugin_running() {
     cluster.coracle_ok(&["apply", "h", "ok"]);
     let before = cluster.fsm_status(1, "h").unwrap().plugin;
 
-    let output = cluster.coracle(&["snapshot", "h"]);
+    let same = plugin("hostile");
+    let output = cluster.coracle(&["upgrade", "h", same.to_str().unwrap()]);
 
     assert_eq!(
         output.status.code(),

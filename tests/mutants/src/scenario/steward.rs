@@ -162,6 +162,7 @@ fn worker(group: GroupId, state: WorkerState) -> WorkerStatus {
         totals: Totals::default(),
         memory_bytes: 0,
         asks_caller: None,
+        mode: Default::default(),
     }
 }
 

@@ -162,7 +162,11 @@ impl ExactlyOnce {
                 self.state = state;
             }
             Body::Retire => (self.runs, self.retired) = (false, true),
-            Body::Checkpoint | Body::Epoch(_) | Body::Restore { .. } | Body::Skip { .. } => {}
+            Body::Checkpoint
+            | Body::Export
+            | Body::Epoch(_)
+            | Body::Restore { .. }
+            | Body::Skip { .. } => {}
         }
         Ok(None)
     }

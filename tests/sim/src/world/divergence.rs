@@ -36,6 +36,8 @@ pub(super) struct Divergence {
     /// Groups in which a wrong chain may have become the majority's, by a snapshot or by an operator.
     spread: BTreeSet<GroupId>,
     rounds: u64,
+    /// The flaws change no outcome, so that only images differ.
+    is_silent: bool,
 }
 
 impl Divergence {
@@ -167,8 +169,13 @@ impl World {
         }
         self.divergence.groups.insert(group);
         let waiter = self.waiter(Purpose::Poison);
+        let word = if self.divergence.is_silent {
+            "aside"
+        } else {
+            "astray"
+        };
         let proposal = Proposal::Command(Command {
-            body: format!("astray {}", waiter.0).into(),
+            body: format!("{word} {}", waiter.0).into(),
             key: None,
             caller: None,
         });

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use coracle_contract::Digest;
+use coracle_driver::fsm::SnapshotHeader;
 use coracle_driver::task::{HostEntry, WaiterId};
 use coracle_driver::{Event, SnapshotStore};
 use coracle_log::SnapshotFiles;
@@ -41,6 +42,18 @@ impl Imports {
 impl World {
     /// A user takes the newest snapshot of a group away, if it is sound.
     pub(super) fn export(&mut self, node: NodeId, group: GroupId) {
+        if self.plan.settings.images {
+            // The next user finds it, if this node leads.
+            let (entry, waiter) = (HostEntry::Export, None);
+            self.tell(
+                node,
+                Event::ProposeHost {
+                    group,
+                    entry,
+                    waiter,
+                },
+            );
+        }
         let files = self.running(node).map(|running| running.snapshots.clone());
         let Some((image, last)) = files.and_then(|files| take(&files, group)) else {
             return;
@@ -97,6 +110,9 @@ impl World {
 fn take(files: &SnapshotFiles, group: GroupId) -> Option<(Image, Index)> {
     let (last, digest) = files.newest(group, Index::MAX).ok()??;
     let mut reader = files.open(group, last, &digest).ok()?;
+    SnapshotHeader::decode(reader.header())
+        .ok()
+        .filter(SnapshotHeader::has_state)?;
     let mut bytes = vec![0; reader.file_len() as usize];
     reader.read_raw(0, &mut bytes).ok()?;
     let image = Image { digest, bytes };

@@ -292,7 +292,15 @@ impl World {
                 self.invariants.installed(group, node, last.index)?;
             }
             Task::Read { waiter, .. } => self.invariants.read_ready(group, node, *waiter)?,
-            Task::Expect { .. } | Task::Retry | Task::Rule(_) | Task::PluginArrived { .. } => {}
+            Task::Expect { .. }
+            | Task::Retry
+            | Task::Saved
+            | Task::SnapshotDamaged
+            | Task::Rest
+            | Task::Sleep
+            | Task::Wake
+            | Task::Rule(_)
+            | Task::PluginArrived { .. } => {}
         }
         let worker = self.running(node).and_then(|it| it.workers.get_mut(&group));
         if let Some(worker) = worker {
@@ -356,7 +364,7 @@ impl World {
         }
         self.keep_quarantine(node, &status);
         let applied = status.applied;
-        self.poisoned.applied(group, applied);
+        self.poisoned.applied(&status);
         if let Some(directory) = directory {
             self.invariants.shown(applied, &directory)?;
         }
@@ -383,6 +391,8 @@ impl World {
         }
         if more {
             self.work_soon(node, group);
+        } else {
+            self.idle(node, group);
         }
         Ok(())
     }
@@ -398,6 +408,7 @@ impl World {
                 super::planted::answered(waiter, &mut answer);
                 self.send_answer(waiter, answer);
             }
+            Report::SaveDue => self.save_soon(node, group),
             Report::Progress(progress @ Progress::Halted(_)) if self.may_stand_still(node) => {
                 self.tell(node, Event::Worker { group, progress });
             }

@@ -27,12 +27,16 @@ pub(super) struct Poisoned {
     inspects: bool,
     /// How far any node has ever applied each log.
     furthest: BTreeMap<GroupId, Index>,
+    /// How far any snapshot of each log has ever reached.
+    saved: BTreeMap<GroupId, Index>,
 }
 
 impl Poisoned {
-    pub(super) fn applied(&mut self, group: GroupId, index: Index) {
-        let furthest = self.furthest.entry(group).or_default();
-        *furthest = index.max(*furthest);
+    pub(super) fn applied(&mut self, status: &WorkerStatus) {
+        let furthest = self.furthest.entry(status.group).or_default();
+        *furthest = status.applied.max(*furthest);
+        let saved = self.saved.entry(status.group).or_default();
+        *saved = status.snapshot_index.max(*saved);
     }
 }
 
@@ -133,9 +137,15 @@ impl World {
     }
 
     /// Whether an operator may have an entry skipped: every replica that answers stands still there. A node that does
-    /// not answer may have applied it. So what clients have asked for is not skipped without its consent.
+    /// not answer may have applied it. So what clients have asked for is not skipped without its consent. Nor is
+    /// what stands in a snapshot: that may still reach all others, and then none of them can undo the entry.
     fn may_skip(&self, leader: NodeId, group: GroupId, index: Index) -> bool {
-        let harmless = self.invariants.is_alone(group, index);
+        let is_saved = self
+            .poisoned
+            .saved
+            .get(&group)
+            .is_some_and(|it| *it >= index);
+        let harmless = self.invariants.is_alone(group, index) && !is_saved;
         let furthest = self.poisoned.furthest.get(&group);
         let stands_still = |node: NodeId| {
             let process = self.processes.get(&node);

@@ -97,25 +97,37 @@ impl World {
 
     /// One part after the other is seen; now and then something happens in between.
     fn see(&mut self, node: NodeId, mut part: Part) -> Check {
-        let life = self.life(node);
+        let (life, is_focused) = (self.life(node), self.plan.settings.focused);
         if part == Part::Workers
             && let Some(process) = self.processes.get_mut(&node)
         {
             process.show_plugins();
+            // Nobody names the groups that have changed, so that the steward has to find out by itself.
+            if let Some(running) = process.running.as_mut().filter(|_| is_focused) {
+                let (watch, now) = (&mut running.watch, process.clock.at(self.now));
+                let directory = running.directory.state();
+                watch.view.only = watch.steward.focus(now, directory, [], &watch.view.ended);
+            }
         }
         loop {
             let Some(running) = self.running(node) else {
                 return Ok(());
             };
             let view = &mut running.watch.view;
+            let only = view.only.clone();
+            let is_seen = |group: &GroupId| only.as_ref().is_none_or(|only| only.contains(group));
             part = match part {
                 Part::Workers => {
-                    let workers = running.workers.iter();
+                    let workers = running.workers.iter().filter(|it| is_seen(it.0));
                     view.workers = workers.map(|(id, it)| (*id, it.status())).collect();
                     Part::Groups
                 }
                 Part::Groups => {
-                    let groups = running.node.statuses().into_iter();
+                    let groups = running
+                        .node
+                        .statuses()
+                        .into_iter()
+                        .filter(|it| is_seen(&it.group));
                     view.groups = groups.map(|it| (it.group, it)).collect();
                     Part::Directory
                 }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use coracle_contract::{Digest, Environment, Fault, Machine, MachineSpec, Machines, Source};
+use coracle_contract::{
+    Digest, Environment, Fault, Image, Machine, MachineSpec, Machines, Pages, Source,
+};
 
 use super::machine::{Directory, DirectoryHandle};
 
@@ -23,6 +25,24 @@ impl NativeMachines {
 impl Machines for NativeMachines {
     fn has(&self, plugin: &Digest) -> bool {
         *plugin == MachineSpec::NATIVE || self.others.has(plugin)
+    }
+
+    fn fork(
+        &self,
+        spec: &MachineSpec,
+        image: &dyn Image,
+        slack: bool,
+    ) -> Result<Box<dyn Machine>, Fault> {
+        self.others.fork(spec, image, slack)
+    }
+
+    fn load(
+        &self,
+        spec: &MachineSpec,
+        outline: &[u8],
+        pages: &mut dyn Pages,
+    ) -> Result<Arc<dyn Image>, Fault> {
+        self.others.load(spec, outline, pages)
     }
 
     fn start(

@@ -6,13 +6,16 @@ use std::time::Duration;
 use coracle_proto::{GroupId, Index, Instant};
 
 use super::Testimonies;
-use crate::fsm::{CHAIN_INTERVAL, WorkerStatus};
+use crate::fsm::{CHAIN_INTERVAL, Mode, WorkerStatus};
 
 /// An fsm at rest is compared again after so long. A replica may have restarted and come to another end.
 const REST: Duration = Duration::from_secs(30);
 /// The first and the longest pause between checkpoints for outvoted replicas. A node that diverges again and again must not
 /// keep the others busy.
 const CURE_PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
+
+/// Rounds for which a history point is waited for. Each replica knows the digest of its image only when it has saved that.
+const POINT_ROUNDS: u8 = 60;
 
 /// The comparisons of the groups that a node leads. Each round calls [`due`](Self::due), asks the replicas, calls
 /// [`heard`](Self::heard) and [`judge`](super::judge()) for each group, and brings the rulings to the replicas.
@@ -25,6 +28,8 @@ struct Comparison {
     applied: Index,
     /// What is asked next instead: where an open dispute has begun, or how far a replica is that lags.
     earlier: Option<Index>,
+    /// The history point whose images are compared in every other round, and how many rounds are left for it.
+    point: (Index, u8),
     /// Where and when all that answered have agreed.
     agreed: Option<(Index, Instant)>,
     /// The last checkpoint for an outvoted replica, and the pause behind it.
@@ -71,6 +76,9 @@ impl Comparisons {
         let agree = said
             .values()
             .all(|it| it.head == head && it.quarantine.is_none());
+        if index == comparison.point.0 && said.values().all(|it| it.head.is_some()) {
+            comparison.point.1 = 0;
+        }
         comparison.agreed = agree.then_some((index, now));
         let mut quarantines = said.values().filter_map(|it| it.quarantine);
         let undecided = quarantines.clone().filter(|it| !it.is_outvoted());
@@ -105,11 +113,26 @@ impl Comparison {
             }
             None => before,
         };
+        if own.quarantine().is_none()
+            && self.earlier.is_none()
+            && let Some(point) = self.point_due(own)
+        {
+            return Some(point);
+        }
         let index = self.earlier.take().unwrap_or(index);
         let rests = self
             .agreed
             .is_some_and(|(at, when)| at == index && now.since(when) < REST);
         (index > 0 && !rests).then_some(index)
+    }
+
+    fn point_due(&mut self, own: &WorkerStatus) -> Option<Index> {
+        let (index, left) = &mut self.point;
+        if *left == 0 && *index != own.snapshot_index && own.mode != Mode::Logical {
+            (*index, *left) = (own.snapshot_index, POINT_ROUNDS);
+        }
+        *left = left.checked_sub(1)?;
+        (*left % 2 == 1).then_some(*index)
     }
 
     fn may_cure(&mut self, now: Instant) -> bool {

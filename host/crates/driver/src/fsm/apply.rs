@@ -1,26 +1,27 @@
 //! One entry at a time. Nothing of the worker changes before an entry is done with, except that the
 //! live instance may be gone: an entry that stops half way is simply applied again.
 
-use coracle_contract::{Digest, Environment, MachineSpec};
+use coracle_contract::{Environment, MachineSpec};
 use coracle_proto::{Configuration, Entry, EntryKind, LogId};
 
 use super::batch::BatchResult;
 use super::chain::Chain;
-use super::checkpoint::DONE;
+use super::checkpoint::{Concluded, DONE, Mark};
 use super::history::{GuestFailure, Origin, Stop, Trouble, decode, environment};
 use super::keys::Keyed;
+use super::status::Mode;
 use super::verdict::{Detour, Verdict};
 use super::worker::{Phase, Worker};
 use crate::payload::{Batch, Body};
-use crate::task::{Outcome, Progress};
+use crate::task::{Doubt, Outcome, Progress};
 
 impl Worker {
     pub(super) fn apply(&mut self, entry: &Entry) -> Result<(), Stop> {
         match entry.kind {
-            EntryKind::Noop => self.settle(entry, Vec::new(), None),
+            EntryKind::Noop => self.settle(entry, Vec::new(), Mark::None),
             EntryKind::Configuration => {
                 self.configuration = configuration(entry)?;
-                self.settle(entry, Vec::new(), None);
+                self.settle(entry, Vec::new(), Mark::None);
             }
             EntryKind::Normal => self.apply_normal(entry)?,
         }
@@ -30,60 +31,80 @@ impl Worker {
     fn apply_normal(&mut self, entry: &Entry) -> Result<(), Stop> {
         let payload = decode(entry)?;
         let environment = environment(entry.index, &payload, self.time);
-        match payload.body {
-            Body::Commands(batch) => {
-                let result = self.apply_batch(entry.id(), &environment, &batch)?;
-                self.remember(entry.id(), &batch, &result);
-                // Whoever comes later should not have to know.
-                self.due.urgent |= result.failed > 0 || self.ahead.skips(entry.index);
-                self.failures += result.failed;
-                if result.detour != Detour::default() && self.origin.is_some() {
-                    self.detours.insert(entry.index, result.detour);
-                }
-                self.used = true;
-                self.settle_at(entry, &environment, result.verdicts, None);
-            }
-            Body::Create(spec) => {
-                let verdict = self.create(&environment, spec)?;
-                self.settle_at(entry, &environment, vec![verdict], None);
-            }
-            Body::Checkpoint | Body::Epoch(_) => {
-                let spec = self.origin.as_ref().map(|origin| origin.spec.clone());
-                let spec = spec.map(|spec| match payload.body {
-                    Body::Epoch(epoch) => spec.in_epoch(epoch),
-                    _ => spec,
-                });
-                let (verdict, digest) = match spec {
-                    Some(spec) => self.checkpoint(entry, &environment, &spec)?,
-                    None => (self.refusal(), None),
-                };
-                if let (Some(origin), None) = (&self.origin, &digest) {
-                    let tail = entry.index.saturating_sub(origin.from);
-                    self.progress(Progress::CheckpointFailed { tail });
-                }
-                self.settle_at(entry, &environment, vec![verdict], digest.as_ref());
+        let (verdict, mark) = match payload.body {
+            Body::Commands(batch) => return self.apply_commands(entry, &environment, &batch),
+            Body::Create(spec) => (self.create(&environment, spec)?, Mark::None),
+            Body::Checkpoint | Body::Export | Body::Epoch(_) => {
+                self.apply_checkpoint(entry, &environment, &payload.body)?
             }
             Body::Activate(spec) => {
-                let (verdict, digest) = if self.origin.is_some() {
-                    self.activate(entry, &environment, &spec)?
-                } else {
-                    (self.refusal(), None)
+                let concluded = match self.origin {
+                    Some(_) => self.activate(entry, &environment, &spec)?,
+                    None => (self.refusal(), Mark::None),
                 };
                 self.used = true;
-                self.settle_at(entry, &environment, vec![verdict], digest.as_ref());
+                concluded
             }
-            Body::Restore { image, fresh } => {
-                let (verdict, digest) = self.restore(entry, &environment, &image, fresh)?;
-                self.settle_at(entry, &environment, vec![verdict], digest.as_ref());
-            }
+            Body::Restore { image, fresh } => self.restore(entry, &environment, &image, fresh)?,
             Body::Retire => {
                 self.retire();
-                self.settle_at(entry, &environment, vec![DONE], None);
+                (DONE, Mark::None)
             }
             // Its work was done when it was committed.
-            Body::Skip { .. } => self.settle_at(entry, &environment, vec![DONE], None),
-        }
+            Body::Skip { .. } => (DONE, Mark::None),
+        };
+        self.time = environment.time;
+        self.settle(entry, vec![verdict], mark);
         Ok(())
+    }
+
+    fn apply_commands(
+        &mut self,
+        entry: &Entry,
+        environment: &Environment,
+        batch: &Batch,
+    ) -> Result<(), Stop> {
+        let result = self.apply_batch(entry.id(), environment, batch)?;
+        self.remember(entry.id(), batch, &result);
+        // Whoever comes later should not have to know.
+        self.due.urgent |= self.ahead.skips(entry.index);
+        if self.mode == Mode::Logical {
+            self.due.urgent |= result.failed > 0;
+            self.failures += result.failed;
+        } else if let Some(origin) = &self.origin {
+            self.unfrozen.urgent |= result.detour.one_by_one && result.failed > 0;
+            // A restart goes through these calls again, and nobody knows what they have used.
+            let fuel = origin.spec.limits.command_fuel;
+            let fuel = fuel.saturating_mul(result.failed.into());
+            self.due.fuel = self.due.fuel.saturating_add(fuel);
+        }
+        if result.detour != Detour::default() && self.origin.is_some() {
+            self.detours.insert(entry.index, result.detour);
+        }
+        (self.used, self.time) = (true, environment.time);
+        self.settle(entry, result.verdicts, Mark::None);
+        Ok(())
+    }
+
+    fn apply_checkpoint(
+        &mut self,
+        entry: &Entry,
+        environment: &Environment,
+        body: &Body,
+    ) -> Result<Concluded, Stop> {
+        let Some(spec) = self.origin.as_ref().map(|origin| origin.spec.clone()) else {
+            return Ok((self.refusal(), Mark::None));
+        };
+        let concluded = match (body, self.mode) {
+            (Body::Epoch(epoch), _) => self.checkpoint(entry, environment, &spec.in_epoch(*epoch)),
+            (_, Mode::Logical) => self.checkpoint(entry, environment, &spec),
+            _ => self.history_point(entry, environment, &spec, *body == Body::Export),
+        }?;
+        if let (Some(origin), Mark::None) = (&self.origin, concluded.1) {
+            let tail = entry.index.saturating_sub(origin.from);
+            self.progress(Progress::CheckpointFailed { tail });
+        }
+        Ok(concluded)
     }
 
     /// What everything gets while no state machine runs.
@@ -105,13 +126,14 @@ impl Worker {
             spec,
             environment: *environment,
             snapshot: None,
+            is_image: false,
             from: environment.index,
             time: environment.time,
             returns: self.returns,
         };
         match origin.start(&self.context, self.group, false) {
             Ok((instance, _)) => {
-                self.go_live(instance);
+                self.begin_anew(instance);
                 self.origin = Some(origin);
                 self.phase = Phase::Running;
                 Ok(Verdict::Applied(Outcome::Done))
@@ -133,7 +155,8 @@ impl Worker {
         self.phase = Phase::Retired;
         self.chain = Chain::new();
         self.origin = None;
-        self.live = None;
+        (self.live, self.frozen) = (None, None);
+        self.give_up_saves(Doubt::Removed, false);
         self.detours.clear();
     }
 
@@ -158,33 +181,25 @@ impl Worker {
         }
     }
 
-    fn settle_at(
-        &mut self,
-        entry: &Entry,
-        environment: &Environment,
-        verdicts: Vec<Verdict>,
-        state: Option<&Digest>,
-    ) {
-        self.time = environment.time;
-        self.settle(entry, verdicts, state);
-    }
-
     /// The entry is done with.
-    fn settle(&mut self, entry: &Entry, verdicts: Vec<Verdict>, state: Option<&Digest>) {
-        self.chain.push(entry.index, &verdicts, state);
-        self.note_head(entry.index);
+    fn settle(&mut self, entry: &Entry, verdicts: Vec<Verdict>, mark: Mark) {
+        self.link(entry.index, &verdicts, mark);
         self.totals.count(&verdicts);
         self.totals.time = self.time;
         self.applied = entry.index;
+        let mut fuel = 0;
         if let Some(instance) = &mut self.live {
-            let fuel = instance.machine.fuel_used();
-            self.totals.fuel += fuel.saturating_sub(instance.fuel);
-            instance.fuel = fuel;
+            let used = instance.machine.fuel_used();
+            fuel = used.saturating_sub(std::mem::replace(&mut instance.fuel, used));
             instance.at = entry.index;
             instance.time = self.time;
         }
-        self.due.entries += 1;
-        self.due.bytes += entry.payload.len() as u64;
+        self.totals.fuel += fuel;
+        for tail in [&mut self.due, &mut self.unfrozen] {
+            tail.entries += 1;
+            tail.bytes += entry.payload.len() as u64;
+            tail.fuel = tail.fuel.saturating_add(fuel);
+        }
         self.answer(entry.id(), verdicts);
     }
 }

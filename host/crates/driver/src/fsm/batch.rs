@@ -6,10 +6,12 @@ use coracle_contract::{Digest, Environment, Explanation, FailureClass, Limits};
 use coracle_proto::LogId;
 
 use super::checkpoint::SKIPPED;
+use super::frozen::Frozen;
 use super::history::{Stop, Trouble};
 use super::keys::{Key, body_digest};
 use super::options::MAX_FAILURES;
 use super::runs::{Cutoff, take_back_the_rest};
+use super::status::Mode;
 use super::verdict::{Detour, Verdict};
 use super::worker::Worker;
 use crate::payload::{Batch, RunHeader};
@@ -42,6 +44,16 @@ enum Plan {
 
 /// What the calls made of each command of the batch; `None`: it was in no call.
 type Outcomes = Vec<Option<Verdict>>;
+
+/// The commands that have succeeded while an entry is applied one by one. An fsm that is imaged repeats each of them once
+/// at most, however many others fail.
+#[derive(Debug, Default)]
+struct Succeeded {
+    /// The instance behind the first of them.
+    frozen: Option<Frozen>,
+    /// The ordinals of the others.
+    since: Vec<usize>,
+}
 
 impl Worker {
     pub(super) fn apply_batch(
@@ -214,7 +226,7 @@ impl Worker {
         calls: &[usize],
     ) -> Result<Outcomes, Stop> {
         let mut outcomes = vec![None; batch.len()];
-        let mut applied: Vec<usize> = Vec::new();
+        let mut applied = Succeeded::default();
         let mut failures = self.failures;
         let mut cutoff = Cutoff::default();
         for &ordinal in calls {
@@ -226,10 +238,10 @@ impl Worker {
                 outcomes[ordinal] = Some(Verdict::Suspended);
                 continue;
             }
-            self.repeat_applied(environment, batch, &applied)?;
+            self.repeat_applied(environment, batch, &mut applied)?;
             let outcome = match self.call_one(environment, batch, ordinal)? {
                 Ok(outcome) => {
-                    applied.push(ordinal);
+                    applied.since.push(ordinal);
                     outcome
                 }
                 Err(class) => {
@@ -242,7 +254,7 @@ impl Worker {
                 cutoff.note(run, verdict);
             }
         }
-        self.repeat_applied(environment, batch, &applied)?;
+        self.repeat_applied(environment, batch, &mut applied)?;
         Ok(outcomes)
     }
 
@@ -251,19 +263,30 @@ impl Worker {
         &mut self,
         environment: &Environment,
         batch: &Batch,
-        applied: &[usize],
+        applied: &mut Succeeded,
     ) -> Result<(), Stop> {
         if self.live.is_some() {
             return Ok(());
         }
-        self.ensure_live()?;
-        for &ordinal in applied {
+        match (&applied.frozen, &self.origin) {
+            (Some(frozen), Some(origin)) => {
+                let fork = frozen.fork(&self.context, &origin.spec, false);
+                self.go_live(fork.map_err(|trouble| trouble.unexpected(self.applied))?);
+            }
+            _ => self.ensure_live()?,
+        }
+        for &ordinal in &applied.since {
             if let Err(class) = self.call_one(environment, batch, ordinal)? {
                 return Err(Stop::Host(format!(
                     "rebuild at index {} differs: command {ordinal} failed: {class:?}",
                     environment.index
                 )));
             }
+        }
+        let has_repeated = self.mode == Mode::Imaged && !applied.since.is_empty();
+        if let Some(live) = self.live.as_mut().filter(|_| has_repeated) {
+            *applied = Succeeded::default();
+            applied.frozen = Some(Frozen::of(live)?);
         }
         Ok(())
     }

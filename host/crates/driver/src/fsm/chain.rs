@@ -25,6 +25,16 @@ pub struct ChainHead {
     pub head: Digest,
 }
 
+impl ChainHead {
+    /// What replicas compare at a history point: the head there together with the digest of the image. The chain itself
+    /// goes on without that digest, which is known only later.
+    pub(super) fn with_image(index: Index, head: &Digest, image: &Digest) -> Self {
+        let both = Sha256::new().chain_update(head.0).chain_update(image.0);
+        let head = Digest(both.finalize().into());
+        Self { index, head }
+    }
+}
+
 /// `head = sha256(head before, index, verdicts, digest of the state if it is a checkpoint)`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Chain {
@@ -49,6 +59,18 @@ impl Chain {
     }
 
     pub(super) fn push(&mut self, index: Index, verdicts: &[Verdict], state: Option<&Digest>) {
+        self.link(index, verdicts, state);
+        if index.is_multiple_of(CHAIN_INTERVAL) {
+            self.keep(index);
+        }
+    }
+
+    /// Its head is not kept, or a replica that finds it in a later snapshot would show it without the image.
+    pub(super) fn push_history_point(&mut self, index: Index) {
+        self.link(index, &[Verdict::Applied(Outcome::Done)], None);
+    }
+
+    fn link(&mut self, index: Index, verdicts: &[Verdict], state: Option<&Digest>) {
         let mut hasher = Sha256::new();
         hasher.update(self.head.0);
         hasher.update(index.to_le_bytes());
@@ -64,9 +86,6 @@ impl Chain {
             None => hasher.update([0]),
         }
         self.head = Digest(hasher.finalize().into());
-        if index.is_multiple_of(CHAIN_INTERVAL) {
-            self.keep(index);
-        }
     }
 
     fn keep(&mut self, index: Index) {

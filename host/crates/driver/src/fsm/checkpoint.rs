@@ -4,7 +4,8 @@ use coracle_contract::{Digest, Environment, FailureClass, MachineSpec};
 use coracle_proto::Entry;
 
 use super::apply::outcome_of;
-use super::history::{GuestFailure, Origin, Stop, Trouble};
+use super::history::{GuestFailure, Made, Origin, Stop, Trouble};
+use super::sessions::Sessions;
 use super::state_file::{StateSink, write_sessions};
 use super::verdict::Verdict;
 use super::worker::{Due, Worker};
@@ -18,11 +19,21 @@ pub(super) const DONE: Verdict = Verdict::Applied(Outcome::Done);
 /// The verdict of what was skipped.
 pub(super) const SKIPPED: Verdict = Verdict::Applied(Outcome::Skipped);
 
-/// A verdict, and the digest of the state if it is a checkpoint.
-pub(super) type Concluded = (Verdict, Option<Digest>);
+/// What has become of a host entry.
+pub(super) type Concluded = (Verdict, Mark);
+
+/// What was saved at an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mark {
+    None,
+    /// The logical form, whose digest goes into the chain.
+    State(Digest),
+    /// An image. Its digest may be known only later.
+    Image(Option<Digest>),
+}
 
 impl Worker {
-    /// Takes a checkpoint and goes on from it, as `spec`. If anything fails the old history goes
+    /// Takes a checkpoint of the logical form and goes on from it, as `spec`. If anything fails the old history goes
     /// on: the instance is rebuilt, because a call to `snapshot` may have changed it.
     pub(super) fn checkpoint(
         &mut self,
@@ -30,16 +41,12 @@ impl Worker {
         environment: &Environment,
         spec: &MachineSpec,
     ) -> Result<Concluded, Stop> {
-        let fuel = self.fuel();
         if self.ahead.skips(environment.index) {
-            self.attempted(fuel);
-            return Ok((SKIPPED, None));
+            self.due = Due::default();
+            return Ok((SKIPPED, Mark::None));
         }
-        match self.try_checkpoint(entry, environment, spec) {
-            Ok(digest) => Ok((DONE, Some(digest))),
-            Err(Trouble::Guest(failure)) => Ok(self.keep_old(&failure, fuel)),
-            Err(Trouble::Stop(stop)) => Err(stop),
-        }
+        let tried = self.try_checkpoint(entry, environment, spec);
+        self.conclude(tried)
     }
 
     /// Replaces the state machine.
@@ -51,35 +58,84 @@ impl Worker {
     ) -> Result<Concluded, Stop> {
         if self.ahead.skips(environment.index) {
             self.due.urgent = true;
-            return Ok((SKIPPED, None));
+            return Ok((SKIPPED, Mark::None));
         }
         if !self.context.machines.has(&spec.plugin) {
             return Err(Stop::PluginMissing(spec.plugin));
         }
-        let fuel = self.fuel();
+        if self.changes_only_limits(spec) {
+            let from = (self.freeze()?, self.past.clone());
+            let gone_on = self.go_on_from((entry, environment), spec, from, self.sessions.clone());
+            return self.conclude(gone_on);
+        }
+        // Whether files are written yet is this replica's own affair, and must decide nothing below.
+        self.save_until(0)?;
         let failure = match self.try_checkpoint(entry, environment, spec) {
-            Ok(digest) => return Ok((DONE, Some(digest))),
+            Ok(mark) => return Ok((DONE, mark)),
             Err(Trouble::Stop(stop)) => return Err(stop),
             Err(Trouble::Guest(failure)) => failure,
         };
         // Without a checkpoint the new plugin would begin from nothing, and state that was
         // acknowledged would be gone wherever it reads an old command in another way. New limits are
-        // good for nothing if not for a checkpoint.
-        let may_repeat = self
-            .origin
-            .as_ref()
-            .is_some_and(|old| old.snapshot.is_some() && old.spec.limits == spec.limits);
+        // good for nothing if not for a checkpoint, and an image is good for no other plugin.
+        let may_repeat = self.origin.as_ref().is_some_and(|old| {
+            old.snapshot.is_some() && !old.is_image && old.spec.limits == spec.limits
+        });
         if failure.step != Step::Snapshot || !may_repeat {
-            return Ok(self.keep_old(&failure, fuel));
+            return Ok(self.keep_old(&failure));
         }
         match self.activate_by_tail(environment, spec) {
             Ok(()) => {
                 // The new one may have read old commands in another way, which whoever asked must know.
                 self.became.explained.insert(0, failure.detail);
-                Ok((DONE, None))
+                Ok((DONE, Mark::None))
             }
-            Err(Trouble::Guest(failure)) => Ok(self.keep_old(&failure, fuel)),
+            Err(Trouble::Guest(failure)) => Ok(self.keep_old(&failure)),
             Err(Trouble::Stop(stop)) => Err(stop),
+        }
+    }
+
+    /// Whether the image can go on as `spec`, so that the guest need not be asked.
+    fn changes_only_limits(&self, spec: &MachineSpec) -> bool {
+        let (Some(origin), Some(live)) = (&self.origin, &self.live) else {
+            return false;
+        };
+        let (old, limits) = (origin.spec.clone(), spec.limits);
+        live.machine.is_imaged()
+            && live.machine.memory_bytes() <= limits.memory_bytes
+            && old.limits != limits
+            && *spec == MachineSpec { limits, ..old }
+    }
+
+    /// If the guest has failed, the old history goes on.
+    pub(super) fn conclude(&mut self, tried: Result<Mark, Trouble>) -> Result<Concluded, Stop> {
+        match tried {
+            Ok(mark) => Ok((DONE, mark)),
+            Err(Trouble::Guest(failure)) => Ok(self.keep_old(&failure)),
+            Err(Trouble::Stop(stop)) => Err(stop),
+        }
+    }
+
+    /// The header of a snapshot at this entry, without an image.
+    pub(super) fn header(
+        &self,
+        entry: &Entry,
+        environment: &Environment,
+        spec: &MachineSpec,
+        sessions: &Sessions,
+    ) -> SnapshotHeader {
+        SnapshotHeader {
+            group: self.group,
+            last: entry.id(),
+            configuration: self.configuration.clone(),
+            environment: *environment,
+            spec: spec.clone(),
+            sessions: SessionSummary {
+                commands: sessions.keys.len() as u64,
+            },
+            chain: self.chain.clone(),
+            skipped: self.ahead.last_skipped(environment.index),
+            image: None,
         }
     }
 
@@ -88,7 +144,8 @@ impl Worker {
         entry: &Entry,
         environment: &Environment,
         spec: &MachineSpec,
-    ) -> Result<Digest, Trouble> {
+    ) -> Result<Mark, Trouble> {
+        self.save_until(0)?;
         let snapshot = self.save(entry, environment, spec)?;
         self.begin_from(entry, environment, spec, snapshot)
     }
@@ -100,13 +157,14 @@ impl Worker {
         environment: &Environment,
         spec: &MachineSpec,
         snapshot: SnapshotRef,
-    ) -> Result<Digest, Trouble> {
+    ) -> Result<Mark, Trouble> {
         // Two instances at once would need twice the memory.
         self.live = None;
         let origin = Origin {
             spec: spec.clone(),
             environment: *environment,
             snapshot: Some(snapshot.clone()),
+            is_image: false,
             from: entry.index,
             time: environment.time,
             returns: self.returns,
@@ -117,20 +175,18 @@ impl Worker {
             // be removed now goes with the next checkpoint.
             let _ = self.context.snapshots.discard(self.group, &snapshot);
         }
-        let (instance, digest) = started?;
-        let digest = digest.expect("invariant: it was restored from a snapshot");
-        self.due = Due {
-            fuel: instance.machine.fuel_used(),
-            ..Due::default()
+        let (instance, Made::Restored(digest)) = started? else {
+            unreachable!("invariant: it was restored from the logical form");
         };
-        self.go_live(instance);
+        self.due = Due::default();
+        self.begin_anew(instance);
         self.origin = Some(origin);
         self.detours.clear();
         self.ahead.forget_below(snapshot.last.index);
         self.failures = 0;
         self.snapshot = Some(snapshot.clone());
         self.progress(Progress::Checkpointed(snapshot));
-        Ok(digest)
+        Ok(Mark::State(digest))
     }
 
     /// Writes the file.
@@ -140,18 +196,7 @@ impl Worker {
         environment: &Environment,
         spec: &MachineSpec,
     ) -> Result<SnapshotRef, Trouble> {
-        let header = SnapshotHeader {
-            group: self.group,
-            last: entry.id(),
-            configuration: self.configuration.clone(),
-            environment: *environment,
-            spec: spec.clone(),
-            sessions: SessionSummary {
-                commands: self.sessions.keys.len() as u64,
-            },
-            chain: self.chain.clone(),
-            skipped: self.ahead.last_skipped(environment.index),
-        };
+        let header = self.header(entry, environment, spec, &self.sessions);
         let (Some(instance), Some(origin)) = (&mut self.live, &self.origin) else {
             return Err(Stop::Host("no instance to save".into()).into());
         };
@@ -173,13 +218,7 @@ impl Worker {
             // A call that other replicas do not know of, if it has not poisoned the instance.
             self.live = None;
         }
-        let digest = finished?;
-        Ok(SnapshotRef {
-            last: entry.id(),
-            configuration: header.configuration,
-            digest,
-            plugin: spec.plugin,
-        })
+        Ok(header.reference(finished?))
     }
 
     /// The old one cannot be saved: the new one begins where the old one did, and repeats the
@@ -200,20 +239,22 @@ impl Worker {
         self.live = None;
         let (mut instance, _) = origin.start(&self.context, self.group, false)?;
         instance.replay(&self.context, self.group, self.applied, &self.detours)?;
-        self.attempted(instance.machine.fuel_used());
-        self.due.urgent = true;
-        self.go_live(instance);
+        self.due = Due {
+            urgent: true,
+            ..Due::default()
+        };
+        self.begin_anew(instance);
         self.origin = Some(origin);
         Ok(())
     }
 
     /// The old history goes on. Its next checkpoint is due after as much again, or a failing one
     /// would be tried at every entry.
-    pub(super) fn keep_old(&mut self, failure: &GuestFailure, fuel: u64) -> Concluded {
+    pub(super) fn keep_old(&mut self, failure: &GuestFailure) -> Concluded {
         self.live = None;
-        self.attempted(fuel);
+        self.due = Due::default();
         self.explain(failure);
-        (Verdict::Applied(outcome_of(failure)), None)
+        (Verdict::Applied(outcome_of(failure)), Mark::None)
     }
 
     /// Whoever waits for the host entry that is being applied gets to know more than its outcome. What the guest
@@ -222,19 +263,6 @@ impl Worker {
         if failure.class.is_some() {
             self.became.explained.insert(0, failure.detail.clone());
         }
-    }
-
-    pub(super) fn fuel(&self) -> u64 {
-        let instance = self.live.as_ref();
-        instance.map_or(0, |instance| instance.machine.fuel_used())
-    }
-
-    /// Begins to count anew until the next checkpoint is due.
-    fn attempted(&mut self, fuel: u64) {
-        self.due = Due {
-            fuel,
-            ..Due::default()
-        };
     }
 }
 

@@ -41,10 +41,24 @@ fn the_header_of_a_snapshot_has_its_golden_bytes() {
         sessions: SessionSummary { commands: 5 },
         chain,
         skipped: 290,
+        image: None,
     };
     check(
         "golden/snapshot-header.v1.hex",
-        &[("group-9", header)],
+        &[("group-9", header.clone())],
+        SnapshotHeader::encode,
+        |bytes| SnapshotHeader::decode(bytes).expect("a header"),
+    );
+    let image = Some(super::ImageSummary {
+        digest: Digest([5; 32]),
+        outline: vec![1, 2, 3],
+        has_state: true,
+        layers: 2,
+        pages: 300,
+    });
+    check(
+        "golden/snapshot-header.v2.hex",
+        &[("group-9", SnapshotHeader { image, ..header })],
         SnapshotHeader::encode,
         |bytes| SnapshotHeader::decode(bytes).expect("a header"),
     );

@@ -1,13 +1,17 @@
 //! The header of a snapshot file: everything a replica must know of a group beside its state.
 
-use coracle_contract::{Environment, MachineSpec};
+use coracle_contract::{Digest, Environment, MachineSpec};
 use coracle_proto::{Configuration, GroupId, Index, LogId};
 use serde::{Deserialize, Serialize};
 
 use super::chain::Chain;
+use crate::SnapshotRef;
 
-/// The format this build writes, and the only one it reads.
-pub const SNAPSHOT_FORMAT: u32 = 1;
+/// The newest format: that of a snapshot with an image.
+pub const SNAPSHOT_FORMAT: u32 = 2;
+
+/// That of a snapshot without one, which nodes of older releases can read too.
+const LOGICAL_FORMAT: u32 = 1;
 
 /// What a snapshot file says of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +33,24 @@ pub struct SnapshotHeader {
     pub(super) chain: Chain,
     /// The last entry that was skipped, or 0.
     pub(super) skipped: Index,
+    /// Its image, if it has one. It stands behind the rest.
+    #[serde(skip)]
+    pub image: Option<ImageSummary>,
+}
+
+/// What there is to know of an image beside its pages.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageSummary {
+    /// The same on every replica, however its file is made up.
+    pub digest: Digest,
+    /// See [`Image::outline`](coracle_contract::Image::outline).
+    pub outline: Vec<u8>,
+    /// Whether the file has the logical form too, which other plugins can restore.
+    pub has_state: bool,
+    /// The layers of the file, those below it included.
+    pub layers: u32,
+    /// The pages in all of them.
+    pub pages: u64,
 }
 
 /// What the session section holds.
@@ -42,7 +64,7 @@ pub struct SessionSummary {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
     /// This build does not know its format.
-    #[error("snapshot header: format {format}, this build reads {SNAPSHOT_FORMAT}")]
+    #[error("snapshot header: format {format}, this build reads up to {SNAPSHOT_FORMAT}")]
     Format {
         /// What it says.
         format: u32,
@@ -58,9 +80,35 @@ pub enum HeaderError {
 impl SnapshotHeader {
     /// Its bytes: the format, then the rest in postcard.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = SNAPSHOT_FORMAT.to_le_bytes().to_vec();
-        bytes.extend(postcard::to_stdvec(self).expect("invariant: plain data encodes"));
-        bytes
+        let encoded = match &self.image {
+            Some(image) => {
+                postcard::to_extend(&(self, image), SNAPSHOT_FORMAT.to_le_bytes().to_vec())
+            }
+            None => postcard::to_extend(self, LOGICAL_FORMAT.to_le_bytes().to_vec()),
+        };
+        encoded.expect("invariant: plain data encodes")
+    }
+
+    /// Whether the file has the logical form.
+    pub fn has_state(&self) -> bool {
+        self.image.as_ref().is_none_or(|image| image.has_state)
+    }
+
+    /// What names the file that has this header and this digest.
+    pub fn reference(&self, digest: Digest) -> SnapshotRef {
+        SnapshotRef {
+            last: self.last,
+            configuration: self.configuration.clone(),
+            digest,
+            plugin: self.spec.plugin,
+        }
+    }
+
+    /// The head of the chain behind the last entry, if that is a history point.
+    pub(super) fn chain_behind(&self) -> Digest {
+        let mut chain = self.chain.clone();
+        chain.push_history_point(self.last.index);
+        chain.head()
     }
 
     /// Reads what `encode` wrote.
@@ -69,11 +117,15 @@ impl SnapshotHeader {
             .split_first_chunk()
             .ok_or_else(|| malformed(&format!("{} bytes", bytes.len())))?;
         let format = u32::from_le_bytes(*format);
-        if format != SNAPSHOT_FORMAT {
-            return Err(HeaderError::Format { format });
-        }
-        let (header, extra) =
-            postcard::take_from_bytes(rest).map_err(|error| malformed(&error.to_string()))?;
+        let taken = match format {
+            LOGICAL_FORMAT => postcard::take_from_bytes(rest),
+            SNAPSHOT_FORMAT => postcard::take_from_bytes(rest).map(|((header, image), extra)| {
+                let image = Some(image);
+                (Self { image, ..header }, extra)
+            }),
+            _ => return Err(HeaderError::Format { format }),
+        };
+        let (header, extra) = taken.map_err(|error| malformed(&error.to_string()))?;
         if !extra.is_empty() {
             return Err(malformed(&format!("{} bytes after its end", extra.len())));
         }

@@ -1,18 +1,23 @@
 //! Where an instance comes from and how to get there again.
 
 use std::io;
+use std::sync::Arc;
 
 use coracle_contract::{
-    Digest, Environment, Explanation, FailureClass, Fault, Machine, MachineSpec, printable,
+    Digest, Environment, Explanation, FailureClass, Fault, Image, Machine, MachineSpec, printable,
 };
 use coracle_proto::{Entry, EntryKind, GroupId, Index};
 
+use super::frozen::Frozen;
+use super::header::SnapshotHeader;
+use super::image_file::PageSource;
 use super::options::{MAX_MESSAGE_BYTES, READ_BYTES, WorkerContext};
+use super::saver::Past;
 use super::state_file::StateSource;
 use super::verdict::{Detour, Detours};
 use crate::payload::{self, Batch, Body, Payload};
 use crate::task::Step;
-use crate::{LogError, SnapshotError, SnapshotRef};
+use crate::{LogError, SnapshotError, SnapshotReader, SnapshotRef};
 
 /// How a history begins. The rest of it are the entries above `from`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +28,8 @@ pub(super) struct Origin {
     pub(super) environment: Environment,
     /// What is restored; `None`: `init`.
     pub(super) snapshot: Option<SnapshotRef>,
+    /// The image in that is loaded instead.
+    pub(super) is_image: bool,
     /// The entry after which the tail begins.
     pub(super) from: Index,
     /// Time of the group as of `from`.
@@ -63,24 +70,32 @@ pub(super) struct GuestFailure {
 }
 
 /// Why this replica cannot go on now.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Stop {
     /// Until this plugin is here.
+    #[error("plugin {0} is missing")]
     PluginMissing(Digest),
     /// Entries or a snapshot file are gone or damaged: another snapshot must come.
+    #[error("{0}")]
     Gone(String),
     /// Until this image is here, or a newer snapshot.
+    #[error("{1}")]
     ImageMissing(Digest, String),
     /// Until there is room on the disk.
+    #[error("{0}")]
     NoRoom(String),
     /// This host could not give the state machine what it asked for. The instance is lost, and made again
     /// when there is room.
+    #[error("{0}")]
     Starved(String),
     /// Until another build of the host takes over: this one does not know the machine's rules.
+    #[error("{0}")]
     Unsupported(String),
     /// For good.
+    #[error("{0}")]
     Host(String),
     /// For good, and with it the node: its log is damaged.
+    #[error("{0}")]
     Log(String),
 }
 
@@ -147,19 +162,55 @@ impl From<SnapshotError> for Stop {
     }
 }
 
+/// What an instance was made of.
+#[derive(Debug)]
+pub(super) enum Made {
+    ByInit,
+    /// The logical form with this digest.
+    Restored(Digest),
+    Loaded(Frozen, Past),
+}
+
+/// Loads the image of a file that is open.
+pub(super) fn load(
+    context: &WorkerContext,
+    spec: &MachineSpec,
+    outline: &[u8],
+    reader: &mut dyn SnapshotReader,
+) -> Result<Result<Arc<dyn Image>, Trouble>, SnapshotError> {
+    let mut pages = PageSource::new(reader);
+    let image = context.machines.load(spec, outline, &mut pages);
+    let image = image.map_err(|fault| Trouble::of(Step::Restore, fault));
+    pages.failed.map_or(Ok(image), Err)
+}
+
 impl Origin {
-    /// A fresh instance, and the digest of the state it was restored from.
+    /// The beginning with a snapshot.
+    pub(super) fn of(header: SnapshotHeader, snapshot: SnapshotRef, returns: u32) -> Self {
+        Self {
+            spec: header.spec,
+            environment: header.environment,
+            from: snapshot.last.index,
+            snapshot: Some(snapshot),
+            is_image: header.image.is_some(),
+            time: header.environment.time,
+            returns,
+        }
+    }
+
+    /// A fresh instance.
     pub(super) fn start(
         &self,
         context: &WorkerContext,
         group: GroupId,
         slack: bool,
-    ) -> Result<(Instance, Option<Digest>), Trouble> {
+    ) -> Result<(Instance, Made), Trouble> {
         let plugin = self.spec.plugin;
         if !context.machines.has(&plugin) {
             return Err(Stop::PluginMissing(plugin).into());
         }
         let mut source = match &self.snapshot {
+            Some(snapshot) if self.is_image => return self.load(context, group, snapshot, slack),
             Some(snapshot) => Some(StateSource::open(context, group, snapshot)?),
             None => None,
         };
@@ -185,7 +236,34 @@ impl Origin {
             time: self.time,
             fuel: 0,
         };
-        Ok((instance, digest))
+        Ok((instance, digest.map_or(Made::ByInit, Made::Restored)))
+    }
+
+    fn load(
+        &self,
+        context: &WorkerContext,
+        group: GroupId,
+        snapshot: &SnapshotRef,
+        slack: bool,
+    ) -> Result<(Instance, Made), Trouble> {
+        let opened = context
+            .snapshots
+            .open(group, snapshot.last, &snapshot.digest);
+        let mut reader = opened.map_err(Stop::from)?;
+        let summary = SnapshotHeader::decode(reader.header())
+            .ok()
+            .and_then(|it| it.image);
+        let no_image = || Stop::Gone(format!("snapshot {} has no image", snapshot.last));
+        let summary = summary.ok_or_else(no_image)?;
+        let image = load(context, &self.spec, &summary.outline, reader.as_mut());
+        let frozen = Frozen {
+            image: image.map_err(Stop::from)??,
+            at: self.from,
+            time: self.time,
+        };
+        let instance = frozen.fork(context, &self.spec, slack)?;
+        let past = Past::loaded(snapshot, &summary, &*frozen.image);
+        Ok((instance, Made::Loaded(frozen, past)))
     }
 }
 

@@ -3,29 +3,35 @@
 //!
 //! Everything a client, a peer or a guest can observe of it is a function of the log alone. What an
 //! instance of the guest has been through, its *history*, is a start (`init` or `restore`) and the
-//! calls that succeeded since; a rebuild goes through the same history again.
+//! calls that succeeded since; a rebuild goes through the same history again, from the newest image
+//! if the fsm is imaged.
 
 mod apply;
 mod batch;
 mod chain;
 mod checkpoint;
 mod freshness;
+mod frozen;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../../tests/fuzz/entries/driver.rs"]
 pub mod fuzzing;
 mod header;
 mod history;
+mod history_point;
+mod image_file;
 mod keys;
 mod options;
 mod quarantine;
 mod reader;
 mod restore;
 mod runs;
+mod saver;
 mod sessions;
 mod shared;
 mod skip;
 mod solo;
 mod state_file;
+mod status;
 mod totals;
 mod trail;
 mod verdict;
@@ -34,16 +40,18 @@ mod worker;
 
 pub use chain::{CHAIN_INTERVAL, CHAIN_KEPT, ChainHead};
 pub use freshness::Freshness;
-pub use header::{HeaderError, SNAPSHOT_FORMAT, SessionSummary, SnapshotHeader};
+pub use header::{HeaderError, ImageSummary, SNAPSHOT_FORMAT, SessionSummary, SnapshotHeader};
 pub use options::{
     MAX_FAILURES, MAX_SESSIONS, ReaderOptions, SESSION_BYTES, SESSION_COMMANDS, WorkerContext,
     WorkerOptions,
 };
 pub use reader::{QueryError, Reader, ReaderStatus};
+pub use saver::Saver;
 pub use shared::Published;
 pub use solo::{Applied, Solo, SoloError};
+pub use status::{Mode, WorkerState, WorkerStatus};
 pub use totals::Totals;
-pub use worker::{Worker, WorkerState, WorkerStatus};
+pub use worker::Worker;
 
 #[cfg(test)]
 mod golden;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use coracle_contract::Machines;
 
+use super::worker::Due;
 use crate::{LogReader, SnapshotStore};
 
 /// Commands with an `Idempotency-Key` that are remembered per fsm. With [`SESSION_BYTES`] this is
@@ -31,11 +32,17 @@ pub(super) const SESSION_OVERHEAD: usize = 128;
 pub(super) const MAX_SESSION_RECORD_BYTES: usize = 16 << 20;
 
 /// Commands that may fail between two checkpoints; after that the fsm is suspended, that is, every
-/// command is refused until the next checkpoint. Part of the semantics.
+/// command is refused until the next checkpoint. An fsm that is imaged counts anew in each entry. Part of the semantics.
 pub const MAX_FAILURES: u32 = 64;
 
 /// Bytes of a guest's own error that are replicated; the rest is cut off. Part of the semantics.
 pub(super) const MAX_MESSAGE_BYTES: usize = 4 << 10;
+
+/// History points that may wait for their files. At a further one the worker stands still, and writes.
+pub(super) const MAX_SAVES: usize = 2;
+
+/// An fsm with no more memory than this sleeps without a snapshot, if it never had one and its log is short.
+pub(super) const SMALL_BYTES: u64 = 4 << 20;
 
 /// Bytes of entries read from the log at once.
 pub(super) const READ_BYTES: usize = 1 << 20;
@@ -65,7 +72,7 @@ pub struct WorkerContext {
     pub options: WorkerOptions,
 }
 
-/// When checkpoints are due: as soon as one of these is exceeded since the last attempt.
+/// When checkpoints and freezes are due: as soon as one of these is exceeded since the last one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WorkerOptions {
     /// Entries.
@@ -74,6 +81,14 @@ pub struct WorkerOptions {
     pub checkpoint_bytes: u64,
     /// Fuel.
     pub checkpoint_fuel: u64,
+    /// Entries after which an instance is frozen again.
+    pub freeze_entries: u64,
+    /// Bytes of payload after which it is.
+    pub freeze_bytes: u64,
+    /// Fuel after which it is.
+    pub freeze_fuel: u64,
+    /// An image with fewer pages is always saved whole.
+    pub layered_pages: u64,
 }
 
 impl Default for WorkerOptions {
@@ -82,7 +97,21 @@ impl Default for WorkerOptions {
             checkpoint_entries: 10_000,
             checkpoint_bytes: 64 << 20,
             checkpoint_fuel: 100_000_000_000,
+            freeze_entries: 1024,
+            freeze_bytes: 4 << 20,
+            freeze_fuel: 200_000_000,
+            layered_pages: 256,
         }
+    }
+}
+
+impl WorkerOptions {
+    /// Whether it would take too long to apply this much again.
+    pub(super) fn freezes_after(&self, tail: &Due) -> bool {
+        tail.urgent
+            || tail.entries > self.freeze_entries
+            || tail.bytes > self.freeze_bytes
+            || tail.fuel > self.freeze_fuel
     }
 }
 

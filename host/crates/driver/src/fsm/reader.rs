@@ -1,42 +1,33 @@
-//! The reader twin: a second instance that is fed the same entries and answers queries, so that
-//! the one that applies never sees them (docs/design.md, "Queries run on a twin").
+//! Readers answer queries on a *twin* of the instance that applies, so that this one never sees them (docs/images.md).
 //!
-//! It takes every verdict from the live instance and runs with slack limits. If it fails where the
-//! live one did not, that is counted and it is made anew; it is never taken for divergence.
-
-use std::time::Duration;
+//! A twin is a fork of the newest image, or where there is none a second instance with the same beginning. It is fed the
+//! entries since then, takes every verdict from the live instance and runs with slack limits. If it fails where the live
+//! one did not, that is counted and it is made anew; it is never taken for divergence.
 
 use coracle_contract::{Environment, Explanation, FailureClass, Fault, HitLimit, Reply};
 use coracle_proto::{GroupId, Index, Instant};
 
-use super::history::{Instance, Origin, Stop, Trouble};
+use super::frozen::Frozen;
+use super::history::{Origin, Stop, Trouble};
 use super::options::{ReaderOptions, WorkerContext};
-use super::shared::{Published, Target};
-use super::worker::WorkerState;
+use super::shared::{Published, Target, Twin};
+use super::status::WorkerState;
 
-/// Answers queries of one group; belongs to one thread, not necessarily the worker's.
-#[derive(Debug)]
+/// Answers queries of one group; belongs to one thread, not necessarily the worker's. A group may have several.
+#[derive(Debug, Clone)]
 pub struct Reader {
     group: GroupId,
     context: WorkerContext,
     published: Published,
     options: ReaderOptions,
-    twin: Option<Twin>,
-    /// The last twin was lost to a failure: making another one is rationed.
+    /// The last twin was lost to a failure: making another one without an image is rationed.
     lost: bool,
     ration: Ration,
-    used: Instant,
     status: ReaderStatus,
 }
 
-#[derive(Debug)]
-struct Twin {
-    origin: Origin,
-    instance: Instance,
-}
-
 /// Rebuilds that are allowed now.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Ration {
     left: u32,
     since: Instant,
@@ -108,14 +99,12 @@ impl Reader {
             group,
             context,
             published,
-            twin: None,
             lost: false,
             ration: Ration {
                 left: options.rebuild_burst,
                 since: Instant::default(),
             },
             options,
-            used: Instant::default(),
             status: ReaderStatus::default(),
         }
     }
@@ -129,7 +118,6 @@ impl Reader {
         request: &[u8],
         caller: Option<&[u8]>,
     ) -> Result<(Index, Reply), QueryError> {
-        self.used = now;
         let twin = self.follow(now, min_index)?;
         self.ask(twin, request, caller)
     }
@@ -143,7 +131,7 @@ impl Reader {
         request: &[u8],
         caller: Option<&[u8]>,
     ) -> Result<(Index, Reply), QueryError> {
-        match self.twin.take_if(|twin| twin.instance.at >= min_index) {
+        match self.published.twin_at(min_index) {
             Some(twin) => self.ask(twin, request, caller),
             None => self.query(now, min_index, request, caller),
         }
@@ -187,16 +175,8 @@ impl Reader {
         let fuel = twin.instance.machine.fuel_used();
         self.status.fuel += fuel.saturating_sub(twin.instance.fuel);
         twin.instance.fuel = fuel;
-        self.twin = Some(twin);
+        self.published.give_back(twin);
         Ok((environment.index, reply))
-    }
-
-    /// Drops the twin if nobody asked for so long. Returns whether it holds none now.
-    pub fn drop_if_idle(&mut self, now: Instant, after: Duration) -> bool {
-        if now.since(self.used) >= after {
-            self.twin = None;
-        }
-        self.twin.is_none()
     }
 
     /// A picture of it.
@@ -207,40 +187,43 @@ impl Reader {
     /// A twin that has applied what the live instance has. Taken out, so that whatever fails on the
     /// way leaves none.
     fn follow(&mut self, now: Instant, min_index: Index) -> Result<Twin, QueryError> {
-        let twin = self.twin.take();
-        let (origin, at) = match &twin {
-            Some(twin) => (Some(&twin.origin), twin.instance.at),
-            None => (None, 0),
-        };
-        let target = self.published.target(origin, at);
-        let current = available(&target)?;
+        let mut target = self.published.target();
+        let twin = target.twin.take();
+        let origin = available(&target)?;
         if target.applied < min_index {
-            let applied = target.applied;
-            self.twin = twin;
+            twin.into_iter().for_each(|it| self.published.give_back(it));
             return Err(QueryError::Behind {
-                applied,
+                applied: target.applied,
                 wanted: min_index,
             });
         }
-        let mut twin = match twin.filter(|twin| twin.origin == *current) {
+        let mut twin = match twin {
             Some(twin) => twin,
-            None => self.start(now, current.clone())?,
+            None => self.start(now, origin.clone(), target.frozen.as_ref())?,
         };
+        target.frozen = None;
         twin.instance
             .replay(&self.context, self.group, target.applied, &target.detours)
             .map_err(|trouble| self.failed(trouble))?;
         Ok(twin)
     }
 
-    fn start(&mut self, now: Instant, origin: Origin) -> Result<Twin, QueryError> {
-        if self.lost && !self.ration.take(now, &self.options) {
-            return Err(QueryError::Busy {
-                reason: "too many queries failed lately".into(),
-            });
-        }
-        let (instance, _) = origin
-            .start(&self.context, self.group, true)
-            .map_err(|trouble| self.failed(trouble))?;
+    fn start(
+        &mut self,
+        now: Instant,
+        origin: Origin,
+        frozen: Option<&Frozen>,
+    ) -> Result<Twin, QueryError> {
+        let started = match frozen {
+            Some(frozen) => frozen.fork(&self.context, &origin.spec, true),
+            None if self.lost && !self.ration.take(now, &self.options) => {
+                return Err(QueryError::Busy {
+                    reason: "too many queries failed lately".into(),
+                });
+            }
+            None => origin.start(&self.context, self.group, true).map(|it| it.0),
+        };
+        let instance = started.map_err(|trouble| self.failed(trouble))?;
         self.lost = false;
         self.status.starts += 1;
         Ok(Twin { origin, instance })

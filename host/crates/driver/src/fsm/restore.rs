@@ -5,13 +5,15 @@
 use coracle_contract::{Digest, Environment, FailureClass, MachineSpec};
 use coracle_proto::Entry;
 
-use super::checkpoint::{Concluded, DONE, SKIPPED, overflow};
-use super::history::{GuestFailure, Stop, Trouble};
+use super::SnapshotHeader;
+use super::checkpoint::{Concluded, DONE, Mark, SKIPPED, overflow};
+use super::history::{GuestFailure, Stop, Trouble, load};
 use super::options::CHUNK_BYTES;
+use super::saver::Past;
 use super::sessions::Sessions;
 use super::state_file::{read_sessions, write_sessions};
+use super::status::Mode;
 use super::worker::Worker;
-use super::{SessionSummary, SnapshotHeader};
 use crate::task::Step;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef};
 
@@ -25,21 +27,20 @@ impl Worker {
         image: &Digest,
         fresh: bool,
     ) -> Result<Concluded, Stop> {
-        let fuel = self.fuel();
         let Some(spec) = self.origin.as_ref().map(|origin| origin.spec.clone()) else {
-            return Ok((self.refusal(), None));
+            return Ok((self.refusal(), Mark::None));
         };
         if self.ahead.skips(environment.index) {
             self.due.urgent = true;
-            return Ok((SKIPPED, None));
+            return Ok((SKIPPED, Mark::None));
         }
         if fresh && !self.is_fresh() {
-            return Ok(self.keep_old(&in_use(), fuel));
+            return Ok(self.keep_old(&in_use()));
         }
         match self.try_restore(entry, environment, &spec, image) {
-            Ok(digest) => Ok((DONE, Some(digest))),
+            Ok(mark) => Ok((DONE, mark)),
             Err(Trouble::Guest(failure)) => {
-                let concluded = self.keep_old(&failure, fuel);
+                let concluded = self.keep_old(&failure);
                 // Whoever comes by this entry again finds out by the image, which is not kept for
                 // long; behind a checkpoint nobody does.
                 self.due.urgent = true;
@@ -60,11 +61,11 @@ impl Worker {
         environment: &Environment,
         spec: &MachineSpec,
         image: &Digest,
-    ) -> Result<Digest, Trouble> {
+    ) -> Result<Mark, Trouble> {
         let mut reader = self.open_image(image)?;
-        if let Err(error) = SnapshotHeader::decode(reader.header()) {
-            return Err(Trouble::Guest(unreadable(error.to_string())));
-        }
+        let header = SnapshotHeader::decode(reader.header());
+        let header = header.map_err(|error| Trouble::Guest(unreadable(error.to_string())))?;
+        self.save_until(0)?;
         // Sessions follow the log and not the state: their clients go on where they are.
         let mut sessions = self.sessions.clone();
         sessions.keys = match read_sessions(reader.as_mut()) {
@@ -72,11 +73,20 @@ impl Worker {
             Ok(Err(error)) => return Err(Trouble::Guest(unreadable(error.to_string()))),
             Err(_) => return Err(image_missing(image, "it is damaged").into()),
         };
+        if let Some(summary) = header.image.filter(|it| !it.has_state) {
+            if header.spec.plugin != spec.plugin || self.mode == Mode::Logical {
+                return Err(Trouble::Guest(foreign(&header.spec.plugin)));
+            }
+            let loaded = load(&self.context, spec, &summary.outline, reader.as_mut());
+            let loaded = loaded.map_err(|error| image_missing(image, &error.to_string()))??;
+            let from = (loaded, Past::default());
+            return self.go_on_from((entry, environment), spec, from, sessions);
+        }
         let snapshot = self.adopt(entry, environment, spec, image, (reader, &sessions))?;
-        let digest = self.begin_from(entry, environment, spec, snapshot)?;
+        let mark = self.begin_from(entry, environment, spec, snapshot)?;
         self.sessions = sessions;
         self.used = true;
-        Ok(digest)
+        Ok(mark)
     }
 
     fn open_image(&mut self, image: &Digest) -> Result<Box<dyn SnapshotReader>, Stop> {
@@ -98,18 +108,7 @@ impl Worker {
         image: &Digest,
         (mut reader, sessions): (Box<dyn SnapshotReader>, &Sessions),
     ) -> Result<SnapshotRef, Trouble> {
-        let header = SnapshotHeader {
-            group: self.group,
-            last: entry.id(),
-            configuration: self.configuration.clone(),
-            environment: *environment,
-            spec: spec.clone(),
-            sessions: SessionSummary {
-                commands: sessions.keys.len() as u64,
-            },
-            chain: self.chain.clone(),
-            skipped: self.ahead.last_skipped(environment.index),
-        };
+        let header = self.header(entry, environment, spec, sessions);
         let created = self
             .context
             .snapshots
@@ -129,17 +128,19 @@ impl Worker {
             writer.write(Section::State, &chunk).map_err(Stop::from)?;
         }
         let digest = writer.finish().map_err(Stop::from)?;
-        Ok(SnapshotRef {
-            last: entry.id(),
-            configuration: header.configuration,
-            digest,
-            plugin: spec.plugin,
-        })
+        Ok(header.reference(digest))
     }
 }
 
 fn image_missing(image: &Digest, reason: &str) -> Stop {
     Stop::ImageMissing(*image, format!("image {image}: {reason}"))
+}
+
+fn foreign(plugin: &Digest) -> GuestFailure {
+    unreadable(format!(
+        "the file has only an image of plugin {plugin}: restore it into an fsm with that plugin, and save that one \
+         without `--last` or `--index`"
+    ))
 }
 
 fn in_use() -> GuestFailure {

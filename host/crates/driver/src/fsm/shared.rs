@@ -1,33 +1,44 @@
 //! What a worker publishes for the readers of its group.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use coracle_proto::Index;
 
 use super::chain::ChainHead;
-use super::history::Origin;
+use super::frozen::Frozen;
+use super::history::{Instance, Origin};
+use super::status::WorkerState;
 use super::trail::Trail;
 use super::verdict::Detours;
-use super::worker::WorkerState;
 use crate::divergence::Testimony;
 
 /// A handle on what a worker publishes; cheap to clone.
-#[derive(Debug, Clone)]
-pub struct Published {
-    shared: Arc<Mutex<Shared>>,
-}
+#[derive(Debug, Clone, Default)]
+pub struct Published(Arc<(Mutex<Shared>, Condvar)>);
 
-/// As of the last `run` of the worker.
-#[derive(Debug)]
+/// As of the last `run` or freeze of the worker.
+#[derive(Debug, Default)]
 pub(super) struct Shared {
     pub(super) trail: Trail,
     /// The last entry that is known to be skipped.
     pub(super) skipped: Index,
     pub(super) committed: Index,
-    pub(super) applied: Index,
-    pub(super) origin: Option<Origin>,
-    pub(super) detours: Detours,
-    pub(super) state: WorkerState,
+    applied: Index,
+    origin: Option<Origin>,
+    detours: Detours,
+    state: WorkerState,
+    frozen: Option<Frozen>,
+    /// The next image is being taken.
+    is_freezing: bool,
+    /// Those that no reader is using; one for each reader at most. The last one was used last.
+    twins: Vec<Twin>,
+}
+
+/// An instance for queries, and the history that it follows.
+#[derive(Debug)]
+pub(super) struct Twin {
+    pub(super) origin: Origin,
+    pub(super) instance: Instance,
 }
 
 /// What a reader needs to follow.
@@ -35,49 +46,66 @@ pub(super) struct Shared {
 pub(super) struct Target {
     pub(super) applied: Index,
     pub(super) origin: Option<Origin>,
-    /// Verdicts of the entries after the reader's own.
+    /// What it goes on from: a twin if one is free, else an image if there is one, else the origin.
+    pub(super) twin: Option<Twin>,
+    pub(super) frozen: Option<Frozen>,
+    /// Verdicts of the entries after that.
     pub(super) detours: Detours,
     pub(super) state: WorkerState,
 }
 
-impl Default for Shared {
-    fn default() -> Self {
-        Self {
-            trail: Trail::default(),
-            skipped: 0,
-            committed: 0,
-            applied: 0,
-            origin: None,
-            detours: Detours::new(),
-            state: WorkerState::Starting,
-        }
-    }
-}
-
-impl Shared {
-    pub(super) fn publish(
-        &mut self,
-        applied: Index,
-        origin: Option<&Origin>,
-        detours: &Detours,
-        state: WorkerState,
-    ) {
-        if self.origin.as_ref() == origin {
-            let new = detours.range(self.applied + 1..);
-            self.detours
-                .extend(new.map(|(index, detour)| (*index, detour.clone())));
-        } else {
-            self.origin = origin.cloned();
-            self.detours = detours.clone();
-        }
-        self.applied = applied;
-        self.state = state;
-    }
+/// A panic elsewhere while it was held cannot leave anything half written in a way that matters: the node stops.
+pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Published {
-    pub(super) fn new(shared: Arc<Mutex<Shared>>) -> Self {
-        Self { shared }
+    pub(super) fn publish(
+        &self,
+        applied: Index,
+        (origin, frozen): (Option<&Origin>, Option<&Frozen>),
+        detours: &Detours,
+        state: WorkerState,
+    ) {
+        let mut shared = self.shared();
+        // What is given up is dropped without the lock, for that takes a while.
+        let mut twins = Vec::new();
+        if shared.origin.as_ref() == origin {
+            let new = detours.range(shared.applied + 1..);
+            let new = new.map(|(index, detour)| (*index, detour.clone()));
+            shared.detours.extend(new);
+        } else {
+            (shared.origin, shared.detours) = (origin.cloned(), detours.clone());
+            twins = std::mem::take(&mut shared.twins);
+        }
+        if shared.frozen.is_some() && frozen.is_none() {
+            twins.append(&mut shared.twins);
+        }
+        let older = std::mem::replace(&mut shared.frozen, frozen.cloned());
+        (shared.applied, shared.state) = (applied, state);
+        if std::mem::take(&mut shared.is_freezing) {
+            self.0.1.notify_all();
+        }
+        drop(shared);
+        drop((twins, older));
+    }
+
+    /// Takes the image away until the next one is published, and with it the twins that nobody has used since it was
+    /// taken. For them a new fork is cheaper than the entries that they have missed.
+    pub(super) fn withdraw(&self) {
+        let mut shared = self.shared();
+        let frozen = shared.frozen.take();
+        let at = frozen.as_ref().map_or(Index::MAX, |it| it.at);
+        let unused = shared.twins.extract_if(.., |it| it.instance.at <= at);
+        let unused: Vec<_> = unused.collect();
+        shared.is_freezing = true;
+        drop(shared);
+        drop((unused, frozen));
+    }
+
+    /// Whether there is an image, so that a further reader costs little.
+    pub fn has_image(&self) -> bool {
+        self.with(|shared| shared.frozen.is_some() || shared.is_freezing)
     }
 
     /// Last applied index that a reader can reach.
@@ -109,35 +137,51 @@ impl Published {
 
     /// The heads that the chain has had lately, in ascending order.
     pub fn trail(&self) -> Vec<ChainHead> {
-        self.with(|shared| shared.trail.heads().collect())
+        self.with(|shared| shared.trail.all())
     }
 
-    /// What to follow, for a reader that has a twin of this origin at `at`.
-    pub(super) fn target(&self, origin: Option<&Origin>, at: Index) -> Target {
-        self.with(|shared| {
-            let same = origin.is_some() && origin == shared.origin.as_ref();
-            let from = if same { at + 1 } else { 0 };
-            Target {
-                applied: shared.applied,
-                origin: shared.origin.clone(),
-                detours: shared
-                    .detours
-                    .range(from..)
-                    .map(|(index, detour)| (*index, detour.clone()))
-                    .collect(),
-                state: shared.state.clone(),
-            }
-        })
+    /// What a reader is to follow. It has the twin for itself until it gives that back.
+    pub(super) fn target(&self) -> Target {
+        let has_nothing = |shared: &mut Shared| shared.is_freezing && shared.twins.is_empty();
+        let waited = self.0.1.wait_while(self.shared(), has_nothing);
+        let mut shared = waited.unwrap_or_else(PoisonError::into_inner);
+        let twin = shared.twins.pop();
+        let frozen = shared.frozen.as_ref().filter(|_| twin.is_none()).cloned();
+        let at = twin.as_ref().map(|twin| twin.instance.at);
+        let at = at.or(frozen.as_ref().map(|it| it.at)).unwrap_or(0);
+        let detours = shared.detours.range(at + 1..);
+        Target {
+            applied: shared.applied,
+            origin: shared.origin.clone(),
+            twin,
+            frozen,
+            detours: detours.map(|(at, detour)| (*at, detour.clone())).collect(),
+            state: shared.state.clone(),
+        }
+    }
+
+    /// A free twin that has applied this index.
+    pub(super) fn twin_at(&self, index: Index) -> Option<Twin> {
+        self.shared().twins.pop_if(|twin| twin.instance.at >= index)
+    }
+
+    pub(super) fn give_back(&self, twin: Twin) {
+        let mut shared = self.shared();
+        if shared.origin.as_ref() == Some(&twin.origin) {
+            shared.twins.push(twin);
+        }
+    }
+
+    /// Drops the twins that are free, and their memory.
+    pub fn drop_twins(&self) {
+        let _twins = std::mem::take(&mut self.shared().twins);
+    }
+
+    pub(super) fn shared(&self) -> MutexGuard<'_, Shared> {
+        locked(&self.0.0)
     }
 
     fn with<T>(&self, read: impl FnOnce(&Shared) -> T) -> T {
-        // A panic elsewhere while it was held cannot leave it half written in a way that matters:
-        // the worker that would have is gone.
-        read(
-            &self
-                .shared
-                .lock()
-                .unwrap_or_else(|poisoned| poisoned.into_inner()),
-        )
+        read(&self.shared())
     }
 }

@@ -12,8 +12,9 @@ use coracle_proto::{Entry, EntryKind, Index, LogId};
 use super::apply::configuration;
 use super::history::{Stop, decode, read};
 use super::worker::{Phase, Worker};
-use crate::Floor;
 use crate::payload::{Body, retires, skips};
+use crate::task::Doubt;
+use crate::{Floor, SnapshotRef};
 
 /// What is known of committed entries before they are applied.
 #[derive(Debug, Clone, Default)]
@@ -141,18 +142,31 @@ impl Worker {
                 "entry {without} is skipped, but has its effect in the newest snapshot here, that of entry {snapshot}"
             )));
         }
+        self.catch_up_from(self.snapshot.clone())
+    }
+
+    /// Comes to where it is now once more, from this snapshot or from the first entry.
+    pub(super) fn catch_up_from(&mut self, snapshot: Option<SnapshotRef>) -> Result<(), Stop> {
+        // First, because a file that is given up may be the very same.
+        self.snapshot.clone_from(&snapshot);
+        self.give_up_saves(Doubt::Covered, true);
         // Two instances at once would need twice the memory.
-        self.live = None;
+        (self.live, self.frozen) = (None, None);
         let floor = Floor {
             last: LogId::default(),
             configuration: self.initial.clone(),
-            snapshot: self.snapshot.clone(),
+            snapshot,
         };
         let mut again = Self::new(self.group, self.context.clone(), &floor);
         (again.commit, again.returns) = (self.commit, self.returns + 1);
+        again.saver = self.saver.clone();
         again.look_around()?;
         while again.applied < self.applied {
-            again.apply_up_to(self.applied)?;
+            // Its files are written at once, so that none is left waiting if it cannot go on.
+            let applied = again.apply_up_to(self.applied);
+            let saved = again.save_until(0);
+            self.saver.cancel(true);
+            applied.and(saved)?;
         }
         self.take_over(again);
         Ok(())
@@ -163,7 +177,7 @@ impl Worker {
         let mut before = std::mem::replace(self, again);
         before.reports.append(&mut self.reports);
         (self.reports, self.waiters) = (before.reports, before.waiters);
-        (self.shared, self.totals) = (before.shared, before.totals);
+        (self.published, self.totals) = (before.published, before.totals);
         // What is kept for those who ask late is no longer true.
         let mut reports = Vec::new();
         self.waiters.covered(self.applied, &mut reports);
@@ -177,6 +191,7 @@ pub(super) fn can_be_skipped(entry: &Entry) -> bool {
     payload.is_some_and(|payload| match payload.body {
         Body::Commands(_)
         | Body::Checkpoint
+        | Body::Export
         | Body::Epoch(_)
         | Body::Activate(_)
         | Body::Restore { .. } => true,

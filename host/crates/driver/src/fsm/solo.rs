@@ -4,12 +4,14 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use coracle_contract::{Environment, Machines};
+use coracle_contract::{Digest, Environment, Machines};
 use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId};
 
 use super::history::{Stop, Trouble, decode};
 use super::options::{WorkerContext, WorkerOptions};
-use super::worker::{Worker, WorkerStatus};
+use super::state_file::read_header;
+use super::status::WorkerStatus;
+use super::worker::Worker;
 use crate::payload::Body;
 use crate::task::{Answer, NotApplied, Progress, Report, Task, WaiterId};
 use crate::{Floor, LogError, LogReader, SnapshotRef, SnapshotStore};
@@ -73,7 +75,18 @@ impl Solo {
         };
         let mut worker = Worker::new(group, context, &floor);
         worker.look_around()?;
-        worker.revive()?;
+        if let Err(trouble) = worker.revive() {
+            // The image is of another plugin. An export has the logical form beside it.
+            let snapshot = worker.snapshot.as_ref();
+            let header = snapshot.map(|it| read_header(&worker.context, group, it));
+            match (header.transpose()?, &mut worker.origin) {
+                (Some((header, _)), Some(origin)) if origin.is_image && header.has_state() => {
+                    origin.is_image = false;
+                }
+                _ => return Err(trouble.into()),
+            }
+            worker.revive()?;
+        }
         Ok(Self { worker, log, last })
     }
 
@@ -104,6 +117,8 @@ impl Solo {
         let (position, waiters) = (entry.id(), waiters.collect());
         self.worker.push(Task::Expect { position, waiters });
         self.worker.apply_up_to(next)?;
+        self.worker.save_until(0)?;
+        self.worker.publish();
         self.last = position;
         let mut answers = Vec::new();
         for report in std::mem::take(&mut self.worker.reports) {
@@ -118,7 +133,7 @@ impl Solo {
         Ok(Some(Applied { entry, answers }))
     }
 
-    /// Saves the state as it is now, and goes on from what was saved, as after any checkpoint.
+    /// Saves the logical form of the state as it is now, and goes on from what was saved, as after any checkpoint.
     ///
     /// # Errors
     /// [`SoloError::Guest`] if the state machine cannot do that, or not restore what it saved.
@@ -144,6 +159,11 @@ impl Solo {
         worker.failures = failures;
         let saved = worker.snapshot.clone();
         saved.ok_or_else(|| SoloError::Host("nothing was saved".into()))
+    }
+
+    /// What it would say if chains were compared at this index, which must be a recent one.
+    pub fn head_at(&self, index: Index) -> Option<Digest> {
+        self.worker.published().testimony(index)?.head
     }
 
     /// A picture of it.
@@ -223,16 +243,7 @@ impl LogReader for Given {
 
 impl From<Stop> for SoloError {
     fn from(stop: Stop) -> Self {
-        Self::Host(match stop {
-            Stop::PluginMissing(plugin) => format!("plugin {plugin} is missing"),
-            Stop::Gone(reason)
-            | Stop::ImageMissing(_, reason)
-            | Stop::NoRoom(reason)
-            | Stop::Starved(reason)
-            | Stop::Unsupported(reason)
-            | Stop::Host(reason)
-            | Stop::Log(reason) => reason,
-        })
+        Self::Host(stop.to_string())
     }
 }
 

@@ -101,7 +101,7 @@ impl Verdict {
                 limit: *limit,
             }),
             Self::Suspended => Answer::NotApplied(NotApplied::Suspended {
-                reason: "too many commands failed since the last checkpoint".into(),
+                reason: "too many commands failed just before".into(),
             }),
             Self::OutOfOrder => Answer::NotApplied(NotApplied::OutOfOrder),
             Self::SessionEnded => Answer::NotApplied(NotApplied::SessionEnded),

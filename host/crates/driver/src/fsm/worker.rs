@@ -1,22 +1,25 @@
 //! The worker of one group: takes tasks, applies what is committed, reports.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
 
-use coracle_contract::{Digest, MachineSpec};
-use coracle_proto::{Configuration, GroupId, Index, LogId};
+use coracle_contract::Digest;
+use coracle_proto::{Configuration, EntryKind, GroupId, Index, LogId};
 
 use super::chain::{Chain, ChainHead};
-use super::checkpoint::DONE;
-use super::history::{Instance, Origin, Stop, Trouble, read};
+use super::checkpoint::{DONE, Mark};
+use super::frozen::Frozen;
+use super::history::{Instance, Made, Origin, Stop, Trouble, read};
+use super::history_point::Unsaved;
 use super::options::{WorkerContext, WorkerOptions};
 use super::runs::Became;
+use super::saver::{Past, Saver};
 use super::sessions::Sessions;
-use super::shared::{Published, Shared};
+use super::shared::Published;
 use super::skip::{Ahead, can_be_skipped};
 use super::state_file::{StateSource, read_header};
+use super::status::{Mode, WorkerState, WorkerStatus};
 use super::totals::Totals;
-use super::trail::Trail;
+use super::trail::Unpublished;
 use super::verdict::{Detours, Verdict};
 use super::waiters::{Waiters, halted_here, refuse_read, unknown};
 use crate::divergence::Quarantine;
@@ -33,6 +36,15 @@ pub struct Worker {
     pub(super) origin: Option<Origin>,
     /// The live instance; `None` while it must be (re)built.
     pub(super) live: Option<Instance>,
+    pub(super) mode: Mode,
+    /// The newest image of the live history, and what was applied since.
+    pub(super) frozen: Option<Frozen>,
+    pub(super) unfrozen: Due,
+    pub(super) saver: Saver,
+    pub(super) unsaved: Unsaved,
+    pub(super) past: Past,
+    /// What it was told to do if it has nothing else to do.
+    leisure: Option<Task>,
     /// Whether it wants to know who gives a command; `None` before there was one.
     asks_caller: Option<bool>,
     pub(super) detours: Detours,
@@ -42,8 +54,7 @@ pub struct Worker {
     pub(super) used: bool,
     pub(super) sessions: Sessions,
     pub(super) chain: Chain,
-    /// Heads for the published trail, and whether that begins anew with them.
-    unpublished: (Vec<ChainHead>, bool),
+    pub(super) unpublished: Unpublished,
     pub(super) quarantine: Option<Quarantine>,
     /// The chain misses the link of the snapshot's last entry until its state was read.
     unlinked: Option<Index>,
@@ -70,7 +81,7 @@ pub struct Worker {
     /// Of the entry that is being applied.
     pub(super) became: Became,
     pub(super) reports: VecDeque<Report>,
-    pub(super) shared: Arc<Mutex<Shared>>,
+    pub(super) published: Published,
 }
 
 /// Where the state machine is in its life, as the log says.
@@ -98,111 +109,15 @@ enum Wait {
     Halted(String),
 }
 
-/// What was applied since the last attempt of a checkpoint.
+/// What was applied since the last attempt of a checkpoint, or the last freeze.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Due {
     pub(super) entries: u64,
     pub(super) bytes: u64,
-    /// Fuel the instance had used at that attempt.
     pub(super) fuel: u64,
     /// A command or a restore failed since, or the history does not begin with a snapshot of its
     /// own plugin.
     pub(super) urgent: bool,
-}
-
-/// What a worker is doing, for people.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum WorkerState {
-    /// It has no state machine yet.
-    Starting,
-    /// It applies.
-    Running,
-    /// The state machine never started.
-    Failed {
-        /// What `init` said: a line, and more for whoever wrote it.
-        reason: String,
-    },
-    /// A fault of this node stopped it.
-    Halted {
-        /// Which.
-        reason: String,
-    },
-    /// Its chain differs from that of another replica.
-    Quarantined(Quarantine),
-    /// Everything is refused.
-    Retired,
-    /// It stands still until this plugin is here.
-    WaitingForPlugin {
-        /// Which.
-        plugin: Digest,
-    },
-    /// It stands still until there is room for its checkpoint on the disk.
-    WaitingForRoom {
-        /// What did not fit.
-        reason: String,
-    },
-    /// It stands still until the node runs a newer build: this one does not know the engine epoch or
-    /// the contract that the log asks for.
-    WaitingForUpgrade {
-        /// What is not known.
-        reason: String,
-    },
-    /// What it needs next is gone from this node: another snapshot must come.
-    WaitingForSnapshot {
-        /// What is gone.
-        reason: String,
-        /// The image that would do as well.
-        image: Option<Digest>,
-    },
-}
-
-/// A picture of a worker.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WorkerStatus {
-    /// The group.
-    pub group: GroupId,
-    /// What it is doing.
-    pub state: WorkerState,
-    /// Last applied index.
-    pub applied: Index,
-    /// The entry at which it stands still, if that is one that can be skipped.
-    pub stuck: Option<Index>,
-    /// What runs, if it runs.
-    pub spec: Option<MachineSpec>,
-    /// Head of the outcome chain after `applied`.
-    pub chain: Digest,
-    /// Heads at the last multiples of [`CHAIN_INTERVAL`](super::CHAIN_INTERVAL), ascending.
-    pub chains: Vec<ChainHead>,
-    /// Last index of the newest snapshot; 0 if there is none.
-    pub snapshot_index: Index,
-    /// Configuration as of `applied`.
-    pub configuration: Configuration,
-    /// Remembered commands with a key.
-    pub sessions: usize,
-    /// Commands that failed since the last checkpoint.
-    pub failures: u32,
-    /// What was done since this process started.
-    pub totals: Totals,
-    /// Memory of the instance that applies, in bytes.
-    pub memory_bytes: u64,
-    /// Whether the state machine wants to know who gives a command; none before it has run.
-    pub asks_caller: Option<bool>,
-}
-
-impl WorkerStatus {
-    /// Its quarantine, if it is in one.
-    pub fn quarantine(&self) -> Option<Quarantine> {
-        match self.state {
-            WorkerState::Quarantined(quarantine) => Some(quarantine),
-            _ => None,
-        }
-    }
-
-    /// Other nodes may fetch its snapshots up to this index. One from which it has not gone on does not count: that
-    /// may fail, and the entry behind it be skipped.
-    pub fn gives_snapshots_through(&self) -> Index {
-        self.quarantine().map_or(self.snapshot_index, |_| 0)
-    }
 }
 
 impl Worker {
@@ -214,13 +129,20 @@ impl Worker {
             phase: Phase::Empty,
             origin: None,
             live: None,
+            mode: Mode::Logical,
+            frozen: None,
+            unfrozen: Due::default(),
+            saver: Saver::new(),
+            unsaved: Unsaved::new(),
+            past: Past::default(),
+            leisure: None,
             asks_caller: None,
             detours: Detours::new(),
             failures: 0,
             used: false,
             sessions: Sessions::default(),
             chain: Chain::new(),
-            unpublished: (Vec::new(), true),
+            unpublished: Unpublished::default(),
             quarantine: None,
             unlinked: None,
             configuration: floor.configuration.clone(),
@@ -240,7 +162,7 @@ impl Worker {
             waiters: Waiters::default(),
             became: Became::default(),
             reports: VecDeque::new(),
-            shared: Arc::default(),
+            published: Published::default(),
         };
         if floor.snapshot.is_none() && floor.last.index != 0 {
             worker.halt(format!("the floor at {} names no snapshot", floor.last));
@@ -250,7 +172,12 @@ impl Worker {
 
     /// What readers of this group are made from.
     pub fn published(&self) -> Published {
-        Published::new(Arc::clone(&self.shared))
+        self.published.clone()
+    }
+
+    /// What writes its images, when it reports [`Report::SaveDue`].
+    pub fn saver(&self) -> Saver {
+        self.saver.clone()
     }
 
     /// Changes when checkpoints are due.
@@ -275,6 +202,13 @@ impl Worker {
             }
             (Task::Install { snapshot }, _) => self.install = Some(snapshot),
             (Task::Rule(ruling), _) => self.rule(ruling),
+            (Task::Saved, _) => {}
+            (Task::SnapshotDamaged, _) => self.past = Past::default(),
+            (task @ (Task::Rest | Task::Sleep), _) => self.leisure = Some(task),
+            (Task::Wake, _) => {
+                self.leisure = None;
+                self.wake();
+            }
             (Task::Retry, None) => self.waiting = None,
             (Task::Retry, Some(_)) => {}
             (Task::PluginArrived { plugin }, _) => {
@@ -294,7 +228,7 @@ impl Worker {
                     .expect(position, waiters, applied, &mut reports);
             }
             (Task::Read { waiter, index }, None) => {
-                let applied = self.published_index();
+                let applied = self.published.applied();
                 self.waiters.read(waiter, index, applied, &mut reports);
             }
         }
@@ -304,13 +238,13 @@ impl Worker {
     /// Applies at most `budget` entries. Returns what there is to say, and whether there is more
     /// to do at once.
     pub fn run(&mut self, budget: usize) -> (Vec<Report>, bool) {
-        let (before, stood_still) = (self.applied, self.stood_still);
+        let (before, stood_still) = ((self.applied, self.unsaved.len()), self.stood_still);
         let advanced = self.advance(budget.max(1));
         let is_free = self.quarantine.is_none();
         let stands_still = advanced.is_err() || self.waiting.is_some() || !is_free;
         // What it waited for may have been an instance, with no entry left to apply.
         let goes_on = stood_still && !stands_still;
-        if is_free && (self.applied != before || goes_on) {
+        if is_free && ((self.applied, self.unsaved.len()) != before || goes_on) {
             self.report_progress();
         }
         self.stood_still = stands_still;
@@ -323,6 +257,7 @@ impl Worker {
         let mut reports = Vec::new();
         self.waiters.reached(self.applied, &mut reports);
         self.reports.extend(reports);
+        self.hold_answers();
         (std::mem::take(&mut self.reports).into(), more)
     }
 
@@ -333,7 +268,9 @@ impl Worker {
 
     /// The replica is removed from this node: everybody who still waits is told.
     pub fn end(&mut self) -> Vec<Report> {
-        self.live = None;
+        (self.live, self.frozen) = (None, None);
+        self.give_up_saves(Doubt::Removed, false);
+        self.publish_state();
         let mut reports = Vec::from(std::mem::take(&mut self.reports));
         let removed = Doubt::Removed.to_string();
         self.waiters.end(Doubt::Removed, &removed, &mut reports);
@@ -365,10 +302,11 @@ impl Worker {
                 .as_ref()
                 .map_or(0, |live| live.machine.memory_bytes()),
             asks_caller: self.asks_caller,
+            mode: self.mode,
         }
     }
 
-    fn state(&self) -> WorkerState {
+    pub(super) fn state(&self) -> WorkerState {
         if let Some(quarantine) = self.quarantine {
             return WorkerState::Quarantined(quarantine);
         }
@@ -388,7 +326,9 @@ impl Worker {
                 reason: reason.clone(),
             },
             (Phase::Empty, _) => WorkerState::Starting,
-            (Phase::Running, _) if self.live.is_none() => WorkerState::Starting,
+            (Phase::Running, _) if self.live.is_none() && self.mode != Mode::Asleep => {
+                WorkerState::Starting
+            }
             (Phase::Running, _) => WorkerState::Running,
             (Phase::Failed { reason, .. }, _) => WorkerState::Failed {
                 reason: reason.clone(),
@@ -401,14 +341,25 @@ impl Worker {
         if !self.is_free()? {
             return Ok(false);
         }
+        let leisure = self.leisure.take();
         self.look_around()?;
+        self.take_saved()?;
         if !self.may_go_on() && !self.gives_up_its_state()? {
             return Ok(false);
         }
         self.waiting = None;
+        if self.saver.has_failed() {
+            // Until there is room for it, nothing more is applied that would have to be kept.
+            self.save_until(0)?;
+        }
         let budget = Index::try_from(budget).unwrap_or(Index::MAX);
         let through = self.applied.saturating_add(budget);
         self.apply_up_to(through.min(self.commit))?;
+        match leisure {
+            Some(Task::Sleep) => self.sleep(),
+            Some(_) => self.rest()?,
+            None => {}
+        }
         Ok(self.applied < self.commit)
     }
 
@@ -456,11 +407,19 @@ impl Worker {
             return Ok(());
         }
         for entry in &read(&self.context, self.group, self.applied + 1, through)? {
+            if entry.kind == EntryKind::Normal {
+                self.wake();
+            }
             self.ensure_live()?;
             if let Err(stop) = self.apply(entry) {
                 self.stuck = can_be_skipped(entry).then_some(entry.index);
+                // It may be in the middle of the entry.
+                if self.mode == Mode::Imaged {
+                    self.live = None;
+                }
                 return Err(stop);
             }
+            self.freeze_if_due()?;
         }
         self.ensure_live()
     }
@@ -469,31 +428,38 @@ impl Worker {
     fn install(&mut self, snapshot: SnapshotRef) -> Result<(), Stop> {
         let last = snapshot.last.index;
         if last <= self.applied {
+            // Its own file of that history point was never finished, and the log before it is gone now.
+            let is_newer = self.origin.as_ref().is_some_and(|it| it.from < last);
+            if is_newer && self.quarantine.is_none() {
+                return self.catch_up_from(Some(snapshot));
+            }
+            self.replace_file(snapshot);
             return Ok(());
         }
         let (header, sessions) = read_header(&self.context, self.group, &snapshot)?;
-        self.origin = Some(Origin {
-            spec: header.spec,
-            environment: header.environment,
-            snapshot: Some(snapshot.clone()),
-            from: last,
-            time: header.environment.time,
-            returns: self.returns,
-        });
+        self.origin = Some(Origin::of(header.clone(), snapshot.clone(), self.returns));
         self.phase = Phase::Running;
-        self.live = None;
+        (self.live, self.frozen) = (None, None);
+        self.wake();
         self.detours.clear();
         self.failures = 0;
         self.sessions = sessions;
         self.chain = header.chain;
-        self.unpublished = (self.chain.recent().collect(), true);
-        self.unlinked = Some(last);
+        self.unpublished = Unpublished {
+            heads: self.chain.recent().collect(),
+            ..Unpublished::default()
+        };
+        self.unlinked = header.image.is_none().then_some(last);
+        if let Some(image) = header.image {
+            self.link(last, &[DONE], Mark::Image(Some(image.digest)));
+        }
         self.configuration = header.configuration;
         self.applied = last;
         self.commit = self.commit.max(last);
         self.ahead = Ahead::after(last, header.skipped);
         self.time = header.environment.time;
         self.snapshot = Some(snapshot);
+        self.give_up_saves(Doubt::Covered, false);
         self.due = Due::default();
         let mut reports = Vec::new();
         self.waiters.covered(last, &mut reports);
@@ -501,7 +467,22 @@ impl Worker {
         Ok(())
     }
 
-    pub(super) fn go_live(&mut self, instance: Instance) {
+    /// Another replica's file takes the place of one that was lost, if both are of the same entry.
+    fn replace_file(&mut self, snapshot: SnapshotRef) {
+        let origin = self.origin.as_mut().and_then(|it| it.snapshot.as_mut());
+        for own in origin.into_iter().chain(&mut self.snapshot) {
+            if own.last == snapshot.last {
+                own.clone_from(&snapshot);
+            }
+        }
+    }
+
+    pub(super) fn go_live(&mut self, mut instance: Instance) {
+        instance.fuel = instance.machine.fuel_used();
+        self.mode = match instance.machine.is_imaged() {
+            true => Mode::Imaged,
+            false => Mode::Logical,
+        };
         self.asks_caller = Some(instance.machine.asks_caller());
         self.live = Some(instance);
     }
@@ -514,7 +495,8 @@ impl Worker {
 
     /// The same where the guest may fail, because it has not done this before.
     pub(super) fn revive(&mut self) -> Result<(), Trouble> {
-        let Some(origin) = self.origin.as_ref().filter(|_| self.live.is_none()) else {
+        let is_missing = self.live.is_none() && self.mode != Mode::Asleep;
+        let Some(origin) = self.origin.as_ref().filter(|_| is_missing) else {
             return Ok(());
         };
         if let (Some(_), Some(snapshot)) = (self.unlinked, &origin.snapshot)
@@ -522,30 +504,54 @@ impl Worker {
         {
             // The chain is to be right while the replica waits for its plugin.
             let digest = StateSource::open(&self.context, self.group, snapshot)?.finish()?;
-            self.link(&digest);
+            self.link_snapshot(digest);
             return self.revive();
         }
-        let (mut instance, digest) = origin.start(&self.context, self.group, false)?;
+        let (mut instance, made) = match &self.frozen {
+            Some(frozen) => (frozen.fork(&self.context, &origin.spec, false)?, None),
+            None => {
+                let (instance, made) = origin.start(&self.context, self.group, false)?;
+                (instance, Some(made))
+            }
+        };
         instance.replay(&self.context, self.group, self.applied, &self.detours)?;
+        match made {
+            None => {}
+            Some(Made::Loaded(frozen, past)) => (self.frozen, self.past) = (Some(frozen), past),
+            Some(Made::ByInit) => self.past = Past::default(),
+            Some(Made::Restored(digest)) => {
+                self.past = Past::default();
+                self.link_snapshot(digest);
+            }
+        }
         self.go_live(instance);
-        if let Some(digest) = digest {
-            self.link(&digest);
+        if self.mode == Mode::Imaged {
+            // The next call that fails will repeat nothing of this.
+            self.freeze()?;
         }
         Ok(())
     }
 
     /// Appends the link of the checkpoint that everything was restored from, if it is missing.
-    fn link(&mut self, state: &Digest) {
+    fn link_snapshot(&mut self, state: Digest) {
         if let Some(index) = self.unlinked.take() {
-            self.chain.push(index, &[DONE], Some(state));
-            self.note_head(index);
+            self.link(index, &[DONE], Mark::State(state));
         }
     }
 
-    /// The chain has got the link of this entry.
-    pub(super) fn note_head(&mut self, index: Index) {
+    /// Gives the chain the link of an entry.
+    pub(super) fn link(&mut self, index: Index, verdicts: &[Verdict], mark: Mark) {
+        match mark {
+            Mark::None => self.chain.push(index, verdicts, None),
+            Mark::State(digest) => self.chain.push(index, verdicts, Some(&digest)),
+            Mark::Image(_) => self.chain.push_history_point(index),
+        }
         let head = self.chain.head();
-        self.unpublished.0.push(ChainHead { index, head });
+        match mark {
+            Mark::Image(Some(image)) => self.note_image(&head, index, &image),
+            Mark::Image(None) => {}
+            _ => self.unpublished.heads.push(ChainHead { index, head }),
+        }
     }
 
     fn stop(&mut self, stop: Stop) {
@@ -560,7 +566,7 @@ impl Worker {
                 self.waiting = Some(Wait::Room(reason));
             }
             Stop::Starved(reason) => {
-                self.live = None;
+                (self.live, self.frozen) = (None, None);
                 self.progress(Progress::Starved(reason.clone()));
                 self.waiting = Some(Wait::Room(reason));
             }
@@ -589,7 +595,8 @@ impl Worker {
 
     /// Drops the instance, and tells those who wait.
     pub(super) fn dismiss(&mut self, reason: &str) {
-        self.live = None;
+        (self.live, self.frozen) = (None, None);
+        self.release_answers(Doubt::Halted);
         let mut reports = Vec::new();
         self.waiters
             .end(Doubt::Halted, &halted_here(reason), &mut reports);
@@ -606,51 +613,35 @@ impl Worker {
         if self.phase == Phase::Empty && self.applied >= self.commit {
             self.progress(Progress::NotCreated);
         }
-        if let Some(instance) = &self.live
-            && self.is_due(instance)
-        {
+        if self.live.is_some() && self.unsaved.is_empty() && self.is_due() {
             self.progress(Progress::CheckpointDue {
                 urgent: self.due.urgent,
             });
         }
     }
 
-    fn is_due(&self, instance: &Instance) -> bool {
+    fn is_due(&self) -> bool {
         let options = &self.context.options;
-        let fuel = instance.machine.fuel_used().saturating_sub(self.due.fuel);
         self.due.urgent
             || self.due.entries > options.checkpoint_entries
             || self.due.bytes > options.checkpoint_bytes
-            || fuel > options.checkpoint_fuel
-    }
-
-    fn published_index(&self) -> Index {
-        self.shared
-            .lock()
-            .unwrap_or_else(|poisoned| poisoned.into_inner())
-            .applied
+            || self.due.fuel > options.checkpoint_fuel
     }
 
     pub(super) fn publish(&mut self) {
-        let mut shared = self
-            .shared
-            .lock()
-            .unwrap_or_else(|poisoned| poisoned.into_inner());
-        let (heads, anew) = &mut self.unpublished;
-        if std::mem::take(anew) {
-            shared.trail = Trail::default();
-        }
-        std::mem::take(heads)
-            .into_iter()
-            .for_each(|head| shared.trail.push(head));
+        let mut shared = self.published.shared();
+        shared.trail.take(&mut self.unpublished);
         shared.committed = self.commit;
         shared.skipped = self.ahead.last_skipped(Index::MAX);
-        shared.publish(
-            self.applied,
-            self.origin.as_ref(),
-            &self.detours,
-            self.state(),
-        );
+        drop(shared);
+        self.publish_state();
+    }
+
+    /// Publishes what readers need.
+    pub(super) fn publish_state(&self) {
+        let from = (self.origin.as_ref(), self.frozen.as_ref());
+        self.published
+            .publish(self.applied, from, &self.detours, self.state());
     }
 
     /// Tells whoever waits what became of an entry.

@@ -45,6 +45,7 @@ fn encode(payload: &Payload) -> Vec<u8> {
         }
         Body::Create(spec) => HostEntry::Create(spec.clone()),
         Body::Activate(spec) => HostEntry::Activate(spec.clone()),
+        Body::Export => HostEntry::Export,
         Body::Checkpoint => HostEntry::Checkpoint,
         Body::Epoch(epoch) => HostEntry::Epoch(*epoch),
         Body::Retire => HostEntry::Retire,
@@ -82,6 +83,7 @@ fn every_payload_has_its_golden_bytes() {
             ("restore-fresh", payload(restore(true))),
             ("epoch", payload(Body::Epoch(2))),
             ("skip", payload(Body::Skip { index: 70_000 })),
+            ("export", payload(Body::Export)),
         ],
         encode,
         |bytes| decode(&Bytes::copy_from_slice(bytes)).expect("decodes"),
@@ -176,8 +178,8 @@ fn what_does_not_fit_is_named() {
     };
 
     assert!(matches!(
-        with(&|raw| raw[0] = 9),
-        PayloadError::Kind { kind: 9 }
+        with(&|raw| raw[0] = 99),
+        PayloadError::Kind { kind: 99 }
     ));
     assert!(matches!(
         with(&|raw| raw[1] = 2),

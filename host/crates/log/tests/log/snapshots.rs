@@ -323,27 +323,6 @@ fn sections_are_written_in_order() {
     assert!(writer.write(Section::Sessions, b"y").is_err());
 }
 
-#[test]
-fn the_state_digest_is_that_of_the_state_alone() {
-    let files = files(&MemoryDisk::new());
-    let digest = |header: &[u8], parts: [&[u8]; 2]| {
-        let mut writer = files.create(G, at(1), header).unwrap();
-        writer.write(Section::Sessions, header).unwrap();
-        parts
-            .iter()
-            .for_each(|part| writer.write(Section::State, part).unwrap());
-        writer.state_digest()
-    };
-    assert_eq!(
-        digest(b"a", [b"one", b"two"]),
-        digest(b"b", [b"onetw", b"o"])
-    );
-    assert_ne!(
-        digest(b"a", [b"one", b"two"]),
-        digest(b"a", [b"one", b"six"])
-    );
-}
-
 fn partial(files: &SnapshotFiles, group: u64, index: u64, digest: &Digest, bytes: &[u8]) -> u64 {
     let (mut receiver, had) = files.resume(GroupId(group), at(index), digest).unwrap();
     receiver.write(bytes).unwrap();
@@ -409,4 +388,72 @@ fn partial_files_are_few_and_go_when_something_newer_comes() {
     assert_eq!(partial(&files, last, 12, &digest, b" and more"), 5);
     files.retain(GroupId(last), &[], 0).unwrap();
     assert_eq!(partials(&disk), MAX_PARTIAL_FILES - 1);
+}
+
+/// Snapshots at 1, 2 and 3, each a layer on the one before, with its index as its only page and its only session.
+fn layers(files: &SnapshotFiles) -> Vec<SnapshotRef> {
+    let mut all: Vec<SnapshotRef> = Vec::new();
+    for index in 1..=3 {
+        all.push(layer(files, index, all.last()).unwrap());
+    }
+    all
+}
+
+fn layer(
+    files: &SnapshotFiles,
+    index: u64,
+    below: Option<&SnapshotRef>,
+) -> Result<SnapshotRef, SnapshotError> {
+    let mut writer = match below {
+        Some(below) => files.create_above(G, at(index), b"", below),
+        None => files.create(G, at(index), b""),
+    }?;
+    writer.write(Section::Sessions, &[index as u8])?;
+    writer.write(Section::Pages, &[index as u8])?;
+    Ok(SnapshotRef {
+        last: at(index),
+        configuration: Default::default(),
+        digest: writer.finish()?,
+        plugin: Digest([0; 32]),
+    })
+}
+
+fn sections(files: &SnapshotFiles, snapshot: &SnapshotRef) -> [Vec<u8>; 2] {
+    let mut reader = files.open(G, snapshot.last, &snapshot.digest).unwrap();
+    [Section::Sessions, Section::Pages].map(|it| section(&mut *reader, it).unwrap())
+}
+
+#[test]
+fn layers_are_sent_as_one_file_on_which_the_receiver_can_lay_its_own() {
+    let (here, there) = (files(&MemoryDisk::new()), files(&MemoryDisk::new()));
+    let top = layers(&here).remove(2);
+    let mut reader = here.open(G, top.last, &top.digest).unwrap();
+    let mut receiver = there.receive(G).unwrap();
+    for offset in (0..reader.file_len()).step_by(50) {
+        let mut piece = vec![0; (reader.file_len() - offset).min(50) as usize];
+        reader.read_raw(offset, &mut piece).unwrap();
+        receiver.write(&piece).unwrap();
+    }
+    receiver.finish(Some((top.last, top.digest))).unwrap();
+
+    let own = layer(&there, 4, Some(&top)).unwrap();
+
+    assert_eq!(sections(&here, &top), [vec![3], vec![1, 2, 3]]);
+    assert_eq!(sections(&there, &own), [vec![4], vec![1, 2, 3, 4]]);
+    there.verify(G, own.last, &own.digest).unwrap();
+}
+
+#[test]
+fn a_layer_keeps_those_below_it_and_is_not_laid_on_one_that_is_gone() {
+    let files = files(&MemoryDisk::new());
+    let all = layers(&files);
+    files.retain(G, &all[2..], 0).unwrap();
+    assert_eq!(sections(&files, &all[2])[1], [1, 2, 3]);
+
+    let whole = layer(&files, 4, None).unwrap();
+    files.retain(G, &[whole], 0).unwrap();
+
+    let late = layer(&files, 5, all.last()).unwrap_err();
+    assert!(matches!(late, SnapshotError::Missing { .. }), "{late}");
+    assert_eq!(files.list(G).unwrap().len(), 1);
 }

@@ -5,6 +5,7 @@ use wasmtime::Result;
 use wasmtime::component::{Linker, Resource, ResourceType, WasmList};
 
 use crate::fault::GuestError;
+use crate::image::release;
 use crate::output::Output;
 use crate::store::{Context, Data, charge};
 
@@ -107,12 +108,8 @@ pub(super) fn write_log(
 
 fn state(linker: &mut Linker<Data>) -> Result<()> {
     let mut instance = linker.instance("coracle:fsm/state@0.1.0")?;
-    instance.resource("sink", ResourceType::host::<SinkHandle>(), |_, _| Ok(()))?;
-    instance.resource(
-        "source",
-        ResourceType::host::<SourceHandle>(),
-        |_, _| Ok(()),
-    )?;
+    instance.resource("sink", ResourceType::host::<SinkHandle>(), release)?;
+    instance.resource("source", ResourceType::host::<SourceHandle>(), release)?;
     instance.func_wrap(
         "[method]sink.write",
         |mut store: Context<'_>, (_, chunk): (Resource<SinkHandle>, WasmList<u8>)| {

@@ -10,9 +10,11 @@ use wasmtime::component::{Component, Linker, LinkerInstance, ResourceType};
 use wasmtime::{Result, bail};
 
 use crate::fault::GuestError;
+use crate::image::release;
 use crate::store::Data;
 
 pub(crate) use contract::{SinkHandle, SourceHandle};
+pub(crate) use wasi::{InputStream, OutputStream, Pollable};
 
 /// A linker for one component: ours, and a trap for each function of a known interface that has
 /// no meaning here (files, mostly).
@@ -58,7 +60,7 @@ fn define_trap(
         }
         ComponentItem::Resource(_) => {
             let ty = wasi::shared_resource(item).unwrap_or_else(ResourceType::host::<Unavailable>);
-            target.resource(item, ty, |_, _| Ok(()))
+            target.resource(item, ty, release)
         }
         _ => Ok(()),
     }

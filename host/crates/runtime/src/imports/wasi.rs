@@ -9,6 +9,7 @@ use wasmtime::component::{
 use super::Unavailable;
 use super::contract::{RANDOM_FUEL, random, write_log};
 use crate::fault::GuestError;
+use crate::image::{Kind, release};
 use crate::store::{Context, Data, charge};
 
 /// Bytes that a guest is told it may write to a stream at once.
@@ -20,13 +21,10 @@ const MAX_RANDOM: u64 = 1 << 20;
 /// What `insecure-seed` says, always: hash tables must not depend on when an instance began.
 const INSECURE_SEED: (u64, u64) = (0x636f_7261_636c_6500, 0x7365_6564_0000_0001);
 
-const STDOUT: u32 = 1;
-const STDERR: u32 = 2;
-
 struct IoError;
-struct Pollable;
-struct InputStream;
-struct OutputStream;
+pub(crate) struct Pollable;
+pub(crate) struct InputStream;
+pub(crate) struct OutputStream;
 struct TerminalInput;
 struct TerminalOutput;
 
@@ -94,16 +92,16 @@ fn process(linker: &mut Linker<Data>) -> Result<()> {
         },
     )?;
     let mut stdin = linker.instance("wasi:cli/stdin@0.2.0")?;
-    answer(&mut stdin, "get-stdin", |_| {
-        Ok(Resource::<InputStream>::new_own(0))
+    answer(&mut stdin, "get-stdin", |store| {
+        Ok(store.data_mut().handles.give::<InputStream>(Kind::Stdin))
     })?;
     let mut stdout = linker.instance("wasi:cli/stdout@0.2.0")?;
-    answer(&mut stdout, "get-stdout", |_| {
-        Ok(Resource::<OutputStream>::new_own(STDOUT))
+    answer(&mut stdout, "get-stdout", |store| {
+        Ok(store.data_mut().handles.give::<OutputStream>(Kind::Stdout))
     })?;
     let mut stderr = linker.instance("wasi:cli/stderr@0.2.0")?;
-    answer(&mut stderr, "get-stderr", |_| {
-        Ok(Resource::<OutputStream>::new_own(STDERR))
+    answer(&mut stderr, "get-stderr", |store| {
+        Ok(store.data_mut().handles.give::<OutputStream>(Kind::Stderr))
     })?;
     let mut preopens = linker.instance("wasi:filesystem/preopens@0.2.0")?;
     answer(&mut preopens, "get-directories", |_| {
@@ -116,13 +114,13 @@ fn terminals(linker: &mut Linker<Data>) -> Result<()> {
     input.resource(
         "terminal-input",
         ResourceType::host::<TerminalInput>(),
-        |_, _| Ok(()),
+        release,
     )?;
     let mut output = linker.instance("wasi:cli/terminal-output@0.2.0")?;
     output.resource(
         "terminal-output",
         ResourceType::host::<TerminalOutput>(),
-        |_, _| Ok(()),
+        release,
     )?;
     let mut stdin = linker.instance("wasi:cli/terminal-stdin@0.2.0")?;
     answer(&mut stdin, "get-terminal-stdin", |_| {
@@ -140,12 +138,12 @@ fn terminals(linker: &mut Linker<Data>) -> Result<()> {
 
 fn io(linker: &mut Linker<Data>) -> Result<()> {
     let mut error = linker.instance("wasi:io/error@0.2.0")?;
-    error.resource("error", ResourceType::host::<IoError>(), |_, _| Ok(()))?;
+    error.resource("error", ResourceType::host::<IoError>(), release)?;
     on::<IoError, _>(&mut error, "[method]error.to-debug-string", |_| {
         Ok(String::new())
     })?;
     let mut poll = linker.instance("wasi:io/poll@0.2.0")?;
-    poll.resource("pollable", ResourceType::host::<Pollable>(), |_, _| Ok(()))?;
+    poll.resource("pollable", ResourceType::host::<Pollable>(), release)?;
     on::<Pollable, _>(&mut poll, "[method]pollable.ready", |_| Ok(true))?;
     poll.func_wrap(
         "[method]pollable.block",
@@ -163,11 +161,7 @@ fn io(linker: &mut Linker<Data>) -> Result<()> {
 }
 
 fn input(streams: &mut LinkerInstance<'_, Data>) -> Result<()> {
-    streams.resource(
-        "input-stream",
-        ResourceType::host::<InputStream>(),
-        |_, _| Ok(()),
-    )?;
+    streams.resource("input-stream", ResourceType::host::<InputStream>(), release)?;
     for name in [
         "[method]input-stream.read",
         "[method]input-stream.blocking-read",
@@ -192,8 +186,8 @@ fn input(streams: &mut LinkerInstance<'_, Data>) -> Result<()> {
             },
         )?;
     }
-    on::<InputStream, _>(streams, "[method]input-stream.subscribe", |_| {
-        Ok(Resource::<Pollable>::new_own(0))
+    on::<InputStream, _>(streams, "[method]input-stream.subscribe", |store| {
+        Ok(store.data_mut().handles.give::<Pollable>(Kind::Pollable))
     })
 }
 
@@ -201,7 +195,7 @@ fn output(streams: &mut LinkerInstance<'_, Data>) -> Result<()> {
     streams.resource(
         "output-stream",
         ResourceType::host::<OutputStream>(),
-        |_, _| Ok(()),
+        release,
     )?;
     on::<OutputStream, _>(streams, "[method]output-stream.check-write", |_| {
         Ok(Ok::<_, StreamError>(WRITE_PERMIT))
@@ -214,7 +208,8 @@ fn output(streams: &mut LinkerInstance<'_, Data>) -> Result<()> {
             name,
             |mut store: Context<'_>, (stream, bytes): (Resource<OutputStream>, WasmList<u8>)| {
                 charge(&mut store, bytes.len() as u64)?;
-                let level = if stream.rep() == STDERR { 3 } else { 2 };
+                let is_error = store.data().handles.kind(&stream) == Some(Kind::Stderr);
+                let level = if is_error { 3 } else { 2 };
                 write_log(&mut store, &bytes, |output, text| output.write(level, text));
                 Ok((Ok::<(), StreamError>(()),))
             },
@@ -250,8 +245,8 @@ fn output(streams: &mut LinkerInstance<'_, Data>) -> Result<()> {
             },
         )?;
     }
-    on::<OutputStream, _>(streams, "[method]output-stream.subscribe", |_| {
-        Ok(Resource::<Pollable>::new_own(0))
+    on::<OutputStream, _>(streams, "[method]output-stream.subscribe", |store| {
+        Ok(store.data_mut().handles.give::<Pollable>(Kind::Pollable))
     })
 }
 
@@ -282,7 +277,7 @@ fn clocks(linker: &mut Linker<Data>) -> Result<()> {
     for name in ["subscribe-instant", "subscribe-duration"] {
         monotonic.func_wrap(name, |mut store: Context<'_>, _: (u64,)| {
             charge(&mut store, 0)?;
-            Ok((Resource::<Pollable>::new_own(0),))
+            Ok((store.data_mut().handles.give::<Pollable>(Kind::Pollable),))
         })?;
     }
     Ok(())

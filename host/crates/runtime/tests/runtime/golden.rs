@@ -42,6 +42,7 @@ fn fuel_and_results_of_each_epoch() {
     assert_eq!(on_guest_stack(|| vectors(engine(), 1)), FIRST);
     assert_eq!(on_guest_stack(|| vectors(engine(), 2)), SECOND);
     assert_eq!(on_guest_stack(|| vectors(engine(), 3)), SECOND);
+    assert_eq!(on_guest_stack(|| vectors(engine(), 4)), SECOND);
 }
 
 #[test]
@@ -54,13 +55,13 @@ fn an_engine_runs_each_of_its_epochs_by_its_own_rules_and_says_which_it_does_not
         let newer = newer.unwrap();
 
         assert_eq!(vectors(&newer, 1), FIRST);
-        // `t` calls one import, which costs 400 in the second epoch and 100,000 in the fourth.
-        let dearer = vectors(&newer, 4)[2];
+        // `t` calls one import, which costs 400 in the second epoch and 100,000 in the fifth.
+        let dearer = vectors(&newer, 5)[2];
         assert_eq!(dearer, (&b"t"[..], SECOND[2].1 + 99_600, SECOND[2].2));
-        let unknown = engine().knows(&spec(4)).unwrap_err().to_string();
+        let unknown = engine().knows(&spec(5)).unwrap_err().to_string();
         assert_eq!(
             unknown,
-            "engine epoch 4 is not known to this binary, which runs 1, 2, 3: upgrade the node"
+            "engine epoch 5 is not known to this binary, which runs 1, 2, 3, 4: upgrade the node"
         );
     });
 }

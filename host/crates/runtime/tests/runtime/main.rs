@@ -8,6 +8,8 @@ mod behaviour;
 mod failures;
 /// Fuel and replies of the engine epoch.
 mod golden;
+/// Freeze, fork, save and load.
+mod images;
 /// What a guest hands over that is no value of its type.
 mod malformed;
 /// Recursions.
@@ -37,7 +39,7 @@ const ENVIRONMENT: Environment = Environment {
 };
 
 /// The epoch that the tests run under, unless they say otherwise.
-const NEWEST: u32 = 3;
+const NEWEST: u32 = 4;
 
 fn engine() -> &'static Engine {
     static ENGINE: OnceLock<Engine> = OnceLock::new();

@@ -319,7 +319,12 @@ impl Service for Fake {
         ready(Ok(LimitsSet { index: 41 }))
     }
 
-    fn snapshot(self: Arc<Self>, _: String, _: Instant) -> Future<Snapshotted> {
+    fn snapshot(
+        self: Arc<Self>,
+        _: String,
+        _: coracle_client::TakeSnapshot,
+        _: Instant,
+    ) -> Future<Snapshotted> {
         ready(Ok(Snapshotted { index: 41 }))
     }
 
@@ -405,6 +410,7 @@ impl SnapshotService for Fake {
         _: Instant,
     ) -> Future<Box<dyn OpenSnapshot>> {
         let info = SnapshotInfo {
+            image_only: false,
             index: 1,
             term: 1,
             time: 0,

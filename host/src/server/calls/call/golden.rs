@@ -127,6 +127,7 @@ fn calls() -> Vec<Call> {
             group: GroupId(9),
             ruling: ruling(Finding::Right),
         },
+        C::Export { group },
     ]
 }
 

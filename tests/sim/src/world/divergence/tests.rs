@@ -6,11 +6,13 @@ use crate::Plan;
 const SEEDS: usize = 40;
 
 /// Runs seeds in which so many nodes have a flaw, and counts what happens.
-fn sweep(flawed: u32) -> BTreeMap<&'static str, u64> {
+fn sweep(flawed: u32, is_silent: bool) -> BTreeMap<&'static str, u64> {
     let mut counts = BTreeMap::new();
-    for plan in (0..).map(Plan::of).filter(|it| it.nodes >= 3).take(SEEDS) {
+    let fits = |it: &Plan| it.nodes >= 3 && (it.settings.images || !is_silent);
+    for plan in (0..).map(Plan::of).filter(fits).take(SEEDS) {
         let seed = plan.seed;
         let mut world = World::new(plan, false);
+        world.divergence.is_silent = is_silent;
         for (flaw, process) in (1..=flawed).zip(world.processes.values()) {
             process.plugins.set_flaw(flaw);
             world.divergence.flawed.insert(process.id);
@@ -27,13 +29,20 @@ fn sweep(flawed: u32) -> BTreeMap<&'static str, u64> {
 
 #[test]
 fn a_replica_that_diverges_is_outvoted_and_healed() {
-    let counts = sweep(1);
+    let counts = sweep(1, false);
     assert!(counts["replicas outvoted"] >= 20, "{counts:?}");
 }
 
 #[test]
+fn a_replica_of_which_only_the_image_differs_is_outvoted_and_healed() {
+    let counts = sweep(1, true);
+    assert!(counts["replicas outvoted"] >= 15, "{counts:?}");
+    assert!(counts["fsms asleep"] >= 100, "{counts:?}");
+}
+
+#[test]
 fn replicas_without_a_majority_stop_until_there_is_one_or_an_operator_chooses() {
-    let counts = sweep(2);
+    let counts = sweep(2, false);
     for what in [
         "replicas undecided",
         "quarantines lifted",

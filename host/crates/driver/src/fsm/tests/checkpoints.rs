@@ -52,7 +52,7 @@ fn the_header_holds_what_a_new_replica_needs() {
 #[test]
 fn a_header_that_is_none_is_refused() {
     assert!(SnapshotHeader::decode(&[]).is_err());
-    assert!(SnapshotHeader::decode(&[2, 0, 0, 0, 1]).is_err());
+    assert!(SnapshotHeader::decode(&[3, 0, 0, 0, 1]).is_err());
     assert!(SnapshotHeader::decode(&[1, 0, 0, 0, 1]).is_err());
 }
 

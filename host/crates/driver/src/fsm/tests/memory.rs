@@ -168,11 +168,6 @@ impl SnapshotWriter for Writer {
         Ok(())
     }
 
-    fn state_digest(&self) -> Digest {
-        let state = self.file.sections.get(&(Section::State as u8));
-        Digest(Sha256::digest(state.map_or(&[][..], |state| state)).into())
-    }
-
     fn finish(self: Box<Self>) -> Result<Digest, SnapshotError> {
         self.room(Stage::End)?;
         let digest = self.file.digest();
@@ -231,6 +226,24 @@ impl SnapshotStore for MemorySnapshots {
                 ..File::default()
             },
         }))
+    }
+
+    /// The file is kept whole.
+    fn create_above(
+        &self,
+        group: GroupId,
+        last: LogId,
+        header: &[u8],
+        below: &SnapshotRef,
+    ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
+        let below = self.files.lock().unwrap().get(&below.last).cloned();
+        let pages = below
+            .ok_or_else(missing)?
+            .sections
+            .remove(&(Section::Pages as u8));
+        let mut writer = self.create(group, last, header)?;
+        writer.write(Section::Pages, &pages.unwrap_or_default())?;
+        Ok(writer)
     }
 
     fn open(

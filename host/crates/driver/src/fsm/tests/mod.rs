@@ -2,14 +2,16 @@
 
 mod checkpoints;
 mod groups;
+mod images;
 mod keys;
 mod memory;
+mod model;
 mod quarantines;
 mod queries;
 mod random;
 mod restarts;
 mod restores;
-mod rig;
+pub(super) mod rig;
 mod sessions;
 mod skips;
 mod solo;

@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use coracle_contract::{FailureClass, Reply};
 use coracle_proto::Instant;
 
@@ -129,19 +127,13 @@ fn a_reader_without_its_snapshot_file_asks_to_try_again() {
 }
 
 #[test]
-fn an_idle_twin_is_dropped_and_made_again_without_being_rationed() {
+fn a_twin_that_was_dropped_is_made_again() {
     let mut rig = Rig::created(&[]);
-    let minute = Duration::from_secs(60);
-    for round in 0..10u64 {
-        let now = Instant(round * 120_000_000_000);
-        rig.query_at(now, 0, "len").expect("works");
-        assert!(
-            !rig.reader
-                .drop_if_idle(now + Duration::from_secs(1), minute)
-        );
-        assert!(rig.reader.drop_if_idle(now + minute, minute));
-    }
-    assert_eq!(rig.reader.status().starts, 10);
+    rig.commands(&["put a 1"]);
+    rig.ask("get a");
+    rig.worker.published().drop_twins();
+    assert_eq!(rig.ask("get a"), "1");
+    assert_eq!(rig.reader.status().starts, 2);
 }
 
 #[test]

@@ -30,10 +30,12 @@ pub(super) struct Rig {
     /// Everything reported that is no answer, in order.
     pub(super) reports: Vec<Report>,
     pub(super) term: Term,
+    /// Its saver does nothing by itself.
+    pub(super) saver_is_slow: bool,
     next_waiter: u64,
 }
 
-pub(super) fn spec(config: &[(&str, &str)]) -> MachineSpec {
+pub(in super::super) fn spec(config: &[(&str, &str)]) -> MachineSpec {
     MachineSpec {
         plugin: Digest([1; 32]),
         config: config
@@ -82,6 +84,7 @@ impl Rig {
             reader,
             reports: Vec::new(),
             term: 1,
+            saver_is_slow: false,
             next_waiter: 0,
         }
     }
@@ -91,6 +94,24 @@ impl Rig {
         let mut rig = Self::empty(WorkerOptions::default());
         rig.host(HostEntry::Create(spec(config)));
         rig
+    }
+
+    /// Created and imaged; frozen after so many entries.
+    pub(super) fn imaged(freeze_entries: u64, config: &[(&str, &str)]) -> Self {
+        let mut rig = Self::empty(WorkerOptions {
+            freeze_entries,
+            layered_pages: 0,
+            ..WorkerOptions::default()
+        });
+        rig.machines.set_imaged(true);
+        rig.host(HostEntry::Create(spec(config)));
+        rig
+    }
+
+    /// Gives the worker a task, and runs it.
+    pub(super) fn tell(&mut self, task: Task) -> Vec<(WaiterId, Answer)> {
+        self.worker.push(task);
+        self.run()
     }
 
     fn reader_of(context: &WorkerContext, worker: &Worker) -> Reader {
@@ -178,7 +199,9 @@ impl Rig {
                     report => self.reports.push(report),
                 }
             }
-            if !more {
+            if !self.saver_is_slow && self.worker.saver().is_due() {
+                self.worker.saver().run();
+            } else if !more {
                 return answers;
             }
         }
@@ -286,6 +309,7 @@ impl Rig {
 
     /// What the live instance went through. (A query does not change a native machine.)
     pub(super) fn history(&mut self) -> String {
+        self.worker.wake();
         self.worker.ensure_live().expect("can be rebuilt");
         let environment = coracle_contract::Environment {
             index: 0,

@@ -218,14 +218,15 @@ impl Group {
 
     /// What was to be sent is damaged here. A follower that needs it would wait until enough was
     /// written for the next checkpoint, and in a group at rest for ever.
-    pub(in super::super) fn snapshot_damaged(&mut self, last: LogId) {
+    pub(in super::super) fn snapshot_damaged(&mut self, turn: &mut Turn<'_>, last: LogId) {
         let newest = self.snapshots.newest.as_ref();
         if newest.is_some_and(|newest| newest.last == last) {
+            self.task(turn, Task::SnapshotDamaged);
             self.checkpoint.report(false);
         }
     }
 
-    /// A peer's snapshot is here in place of one that was lost: the very same, or a newer one that
+    /// A peer's snapshot is here in place of one that was lost: one of the same entry, or a newer one that
     /// the log matches. The worker restores from it; anything else is of no use.
     pub(in super::super) fn snapshot_fetched(
         &mut self,
@@ -239,9 +240,12 @@ impl Group {
         }
         let last = snapshot.last;
         let newest = self.snapshots.newest.clone();
-        let same = newest
-            .as_ref()
-            .is_some_and(|newest| (newest.last, newest.digest) == (last, snapshot.digest));
+        let same = newest.as_ref().is_some_and(|newest| newest.last == last);
+        // Replicas make up the file of an image in their own ways.
+        let is_other_file = same
+            && newest
+                .as_ref()
+                .is_some_and(|it| it.digest != snapshot.digest);
         let newer = newest.is_none_or(|newest| newest.last.index < last.index);
         // A snapshot can be quicker than the news that its last entry is committed. The log must not be compacted up to
         // there before; the next attempt finds it in order.
@@ -251,7 +255,7 @@ impl Group {
             self.retain(turn);
             return;
         }
-        if newer && last.index > self.snapshots.floor {
+        if is_other_file || (newer && last.index > self.snapshots.floor) {
             self.snapshots.newest = Some(snapshot.clone());
             if let Some(floor) = self.floor_below(turn, snapshot.clone()) {
                 self.compact(turn, floor);

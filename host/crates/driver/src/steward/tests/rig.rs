@@ -144,6 +144,7 @@ impl Rig {
             totals: Totals::default(),
             memory_bytes: 0,
             asks_caller: None,
+            mode: Default::default(),
         };
         self.view.workers.insert(group, status);
         self.view.workers.get_mut(&group).expect("was inserted")

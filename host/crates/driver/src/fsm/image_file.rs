@@ -1,0 +1,207 @@
+//! An image on its way into a snapshot file and out of it.
+//!
+//! ```text
+//! pages:   blocks, each  n u8 | n x page number u32 | len u32 | the n pages as one block of LZ4    little-endian
+//! digest:  sha256(len u64 | outline | for each page that is not all zeros: number u32 | sha256 of the page)
+//! ```
+
+use std::collections::BTreeMap;
+
+use coracle_contract::{Digest, FailureClass, Fault, Generation, Image, PAGE_BYTES, Page, Pages};
+use lz4_flex::block;
+use sha2::{Digest as _, Sha256};
+
+use super::history::{Stop, Trouble};
+use crate::task::Step;
+use crate::{Section, SnapshotError, SnapshotReader, SnapshotWriter};
+
+/// Pages that are compressed together, at most.
+const BLOCK_PAGES: usize = 16;
+
+/// The digests of the pages of an image, so that only those have to be read again that have changed.
+#[derive(Debug, Default)]
+pub(super) struct PageTree {
+    generation: Generation,
+    leaves: BTreeMap<u32, Digest>,
+}
+
+impl PageTree {
+    /// Becomes the tree of an image that comes from the last one, and gives the digest of that.
+    pub(super) fn follow(&mut self, image: &dyn Image) -> Result<Digest, Stop> {
+        let mut page = [0; PAGE_BYTES];
+        for number in image.changed_since(self.generation) {
+            read(image, number, &mut page)?;
+            match page == [0; PAGE_BYTES] {
+                true => self.leaves.remove(&number),
+                false => self
+                    .leaves
+                    .insert(number, Digest(Sha256::digest(page).into())),
+            };
+        }
+        self.generation = image.generation();
+        let (mut hasher, outline) = (Sha256::new(), image.outline());
+        hasher.update((outline.len() as u64).to_le_bytes());
+        hasher.update(outline);
+        for (number, leaf) in &self.leaves {
+            hasher.update(number.to_le_bytes());
+            hasher.update(leaf.0);
+        }
+        Ok(Digest(hasher.finalize().into()))
+    }
+
+    /// The pages that are not all zeros.
+    pub(super) fn pages(&self) -> impl ExactSizeIterator<Item = u32> {
+        self.leaves.keys().copied()
+    }
+}
+
+/// Writes these pages of an image.
+pub(super) fn write_pages(
+    writer: &mut dyn SnapshotWriter,
+    image: &dyn Image,
+    numbers: &[u32],
+) -> Result<(), Stop> {
+    let mut pages = vec![[0; PAGE_BYTES]; BLOCK_PAGES];
+    for numbers in numbers.chunks(BLOCK_PAGES) {
+        let mut head = vec![numbers.len() as u8];
+        for (number, page) in numbers.iter().zip(&mut pages) {
+            head.extend(number.to_le_bytes());
+            read(image, *number, page)?;
+        }
+        let packed = block::compress(pages[..numbers.len()].as_flattened());
+        head.extend((packed.len() as u32).to_le_bytes());
+        writer.write(Section::Pages, &head)?;
+        writer.write(Section::Pages, &packed)?;
+    }
+    Ok(())
+}
+
+fn read(image: &dyn Image, number: u32, into: &mut Page) -> Result<(), Stop> {
+    let read = image.read(number, into);
+    read.map_err(|fault| Trouble::of(Step::Snapshot, fault).unexpected(0))
+}
+
+/// Gives the pages of a file to whoever loads its image.
+pub(super) struct PageSource<'a> {
+    reader: &'a mut dyn SnapshotReader,
+    /// Of the block that is being given, and how many of its pages were.
+    numbers: Vec<u32>,
+    pages: Vec<Page>,
+    given: usize,
+    /// What went wrong with the file, if it did.
+    pub(super) failed: Option<SnapshotError>,
+}
+
+impl<'a> PageSource<'a> {
+    pub(super) fn new(reader: &'a mut dyn SnapshotReader) -> Self {
+        Self {
+            reader,
+            numbers: Vec::new(),
+            pages: Vec::new(),
+            given: 0,
+            failed: None,
+        }
+    }
+
+    /// Reads the next block; false at the end.
+    fn decode(&mut self) -> Result<bool, Fault> {
+        let Some(count) = self.some(1)?.first().map(|count| usize::from(*count)) else {
+            return Ok(false);
+        };
+        if !(1..=BLOCK_PAGES).contains(&count) {
+            return Err(malformed());
+        }
+        let head = self.exactly(4 * count + 4)?;
+        let numbers = head.as_chunks().0.iter();
+        self.numbers = numbers.map(|it| u32::from_le_bytes(*it)).collect();
+        let len = self.numbers.pop().map_or(0, |len| len as usize);
+        if len > block::get_maximum_output_size(count * PAGE_BYTES) {
+            return Err(malformed());
+        }
+        let packed = self.exactly(len)?;
+        self.pages.resize(count, [0; PAGE_BYTES]);
+        self.given = 0;
+        match block::decompress_into(&packed, self.pages.as_flattened_mut()) {
+            Ok(bytes) if bytes == count * PAGE_BYTES => Ok(true),
+            _ => Err(malformed()),
+        }
+    }
+
+    fn exactly(&mut self, len: usize) -> Result<Vec<u8>, Fault> {
+        let mut bytes = Vec::with_capacity(len);
+        while bytes.len() < len {
+            match self.some(len - bytes.len())? {
+                more if more.is_empty() => return Err(malformed()),
+                more => bytes.extend(more),
+            }
+        }
+        Ok(bytes)
+    }
+
+    fn some(&mut self, max: usize) -> Result<Vec<u8>, Fault> {
+        self.reader.read(Section::Pages, max).map_err(|error| {
+            let fault = Fault::Host(error.to_string());
+            self.failed = Some(error);
+            fault
+        })
+    }
+}
+
+impl Pages for PageSource<'_> {
+    fn next(&mut self) -> Result<Option<(u32, &Page)>, Fault> {
+        if self.given == self.numbers.len() && !self.decode()? {
+            return Ok(None);
+        }
+        self.given += 1;
+        Ok(Some((
+            self.numbers[self.given - 1],
+            &self.pages[self.given - 1],
+        )))
+    }
+}
+
+/// The checksums of the file were right, so somebody has written it like this, and every replica finds the same.
+fn malformed() -> Fault {
+    Fault::Failed {
+        class: FailureClass::BadResult,
+        detail: "the pages of the image are malformed".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_contract::{Environment, Machines as _};
+    use coracle_doubles::kv::NativeKvs;
+
+    use super::*;
+    use crate::fsm::tests::rig::spec;
+
+    #[derive(Debug, Default)]
+    struct File(Vec<u8>);
+
+    impl SnapshotWriter for File {
+        fn write(&mut self, _: Section, bytes: &[u8]) -> Result<(), SnapshotError> {
+            self.0.extend(bytes);
+            Ok(())
+        }
+
+        fn finish(self: Box<Self>) -> Result<Digest, SnapshotError> {
+            unreachable!()
+        }
+    }
+
+    /// Replicas of different builds compare digests, and load each other's pages.
+    #[test]
+    fn pages_and_their_digest_have_their_golden_bytes() {
+        let machines = NativeKvs::new();
+        machines.set_imaged(true);
+        let (index, time, seed) = (1, 0, [0; 32]);
+        let machine = machines.start(&spec(&[]), &Environment { index, time, seed }, None, false);
+        let image = machine.unwrap().freeze().unwrap();
+        let mut file = File::default();
+        write_pages(&mut file, &*image, &[0, 6]).unwrap();
+        let digest = PageTree::default().follow(&*image).unwrap();
+        let samples = [("pages", file.0), ("digest", digest.0.to_vec())];
+        coracle_golden::check("golden/image.v1.hex", &samples, Vec::clone, <[u8]>::to_vec);
+    }
+}

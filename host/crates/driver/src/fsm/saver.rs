@@ -1,0 +1,281 @@
+//! The saver: writes images into snapshot files, beside the worker, which goes on applying.
+//!
+//! A file holds only the pages that have changed since the one before, as long as all these layers together have no more
+//! than twice the pages of the image.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use coracle_contract::{Digest, Generation, Image, PAGE_BYTES};
+use coracle_proto::{GroupId, LogId};
+
+use super::header::{ImageSummary, SnapshotHeader};
+use super::history::{Stop, Trouble};
+use super::image_file::{PageTree, write_pages};
+use super::options::WorkerContext;
+use super::sessions::Sessions;
+use super::shared::locked;
+use super::state_file::{StateSink, write_sessions};
+use crate::task::Step;
+use crate::{MAX_LAYERS, SnapshotRef, SnapshotStore, SnapshotWriter};
+
+/// Writes the images of one group. It belongs to one thread, not necessarily the worker's.
+#[derive(Debug, Clone)]
+pub struct Saver(Arc<Desk>);
+
+#[derive(Debug, Default)]
+struct Desk {
+    /// Held while a file is written: they are written one by one, in their order.
+    turn: Mutex<()>,
+    waiting: Mutex<VecDeque<Save>>,
+    /// The oldest of them could not be written. The worker says when it is worth another try.
+    has_failed: AtomicBool,
+    /// What is being written is no longer wanted. It changes only while `waiting` is locked.
+    is_cancelled: AtomicBool,
+    done: Mutex<Vec<(LogId, Result<Saved, Stop>)>>,
+}
+
+/// All that goes into one file.
+#[derive(Debug)]
+pub(super) struct Save {
+    pub(super) context: WorkerContext,
+    pub(super) header: SnapshotHeader,
+    pub(super) sessions: Sessions,
+    pub(super) image: Arc<dyn Image>,
+    /// The file is for a user: whole, and with the logical form too.
+    pub(super) is_export: bool,
+    pub(super) past: Past,
+}
+
+/// A file that is durable.
+#[derive(Debug)]
+pub(super) struct Saved {
+    pub(super) snapshot: SnapshotRef,
+    pub(super) header: SnapshotHeader,
+    /// That of the image.
+    pub(super) digest: Digest,
+    /// Why an export has no logical form.
+    pub(super) lacks_state: Option<Trouble>,
+}
+
+/// What is known of the images from which the next one comes. An instance that is made in another way begins a new one.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Past(Arc<Mutex<(PageTree, Option<Layer>)>>);
+
+/// A file on which the next one can be laid.
+#[derive(Debug)]
+struct Layer {
+    snapshot: SnapshotRef,
+    generation: Generation,
+    /// How many layers and pages it has, with those below it.
+    layers: u32,
+    pages: u64,
+}
+
+impl Saver {
+    pub(super) fn new() -> Self {
+        Self(Arc::default())
+    }
+
+    /// Whether it has something to write.
+    pub fn is_due(&self) -> bool {
+        !self.has_failed() && !locked(&self.0.waiting).is_empty()
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.0.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// Writes the oldest image that waits, which may take long. Afterwards the worker is to be told
+    /// [`Task::Saved`](crate::task::Task::Saved). It needs the stack that machines need.
+    pub fn run(&self) {
+        let _turn = locked(&self.0.turn);
+        self.write_oldest();
+    }
+
+    /// Returns when there is something to [take](Self::take_done), unless nothing waits.
+    pub(super) fn finish_one(&self) {
+        let _turn = locked(&self.0.turn);
+        if locked(&self.0.done).is_empty() {
+            self.write_oldest();
+        }
+    }
+
+    fn write_oldest(&self) {
+        let mut waiting = locked(&self.0.waiting);
+        let Some(save) = waiting.pop_front() else {
+            return;
+        };
+        self.0.is_cancelled.store(false, Ordering::Relaxed);
+        drop(waiting);
+        let (last, saved) = (save.header.last, save.write());
+        let mut waiting = locked(&self.0.waiting);
+        let has_failed = saved.is_err() && !self.0.is_cancelled.load(Ordering::Relaxed);
+        self.0.has_failed.store(has_failed, Ordering::Relaxed);
+        if has_failed {
+            waiting.push_front(save);
+        }
+        drop(waiting);
+        locked(&self.0.done).push((last, saved));
+    }
+
+    /// The replica is removed, so no worker will take the files that were just finished.
+    pub fn end(&self, store: &dyn SnapshotStore) {
+        for saved in self.take_done().into_iter().filter_map(|it| it.1.ok()) {
+            // What cannot be removed now is removed at the next start.
+            let _kept = store.discard(saved.header.group, &saved.snapshot);
+        }
+    }
+
+    pub(super) fn push(&self, save: Save) {
+        locked(&self.0.waiting).push_back(save);
+    }
+
+    /// What has become of files since it was last asked.
+    pub(super) fn take_done(&self) -> Vec<(LogId, Result<Saved, Stop>)> {
+        std::mem::take(&mut locked(&self.0.done))
+    }
+
+    /// Forgets what waits. What is being written is finished first, if `wait`.
+    pub(super) fn cancel(&self, wait: bool) {
+        let _turn = wait.then(|| locked(&self.0.turn));
+        let mut waiting = locked(&self.0.waiting);
+        self.0.has_failed.store(false, Ordering::Relaxed);
+        self.0.is_cancelled.store(true, Ordering::Relaxed);
+        waiting.clear();
+    }
+}
+
+impl Past {
+    /// That of an image which was just loaded from this file.
+    pub(super) fn loaded(
+        snapshot: &SnapshotRef,
+        summary: &ImageSummary,
+        image: &dyn Image,
+    ) -> Self {
+        let layer = Layer::of(snapshot, summary, image);
+        Self(Arc::new(Mutex::new((PageTree::default(), layer))))
+    }
+}
+
+impl Layer {
+    /// None for an export, whose logical form nobody wants to keep.
+    fn of(snapshot: &SnapshotRef, summary: &ImageSummary, image: &dyn Image) -> Option<Self> {
+        (!summary.has_state).then(|| Self {
+            snapshot: snapshot.clone(),
+            generation: image.generation(),
+            layers: summary.layers,
+            pages: summary.pages,
+        })
+    }
+}
+
+impl Save {
+    pub(super) fn write(&self) -> Result<Saved, Stop> {
+        let (tree, layer) = &mut *locked(&self.past.0);
+        let digest = tree.follow(&*self.image)?;
+        let (exported, lacks_state) =
+            match self.is_export.then(|| self.write_whole(digest, tree, true)) {
+                Some(Err(trouble)) => (None, Some(trouble)),
+                exported => (exported, None),
+            };
+        let written = exported.unwrap_or_else(|| self.write_least(digest, tree, layer.as_ref()));
+        let (snapshot, header) = written.map_err(|it| it.unexpected(self.header.last.index))?;
+        let summary = header.image.as_ref();
+        *layer = summary.and_then(|summary| Layer::of(&snapshot, summary, &*self.image));
+        Ok(Saved {
+            snapshot,
+            header,
+            digest,
+            lacks_state,
+        })
+    }
+
+    /// Writes a layer if it can, and else the whole image.
+    fn write_least(
+        &self,
+        digest: Digest,
+        tree: &PageTree,
+        below: Option<&Layer>,
+    ) -> Result<(SnapshotRef, SnapshotHeader), Trouble> {
+        let changed = below.and_then(|below| self.changed(below, tree));
+        match changed.map(|changed| self.write_file(digest, &changed, below, false)) {
+            None | Some(Err(Trouble::Stop(Stop::Gone(_)))) => self.write_whole(digest, tree, false),
+            Some(written) => written,
+        }
+    }
+
+    /// The pages of a further layer, if one is worth it.
+    fn changed(&self, below: &Layer, tree: &PageTree) -> Option<Vec<u32>> {
+        let (changed, all) = (
+            self.image.changed_since(below.generation),
+            tree.pages().len() as u64,
+        );
+        let SnapshotRef { last, digest, .. } = &below.snapshot;
+        let file = self
+            .context
+            .snapshots
+            .open(self.group(), *last, digest)
+            .ok()?;
+        // Each layer has the remembered commands too, which may be far more than its pages.
+        let is_worth = all >= self.context.options.layered_pages
+            && (below.layers as usize) < MAX_LAYERS
+            && below.pages + 2 * changed.len() as u64 <= 2 * all
+            && file.file_len() <= 2 * all * PAGE_BYTES as u64;
+        is_worth.then_some(changed)
+    }
+
+    fn write_whole(
+        &self,
+        digest: Digest,
+        tree: &PageTree,
+        has_state: bool,
+    ) -> Result<(SnapshotRef, SnapshotHeader), Trouble> {
+        self.write_file(digest, &tree.pages().collect::<Vec<_>>(), None, has_state)
+    }
+
+    fn write_file(
+        &self,
+        digest: Digest,
+        pages: &[u32],
+        below: Option<&Layer>,
+        has_state: bool,
+    ) -> Result<(SnapshotRef, SnapshotHeader), Trouble> {
+        let mut header = self.header.clone();
+        header.image = Some(ImageSummary {
+            digest,
+            outline: self.image.outline(),
+            has_state,
+            layers: below.map_or(0, |it| it.layers) + 1,
+            pages: below.map_or(0, |it| it.pages) + pages.len() as u64,
+        });
+        let (store, bytes) = (&self.context.snapshots, header.encode());
+        let created = match below {
+            Some(below) => store.create_above(self.group(), header.last, &bytes, &below.snapshot),
+            None => store.create(self.group(), header.last, &bytes),
+        };
+        let mut writer = created.map_err(Stop::from)?;
+        write_sessions(writer.as_mut(), &self.sessions)?;
+        if has_state {
+            self.write_state(writer.as_mut())?;
+        }
+        write_pages(writer.as_mut(), &*self.image, pages)?;
+        let digest = writer.finish().map_err(Stop::from)?;
+        Ok((header.reference(digest), header))
+    }
+
+    /// The call changes the instance that it is made on, so that is a fork.
+    fn write_state(&self, writer: &mut dyn SnapshotWriter) -> Result<(), Trouble> {
+        let spec = &self.header.spec;
+        let fork = self.context.machines.fork(spec, &*self.image, false);
+        let mut fork = fork.map_err(|fault| Trouble::of(Step::Snapshot, fault))?;
+        let mut sink = StateSink::new(writer, spec.limits.snapshot_bytes);
+        let saved = fork.snapshot(&self.header.environment, &mut sink);
+        sink.taken(saved)
+    }
+
+    fn group(&self) -> GroupId {
+        self.header.group
+    }
+}

@@ -1,0 +1,118 @@
+//! What a worker says of itself.
+
+use coracle_contract::{Digest, MachineSpec};
+use coracle_proto::{Configuration, GroupId, Index};
+
+use super::chain::ChainHead;
+use super::totals::Totals;
+use crate::divergence::Quarantine;
+
+/// How the host keeps the state of an fsm.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Mode {
+    /// Only the guest can save it; or there was no instance yet.
+    #[default]
+    Logical,
+    /// The host takes images of it.
+    Imaged,
+    /// It is imaged, and has no instance until it is needed.
+    Asleep,
+}
+
+/// What a worker is doing, for people.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum WorkerState {
+    /// It has no state machine yet.
+    #[default]
+    Starting,
+    /// It applies.
+    Running,
+    /// The state machine never started.
+    Failed {
+        /// What `init` said: a line, and more for whoever wrote it.
+        reason: String,
+    },
+    /// A fault of this node stopped it.
+    Halted {
+        /// Which.
+        reason: String,
+    },
+    /// Its chain differs from that of another replica.
+    Quarantined(Quarantine),
+    /// Everything is refused.
+    Retired,
+    /// It stands still until this plugin is here.
+    WaitingForPlugin {
+        /// Which.
+        plugin: Digest,
+    },
+    /// It stands still until there is room for its checkpoint on the disk.
+    WaitingForRoom {
+        /// What did not fit.
+        reason: String,
+    },
+    /// It stands still until the node runs a newer build: this one does not know the engine epoch or
+    /// the contract that the log asks for.
+    WaitingForUpgrade {
+        /// What is not known.
+        reason: String,
+    },
+    /// What it needs next is gone from this node: another snapshot must come.
+    WaitingForSnapshot {
+        /// What is gone.
+        reason: String,
+        /// The image that would do as well.
+        image: Option<Digest>,
+    },
+}
+
+/// A picture of a worker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WorkerStatus {
+    /// The group.
+    pub group: GroupId,
+    /// What it is doing.
+    pub state: WorkerState,
+    /// Last applied index.
+    pub applied: Index,
+    /// The entry at which it stands still, if that is one that can be skipped.
+    pub stuck: Option<Index>,
+    /// What runs, if it runs.
+    pub spec: Option<MachineSpec>,
+    /// Head of the outcome chain after `applied`.
+    pub chain: Digest,
+    /// Heads at the last multiples of [`CHAIN_INTERVAL`](super::CHAIN_INTERVAL), ascending.
+    pub chains: Vec<ChainHead>,
+    /// Last index of the newest snapshot; 0 if there is none.
+    pub snapshot_index: Index,
+    /// Configuration as of `applied`.
+    pub configuration: Configuration,
+    /// Remembered commands with a key.
+    pub sessions: usize,
+    /// Commands that failed since the last checkpoint.
+    pub failures: u32,
+    /// What was done since this process started.
+    pub totals: Totals,
+    /// Memory of the instance that applies, in bytes.
+    pub memory_bytes: u64,
+    /// Whether the state machine wants to know who gives a command; none before it has run.
+    pub asks_caller: Option<bool>,
+    /// How its state is kept.
+    pub mode: Mode,
+}
+
+impl WorkerStatus {
+    /// Its quarantine, if it is in one.
+    pub fn quarantine(&self) -> Option<Quarantine> {
+        match self.state {
+            WorkerState::Quarantined(quarantine) => Some(quarantine),
+            _ => None,
+        }
+    }
+
+    /// Other nodes may fetch its snapshots up to this index. One from which it has not gone on does not count: that
+    /// may fail, and the entry behind it be skipped.
+    pub fn gives_snapshots_through(&self) -> Index {
+        self.quarantine().map_or(self.snapshot_index, |_| 0)
+    }
+}

@@ -1,0 +1,285 @@
+//! An fsm that is imaged: what failures and checkpoints cost, and what it does when it is idle.
+
+use coracle_contract::{Digest, FailureClass, MachineSpec};
+
+use super::memory::Stage;
+use super::rig::{GROUP, Rig, ok, outcome, spec};
+use crate::fsm::{MAX_FAILURES, Mode, SnapshotHeader, WorkerState};
+use crate::task::{Answer, HostEntry, NotApplied, Outcome, Progress, Report, Task};
+use crate::{SnapshotRef, SnapshotStore as _};
+
+const TRAP: Outcome = Outcome::Failed(FailureClass::Trap);
+
+fn header(rig: &Rig, snapshot: &SnapshotRef) -> SnapshotHeader {
+    let file = rig.snapshots.open(GROUP, snapshot.last, &snapshot.digest);
+    SnapshotHeader::decode(file.unwrap().header()).unwrap()
+}
+
+fn wants_checkpoint(rig: &mut Rig) -> bool {
+    let is_due = |it: &Report| matches!(it, Report::Progress(Progress::CheckpointDue { .. }));
+    rig.take_reports().iter().any(is_due)
+}
+
+fn add(rig: &mut Rig, times: usize) {
+    (0..times).for_each(|_| drop(rig.commands(&["add n 1"])));
+}
+
+#[test]
+fn a_trap_repeats_only_the_entries_since_the_last_freeze_and_asks_for_no_checkpoint() {
+    let mut rig = Rig::imaged(4, &[]);
+    add(&mut rig, 102);
+    let before = rig.machines.calls();
+
+    assert_eq!(rig.outcomes(&["trap"]), [TRAP]);
+    assert_eq!(rig.machines.calls() - before, 1 + 2);
+    assert_eq!(rig.outcomes(&["trap"]), [TRAP]);
+    assert_eq!(
+        rig.machines.calls() - before,
+        1 + 2 + 1,
+        "the next one repeats nothing"
+    );
+
+    assert!(!wants_checkpoint(&mut rig));
+    assert_eq!(rig.outcomes(&["get n"]), [ok("102")]);
+}
+
+#[test]
+fn many_traps_in_an_entry_do_not_cost_their_square_and_suspend_nobody_behind_it() {
+    let mut rig = Rig::imaged(0, &[]);
+    let commands = ["add n 1", "trap"].repeat(MAX_FAILURES as usize);
+    for round in 1..=2 {
+        let before = rig.machines.calls();
+        let outcomes = rig.outcomes(&commands);
+        assert_eq!(outcomes[126..], [ok(&(64 * round).to_string()), TRAP]);
+        assert_eq!(rig.machines.calls() - before, 1 + 128 + 64);
+    }
+}
+
+#[test]
+fn commands_go_on_while_an_image_is_saved_and_who_asked_for_it_waits() {
+    let mut rig = Rig::imaged(0, &[]);
+    add(&mut rig, 1);
+    rig.saver_is_slow = true;
+    let position = rig.append_host(&HostEntry::Checkpoint);
+    assert_eq!(rig.apply(position, 1), []);
+    assert_eq!(rig.outcomes(&["add n 1", "trap"]), [ok("2"), TRAP]);
+    assert_eq!(rig.last_snapshot(), None);
+
+    rig.saver_is_slow = false;
+    let (_, answer) = rig.run().remove(0);
+
+    assert_eq!(outcome(answer), Outcome::Done);
+    let history = rig.history();
+    rig.restart();
+    assert_eq!(
+        (rig.status().snapshot_index, rig.history()),
+        (position.index, history)
+    );
+}
+
+#[test]
+fn a_worker_that_is_too_far_ahead_of_its_saver_writes_itself() {
+    let mut rig = Rig::imaged(0, &[]);
+    rig.saver_is_slow = true;
+    let positions = [(); 3].map(|()| rig.append_host(&HostEntry::Checkpoint));
+    rig.apply(positions[2], 0);
+    assert_eq!(rig.status().snapshot_index, positions[0].index);
+}
+
+#[test]
+fn a_full_disk_stops_the_fsm_until_its_image_is_saved() {
+    let mut rig = Rig::imaged(0, &[]);
+    rig.snapshots.set_full(true);
+    let position = rig.append_host(&HostEntry::Checkpoint);
+    assert_eq!(rig.apply(position, 1), []);
+    assert_eq!(rig.tell(Task::Retry), []);
+    assert!(matches!(
+        rig.status().state,
+        WorkerState::WaitingForRoom { .. }
+    ));
+
+    rig.snapshots.set_full(false);
+
+    assert_eq!(rig.tell(Task::Retry).len(), 1);
+    let status = rig.status();
+    assert_eq!(
+        (status.state, status.snapshot_index),
+        (WorkerState::Running, position.index)
+    );
+}
+
+#[test]
+fn an_export_for_which_there_is_no_room_is_refused_and_stops_nothing() {
+    let mut rig = Rig::imaged(0, &[]);
+    rig.snapshots.set_full_at(Some(Stage::State));
+    assert_eq!(
+        rig.host(HostEntry::Export),
+        Answer::NotApplied(NotApplied::DiskFull)
+    );
+    assert_eq!(rig.outcomes(&["add n 1"]), [ok("1")]);
+}
+
+#[test]
+fn what_an_entry_had_to_repeat_is_not_repeated_for_a_trap_in_the_next_one() {
+    let mut rig = Rig::imaged(100, &[]);
+    rig.commands(&["add n 1", "add n 1", "trap"]);
+    let before = rig.machines.calls();
+    rig.commands(&["trap"]);
+    assert_eq!(rig.machines.calls() - before, 1);
+}
+
+#[test]
+fn a_snapshot_is_a_layer_on_the_last_one_unless_that_is_damaged_or_gone() {
+    let mut rig = Rig::imaged(0, &[]);
+    let layers = |rig: &mut Rig| {
+        add(rig, 1);
+        let snapshot = rig.checkpoint();
+        let image = header(rig, &snapshot).image.unwrap();
+        (image.layers, image.pages)
+    };
+    assert_eq!([(); 2].map(|()| layers(&mut rig)), [(1, 7), (2, 8)]);
+    rig.restart();
+    assert_eq!(layers(&mut rig), (3, 9));
+    rig.tell(Task::SnapshotDamaged);
+    assert_eq!(layers(&mut rig), (1, 7));
+    rig.snapshots.remove_all();
+    assert_eq!(layers(&mut rig), (1, 7));
+    let most = (0..20).map(|_| layers(&mut rig).1).max();
+    assert_eq!(most, Some(13), "less than twice the image");
+}
+
+#[test]
+fn a_replica_that_has_not_saved_a_history_point_goes_on_from_the_file_of_another_one() {
+    let (mut other, mut rig) = (Rig::imaged(9, &[]), Rig::imaged(9, &[]));
+    rig.saver_is_slow = true;
+    for rig in [&mut other, &mut rig] {
+        add(rig, 1);
+        let position = rig.append_host(&HostEntry::Checkpoint);
+        rig.apply(position, 0);
+        add(rig, 1);
+    }
+    let snapshot = other.last_snapshot().unwrap();
+    other.snapshots.copy_to(&rig.snapshots);
+    rig.log.compact(snapshot.last.index);
+
+    rig.tell(Task::Install { snapshot });
+    rig.tell(Task::Sleep);
+
+    assert_eq!(rig.status().mode, Mode::Asleep);
+    assert_eq!(rig.outcomes(&["add n 1"]), other.outcomes(&["add n 1"]));
+    assert_eq!(rig.status(), other.status());
+}
+
+#[test]
+fn an_image_needs_no_export_of_the_guest() {
+    let mut rig = Rig::imaged(0, &[("snapshot", "trap"), ("restore", "trap")]);
+    add(&mut rig, 3);
+    rig.checkpoint();
+    rig.restart();
+    assert_eq!(rig.ask("get n"), "3");
+
+    let export = outcome(rig.host(HostEntry::Export));
+
+    assert!(
+        matches!(export, Outcome::HostEntryFailed { .. }),
+        "{export:?}"
+    );
+    assert!(!header(&rig, &rig.last_snapshot().unwrap()).has_state());
+    assert_eq!(rig.outcomes(&["add n 1"]), [ok("4")]);
+}
+
+#[test]
+fn an_image_is_restored_by_its_own_plugin_and_an_export_by_any() {
+    for (entry, plugin, is_restored) in [
+        (HostEntry::Checkpoint, 1, true),
+        (HostEntry::Checkpoint, 2, false),
+        (HostEntry::Export, 2, true),
+    ] {
+        let (mut source, mut rig) = (Rig::imaged(0, &[]), Rig::imaged(0, &[]));
+        add(&mut source, 9);
+        source.host(entry);
+        let (file, plugin) = (source.last_snapshot().unwrap(), Digest([plugin; 32]));
+        rig.host(HostEntry::Activate(MachineSpec {
+            plugin,
+            ..spec(&[])
+        }));
+        add(&mut rig, 1);
+        source.snapshots.copy_to(&rig.snapshots);
+        rig.snapshots.add_image(&file);
+
+        let (image, fresh) = (file.digest, false);
+        let restored = outcome(rig.host(HostEntry::Restore { image, fresh }));
+
+        assert_eq!(restored == Outcome::Done, is_restored, "{restored:?}");
+        assert_eq!(rig.ask("get n"), if is_restored { "9" } else { "1" });
+    }
+}
+
+#[test]
+fn the_first_query_and_one_after_a_failed_query_repeat_only_the_entries_since_the_last_freeze() {
+    let mut rig = Rig::imaged(4, &[]);
+    add(&mut rig, 102);
+    let before = rig.machines.calls();
+    for round in 1..=10 {
+        assert_eq!(rig.ask("get n"), "102");
+        assert_eq!(rig.machines.calls() - before, 2 * round);
+        rig.query("trap").unwrap_err();
+    }
+}
+
+#[test]
+fn entries_are_applied_twice_only_for_as_long_as_somebody_queries() {
+    let mut rig = Rig::imaged(4, &[]);
+    rig.ask("len");
+    add(&mut rig, 100);
+    let before = rig.machines.calls();
+    assert_eq!(rig.ask("get n"), "100");
+    assert_eq!(rig.machines.calls(), before);
+}
+
+#[test]
+fn an_fsm_sleeps_behind_a_history_point_and_a_command_wakes_it() {
+    let mut rig = Rig::imaged(4, &[]);
+    add(&mut rig, 9);
+    rig.tell(Task::Sleep);
+    assert_eq!(
+        rig.status().mode,
+        Mode::Imaged,
+        "it would take long to wake"
+    );
+    assert!(wants_checkpoint(&mut rig));
+    rig.checkpoint();
+
+    rig.tell(Task::Sleep);
+    let noop = rig.append(coracle_proto::EntryKind::Noop, Default::default());
+    rig.apply(noop, 0);
+
+    let status = rig.status();
+    assert_eq!(
+        (status.mode, status.state),
+        (Mode::Asleep, WorkerState::Running)
+    );
+    assert!(rig.worker.live.is_none() && !rig.worker.published().has_image());
+    assert_eq!(rig.outcomes(&["add n 1"]), [ok("10")]);
+}
+
+#[test]
+fn an_image_with_the_effect_of_an_entry_that_is_skipped_is_given_up() {
+    let mut rig = Rig::imaged(0, &[]);
+    add(&mut rig, 1);
+    let index = rig.status().applied;
+    rig.saver_is_slow = true;
+    let position = rig.append_host(&HostEntry::Checkpoint);
+    rig.apply(position, 0);
+    rig.worker.saver().run();
+    let skip = rig.append_host(&HostEntry::Skip { index });
+
+    let answers = rig.apply(skip, 1);
+
+    assert!(matches!(answers[..], [Answer::Applied { .. }]));
+    rig.restart();
+    assert_eq!(
+        (rig.status().snapshot_index, &*rig.ask("len")),
+        (position.index, "0")
+    );
+}

@@ -1,0 +1,91 @@
+//! The rules of images, checked for every short history: whatever a replica does at times of its own choosing, it has the
+//! outcomes, the chain and the images of one that does none of it.
+
+use coracle_contract::{Digest, Limits, MachineSpec};
+
+use super::rig::{Rig, spec};
+use crate::task::{Answer, HostEntry, Task};
+
+/// Entries of each history.
+const DEPTH: u32 = 3;
+
+const ENTRIES: [fn(&mut Rig) -> Vec<Answer>; 6] = [
+    |rig| rig.commands(&["append a x", "random"]),
+    |rig| rig.commands(&["add n 1", "trap", "add n 1", "trap-in-group", "trap"]),
+    |rig| host(rig, &HostEntry::Checkpoint),
+    |rig| host(rig, &HostEntry::Activate(other(&[]))),
+    |rig| host(rig, &HostEntry::Activate(other(&[("restore", "trap")]))),
+    |rig| {
+        let mut spec = rig.status().spec.expect("it runs");
+        spec.limits = Limits {
+            log_bytes: spec.limits.log_bytes + 1,
+            ..spec.limits
+        };
+        host(rig, &HostEntry::Activate(spec))
+    },
+];
+
+/// What a replica may do behind each of them.
+const CHOICES: [fn(&mut Rig); 6] = [
+    |_| {},
+    |rig| drop(rig.tell(Task::Rest)),
+    |rig| drop(rig.tell(Task::Sleep)),
+    |rig| drop(rig.ask("len")),
+    save,
+    Rig::restart,
+];
+
+fn other(config: &[(&str, &str)]) -> MachineSpec {
+    MachineSpec {
+        plugin: Digest([2; 32]),
+        ..spec(config)
+    }
+}
+
+/// Its outcome is in the chain; an answer would wait for the saver.
+fn host(rig: &mut Rig, entry: &HostEntry) -> Vec<Answer> {
+    let position = rig.append_host(entry);
+    rig.apply(position, 0)
+}
+
+fn save(rig: &mut Rig) {
+    rig.saver_is_slow = false;
+    rig.run();
+    rig.saver_is_slow = true;
+    rig.log.compact(rig.status().snapshot_index);
+}
+
+/// All that others can see of a replica that is given the entries and makes the choices with these numbers.
+fn play(mut rig: Rig, entries: usize, choices: usize) -> impl PartialEq + std::fmt::Debug {
+    rig.saver_is_slow = true;
+    let mut answers = Vec::new();
+    for place in (0..DEPTH).map(|it| ENTRIES.len().pow(it)) {
+        answers.push(ENTRIES[entries / place % ENTRIES.len()](&mut rig));
+        CHOICES[choices / place % CHOICES.len()](&mut rig);
+    }
+    let seen = rig.ask("history");
+    assert_eq!(seen, rig.history(), "queries see the live state");
+    host(&mut rig, &HostEntry::Checkpoint);
+    save(&mut rig);
+    let status = rig.status();
+    let image = rig.worker.published().testimony(status.applied);
+    (
+        answers,
+        seen,
+        status.chain,
+        image.and_then(|it| it.head).expect("it is saved"),
+    )
+}
+
+#[test]
+fn no_choice_of_a_replica_shows_in_any_short_history() {
+    let all = ENTRIES.len().pow(DEPTH);
+    for entries in 0..all {
+        let plain = play(Rig::imaged(u64::MAX, &[]), entries, 0);
+        // Behind any two of the entries it makes all pairs of choices.
+        for choices in (0..all).filter(|it| (it + it / 6 + it / 36 + entries) % 6 == 0) {
+            let rig = Rig::imaged(choices as u64 % 2 * 9, &[]);
+            assert_eq!(play(rig, entries, choices), plain, "{entries}, {choices}");
+        }
+    }
+}

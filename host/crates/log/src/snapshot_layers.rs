@@ -1,0 +1,159 @@
+//! A snapshot with the layers below it.
+//!
+//! A node writes each layer into a file of its own, so that a checkpoint writes only what has changed. Whoever reads or
+//! sends a snapshot sees one file: all its layers one behind the other, the lowest first. A node that receives it keeps it
+//! like that. So a layer is looked for before the one that names it, and then in the folder:
+//!
+//! ```text
+//! here:    [5]  [9 on 5]  [12 on 9]            three files
+//! there:   [5 | 9 on 5]   [12 on 9]            it has received 9, and written 12 itself
+//! ```
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use coracle_contract::Digest;
+use coracle_driver::{Disk, File, MAX_LAYERS, Section, SnapshotError, SnapshotReader};
+use coracle_proto::{GroupId, LogId};
+
+use crate::snapshot_files::Folder;
+use crate::snapshot_format::{Head, io_error};
+use crate::snapshot_reader::Layer;
+
+/// A snapshot whose layers are all there, with sound heads and trailers.
+#[derive(Debug)]
+pub(crate) struct FileReader {
+    top: Layer,
+    /// The lowest one first.
+    below: Vec<Layer>,
+    /// How many of them have given all their pages.
+    read: usize,
+    /// The other files that it needs.
+    pub(crate) needs: Vec<PathBuf>,
+}
+
+impl FileReader {
+    /// Opens a file that needs no other one; also returns the digest in its last trailer.
+    pub(crate) fn open(disk: &dyn Disk, path: &Path) -> Result<(Self, Digest), SnapshotError> {
+        Self::above(top(disk, path)?, None)
+    }
+
+    /// The same for a file that is open.
+    pub(crate) fn new(file: Box<dyn File>, name: String) -> Result<(Self, Digest), SnapshotError> {
+        Self::above(last_layer(file, name)?, None)
+    }
+
+    /// The same for a file that may need others of its folder.
+    pub(crate) fn within(folder: &Folder, path: &Path) -> Result<(Self, Digest), SnapshotError> {
+        Self::above(top(&*folder.disk, path)?, Some(folder))
+    }
+
+    fn above(top: Layer, folder: Option<&Folder>) -> Result<(Self, Digest), SnapshotError> {
+        let (mut below, mut needs) = (Vec::new(), Vec::new());
+        while let upper = below.last().unwrap_or(&top)
+            && let Some((last, digest)) = upper.head.below
+        {
+            let lower = match (upper.bytes.start, folder) {
+                _ if below.len() + 1 == MAX_LAYERS => Err(upper.damaged("it has too many layers")),
+                (0, None) => Err(upper.damaged(
+                    "it is a layer on another file; `coracle snapshot save --last` gives a whole one",
+                )),
+                (0, Some(folder)) => {
+                    let path = needs.push_mut(folder.named(top.head.group, last, &digest));
+                    self::top(&*folder.disk, path)
+                }
+                (end, _) => Layer::ending(Arc::clone(&upper.file), upper.name.clone(), end),
+            }?;
+            if (lower.head.last, lower.digest) != (last, digest) {
+                return Err(upper.damaged("the layer below it is another one"));
+            }
+            below.push(lower);
+        }
+        below.reverse();
+        let digest = top.digest;
+        let reader = Self {
+            top,
+            below,
+            read: 0,
+            needs,
+        };
+        Ok((reader, digest))
+    }
+
+    pub(crate) fn group(&self) -> GroupId {
+        self.top.head.group
+    }
+
+    pub(crate) fn last(&self) -> LogId {
+        self.top.head.last
+    }
+
+    pub(crate) fn into_head(self) -> Head {
+        self.top.head
+    }
+
+    /// Reads all of it: every checksum, and the digest of each layer, which the layer above names.
+    pub(crate) fn verify(&mut self) -> Result<(), SnapshotError> {
+        self.below.iter_mut().try_for_each(Layer::verify)?;
+        self.top.verify()
+    }
+
+    fn layers(&self) -> impl Iterator<Item = &Layer> {
+        self.below.iter().chain([&self.top])
+    }
+}
+
+impl SnapshotReader for FileReader {
+    fn header(&self) -> &[u8] {
+        &self.top.head.header
+    }
+
+    fn read(&mut self, section: Section, max: usize) -> Result<Vec<u8>, SnapshotError> {
+        while section == Section::Pages
+            && let Some(layer) = self.below.get_mut(self.read)
+        {
+            match layer.read(section, max)? {
+                bytes if bytes.is_empty() => self.read += 1,
+                bytes => return Ok(bytes),
+            }
+        }
+        self.top.read(section, max)
+    }
+
+    fn file_len(&self) -> u64 {
+        self.layers().map(|it| it.bytes.end - it.bytes.start).sum()
+    }
+
+    fn read_raw(&mut self, mut offset: u64, mut buffer: &mut [u8]) -> Result<(), SnapshotError> {
+        for layer in self.layers() {
+            let len = layer.bytes.end - layer.bytes.start;
+            let here = len.saturating_sub(offset).min(buffer.len() as u64) as usize;
+            let (now, later) = buffer.split_at_mut(here);
+            if here > 0 {
+                layer.fill(layer.bytes.start + offset, now)?;
+            }
+            (offset, buffer) = (offset.saturating_sub(len), later);
+        }
+        match buffer {
+            [] => Ok(()),
+            _ => Err(self.top.damaged("it ends too early")),
+        }
+    }
+}
+
+fn top(disk: &dyn Disk, path: &Path) -> Result<Layer, SnapshotError> {
+    let name = path.display().to_string();
+    match disk.open(path, false) {
+        Ok(file) => last_layer(file, name),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            Err(SnapshotError::Missing { file: name })
+        }
+        Err(error) => Err(io_error("opening", &name)(error)),
+    }
+}
+
+fn last_layer(file: Box<dyn File>, name: String) -> Result<Layer, SnapshotError> {
+    let len = file.len().map_err(io_error("opening", &name))?;
+    Layer::ending(file.into(), name, len)
+}

@@ -1,0 +1,114 @@
+//! Calls of the accessor, which [`instrument`](super::instrument()) has added to an instance.
+
+use wasmtime::component::{ComponentNamedList, Instance, Lift, Lower, Resource, TypedFunc};
+use wasmtime::{Result, Store, ensure};
+
+use super::handles::{Handles, Kind};
+use crate::imports::{InputStream, OutputStream, Pollable, SinkHandle, SourceHandle};
+use crate::store::Data;
+
+/// What all names begin with that the host adds to a component.
+pub(super) const PREFIX: &str = "coracle-image-";
+
+/// Reads and writes a global by its number, as bits.
+pub(super) const GET: &str = "get";
+pub(super) const SET: &str = "set";
+/// Grows a memory by its number.
+pub(super) const GROW: &str = "grow";
+/// Puts a resource into the next free slot of the table of handles, and takes one out by its handle.
+pub(super) const PUT: &str = "put";
+pub(super) const TAKE: &str = "take";
+
+/// The accessor of one instance. No code of the guest runs in its calls, and they cost the guest nothing.
+pub(super) struct Accessor<'a> {
+    store: &'a mut Store<Data>,
+    instance: Instance,
+}
+
+impl<'a> Accessor<'a> {
+    pub(super) fn new(store: &'a mut Store<Data>, instance: Instance) -> Result<Self> {
+        store.set_fuel(u64::MAX)?;
+        Ok(Self { store, instance })
+    }
+
+    pub(super) fn globals(&mut self, count: u32) -> Result<Vec<u64>> {
+        let get = self.function::<(u32,), (u64,)>(GET)?;
+        let read = |at| Ok(get.call(&mut *self.store, (at,))?.0);
+        (0..count).map(read).collect()
+    }
+
+    pub(super) fn set_globals(&mut self, globals: &[u64]) -> Result<()> {
+        let set = self.function::<(u32, u64), ()>(SET)?;
+        let mut globals = (0..).zip(globals.iter().copied());
+        globals.try_for_each(|global| set.call(&mut *self.store, global))
+    }
+
+    /// Grows a memory by so many pages of 64 KiB.
+    pub(super) fn grow(&mut self, memory: u32, pages: u32) -> Result<()> {
+        let grow = self.function::<(u32, u32), (u32,)>(GROW)?;
+        let (before,) = grow.call(&mut *self.store, (memory, pages))?;
+        ensure!(
+            before != u32::MAX,
+            "a memory cannot grow to the size of the image"
+        );
+        Ok(())
+    }
+
+    /// Has the table become another one, which is sound: all its slots are filled, and then emptied in the right order.
+    pub(super) fn set_handles(&mut self, wanted: &Handles) -> Result<()> {
+        let had = self.store.data().handles.clone();
+        ensure!(
+            had.slots.len() <= wanted.slots.len(),
+            "the image has too few handles"
+        );
+        for slot in had.used().unwrap_or_default() {
+            self.pass(had.slots[slot as usize], Some(slot))?;
+        }
+        for _ in &wanted.slots {
+            let next = self.store.data().handles.next();
+            self.pass(wanted.slots[next as usize], None)?;
+        }
+        let mut free = wanted.free.iter();
+        free.try_for_each(|slot| self.pass(wanted.slots[*slot as usize], Some(*slot)))
+    }
+
+    /// Takes a resource out of this slot, or puts one into the next.
+    fn pass(&mut self, kind: Kind, out_of: Option<u32>) -> Result<()> {
+        match kind {
+            Kind::Sink => self.pass_as::<SinkHandle>("sink", kind, out_of),
+            Kind::Source => self.pass_as::<SourceHandle>("source", kind, out_of),
+            Kind::Pollable => self.pass_as::<Pollable>("pollable", kind, out_of),
+            Kind::Stdin => self.pass_as::<InputStream>("input-stream", kind, out_of),
+            Kind::Stdout | Kind::Stderr => {
+                self.pass_as::<OutputStream>("output-stream", kind, out_of)
+            }
+        }
+    }
+
+    fn pass_as<T: 'static>(&mut self, name: &str, kind: Kind, out_of: Option<u32>) -> Result<()> {
+        let Some(slot) = out_of else {
+            let put = self.function::<(Resource<T>,), ()>(&format!("{PUT}-{name}"))?;
+            let resource = self.store.data_mut().handles.give(kind);
+            return put.call(&mut *self.store, (resource,));
+        };
+        let take = self.function::<(u32,), (Resource<T>,)>(&format!("{TAKE}-{name}"))?;
+        // No handle is 0.
+        let (taken,) = take.call(&mut *self.store, (slot + 1,))?;
+        ensure!(
+            taken.rep() == slot,
+            "the engine numbers handles in another way"
+        );
+        self.store.data_mut().handles.free.push(slot);
+        Ok(())
+    }
+
+    fn function<P, R>(&mut self, name: &str) -> Result<TypedFunc<P, R>>
+    where
+        P: ComponentNamedList + Lower,
+        R: ComponentNamedList + Lift,
+    {
+        let name = format!("{PREFIX}{name}");
+        self.instance
+            .get_typed_func(&mut *self.store, name.as_str())
+    }
+}

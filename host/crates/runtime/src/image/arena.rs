@@ -1,0 +1,168 @@
+//! The arena: one file in memory that holds the pages of all images of an engine, and what the kernel can do with it.
+//!
+//! One file for each fsm would use up the descriptors that the log and the clients need.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use coracle_contract::PAGE_BYTES;
+use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
+use rustix::process::{Resource, getrlimit};
+
+use super::mapping::Memory;
+
+/// Bytes of a plot: room for the largest memories that a component may have. Only what is written takes memory.
+const PLOT_BYTES: u64 = 64 << 30;
+
+/// Plots that there are.
+const PLOTS: u64 = 1 << 20;
+
+/// Bytes that are given back at once. Nobody can write to the file meanwhile.
+const CLEARED_BYTES: u64 = 4 << 20;
+
+/// Pages whose state is asked for at once.
+const ASKED_PAGES: usize = 8192;
+
+/// Bits of an entry of `/proc/self/pagemap`: in memory or swapped out, and a page of a file.
+const THERE: u64 = 0b11 << 62;
+const OF_FILE: u64 = 1 << 61;
+
+#[derive(Debug)]
+pub(crate) struct Arena {
+    file: File,
+    /// None: pages are copied instead of shared, and all of them are compared to find those that have changed.
+    pagemap: Option<File>,
+    /// How many plots were ever given out, and those of them that are free again.
+    plots: Mutex<(u64, Vec<u64>)>,
+}
+
+/// The part of the arena that one instance and its forks have. It has zeros at first.
+#[derive(Debug)]
+pub(super) struct Plot {
+    arena: Arc<Arena>,
+    number: u64,
+}
+
+impl Arena {
+    /// `share`: forks share pages, if the kernel can do that.
+    pub(crate) fn new(share: bool) -> io::Result<Self> {
+        let len = PLOTS * PLOT_BYTES;
+        // The kernel would end the process.
+        if getrlimit(Resource::Fsize)
+            .current
+            .is_some_and(|it| it < len)
+        {
+            let remedy = "the size of files is limited; run `ulimit -f unlimited` first";
+            return Err(io::Error::other(remedy));
+        }
+        let file = File::from(memfd_create("coracle-images", MemfdFlags::CLOEXEC)?);
+        file.set_len(len)?;
+        let mut arena = Self {
+            file,
+            pagemap: File::open("/proc/self/pagemap").ok().filter(|_| share),
+            // The first one is for the trial.
+            plots: Mutex::new((1, Vec::new())),
+        };
+        if !arena.passes_trial().unwrap_or(false) {
+            arena.pagemap = None;
+        }
+        Ok(arena)
+    }
+
+    /// Tries all that sharing relies on: Linux has it since 5.14, where pages have 4 KiB and `/proc` is there.
+    fn passes_trial(&self) -> io::Result<bool> {
+        let page = |number: usize| number * PAGE_BYTES..(number + 1) * PAGE_BYTES;
+        let mut memory = Memory::alone(4 * PAGE_BYTES)?;
+        memory.map(0..4 * PAGE_BYTES, &self.file, 0)?;
+        let zero = std::hint::black_box(memory.bytes(page(0))[0]);
+        memory.bytes(page(1))[0] = zero + 1;
+        memory.watch().detach(page(3))?;
+        Ok(self.own_pages(&memory)? == [1, 3])
+    }
+
+    pub(super) fn shares(&self) -> bool {
+        self.pagemap.is_some()
+    }
+
+    /// The pages of a memory that may be neither those of the file nor untouched zeros, in ascending order.
+    pub(super) fn own_pages(&self, memory: &Memory) -> io::Result<Vec<usize>> {
+        let pages = memory.len() / PAGE_BYTES;
+        let Some(pagemap) = &self.pagemap else {
+            return Ok((0..pages).collect());
+        };
+        let (mut own, mut entries) = (Vec::new(), vec![[0; 8]; pages.min(ASKED_PAGES)]);
+        for first in (0..pages).step_by(ASKED_PAGES) {
+            let entries = &mut entries[..ASKED_PAGES.min(pages - first)];
+            let at = (memory.address() / PAGE_BYTES + first) * 8;
+            pagemap.read_exact_at(entries.as_flattened_mut(), at as u64)?;
+            let entries = entries.iter().map(|entry| u64::from_ne_bytes(*entry));
+            let is_own = |entry| entry & THERE != 0 && entry & OF_FILE == 0;
+            own.extend(
+                (first..)
+                    .zip(entries)
+                    .filter(|it| is_own(it.1))
+                    .map(|it| it.0),
+            );
+        }
+        Ok(own)
+    }
+
+    pub(super) fn plot(self: &Arc<Self>) -> io::Result<Plot> {
+        let (given, free) = &mut *self.plots.lock().unwrap_or_else(PoisonError::into_inner);
+        let number = match free.pop() {
+            Some(number) => number,
+            None if *given < PLOTS => std::mem::replace(given, *given + 1),
+            None => return Err(io::ErrorKind::OutOfMemory.into()),
+        };
+        let arena = Arc::clone(self);
+        Ok(Plot { arena, number })
+    }
+}
+
+impl Plot {
+    pub(super) fn arena(&self) -> &Arena {
+        &self.arena
+    }
+
+    pub(super) fn read(&self, page: u32, into: &mut [u8]) -> io::Result<()> {
+        self.arena.file.read_exact_at(into, self.offset(page))
+    }
+
+    pub(super) fn write(&self, page: u32, bytes: &[u8]) -> io::Result<()> {
+        self.arena.file.write_all_at(bytes, self.offset(page))
+    }
+
+    /// Lets these bytes of a memory be the plot's from this page on.
+    pub(super) fn map(
+        &self,
+        page: u32,
+        memory: &mut Memory,
+        bytes: Range<usize>,
+    ) -> io::Result<()> {
+        memory.map(bytes, &self.arena.file, self.offset(page))
+    }
+
+    /// Gives it back, if nothing but these pages was ever used. One that cannot be cleared is never given out again.
+    pub(super) fn give_back(&self, used: impl Iterator<Item = Range<u32>>) -> io::Result<()> {
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        for pages in used {
+            let bytes = self.offset(pages.start)..self.offset(pages.end);
+            for at in bytes.step_by(CLEARED_BYTES as usize) {
+                fallocate(&self.arena.file, flags, at, CLEARED_BYTES)?;
+            }
+        }
+        let plots = self.arena.plots.lock();
+        plots
+            .unwrap_or_else(PoisonError::into_inner)
+            .1
+            .push(self.number);
+        Ok(())
+    }
+
+    fn offset(&self, page: u32) -> u64 {
+        self.number * PLOT_BYTES + u64::from(page) * PAGE_BYTES as u64
+    }
+}

@@ -1,0 +1,332 @@
+//! A lineage: the pages that an instance, its images and their forks have in common.
+//!
+//! Its plot of the arena holds the newest image. Instances map that, and the kernel copies a page when they write to it.
+//! A freeze writes the pages that have changed into the plot. Whoever still needs what stood there gets a copy first:
+//!
+//! ```text
+//!                 plot   older image   fork that runs   instance
+//! after a write    a     (the plot's)   (the plot's)       b
+//! after a freeze   b          a              a             b
+//! ```
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use coracle_contract::{Generation, PAGE_BYTES, Page};
+
+use super::arena::Plot;
+use super::mapping::{Memory, Watch};
+use crate::budget::Share;
+
+/// Page numbers that each memory has. The second memory begins with this one.
+pub(super) const MEMORY_PAGES: u32 = 1 << 20;
+
+/// Neighbours that are compared and copied at once.
+const RUN_PAGES: usize = 64;
+
+/// The newest generation of all lineages.
+static NEWEST: AtomicU64 = AtomicU64::new(0);
+
+#[derive(Debug)]
+pub(super) struct Lineage {
+    plot: Plot,
+    users: Mutex<Users>,
+}
+
+#[derive(Debug)]
+struct Users {
+    /// For each page of each memory, when it was last written. It has zeros if it never was.
+    written: Vec<Vec<Generation>>,
+    images: Vec<Weak<Version>>,
+    views: Vec<View>,
+    /// Of the budget to which kept pages count. The instance that applies has a share for the plot.
+    share: Share,
+}
+
+/// A memory of an instance.
+#[derive(Debug)]
+struct View {
+    memory: usize,
+    address: usize,
+    watch: Watch,
+    /// So many pages it had when it was last forked or frozen. These map the plot.
+    pages: usize,
+}
+
+/// The pages of one image.
+#[derive(Debug)]
+pub(super) struct Version {
+    pub(super) lineage: Arc<Lineage>,
+    pub(super) generation: Generation,
+    /// Pages of each memory.
+    sizes: Vec<usize>,
+    /// The pages that the plot no longer has, and the share for them.
+    kept: Mutex<(BTreeMap<u32, Box<Page>>, Share)>,
+}
+
+/// One freeze of one memory.
+struct Freeze<'a> {
+    plot: &'a Plot,
+    users: &'a mut Users,
+    images: &'a [Arc<Version>],
+    generation: Generation,
+    number: usize,
+    memory: &'a mut Memory,
+}
+
+impl Lineage {
+    pub(super) fn new(plot: Plot, share: Share) -> Arc<Self> {
+        let users = Mutex::new(Users {
+            written: Vec::new(),
+            images: Vec::new(),
+            views: Vec::new(),
+            share,
+        });
+        Arc::new(Self { plot, users })
+    }
+
+    /// Its first image, of pages that `fill` writes. `fill` is told whether there is such a page.
+    pub(super) fn load<E>(
+        self: &Arc<Self>,
+        sizes: Vec<usize>,
+        fill: impl FnOnce(&mut dyn FnMut(u32, &Page) -> io::Result<bool>) -> Result<(), E>,
+    ) -> Result<Arc<Version>, E> {
+        let (mut users, generation) = (self.users(), next_generation());
+        users.cover(&sizes);
+        fill(&mut |number, bytes| {
+            let (memory, page) = place(number);
+            let Some(written) = users
+                .written
+                .get_mut(memory)
+                .and_then(|it| it.get_mut(page))
+            else {
+                return Ok(false);
+            };
+            *written = generation;
+            self.plot.write(number, bytes).map(|()| true)
+        })?;
+        Ok(self.version(&mut users, generation, sizes))
+    }
+
+    /// The image of these memories. After an error they are good for nothing, and older images are as they were.
+    pub(super) fn freeze(self: &Arc<Self>, memories: &mut [Memory]) -> io::Result<Arc<Version>> {
+        let sizes: Vec<_> = memories.iter().map(|it| it.len() / PAGE_BYTES).collect();
+        let mut users = self.users();
+        users.cover(&sizes);
+        let images: Vec<_> = users.images.iter().filter_map(Weak::upgrade).collect();
+        let generation = next_generation();
+        for (number, memory) in memories.iter_mut().enumerate() {
+            let freeze = Freeze {
+                plot: &self.plot,
+                users: &mut users,
+                images: &images,
+                generation,
+                number,
+                memory,
+            };
+            freeze.run()?;
+        }
+        Ok(self.version(&mut users, generation, sizes))
+    }
+
+    fn version(
+        self: &Arc<Self>,
+        users: &mut Users,
+        generation: Generation,
+        sizes: Vec<usize>,
+    ) -> Arc<Version> {
+        let version = Arc::new(Version {
+            lineage: Arc::clone(self),
+            generation,
+            sizes,
+            kept: Mutex::new((BTreeMap::new(), users.share.another())),
+        });
+        users.images.push(Arc::downgrade(&version));
+        version
+    }
+
+    /// Without those that are gone.
+    fn users(&self) -> MutexGuard<'_, Users> {
+        let mut users = self.users.lock().unwrap_or_else(PoisonError::into_inner);
+        users.views.retain(|view| view.watch.is_alive());
+        users.images.retain(|image| image.strong_count() > 0);
+        users
+    }
+}
+
+impl Drop for Lineage {
+    fn drop(&mut self) {
+        let users = self.users();
+        let memories = users.written.iter().enumerate();
+        let used = memories.map(|(memory, pages)| number(memory, 0)..number(memory, pages.len()));
+        if let Err(error) = self.plot.give_back(used) {
+            tracing::warn!(%error, "the memory of an image cannot be given back");
+        }
+    }
+}
+
+impl Users {
+    fn cover(&mut self, sizes: &[usize]) {
+        self.written.resize_with(sizes.len(), Vec::new);
+        for (written, size) in self.written.iter_mut().zip(sizes) {
+            written.resize(written.len().max(*size), Generation::default());
+        }
+    }
+
+    /// Notes that a memory was just forked or frozen.
+    fn note_view(&mut self, number: usize, memory: &Memory) {
+        self.views.retain(|view| view.address != memory.address());
+        self.views.push(View {
+            memory: number,
+            address: memory.address(),
+            watch: memory.watch(),
+            pages: memory.len() / PAGE_BYTES,
+        });
+    }
+}
+
+impl Freeze<'_> {
+    fn run(mut self) -> io::Result<()> {
+        let (address, size) = (self.memory.address(), self.memory.len() / PAGE_BYTES);
+        let view = self.users.views.iter().find(|it| it.address == address);
+        let had = view.map_or(0, |view| view.pages);
+        let mut own = self.plot.arena().own_pages(self.memory)?;
+        // After a rollback the plot may have pages behind the end of the image that this comes from. They are replaced,
+        // and count as changed even if the same was written again.
+        let written = &mut self.users.written[self.number];
+        for (page, written) in written.iter_mut().enumerate().take(size).skip(had) {
+            if *written != Generation::default() {
+                *written = self.generation;
+                own.push(page);
+            }
+        }
+        own.sort_unstable();
+        own.dedup();
+        let same = self.store(&own)?;
+        if self.plot.arena().shares() {
+            // A page that is written again and again stays a copy, for to compare it is cheaper than to fault.
+            for pages in runs(&same[..same.partition_point(|it| *it < had)], usize::MAX) {
+                self.memory.discard(bytes(&pages))?;
+            }
+            let first = number(self.number, had);
+            self.plot.map(first, self.memory, bytes(&(had..size)))?;
+        }
+        self.users.note_view(self.number, self.memory);
+        Ok(())
+    }
+
+    /// Writes those of these pages into the plot that differ from it, and names the others.
+    fn store(&mut self, pages: &[usize]) -> io::Result<Vec<usize>> {
+        let mut same = Vec::new();
+        let mut old = vec![[0; PAGE_BYTES]; pages.len().min(RUN_PAGES)];
+        for run in runs(pages, RUN_PAGES) {
+            let old = &mut old[..run.len()];
+            let first = number(self.number, run.start);
+            self.plot.read(first, old.as_flattened_mut())?;
+            let new = self.memory.bytes(bytes(&run)).as_chunks().0;
+            let differs = |page: &usize| new[page - run.start] != old[page - run.start];
+            let (changed, others): (Vec<_>, Vec<_>) = run.clone().partition(differs);
+            same.extend(others);
+            for changed in runs(&changed, RUN_PAGES) {
+                self.protect(&changed, &old[changed.start - run.start..])?;
+                self.users.written[self.number][changed.clone()].fill(self.generation);
+                let first = number(self.number, changed.start);
+                self.plot.write(first, self.memory.bytes(bytes(&changed)))?;
+            }
+        }
+        Ok(same)
+    }
+
+    /// Gives all others who have these pages their own copies.
+    fn protect(&self, pages: &Range<usize>, old: &[Page]) -> io::Result<()> {
+        let within = |size: usize| pages.start.min(size)..pages.end.min(size);
+        for image in self.images {
+            let (kept, share) = &mut *image.kept();
+            for (page, old) in within(image.sizes[self.number]).zip(old) {
+                let entry = kept.entry(number(self.number, page));
+                entry.or_insert_with(|| Box::new(*old));
+            }
+            share.set((kept.len() * PAGE_BYTES) as u64);
+        }
+        if !self.plot.arena().shares() {
+            return Ok(());
+        }
+        let is_other = |it: &&View| it.memory == self.number && it.address != self.memory.address();
+        let mut others = self.users.views.iter().filter(is_other);
+        others.try_for_each(|view| view.watch.detach(bytes(&within(view.pages))))
+    }
+}
+
+impl Version {
+    /// Replaces the bytes of fresh memories, which have grown to its sizes, by its own.
+    pub(super) fn fork_into(&self, memories: &mut [Memory]) -> io::Result<()> {
+        let (plot, mut users) = (&self.lineage.plot, self.lineage.users());
+        for (at, memory) in memories.iter_mut().enumerate() {
+            let all = 0..memory.len();
+            if plot.arena().shares() {
+                plot.map(number(at, 0), memory, all)?;
+            } else {
+                plot.read(number(at, 0), memory.bytes(all))?;
+            }
+            users.note_view(at, memory);
+        }
+        for (number, kept) in &self.kept().0 {
+            let (memory, page) = place(*number);
+            let page = memories[memory].bytes(bytes(&(page..page + 1)));
+            page.copy_from_slice(&**kept);
+        }
+        Ok(())
+    }
+
+    pub(super) fn changed_since(&self, older: Generation) -> Vec<u32> {
+        let users = self.lineage.users();
+        let mut changed = Vec::new();
+        for (memory, (written, size)) in users.written.iter().zip(&self.sizes).enumerate() {
+            let newer = (0..*size).filter(|page| written[*page] > older);
+            changed.extend(newer.map(|page| number(memory, page)));
+        }
+        changed
+    }
+
+    /// It does not wait for a freeze. That keeps a page before it overwrites it, so what was read from the plot is sound
+    /// if the page is not kept afterwards.
+    pub(super) fn read(&self, number: u32, into: &mut Page) -> io::Result<()> {
+        self.lineage.plot.read(number, into)?;
+        if let Some(kept) = self.kept().0.get(&number) {
+            *into = **kept;
+        }
+        Ok(())
+    }
+
+    fn kept(&self) -> MutexGuard<'_, (BTreeMap<u32, Box<Page>>, Share)> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn next_generation() -> Generation {
+    Generation(NEWEST.fetch_add(1, Ordering::Relaxed) + 1)
+}
+
+fn number(memory: usize, page: usize) -> u32 {
+    memory as u32 * MEMORY_PAGES + page as u32
+}
+
+/// The memory of a page, and where it stands in that.
+fn place(number: u32) -> (usize, usize) {
+    let (memory, page) = (number / MEMORY_PAGES, number % MEMORY_PAGES);
+    (memory as usize, page as usize)
+}
+
+fn bytes(pages: &Range<usize>) -> Range<usize> {
+    pages.start * PAGE_BYTES..pages.end * PAGE_BYTES
+}
+
+/// Ascending pages as runs of neighbours, none longer than `most`.
+fn runs(pages: &[usize], most: usize) -> impl Iterator<Item = Range<usize>> {
+    let neighbours = pages.chunk_by(|one, next| one + 1 == *next);
+    let runs = neighbours.flat_map(move |run| run.chunks(most));
+    runs.map(|run| run[0]..run[0] + run.len())
+}

@@ -1,0 +1,217 @@
+//! Linear memories that the host maps itself. All unsafe code of images is here.
+//!
+//! ```text
+//! | guard | pages of an image, copied when they are written | pages grown since | no access ... | guard |
+//!         ^ base                                                                ^ len
+//! ```
+//!
+//! Invariants:
+//! 1. A [`Mapping`] owns its addresses from its making until it is dropped, and every system call here stays within them.
+//! 2. The first `len` bytes can be read and written, all others cannot, and `len` never shrinks. The engine's code relies
+//!    on that instead of checking bounds.
+//! 3. Bytes are read, written or replaced only through the one [`Memory`] of a mapping. That belongs to the instance, and a
+//!    call into the guest borrows the whole instance, so the guest stands still meanwhile.
+//! 4. Other threads have a [`Watch`]. It can do one thing, which changes no byte, so the guest may run meanwhile.
+
+#![allow(
+    unsafe_code,
+    reason = "no library maps memory in the way that forks need"
+)]
+
+use std::cell::RefCell;
+use std::ffi::c_void;
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+
+use rustix::mm::{self, Advice, MapFlags, MprotectFlags, ProtFlags};
+use wasmtime::{LinearMemory, MemoryCreator, MemoryType};
+
+const READ_WRITE: ProtFlags = ProtFlags::READ.union(ProtFlags::WRITE);
+const PRIVATE: MapFlags = MapFlags::PRIVATE.union(MapFlags::NORESERVE);
+
+thread_local! {
+    /// The memories of the instance that this thread is making. The engine has no other way to say whose they are.
+    static MADE: RefCell<Vec<rustix::io::Result<Memory>>> = const { RefCell::new(Vec::new()) };
+}
+
+#[derive(Debug)]
+struct Mapping {
+    base: usize,
+    capacity: usize,
+    guard: usize,
+    len: AtomicUsize,
+}
+
+/// A linear memory as the host of its instance has it.
+#[derive(Debug)]
+pub(crate) struct Memory(Arc<Mapping>);
+
+/// A linear memory as other threads have it, for as long as it is there.
+#[derive(Debug)]
+pub(super) struct Watch(Weak<Mapping>);
+
+/// A linear memory as the engine has it.
+struct Linear(Arc<Mapping>);
+
+/// Makes the memories of an engine.
+pub(crate) struct Creator;
+
+/// Has an instance made, and gives its memories in the order in which they came to be. If one could not be made, the
+/// engine's error is only a text, which would pass for the guest's fault; so this error comes first.
+pub(crate) fn with_memories<T>(
+    instantiate: impl FnOnce() -> wasmtime::Result<T>,
+) -> wasmtime::Result<(T, Vec<Memory>)> {
+    let made = instantiate();
+    let memories: rustix::io::Result<_> = MADE.take().into_iter().collect();
+    let memories = memories?;
+    Ok((made?, memories))
+}
+
+impl Mapping {
+    fn reserve(capacity: usize, guard: usize) -> rustix::io::Result<Self> {
+        let (anywhere, all) = (std::ptr::null_mut(), capacity + 2 * guard);
+        // SAFETY: the kernel chooses addresses that nobody has.
+        let start = unsafe { mm::mmap_anonymous(anywhere, all, ProtFlags::empty(), PRIVATE) }?;
+        Ok(Self {
+            base: start.expose_provenance() + guard,
+            capacity,
+            guard,
+            len: AtomicUsize::new(0),
+        })
+    }
+
+    fn len(&self) -> usize {
+        self.len.load(Ordering::Acquire)
+    }
+
+    fn grow_to(&self, len: usize) -> rustix::io::Result<()> {
+        let old = self.len();
+        assert!(old <= len && len <= self.capacity, "invariant: it fits");
+        let access = MprotectFlags::READ | MprotectFlags::WRITE;
+        // SAFETY: these addresses are its own (1), and nobody could use them so far (2).
+        unsafe { mm::mprotect(self.at(old), len - old, access) }?;
+        self.len.store(len, Ordering::Release);
+        Ok(())
+    }
+
+    fn at(&self, offset: usize) -> *mut c_void {
+        std::ptr::with_exposed_provenance_mut(self.base + offset)
+    }
+
+    /// Where bytes that can be accessed begin.
+    fn start_of(&self, bytes: &Range<usize>) -> *mut c_void {
+        let is_inside = bytes.start <= bytes.end && bytes.end <= self.len();
+        assert!(is_inside, "invariant: the bytes are within the memory");
+        self.at(bytes.start)
+    }
+}
+
+impl Drop for Mapping {
+    fn drop(&mut self) {
+        let start = self.at(0).wrapping_byte_sub(self.guard);
+        // SAFETY: neither the engine nor the host has it any more. If this fails, only addresses are lost.
+        let _lost = unsafe { mm::munmap(start, self.capacity + 2 * self.guard) };
+    }
+}
+
+impl Memory {
+    /// One that belongs to no instance.
+    pub(super) fn alone(len: usize) -> io::Result<Self> {
+        let mapping = Mapping::reserve(len, 0)?;
+        mapping.grow_to(len)?;
+        Ok(Self(Arc::new(mapping)))
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Its address, as the kernel knows it.
+    pub(super) fn address(&self) -> usize {
+        self.0.base
+    }
+
+    pub(super) fn watch(&self) -> Watch {
+        Watch(Arc::downgrade(&self.0))
+    }
+
+    pub(super) fn bytes(&mut self, bytes: Range<usize>) -> &mut [u8] {
+        let start = self.0.start_of(&bytes).cast();
+        // SAFETY: they can be accessed (2), and nobody else does so while this is borrowed (3, 4).
+        unsafe { std::slice::from_raw_parts_mut(start, bytes.len()) }
+    }
+
+    /// Replaces whole pages by those of a file. The file never sees what is written here; but this sees what is written
+    /// to the file, in every page that it has no copy of. The file must never become shorter.
+    pub(super) fn map(&mut self, bytes: Range<usize>, file: &File, offset: u64) -> io::Result<()> {
+        let (start, flags) = (self.0.start_of(&bytes), PRIVATE | MapFlags::FIXED);
+        if !bytes.is_empty() {
+            // SAFETY: the addresses are its own (1) and stay accessible (2), and nobody looks at them now (3).
+            unsafe { mm::mmap(start, bytes.len(), READ_WRITE, flags, file, offset) }?;
+        }
+        Ok(())
+    }
+
+    /// Gives up its own copies of whole pages. They are those of the file again, or zeros where there is none.
+    pub(super) fn discard(&mut self, bytes: Range<usize>) -> io::Result<()> {
+        let start = self.0.start_of(&bytes);
+        // SAFETY: as in `map`.
+        Ok(unsafe { mm::madvise(start, bytes.len(), Advice::LinuxDontNeed) }?)
+    }
+}
+
+impl Watch {
+    pub(super) fn is_alive(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+
+    /// Has the memory take its own copies of whole pages, so that it does not see when the file changes there.
+    pub(super) fn detach(&self, bytes: Range<usize>) -> io::Result<()> {
+        if let Some(mapping) = self.0.upgrade() {
+            let start = mapping.start_of(&bytes);
+            // SAFETY: the addresses are its own (1). The kernel does what it would do before a write, and writes nothing (4).
+            unsafe { mm::madvise(start, bytes.len(), Advice::LinuxPopulateWrite) }?;
+        }
+        Ok(())
+    }
+}
+
+// SAFETY: the memory never moves, and has exactly the accessible bytes that it says (2).
+unsafe impl LinearMemory for Linear {
+    fn byte_size(&self) -> usize {
+        self.0.len()
+    }
+
+    fn byte_capacity(&self) -> usize {
+        self.0.capacity
+    }
+
+    fn grow_to(&mut self, new_size: usize) -> wasmtime::Result<()> {
+        Ok(self.0.grow_to(new_size)?)
+    }
+
+    fn as_ptr(&self) -> *mut u8 {
+        self.0.at(0).cast()
+    }
+}
+
+// SAFETY: a new memory has zeros, all the addresses that are asked for, and a guard at both ends.
+unsafe impl MemoryCreator for Creator {
+    fn new_memory(
+        &self,
+        _: MemoryType,
+        minimum: usize,
+        _: Option<usize>,
+        reserved: Option<usize>,
+        guard: usize,
+    ) -> Result<Box<dyn LinearMemory>, String> {
+        let reserved = Mapping::reserve(reserved.unwrap_or(0).max(minimum), guard);
+        let grown = reserved.and_then(|mapping| mapping.grow_to(minimum).map(|()| mapping));
+        let mapping = grown.map(Arc::new);
+        MADE.with_borrow_mut(|made| made.push(mapping.clone().map(Memory)));
+        Ok(Box::new(Linear(mapping.map_err(|it| it.to_string())?)))
+    }
+}

@@ -1,0 +1,206 @@
+//! Images of instances: freeze, fork and load (docs/images.md).
+//!
+//! Between two calls an instance is its memories, its mutable globals and its handles. The host maps the memories itself,
+//! and reaches the rest through a module that it adds to the component.
+
+mod accessor;
+mod arena;
+mod handles;
+mod instrument;
+mod lineage;
+mod mapping;
+mod outline;
+mod survey;
+
+use std::any::Any;
+use std::io;
+use std::sync::Arc;
+
+use coracle_contract::{
+    Explanation, FailureClass, Fault, Generation, HitLimit, Image, MachineSpec, PAGE_BYTES, Page,
+    Pages,
+};
+use wasmtime::Store;
+use wasmtime::component::Instance as Bound;
+
+use crate::budget::Budgets;
+use crate::fault::{classify, failed};
+use crate::stage::Plugin;
+use crate::store::Data;
+use accessor::Accessor;
+use lineage::{Lineage, Version};
+use outline::{Outline, WASM_PAGE_BYTES, unfit};
+
+pub(crate) use arena::Arena;
+pub(crate) use handles::{Handles, Kind, release};
+pub(crate) use instrument::instrument;
+pub(crate) use mapping::{Creator, Memory, with_memories};
+pub use survey::Obstacle;
+
+/// How often a file may have all pages of its image. Those that nodes write have them twice at most.
+const MAX_REPEATS: u64 = 4;
+
+/// An image of a sandboxed instance.
+#[derive(Debug)]
+pub(crate) struct Frozen {
+    outline: Outline,
+    pages: Arc<Version>,
+    /// The entry of its last call and how many calls that has had, for one that is frozen in the middle of an entry.
+    pub(crate) last: (u64, u32),
+}
+
+/// What an instance needs to be frozen.
+pub(crate) struct Body {
+    bound: Bound,
+    memories: Vec<Memory>,
+    globals: u32,
+    /// None until it is first frozen, unless it is a fork.
+    lineage: Option<Arc<Lineage>>,
+}
+
+impl Plugin {
+    /// An image of this plugin that was saved. Whether it fits shows when it is forked.
+    ///
+    /// # Errors
+    /// [`Fault::Failed`] if it is no image or has more memory than the limit; others if this host fails.
+    pub fn load(
+        &self,
+        spec: &MachineSpec,
+        outline: &[u8],
+        pages: &mut dyn Pages,
+    ) -> Result<Arc<dyn Image>, Fault> {
+        let outline = Outline::decode(outline)?;
+        let bytes = (outline.pages().sum::<usize>() * PAGE_BYTES) as u64;
+        if bytes > spec.limits.memory_bytes {
+            let lines = vec!["the image has more memory than the fsm may have".into()];
+            let limit = Some(HitLimit::new(&spec.limits, "memory_bytes", Some(bytes)));
+            return Err(failed(FailureClass::Memory, Explanation { lines, limit }));
+        }
+        // From the fork on, the instance answers for these bytes.
+        let mut share = self.guest.budgets.memory.share();
+        share
+            .grow(bytes)
+            .map_err(|none| Fault::NoRoom(none.to_string()))?;
+        let (lineage, mut left) = (lineage(&self.guest.budgets)?, bytes * MAX_REPEATS);
+        let pages = lineage.load(outline.pages().collect(), |write| {
+            while let Some((number, page)) = pages.next()? {
+                let fewer = left.checked_sub(PAGE_BYTES as u64);
+                left = fewer.ok_or_else(|| unfit("it has the same pages again and again"))?;
+                if !write(number, page).map_err(fault)? {
+                    return Err(unfit("it has a page outside its memories"));
+                }
+            }
+            Ok(())
+        })?;
+        Ok(Arc::new(Frozen {
+            outline,
+            pages,
+            last: (0, 0),
+        }))
+    }
+}
+
+impl Body {
+    pub(crate) fn new(bound: Bound, memories: Vec<Memory>, globals: u32) -> Self {
+        Self {
+            bound,
+            memories,
+            globals,
+            lineage: None,
+        }
+    }
+
+    pub(crate) fn freeze(
+        &mut self,
+        store: &mut Store<Data>,
+        budgets: &Budgets,
+        last: (u64, u32),
+    ) -> Result<Frozen, Fault> {
+        let globals = Accessor::new(store, self.bound).and_then(|mut it| it.globals(self.globals));
+        let outline = Outline {
+            memories: self.memories.iter().map(steps).collect(),
+            globals: globals.map_err(|error| Fault::Host(format!("{error:#}")))?,
+            handles: store.data().handles.clone(),
+        };
+        let lineage = match &self.lineage {
+            Some(lineage) => lineage,
+            None => self.lineage.insert(lineage(budgets)?),
+        };
+        let pages = lineage.freeze(&mut self.memories).map_err(fault)?;
+        Ok(Frozen {
+            outline,
+            pages,
+            last,
+        })
+    }
+
+    /// Has a fresh instance become what the image is.
+    pub(crate) fn take_on(&mut self, store: &mut Store<Data>, image: &Frozen) -> Result<(), Fault> {
+        let outline = &image.outline;
+        let sizes = outline.memories.iter().zip(&self.memories);
+        let growth: Option<Vec<_>> = sizes.map(|(it, has)| it.checked_sub(steps(has))).collect();
+        let counts = (outline.memories.len(), outline.globals.len());
+        let growth = growth.filter(|_| counts == (self.memories.len(), self.globals as usize));
+        let growth = growth.ok_or_else(|| unfit("it has other memories or globals"))?;
+        let taken = Accessor::new(store, self.bound).and_then(|mut accessor| {
+            let mut growth = (0..).zip(growth);
+            growth.try_for_each(|(memory, pages)| accessor.grow(memory, pages))?;
+            accessor.set_globals(&outline.globals)?;
+            // Bits that a global has no room for would be in the digest only on replicas that have not frozen since.
+            wasmtime::ensure!(
+                accessor.globals(self.globals)? == outline.globals,
+                "a global of the image is too wide"
+            );
+            accessor.set_handles(&outline.handles)
+        });
+        taken.map_err(|error| classify(&error, store.data_mut()))?;
+        self.lineage = Some(Arc::clone(&image.pages.lineage));
+        image.pages.fork_into(&mut self.memories).map_err(fault)
+    }
+}
+
+impl Frozen {
+    pub(crate) fn of(image: &dyn Image) -> Result<&Self, Fault> {
+        let frozen = (image as &dyn Any).downcast_ref();
+        frozen.ok_or_else(|| Fault::Host("the image is of no sandbox".into()))
+    }
+}
+
+impl Image for Frozen {
+    fn outline(&self) -> Vec<u8> {
+        self.outline.encode()
+    }
+
+    fn generation(&self) -> Generation {
+        self.pages.generation
+    }
+
+    fn changed_since(&self, older: Generation) -> Vec<u32> {
+        self.pages.changed_since(older)
+    }
+
+    fn read(&self, number: u32, into: &mut Page) -> Result<(), Fault> {
+        self.pages.read(number, into).map_err(fault)
+    }
+}
+
+fn lineage(budgets: &Budgets) -> Result<Arc<Lineage>, Fault> {
+    let Some(arena) = &budgets.arena else {
+        return Err(Fault::Host("this engine keeps no images".into()));
+    };
+    let share = budgets.memory.share();
+    Ok(Lineage::new(arena.plot().map_err(fault)?, share))
+}
+
+/// The size of a memory as WebAssembly counts it.
+fn steps(memory: &Memory) -> u32 {
+    (memory.len() / WASM_PAGE_BYTES) as u32
+}
+
+fn fault(error: io::Error) -> Fault {
+    let reason = format!("the pages of an image: {error}");
+    match error.kind() {
+        io::ErrorKind::OutOfMemory | io::ErrorKind::StorageFull => Fault::NoRoom(reason),
+        _ => Fault::Host(reason),
+    }
+}

@@ -1,0 +1,258 @@
+//! Whether a component can be imaged, and what an image of it consists of. That follows from its bytes alone.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use wasmparser::component_types::{
+    ComponentAnyTypeId, ComponentDefinedType, ComponentEntityType, ComponentFuncTypeId,
+    ComponentValType, ResourceId,
+};
+use wasmparser::types::TypesRef;
+use wasmparser::{
+    CanonicalFunction, ComponentAlias, ComponentExternalKind, ComponentTypeRef, Encoding, Instance,
+    Payload, ValType, ValidPayload,
+};
+
+use crate::inspect::{Inspection, walk_sections};
+use crate::stage::StageError;
+
+/// Mutable globals of all instances. Each of them is read at every freeze.
+pub(super) const MAX_GLOBALS: usize = 16_384;
+
+/// The resources that a guest can be given.
+const RESOURCES: [&str; 5] = [
+    "sink",
+    "source",
+    "pollable",
+    "input-stream",
+    "output-stream",
+];
+
+/// Why a plugin is not imaged: it has state that an image would miss.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Obstacle {
+    /// It runs under an engine epoch without images.
+    Epoch,
+    /// It has instructions that change tables or drop segments.
+    Tables,
+    /// A mutable global holds a reference, or there are very many.
+    Globals,
+    /// It is made of several components that run code.
+    Nested,
+    /// It defines resources, imports one as two types, or passes one in another way than its interface says.
+    Resources,
+    /// It uses names that the host adds, or leaves no room for them.
+    Names,
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Epoch => "its engine epoch has no images",
+            Self::Tables => "it changes tables or drops segments while it runs",
+            Self::Globals => "it keeps references in globals, or has too many globals",
+            Self::Nested => "it is made of several components",
+            Self::Resources => "it defines resources, or uses those of the host in an unusual way",
+            Self::Names => "it uses names that the host needs for images",
+        })
+    }
+}
+
+/// What the accessor must know of the outer component.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    /// The index of each instance of a core module, and which module that is, in the order of their making.
+    pub(super) instances: Vec<(u32, usize)>,
+    /// The index of the imported instance that has each resource, by its name.
+    pub(super) resources: BTreeMap<&'static str, u32>,
+    pub(super) counts: Counts,
+}
+
+/// How many indexes of each kind are taken.
+#[derive(Debug, Default)]
+pub(super) struct Counts {
+    pub(super) modules: u32,
+    pub(super) core_instances: u32,
+    pub(super) core_functions: u32,
+    pub(super) types: u32,
+    pub(super) functions: u32,
+}
+
+#[derive(Default)]
+struct Walk {
+    survey: Survey,
+    /// What is open; the outer component comes first.
+    open: Vec<Encoding>,
+    core_instances: u32,
+    component_instances: u32,
+    imported: Vec<u32>,
+    /// The types of the functions that were lifted.
+    lifted: Vec<u32>,
+    obstacle: Option<Obstacle>,
+}
+
+/// Surveys a component that was inspected.
+pub(super) fn survey(
+    bytes: &[u8],
+    inspection: &Inspection,
+) -> Result<Result<Survey, Obstacle>, StageError> {
+    let mut walk = Walk::default();
+    walk_sections(bytes, |payload, valid| {
+        if let (ValidPayload::End(types), 1) = (valid, walk.open.len()) {
+            walk.end(types.as_ref());
+        }
+        walk.payload(payload, inspection)
+    })?;
+    let modules = walk.survey.instances.iter();
+    let modules = modules.map(|(_, module)| &inspection.modules[*module]);
+    let mut globals = modules.clone().flat_map(|module| &module.mutable_globals);
+    let obstacle = if modules.clone().any(|module| module.changes_tables) {
+        Some(Obstacle::Tables)
+    } else if globals.clone().count() > MAX_GLOBALS
+        || globals.any(|(_, ty)| matches!(ty, ValType::Ref(_) | ValType::V128))
+    {
+        Some(Obstacle::Globals)
+    } else {
+        walk.obstacle
+    };
+    Ok(obstacle.map_or(Ok(walk.survey), Err))
+}
+
+impl Walk {
+    fn payload(&mut self, payload: Payload<'_>, inspection: &Inspection) -> Result<(), StageError> {
+        let is_outer = self.open.len() == 1;
+        match payload {
+            Payload::Version { encoding, .. } => self.open.push(encoding),
+            Payload::End(_) => drop(self.open.pop()),
+            // Toolchains nest components that only give names to functions. One with code has handles of its own.
+            Payload::InstanceSection(_) | Payload::ComponentCanonicalSection(_) if !is_outer => {
+                self.obstacle = Some(Obstacle::Nested);
+            }
+            _ if !is_outer => {}
+            Payload::InstanceSection(section) => {
+                for instance in section {
+                    if let Instance::Instantiate { .. } = instance? {
+                        match inspection.instances.get(self.survey.instances.len()) {
+                            Some(Some(module)) => {
+                                self.survey.instances.push((self.core_instances, *module));
+                            }
+                            _ => self.obstacle = Some(Obstacle::Nested),
+                        }
+                    }
+                    self.core_instances += 1;
+                }
+            }
+            Payload::ComponentCanonicalSection(section) => {
+                for function in section {
+                    self.canonical(&function?);
+                }
+            }
+            other => self.count_instances(other)?,
+        }
+        Ok(())
+    }
+
+    fn canonical(&mut self, function: &CanonicalFunction) {
+        match function {
+            CanonicalFunction::Lift { type_index, .. } => self.lifted.push(*type_index),
+            // It could call itself as another component would, and so move handles where the host does not see it.
+            CanonicalFunction::Lower { .. } if !self.lifted.is_empty() => {
+                self.obstacle = Some(Obstacle::Nested);
+            }
+            CanonicalFunction::Lower { .. } | CanonicalFunction::ResourceDrop { .. } => {}
+            _ => self.obstacle = Some(Obstacle::Resources),
+        }
+    }
+
+    /// Finds out which indexes the imported instances have.
+    fn count_instances(&mut self, payload: Payload<'_>) -> Result<(), StageError> {
+        const INSTANCE: ComponentExternalKind = ComponentExternalKind::Instance;
+        match payload {
+            Payload::ComponentImportSection(section) => {
+                for import in section {
+                    if let ComponentTypeRef::Instance(_) = import?.ty {
+                        self.imported.push(self.component_instances);
+                        self.component_instances += 1;
+                    }
+                }
+            }
+            Payload::ComponentInstanceSection(section) => {
+                self.component_instances += section.count();
+            }
+            Payload::ComponentAliasSection(section) => {
+                for alias in section {
+                    let adds = matches!(
+                        alias?,
+                        ComponentAlias::InstanceExport { kind: INSTANCE, .. }
+                    );
+                    self.component_instances += u32::from(adds);
+                }
+            }
+            Payload::ComponentExportSection(section) => {
+                for export in section {
+                    self.component_instances += u32::from(export?.kind == INSTANCE);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The engine lets `own` and `borrow` pass for each other. A handle that the guest gives away, or that it was only lent,
+    /// leaves its table without a word to the host.
+    fn hides_handles(&self, types: TypesRef<'_>) -> bool {
+        let takes = |function: ComponentFuncTypeId, is: fn(&ComponentDefinedType) -> bool| {
+            let mut params = types[function].params.iter();
+            params.any(|(_, ty)| matches!(ty, ComponentValType::Type(ty) if is(&types[*ty])))
+        };
+        let instances = self
+            .imported
+            .iter()
+            .map(|it| types.component_instance_at(*it));
+        let mut imports = instances.flat_map(|it| types[it].exports.values());
+        let mut lifted = self
+            .lifted
+            .iter()
+            .map(|it| types.component_any_type_at(*it));
+        let is_own = |ty: &_| matches!(ty, &ComponentDefinedType::Own(_));
+        let is_lent = |ty: &_| matches!(ty, &ComponentDefinedType::Borrow(_));
+        imports.any(|it| matches!(it.ty, ComponentEntityType::Func(it) if takes(it, is_own)))
+            || lifted.any(|it| matches!(it, ComponentAnyTypeId::Func(it) if takes(it, is_lent)))
+    }
+
+    fn end(&mut self, types: TypesRef<'_>) {
+        self.survey.counts = Counts {
+            modules: types.module_count(),
+            core_instances: types.core_instance_count(),
+            core_functions: types.function_count(),
+            types: types.component_type_count(),
+            functions: types.component_function_count(),
+        };
+        if self.hides_handles(types) {
+            self.obstacle = Some(Obstacle::Resources);
+        }
+        let mut seen: Vec<ResourceId> = Vec::new();
+        for index in &self.imported {
+            for (name, item) in &types[types.component_instance_at(*index)].exports {
+                let ComponentEntityType::Type {
+                    created: ComponentAnyTypeId::Resource(id),
+                    ..
+                } = item.ty
+                else {
+                    continue;
+                };
+                // The name under which a type is first seen says which of the host's it is.
+                if seen.contains(&id.resource()) {
+                    continue;
+                }
+                seen.push(id.resource());
+                if let Some(name) = RESOURCES.into_iter().find(|known| known == name)
+                    && self.survey.resources.insert(name, *index).is_some()
+                {
+                    self.obstacle = Some(Obstacle::Resources);
+                }
+            }
+        }
+    }
+}

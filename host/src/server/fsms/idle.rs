@@ -1,0 +1,88 @@
+//! What is given back when an fsm has had nothing to do for a while.
+
+use std::time::Duration;
+
+use coracle_driver::task::Task;
+use coracle_proto::Index;
+
+/// How often all fsms are looked at.
+pub(super) const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Twins that nobody has asked for so long are dropped.
+const TWINS_AFTER: Duration = Duration::from_secs(60);
+
+/// An fsm is idle for `snapshot.sleep_after_ms` for each so many bytes of its memory before it sleeps: a large one takes
+/// longer to wake.
+const SLEEP_BYTES: u64 = 16 << 20;
+
+/// For how long an fsm has had nothing to do.
+#[derive(Debug, Default)]
+pub(super) struct Idle {
+    applied: Index,
+    without_entries: Duration,
+    without_queries: Duration,
+}
+
+impl Idle {
+    pub(super) fn queried(&mut self) {
+        self.without_queries = Duration::ZERO;
+    }
+
+    /// An interval has passed. Says whether the twins are to go.
+    pub(super) fn pass(&mut self, applied: Index) -> bool {
+        self.without_entries = match std::mem::replace(&mut self.applied, applied) == applied {
+            true => self.without_entries + INTERVAL,
+            false => Duration::ZERO,
+        };
+        self.without_queries += INTERVAL;
+        self.without_queries == TWINS_AFTER
+    }
+
+    /// What the worker is to do now, if it is imaged and awake. `sleep_after`: zero for never.
+    pub(super) fn task(&self, sleep_after: Duration, memory_bytes: u64) -> Option<Task> {
+        let times = u32::try_from(memory_bytes / SLEEP_BYTES).unwrap_or(u32::MAX);
+        let idle = self.without_entries.min(self.without_queries);
+        if !sleep_after.is_zero() && idle >= sleep_after.saturating_mul(times.max(1)) {
+            return Some(Task::Sleep);
+        }
+        (self.without_entries == INTERVAL).then_some(Task::Rest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What is done in each of five intervals after an entry.
+    fn tasks(sleep_after: Duration, memory_bytes: u64, is_queried: bool) -> Vec<Option<Task>> {
+        let mut idle = Idle::default();
+        let interval = |_| {
+            if is_queried {
+                idle.queried();
+            }
+            idle.pass(7);
+            idle.task(sleep_after, memory_bytes)
+        };
+        (0..5).map(interval).collect()
+    }
+
+    #[test]
+    fn an_idle_fsm_rests_once_and_sleeps_the_later_the_larger_it_is() {
+        let (rest, sleep) = (Some(Task::Rest), Some(Task::Sleep));
+        let awake = [None, rest.clone(), None, None, None];
+        let small = [
+            None,
+            rest.clone(),
+            sleep.clone(),
+            sleep.clone(),
+            sleep.clone(),
+        ];
+        assert_eq!(tasks(2 * INTERVAL, 1, false), small);
+        assert_eq!(
+            tasks(2 * INTERVAL, 2 * SLEEP_BYTES, false),
+            [None, rest, None, None, sleep]
+        );
+        assert_eq!(tasks(2 * INTERVAL, 1, true), awake, "it is queried");
+        assert_eq!(tasks(Duration::ZERO, 1, false), awake, "sleep is off");
+    }
+}

@@ -1,0 +1,62 @@
+//! The driver's savers as actors of a pool whose threads stand behind all others.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+use std::time::Instant;
+
+use coracle_driver::fsm::Saver;
+use coracle_driver::task::Task;
+use coracle_log::SnapshotFiles;
+use coracle_proto::GroupId;
+
+use super::Fsms;
+use super::pool::{Actor, Pool};
+use crate::metrics::Metrics;
+
+pub(super) type Savers = Pool<SaverActor>;
+
+impl Savers {
+    /// An image of a group waits to be written.
+    pub(super) fn tell_due(&self, group: GroupId) {
+        // One message is enough for all that wait, and a group that is gone has none.
+        let _needless = self.tell(group, (), 1);
+    }
+}
+
+/// A group's saver.
+pub(super) struct SaverActor {
+    pub(super) group: GroupId,
+    pub(super) saver: Saver,
+    pub(super) files: SnapshotFiles,
+    pub(super) fsms: Weak<Fsms>,
+    pub(super) metrics: Arc<Metrics>,
+}
+
+impl Actor for SaverActor {
+    type Message = ();
+
+    fn handle(&mut self, due: &mut VecDeque<()>) -> bool {
+        due.clear();
+        if !self.saver.is_due() {
+            return false;
+        }
+        #[cfg(feature = "failpoints")]
+        crate::server::failpoints::pass(crate::server::failpoints::Place::BeforeCheckpoint);
+        let began = Instant::now();
+        self.saver.run();
+        self.metrics
+            .fsms
+            .save
+            .observe(began.elapsed().as_secs_f64());
+        #[cfg(feature = "failpoints")]
+        crate::server::failpoints::pass(crate::server::failpoints::Place::AfterCheckpoint);
+        if let Some(fsms) = self.fsms.upgrade() {
+            let _gone = fsms.tell(self.group, Task::Saved);
+        }
+        self.saver.is_due()
+    }
+
+    fn end(&mut self, _: VecDeque<()>) {
+        self.saver.end(&self.files);
+    }
+}

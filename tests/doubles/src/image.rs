@@ -1,0 +1,84 @@
+//! Images of a native machine: its bytes, spread thinly over pages so that a small state has several.
+
+use std::sync::Arc;
+
+use coracle_contract::{FailureClass, Fault, Generation, Image, PAGE_BYTES, Page, Pages};
+
+/// Bytes of the state in one page.
+const PIECE: usize = 200;
+
+/// Pages that never change, as a plugin's constants.
+const CONSTANT: usize = 6;
+
+/// The pages of an instance as of its last freeze, each with when it has changed.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NativeImage {
+    len: usize,
+    pages: Vec<(Vec<u8>, Generation)>,
+    generation: Generation,
+}
+
+impl NativeImage {
+    /// The image that follows this one.
+    pub(crate) fn then(&self, state: &[u8]) -> Self {
+        let generation = Generation(self.generation.0 + 1);
+        let constants = std::iter::repeat_n(&b"constant"[..], CONSTANT);
+        let mut pieces: Vec<_> = constants.chain(state.chunks(PIECE)).collect();
+        pieces.resize(pieces.len().max(self.pages.len()), &[]);
+        let page = |(number, piece): (usize, &[u8])| match self.pages.get(number) {
+            Some(old) if old.0 == piece => old.clone(),
+            _ => (piece.to_vec(), generation),
+        };
+        Self {
+            len: state.len(),
+            pages: pieces.into_iter().enumerate().map(page).collect(),
+            generation,
+        }
+    }
+
+    pub(crate) fn state(&self) -> Vec<u8> {
+        let pieces = self.pages.iter().skip(CONSTANT);
+        pieces.flat_map(|it| &it.0).copied().collect()
+    }
+
+    pub(crate) fn load(outline: &[u8], pages: &mut dyn Pages) -> Result<Arc<dyn Image>, Fault> {
+        let unfit = || Fault::Failed {
+            class: FailureClass::BadResult,
+            detail: "no image".into(),
+        };
+        let len = u32::from_le_bytes(outline.try_into().map_err(|_| unfit())?) as usize;
+        let mut state = vec![0; len];
+        while let Some((number, page)) = pages.next()? {
+            let piece = (number as usize).checked_sub(CONSTANT);
+            if let Some(piece) = piece.and_then(|at| state.chunks_mut(PIECE).nth(at)) {
+                piece.copy_from_slice(&page[..piece.len()]);
+            }
+        }
+        Ok(Arc::new(Self::default().then(&state)))
+    }
+}
+
+impl Image for NativeImage {
+    fn outline(&self) -> Vec<u8> {
+        (self.len as u32).to_le_bytes().to_vec()
+    }
+
+    fn generation(&self) -> Generation {
+        self.generation
+    }
+
+    fn changed_since(&self, older: Generation) -> Vec<u32> {
+        let pages = (0..).zip(&self.pages);
+        pages
+            .filter(|(_, it)| it.1 > older)
+            .map(|it| it.0)
+            .collect()
+    }
+
+    fn read(&self, number: u32, into: &mut Page) -> Result<(), Fault> {
+        let piece = &self.pages[number as usize].0;
+        *into = [0; PAGE_BYTES];
+        into[..piece.len()].copy_from_slice(piece);
+        Ok(())
+    }
+}
