@@ -108,7 +108,12 @@ class Large(Coracle):
             writing = pool.submit(self.latencies, lambda: self.write(clients))
             while not writing.done():
                 other()
-            times, cell = writing.result()
+            try:
+                times, cell = writing.result()
+            except SystemExit as error:
+                # Snapshots that stop the fsm can starve its clients until they give up.
+                print(error, file=sys.stderr)
+                return 0, float("inf")
         return cell["rate"], times[len(times) * 999 // 1000]
 
     def mixed(self, readers, writers):
@@ -146,6 +151,7 @@ def main(plugin, sizes, *programs):
                 for step in zip(*map(measures, clusters)):
                     for name in step[0]:
                         rows.setdefault(name, []).append([figures[name] for figures in step])
+                        print(name, rows[name][-1], file=sys.stderr)
         print(f"\n| {megabytes} MB | " + " | ".join(Path(it).name for it in programs) + " |")
         print("|---" * (1 + len(programs)) + "|")
         for name, turns in rows.items():
