@@ -29,7 +29,7 @@ impl CommitQuorum {
         }
         let holders = shadows
             .iter()
-            .filter(|(_, shadow)| shadow.durable.holds(last));
+            .filter(|(_, shadow)| shadow.has_had(|log| log.holds(last)));
         let holders: Vec<_> = holders.map(|(node, _)| node.to_string()).collect();
         let holders = holders.join(", ");
         if !count.is_quorum(|durable| durable.holds(last)) {
@@ -80,8 +80,8 @@ impl<'a> Count<'a> {
 
     fn is_quorum(&self, holds: impl Fn(&Image) -> bool) -> bool {
         let holds = |id: &ReplicaId| {
-            let durable = self.shadows.get(&id.node).map(|shadow| &shadow.durable);
-            durable.is_some_and(|durable| durable.born == id.born && holds(durable))
+            let shadow = self.shadows.get(&id.node);
+            shadow.is_some_and(|it| it.has_had(|log| log.born == id.born && holds(log)))
         };
         let mut configurations = self.configurations.iter();
         configurations.any(|configuration| is_quorum(configuration, holds))

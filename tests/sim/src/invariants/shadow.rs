@@ -31,6 +31,8 @@ pub(super) struct Shadow {
     pub(super) asked: Image,
     /// What was on its way to the disk when the node stopped.
     pub(super) uncertain: Vec<WriteKind>,
+    /// What was durable when the replica was removed. A leader may still count what it had acknowledged until then.
+    pub(super) removed: Image,
 }
 
 impl Shadow {
@@ -39,11 +41,24 @@ impl Shadow {
     }
 
     pub(super) fn durable(&mut self, kind: &WriteKind) {
+        self.note_removal(kind);
         self.durable.write(kind);
     }
 
     pub(super) fn crashed(&mut self, uncertain: Vec<WriteKind>) {
+        uncertain.iter().for_each(|kind| self.note_removal(kind));
         self.uncertain = uncertain;
+    }
+
+    fn note_removal(&mut self, kind: &WriteKind) {
+        if *kind == WriteKind::Remove && self.durable.hosted {
+            self.removed = self.durable.clone();
+        }
+    }
+
+    /// Whether something is true of the durable log, or was when the replica was removed.
+    pub(super) fn has_had(&self, holds: impl Fn(&Image) -> bool) -> bool {
+        holds(&self.durable) || self.removed.hosted && holds(&self.removed)
     }
 }
 

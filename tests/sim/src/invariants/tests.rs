@@ -126,6 +126,17 @@ fn an_entry_on_a_minority_must_not_be_committed() {
     assert_violates(early, "commit quorum");
 }
 
+/// The replicas of an fsm that is dropped go one by one, and its leader may be the last.
+#[test]
+fn a_replica_that_is_removed_counts_for_what_it_has_had_and_for_nothing_else() {
+    let mut world = cluster(3);
+    append(&mut world, 1, &[(1, 1), (1, 2)]).unwrap();
+    append(&mut world, 2, &[(1, 1)]).unwrap();
+    done(&mut world, 2, WriteKind::Remove).unwrap();
+    assert_eq!(world.committed(GROUP, NodeId(1), 1, 1), Ok(()));
+    assert_violates(world.committed(GROUP, NodeId(1), 1, 2), "commit quorum");
+}
+
 #[test]
 fn another_entry_or_another_outcome_at_one_index_violates_state_machine_safety() {
     let mut world = cluster(1);
