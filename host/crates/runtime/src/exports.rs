@@ -14,7 +14,7 @@ use crate::chatter::Chatter;
 use crate::engine::MEMORY_RESERVATION;
 use crate::epoch::Epoch;
 use crate::fault::classify;
-use crate::image::{Body, Obstacle, with_memories};
+use crate::image::{Body, Memory, Obstacle, with_memories};
 use crate::imports::{SinkHandle, SourceHandle, linker};
 use crate::inspect::{CALLER, MACHINE};
 use crate::lines::Lines;
@@ -171,12 +171,13 @@ impl Guest {
     }
 
     /// A fresh instance in a store of its own, its start fuel partly used. Sees constants only. `is_frozen`: images will be
-    /// taken of it, if the plugin allows that.
+    /// taken of it, if the plugin allows that. `left`: memories that it takes over.
     pub(crate) fn instantiate(
         &self,
         limits: &Limits,
         settings: Settings,
         is_frozen: bool,
+        left: Vec<Memory>,
     ) -> Result<(Store<Data>, Functions, Option<Body>), Fault> {
         let engine = self.pre.engine();
         let mut addresses = self.budgets.addresses.share();
@@ -196,7 +197,7 @@ impl Guest {
         store
             .set_fuel(limits.start_fuel)
             .map_err(|error| Fault::Host(format!("{error:#}")))?;
-        let (bound, memories) = with_memories(|| self.pre.instantiate(&mut store))
+        let (bound, memories) = with_memories(left, || self.pre.instantiate(&mut store))
             .map_err(|error| classify(&error, store.data_mut()))?;
         let functions = Functions::bind(&self.exports, &bound, &mut store)
             .ok_or_else(|| Fault::Host("a function found at stage is gone".into()))?;
@@ -215,7 +216,7 @@ impl Guest {
     /// Checks the types of the exports and asks the plugin what it is.
     pub(crate) fn describe(&self, limits: &Limits) -> Result<Description, StageError> {
         let (mut store, functions, _) = self
-            .instantiate(limits, Settings::default(), false)
+            .instantiate(limits, Settings::default(), false, Vec::new())
             .map_err(|fault| StageError::of(fault, StageError::Instantiate))?;
         functions
             .check(&store)

@@ -12,7 +12,7 @@ use wasmtime::Store;
 use crate::exchange::{with_sink, with_source};
 use crate::exports::{Answered, Applied, Functions, Guest, Started, copied_bytes};
 use crate::fault::{classify, failed};
-use crate::image::{Body, Frozen, Kind};
+use crate::image::{Body, Frozen, Kind, Memory};
 use crate::imports::{SinkHandle, SourceHandle};
 use crate::random::{CONSTANT, Call, Random};
 use crate::stage::Plugin;
@@ -47,12 +47,12 @@ impl Plugin {
     ) -> Result<Instance, Fault> {
         match source {
             None => {
-                let mut instance = self.instantiate(spec, slack)?;
+                let mut instance = self.instantiate(spec, slack, Vec::new())?;
                 instance.init(environment)?;
                 Ok(instance)
             }
             Some(source) => with_source(source, |port| {
-                let mut instance = self.instantiate(spec, slack)?;
+                let mut instance = self.instantiate(spec, slack, Vec::new())?;
                 instance.store.data_mut().source = Some(port);
                 let restored = instance.restore(environment);
                 instance.store.data_mut().source = None;
@@ -72,14 +72,23 @@ impl Plugin {
         slack: bool,
     ) -> Result<Instance, Fault> {
         let image = Frozen::of(image)?;
-        let mut instance = self.instantiate(spec, slack)?;
+        let (left, legacy) = match slack {
+            true => Default::default(),
+            false => image.inherit(),
+        };
+        let mut instance = self.instantiate(spec, slack, left)?;
         let body = instance.body.as_mut().ok_or_else(not_imaged)?;
-        body.take_on(&mut instance.store, image)?;
+        body.take_on(&mut instance.store, image, legacy)?;
         instance.last = image.last;
         Ok(instance)
     }
 
-    fn instantiate(&self, spec: &MachineSpec, slack: bool) -> Result<Instance, Fault> {
+    fn instantiate(
+        &self,
+        spec: &MachineSpec,
+        slack: bool,
+        left: Vec<Memory>,
+    ) -> Result<Instance, Fault> {
         let compiled = self.guest.epoch.number;
         if compiled != spec.epoch {
             return Err(Fault::Host(format!(
@@ -94,7 +103,7 @@ impl Plugin {
         let settings = spec.config.iter().cloned();
         let settings = settings.map(|(key, value)| (key.into_bytes(), value.into_bytes()));
         let settings = Arc::new(settings.collect());
-        let (store, functions, body) = self.guest.instantiate(&limits, settings, !slack)?;
+        let (store, functions, body) = self.guest.instantiate(&limits, settings, !slack, left)?;
         Ok(Instance {
             store,
             functions,
@@ -152,6 +161,37 @@ impl Instance {
             restore.typed::<_, Started>(&*store)?.call(store, (source,))
         })?;
         result.map_err(Fault::Refused)
+    }
+
+    fn call_apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
+        let commands = read_commands(frame).map_err(|error| Fault::Host(error.to_string()))?;
+        let count = commands.len() as u64;
+        let ordinal = if self.last.0 == environment.index {
+            self.last.1
+        } else {
+            0
+        };
+        let paid = count.clamp(1, self.store.data().epoch.group_commands);
+        let fuel = self.limits().command_fuel.saturating_mul(paid);
+        let framing = 4 + count * OUTCOME_HEADER as u64;
+        let copied = self.limits().group_reply_bytes.saturating_add(framing);
+        let random = Random::new(environment, Call::Apply, ordinal);
+        self.begin(environment, random, ("command_fuel", fuel), copied)?;
+        let apply = self.functions.apply;
+        let (outcomes,) = self.finish(|store| {
+            apply
+                .typed::<(&[u8],), Applied>(&*store)?
+                .call(store, (frame,))
+        })?;
+        let used = fuel - self.store.get_fuel().map_err(host)?.min(fuel);
+        let replies =
+            read_outcomes(&outcomes.into(), commands.len(), self.limits()).map_err(|error| {
+                self.poisoned = true;
+                bad_outcomes(&error, self.limits())
+            })?;
+        self.fuel_used += used;
+        self.last = (environment.index, ordinal + 1);
+        Ok(replies)
     }
 
     fn call_snapshot(&mut self, environment: &Environment) -> Result<(), Fault> {
@@ -226,34 +266,12 @@ impl Instance {
 
 impl Machine for Instance {
     fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
-        let commands = read_commands(frame).map_err(|error| Fault::Host(error.to_string()))?;
-        let count = commands.len() as u64;
-        let ordinal = if self.last.0 == environment.index {
-            self.last.1
-        } else {
-            0
-        };
-        let paid = count.clamp(1, self.store.data().epoch.group_commands);
-        let fuel = self.limits().command_fuel.saturating_mul(paid);
-        let framing = 4 + count * OUTCOME_HEADER as u64;
-        let copied = self.limits().group_reply_bytes.saturating_add(framing);
-        let random = Random::new(environment, Call::Apply, ordinal);
-        self.begin(environment, random, ("command_fuel", fuel), copied)?;
-        let apply = self.functions.apply;
-        let (outcomes,) = self.finish(|store| {
-            apply
-                .typed::<(&[u8],), Applied>(&*store)?
-                .call(store, (frame,))
-        })?;
-        let used = fuel - self.store.get_fuel().map_err(host)?.min(fuel);
-        let replies =
-            read_outcomes(&outcomes.into(), commands.len(), self.limits()).map_err(|error| {
-                self.poisoned = true;
-                bad_outcomes(&error, self.limits())
-            })?;
-        self.fuel_used += used;
-        self.last = (environment.index, ordinal + 1);
-        Ok(replies)
+        self.usable()?;
+        let replies = self.call_apply(environment, frame);
+        if let Some(body) = self.body.as_mut().filter(|_| self.poisoned) {
+            body.leave();
+        }
+        replies
     }
 
     /// Randomness is constant, time is that of `environment`.

@@ -89,17 +89,13 @@ impl Worker {
         self.go_live(instance);
     }
 
-    /// Nothing has happened for a while. A fresh fork has no pages of its own, and a failed call will repeat nothing.
+    /// Nothing has happened for a while. A failed call will repeat nothing, and the instance gives up its copies of pages:
+    /// it keeps those only that have changed since the freeze before.
     pub(super) fn rest(&mut self) -> Result<(), Stop> {
-        if self.mode != Mode::Imaged || !self.is_idle() {
-            return Ok(());
-        }
-        self.freeze()?;
-        // If the node has no room for it, the old instance is good enough.
-        if let (Some(frozen), Some(origin)) = (&self.frozen, &self.origin)
-            && let Ok(fork) = frozen.fork(&self.context, &origin.spec, false)
-        {
-            self.go_live(fork);
+        if self.mode == Mode::Imaged && self.is_idle() {
+            self.freeze()?;
+            self.frozen = None;
+            self.freeze()?;
         }
         Ok(())
     }

@@ -98,7 +98,7 @@ impl Default for WorkerOptions {
             checkpoint_bytes: 64 << 20,
             checkpoint_fuel: 100_000_000_000,
             freeze_entries: 1024,
-            freeze_bytes: 4 << 20,
+            freeze_bytes: 1 << 20,
             freeze_fuel: 200_000_000,
             layered_pages: 256,
         }

@@ -12,7 +12,8 @@ use coracle_contract::PAGE_BYTES;
 use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
 use rustix::process::{Resource, getrlimit};
 
-use super::mapping::Memory;
+use super::lineage::bytes;
+use super::mapping::{Memory, Tracker};
 
 /// Bytes of a plot: room for the largest memories that a component may have. Only what is written takes memory.
 const PLOT_BYTES: u64 = 64 << 30;
@@ -35,6 +36,8 @@ pub(crate) struct Arena {
     file: File,
     /// None: pages are copied instead of shared, and all of them are compared to find those that have changed.
     pagemap: Option<File>,
+    /// None: the pages that were written are found in the pagemap.
+    tracker: Option<Tracker>,
     /// How many plots were ever given out, and those of them that are free again.
     plots: Mutex<(u64, Vec<u64>)>,
 }
@@ -63,11 +66,17 @@ impl Arena {
         let mut arena = Self {
             file,
             pagemap: File::open("/proc/self/pagemap").ok().filter(|_| share),
+            tracker: None,
             // The first one is for the trial.
             plots: Mutex::new((1, Vec::new())),
         };
         if !arena.passes_trial().unwrap_or(false) {
             arena.pagemap = None;
+        }
+        let pagemap = arena.pagemap.as_ref().and_then(|it| it.try_clone().ok());
+        arena.tracker = pagemap.and_then(|it| Tracker::new(it).ok());
+        if !arena.tracker_passes_trial().unwrap_or(false) {
+            arena.tracker = None;
         }
         Ok(arena)
     }
@@ -80,22 +89,61 @@ impl Arena {
         let zero = std::hint::black_box(memory.bytes(page(0))[0]);
         memory.bytes(page(1))[0] = zero + 1;
         memory.watch().detach(page(3))?;
-        Ok(self.own_pages(&memory)? == [1, 3])
+        Ok(self.own_pages(&memory, &(0..4))? == [1, 3])
+    }
+
+    /// Page 0 is read, 1 is a copy that is written again, 2 one that is not, and 3 is given a copy by another thread.
+    fn tracker_passes_trial(&self) -> io::Result<bool> {
+        let (mut memory, all) = (Memory::alone(4 * PAGE_BYTES)?, 0..4);
+        memory.map(bytes(&all), &self.file, 0)?;
+        memory.bytes(bytes(&(1..3))).fill(1);
+        self.track(&memory, &all)?;
+        let zero = std::hint::black_box(memory.bytes(bytes(&all))[0]);
+        memory.bytes(bytes(&(1..2)))[0] = zero + 2;
+        memory.watch().detach(bytes(&(3..4)))?;
+        let written = self.written_pages(&memory, &all, true)?;
+        Ok(written == [1, 3] && self.written_pages(&memory, &all, true)?.is_empty())
+    }
+
+    /// Begins to note writes to these pages, if the kernel can do that.
+    pub(super) fn track(&self, memory: &Memory, pages: &Range<usize>) -> io::Result<bool> {
+        let tracked = self
+            .tracker
+            .as_ref()
+            .map(|it| it.track(memory, bytes(pages)));
+        Ok(tracked.transpose()?.is_some())
+    }
+
+    /// Those of these tracked pages that were written since they were last forgotten, in ascending order.
+    pub(super) fn written_pages(
+        &self,
+        memory: &Memory,
+        pages: &Range<usize>,
+        forget: bool,
+    ) -> io::Result<Vec<usize>> {
+        let Some(tracker) = &self.tracker else {
+            return Ok(pages.clone().collect());
+        };
+        let runs = tracker.written(memory, bytes(pages), forget)?;
+        Ok(runs.into_iter().flatten().collect())
     }
 
     pub(super) fn shares(&self) -> bool {
         self.pagemap.is_some()
     }
 
-    /// The pages of a memory that may be neither those of the file nor untouched zeros, in ascending order.
-    pub(super) fn own_pages(&self, memory: &Memory) -> io::Result<Vec<usize>> {
-        let pages = memory.len() / PAGE_BYTES;
+    /// Those of these pages that may be neither those of the file nor untouched zeros, in ascending order.
+    pub(super) fn own_pages(
+        &self,
+        memory: &Memory,
+        pages: &Range<usize>,
+    ) -> io::Result<Vec<usize>> {
         let Some(pagemap) = &self.pagemap else {
-            return Ok((0..pages).collect());
+            return Ok(pages.clone().collect());
         };
-        let (mut own, mut entries) = (Vec::new(), vec![[0; 8]; pages.min(ASKED_PAGES)]);
-        for first in (0..pages).step_by(ASKED_PAGES) {
-            let entries = &mut entries[..ASKED_PAGES.min(pages - first)];
+        let (mut own, mut entries) = (Vec::new(), vec![[0; 8]; pages.len().min(ASKED_PAGES)]);
+        for first in pages.clone().step_by(ASKED_PAGES) {
+            let entries = &mut entries[..ASKED_PAGES.min(pages.end - first)];
             let at = (memory.address() / PAGE_BYTES + first) * 8;
             pagemap.read_exact_at(entries.as_flattened_mut(), at as u64)?;
             let entries = entries.iter().map(|entry| u64::from_ne_bytes(*entry));

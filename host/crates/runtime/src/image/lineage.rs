@@ -9,6 +9,8 @@
 //! after a freeze   b          a              a             b
 //! ```
 
+mod legacy;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
@@ -20,6 +22,8 @@ use coracle_contract::{Generation, PAGE_BYTES, Page};
 use super::arena::Plot;
 use super::mapping::{Memory, Watch};
 use crate::budget::Share;
+
+pub(crate) use legacy::Legacy;
 
 /// Page numbers that each memory has. The second memory begins with this one.
 pub(super) const MEMORY_PAGES: u32 = 1 << 20;
@@ -42,6 +46,10 @@ struct Users {
     written: Vec<Vec<Generation>>,
     images: Vec<Weak<Version>>,
     views: Vec<View>,
+    /// Of the last freeze.
+    generation: Generation,
+    /// The memories of an instance whose call has failed since.
+    left: Vec<Memory>,
     /// Of the budget to which kept pages count. The instance that applies has a share for the plot.
     share: Share,
 }
@@ -54,6 +62,8 @@ struct View {
     watch: Watch,
     /// So many pages it had when it was last forked or frozen. These map the plot.
     pages: usize,
+    /// Those of them that were copies then, in ascending order; none unless writes to them are tracked.
+    copies: Option<Vec<usize>>,
 }
 
 /// The pages of one image.
@@ -83,6 +93,8 @@ impl Lineage {
             written: Vec::new(),
             images: Vec::new(),
             views: Vec::new(),
+            generation: Generation::default(),
+            left: Vec::new(),
             share,
         });
         Arc::new(Self { plot, users })
@@ -115,9 +127,11 @@ impl Lineage {
     pub(super) fn freeze(self: &Arc<Self>, memories: &mut [Memory]) -> io::Result<Arc<Version>> {
         let sizes: Vec<_> = memories.iter().map(|it| it.len() / PAGE_BYTES).collect();
         let mut users = self.users();
+        users.left.clear();
         users.cover(&sizes);
         let images: Vec<_> = users.images.iter().filter_map(Weak::upgrade).collect();
         let generation = next_generation();
+        users.generation = generation;
         for (number, memory) in memories.iter_mut().enumerate() {
             let freeze = Freeze {
                 plot: &self.plot,
@@ -177,13 +191,14 @@ impl Users {
     }
 
     /// Notes that a memory was just forked or frozen.
-    fn note_view(&mut self, number: usize, memory: &Memory) {
+    fn note_view(&mut self, number: usize, memory: &Memory, copies: Option<Vec<usize>>) {
         self.views.retain(|view| view.address != memory.address());
         self.views.push(View {
             memory: number,
             address: memory.address(),
             watch: memory.watch(),
             pages: memory.len() / PAGE_BYTES,
+            copies,
         });
     }
 }
@@ -191,9 +206,11 @@ impl Users {
 impl Freeze<'_> {
     fn run(mut self) -> io::Result<()> {
         let (address, size) = (self.memory.address(), self.memory.len() / PAGE_BYTES);
-        let view = self.users.views.iter().find(|it| it.address == address);
-        let had = view.map_or(0, |view| view.pages);
-        let mut own = self.plot.arena().own_pages(self.memory)?;
+        let view = self.users.views.iter_mut().find(|it| it.address == address);
+        let (had, copies) = view.map_or((0, None), |it| (it.pages, it.copies.take()));
+        let (arena, tracked) = (self.plot.arena(), copies.as_ref().map_or(0, |_| had));
+        let mut own = arena.written_pages(self.memory, &(0..tracked), true)?;
+        own.extend(arena.own_pages(self.memory, &(tracked..size))?);
         // After a rollback the plot may have pages behind the end of the image that this comes from. They are replaced,
         // and count as changed even if the same was written again.
         let written = &mut self.users.written[self.number];
@@ -205,16 +222,22 @@ impl Freeze<'_> {
         }
         own.sort_unstable();
         own.dedup();
-        let same = self.store(&own)?;
-        if self.plot.arena().shares() {
-            // A page that is written again and again stays a copy, for to compare it is cheaper than to fault.
+        let mut same = self.store(&own)?;
+        // A page that is written again and again stays a copy, for to compare it is cheaper than to fault.
+        let changed = without(&own[..own.partition_point(|it| *it < had)], &same);
+        if arena.shares() {
+            same.extend(without(&copies.unwrap_or_default(), &own));
+            same.sort_unstable();
             for pages in runs(&same[..same.partition_point(|it| *it < had)], usize::MAX) {
                 self.memory.discard(bytes(&pages))?;
             }
             let first = number(self.number, had);
             self.plot.map(first, self.memory, bytes(&(had..size)))?;
         }
-        self.users.note_view(self.number, self.memory);
+        let copies = arena
+            .track(self.memory, &(tracked..size))?
+            .then_some(changed);
+        self.users.note_view(self.number, self.memory, copies);
         Ok(())
     }
 
@@ -262,16 +285,13 @@ impl Freeze<'_> {
 
 impl Version {
     /// Replaces the bytes of fresh memories, which have grown to its sizes, by its own.
-    pub(super) fn fork_into(&self, memories: &mut [Memory]) -> io::Result<()> {
-        let (plot, mut users) = (&self.lineage.plot, self.lineage.users());
+    pub(super) fn fork_into(&self, memories: &mut [Memory], mut legacy: Legacy) -> io::Result<()> {
+        let mut users = self.lineage.users();
         for (at, memory) in memories.iter_mut().enumerate() {
-            let all = 0..memory.len();
-            if plot.arena().shares() {
-                plot.map(number(at, 0), memory, all)?;
-            } else {
-                plot.read(number(at, 0), memory.bytes(all))?;
-            }
-            users.note_view(at, memory);
+            let copies = self
+                .lineage
+                .show_plot((at, memory), &mut legacy, users.generation)?;
+            users.note_view(at, memory, copies);
         }
         for (number, kept) in &self.kept().0 {
             let (memory, page) = place(*number);
@@ -320,7 +340,13 @@ fn place(number: u32) -> (usize, usize) {
     (memory as usize, page as usize)
 }
 
-fn bytes(pages: &Range<usize>) -> Range<usize> {
+/// Both are ascending.
+fn without(pages: &[usize], others: &[usize]) -> Vec<usize> {
+    let is_left = |page: &usize| others.binary_search(page).is_err();
+    pages.iter().copied().filter(is_left).collect()
+}
+
+pub(super) fn bytes(pages: &Range<usize>) -> Range<usize> {
     pages.start * PAGE_BYTES..pages.end * PAGE_BYTES
 }
 

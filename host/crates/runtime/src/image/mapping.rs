@@ -8,7 +8,9 @@
 //! Invariants:
 //! 1. A [`Mapping`] owns its addresses from its making until it is dropped, and every system call here stays within them.
 //! 2. The first `len` bytes can be read and written, all others cannot, and `len` never shrinks. The engine's code relies
-//!    on that instead of checking bounds.
+//!    on that instead of checking bounds. A mapping that is taken over is one exception: until it is settled, the bytes
+//!    of its former instance can be accessed too. Only the plugin's start functions run meanwhile, and they have never
+//!    gone beyond `len`, or there would have been no former instance.
 //! 3. Bytes are read, written or replaced only through the one [`Memory`] of a mapping. That belongs to the instance, and a
 //!    call into the guest borrows the whole instance, so the guest stands still meanwhile.
 //! 4. Other threads have a [`Watch`]. It can do one thing, which changes no byte, so the guest may run meanwhile.
@@ -18,16 +20,24 @@
     reason = "no library maps memory in the way that forks need"
 )]
 
+mod tracker;
+
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::ffi::c_void;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use rustix::mm::{self, Advice, MapFlags, MprotectFlags, ProtFlags};
 use wasmtime::{LinearMemory, MemoryCreator, MemoryType};
+
+pub(super) use tracker::Tracker;
+
+/// Bytes that are unmapped at once. No other thread of the process can map anything meanwhile.
+const UNMAPPED_BYTES: usize = 16 << 20;
 
 const READ_WRITE: ProtFlags = ProtFlags::READ.union(ProtFlags::WRITE);
 const PRIVATE: MapFlags = MapFlags::PRIVATE.union(MapFlags::NORESERVE);
@@ -35,6 +45,8 @@ const PRIVATE: MapFlags = MapFlags::PRIVATE.union(MapFlags::NORESERVE);
 thread_local! {
     /// The memories of the instance that this thread is making. The engine has no other way to say whose they are.
     static MADE: RefCell<Vec<rustix::io::Result<Memory>>> = const { RefCell::new(Vec::new()) };
+    /// Those that it is to take over.
+    static LEFT: RefCell<VecDeque<Memory>> = const { RefCell::new(VecDeque::new()) };
 }
 
 #[derive(Debug)]
@@ -43,6 +55,12 @@ struct Mapping {
     capacity: usize,
     guard: usize,
     len: AtomicUsize,
+    /// So many bytes are still accessible from a former instance.
+    inherited: AtomicUsize,
+    /// So many of these were replaced by zeros.
+    cleared: AtomicUsize,
+    /// Whether they are replaced as it grows.
+    clears: AtomicBool,
 }
 
 /// A linear memory as the host of its instance has it.
@@ -61,10 +79,16 @@ pub(crate) struct Creator;
 
 /// Has an instance made, and gives its memories in the order in which they came to be. If one could not be made, the
 /// engine's error is only a text, which would pass for the guest's fault; so this error comes first.
+///
+/// `left`: the memories of a former instance of the same plugin. They have zeros for the new one, until it
+/// [keeps the rest](Memory::keep_the_rest).
 pub(crate) fn with_memories<T>(
+    left: Vec<Memory>,
     instantiate: impl FnOnce() -> wasmtime::Result<T>,
 ) -> wasmtime::Result<(T, Vec<Memory>)> {
+    LEFT.set(left.into());
     let made = instantiate();
+    LEFT.take();
     let memories: rustix::io::Result<_> = MADE.take().into_iter().collect();
     let memories = memories?;
     Ok((made?, memories))
@@ -80,7 +104,30 @@ impl Mapping {
             capacity,
             guard,
             len: AtomicUsize::new(0),
+            inherited: AtomicUsize::new(0),
+            cleared: AtomicUsize::new(0),
+            clears: AtomicBool::new(false),
         })
+    }
+
+    /// The next of those that were left, if nobody else has it any more.
+    fn take_over(capacity: usize, guard: usize) -> Option<Self> {
+        let mut mapping = Arc::into_inner(LEFT.with_borrow_mut(VecDeque::pop_front)?.0)?;
+        *mapping.inherited.get_mut() = std::mem::take(mapping.len.get_mut());
+        (*mapping.cleared.get_mut(), *mapping.clears.get_mut()) = (0, true);
+        ((mapping.capacity, mapping.guard) == (capacity, guard)).then_some(mapping)
+    }
+
+    /// Replaces bytes behind `len` by zeros.
+    fn clear(&self, bytes: Range<usize>, access: ProtFlags) -> rustix::io::Result<()> {
+        assert!(self.len() <= bytes.start, "invariant: nobody uses them");
+        let (start, flags) = (self.at(bytes.start), PRIVATE | MapFlags::FIXED);
+        if !bytes.is_empty() {
+            assert!(bytes.end <= self.capacity, "invariant: it fits");
+            // SAFETY: these addresses are its own (1), and nobody uses them (2).
+            unsafe { mm::mmap_anonymous(start, bytes.len(), access, flags) }?;
+        }
+        Ok(())
     }
 
     fn len(&self) -> usize {
@@ -90,6 +137,10 @@ impl Mapping {
     fn grow_to(&self, len: usize) -> rustix::io::Result<()> {
         let old = self.len();
         assert!(old <= len && len <= self.capacity, "invariant: it fits");
+        if self.clears.load(Ordering::Acquire) {
+            self.clear(old..len, READ_WRITE)?;
+            self.cleared.store(len, Ordering::Release);
+        }
         let access = MprotectFlags::READ | MprotectFlags::WRITE;
         // SAFETY: these addresses are its own (1), and nobody could use them so far (2).
         unsafe { mm::mprotect(self.at(old), len - old, access) }?;
@@ -111,6 +162,12 @@ impl Mapping {
 
 impl Drop for Mapping {
     fn drop(&mut self) {
+        let used = self.len().max(*self.inherited.get_mut());
+        for at in (0..used - used % UNMAPPED_BYTES).step_by(UNMAPPED_BYTES) {
+            // SAFETY: the addresses are its own (1), and neither the engine nor the host has it any more. What is left if
+            // this fails goes below.
+            let _later = unsafe { mm::madvise(self.at(at), UNMAPPED_BYTES, Advice::LinuxDontNeed) };
+        }
         let start = self.at(0).wrapping_byte_sub(self.guard);
         // SAFETY: neither the engine nor the host has it any more. If this fails, only addresses are lost.
         let _lost = unsafe { mm::munmap(start, self.capacity + 2 * self.guard) };
@@ -132,6 +189,18 @@ impl Memory {
     /// Its address, as the kernel knows it.
     pub(super) fn address(&self) -> usize {
         self.0.base
+    }
+
+    /// From now on it grows into the bytes of its former instance, if it has had one.
+    pub(super) fn keep_the_rest(&mut self) {
+        self.0.clears.store(false, Ordering::Release);
+    }
+
+    /// Gives up the bytes of its former instance that it has not grown into, and names those that it has.
+    pub(super) fn settle(&mut self) -> io::Result<Range<usize>> {
+        let inherited = self.0.inherited.swap(0, Ordering::AcqRel);
+        self.0.clear(self.len()..inherited, ProtFlags::empty())?;
+        Ok(self.0.cleared.load(Ordering::Acquire)..inherited.min(self.len()))
     }
 
     pub(super) fn watch(&self) -> Watch {
@@ -208,7 +277,9 @@ unsafe impl MemoryCreator for Creator {
         reserved: Option<usize>,
         guard: usize,
     ) -> Result<Box<dyn LinearMemory>, String> {
-        let reserved = Mapping::reserve(reserved.unwrap_or(0).max(minimum), guard);
+        let capacity = reserved.unwrap_or(0).max(minimum);
+        let left = Mapping::take_over(capacity, guard);
+        let reserved = left.map_or_else(|| Mapping::reserve(capacity, guard), Ok);
         let grown = reserved.and_then(|mapping| mapping.grow_to(minimum).map(|()| mapping));
         let mapping = grown.map(Arc::new);
         MADE.with_borrow_mut(|made| made.push(mapping.clone().map(Memory)));

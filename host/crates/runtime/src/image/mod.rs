@@ -28,7 +28,7 @@ use crate::fault::{classify, failed};
 use crate::stage::Plugin;
 use crate::store::Data;
 use accessor::Accessor;
-use lineage::{Lineage, Version};
+use lineage::{Legacy, Lineage, Version};
 use outline::{Outline, WASM_PAGE_BYTES, unfit};
 
 pub(crate) use arena::Arena;
@@ -134,8 +134,21 @@ impl Body {
         })
     }
 
+    /// Its instance is lost. The next fork that is to apply entries takes its memories over.
+    pub(crate) fn leave(&mut self) {
+        if let Some(lineage) = &self.lineage {
+            lineage.leave(std::mem::take(&mut self.memories));
+        }
+    }
+
     /// Has a fresh instance become what the image is.
-    pub(crate) fn take_on(&mut self, store: &mut Store<Data>, image: &Frozen) -> Result<(), Fault> {
+    pub(crate) fn take_on(
+        &mut self,
+        store: &mut Store<Data>,
+        image: &Frozen,
+        legacy: Legacy,
+    ) -> Result<(), Fault> {
+        self.memories.iter_mut().for_each(Memory::keep_the_rest);
         let outline = &image.outline;
         let sizes = outline.memories.iter().zip(&self.memories);
         let growth: Option<Vec<_>> = sizes.map(|(it, has)| it.checked_sub(steps(has))).collect();
@@ -155,7 +168,10 @@ impl Body {
         });
         taken.map_err(|error| classify(&error, store.data_mut()))?;
         self.lineage = Some(Arc::clone(&image.pages.lineage));
-        image.pages.fork_into(&mut self.memories).map_err(fault)
+        image
+            .pages
+            .fork_into(&mut self.memories, legacy)
+            .map_err(fault)
     }
 }
 
@@ -163,6 +179,11 @@ impl Frozen {
     pub(crate) fn of(image: &dyn Image) -> Result<&Self, Fault> {
         let frozen = (image as &dyn Any).downcast_ref();
         frozen.ok_or_else(|| Fault::Host("the image is of no sandbox".into()))
+    }
+
+    /// What a lost instance has left to its forks.
+    pub(crate) fn inherit(&self) -> (Vec<Memory>, Legacy) {
+        self.pages.lineage.inherit()
     }
 }
 

@@ -124,7 +124,9 @@ fn walk(plugin: &Plugin, seed: u64) {
             (3, Some((image, its))) => {
                 let failed = instance.apply(&ENVIRONMENT, &frame(&[b"x\x01\x10\0"]));
                 assert_eq!(class(failed), FailureClass::Trap);
-                (*instance, *past) = (fork(plugin, image), its.clone());
+                // A fork takes its memories over only if it is gone by then.
+                let _lost = Some(instances.swap_remove(at)).filter(|_| draw(4) == 0);
+                instances.push((fork(plugin, image), its.clone()));
             }
             (4, Some((_, past))) => {
                 let (image, mut past) = (past.saved.load(plugin).unwrap(), past.clone());
@@ -179,6 +181,25 @@ fn a_page_that_a_lost_instance_had_written_counts_as_changed_when_it_is_written_
 
         saved.follow(&*grown, older.generation());
         assert!(saved == Saved::of(&*grown));
+    });
+}
+
+#[test]
+fn a_fork_cannot_reach_the_memory_that_a_lost_instance_had_more() {
+    on_guest_stack(|| {
+        let (_engine, plugin) = scribbler(true);
+        let mut live = after(&plugin, &[*b"g\0\0\0"]);
+        let image = live.freeze().unwrap();
+        let read_third_step = frame(&[b"r\0\0\x02"]);
+        apply(&mut live, b"g\0\0\0");
+        live.apply(&ENVIRONMENT, &read_third_step).unwrap();
+        let failed = live.apply(&ENVIRONMENT, &frame(&[b"x\x01\0\x02"]));
+        assert_eq!(class(failed), FailureClass::Trap);
+        drop(live);
+
+        let read = fork(&plugin, &image).apply(&ENVIRONMENT, &read_third_step);
+
+        assert_eq!(class(read), FailureClass::Trap);
     });
 }
 

@@ -71,6 +71,8 @@
       (if (i32.eq (local.get $letter) (i32.const 0x67)) (then (drop (memory.grow $pages (i32.const 1)))))
       ;; h: take or drop a handle
       (if (i32.eq (local.get $letter) (i32.const 0x68)) (then (call $toggle (local.get $number))))
+      ;; r: read a byte, which traps behind the end of the memory
+      (if (i32.eq (local.get $letter) (i32.const 0x72)) (then (drop (i32.load8_u $pages (local.get $number)))))
       ;; v: change the globals; the floats become NaNs with a payload
       (if (i32.eq (local.get $letter) (i32.const 0x76)) (then
         (global.set $a (i32.sub (global.get $a) (local.get $number)))

@@ -1,0 +1,115 @@
+//! Has the kernel note which pages of a memory are written. Linux can do that since 6.7.
+//!
+//! Without it, the kernel has to look at each page that is mapped to say whether it is a copy: that takes 20 ms for
+//! 1600 MB, and this takes 2.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
+
+use coracle_contract::PAGE_BYTES;
+use linux_raw_sys::general::{
+    PAGE_IS_WRITTEN, PM_SCAN_CHECK_WPASYNC, PM_SCAN_WP_MATCHING, UFFD_API, UFFD_FEATURE_WP_ASYNC,
+    UFFD_USER_MODE_ONLY, UFFDIO_REGISTER_MODE_WP, page_region, pm_scan_arg, uffdio_api,
+    uffdio_range, uffdio_register,
+};
+use linux_raw_sys::ioctl::{UFFDIO_API, UFFDIO_REGISTER};
+use rustix::mm::{UserfaultfdFlags, userfaultfd};
+
+use super::Memory;
+
+/// The request that looks at a range of `/proc/self/pagemap`.
+const PAGEMAP_SCAN: u32 = 0xc060_6610;
+
+/// Runs of written pages that are asked for at once.
+const ASKED_RUNS: usize = 512;
+
+#[derive(Debug)]
+pub(in crate::image) struct Tracker {
+    faults: OwnedFd,
+    pagemap: File,
+}
+
+impl Tracker {
+    pub(in crate::image) fn new(pagemap: File) -> io::Result<Self> {
+        let unprivileged = UserfaultfdFlags::from_bits_retain(UFFD_USER_MODE_ONLY);
+        // SAFETY: with the feature below the kernel resolves each fault by itself, and no byte changes.
+        let faults = unsafe { userfaultfd(UserfaultfdFlags::CLOEXEC | unprivileged) }?;
+        let mut api = uffdio_api {
+            api: UFFD_API.into(),
+            features: UFFD_FEATURE_WP_ASYNC.into(),
+            ioctls: 0,
+        };
+        // SAFETY: this is the argument of that request.
+        unsafe { ask(&faults, UFFDIO_API, &mut api) }?;
+        Ok(Self { faults, pagemap })
+    }
+
+    /// Begins to note writes to these whole pages. That ends where they are mapped anew.
+    pub(in crate::image) fn track(&self, memory: &Memory, bytes: Range<usize>) -> io::Result<()> {
+        if bytes.is_empty() {
+            return Ok(());
+        }
+        let mut register = uffdio_register {
+            range: uffdio_range {
+                start: memory.0.start_of(&bytes).addr() as u64,
+                len: bytes.len() as u64,
+            },
+            mode: UFFDIO_REGISTER_MODE_WP.into(),
+            ioctls: 0,
+        };
+        // SAFETY: this is the argument of that request, and the addresses are the memory's own (1).
+        unsafe { ask(&self.faults, UFFDIO_REGISTER, &mut register) }?;
+        self.written(memory, bytes, true).map(drop)
+    }
+
+    /// The runs of pages that were written since they were last forgotten, in ascending order.
+    pub(in crate::image) fn written(
+        &self,
+        memory: &Memory,
+        bytes: Range<usize>,
+        forget: bool,
+    ) -> io::Result<Vec<Range<usize>>> {
+        let none = page_region {
+            start: 0,
+            end: 0,
+            categories: 0,
+        };
+        let (mut runs, mut found) = (Vec::new(), [none; ASKED_RUNS]);
+        let mut start = memory.0.start_of(&bytes).addr() as u64;
+        let end = start + bytes.len() as u64;
+        let page = |address: u64| (address as usize - memory.address()) / PAGE_BYTES;
+        while start < end {
+            let mut scan = pm_scan_arg {
+                size: size_of::<pm_scan_arg>() as u64,
+                flags: (PM_SCAN_CHECK_WPASYNC | if forget { PM_SCAN_WP_MATCHING } else { 0 })
+                    .into(),
+                start,
+                end,
+                walk_end: 0,
+                vec: found.as_mut_ptr().expose_provenance() as u64,
+                vec_len: ASKED_RUNS as u64,
+                max_pages: 0,
+                category_inverted: 0,
+                category_mask: PAGE_IS_WRITTEN.into(),
+                category_anyof_mask: 0,
+                return_mask: PAGE_IS_WRITTEN.into(),
+            };
+            // SAFETY: this is the argument of that request, and it points to as many regions as it says.
+            let count = unsafe { ask(&self.pagemap, PAGEMAP_SCAN, &mut scan) }?;
+            runs.extend(found[..count].iter().map(|it| page(it.start)..page(it.end)));
+            start = scan.walk_end;
+        }
+        Ok(runs)
+    }
+}
+
+/// # Safety
+/// The argument must be what the kernel reads and writes for this request.
+unsafe fn ask<T>(file: impl AsFd, request: u32, argument: &mut T) -> io::Result<usize> {
+    let (file, argument) = (file.as_fd().as_raw_fd(), std::ptr::from_mut(argument));
+    // SAFETY: the caller has promised it.
+    let result = unsafe { libc::ioctl(file, request as libc::Ioctl, argument) };
+    usize::try_from(result).map_err(|_| io::Error::last_os_error())
+}
