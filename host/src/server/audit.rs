@@ -59,8 +59,7 @@ fn after(directory: &DirectoryState, last: u64) -> Vec<(Option<String>, Deed)> {
     if trail.last <= last {
         return Vec::new();
     }
-    let deeds = trail.deeds.iter().map(Arc::as_ref);
-    let news = deeds.filter(|written| written.number > last);
+    let news = trail.deeds.iter().filter(|written| written.number > last);
     let owned = |written: &Written| {
         let tenant = written.deed.place.tenant();
         let tenant = tenant.filter(|tenant| is_known(directory, tenant));

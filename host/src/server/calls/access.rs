@@ -85,7 +85,7 @@ impl AccessService for Calls {
         Box::pin(async move {
             self.catch_up(deadline).await?;
             let directory = self.known.directory();
-            let deeds = directory.trail.deeds.iter().map(Arc::as_ref);
+            let deeds = directory.trail.deeds.iter();
             let deeds = deeds.filter(|it| caller.access.allows(Role::Admin, &it.deed.place));
             Ok(AuditTrail {
                 deeds: deeds.map(told).collect(),

@@ -176,7 +176,7 @@ pub(super) fn last_place_lost() -> Outcome {
     let name = "kv".into();
     directory.apply(0, DirectoryCommand::PlaceFsm { name, placement });
     directory.apply(0, role(2, NodeRole::Learner));
-    let fsm = &directory.state.fsms["kv"];
+    let fsm = directory.state.fsm("kv").expect("is there");
     let runs = !directory.state.wanted(fsm).voters.is_empty();
     rule(runs, "an fsm has no node left to run on")
 }
@@ -188,7 +188,9 @@ pub(super) fn mostly_witnesses() -> Outcome {
     for node in 3..=5 {
         directory.apply(0, role(node, NodeRole::Witness));
     }
-    let wanted = directory.state.wanted(&directory.state.fsms["kv"]);
+    let wanted = directory
+        .state
+        .wanted(directory.state.fsm("kv").expect("is there"));
     let able = wanted.witnesses.len() <= wanted.voters.len();
     rule(able, "most members of an fsm are to be witnesses")
 }

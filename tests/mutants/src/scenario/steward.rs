@@ -40,7 +40,7 @@ impl Rig {
     fn with_fsm() -> (Self, GroupId) {
         let mut rig = Self::new();
         rig.directory.create("kv");
-        let group = rig.directory.state.fsms["kv"].group;
+        let group = rig.directory.state.fsm("kv").expect("is there").group;
         (rig, group)
     }
 

@@ -2,16 +2,11 @@
 //!
 //! An operation is written down before it begins, so that none is missing if a node dies, and again with its outcome.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
-
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use super::access::Scope;
+use super::deeds::Deeds;
 use super::state::{CommandResult, DirectoryState};
-
-/// Deeds that are kept. The nodes have more of them in files.
-pub const MAX_DEEDS: usize = 1000;
 
 /// Bytes of a text in a deed; what is longer is cut.
 const MAX_TEXT: usize = 256;
@@ -39,18 +34,7 @@ pub struct Deed {
 pub struct Trail {
     /// How often something was written down.
     pub last: u64,
-    /// Shared with the copies of the directory, of which there is one for every entry of group 0.
-    #[serde(serialize_with = "write_deeds", deserialize_with = "read_deeds")]
-    pub deeds: VecDeque<Arc<Written>>,
-}
-
-fn write_deeds<S: Serializer>(deeds: &VecDeque<Arc<Written>>, to: S) -> Result<S::Ok, S::Error> {
-    to.collect_seq(deeds.iter().map(Arc::as_ref))
-}
-
-fn read_deeds<'de, D: Deserializer<'de>>(from: D) -> Result<VecDeque<Arc<Written>>, D::Error> {
-    let deeds = Vec::<Written>::deserialize(from)?;
-    Ok(deeds.into_iter().map(Arc::new).collect())
+    pub deeds: Deeds,
 }
 
 /// A deed in the trail.
@@ -80,15 +64,12 @@ impl DirectoryState {
         let trail = &mut self.trail;
         trail.last += 1;
         let number = trail.last;
-        trail.deeds.push_back(Arc::new(Written {
+        trail.deeds.add(Written {
             id,
             number,
             time,
             deed,
-        }));
-        if trail.deeds.len() > MAX_DEEDS {
-            trail.forget_one();
-        }
+        });
         Ok(Vec::new())
     }
 
@@ -96,9 +77,7 @@ impl DirectoryState {
     pub(super) fn end_deed(&mut self, id: u64, mut outcome: String) -> CommandResult {
         outcome.truncate(outcome.floor_char_boundary(MAX_TEXT));
         let trail = &mut self.trail;
-        let newest_first = trail.deeds.iter_mut().rev();
-        if let Some(written) = { newest_first }.find(|written| written.id == id) {
-            let written = Arc::make_mut(written);
+        if let Some(written) = trail.deeds.get_mut(id) {
             trail.last += 1;
             written.number = trail.last;
             written.deed.outcome = Some(outcome);
@@ -107,25 +86,10 @@ impl DirectoryState {
     }
 }
 
-impl Trail {
-    /// Forgets the oldest deed of the tenant that has the most: nobody covers the tracks of others by doing much.
-    fn forget_one(&mut self) {
-        let mut counts: BTreeMap<Option<&str>, usize> = BTreeMap::new();
-        for written in &self.deeds {
-            *counts.entry(written.deed.place.tenant()).or_default() += 1;
-        }
-        let most = counts.into_iter().max_by_key(|(_, count)| *count);
-        let most = most.map(|(tenant, _)| tenant);
-        let is_its = |written: &Arc<Written>| Some(written.deed.place.tenant()) == most;
-        if let Some(at) = self.deeds.iter().position(is_its) {
-            self.deeds.remove(at);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::DirectoryCommand as C;
+    use super::super::MAX_DEEDS;
     use super::*;
 
     fn deed(fsm: &str) -> Deed {
@@ -146,21 +110,25 @@ mod tests {
         begun.expect("is written down");
     }
 
+    fn deeds(state: &DirectoryState) -> Vec<&Written> {
+        state.trail.deeds.iter().collect()
+    }
+
     #[test]
     fn a_deed_is_there_from_its_beginning_and_gets_its_outcome() {
         let mut state = DirectoryState::default();
         begin(&mut state, 5, "kv");
-        assert_eq!(state.trail.deeds[0].deed.outcome, None);
+        assert_eq!(deeds(&state)[0].deed.outcome, None);
         let (id, outcome) = (5, "conflict".to_owned());
         state.apply(6, 0, C::EndDeed { id, outcome }).expect("ends");
-        let written = &state.trail.deeds[0];
+        let written = deeds(&state)[0];
         assert_eq!((written.number, written.time), (2, 5));
         assert_eq!(written.deed.outcome.as_deref(), Some("conflict"));
         let (id, outcome) = (9, String::new());
         state
             .apply(7, 0, C::EndDeed { id, outcome })
             .expect("unknown");
-        assert_eq!((state.trail.last, state.trail.deeds.len()), (2, 1));
+        assert_eq!((state.trail.last, deeds(&state).len()), (2, 1));
     }
 
     #[test]
@@ -170,16 +138,19 @@ mod tests {
         for id in 2..2000 {
             begin(&mut state, id, "shop/orders");
         }
-        let deeds = &state.trail.deeds;
+        // A node that has read the state counts as the others do.
+        state = DirectoryState::decode(&state.encode()).expect("decodes");
+        begin(&mut state, 2000, "shop/orders");
+        let deeds = deeds(&state);
         assert_eq!(deeds.len(), MAX_DEEDS);
-        assert_eq!((deeds[0].id, deeds[1].id), (1, 1001));
+        assert_eq!((deeds[0].id, deeds[1].id), (1, 1002));
     }
 
     #[test]
     fn long_texts_are_cut() {
         let mut state = DirectoryState::default();
         begin(&mut state, 1, &"\u{fc}".repeat(1000));
-        let target = &state.trail.deeds[0].deed.target;
+        let target = &deeds(&state)[0].deed.target;
         assert!(target.len() <= MAX_TEXT && target.ends_with('\u{fc}'));
     }
 }

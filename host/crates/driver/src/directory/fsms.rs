@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Index;
 
 use coracle_proto::{GroupId, NodeId};
 use serde::ser::SerializeMap as _;
@@ -88,14 +87,6 @@ impl Fsms {
                 change(nodes);
             }
         }
-    }
-}
-
-impl Index<&str> for Fsms {
-    type Output = Fsm;
-
-    fn index(&self, name: &str) -> &Fsm {
-        self.get(name).expect("invariant: the name is one of these")
     }
 }
 

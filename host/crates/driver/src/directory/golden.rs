@@ -1,7 +1,6 @@
 //! Golden bytes of the directory: its commands, its refusals and its state.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use coracle_contract::{Digest, Limits};
 use coracle_golden::{check, check_variants, read};
@@ -312,6 +311,13 @@ fn state() -> DirectoryState {
         placement: Placement::Nodes(vec![NODE]),
         members: Some(members()),
     };
+    let mut deeds = Deeds::default();
+    deeds.add(Written {
+        id: 8,
+        number: 2,
+        time: 1_800_000_000_000_000_000,
+        deed: deed(),
+    });
     DirectoryState {
         plugins: BTreeMap::from([(PLUGIN, plugin())]),
         fsms: [("fsm".into(), fsm)].into_iter().collect(),
@@ -328,16 +334,7 @@ fn state() -> DirectoryState {
         owners: BTreeMap::from([(PLUGIN, BTreeSet::from(["shop".into()]))]),
         signers: BTreeMap::from([("shop".into(), BTreeSet::from([SIGNER]))]),
         signatures: BTreeMap::from([(PLUGIN, BTreeSet::from([SIGNER]))]),
-        trail: Trail {
-            last: 2,
-            deeds: [Arc::new(Written {
-                id: 8,
-                number: 2,
-                time: 1_800_000_000_000_000_000,
-                deed: deed(),
-            })]
-            .into(),
-        },
+        trail: Trail { last: 2, deeds },
         authorities: Authorities {
             trusted: vec!["old".into(), "new".into()],
             newest_signs: true,

@@ -443,7 +443,7 @@ fn who_replaces_a_node_also_runs_what_was_placed_on_it() {
     let mut state = cluster([1, 2, 3]);
     let fsm = tests::placed(Placement::Nodes(vec![NodeId(2)]));
     state.fsms.insert("kv".into(), fsm);
-    let runs_on = |state: &DirectoryState| state.wanted(&state.fsms["kv"]).voters;
+    let runs_on = |state: &DirectoryState| state.wanted(state.fsm("kv").expect("is there")).voters;
     let replace = |old, new| DirectoryCommand::ReplaceNode {
         old: NodeId(old),
         new: NodeId(new),

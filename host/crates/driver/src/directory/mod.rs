@@ -7,6 +7,7 @@ mod access;
 mod audit;
 mod authority;
 mod command;
+mod deeds;
 mod fsm;
 mod fsms;
 mod machine;
@@ -22,9 +23,10 @@ mod tenant;
 mod token;
 
 pub use access::{AccessToken, AccessTokens, FIRST_PRINCIPAL, MAX_ACCESS_TOKENS, Role, Scope};
-pub use audit::{Deed, MAX_DEEDS, Trail, Written};
+pub use audit::{Deed, Trail, Written};
 pub use authority::{Authorities, AuthorityStep};
 pub use command::DirectoryCommand;
+pub use deeds::{Deeds, MAX_DEEDS};
 pub use fsm::{Fsm, GroupMembers, NewFsm, Placement, Wanted};
 pub use fsms::Fsms;
 pub use machine::{Directory, DirectoryHandle};
@@ -43,4 +45,4 @@ mod golden;
 #[cfg(test)]
 mod member_tests;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

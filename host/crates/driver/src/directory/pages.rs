@@ -24,7 +24,7 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
     }
 
     /// Ascending by key.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &(K, V)> + Clone {
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &(K, V)> + Clone {
         self.0.iter().flat_map(|page| page.iter().map(Arc::as_ref))
     }
 
@@ -75,11 +75,17 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
 
     /// The entries that `other` does not share: all that it lacks or that differ, and perhaps equal ones.
     pub(super) fn unshared<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a (K, V)> {
-        let is_shared = |page: &Arc<Page<K, V>>| {
-            let theirs = other.0.get(other.page_of(&page[0].0));
+        // Mostly one page differs, and to look for each of the others would take longer than all the rest.
+        let (own, theirs) = (&self.0[..], &other.0[..]);
+        let is_same = |(own, theirs): &(_, _)| Arc::ptr_eq(*own, *theirs);
+        let own = &own[own.iter().zip(theirs).take_while(is_same).count()..];
+        let last = own.iter().rev().zip(theirs.iter().rev());
+        let own = &own[..own.len() - last.take_while(is_same).count()];
+        let is_shared = move |page: &Arc<Page<K, V>>| {
+            let theirs = theirs.get(other.page_of(&page[0].0));
             theirs.is_some_and(|theirs| Arc::ptr_eq(page, theirs))
         };
-        let pages = self.0.iter().filter(move |page| !is_shared(page));
+        let pages = own.iter().filter(move |page| !is_shared(page));
         let entries = pages.flat_map(|page| page.iter().map(Arc::as_ref));
         entries.filter(|own| !other.get(&own.0).is_some_and(|it| std::ptr::eq(it, *own)))
     }

@@ -71,7 +71,8 @@ impl DirectoryState {
         if self.may_use(tenant, new) {
             return Ok(Vec::new());
         }
-        let used = used_by(self.fsms_of(tenant).map(|name| &self.fsms[name]));
+        let fsms = self.fsms_of(tenant).filter_map(|name| self.fsm(name));
+        let used: BTreeSet<_> = fsms.flat_map(plugins).collect();
         let (used, mut unused): (Vec<_>, Vec<_>) =
             self.plugins_of(tenant).partition(|it| used.contains(it));
         let (used, all) = (used.len() as u64, (used.len() + unused.len()) as u64);
@@ -149,14 +150,16 @@ impl DirectoryState {
 
     /// Forgets plugins that no fsm uses, if there are too many of them.
     pub(super) fn forget_plugins(&mut self) {
-        let used = used_by(self.fsms.values());
-        self.unused.retain(|digest| !used.contains(digest));
-        let known = self.plugins.keys().filter(|it| !used.contains(it));
-        let new: Vec<_> = known
-            .filter(|it| !self.unused.contains(it))
-            .copied()
-            .collect();
-        self.unused.extend(new);
+        let mut unused: BTreeSet<_> = self.plugins.keys().chain(&self.unused).copied().collect();
+        for used in self.fsms.values().flat_map(plugins) {
+            // There may be many thousands of fsms, and mostly they have few plugins.
+            if unused.remove(&used) && unused.is_empty() {
+                break;
+            }
+        }
+        self.unused.retain(|digest| unused.contains(digest));
+        unused.retain(|digest| !self.unused.contains(digest));
+        self.unused.extend(unused);
         while let Some(at) = self.superfluous() {
             let digest = self.unused.remove(at);
             self.plugins.remove(&digest);
@@ -195,9 +198,9 @@ impl DirectoryState {
     }
 }
 
-fn used_by<'a>(fsms: impl Iterator<Item = &'a Fsm>) -> BTreeSet<Digest> {
-    fsms.flat_map(|fsm| fsm.planned.into_iter().chain([fsm.plugin]))
-        .collect()
+/// Those that an fsm runs or is to run.
+fn plugins(fsm: &Fsm) -> impl Iterator<Item = Digest> {
+    fsm.planned.into_iter().chain([fsm.plugin])
 }
 
 #[cfg(test)]

@@ -138,8 +138,8 @@ impl DirectoryState {
     /// What a tenant has of everything that is counted here and not by the second.
     pub fn usage(&self, tenant: &str) -> Quotas {
         let mut used = Quotas::from([(Quota::Plugins, self.plugins_of(tenant).count() as u64)]);
-        for name in self.fsms_of(tenant) {
-            for (quota, more) in needs(&self.limits_of(&self.fsms[name])) {
+        for fsm in self.fsms_of(tenant).filter_map(|name| self.fsm(name)) {
+            for (quota, more) in needs(&self.limits_of(fsm)) {
                 let used = used.entry(quota).or_default();
                 *used = used.saturating_add(more);
             }
@@ -365,7 +365,7 @@ mod tests {
         };
         let refused = state.apply(9, 0, remove());
         assert!(matches!(refused, Err(Refusal::TenantInUse { fsms: 1, .. })));
-        let group = state.fsms["shop/a"].group;
+        let group = state.fsm("shop/a").expect("is there").group;
         let name = "shop/a".into();
         state.apply(10, 0, C::RetireFsm { name }).expect("retires");
         state.apply(11, 0, C::DropFsm { group }).expect("is gone");
@@ -408,7 +408,7 @@ mod tests {
             state.plugins_of("shop").map(|digest| digest.0[0]).collect()
         };
         assert_eq!(has(&state), [PLUGIN.0[0], 22]);
-        let group = state.fsms["shop/a"].group;
+        let group = state.fsm("shop/a").expect("is there").group;
         let plugin = Digest([22; 32]);
         let upgrade = C::PlanUpgrade { group, plugin };
         state.apply(10, 0, upgrade).expect("it has the plugin");

@@ -32,7 +32,7 @@ fn new(name: &str) -> NewFsm {
     }
 }
 
-pub(super) fn create(name: &str) -> DirectoryCommand {
+pub(crate) fn create(name: &str) -> DirectoryCommand {
     DirectoryCommand::CreateFsm(new(name))
 }
 
