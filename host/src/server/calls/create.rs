@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coracle_client::Code;
 use coracle_contract::{Digest, Limits};
-use coracle_driver::directory::{DirectoryCommand, NewFsm, NodeRole, Refusal, tenant_of};
+use coracle_driver::directory::{DirectoryCommand, NewFsm, NodeRole, tenant_of};
 use coracle_driver::fsm::WorkerState;
 use coracle_proto::{GroupId, NodeId, ReadMode};
 use tokio::time::Instant;
@@ -52,7 +52,10 @@ impl Calls {
         }
         self.library.stage_everywhere(plugin, deadline).await?;
         let command = DirectoryCommand::CreateFsm(new);
-        let group = self.register(&command, deadline).await?;
+        let group = match self.directory_here(&command, deadline).await? {
+            CallReply::Applied { index, reply, .. } => created_group(index, &reply),
+            _ => return Err(Why::Nonsense.into()),
+        };
         match self.wait_started(group, deadline).await? {
             WorkerState::Failed { reason } => {
                 let retire = DirectoryCommand::RetireFsm { name };
@@ -72,29 +75,6 @@ impl Calls {
             return self.known.founders().to_vec();
         }
         voters.into_iter().collect()
-    }
-
-    /// Has the directory create the fsm. Two creations in one entry would want the same group id, so they take
-    /// turns. One whose client has given up may still be on its way; then the directory refuses the second, which
-    /// goes into a later entry.
-    async fn register(
-        &self,
-        command: &DirectoryCommand,
-        deadline: Instant,
-    ) -> Result<GroupId, Failure> {
-        let _turn = self.turn(GroupId::SYSTEM, deadline).await?;
-        loop {
-            match self.directory_here(command, deadline).await {
-                Ok(CallReply::Applied { index, reply, .. }) => {
-                    return Ok(created_group(index, &reply));
-                }
-                Ok(_) => return Err(Why::Nonsense.into()),
-                Err(failure) => match failure.why {
-                    Why::Directory(Refusal::SameEntry { .. }) if Instant::now() < deadline => {}
-                    _ => return Err(failure),
-                },
-            }
-        }
     }
 
     async fn wait_started(

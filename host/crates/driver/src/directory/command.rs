@@ -161,6 +161,11 @@ impl DirectoryCommand {
         postcard::to_extend(self, vec![VERSION]).expect("invariant: plain data encodes")
     }
 
+    /// Whether these bytes ask for an fsm. Its group is named after the entry, so an entry can create only one.
+    pub(crate) fn creates_a_group(bytes: &[u8]) -> bool {
+        matches!(Self::decode(bytes), Ok(Self::CreateFsm(_)))
+    }
+
     /// Reads what `encode` wrote.
     pub fn decode(bytes: &[u8]) -> Result<Self, Refusal> {
         match bytes.split_first() {

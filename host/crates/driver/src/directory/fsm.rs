@@ -38,7 +38,7 @@ pub struct Fsm {
     /// Whether its end was asked for.
     pub retiring: bool,
     pub placement: Placement,
-    /// Its members, as of the last report of its leader.
+    /// Its members, as of the last report of its leader; none while they are its first voters.
     pub members: Option<GroupMembers>,
 }
 

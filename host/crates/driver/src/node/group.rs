@@ -3,6 +3,7 @@
 mod availability;
 mod changes;
 mod checkpoint;
+mod founding;
 mod gather;
 mod hand_over;
 mod members;
@@ -29,6 +30,7 @@ use super::{GroupStatus, LeaderChange};
 use availability::Availability;
 use changes::Changes;
 use checkpoint::Checkpoint;
+use founding::Founding;
 use gather::Gathering;
 use hand_over::HandOver;
 use notices::Notices;
@@ -79,6 +81,7 @@ pub(super) struct Group {
     reads: BTreeMap<ReadId, WaiterId>,
     changes: Changes,
     hand_over: HandOver,
+    founding: Option<Founding>,
     /// The highest time stamped into an entry that this node has seen.
     time: u64,
     checkpoint: Checkpoint,
@@ -172,6 +175,7 @@ impl Group {
             reads: BTreeMap::new(),
             changes: Changes::default(),
             hand_over: HandOver::default(),
+            founding: None,
             time: 0,
             checkpoint: Checkpoint::default(),
             create: (id == GroupId::SYSTEM).then(native),
@@ -197,6 +201,7 @@ impl Group {
         let own = [
             self.changes.deadline(),
             self.hand_over.deadline(),
+            self.founding_deadline(),
             gathered,
             self.notices.deadline(),
         ];
@@ -251,6 +256,7 @@ impl Group {
         self.give_up_snapshots(turn);
         self.give_up_changes(turn);
         self.hand_over(turn);
+        self.found_again(turn);
         let due = self.raft.deadline().filter(|(at, _)| *at <= turn.now);
         if let Some((_, kind)) = due {
             let jitter = turn.shared.jitter.next();

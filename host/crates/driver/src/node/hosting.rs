@@ -125,7 +125,7 @@ impl Hosting {
         let mut replica = Group::first(turn, group, born, hard_state, configuration);
         replica.set_create(create);
         if first {
-            replica.campaign(turn);
+            replica.found(turn);
         }
         Some(replica)
     }

@@ -2,7 +2,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use bytes::Bytes;
+use coracle_proto::GroupId;
+
 use crate::Proposal;
+use crate::directory::DirectoryCommand;
 use crate::task::{NotApplied, WaiterId};
 
 use super::NodeConfig;
@@ -65,14 +69,19 @@ impl CommandQueue {
         Ok(())
     }
 
-    /// The proposals of the next entry: as many as fit, but at least one, and no two of one session.
-    pub(super) fn take(&mut self, config: &NodeConfig) -> CommandGroup {
+    /// The proposals of the next entry: as many as fit, but at least one, no two of one session, and no two that
+    /// create a group.
+    pub(super) fn take(&mut self, config: &NodeConfig, of: GroupId) -> CommandGroup {
         let mut group = CommandGroup::default();
-        let mut sessions = BTreeSet::new();
+        let (mut sessions, mut has_created) = (BTreeSet::new(), false);
+        let creates =
+            |body: &Bytes| of == GroupId::SYSTEM && DirectoryCommand::creates_a_group(body);
         while let Some((proposal, waiter)) = self.waiting.pop_front() {
             let commands = group.commands + proposal.bodies().len();
             let bytes = group.bytes + proposal.bytes();
-            let is_second = proposal.session().is_some_and(|it| !sessions.insert(it));
+            let is_second = proposal.session().is_some_and(|it| !sessions.insert(it))
+                || proposal.bodies().iter().any(creates)
+                    && std::mem::replace(&mut has_created, true);
             let full = commands > config.max_group_commands || bytes > config.max_group_bytes;
             if is_second || (full && group.commands > 0) {
                 self.waiting.push_front((proposal, waiter));
@@ -105,10 +114,11 @@ impl CommandQueue {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use coracle_proto::NodeId;
 
     use super::*;
+
+    const KV: GroupId = GroupId(9);
 
     #[test]
     fn an_entry_takes_what_fits_and_a_giant_goes_alone() {
@@ -123,12 +133,29 @@ mod tests {
                 .push(&config, command(size), WaiterId(waiter as u64))
                 .unwrap();
         }
-        assert_eq!(sizes(&queue.take(&config)), [6, 4]);
-        assert_eq!(sizes(&queue.take(&config)), [1]);
-        assert_eq!(sizes(&queue.take(&config)), [50]);
-        assert_eq!(sizes(&queue.take(&config)), [1, 1, 1]);
+        assert_eq!(sizes(&queue.take(&config, KV)), [6, 4]);
+        assert_eq!(sizes(&queue.take(&config, KV)), [1]);
+        assert_eq!(sizes(&queue.take(&config, KV)), [50]);
+        assert_eq!(sizes(&queue.take(&config, KV)), [1, 1, 1]);
         assert_eq!(queue.drain(), [WaiterId(7)]);
-        assert!(queue.take(&config).proposals.is_empty());
+        assert!(queue.take(&config, KV).proposals.is_empty());
+    }
+
+    #[test]
+    fn no_entry_of_the_directory_creates_two_groups() {
+        let config = NodeConfig::new(NodeId(1));
+        let create = Proposal::Command(crate::task::Command {
+            body: crate::directory::tests::create("kv").encode().into(),
+            key: None,
+            caller: None,
+        });
+        for (group, commands) in [(GroupId::SYSTEM, 3), (KV, 4)] {
+            let mut queue = CommandQueue::default();
+            for proposal in [command(1), create.clone(), command(1), create.clone()] {
+                queue.push(&config, proposal, WaiterId(0)).unwrap();
+            }
+            assert_eq!(queue.take(&config, group).commands, commands);
+        }
     }
 
     #[test]
@@ -138,10 +165,10 @@ mod tests {
         for waiter in 0..3 {
             queue.push(&config, command(1), WaiterId(waiter)).unwrap();
         }
-        let group = queue.take(&config);
+        let group = queue.take(&config, KV);
         queue.push(&config, command(1), WaiterId(3)).unwrap();
         queue.put_back(group);
-        assert_eq!(queue.take(&config).waiters, [0, 1, 2, 3].map(WaiterId));
+        assert_eq!(queue.take(&config, KV).waiters, [0, 1, 2, 3].map(WaiterId));
         assert_eq!(queue.bytes, 0);
     }
 

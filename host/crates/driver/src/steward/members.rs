@@ -70,13 +70,13 @@ fn retire(view: &View, group: GroupId) -> Wish {
 }
 
 /// The directory's copy of the members, for the listing and for those who wait for a node to be
-/// gone.
+/// gone. It knows the first ones by itself.
 fn reported(status: &GroupStatus, fsm: &Fsm) -> Option<Wish> {
     let raft = &status.raft;
     let configuration = &raft.configuration;
-    let known = fsm.members.as_ref().map(|members| members.index);
+    let known = fsm.members.as_ref().map_or(0, |members| members.index);
     let settled = raft.configuration_committed && configuration.outgoing.is_empty();
-    if !settled || raft.commit == 0 || known.is_some_and(|known| known >= configuration.index) {
+    if !settled || raft.commit == 0 || known >= configuration.index {
         return None;
     }
     Some(command(DirectoryCommand::ReportMembers {

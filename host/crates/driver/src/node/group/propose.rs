@@ -94,7 +94,7 @@ impl Group {
             self.checkpoint.proposed(position.index);
         }
         while !self.queue.is_empty() && self.may_append(turn) {
-            let group = self.queue.take(turn.config);
+            let group = self.queue.take(turn.config, self.id);
             if !self.propose_commands(turn, group) {
                 break;
             }

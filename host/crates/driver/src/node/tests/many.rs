@@ -31,6 +31,38 @@ fn a_thousand_idle_groups_send_nothing_and_want_no_turn() {
 }
 
 #[test]
+fn a_group_whose_founders_begin_one_after_the_other_waits_for_no_election_timeout() {
+    let mut cluster = Cluster::new();
+    // Node 1 is the first to campaign in group 3.
+    let is_third = |it: &Event| {
+        matches!(
+            it,
+            Event::Host {
+                group: GroupId(3),
+                ..
+            }
+        )
+    };
+    cluster
+        .inboxes
+        .iter_mut()
+        .for_each(|it| it.retain(is_third));
+    let late = [1, 2].map(|at| std::mem::take(&mut cluster.inboxes[at]));
+    let pass = |cluster: &mut Cluster, milliseconds| {
+        for _ in 0..milliseconds {
+            cluster.now = cluster.now + Duration::from_millis(1);
+            (1..=NODES).for_each(|id| cluster.turn(id));
+        }
+    };
+    pass(&mut cluster, 20);
+
+    cluster.inboxes[1..].clone_from_slice(&late);
+    pass(&mut cluster, 40);
+
+    assert_eq!(Vec::from_iter(cluster.leaders()), [(GroupId(3), 1)]);
+}
+
+#[test]
 fn groups_whose_node_is_lost_elect_others_a_bounded_number_in_each_turn() {
     let mut cluster = Cluster::new();
     cluster.settle();
