@@ -242,7 +242,7 @@ impl Default for Raft {
             max_inflight_appends: 64,
             max_inflight_bytes: 8 << 20,
             max_uncommitted_bytes: 32 << 20,
-            quiesce_after: 50,
+            quiesce_after: 10,
         }
     }
 }

@@ -13,6 +13,7 @@ pub(super) mod workers;
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant as StdInstant;
 
@@ -34,8 +35,6 @@ use super::fsms::pool::{Pool, Threads};
 use super::fsms::readers::{Counted, Load, MUCH, Query, ReaderActor};
 use super::fsms::savers::{SaverActor, Savers};
 use super::fsms::workers::WorkerActor;
-use super::known::Known;
-use super::settings::Settings;
 
 /// Queries that came together, and who asks them.
 pub(super) type Queries = (Arc<[Bytes]>, Option<String>);
@@ -64,7 +63,9 @@ pub(super) struct Fsms {
     /// One pool for each lane.
     readers: Vec<Pool<ReaderActor>>,
     savers: Arc<Savers>,
-    hosted: Mutex<BTreeMap<GroupId, Hosted>>,
+    hosted: Mutex<BTreeMap<GroupId, Box<Hosted>>>,
+    /// An fsm was given something to do since they were last looked at.
+    stirred: AtomicBool,
     /// Looked up once: the system reads several files for it.
     processors: usize,
 }
@@ -100,6 +101,7 @@ impl Fsms {
                 alarm,
             )),
             hosted: Mutex::default(),
+            stirred: AtomicBool::new(false),
             processors,
         }
     }
@@ -112,7 +114,8 @@ impl Fsms {
             lanes: Vec::new(),
             idle: Idle::default(),
         };
-        self.hosted().insert(group, hosted);
+        self.hosted().insert(group, Box::new(hosted));
+        self.stirred.store(true, Ordering::Relaxed);
         let saver = SaverActor {
             group,
             saver: worker.saver(),
@@ -134,6 +137,7 @@ impl Fsms {
 
     /// Gives the worker of a group something to do; gives it back if the group is not here.
     pub(super) fn tell(&self, group: GroupId, task: Task) -> Option<Task> {
+        self.stirred.store(true, Ordering::Relaxed);
         self.workers(group)
             .tell(group, task, MAX_WAITING_TASKS)
             .err()
@@ -144,7 +148,7 @@ impl Fsms {
         self.hosted().get(&group)?.published.testimony(index)
     }
 
-    fn hosted(&self) -> MutexGuard<'_, BTreeMap<GroupId, Hosted>> {
+    fn hosted(&self) -> MutexGuard<'_, BTreeMap<GroupId, Box<Hosted>>> {
         self.hosted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -154,33 +158,12 @@ impl Fsms {
         self.workers.working() + readers >= self.processors
     }
 
-    /// Has fsms that are idle give their memory back, again and again.
-    pub(super) async fn sweep(self: Arc<Self>, known: Arc<Known>, settings: Arc<Settings>) {
-        loop {
-            tokio::time::sleep(idle::INTERVAL).await;
-            let (sleep_after, mut unused) = (settings.sleep_after(), Vec::new());
-            for (group, hosted) in self.hosted().iter_mut() {
-                if hosted.idle.pass(hosted.published.applied()) {
-                    unused.push(hosted.published.clone());
-                }
-                if hosted.published.has_image()
-                    && let Some(status) = known.worker(*group)
-                    && let Some(task) = hosted.idle.task(sleep_after, status.memory_bytes)
-                {
-                    let _gone = self.tell(*group, task);
-                }
-            }
-            if !unused.is_empty() {
-                tokio::task::spawn_blocking(move || unused.iter().for_each(Published::drop_twins));
-            }
-        }
-    }
-
     /// The first lane that has not much to do, or else the one with the least.
     fn lane(&self, group: GroupId) -> Option<(&Pool<ReaderActor>, Counted)> {
         let mut all = self.hosted();
         let hosted = all.get_mut(&group)?;
         hosted.idle.queried();
+        self.stirred.store(true, Ordering::Relaxed);
         // Without an image, each lane would restore a copy of the state.
         let most = match hosted.published.has_image() {
             true => self.readers.len(),

@@ -61,7 +61,7 @@ pub(crate) struct Inconsistent {
 /// The index of all groups.
 #[derive(Debug)]
 pub(crate) struct LogIndex {
-    pub(crate) replicas: BTreeMap<GroupId, Replica>,
+    pub(crate) replicas: BTreeMap<GroupId, Box<Replica>>,
     pub(crate) tombstones: BTreeMap<GroupId, Tombstone>,
     recent: RecentEntries,
 }
@@ -139,7 +139,7 @@ impl LogIndex {
     fn replica(&mut self, group: GroupId, at: Location) -> &mut Replica {
         self.replicas
             .entry(group)
-            .or_insert_with(|| Replica::unknown(at))
+            .or_insert_with(|| Box::new(Replica::unknown(at)))
     }
 
     fn remember(&mut self, group: GroupId, index: Index, commit: u64, payload: Bytes) {
@@ -186,7 +186,7 @@ impl LogIndex {
     /// What all groups name, and whether a restart needs it.
     pub(crate) fn attachments(&self) -> BTreeMap<Attachment, bool> {
         let mut all = BTreeMap::new();
-        for (attachment, needed) in self.replicas.values().flat_map(Replica::attachments) {
+        for (attachment, needed) in self.replicas.values().flat_map(|it| it.attachments()) {
             *all.entry(attachment).or_default() |= needed;
         }
         all
@@ -194,7 +194,7 @@ impl LogIndex {
 
     /// Bytes of a group's live records.
     pub(crate) fn live_bytes(&self, group: GroupId) -> u64 {
-        let replica = self.replicas.get(&group).map_or(0, Replica::live_bytes);
+        let replica = self.replicas.get(&group).map_or(0, |it| it.live_bytes());
         let tombstone = self.tombstones.get(&group);
         replica + tombstone.map_or(0, |tombstone| u64::from(tombstone.at.len))
     }

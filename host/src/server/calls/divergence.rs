@@ -26,22 +26,25 @@ const MAX_QUESTIONS: usize = 1024;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// While nothing happens, one round in so many is held: it costs something for every group that this node leads.
-const CALM_ROUNDS: u64 = 5;
+const CALM_ROUNDS: usize = 5;
+/// With many groups, one round for so many of them is left out instead.
+const GROUPS_PER_CALM_ROUND: usize = 16;
 /// Rounds that are held after something has happened. The second compares what the first has seen applied.
-const ROUNDS_AFTER: u64 = 2;
+const ROUNDS_AFTER: usize = 2;
 
 /// Counts the rounds since anything has happened.
 #[derive(Debug, Default)]
-struct Calm(u64);
+struct Calm(usize);
 
 impl Calm {
     fn disturb(&mut self) {
         self.0 = 0;
     }
 
-    fn skips_round(&mut self) -> bool {
+    fn skips_round(&mut self, groups: usize) -> bool {
         self.0 += 1;
-        self.0 > ROUNDS_AFTER && !self.0.is_multiple_of(CALM_ROUNDS)
+        let rounds = CALM_ROUNDS.max(groups / GROUPS_PER_CALM_ROUND);
+        self.0 > ROUNDS_AFTER && !self.0.is_multiple_of(rounds)
     }
 }
 
@@ -53,7 +56,7 @@ impl Calls {
     pub(crate) async fn compare_chains(self: Arc<Self>) {
         let (clock, mut comparisons, mut reached) =
             (Clock::start(), Comparisons::default(), Vec::new());
-        let mut calm = Calm::default();
+        let (mut calm, mut groups) = (Calm::default(), 0);
         loop {
             sleep(Comparisons::INTERVAL).await;
             let mut reaches = self.peers.transport.peers();
@@ -65,13 +68,12 @@ impl Calls {
             if self.known.take_stirred() {
                 calm.disturb();
             }
-            if calm.skips_round() {
+            if calm.skips_round(groups) {
                 continue;
             }
-            let due = comparisons.due(
-                clock.now(),
-                self.known.led_workers().iter().map(AsRef::as_ref),
-            );
+            let led = self.known.led_workers();
+            groups = led.len();
+            let due = comparisons.due(clock.now(), led.iter().map(AsRef::as_ref));
             for due in due.chunks(MAX_QUESTIONS) {
                 if !self.compare(&mut comparisons, clock, due.to_vec()).await {
                     calm.disturb();
@@ -252,11 +254,14 @@ mod tests {
 
     #[test]
     fn rounds_are_rare_only_while_nothing_happens() {
-        let held = |calm: &mut Calm| Vec::from_iter((1..=11).filter(|_| !calm.skips_round()));
+        let held = |calm: &mut Calm| Vec::from_iter((1..=11).filter(|_| !calm.skips_round(3)));
         let mut calm = Calm::default();
         assert_eq!(held(&mut calm), [1, 2, 5, 10]);
         assert_eq!(held(&mut calm), [4, 9]);
         calm.disturb();
         assert_eq!(held(&mut calm), [1, 2, 5, 10]);
+        calm.disturb();
+        let of_many = (1..=250).filter(|_| !calm.skips_round(1600));
+        assert_eq!(Vec::from_iter(of_many), [1, 2, 100, 200]);
     }
 }

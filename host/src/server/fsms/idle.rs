@@ -1,12 +1,21 @@
 //! What is given back when an fsm has had nothing to do for a while.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use coracle_driver::fsm::{Published, WorkerState};
 use coracle_driver::task::Task;
 use coracle_proto::Index;
+use tokio::task::spawn_blocking;
+
+use super::Fsms;
+use crate::allocator;
+use crate::server::known::Known;
+use crate::server::settings::Settings;
 
 /// How often all fsms are looked at.
-pub(super) const INTERVAL: Duration = Duration::from_secs(2);
+const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Twins that nobody has asked for so long are dropped.
 const TWINS_AFTER: Duration = Duration::from_secs(60);
@@ -14,6 +23,73 @@ const TWINS_AFTER: Duration = Duration::from_secs(60);
 /// An fsm is idle for `snapshot.sleep_after_ms` for each so many bytes of its memory before it sleeps: a large one takes
 /// longer to wake.
 const SLEEP_BYTES: u64 = 16 << 20;
+
+/// So many fsms fall asleep before the small pieces of memory that they have had are given back.
+const TRIM_AFTER: usize = 256;
+
+/// What a look at all fsms has found.
+#[derive(Debug, Default)]
+struct Sweep {
+    /// Those whose twins are to go.
+    unused: Vec<Published>,
+    /// So many were told to sleep.
+    sleepers: usize,
+    /// Some have something to give back later, even if nothing happens until then.
+    goes_on: bool,
+}
+
+impl Fsms {
+    /// Has fsms that are idle give their memory back, again and again.
+    pub(in crate::server) async fn sweep(
+        self: Arc<Self>,
+        known: Arc<Known>,
+        settings: Arc<Settings>,
+    ) {
+        let (mut goes_on, mut sleepers) = (false, 0);
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            if sleepers >= TRIM_AFTER {
+                sleepers = 0;
+                spawn_blocking(allocator::trim);
+            }
+            if !self.stirred.swap(false, Ordering::Relaxed) && !goes_on {
+                continue;
+            }
+            let sweep = self.sweep_once(&known, settings.sleep_after());
+            (goes_on, sleepers) = (sweep.goes_on, sleepers + sweep.sleepers);
+            if !sweep.unused.is_empty() {
+                spawn_blocking(move || sweep.unused.iter().for_each(Published::drop_twins));
+            }
+        }
+    }
+
+    fn sweep_once(&self, known: &Known, sleep_after: Duration) -> Sweep {
+        let mut sweep = Sweep::default();
+        for (group, hosted) in self.hosted().iter_mut() {
+            let idle = &mut hosted.idle;
+            if idle.pass(hosted.published.applied()) {
+                sweep.unused.push(hosted.published.clone());
+            }
+            let has_image = hosted.published.has_image();
+            // A worker that is starting has no image yet, and is told nothing more.
+            let is_starting = || {
+                known
+                    .worker(*group)
+                    .is_some_and(|it| it.state == WorkerState::Starting)
+            };
+            let may_have_twins = !hosted.lanes.is_empty() && idle.without_queries < TWINS_AFTER;
+            sweep.goes_on = sweep.goes_on || has_image || may_have_twins || is_starting();
+            if has_image
+                && let Some(status) = known.worker(*group)
+                && let Some(task) = idle.task(sleep_after, status.memory_bytes)
+            {
+                sweep.sleepers += usize::from(task == Task::Sleep);
+                let _gone = self.tell(*group, task);
+            }
+        }
+        sweep
+    }
+}
 
 /// For how long an fsm has had nothing to do.
 #[derive(Debug, Default)]
@@ -29,7 +105,7 @@ impl Idle {
     }
 
     /// An interval has passed. Says whether the twins are to go.
-    pub(super) fn pass(&mut self, applied: Index) -> bool {
+    fn pass(&mut self, applied: Index) -> bool {
         self.without_entries = match std::mem::replace(&mut self.applied, applied) == applied {
             true => self.without_entries + INTERVAL,
             false => Duration::ZERO,
@@ -39,7 +115,7 @@ impl Idle {
     }
 
     /// What the worker is to do now, if it is imaged and awake. `sleep_after`: zero for never.
-    pub(super) fn task(&self, sleep_after: Duration, memory_bytes: u64) -> Option<Task> {
+    fn task(&self, sleep_after: Duration, memory_bytes: u64) -> Option<Task> {
         let times = u32::try_from(memory_bytes / SLEEP_BYTES).unwrap_or(u32::MAX);
         let idle = self.without_entries.min(self.without_queries);
         if !sleep_after.is_zero() && idle >= sleep_after.saturating_mul(times.max(1)) {

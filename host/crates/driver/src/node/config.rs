@@ -6,6 +6,10 @@ use coracle_proto::{Config, GroupId, NodeId, ReplicaId};
 
 use crate::payload::{MAX_GROUP_BYTES, MAX_GROUP_COMMANDS};
 
+/// Heartbeats of group 0 in an election timeout, at most. It never falls silent, so they are most of what an idle
+/// cluster does.
+const SYSTEM_HEARTBEATS: u32 = 4;
+
 /// Settings of one node, the same for all its groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeConfig {
@@ -77,14 +81,16 @@ impl NodeConfig {
 
     /// The settings of one replica.
     pub(super) fn replica(&self, group: GroupId, id: ReplicaId) -> Config {
-        Config {
+        let mut config = Config {
             group,
             id,
-            quiesce_after: match group {
-                GroupId::SYSTEM => 0,
-                _ => self.raft.quiesce_after,
-            },
             ..self.raft.clone()
+        };
+        if group == GroupId::SYSTEM {
+            let seldom = config.election_timeout / SYSTEM_HEARTBEATS;
+            config.heartbeat_interval = config.heartbeat_interval.max(seldom);
+            config.quiesce_after = 0;
         }
+        config
     }
 }

@@ -19,10 +19,11 @@ const INTERVAL: Duration = Duration::from_millis(500);
 
 /// A look at all groups costs some microseconds for each. If there are many, so much time for each passes
 /// between two such looks.
-const INTERVAL_PER_GROUP: Duration = Duration::from_micros(250);
+const INTERVAL_PER_GROUP: Duration = Duration::from_millis(1);
 
-/// Both are so many times as long while nothing is under way and all groups are silent.
-const IDLE_FACTOR: u32 = 8;
+/// The same two while nothing is under way and all groups are silent.
+const IDLE_INTERVAL: Duration = Duration::from_secs(4);
+const IDLE_INTERVAL_PER_GROUP: Duration = Duration::from_millis(16);
 
 #[derive(Debug, Default)]
 pub(super) struct Focus {
@@ -75,7 +76,7 @@ impl Focus {
         let groups = u32::try_from(view.groups.len()).unwrap_or(u32::MAX);
         self.interval = INTERVAL.max(INTERVAL_PER_GROUP * groups);
         if is_idle {
-            self.all_due = now + self.interval * IDLE_FACTOR;
+            self.all_due = now + IDLE_INTERVAL.max(IDLE_INTERVAL_PER_GROUP * groups);
             return self.all_due;
         }
         self.all_due = now + self.interval;

@@ -20,6 +20,12 @@ fn with_fsms(count: u64) -> Rig {
     rig
 }
 
+/// The node leads a group whose members the directory has not heard of.
+fn lead_changed(rig: &mut Rig, group: u64) {
+    rig.lead(group);
+    rig.raft(group).configuration.index = 1;
+}
+
 fn seen(rig: &Rig) -> Option<Vec<u64>> {
     let only = rig.view.only.as_ref()?;
     Some(only.iter().map(|group| group.0).collect())
@@ -50,10 +56,17 @@ fn an_fsm_that_the_directory_drops_ends_at_once() {
 }
 
 #[test]
+fn the_first_members_of_a_group_are_not_reported() {
+    let mut rig = with_fsms(1);
+    rig.lead(100);
+    assert_eq!(rig.look(1, &[100]), []);
+}
+
+#[test]
 fn a_change_that_nobody_names_is_seen_by_the_next_look_at_all() {
     let mut rig = with_fsms(2);
-    rig.lead(100);
-    rig.lead(101);
+    lead_changed(&mut rig, 100);
+    lead_changed(&mut rig, 101);
     let members = GroupMembers::of(&rig.raft(100).configuration);
     let report = |group| {
         let (group, members) = (GroupId(group), members.clone());
@@ -68,7 +81,9 @@ fn a_change_that_nobody_names_is_seen_by_the_next_look_at_all() {
 fn a_wish_that_had_to_wait_is_made_when_there_is_room() {
     let mut rig = with_fsms(17);
     let groups: Vec<u64> = (100..117).collect();
-    groups.iter().for_each(|group| rig.lead(*group));
+    groups
+        .iter()
+        .for_each(|group| lead_changed(&mut rig, *group));
     let wishes = rig.look(1, &groups);
     assert_eq!(wishes.len(), 16);
     rig.end(&wishes[0], true);
@@ -125,10 +140,10 @@ fn many_groups_are_all_seen_less_often() {
         rig.group(group + LAST, &[1, 2, 3]);
     }
     rig.look(0, &[]);
-    assert_eq!(rig.rests_for(), 20_000);
+    assert_eq!(rig.rests_for(), 160_000);
     rig.look(1, &[0]);
     assert_eq!(rig.rests_for(), 500);
-    rig.look(2499, &[]);
+    rig.look(9999, &[]);
     assert_eq!(seen(&rig), Some(vec![0]));
     rig.look(1, &[]);
     assert_eq!(seen(&rig), None);
