@@ -49,7 +49,9 @@ fn build() -> Result<std::path::PathBuf, Failure> {
     let mut with = cargo(line);
     step(
         "building a coracle with failpoints",
-        with.args(["--features", "coracle/failpoints"]),
+        // It does little before it fails, and to optimise it takes minutes.
+        with.args(["--features", "coracle/failpoints"])
+            .args(["--config", "profile.dev.package.coracle.opt-level=0"]),
     )?;
     let kept = target.join("failpoints");
     let copy = kept.join("coracle");

@@ -1,6 +1,6 @@
 //! Runs other programs, and says in one line what for.
 
-use std::{fmt, io, process::Command};
+use std::{fmt, io, process::Command, time::Instant};
 
 /// Why a verb did not come to its end.
 #[derive(Debug)]
@@ -44,12 +44,24 @@ pub(crate) fn say(line: &str) {
     eprintln!("xtask: {line}");
 }
 
+/// A step that takes so long says how long it took.
+const LONG_SECONDS: u64 = 30;
+
 /// Runs `command` to its end, saying what for.
 pub(crate) fn step(what: &str, command: &mut Command) -> Result<(), Failure> {
     say(what);
+    let began = Instant::now();
     let status = command
         .status()
         .map_err(|error| not_started(command, &error))?;
+    let seconds = began.elapsed().as_secs();
+    if seconds >= LONG_SECONDS {
+        say(&format!(
+            "that took {}:{:02} minutes",
+            seconds / 60,
+            seconds % 60
+        ));
+    }
     if status.success() {
         return Ok(());
     }
