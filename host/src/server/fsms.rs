@@ -64,8 +64,8 @@ pub(super) struct Fsms {
     readers: Vec<Pool<ReaderActor>>,
     savers: Arc<Savers>,
     hosted: Mutex<BTreeMap<GroupId, Box<Hosted>>>,
-    /// An fsm was given something to do since they were last looked at.
-    stirred: AtomicBool,
+    /// One of them was queried since they were last looked at.
+    queried: AtomicBool,
     /// Looked up once: the system reads several files for it.
     processors: usize,
 }
@@ -101,7 +101,7 @@ impl Fsms {
                 alarm,
             )),
             hosted: Mutex::default(),
-            stirred: AtomicBool::new(false),
+            queried: AtomicBool::new(false),
             processors,
         }
     }
@@ -115,7 +115,6 @@ impl Fsms {
             idle: Idle::default(),
         };
         self.hosted().insert(group, Box::new(hosted));
-        self.stirred.store(true, Ordering::Relaxed);
         let saver = SaverActor {
             group,
             saver: worker.saver(),
@@ -137,7 +136,6 @@ impl Fsms {
 
     /// Gives the worker of a group something to do; gives it back if the group is not here.
     pub(super) fn tell(&self, group: GroupId, task: Task) -> Option<Task> {
-        self.stirred.store(true, Ordering::Relaxed);
         self.workers(group)
             .tell(group, task, MAX_WAITING_TASKS)
             .err()
@@ -163,7 +161,7 @@ impl Fsms {
         let mut all = self.hosted();
         let hosted = all.get_mut(&group)?;
         hosted.idle.queried();
-        self.stirred.store(true, Ordering::Relaxed);
+        self.queried.store(true, Ordering::Relaxed);
         // Without an image, each lane would restore a copy of the state.
         let most = match hosted.published.has_image() {
             true => self.readers.len(),

@@ -43,6 +43,8 @@ pub(super) struct Known {
     changed: Mutex<BTreeSet<GroupId>>,
     /// A group has changed, or its worker has done anything.
     stirred: AtomicBool,
+    /// The same for workers alone, which somebody else asks about.
+    worked: AtomicBool,
     changes: watch::Sender<u64>,
     touch: Mutex<Touch>,
 }
@@ -100,6 +102,7 @@ impl Known {
             workers: Mutex::default(),
             changed: Mutex::default(),
             stirred: AtomicBool::new(false),
+            worked: AtomicBool::new(false),
             changes: watch::Sender::new(0),
             touch: Mutex::new(Touch {
                 current: false,
@@ -258,6 +261,7 @@ impl Known {
             .get(&group)
             .is_some_and(|worker| worker.send_replace(Arc::clone(&status)).state != status.state);
         self.stirred.store(true, Ordering::SeqCst);
+        self.worked.store(true, Ordering::SeqCst);
         if turned {
             self.note_change(group);
         }
@@ -281,6 +285,11 @@ impl Known {
     /// Whether anything has happened in any group since this was last asked.
     pub(super) fn take_stirred(&self) -> bool {
         self.stirred.swap(false, Ordering::SeqCst)
+    }
+
+    /// Whether any worker has ended a turn since this was last asked.
+    pub(super) fn take_worked(&self) -> bool {
+        self.worked.swap(false, Ordering::SeqCst)
     }
 
     /// The groups that have changed since this was last asked.

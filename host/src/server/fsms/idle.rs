@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coracle_driver::fsm::{Published, WorkerState};
+use coracle_driver::fsm::Published;
 use coracle_driver::task::Task;
 use coracle_proto::Index;
 use tokio::task::spawn_blocking;
@@ -52,7 +52,8 @@ impl Fsms {
                 sleepers = 0;
                 spawn_blocking(allocator::trim);
             }
-            if !self.stirred.swap(false, Ordering::Relaxed) && !goes_on {
+            let queried = self.queried.swap(false, Ordering::Relaxed);
+            if !(known.take_worked() || queried || goes_on) {
                 continue;
             }
             let sweep = self.sweep_once(&known, settings.sleep_after());
@@ -71,14 +72,8 @@ impl Fsms {
                 sweep.unused.push(hosted.published.clone());
             }
             let has_image = hosted.published.has_image();
-            // A worker that is starting has no image yet, and is told nothing more.
-            let is_starting = || {
-                known
-                    .worker(*group)
-                    .is_some_and(|it| it.state == WorkerState::Starting)
-            };
             let may_have_twins = !hosted.lanes.is_empty() && idle.without_queries < TWINS_AFTER;
-            sweep.goes_on = sweep.goes_on || has_image || may_have_twins || is_starting();
+            sweep.goes_on |= has_image || may_have_twins;
             if has_image
                 && let Some(status) = known.worker(*group)
                 && let Some(task) = idle.task(sleep_after, status.memory_bytes)
