@@ -92,10 +92,13 @@ impl Worker {
     /// Nothing has happened for a while. A failed call will repeat nothing, and the instance gives up its copies of pages:
     /// it keeps those only that have changed since the freeze before.
     pub(super) fn rest(&mut self) -> Result<(), Stop> {
-        if self.mode == Mode::Imaged && self.is_idle() {
-            self.freeze()?;
-            self.frozen = None;
-            self.freeze()?;
+        if self.mode != Mode::Imaged || !self.is_idle() {
+            return Ok(());
+        }
+        self.freeze()?;
+        // This changes no page, so readers keep what they have.
+        if let (Some(frozen), Some(live)) = (&mut self.frozen, &mut self.live) {
+            frozen.image = Frozen::of(live)?.image;
         }
         Ok(())
     }

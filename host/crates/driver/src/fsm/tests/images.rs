@@ -238,6 +238,18 @@ fn entries_are_applied_twice_only_for_as_long_as_somebody_queries() {
 }
 
 #[test]
+fn an_fsm_that_rests_keeps_the_twin_that_is_in_use() {
+    let mut rig = Rig::imaged(100, &[]);
+    add(&mut rig, 1);
+    rig.ask("len");
+
+    rig.tell(Task::Rest);
+
+    rig.ask("len");
+    assert_eq!(rig.reader.status().starts, 1);
+}
+
+#[test]
 fn an_fsm_sleeps_behind_a_history_point_and_a_command_wakes_it() {
     let mut rig = Rig::imaged(4, &[]);
     add(&mut rig, 9);
