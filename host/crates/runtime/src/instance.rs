@@ -112,6 +112,7 @@ impl Plugin {
             fuel_used: 0,
             last: (0, 0),
             poisoned: false,
+            slack,
         })
     }
 }
@@ -130,6 +131,8 @@ pub struct Instance {
     /// Index of the last entry applied, and how many calls it has had.
     last: (u64, u32),
     poisoned: bool,
+    /// It is a reader twin.
+    slack: bool,
 }
 
 impl Instance {
@@ -268,7 +271,7 @@ impl Machine for Instance {
     fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
         self.usable()?;
         let replies = self.call_apply(environment, frame);
-        if let Some(body) = self.body.as_mut().filter(|_| self.poisoned) {
+        if let Some(body) = self.body.as_mut().filter(|_| self.poisoned && !self.slack) {
             body.leave();
         }
         replies
