@@ -10,6 +10,7 @@ pub mod directory;
 mod disk;
 pub mod divergence;
 pub mod fsm;
+mod hasher;
 mod log;
 mod node;
 pub mod payload;
@@ -21,6 +22,7 @@ pub mod task;
 mod trace;
 
 pub use disk::{Disk, File};
+pub use hasher::Hasher;
 pub use log::{
     Floor, Log, LogError, LogReader, Recovered, RecoveredGroup, SnapshotRef, Write, WriteKind,
 };

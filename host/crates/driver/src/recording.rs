@@ -8,7 +8,8 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use coracle_proto::{Entry, EntryKind, Index};
-use sha2::{Digest as _, Sha256};
+
+use crate::Hasher;
 
 /// The version that this build writes, and the only one it reads.
 pub const RECORDING_VERSION: u32 = 1;
@@ -51,7 +52,7 @@ pub fn encode(entries: &[Entry]) -> Vec<u8> {
         out.put_u32_le(entry.payload.len() as u32);
         out.put_slice(&entry.payload);
     }
-    let digest = Sha256::digest(&out);
+    let digest = Hasher::digest(&[&out]).0;
     out.put_slice(&digest);
     out
 }
@@ -63,7 +64,7 @@ pub fn encode(entries: &[Entry]) -> Vec<u8> {
 pub fn decode(recording: &Bytes) -> Result<Vec<Entry>, RecordingError> {
     let end = recording.len().checked_sub(DIGEST);
     let end = end.filter(|end| *end >= 4).ok_or(RecordingError::Damaged)?;
-    if Sha256::digest(&recording[..end])[..] != recording[end..] {
+    if Hasher::digest(&[&recording[..end]]).0[..] != recording[end..] {
         return Err(RecordingError::Damaged);
     }
     let mut rest = recording.slice(..end);

@@ -23,8 +23,7 @@
 use std::path::Path;
 
 use coracle_contract::Digest;
-use coracle_driver::{Disk, File, LogError};
-use sha2::{Digest as _, Sha256};
+use coracle_driver::{Disk, File, Hasher, LogError};
 
 use crate::errors::{damaged, io_error};
 use crate::fields::{Fields, Malformed};
@@ -100,7 +99,7 @@ impl Synced {
     pub(crate) fn of(commit: u64, stream: &[u8]) -> Self {
         Self {
             commit,
-            digest: Digest(Sha256::digest(stream).into()),
+            digest: Hasher::digest(&[stream]),
         }
     }
 

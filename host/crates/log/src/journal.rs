@@ -15,8 +15,7 @@
 use std::path::Path;
 
 use coracle_contract::Digest;
-use coracle_driver::{Disk, File, LogError};
-use sha2::{Digest as _, Sha256};
+use coracle_driver::{Disk, File, Hasher, LogError};
 
 use crate::anchor::Synced;
 use crate::errors::io_error;
@@ -150,8 +149,7 @@ impl<'a> Frame<'a> {
     }
 
     fn seal(&self, store: &[u8; 16]) -> Digest {
-        let hasher = Sha256::new_with_prefix(store).chain_update(self.head());
-        Digest(hasher.chain_update(self.synced.digest.0).finalize().into())
+        Hasher::digest(&[store, &self.head(), &self.synced.digest.0])
     }
 
     pub(crate) fn encode(&self, store: &[u8; 16]) -> Vec<u8> {

@@ -5,9 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use coracle_contract::Digest;
-use coracle_driver::{File, Section, SnapshotError};
+use coracle_driver::{File, Hasher, Section, SnapshotError};
 use coracle_proto::{GroupId, LogId};
-use sha2::{Digest as _, Sha256};
 
 use crate::fields::Malformed;
 use crate::snapshot_format::{
@@ -90,7 +89,7 @@ impl Layer {
 
     /// Reads all of it: every chunk's checksum, and the digest of everything.
     pub(crate) fn verify(&mut self) -> Result<(), SnapshotError> {
-        let mut hasher = Sha256::new();
+        let mut hasher = Hasher::default();
         hasher.update(self.head.encode());
         let mut section = Section::Sessions;
         while let Some(chunk) = self.next_chunk()? {
@@ -101,7 +100,7 @@ impl Layer {
             hasher.update(chunk.encode());
             hasher.update(&self.chunk);
         }
-        match hasher.finalize().as_slice() == self.digest.0 {
+        match hasher.finish() == self.digest {
             true => Ok(()),
             false => Err(self.damaged("its digest does not match")),
         }

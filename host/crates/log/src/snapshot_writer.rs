@@ -4,8 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use coracle_contract::Digest;
-use coracle_driver::{File, Section, SnapshotError, SnapshotWriter};
-use sha2::{Digest as _, Sha256};
+use coracle_driver::{File, Hasher, Section, SnapshotError, SnapshotWriter};
 
 use crate::snapshot_files::Folder;
 use crate::snapshot_format::{
@@ -19,7 +18,7 @@ pub(crate) struct FileWriter {
     temporary: Temporary,
     head: Head,
     len: u64,
-    digest: Sha256,
+    digest: Hasher,
     section: Section,
     /// The chunk being filled.
     chunk: Vec<u8>,
@@ -112,7 +111,7 @@ impl FileWriter {
         let mut writer = Self {
             temporary: Temporary::create(folder, path)?,
             len: 0,
-            digest: Sha256::new(),
+            digest: Hasher::default(),
             section: Section::Sessions,
             chunk: Vec::with_capacity(MAX_CHUNK_BYTES),
             head,
@@ -165,7 +164,7 @@ impl SnapshotWriter for FileWriter {
 
     fn finish(mut self: Box<Self>) -> Result<Digest, SnapshotError> {
         self.flush()?;
-        let digest = Digest(self.digest.clone().finalize().into());
+        let digest = self.digest.clone().finish();
         let trailer = encode_trailer(self.len + TRAILER_BYTES as u64, &digest);
         self.temporary.write(self.len, &trailer)?;
         self.temporary.publish(&self.head, &digest)?;

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use coracle_contract::Digest;
 use coracle_proto::Index;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
 use super::verdict::Verdict;
+use crate::Hasher;
 use crate::task::Outcome;
 
 /// Heads at multiples of this index are kept.
@@ -29,8 +29,7 @@ impl ChainHead {
     /// What replicas compare at a history point: the head there together with the digest of the image. The chain itself
     /// goes on without that digest, which is known only later.
     pub(super) fn with_image(index: Index, head: &Digest, image: &Digest) -> Self {
-        let both = Sha256::new().chain_update(head.0).chain_update(image.0);
-        let head = Digest(both.finalize().into());
+        let head = Hasher::digest(&[&head.0, &image.0]);
         Self { index, head }
     }
 }
@@ -71,7 +70,7 @@ impl Chain {
     }
 
     fn link(&mut self, index: Index, verdicts: &[Verdict], state: Option<&Digest>) {
-        let mut hasher = Sha256::new();
+        let mut hasher = Hasher::default();
         hasher.update(self.head.0);
         hasher.update(index.to_le_bytes());
         hasher.update((verdicts.len() as u32).to_le_bytes());
@@ -85,7 +84,7 @@ impl Chain {
             }
             None => hasher.update([0]),
         }
-        self.head = Digest(hasher.finalize().into());
+        self.head = hasher.finish();
     }
 
     fn keep(&mut self, index: Index) {
@@ -99,7 +98,7 @@ impl Chain {
     }
 }
 
-fn hash_verdict(hasher: &mut Sha256, verdict: &Verdict) {
+fn hash_verdict(hasher: &mut Hasher, verdict: &Verdict) {
     match verdict {
         Verdict::Applied(outcome) => {
             hasher.update([0]);
@@ -125,7 +124,7 @@ fn hash_verdict(hasher: &mut Sha256, verdict: &Verdict) {
     }
 }
 
-fn hash_outcome(hasher: &mut Sha256, outcome: &Outcome) {
+fn hash_outcome(hasher: &mut Hasher, outcome: &Outcome) {
     match outcome {
         Outcome::Ok(bytes) => hash_bytes(hasher, 0, bytes),
         Outcome::Refused(bytes) => hash_bytes(hasher, 1, bytes),
@@ -144,7 +143,7 @@ fn hash_outcome(hasher: &mut Sha256, outcome: &Outcome) {
     }
 }
 
-fn hash_bytes(hasher: &mut Sha256, tag: u8, bytes: &[u8]) {
+fn hash_bytes(hasher: &mut Hasher, tag: u8, bytes: &[u8]) {
     hasher.update([tag]);
     hasher.update((bytes.len() as u64).to_le_bytes());
     hasher.update(bytes);

@@ -9,11 +9,10 @@ use std::collections::BTreeMap;
 
 use coracle_contract::{Digest, FailureClass, Fault, Generation, Image, PAGE_BYTES, Page, Pages};
 use lz4_flex::block;
-use sha2::{Digest as _, Sha256};
 
 use super::history::{Stop, Trouble};
 use crate::task::Step;
-use crate::{Section, SnapshotError, SnapshotReader, SnapshotWriter};
+use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotWriter};
 
 /// Pages that are compressed together, at most.
 const BLOCK_PAGES: usize = 16;
@@ -33,20 +32,18 @@ impl PageTree {
             read(image, number, &mut page)?;
             match page == [0; PAGE_BYTES] {
                 true => self.leaves.remove(&number),
-                false => self
-                    .leaves
-                    .insert(number, Digest(Sha256::digest(page).into())),
+                false => self.leaves.insert(number, Hasher::digest(&[&page])),
             };
         }
         self.generation = image.generation();
-        let (mut hasher, outline) = (Sha256::new(), image.outline());
+        let (mut hasher, outline) = (Hasher::default(), image.outline());
         hasher.update((outline.len() as u64).to_le_bytes());
         hasher.update(outline);
         for (number, leaf) in &self.leaves {
             hasher.update(number.to_le_bytes());
             hasher.update(leaf.0);
         }
-        Ok(Digest(hasher.finalize().into()))
+        Ok(hasher.finish())
     }
 
     /// The pages that are not all zeros.

@@ -7,10 +7,10 @@ use std::collections::hash_map::Entry;
 use coracle_contract::Digest;
 use coracle_proto::LogId;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
 use super::options::{SESSION_BYTES, SESSION_COMMANDS, SESSION_OVERHEAD};
 use super::verdict::outcome_len;
+use crate::Hasher;
 use crate::task::Outcome;
 
 /// A hashed key.
@@ -91,7 +91,7 @@ impl Keys {
 
 /// Digest of a command's body.
 pub(super) fn body_digest(body: &[u8]) -> Digest {
-    Digest(Sha256::digest(body).into())
+    Hasher::digest(&[body])
 }
 
 fn size(keyed: &Keyed) -> usize {

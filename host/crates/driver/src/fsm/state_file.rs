@@ -2,7 +2,6 @@
 
 use coracle_contract::{Digest, Fault, Sink, Source};
 use coracle_proto::GroupId;
-use sha2::{Digest as _, Sha256};
 
 use super::checkpoint::overflow;
 use super::history::{Stop, Trouble};
@@ -10,7 +9,7 @@ use super::options::{CHUNK_BYTES, MAX_SESSION_RECORD_BYTES, WorkerContext};
 use super::sessions::Sessions;
 use super::{HeaderError, SnapshotHeader};
 use crate::task::Step;
-use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotWriter};
+use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotWriter};
 
 /// Why the session section of a snapshot cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -82,7 +81,7 @@ impl Sink for StateSink<'_> {
 /// Gives a file's state to a guest, and digests it.
 pub(super) struct StateSource {
     reader: Box<dyn SnapshotReader>,
-    hasher: Sha256,
+    hasher: Hasher,
     /// What went wrong with the file, if it did.
     pub(super) failed: Option<SnapshotError>,
 }
@@ -98,7 +97,7 @@ impl StateSource {
             .open(group, snapshot.last, &snapshot.digest)?;
         Ok(Self {
             reader,
-            hasher: Sha256::new(),
+            hasher: Hasher::default(),
             failed: None,
         })
     }
@@ -113,7 +112,7 @@ impl StateSource {
                 (Ok(_), None) => {}
             }
         }
-        Ok(Digest(self.hasher.finalize().into()))
+        Ok(self.hasher.finish())
     }
 }
 

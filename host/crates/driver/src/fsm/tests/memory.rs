@@ -6,11 +6,10 @@ use std::sync::{Arc, Mutex};
 
 use coracle_contract::Digest;
 use coracle_proto::{Entry, GroupId, Index, LogId};
-use sha2::{Digest as _, Sha256};
 
 use crate::{
-    LogError, LogReader, Section, SnapshotError, SnapshotReader, SnapshotReceiver, SnapshotRef,
-    SnapshotStore, SnapshotWriter,
+    Hasher, LogError, LogReader, Section, SnapshotError, SnapshotReader, SnapshotReceiver,
+    SnapshotRef, SnapshotStore, SnapshotWriter,
 };
 
 /// The log of one group.
@@ -132,12 +131,12 @@ impl MemorySnapshots {
 
 impl File {
     fn digest(&self) -> Digest {
-        let mut hasher = Sha256::new();
+        let mut hasher = Hasher::default();
         hasher.update(&self.header);
         self.sections
             .values()
             .for_each(|bytes| hasher.update(bytes));
-        Digest(hasher.finalize().into())
+        hasher.finish()
     }
 }
 
