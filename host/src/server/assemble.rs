@@ -10,12 +10,12 @@ use coracle_driver::fsm::WorkerContext;
 use coracle_driver::{Disk, Entropy, Event, Node, Outbox, Recovered, ReplicaKind};
 use coracle_log::Reader;
 use coracle_proto::{Configuration, GroupId, Index, NodeId};
-use coracle_runtime::{Engine, EngineOptions};
+use coracle_runtime::{Engine, EngineOptions, Paging};
 use coracle_transport::Config as TransportConfig;
 use coracle_transport::identity::Credentials;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::Calls;
 use super::audit;
@@ -221,6 +221,15 @@ fn engine(config: &Config, disk: &dyn Disk) -> anyhow::Result<Arc<Engine>> {
         ..EngineOptions::default()
     };
     let new = Arc::new(Engine::new(options).context("cannot start the WebAssembly engine")?);
+    match new.paging() {
+        Paging::Tracked => {}
+        Paging::Shared => info!(
+            "large fsms pause longer than they need to: the kernel does not track their writes, which takes Linux 6.7 and the system call userfaultfd"
+        ),
+        Paging::Copied => warn!(
+            "large fsms are slow: their images cannot share pages, which takes Linux 5.14, pages of 4 KiB and /proc"
+        ),
+    }
     new.retain(&plugins::stored(disk)?)?;
     *engine = Some(Arc::clone(&new));
     Ok(new)

@@ -101,6 +101,7 @@ impl NativeKvs {
             settings: spec.config.iter().cloned().collect(),
             history: [0; 32],
             fuel: 0,
+            touched: 0,
             caller: None,
             poisoned: false,
             slack,
@@ -128,6 +129,8 @@ pub struct NativeKv {
     image: Option<NativeImage>,
     calls: Arc<AtomicU32>,
     fuel: u64,
+    /// Each command counts as one page.
+    touched: u64,
     caller: Option<String>,
     poisoned: bool,
     slack: bool,
@@ -219,6 +222,7 @@ impl Machine for NativeKv {
             replies.push(reply);
         }
         self.fuel += replies.len() as u64;
+        self.touched += replies.len() as u64;
         self.poisoned = false;
         Ok(replies)
     }
@@ -258,8 +262,13 @@ impl Machine for NativeKv {
         self.image.is_some()
     }
 
+    fn touched_pages(&self) -> u64 {
+        self.touched
+    }
+
     fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {
         self.usable()?;
+        self.touched = 0;
         let state = postcard::to_stdvec(&(&self.map, self.history));
         let older = self.image.take().expect("invariant: it is imaged");
         let image = older.then(&state.expect("invariant: plain data encodes"));

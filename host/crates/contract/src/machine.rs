@@ -118,6 +118,12 @@ pub trait Machine: Send + fmt::Debug {
         Err(no_images())
     }
 
+    /// About how many pages its commands have touched since it was frozen, without those that they touch all the time.
+    /// Each makes the next freeze longer, and the way back after a failure. It differs between replicas.
+    fn touched_pages(&self) -> u64 {
+        0
+    }
+
     /// Has it go on under other limits, for its next snapshot: one that lacks fuel is saved with more.
     fn set_limits(&mut self, limits: &Limits) {
         let _ = limits;

@@ -18,7 +18,7 @@ use crate::costs::fair;
 use crate::epoch::{EPOCHS, Epoch};
 use crate::exports::Guest;
 use crate::functions::Functions;
-use crate::image::{Arena, Creator};
+use crate::image::{Arena, Creator, Paging};
 use crate::process::compile_apart;
 use crate::stage::{Caps, Plugin, StageError};
 
@@ -76,8 +76,8 @@ pub struct EngineOptions {
     pub epochs: &'static [Epoch],
     /// Memory for all guests together, with their code.
     pub guest_memory_bytes: u64,
-    /// Off only to compare: forks copy all pages then, as they do on a kernel that cannot share them.
-    pub share_pages: bool,
+    /// The quickest that it may use. A slower one only to compare: it is what an older kernel has.
+    pub paging: Paging,
     /// Off only to compare: outcomes are the same without it.
     pub optimiser: bool,
     /// Off only to measure what the depth counter costs: without it a recursion without end is a
@@ -96,7 +96,7 @@ impl Default for EngineOptions {
             remember: false,
             epochs: EPOCHS,
             guest_memory_bytes: u64::MAX,
-            share_pages: true,
+            paging: Paging::Tracked,
             optimiser: true,
             depth_counter: true,
         }
@@ -146,7 +146,7 @@ impl Engine {
             }
             _ => None,
         };
-        let arena = Arena::new(options.share_pages);
+        let arena = Arena::new(options.paging);
         let arena = arena.map_err(|error| StageError::Engine(format!("no images: {error}")))?;
         Ok(Self {
             epochs: epochs.collect::<Result<_, StageError>>()?,
@@ -168,6 +168,12 @@ impl Engine {
     /// How much of that memory is in use, and how much there is.
     pub fn memory(&self) -> (u64, u64) {
         self.budgets.memory.state()
+    }
+
+    /// The paging that the kernel lets it use.
+    pub fn paging(&self) -> Paging {
+        let arena = self.budgets.arena.as_ref();
+        arena.map_or(Paging::Copied, |arena| arena.paging())
     }
 
     /// The newest epoch that it runs.

@@ -12,7 +12,7 @@ use wasmtime::Store;
 use crate::exchange::{with_sink, with_source};
 use crate::exports::{Answered, Applied, Functions, Guest, Started, copied_bytes};
 use crate::fault::{classify, failed};
-use crate::image::{Body, Frozen, Kind, Memory};
+use crate::image::{Body, Frozen, Kind, Memory, page_faults};
 use crate::imports::{SinkHandle, SourceHandle};
 use crate::random::{CONSTANT, Call, Random};
 use crate::stage::Plugin;
@@ -270,9 +270,13 @@ impl Instance {
 impl Machine for Instance {
     fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
         self.usable()?;
+        let before = (self.is_imaged() && !self.slack).then(page_faults);
         let replies = self.call_apply(environment, frame);
-        if let Some(body) = self.body.as_mut().filter(|_| self.poisoned && !self.slack) {
-            body.leave();
+        if let (Some(body), Some(before)) = (&mut self.body, before) {
+            body.faults += page_faults().saturating_sub(before);
+            if self.poisoned {
+                body.leave();
+            }
         }
         replies
     }
@@ -318,6 +322,10 @@ impl Machine for Instance {
 
     fn is_imaged(&self) -> bool {
         self.body.is_some()
+    }
+
+    fn touched_pages(&self) -> u64 {
+        self.body.as_ref().map_or(0, Body::touched_pages)
     }
 
     fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {

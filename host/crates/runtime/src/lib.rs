@@ -42,7 +42,7 @@ pub use engine::{CONTRACTS, Engine, EngineOptions, STACK_BYTES};
 #[cfg(debug_assertions)]
 pub use epoch::TEST_EPOCHS;
 pub use epoch::{EPOCHS, Epoch};
-pub use image::Obstacle;
+pub use image::{Obstacle, Paging};
 pub use instance::Instance;
 pub use process::{COMPILE, serve_compiler};
 pub use sole::SolePlugin;

@@ -113,6 +113,10 @@ impl Machine for FailingMachine {
         self.machine.is_imaged()
     }
 
+    fn touched_pages(&self) -> u64 {
+        self.machine.touched_pages()
+    }
+
     fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {
         self.machine.freeze()
     }

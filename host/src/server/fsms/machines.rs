@@ -140,6 +140,10 @@ impl Machine for Measured {
         self.instance.is_imaged()
     }
 
+    fn touched_pages(&self) -> u64 {
+        self.instance.touched_pages()
+    }
+
     fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {
         let began = Instant::now();
         let result = self.instance.freeze();

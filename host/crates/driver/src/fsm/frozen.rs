@@ -76,8 +76,14 @@ impl Worker {
     }
 
     pub(super) fn freeze_if_due(&mut self) -> Result<(), Stop> {
-        let is_due = self.frozen.is_none() || self.context.options.freezes_after(&self.unfrozen);
-        if is_due && self.mode == Mode::Imaged && self.live.is_some() {
+        let (Mode::Imaged, Some(live)) = (self.mode, &self.live) else {
+            return Ok(());
+        };
+        let options = &self.context.options;
+        if self.frozen.is_none()
+            || options.freezes_after(&self.unfrozen)
+            || live.machine.touched_pages() > options.freeze_pages
+        {
             self.freeze()?;
         }
         Ok(())

@@ -87,6 +87,8 @@ pub struct WorkerOptions {
     pub freeze_bytes: u64,
     /// Fuel after which it is.
     pub freeze_fuel: u64,
+    /// Pages that commands have touched, after which it is.
+    pub freeze_pages: u64,
     /// An image with fewer pages is always saved whole.
     pub layered_pages: u64,
 }
@@ -100,6 +102,7 @@ impl Default for WorkerOptions {
             freeze_entries: 1024,
             freeze_bytes: 1 << 20,
             freeze_fuel: 200_000_000,
+            freeze_pages: 1024,
             layered_pages: 256,
         }
     }

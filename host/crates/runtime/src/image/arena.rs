@@ -31,6 +31,17 @@ const ASKED_PAGES: usize = 8192;
 const THERE: u64 = 0b11 << 62;
 const OF_FILE: u64 = 1 << 61;
 
+/// How an image and its instances come by their pages, from the slowest way to the quickest. Nothing but the time differs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Paging {
+    /// A fork copies all pages, and a freeze compares all.
+    Copied,
+    /// They share pages, and a freeze looks at each to see whether it is a copy. That takes Linux 5.14.
+    Shared,
+    /// They share pages, and the kernel notes which are written. That takes Linux 6.7, and `userfaultfd`.
+    Tracked,
+}
+
 #[derive(Debug)]
 pub(crate) struct Arena {
     file: File,
@@ -50,8 +61,8 @@ pub(super) struct Plot {
 }
 
 impl Arena {
-    /// `share`: forks share pages, if the kernel can do that.
-    pub(crate) fn new(share: bool) -> io::Result<Self> {
+    /// One with the quickest paging that the kernel has, up to this one.
+    pub(crate) fn new(best: Paging) -> io::Result<Self> {
         let len = PLOTS * PLOT_BYTES;
         // The kernel would end the process.
         if getrlimit(Resource::Fsize)
@@ -65,17 +76,17 @@ impl Arena {
         file.set_len(len)?;
         let mut arena = Self {
             file,
-            pagemap: File::open("/proc/self/pagemap").ok().filter(|_| share),
+            pagemap: File::open("/proc/self/pagemap").ok(),
             tracker: None,
             // The first one is for the trial.
             plots: Mutex::new((1, Vec::new())),
         };
-        if !arena.passes_trial().unwrap_or(false) {
+        if best < Paging::Shared || !arena.passes_trial().unwrap_or(false) {
             arena.pagemap = None;
         }
         let pagemap = arena.pagemap.as_ref().and_then(|it| it.try_clone().ok());
         arena.tracker = pagemap.and_then(|it| Tracker::new(it).ok());
-        if !arena.tracker_passes_trial().unwrap_or(false) {
+        if best < Paging::Tracked || !arena.tracker_passes_trial().unwrap_or(false) {
             arena.tracker = None;
         }
         Ok(arena)
@@ -126,6 +137,14 @@ impl Arena {
         };
         let runs = tracker.written(memory, bytes(pages), forget)?;
         Ok(runs.into_iter().flatten().collect())
+    }
+
+    pub(crate) fn paging(&self) -> Paging {
+        match (&self.pagemap, &self.tracker) {
+            (None, _) => Paging::Copied,
+            (_, None) => Paging::Shared,
+            _ => Paging::Tracked,
+        }
     }
 
     pub(super) fn shares(&self) -> bool {

@@ -31,6 +31,10 @@ pub(super) const MEMORY_PAGES: u32 = 1 << 20;
 /// Neighbours that are compared and copied at once.
 const RUN_PAGES: usize = 64;
 
+/// Copies that a busy memory keeps although it has not written to them lately. To write to a copy again takes a third
+/// of the time that a new one takes.
+const SPARE_COPIES: usize = 2048;
+
 /// The newest generation of all lineages.
 static NEWEST: AtomicU64 = AtomicU64::new(0);
 
@@ -43,7 +47,7 @@ pub(super) struct Lineage {
 #[derive(Debug)]
 struct Users {
     /// For each page of each memory, when it was last written. It has zeros if it never was.
-    written: Vec<Vec<Generation>>,
+    written: Vec<Arc<Vec<Generation>>>,
     images: Vec<Weak<Version>>,
     views: Vec<View>,
     /// Of the last freeze.
@@ -62,7 +66,7 @@ struct View {
     watch: Watch,
     /// So many pages it had when it was last forked or frozen. These map the plot.
     pages: usize,
-    /// Those of them that were copies then, in ascending order; none unless writes to them are tracked.
+    /// Those of them that were copies then, the youngest last; none unless writes to them are tracked.
     copies: Option<Vec<usize>>,
 }
 
@@ -113,7 +117,7 @@ impl Lineage {
             let Some(written) = users
                 .written
                 .get_mut(memory)
-                .and_then(|it| it.get_mut(page))
+                .and_then(|it| Arc::make_mut(it).get_mut(page))
             else {
                 return Ok(false);
             };
@@ -124,7 +128,12 @@ impl Lineage {
     }
 
     /// The image of these memories. After an error they are good for nothing, and older images are as they were.
-    pub(super) fn freeze(self: &Arc<Self>, memories: &mut [Memory]) -> io::Result<Arc<Version>> {
+    ///
+    /// With it comes the number of pages that were written although they were copies already.
+    pub(super) fn freeze(
+        self: &Arc<Self>,
+        memories: &mut [Memory],
+    ) -> io::Result<(Arc<Version>, usize)> {
         let sizes: Vec<_> = memories.iter().map(|it| it.len() / PAGE_BYTES).collect();
         let mut users = self.users();
         users.left.clear();
@@ -132,6 +141,7 @@ impl Lineage {
         let images: Vec<_> = users.images.iter().filter_map(Weak::upgrade).collect();
         let generation = next_generation();
         users.generation = generation;
+        let mut rewritten = 0;
         for (number, memory) in memories.iter_mut().enumerate() {
             let freeze = Freeze {
                 plot: &self.plot,
@@ -141,9 +151,9 @@ impl Lineage {
                 number,
                 memory,
             };
-            freeze.run()?;
+            rewritten += freeze.run()?;
         }
-        Ok(self.version(&mut users, generation, sizes))
+        Ok((self.version(&mut users, generation, sizes), rewritten))
     }
 
     fn version(
@@ -184,8 +194,8 @@ impl Drop for Lineage {
 
 impl Users {
     fn cover(&mut self, sizes: &[usize]) {
-        self.written.resize_with(sizes.len(), Vec::new);
-        for (written, size) in self.written.iter_mut().zip(sizes) {
+        self.written.resize_with(sizes.len(), Arc::default);
+        for (written, size) in self.written.iter_mut().map(Arc::make_mut).zip(sizes) {
             written.resize(written.len().max(*size), Generation::default());
         }
     }
@@ -204,7 +214,7 @@ impl Users {
 }
 
 impl Freeze<'_> {
-    fn run(mut self) -> io::Result<()> {
+    fn run(mut self) -> io::Result<usize> {
         let (address, size) = (self.memory.address(), self.memory.len() / PAGE_BYTES);
         let view = self.users.views.iter_mut().find(|it| it.address == address);
         let (had, copies) = view.map_or((0, None), |it| (it.pages, it.copies.take()));
@@ -213,7 +223,7 @@ impl Freeze<'_> {
         own.extend(arena.own_pages(self.memory, &(tracked..size))?);
         // After a rollback the plot may have pages behind the end of the image that this comes from. They are replaced,
         // and count as changed even if the same was written again.
-        let written = &mut self.users.written[self.number];
+        let written = Arc::make_mut(&mut self.users.written[self.number]);
         for (page, written) in written.iter_mut().enumerate().take(size).skip(had) {
             if *written != Generation::default() {
                 *written = self.generation;
@@ -222,13 +232,13 @@ impl Freeze<'_> {
         }
         own.sort_unstable();
         own.dedup();
-        let mut same = self.store(&own)?;
-        // A page that is written again and again stays a copy, for to compare it is cheaper than to fault.
-        let changed = without(&own[..own.partition_point(|it| *it < had)], &same);
+        let same = self.store(&own, tracked)?;
+        own.truncate(own.partition_point(|it| *it < had));
+        let older = copies.as_deref().unwrap_or_default();
+        let rewritten = older.len() - without(older, &own).len();
+        let (copies, unused) = sort_out(copies, &own, &same);
         if arena.shares() {
-            same.extend(without(&copies.unwrap_or_default(), &own));
-            same.sort_unstable();
-            for pages in runs(&same[..same.partition_point(|it| *it < had)], usize::MAX) {
+            for pages in runs(&unused, usize::MAX) {
                 self.memory.discard(bytes(&pages))?;
             }
             let first = number(self.number, had);
@@ -236,26 +246,32 @@ impl Freeze<'_> {
         }
         let copies = arena
             .track(self.memory, &(tracked..size))?
-            .then_some(changed);
+            .then_some(copies);
         self.users.note_view(self.number, self.memory, copies);
-        Ok(())
+        Ok(rewritten)
     }
 
-    /// Writes those of these pages into the plot that differ from it, and names the others.
-    fn store(&mut self, pages: &[usize]) -> io::Result<Vec<usize>> {
+    /// Writes those of these pages into the plot that differ from it, and names the others. The first `tracked`
+    /// pages of the memory are among them only if they were written.
+    fn store(&mut self, pages: &[usize], tracked: usize) -> io::Result<Vec<usize>> {
         let mut same = Vec::new();
         let mut old = vec![[0; PAGE_BYTES]; pages.len().min(RUN_PAGES)];
         for run in runs(pages, RUN_PAGES) {
             let old = &mut old[..run.len()];
             let first = number(self.number, run.start);
-            self.plot.read(first, old.as_flattened_mut())?;
+            // To compare takes as long as to write, and few writes change nothing.
+            let skips_reading = run.end <= tracked && self.images.is_empty();
+            if !skips_reading {
+                self.plot.read(first, old.as_flattened_mut())?;
+            }
             let new = self.memory.bytes(bytes(&run)).as_chunks().0;
-            let differs = |page: &usize| new[page - run.start] != old[page - run.start];
+            let differs = |at: &usize| skips_reading || new[at - run.start] != old[at - run.start];
             let (changed, others): (Vec<_>, Vec<_>) = run.clone().partition(differs);
             same.extend(others);
             for changed in runs(&changed, RUN_PAGES) {
                 self.protect(&changed, &old[changed.start - run.start..])?;
-                self.users.written[self.number][changed.clone()].fill(self.generation);
+                let written = Arc::make_mut(&mut self.users.written[self.number]);
+                written[changed.clone()].fill(self.generation);
                 let first = number(self.number, changed.start);
                 self.plot.write(first, self.memory.bytes(bytes(&changed)))?;
             }
@@ -301,10 +317,11 @@ impl Version {
         Ok(())
     }
 
+    /// It looks at the pages without the lock: a saver often loses its processor, and a freeze would have to wait for it.
     pub(super) fn changed_since(&self, older: Generation) -> Vec<u32> {
-        let users = self.lineage.users();
+        let written = self.lineage.users().written.clone();
         let mut changed = Vec::new();
-        for (memory, (written, size)) in users.written.iter().zip(&self.sizes).enumerate() {
+        for (memory, (written, size)) in written.iter().zip(&self.sizes).enumerate() {
             let newer = (0..*size).filter(|page| written[*page] > older);
             changed.extend(newer.map(|page| number(memory, page)));
         }
@@ -340,7 +357,24 @@ fn place(number: u32) -> (usize, usize) {
     (memory as usize, page as usize)
 }
 
-/// Both are ascending.
+/// The copies that a memory keeps at a freeze, and those that it gives up. `older`: those that it kept last time, if
+/// writes are tracked. `own`: those that may have been written since, of which `same` have not changed.
+///
+/// A page that has changed stays a copy, for it will probably be written again. While the instance is busy, so do the
+/// youngest of the others; but without tracking, each of them would have to be compared at every freeze.
+fn sort_out(older: Option<Vec<usize>>, own: &[usize], same: &[usize]) -> (Vec<usize>, Vec<usize>) {
+    let changed = without(own, same);
+    let is_busy = older.is_some() && !changed.is_empty();
+    let mut unused = without(&older.unwrap_or_default(), own);
+    unused.extend(without(own, &changed));
+    let spare = if is_busy { SPARE_COPIES } else { 0 };
+    let mut kept = unused.split_off(unused.len().saturating_sub(spare));
+    kept.extend(changed);
+    unused.sort_unstable();
+    (kept, unused)
+}
+
+/// The others are ascending.
 fn without(pages: &[usize], others: &[usize]) -> Vec<usize> {
     let is_left = |page: &usize| others.binary_search(page).is_err();
     pages.iter().copied().filter(is_left).collect()

@@ -94,6 +94,15 @@ pub(crate) fn with_memories<T>(
     Ok((made?, memories))
 }
 
+/// How often the kernel has had to give this thread a page, or to let it write to one.
+pub(crate) fn page_faults() -> u64 {
+    // SAFETY: all of its fields are numbers, for which zero is a value.
+    let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
+    // SAFETY: this is what the call writes to. If it fails, the count stays zero.
+    unsafe { libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage) };
+    usage.ru_minflt as u64
+}
+
 impl Mapping {
     fn reserve(capacity: usize, guard: usize) -> rustix::io::Result<Self> {
         let (anywhere, all) = (std::ptr::null_mut(), capacity + 2 * guard);

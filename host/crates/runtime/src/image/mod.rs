@@ -32,9 +32,10 @@ use lineage::{Legacy, Lineage, Version};
 use outline::{Outline, WASM_PAGE_BYTES, unfit};
 
 pub(crate) use arena::Arena;
+pub use arena::Paging;
 pub(crate) use handles::{Handles, Kind, release};
 pub(crate) use instrument::instrument;
-pub(crate) use mapping::{Creator, Memory, with_memories};
+pub(crate) use mapping::{Creator, Memory, page_faults, with_memories};
 pub use survey::Obstacle;
 
 /// How often a file may have all pages of its image. Those that nodes write have them twice at most.
@@ -56,6 +57,10 @@ pub(crate) struct Body {
     globals: u32,
     /// None until it is first frozen, unless it is a fork.
     lineage: Option<Arc<Lineage>>,
+    /// The page faults of its commands since it was frozen: the first write to a page after a freeze is one.
+    pub(crate) faults: u64,
+    /// So many pages it wrote before the last freeze that it had written before an earlier one too.
+    rewritten: u64,
 }
 
 impl Plugin {
@@ -107,6 +112,8 @@ impl Body {
             memories,
             globals,
             lineage: None,
+            faults: 0,
+            rewritten: 0,
         }
     }
 
@@ -126,12 +133,18 @@ impl Body {
             Some(lineage) => lineage,
             None => self.lineage.insert(lineage(budgets)?),
         };
-        let pages = lineage.freeze(&mut self.memories).map_err(fault)?;
+        let (pages, rewritten) = lineage.freeze(&mut self.memories).map_err(fault)?;
+        (self.faults, self.rewritten) = (0, rewritten as u64);
         Ok(Frozen {
             outline,
             pages,
             last,
         })
+    }
+
+    /// Pages that are written again and again do not count: they cost the same however soon it is frozen.
+    pub(crate) fn touched_pages(&self) -> u64 {
+        self.faults.saturating_sub(self.rewritten)
     }
 
     /// Its instance is lost. The next fork that is to apply entries takes its memories over.

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use coracle_contract::{Generation, Image, PAGE_BYTES, Page, Pages};
-use coracle_runtime::Obstacle;
+use coracle_runtime::{Obstacle, Paging};
 
 use super::*;
 
@@ -56,9 +56,9 @@ impl Saved {
     }
 }
 
-fn scribbler(share_pages: bool) -> (Engine, Plugin) {
+fn scribbler(paging: Paging) -> (Engine, Plugin) {
     let engine = Engine::new(EngineOptions {
-        share_pages,
+        paging,
         ..EngineOptions::default()
     });
     let engine = engine.unwrap();
@@ -152,9 +152,9 @@ fn walk(plugin: &Plugin, seed: u64) {
 
 #[test]
 fn forks_and_loaded_images_are_what_an_instance_is_that_was_never_frozen() {
-    for share_pages in [true, false] {
+    for paging in [Paging::Tracked, Paging::Shared, Paging::Copied] {
         on_guest_stack(move || {
-            let (engine, plugin) = scribbler(share_pages);
+            let (engine, plugin) = scribbler(paging);
             let before = engine.memory();
             (0..25).for_each(|seed| walk(&plugin, seed));
             assert_eq!(engine.memory(), before, "all memory has come back");
@@ -165,7 +165,7 @@ fn forks_and_loaded_images_are_what_an_instance_is_that_was_never_frozen() {
 #[test]
 fn a_page_that_a_lost_instance_had_written_counts_as_changed_when_it_is_written_again() {
     on_guest_stack(|| {
-        let (_engine, plugin) = scribbler(true);
+        let (_engine, plugin) = scribbler(Paging::Tracked);
         let commands = [*b"g\0\0\0", *b"w\x01\0\x01"];
         let small = after(&plugin, &[]).freeze().unwrap();
         let grow = |instance: &mut Instance| {
@@ -187,7 +187,7 @@ fn a_page_that_a_lost_instance_had_written_counts_as_changed_when_it_is_written_
 #[test]
 fn a_fork_cannot_reach_the_memory_that_a_lost_instance_had_more() {
     on_guest_stack(|| {
-        let (_engine, plugin) = scribbler(true);
+        let (_engine, plugin) = scribbler(Paging::Tracked);
         let mut live = after(&plugin, &[*b"g\0\0\0"]);
         let image = live.freeze().unwrap();
         let read_third_step = frame(&[b"r\0\0\x02"]);
@@ -206,7 +206,7 @@ fn a_fork_cannot_reach_the_memory_that_a_lost_instance_had_more() {
 #[test]
 fn a_fork_and_an_image_stay_as_they_are_while_another_thread_freezes() {
     on_guest_stack(|| {
-        let (_engine, plugin) = scribbler(true);
+        let (_engine, plugin) = scribbler(Paging::Tracked);
         let mut live = after(&plugin, &[*b"g\0\0\0"; 7]);
         for round in 0..20u8 {
             let (image, done) = (live.freeze().unwrap(), AtomicBool::new(false));
@@ -233,7 +233,7 @@ fn a_fork_and_an_image_stay_as_they_are_while_another_thread_freezes() {
 #[test]
 fn an_instance_that_has_had_room_to_grow_has_room_for_its_image_and_its_next_fork() {
     on_guest_stack(|| {
-        let (engine, plugin) = scribbler(true);
+        let (engine, plugin) = scribbler(Paging::Tracked);
         let mut live = after(&plugin, &[*b"g\0\0\0"; 7]);
         let used = engine.memory();
         let image = live.freeze().unwrap();
@@ -247,7 +247,7 @@ fn an_instance_that_has_had_room_to_grow_has_room_for_its_image_and_its_next_for
 #[test]
 fn only_the_pages_that_were_written_have_changed() {
     on_guest_stack(|| {
-        let (_engine, plugin) = scribbler(true);
+        let (_engine, plugin) = scribbler(Paging::Tracked);
         let mut live = after(&plugin, &[*b"g\0\0\0"; 7]);
         let older = live.freeze().unwrap().generation();
         apply(&mut live, b"w\x01\x30\0");
@@ -260,9 +260,42 @@ fn only_the_pages_that_were_written_have_changed() {
 }
 
 #[test]
+fn an_engine_tracks_writes_where_the_kernel_lets_it() {
+    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    let release = read("/proc/sys/kernel/osrelease");
+    let release: Vec<u32> = release.split('.').map_while(|it| it.parse().ok()).collect();
+    let can_track = release[..] >= [6, 7][..]
+        && cfg!(target_arch = "x86_64")
+        && !read("/proc/sys/vm/unprivileged_userfaultfd").is_empty()
+        && read("/proc/self/status").contains("Seccomp:\t0");
+    for best in [Paging::Tracked, Paging::Shared, Paging::Copied] {
+        let paging = scribbler(best).0.paging();
+        assert!(paging == best || paging < best && !can_track, "{paging:?}");
+    }
+}
+
+#[test]
+fn touched_pages_count_until_they_are_touched_before_each_freeze() {
+    on_guest_stack(|| {
+        let (engine, plugin) = scribbler(Paging::Tracked);
+        let mut live = after(&plugin, &[*b"g\0\0\0"; 7]);
+        let [first, _, third] = [1, 2, 3].map(|byte| {
+            live.freeze().unwrap();
+            assert_eq!(live.touched_pages(), 0);
+            for page in 0..100u8 {
+                apply(&mut live, &[b'w', byte, page << 4, page >> 4]);
+            }
+            live.touched_pages()
+        });
+        assert!(first >= 100 || engine.paging() == Paging::Copied, "{first}");
+        assert!(third < 50, "{third}");
+    });
+}
+
+#[test]
 fn an_image_that_a_user_has_made_up_is_a_failure_that_every_replica_finds() {
     on_guest_stack(|| {
-        let (_engine, plugin) = scribbler(true);
+        let (_engine, plugin) = scribbler(Paging::Tracked);
         let sound = Saved::of(&*after(&plugin, &[*b"h\x01\0\0"]).freeze().unwrap());
         let started = |saved: &Saved| plugin.fork(&spec(NEWEST), &*saved.load(&plugin)?, false);
         let mut outside = sound.clone();
@@ -350,7 +383,7 @@ fn a_plugin_with_state_that_an_image_would_miss_is_logical() {
 #[test]
 fn only_a_plugin_that_is_imaged_can_do_without_the_logical_form() {
     on_guest_stack(|| {
-        let mut instance = after(&scribbler(true).1, &[]);
+        let mut instance = after(&scribbler(Paging::Tracked).1, &[]);
         let refused = instance.snapshot(&ENVIRONMENT, &mut Bytes::default());
         assert!(matches!(refused, Err(Fault::Refused(_))), "{refused:?}");
         let logical = SCRIBBLER.replace("(; more ;)", "(global (mut funcref) (ref.null func))");
