@@ -108,7 +108,7 @@ struct Global {
     /// The access token, if it is known already: no option, because others see those.
     #[arg(skip)]
     token: Option<String>,
-    /// Time for a request with all its attempts, e.g. 500ms, 5s, 2m [default: 10s; 5m for plugins]
+    /// Time for a request with all its attempts, e.g. 500ms, 5s, 2m [default: 10s; 5m for plugins and snapshots]
     #[arg(long, value_name = "DURATION", value_parser = time_limit, global = true)]
     timeout: Option<Duration>,
 }

@@ -5,6 +5,7 @@ mod bundles;
 pub(super) mod freshness;
 mod idle;
 pub(super) mod machines;
+mod pace;
 pub(super) mod pool;
 pub(super) mod quarantines;
 pub(super) mod readers;
@@ -118,6 +119,7 @@ impl Fsms {
         let saver = SaverActor {
             group,
             saver: worker.saver(),
+            published: worker.published(),
             files: worker.reports.bundles.files.clone(),
             fsms: Arc::downgrade(self),
             metrics: Arc::clone(&worker.reports.metrics),

@@ -149,6 +149,6 @@ pub fn read_pages(bytes: Bytes) -> usize {
 /// The section with all pages of an image.
 pub fn pages(image: &dyn coracle_contract::Image) -> Vec<u8> {
     let (mut file, all) = (Memory::default(), image.changed_since(Default::default()));
-    super::image_file::write_pages(&mut file, image, &all).expect("memory has room");
+    super::image_file::write_pages(&mut file, image, &all, &mut || {}).expect("memory has room");
     file.written
 }

@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use coracle_driver::fsm::Saver;
+use coracle_driver::fsm::{Published, Saver};
 use coracle_driver::task::Task;
 use coracle_log::SnapshotFiles;
 use coracle_proto::GroupId;
 
 use super::Fsms;
+use super::pace::Pace;
 use super::pool::{Actor, Pool};
 use crate::metrics::Metrics;
 
@@ -27,6 +28,7 @@ impl Savers {
 pub(super) struct SaverActor {
     pub(super) group: GroupId,
     pub(super) saver: Saver,
+    pub(super) published: Published,
     pub(super) files: SnapshotFiles,
     pub(super) fsms: Weak<Fsms>,
     pub(super) metrics: Arc<Metrics>,
@@ -43,7 +45,9 @@ impl Actor for SaverActor {
         #[cfg(feature = "failpoints")]
         crate::server::failpoints::pass(crate::server::failpoints::Place::BeforeCheckpoint);
         let began = Instant::now();
-        self.saver.run();
+        let applied = || self.published.applied();
+        let mut pace = Pace::begin(applied());
+        self.saver.run(|| pace.keep(applied));
         self.metrics
             .fsms
             .save

@@ -25,7 +25,7 @@ impl World {
         }
         let worker = self.running(node).and_then(|it| it.workers.get(&group));
         if let Some(saver) = worker.map(|it| it.saver()).filter(|it| it.is_due()) {
-            saver.run();
+            saver.run(|| {});
             self.count("images saved beside commands");
             self.push(node, group, Task::Saved);
         }

@@ -74,7 +74,7 @@ impl Worker {
         let instance = frozen.fork(&self.context, spec, false)?;
         let mut save = self.save_of(entry, environment, spec, image, sessions);
         save.past = past;
-        let saved = save.write()?;
+        let saved = save.write(&mut || {})?;
         self.begin_anew(instance);
         (self.past, self.sessions) = (save.past, save.sessions);
         (self.due, self.used, self.failures) = (Due::default(), true, 0);

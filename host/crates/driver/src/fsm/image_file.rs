@@ -17,6 +17,12 @@ use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotWriter};
 /// Pages that are compressed together, at most.
 const BLOCK_PAGES: usize = 16;
 
+/// Digests of pages that are put together between two pauses.
+const BLOCK_LEAVES: usize = 1024;
+
+/// Is called after each small piece of work, and may take its time.
+pub(super) type Pause<'a> = &'a mut dyn FnMut();
+
 /// The digests of the pages of an image, so that only those have to be read again that have changed.
 #[derive(Debug, Default)]
 pub(super) struct PageTree {
@@ -26,9 +32,12 @@ pub(super) struct PageTree {
 
 impl PageTree {
     /// Becomes the tree of an image that comes from the last one, and gives the digest of that.
-    pub(super) fn follow(&mut self, image: &dyn Image) -> Result<Digest, Stop> {
+    pub(super) fn follow(&mut self, image: &dyn Image, pause: Pause<'_>) -> Result<Digest, Stop> {
         let mut page = [0; PAGE_BYTES];
-        for number in image.changed_since(self.generation) {
+        for (done, number) in (1..).zip(image.changed_since(self.generation)) {
+            if done % BLOCK_PAGES == 0 {
+                pause();
+            }
             read(image, number, &mut page)?;
             match page == [0; PAGE_BYTES] {
                 true => self.leaves.remove(&number),
@@ -39,7 +48,10 @@ impl PageTree {
         let (mut hasher, outline) = (Hasher::default(), image.outline());
         hasher.update((outline.len() as u64).to_le_bytes());
         hasher.update(outline);
-        for (number, leaf) in &self.leaves {
+        for (done, (number, leaf)) in (1..).zip(&self.leaves) {
+            if done % BLOCK_LEAVES == 0 {
+                pause();
+            }
             hasher.update(number.to_le_bytes());
             hasher.update(leaf.0);
         }
@@ -57,6 +69,7 @@ pub(super) fn write_pages(
     writer: &mut dyn SnapshotWriter,
     image: &dyn Image,
     numbers: &[u32],
+    pause: Pause<'_>,
 ) -> Result<(), Stop> {
     let mut pages = vec![[0; PAGE_BYTES]; BLOCK_PAGES];
     for numbers in numbers.chunks(BLOCK_PAGES) {
@@ -69,6 +82,7 @@ pub(super) fn write_pages(
         head.extend((packed.len() as u32).to_le_bytes());
         writer.write(Section::Pages, &head)?;
         writer.write(Section::Pages, &packed)?;
+        pause();
     }
     Ok(())
 }
@@ -196,8 +210,8 @@ mod tests {
         let machine = machines.start(&spec(&[]), &Environment { index, time, seed }, None, false);
         let image = machine.unwrap().freeze().unwrap();
         let mut file = File::default();
-        write_pages(&mut file, &*image, &[0, 6]).unwrap();
-        let digest = PageTree::default().follow(&*image).unwrap();
+        write_pages(&mut file, &*image, &[0, 6], &mut || {}).unwrap();
+        let digest = PageTree::default().follow(&*image, &mut || {}).unwrap();
         let samples = [("pages", file.0), ("digest", digest.0.to_vec())];
         coracle_golden::check("golden/image.v1.hex", &samples, Vec::clone, <[u8]>::to_vec);
     }

@@ -5,14 +5,14 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use coracle_contract::{Digest, Generation, Image, PAGE_BYTES};
 use coracle_proto::{GroupId, LogId};
 
 use super::header::{ImageSummary, SnapshotHeader};
 use super::history::{Stop, Trouble};
-use super::image_file::{PageTree, write_pages};
+use super::image_file::{PageTree, Pause, write_pages};
 use super::options::WorkerContext;
 use super::sessions::Sessions;
 use super::shared::locked;
@@ -33,6 +33,8 @@ struct Desk {
     has_failed: AtomicBool,
     /// What is being written is no longer wanted. It changes only while `waiting` is locked.
     is_cancelled: AtomicBool,
+    /// The worker waits for what is being written, or will soon.
+    is_urgent: AtomicBool,
     done: Mutex<Vec<(LogId, Result<Saved, Stop>)>>,
 }
 
@@ -89,27 +91,46 @@ impl Saver {
 
     /// Writes the oldest image that waits, which may take long. Afterwards the worker is to be told
     /// [`Task::Saved`](crate::task::Task::Saved). It needs the stack that machines need.
-    pub fn run(&self) {
+    ///
+    /// `pause` is called between small pieces of the work and may sleep, unless the file is urgent.
+    pub fn run(&self, mut pause: impl FnMut()) {
         let _turn = locked(&self.0.turn);
-        self.write_oldest();
+        self.write_oldest(&mut || {
+            let flags = [&self.0.is_urgent, &self.0.is_cancelled];
+            if !flags.iter().any(|it| it.load(Ordering::Relaxed))
+                && locked(&self.0.waiting).is_empty()
+            {
+                pause();
+            }
+        });
+    }
+
+    pub(super) fn set_urgent(&self, is_urgent: bool) {
+        self.0.is_urgent.store(is_urgent, Ordering::Relaxed);
+    }
+
+    /// The turn for the worker, when the file that is being written is done.
+    fn await_turn(&self) -> MutexGuard<'_, ()> {
+        self.set_urgent(true);
+        locked(&self.0.turn)
     }
 
     /// Returns when there is something to [take](Self::take_done), unless nothing waits.
     pub(super) fn finish_one(&self) {
-        let _turn = locked(&self.0.turn);
+        let _turn = self.await_turn();
         if locked(&self.0.done).is_empty() {
-            self.write_oldest();
+            self.write_oldest(&mut || {});
         }
     }
 
-    fn write_oldest(&self) {
+    fn write_oldest(&self, pause: Pause<'_>) {
         let mut waiting = locked(&self.0.waiting);
         let Some(save) = waiting.pop_front() else {
             return;
         };
         self.0.is_cancelled.store(false, Ordering::Relaxed);
         drop(waiting);
-        let (last, saved) = (save.header.last, save.write());
+        let (last, saved) = (save.header.last, save.write(pause));
         let mut waiting = locked(&self.0.waiting);
         let has_failed = saved.is_err() && !self.0.is_cancelled.load(Ordering::Relaxed);
         self.0.has_failed.store(has_failed, Ordering::Relaxed);
@@ -139,7 +160,7 @@ impl Saver {
 
     /// Forgets what waits. What is being written is finished first, if `wait`.
     pub(super) fn cancel(&self, wait: bool) {
-        let _turn = wait.then(|| locked(&self.0.turn));
+        let _turn = wait.then(|| self.await_turn());
         let mut waiting = locked(&self.0.waiting);
         self.0.has_failed.store(false, Ordering::Relaxed);
         self.0.is_cancelled.store(true, Ordering::Relaxed);
@@ -172,15 +193,18 @@ impl Layer {
 }
 
 impl Save {
-    pub(super) fn write(&self) -> Result<Saved, Stop> {
+    pub(super) fn write(&self, pause: Pause<'_>) -> Result<Saved, Stop> {
         let (tree, layer) = &mut *locked(&self.past.0);
-        let digest = tree.follow(&*self.image)?;
-        let (exported, lacks_state) =
-            match self.is_export.then(|| self.write_whole(digest, tree, true)) {
-                Some(Err(trouble)) => (None, Some(trouble)),
-                exported => (exported, None),
-            };
-        let written = exported.unwrap_or_else(|| self.write_least(digest, tree, layer.as_ref()));
+        let digest = tree.follow(&*self.image, pause)?;
+        let (exported, lacks_state) = match self
+            .is_export
+            .then(|| self.write_whole(digest, tree, true, pause))
+        {
+            Some(Err(trouble)) => (None, Some(trouble)),
+            exported => (exported, None),
+        };
+        let written =
+            exported.unwrap_or_else(|| self.write_least(digest, tree, layer.as_ref(), pause));
         let (snapshot, header) = written.map_err(|it| it.unexpected(self.header.last.index))?;
         let summary = header.image.as_ref();
         *layer = summary.and_then(|summary| Layer::of(&snapshot, summary, &*self.image));
@@ -198,10 +222,13 @@ impl Save {
         digest: Digest,
         tree: &PageTree,
         below: Option<&Layer>,
+        pause: Pause<'_>,
     ) -> Result<(SnapshotRef, SnapshotHeader), Trouble> {
         let changed = below.and_then(|below| self.changed(below, tree));
-        match changed.map(|changed| self.write_file(digest, &changed, below, false)) {
-            None | Some(Err(Trouble::Stop(Stop::Gone(_)))) => self.write_whole(digest, tree, false),
+        match changed.map(|changed| self.write_file(digest, &changed, below, false, pause)) {
+            None | Some(Err(Trouble::Stop(Stop::Gone(_)))) => {
+                self.write_whole(digest, tree, false, pause)
+            }
             Some(written) => written,
         }
     }
@@ -231,8 +258,10 @@ impl Save {
         digest: Digest,
         tree: &PageTree,
         has_state: bool,
+        pause: Pause<'_>,
     ) -> Result<(SnapshotRef, SnapshotHeader), Trouble> {
-        self.write_file(digest, &tree.pages().collect::<Vec<_>>(), None, has_state)
+        let pages: Vec<_> = tree.pages().collect();
+        self.write_file(digest, &pages, None, has_state, pause)
     }
 
     fn write_file(
@@ -241,6 +270,7 @@ impl Save {
         pages: &[u32],
         below: Option<&Layer>,
         has_state: bool,
+        pause: Pause<'_>,
     ) -> Result<(SnapshotRef, SnapshotHeader), Trouble> {
         let mut header = self.header.clone();
         header.image = Some(ImageSummary {
@@ -260,7 +290,7 @@ impl Save {
         if has_state {
             self.write_state(writer.as_mut())?;
         }
-        write_pages(writer.as_mut(), &*self.image, pages)?;
+        write_pages(writer.as_mut(), &*self.image, pages, pause)?;
         let digest = writer.finish().map_err(Stop::from)?;
         Ok((header.reference(digest), header))
     }

@@ -355,6 +355,8 @@ impl Worker {
         let budget = Index::try_from(budget).unwrap_or(Index::MAX);
         let through = self.applied.saturating_add(budget);
         self.apply_up_to(through.min(self.commit))?;
+        // A saver that pauses until the next history point might make the worker stand still at the one after that.
+        self.saver.set_urgent(self.is_due(2));
         match leisure {
             Some(Task::Sleep) => self.sleep(),
             Some(_) => self.rest()?,
@@ -613,19 +615,20 @@ impl Worker {
         if self.phase == Phase::Empty && self.applied >= self.commit {
             self.progress(Progress::NotCreated);
         }
-        if self.live.is_some() && self.unsaved.is_empty() && self.is_due() {
+        if self.live.is_some() && self.unsaved.is_empty() && self.is_due(1) {
             self.progress(Progress::CheckpointDue {
                 urgent: self.due.urgent,
             });
         }
     }
 
-    fn is_due(&self) -> bool {
+    /// Whether it has come one of so many parts of the way to the next checkpoint.
+    fn is_due(&self, parts: u64) -> bool {
         let options = &self.context.options;
         self.due.urgent
-            || self.due.entries > options.checkpoint_entries
-            || self.due.bytes > options.checkpoint_bytes
-            || self.due.fuel > options.checkpoint_fuel
+            || self.due.entries > options.checkpoint_entries / parts
+            || self.due.bytes > options.checkpoint_bytes / parts
+            || self.due.fuel > options.checkpoint_fuel / parts
     }
 
     pub(super) fn publish(&mut self) {

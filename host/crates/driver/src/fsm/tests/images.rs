@@ -4,7 +4,7 @@ use coracle_contract::{Digest, FailureClass, MachineSpec};
 
 use super::memory::Stage;
 use super::rig::{GROUP, Rig, ok, outcome, spec};
-use crate::fsm::{MAX_FAILURES, Mode, SnapshotHeader, WorkerState};
+use crate::fsm::{MAX_FAILURES, Mode, SnapshotHeader, WorkerOptions, WorkerState};
 use crate::task::{Answer, HostEntry, NotApplied, Outcome, Progress, Report, Task};
 use crate::{SnapshotRef, SnapshotStore as _};
 
@@ -41,6 +41,21 @@ fn a_trap_repeats_only_the_entries_since_the_last_freeze_and_asks_for_no_checkpo
 
     assert!(!wants_checkpoint(&mut rig));
     assert_eq!(rig.outcomes(&["get n"]), [ok("102")]);
+}
+
+#[test]
+fn commands_that_touch_many_pages_are_frozen_sooner() {
+    let mut rig = Rig::imaged(1000, &[]);
+    rig.worker.set_options(WorkerOptions {
+        freeze_pages: 9,
+        ..WorkerOptions::default()
+    });
+    add(&mut rig, 103);
+    let before = rig.machines.calls();
+
+    assert_eq!(rig.outcomes(&["trap"]), [TRAP]);
+
+    assert_eq!(rig.machines.calls() - before, 1 + 3);
 }
 
 #[test]
@@ -84,6 +99,30 @@ fn a_worker_that_is_too_far_ahead_of_its_saver_writes_itself() {
     let positions = [(); 3].map(|()| rig.append_host(&HostEntry::Checkpoint));
     rig.apply(positions[2], 0);
     assert_eq!(rig.status().snapshot_index, positions[0].index);
+}
+
+#[test]
+fn a_saver_may_pause_until_half_of_the_way_to_the_next_history_point() {
+    let mut rig = Rig::imaged(0, &[]);
+    rig.worker.set_options(WorkerOptions {
+        checkpoint_entries: 10,
+        ..WorkerOptions::default()
+    });
+    rig.saver_is_slow = true;
+    let mut pauses = |points: usize, entries: usize| {
+        for _ in 0..points {
+            let position = rig.append_host(&HostEntry::Checkpoint);
+            rig.apply(position, 0);
+        }
+        add(&mut rig, entries);
+        let mut has_paused = false;
+        rig.worker.saver().run(|| has_paused = true);
+        has_paused
+    };
+
+    assert!(pauses(1, 4));
+    assert!(!pauses(1, 7));
+    assert!(!pauses(2, 0), "a further image waits");
 }
 
 #[test]
@@ -283,7 +322,7 @@ fn an_image_with_the_effect_of_an_entry_that_is_skipped_is_given_up() {
     rig.saver_is_slow = true;
     let position = rig.append_host(&HostEntry::Checkpoint);
     rig.apply(position, 0);
-    rig.worker.saver().run();
+    rig.worker.saver().run(|| {});
     let skip = rig.append_host(&HostEntry::Skip { index });
 
     let answers = rig.apply(skip, 1);

@@ -200,7 +200,7 @@ impl Rig {
                 }
             }
             if !self.saver_is_slow && self.worker.saver().is_due() {
-                self.worker.saver().run();
+                self.worker.saver().run(|| {});
             } else if !more {
                 return answers;
             }

@@ -1,0 +1,93 @@
+//! Spreads the writing of a snapshot over time where it would take a processor from the commands.
+//!
+//! A low priority is not enough for that. A command goes through several threads, and each of them may have to wait for
+//! the end of a saver's turn. Linux's policy for idle work would not make them wait, but a thread cannot leave it again,
+//! and any guest that computes could starve it while it holds a lock.
+
+use std::time::{Duration, Instant};
+
+use coracle_proto::Index;
+
+use super::pool::processor_time;
+
+/// So much work is done at a time. It is longer than a turn, so that it shows whether others want the processor.
+const STRETCH: Duration = Duration::from_millis(4);
+
+/// A saver that is in the way takes so many times as long as its work.
+const SPREAD: u32 = 16;
+
+/// A single pause is no longer, because the worker may begin to wait for the file meanwhile.
+const MAX_PAUSE: Duration = Duration::from_millis(100);
+
+/// The pace of one saver while it writes one file.
+#[derive(Debug)]
+pub(super) struct Pace {
+    /// When the stretch began, by the clock and by this thread's processor time.
+    began: (Instant, Duration),
+    /// What its fsm had applied when the last stretch ended.
+    applied: Index,
+    /// Whether it had to wait for a processor in the last stretch.
+    was_crowded: bool,
+}
+
+impl Pace {
+    pub(super) fn begin(applied: Index) -> Self {
+        Self {
+            began: (Instant::now(), processor_time()),
+            applied,
+            was_crowded: false,
+        }
+    }
+
+    /// Sleeps if it is time to. `applied`: asks the fsm.
+    pub(super) fn keep(&mut self, applied: impl FnOnce() -> Index) {
+        let took = self.began.0.elapsed();
+        if took < STRETCH {
+            return;
+        }
+        let worked = processor_time().saturating_sub(self.began.1);
+        if worked >= STRETCH {
+            std::thread::sleep(self.pause(worked, took, applied()));
+            self.began = (Instant::now(), processor_time());
+        }
+    }
+
+    /// The pause behind a stretch. A single one without waiting may be luck.
+    fn pause(&mut self, worked: Duration, took: Duration, applied: Index) -> Duration {
+        let is_crowded = took > worked + worked / 4;
+        let was_crowded = std::mem::replace(&mut self.was_crowded, is_crowded);
+        let is_busy = std::mem::replace(&mut self.applied, applied) != applied;
+        match is_busy && (is_crowded || was_crowded) {
+            true => (worked * SPREAD).saturating_sub(took).min(MAX_PAUSE),
+            false => Duration::ZERO,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The pauses behind stretches of 4 ms, each of which took so many and ended at this index.
+    fn pauses(stretches: &[(u64, Index)]) -> Vec<u128> {
+        let mut pace = Pace::begin(0);
+        let pause = |&(took, applied)| pace.pause(STRETCH, Duration::from_millis(took), applied);
+        stretches
+            .iter()
+            .map(pause)
+            .map(|it| it.as_millis())
+            .collect()
+    }
+
+    #[test]
+    fn a_saver_pauses_only_while_its_fsm_is_busy_and_processors_are_short() {
+        assert_eq!(pauses(&[(4, 1), (4, 2)]), [0, 0], "it has its own");
+        assert_eq!(pauses(&[(9, 0), (9, 0)]), [0, 0], "no commands come");
+        assert_eq!(pauses(&[(9, 1), (4, 2), (4, 3)]), [55, 60, 0]);
+    }
+
+    #[test]
+    fn a_saver_that_gets_hardly_any_time_does_not_pause_too() {
+        assert_eq!(pauses(&[(64, 1), (500, 2)]), [0, 0]);
+    }
+}
