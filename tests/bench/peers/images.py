@@ -3,7 +3,8 @@
 
     images.py KV_PLUGIN MEGABYTES[,...] PROGRAM [OTHER_PROGRAM]
 
-Each program gets its own cluster. They are measured in turns, and the table has the medians.
+Each program gets its own cluster. They are measured in turns, and the table has the medians. Rates vary most, so they get
+RATE_TURNS turns, and the rest gets TURNS.
 """
 
 import http.client
@@ -15,16 +16,30 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from itertools import chain
 from pathlib import Path
 
 from clusters import Coracle
 
 TURNS = int(os.environ.get("TURNS", 3))
-SECONDS = int(os.environ.get("SECONDS_EACH", 3))
+RATE_TURNS = int(os.environ.get("RATE_TURNS", 9))
+SECONDS = int(os.environ.get("SECONDS_EACH", 2))
 VALUE_BYTES = 1000
+# The most are just less than the 1 MiB after which a replica freezes at the latest.
+PUTS_BEFORE_TRAP = (1000, 500, 400, 300, 200)
+# A stop as long as this is not worth being measured several times.
+LONG_MS = 500
 
 
 class Large(Coracle):
+    is_stopped_by_snapshots = False
+
+    def spawn(self, *command, env=None):
+        """No snapshot comes by itself, for it would fall into some other measurement."""
+        with open(command[-1] / "coracle.toml", "a") as settings:
+            settings.write("\n[snapshot]\nentries = 1000000000\nbytes = 100000000000\n")
+        super().spawn(*command, env=env)
+
     def fill(self, megabytes):
         self.keys = megabytes * 1000
         limits = ["memory_bytes=4000000000", "snapshot_bytes=4000000000", "reply_bytes=2000"]
@@ -90,22 +105,32 @@ class Large(Coracle):
         return times[-1], file.stat().st_size / 1e6
 
     def trap(self):
-        self.put(random.sample(range(self.keys), 3000))
-        send = self.connect()
-        times, _ = self.latencies(lambda: (send("apply", "get long", 422), send("apply", "put after x")))
-        return times[-1]
+        """How much there is to repeat depends on when the last freeze was, so this is the longest of several."""
+        send, longest = self.connect(), 0
+        for puts in PUTS_BEFORE_TRAP:
+            self.snapshot()
+            self.put(random.sample(range(self.keys), puts))
+            times, _ = self.latencies(lambda: (send("apply", "get long", 422), send("apply", "put after x")))
+            longest = max(longest, times[-1])
+            if longest > LONG_MS:
+                break
+        return longest
 
     def memory(self):
-        """Megabytes of one node: its own pages, and the file in memory that holds its images."""
-        process = Path(f"/proc/{self.nodes[0].pid}")
-        anonymous = next(it for it in (process / "status").read_text().splitlines() if it.startswith("RssAnon"))
-        arenas = [it.stat().st_blocks * 512 for it in (process / "fd").iterdir() if "coracle-images" in str(it.resolve())]
-        return (int(anonymous.split()[1]) * 1024 + sum(arenas)) / 1e6
+        """Megabytes of the largest node: its own pages, and the file in memory that holds its images."""
 
-    def beside(self, other, clients):
-        """Writes, while the other thing is done again and again: their rate, and the p99.9 of one more client."""
+        def of(node):
+            process = Path(f"/proc/{node.pid}")
+            anonymous = next(it for it in (process / "status").read_text().splitlines() if it.startswith("RssAnon"))
+            arenas = [it.stat().st_blocks * 512 for it in (process / "fd").iterdir() if "coracle-images" in str(it.resolve())]
+            return (int(anonymous.split()[1]) * 1024 + sum(arenas)) / 1e6
+
+        return max(map(of, self.nodes))
+
+    def beside(self, other):
+        """Writes, while the other thing is done again and again: their rate, and the latencies of one more client."""
         with ThreadPoolExecutor() as pool:
-            writing = pool.submit(self.latencies, lambda: self.write(clients))
+            writing = pool.submit(self.latencies, lambda: self.write(256))
             while not writing.done():
                 other()
             try:
@@ -113,18 +138,21 @@ class Large(Coracle):
             except SystemExit as error:
                 # Snapshots that stop the fsm can starve its clients until they give up.
                 print(error, file=sys.stderr)
-                return 0, float("inf")
-        return cell["rate"], times[len(times) * 999 // 1000]
+                return 0, [float("inf")]
+        return cell["rate"], times
 
     def mixed(self, readers, writers):
+        """Queries and commands a second, while both are sent. Each of the four kinds of query has one second."""
         with ThreadPoolExecutor() as pool:
-            # The first of its four measurements is that of linearizable reads.
-            writing = pool.submit(self.write, writers)
+            writing = pool.submit(self.ask, "bench", "apply", "--sizes", 128, "--clients", writers, "--seconds", 4)
+            # The writer measures the disk first.
+            time.sleep(0.5)
             cells = self.ask("bench", "reads", "--clients", readers, "--seconds", 1)
-            return writing.result()["rate"] + cells[0]["queries_per_second"]
+            queries = statistics.mean(it["queries_per_second"] for it in cells)
+            return queries, writing.result()["results"][0]["commands_per_second"]
 
 
-def measures(it):
+def stops(it):
     """Pairs of names and figures, one measurement after the other."""
     hundredth = it.keys // 100
     stop, scattered = it.checkpoint(random.sample(range(it.keys), hundredth))
@@ -133,11 +161,36 @@ def measures(it):
     yield {"longest stop by a trap, ms": it.trap()}
     it.snapshot()
     yield {"first query, ms": it.connect()("query", "get probe"), "MB of a node with queries": it.memory()}
-    yield {"operations a second, 50:50": it.mixed(32, 32), "operations a second, 95:5": it.mixed(76, 4)}
-    it.snapshot()
-    plain, calm = it.beside(lambda: time.sleep(0.1), 256)
-    busy, tail = it.beside(it.snapshot, 256)
-    yield {"commands a second": plain, "with snapshots under way": busy, "p99.9, ms": calm, "p99.9 with snapshots, ms": tail}
+
+
+def reads(it):
+    for mix, clients in {"50:50": (16, 128), "95:5": (64, 8)}.items():
+        queries, commands = it.mixed(*clients)
+        yield {f"operations a second, {mix}": queries + commands, f"of which queries at {mix}": queries}
+
+
+def writes(it):
+    plain, times = it.beside(lambda: time.sleep(0.1))
+    yield {"commands a second": plain, "p99.9, ms": times}
+    # Where snapshots leave hardly any time for commands, one turn says all.
+    if not it.is_stopped_by_snapshots:
+        send, took = it.connect(), []
+        rate, times = it.beside(lambda: took.append(send("snapshot", "")))
+        it.is_stopped_by_snapshots = rate < plain / 10
+        it.with_snapshots = {
+            "commands a second with snapshots": rate,
+            "p99.9 with snapshots, ms": times,
+            "each of those snapshots takes, ms": statistics.median(took),
+        }
+    yield it.with_snapshots
+
+
+def summary(turns):
+    """Latencies of all turns are put together, for one turn has too few."""
+    if not isinstance(turns[0], list):
+        return statistics.median(turns)
+    times = sorted(chain(*turns))
+    return times[len(times) * 999 // 1000]
 
 
 def main(plugin, sizes, *programs):
@@ -147,15 +200,15 @@ def main(plugin, sizes, *programs):
             for cluster in clusters:
                 cluster.fill(megabytes)
             rows = {}
-            for _ in range(TURNS):
+            for measures in [stops] * TURNS + [writes] * RATE_TURNS + [reads] * RATE_TURNS:
                 for step in zip(*map(measures, clusters)):
                     for name in step[0]:
                         rows.setdefault(name, []).append([figures[name] for figures in step])
-                        print(name, rows[name][-1], file=sys.stderr)
+                        print(name, [round(summary([it]), 1) for it in rows[name][-1]], file=sys.stderr)
         print(f"\n| {megabytes} MB | " + " | ".join(Path(it).name for it in programs) + " |")
         print("|---" * (1 + len(programs)) + "|")
         for name, turns in rows.items():
-            print(f"| {name} | " + " | ".join(f"{statistics.median(it):.1f}" for it in zip(*turns)) + " |", flush=True)
+            print(f"| {name} | " + " | ".join(f"{summary(it):.1f}" for it in zip(*turns)) + " |", flush=True)
 
 
 if __name__ == "__main__":
