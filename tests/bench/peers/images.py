@@ -10,6 +10,7 @@ RATE_TURNS turns, and the rest gets TURNS.
 import http.client
 import os
 import random
+import re
 import statistics
 import sys
 import threading
@@ -18,12 +19,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import chain
 from pathlib import Path
+from urllib.request import Request, urlopen
 
 from clusters import Coracle
 
 TURNS = int(os.environ.get("TURNS", 3))
 RATE_TURNS = int(os.environ.get("RATE_TURNS", 9))
 SECONDS = int(os.environ.get("SECONDS_EACH", 2))
+SHARE_SECONDS = 60
 VALUE_BYTES = 1000
 # The most are just less than the 1 MiB after which a replica freezes at the latest.
 PUTS_BEFORE_TRAP = (1000, 500, 400, 300, 200)
@@ -98,7 +101,6 @@ class Large(Coracle):
         return sorted(times), result
 
     def checkpoint(self, keys):
-        self.snapshot()
         self.put(keys)
         times, index = self.latencies(self.snapshot)
         file = next(self.folder.glob(f"cluster/n1/**/*-{index:020}-*.snapshot"))
@@ -108,10 +110,10 @@ class Large(Coracle):
         """How much there is to repeat depends on when the last freeze was, so this is the longest of several."""
         send, longest = self.connect(), 0
         for puts in PUTS_BEFORE_TRAP:
-            self.snapshot()
             self.put(random.sample(range(self.keys), puts))
             times, _ = self.latencies(lambda: (send("apply", "get long", 422), send("apply", "put after x")))
             longest = max(longest, times[-1])
+            self.snapshot()
             if longest > LONG_MS:
                 break
         return longest
@@ -141,6 +143,32 @@ class Large(Coracle):
                 return 0, [float("inf")]
         return cell["rate"], times
 
+    def fuel(self):
+        """How much the commands have used, and when that was."""
+        token = (self.folder / "cluster/admin.token").read_text().strip()
+        with urlopen(Request(f"{self.urls[0]}/metrics", headers={"Authorization": f"Bearer {token}"})) as metrics:
+            used = re.search(r'coracle_fsm_fuel_total\{fsm="kv"\} (\S+)', metrics.read().decode())
+        return float(used[1]), time.monotonic()
+
+    def share_with_snapshots(self):
+        """Of the rate without them. The machine's speed changes within seconds, so one load has both in quick turns."""
+        send, sums = self.connect(), [[0, 0], [0, 0]]
+        with ThreadPoolExecutor() as pool:
+            writing = pool.submit(self.ask, "bench", "apply", "--sizes", 128, "--clients", 256, "--seconds", SHARE_SECONDS)
+            end = time.monotonic() + SHARE_SECONDS - 5
+            time.sleep(2)
+            while time.monotonic() < end:
+                for work, total in zip((lambda: time.sleep(1), lambda: send("snapshot", "")), sums):
+                    before = self.fuel()
+                    while time.monotonic() < before[1] + 1:
+                        work()
+                    total[:] = (had + now - then for had, now, then in zip(total, self.fuel(), before))
+                    # Followers may still be writing.
+                    time.sleep(0.3)
+            writing.result()
+        plain, busy = (fuel / seconds for fuel, seconds in sums)
+        return busy / plain
+
     def mixed(self, readers, writers):
         """Queries and commands a second, while both are sent. Each of the four kinds of query has one second."""
         with ThreadPoolExecutor() as pool:
@@ -153,18 +181,17 @@ class Large(Coracle):
 
 
 def stops(it):
-    """Pairs of names and figures, one measurement after the other."""
+    """Pairs of names and figures, one measurement after the other. Each begins right behind a snapshot."""
     hundredth = it.keys // 100
     stop, scattered = it.checkpoint(random.sample(range(it.keys), hundredth))
     yield {"longest stop by a checkpoint, ms": stop, "MB written, 1 % scattered": scattered}
     yield {"MB written, 1 % clustered": it.checkpoint(range(hundredth))[1]}
     yield {"longest stop by a trap, ms": it.trap()}
-    it.snapshot()
     yield {"first query, ms": it.connect()("query", "get probe"), "MB of a node with queries": it.memory()}
 
 
 def reads(it):
-    for mix, clients in {"50:50": (16, 128), "95:5": (64, 8)}.items():
+    for mix, clients in {"50:50": (28, 128), "95:5": (64, 8)}.items():
         queries, commands = it.mixed(*clients)
         yield {f"operations a second, {mix}": queries + commands, f"of which queries at {mix}": queries}
 
@@ -185,6 +212,11 @@ def writes(it):
     yield it.with_snapshots
 
 
+def share(it):
+    percent = 0 if it.is_stopped_by_snapshots else 100 * it.share_with_snapshots()
+    yield {"rate with snapshots in quick turns, % (0: not measured)": percent}
+
+
 def summary(turns):
     """Latencies of all turns are put together, for one turn has too few."""
     if not isinstance(turns[0], list):
@@ -200,10 +232,12 @@ def main(plugin, sizes, *programs):
             for cluster in clusters:
                 cluster.fill(megabytes)
             rows = {}
-            for measures in [stops] * TURNS + [writes] * RATE_TURNS + [reads] * RATE_TURNS:
-                for step in zip(*map(measures, clusters)):
+            for turn, measures in enumerate([stops] * TURNS + [writes] * RATE_TURNS + [reads] * RATE_TURNS + [share]):
+                # Whoever comes second meets what the first one is still writing to the disk.
+                order = -1 if turn % 2 else 1
+                for step in zip(*map(measures, clusters[::order])):
                     for name in step[0]:
-                        rows.setdefault(name, []).append([figures[name] for figures in step])
+                        rows.setdefault(name, []).append([figures[name] for figures in step[::order]])
                         print(name, [round(summary([it]), 1) for it in rows[name][-1]], file=sys.stderr)
         print(f"\n| {megabytes} MB | " + " | ".join(Path(it).name for it in programs) + " |")
         print("|---" * (1 + len(programs)) + "|")

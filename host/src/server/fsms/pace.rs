@@ -13,11 +13,12 @@ use super::pool::processor_time;
 /// So much work is done at a time. It is longer than a turn, so that it shows whether others want the processor.
 const STRETCH: Duration = Duration::from_millis(4);
 
-/// A saver that is in the way takes so many times as long as its work.
-const SPREAD: u32 = 16;
+/// A saver that is in the way takes so many times as long as its work. Three of them then take a twentieth of two
+/// processors.
+const SPREAD: u32 = 32;
 
 /// A single pause is no longer, because the worker may begin to wait for the file meanwhile.
-const MAX_PAUSE: Duration = Duration::from_millis(100);
+const MAX_PAUSE: Duration = Duration::from_millis(125);
 
 /// The pace of one saver while it writes one file.
 #[derive(Debug)]
@@ -83,11 +84,11 @@ mod tests {
     fn a_saver_pauses_only_while_its_fsm_is_busy_and_processors_are_short() {
         assert_eq!(pauses(&[(4, 1), (4, 2)]), [0, 0], "it has its own");
         assert_eq!(pauses(&[(9, 0), (9, 0)]), [0, 0], "no commands come");
-        assert_eq!(pauses(&[(9, 1), (4, 2), (4, 3)]), [55, 60, 0]);
+        assert_eq!(pauses(&[(9, 1), (4, 2), (4, 3)]), [119, 124, 0]);
     }
 
     #[test]
     fn a_saver_that_gets_hardly_any_time_does_not_pause_too() {
-        assert_eq!(pauses(&[(64, 1), (500, 2)]), [0, 0]);
+        assert_eq!(pauses(&[(128, 1), (500, 2)]), [0, 0]);
     }
 }
