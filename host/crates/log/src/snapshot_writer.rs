@@ -12,6 +12,9 @@ use crate::snapshot_format::{
 };
 use crate::snapshot_layers::FileReader;
 
+/// Bytes after which a file is synced while it is written. The log's own syncs would wait behind one large sync.
+const SYNC_BYTES: u64 = 4 << 20;
+
 /// A file being written under a temporary name.
 #[derive(Debug)]
 pub(crate) struct FileWriter {
@@ -79,8 +82,12 @@ impl Temporary {
             .map_err(io_error("writing", &self.name))
     }
 
+    fn sync(&self) -> Result<(), SnapshotError> {
+        self.file.sync().map_err(io_error("syncing", &self.name))
+    }
+
     pub(crate) fn publish(mut self, head: &Head, digest: &Digest) -> Result<(), SnapshotError> {
-        self.file.sync().map_err(io_error("syncing", &self.name))?;
+        self.sync()?;
         let _nothing_goes = head.below.map(|_| self.folder.layers());
         if head.below.is_some() {
             FileReader::within(&self.folder, &self.path)?;
@@ -124,7 +131,11 @@ impl FileWriter {
     fn put(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
         self.temporary.write(self.len, bytes)?;
         self.digest.update(bytes);
+        let synced = self.len / SYNC_BYTES;
         self.len += bytes.len() as u64;
+        if self.len / SYNC_BYTES > synced {
+            self.temporary.sync()?;
+        }
         Ok(())
     }
 

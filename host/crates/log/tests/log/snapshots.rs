@@ -85,6 +85,16 @@ fn what_was_written_is_read() {
 }
 
 #[test]
+fn a_large_file_is_synced_in_parts() {
+    let [small, large] = [1, 9].map(|mib| {
+        let disk = MemoryDisk::new();
+        written(&files(&disk), 1, mib << 20);
+        disk.syncs()
+    });
+    assert_eq!(large, small + 2);
+}
+
+#[test]
 fn equal_contents_have_equal_digests_and_names_say_what_is_inside() {
     let disk = MemoryDisk::new();
     let files = files(&disk);
