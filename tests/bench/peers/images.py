@@ -71,7 +71,7 @@ class Large(Coracle):
         leader = next(it for it in self.ask("status")["fsms"] if it["name"] == "kv")["leader"]
         token = (self.folder / "cluster/admin.token").read_text().strip()
         connection = http.client.HTTPConnection(self.urls[leader - 1].removeprefix("http://"))
-        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/octet-stream", "Coracle-Timeout": "100s"}
+        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/octet-stream", "Coracle-Timeout": "600s"}
 
         def send(what, body, status=200):
             began = time.monotonic()
