@@ -25,7 +25,9 @@ impl Calls {
     pub(crate) async fn spread_leaders(self: &Arc<Self>, deadline: Instant) -> Spread {
         let directory = self.known.directory();
         let drained = self.drained(deadline).await;
-        let moves = steward::spread(&directory, &drained, &self.led_fsms(&directory));
+        // They are counted from this list at the end, for this node may not know a group's new leader by then.
+        let led = self.led_fsms(&directory);
+        let moves = steward::spread(&directory, &drained, &led);
         let mut spread = Spread {
             leaders: BTreeMap::new(),
             moved: Vec::new(),
@@ -54,7 +56,7 @@ impl Calls {
                 }
             }
         }
-        for led in self.led_fsms(&directory) {
+        for led in led {
             let moved = spread.moved.iter().find(|moved| moved.fsm == led.fsm);
             let leader = moved.map_or(led.leader.0, |moved| moved.to);
             *spread.leaders.entry(leader).or_default() += 1;
