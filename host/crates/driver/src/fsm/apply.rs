@@ -156,6 +156,8 @@ impl Worker {
         self.chain = Chain::new();
         self.origin = None;
         (self.live, self.frozen) = (None, None);
+        // Who waits for a file is told the same as somebody who asks for one a moment later.
+        self.release_answers(&Verdict::Retired.answer(LogId::default(), None));
         self.give_up_saves(Doubt::Removed, false);
         self.detours.clear();
     }

@@ -175,18 +175,18 @@ impl Worker {
     /// left on the disk afterwards.
     pub(super) fn give_up_saves(&mut self, reason: Doubt, wait: bool) {
         self.saver.cancel(wait);
-        self.release_answers(reason);
+        self.release_answers(&Answer::Unknown { reason });
         self.unsaved.clear();
         self.past = Past::default();
         let _none_is_wanted = self.take_saved();
     }
 
-    /// Those who wait for a file learn that it may never come.
-    pub(super) fn release_answers(&mut self, reason: Doubt) {
+    /// Those who wait for a file get this answer instead.
+    pub(super) fn release_answers(&mut self, answer: &Answer) {
         self.hold_answers();
         let points = self.unsaved.iter_mut();
         let waiters = points.flat_map(|it| it.waiters.drain(..)).collect();
-        self.tell(waiters, &Answer::Unknown { reason });
+        self.tell(waiters, answer);
     }
 
     /// Keeps back the answers to those who wait for a file.

@@ -23,7 +23,7 @@ use super::trail::Unpublished;
 use super::verdict::{Detours, Verdict};
 use super::waiters::{Waiters, halted_here, refuse_read, unknown};
 use crate::divergence::Quarantine;
-use crate::task::{Doubt, Outcome, Progress, Report, Task};
+use crate::task::{Answer, Doubt, Outcome, Progress, Report, Task};
 use crate::{Floor, SnapshotRef};
 
 /// Applies the log of one group. Polled; owns everything it needs and starts no thread.
@@ -598,7 +598,9 @@ impl Worker {
     /// Drops the instance, and tells those who wait.
     pub(super) fn dismiss(&mut self, reason: &str) {
         (self.live, self.frozen) = (None, None);
-        self.release_answers(Doubt::Halted);
+        self.release_answers(&Answer::Unknown {
+            reason: Doubt::Halted,
+        });
         let mut reports = Vec::new();
         self.waiters
             .end(Doubt::Halted, &halted_here(reason), &mut reports);

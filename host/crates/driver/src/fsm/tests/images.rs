@@ -93,6 +93,20 @@ fn commands_go_on_while_an_image_is_saved_and_who_asked_for_it_waits() {
 }
 
 #[test]
+fn who_waits_for_the_image_of_an_fsm_that_is_retired_learns_that_none_will_come() {
+    let mut rig = Rig::imaged(0, &[]);
+    rig.saver_is_slow = true;
+    let position = rig.append_host(&HostEntry::Checkpoint);
+    assert_eq!(rig.apply(position, 1), []);
+
+    let through = rig.append_host(&HostEntry::Retire).index;
+    let (_, answer) = rig.tell(Task::Apply { through }).remove(0);
+
+    assert_eq!(answer, rig.host(HostEntry::Checkpoint));
+    assert!(matches!(answer, Answer::NotApplied(_)), "{answer:?}");
+}
+
+#[test]
 fn a_worker_that_is_too_far_ahead_of_its_saver_writes_itself() {
     let mut rig = Rig::imaged(0, &[]);
     rig.saver_is_slow = true;
