@@ -30,21 +30,37 @@ pub(super) struct PageTree {
     leaves: BTreeMap<u32, Digest>,
 }
 
+/// The pages whose bytes differ from those of an older image. A page that was changed and changed back is not among them.
+#[derive(Debug)]
+pub(super) struct Changes {
+    pub(super) since: Generation,
+    pub(super) pages: Vec<u32>,
+}
+
 impl PageTree {
-    /// Becomes the tree of an image that comes from the last one, and gives the digest of that.
-    pub(super) fn follow(&mut self, image: &dyn Image, pause: Pause<'_>) -> Result<Digest, Stop> {
-        let mut page = [0; PAGE_BYTES];
-        for (done, number) in (1..).zip(image.changed_since(self.generation)) {
+    /// Becomes the tree of an image that comes from the last one.
+    pub(super) fn follow(&mut self, image: &dyn Image, pause: Pause<'_>) -> Result<Changes, Stop> {
+        let (mut page, mut pages) = ([0; PAGE_BYTES], Vec::new());
+        // A try that has failed half way has changed leaves, too. The next one must not take those for the older ones.
+        let since = std::mem::take(&mut self.generation);
+        for (done, number) in (1..).zip(image.changed_since(since)) {
             if done % BLOCK_PAGES == 0 {
                 pause();
             }
             read(image, number, &mut page)?;
-            match page == [0; PAGE_BYTES] {
-                true => self.leaves.remove(&number),
-                false => self.leaves.insert(number, Hasher::digest(&[&page])),
+            let leaf = (page != [0; PAGE_BYTES]).then(|| Hasher::digest(&[&page]));
+            let older = match leaf {
+                None => self.leaves.remove(&number),
+                Some(leaf) => self.leaves.insert(number, leaf),
             };
+            pages.extend((older != leaf).then_some(number));
         }
         self.generation = image.generation();
+        Ok(Changes { since, pages })
+    }
+
+    /// That of the image which it has followed last.
+    pub(super) fn digest(&self, image: &dyn Image, pause: Pause<'_>) -> Digest {
         let (mut hasher, outline) = (Hasher::default(), image.outline());
         hasher.update((outline.len() as u64).to_le_bytes());
         hasher.update(outline);
@@ -55,7 +71,7 @@ impl PageTree {
             hasher.update(number.to_le_bytes());
             hasher.update(leaf.0);
         }
-        Ok(hasher.finish())
+        hasher.finish()
     }
 
     /// The pages that are not all zeros.
@@ -211,7 +227,9 @@ mod tests {
         let image = machine.unwrap().freeze().unwrap();
         let mut file = File::default();
         write_pages(&mut file, &*image, &[0, 6], &mut || {}).unwrap();
-        let digest = PageTree::default().follow(&*image, &mut || {}).unwrap();
+        let mut tree = PageTree::default();
+        tree.follow(&*image, &mut || {}).unwrap();
+        let digest = tree.digest(&*image, &mut || {});
         let samples = [("pages", file.0), ("digest", digest.0.to_vec())];
         coracle_golden::check("golden/image.v1.hex", &samples, Vec::clone, <[u8]>::to_vec);
     }

@@ -12,7 +12,7 @@ use coracle_proto::{GroupId, LogId};
 
 use super::header::{ImageSummary, SnapshotHeader};
 use super::history::{Stop, Trouble};
-use super::image_file::{PageTree, Pause, write_pages};
+use super::image_file::{Changes, PageTree, Pause, write_pages};
 use super::options::WorkerContext;
 use super::sessions::Sessions;
 use super::shared::locked;
@@ -195,7 +195,8 @@ impl Layer {
 impl Save {
     pub(super) fn write(&self, pause: Pause<'_>) -> Result<Saved, Stop> {
         let (tree, layer) = &mut *locked(&self.past.0);
-        let digest = tree.follow(&*self.image, pause)?;
+        let changes = tree.follow(&*self.image, pause)?;
+        let digest = tree.digest(&*self.image, pause);
         let (exported, lacks_state) = match self
             .is_export
             .then(|| self.write_whole(digest, tree, true, pause))
@@ -203,8 +204,8 @@ impl Save {
             Some(Err(trouble)) => (None, Some(trouble)),
             exported => (exported, None),
         };
-        let written =
-            exported.unwrap_or_else(|| self.write_least(digest, tree, layer.as_ref(), pause));
+        let written = exported
+            .unwrap_or_else(|| self.write_least(digest, (tree, changes), layer.as_ref(), pause));
         let (snapshot, header) = written.map_err(|it| it.unexpected(self.header.last.index))?;
         let summary = header.image.as_ref();
         *layer = summary.and_then(|summary| Layer::of(&snapshot, summary, &*self.image));
@@ -220,11 +221,11 @@ impl Save {
     fn write_least(
         &self,
         digest: Digest,
-        tree: &PageTree,
+        (tree, changes): (&PageTree, Changes),
         below: Option<&Layer>,
         pause: Pause<'_>,
     ) -> Result<(SnapshotRef, SnapshotHeader), Trouble> {
-        let changed = below.and_then(|below| self.changed(below, tree));
+        let changed = below.and_then(|below| self.changed(below, tree, changes));
         match changed.map(|changed| self.write_file(digest, &changed, below, false, pause)) {
             None | Some(Err(Trouble::Stop(Stop::Gone(_)))) => {
                 self.write_whole(digest, tree, false, pause)
@@ -234,11 +235,13 @@ impl Save {
     }
 
     /// The pages of a further layer, if one is worth it.
-    fn changed(&self, below: &Layer, tree: &PageTree) -> Option<Vec<u32>> {
-        let (changed, all) = (
-            self.image.changed_since(below.generation),
-            tree.pages().len() as u64,
-        );
+    fn changed(&self, below: &Layer, tree: &PageTree, changes: Changes) -> Option<Vec<u32>> {
+        // The tree has not seen the image of a file that was loaded, and has seen a later one if a file has failed.
+        let changed = match changes.since == below.generation {
+            true => changes.pages,
+            false => self.image.changed_since(below.generation),
+        };
+        let all = tree.pages().len() as u64;
         let SnapshotRef { last, digest, .. } = &below.snapshot;
         let file = self
             .context

@@ -202,6 +202,25 @@ fn a_snapshot_is_a_layer_on_the_last_one_unless_that_is_damaged_or_gone() {
 }
 
 #[test]
+fn a_layer_does_not_have_a_page_that_was_changed_and_changed_back() {
+    let mut rig = Rig::imaged(1, &[]);
+    let mut pages = |commands: &[&str]| {
+        commands.iter().for_each(|it| drop(rig.commands(&[it])));
+        let snapshot = rig.checkpoint();
+        header(&rig, &snapshot).image.unwrap().pages
+    };
+    // The last page has a digest of the history, which changes with each command.
+    assert_eq!(
+        pages(&["put n 1", &format!("put z {}", "x".repeat(250))]),
+        8
+    );
+    assert_eq!(pages(&["put n 2", "put n 1"]), 8 + 1);
+    assert_eq!(pages(&["put n 2"]), 8 + 1 + 2);
+    rig.restart();
+    assert_eq!(rig.outcomes(&["get n"]), [ok("2")]);
+}
+
+#[test]
 fn a_replica_that_has_not_saved_a_history_point_goes_on_from_the_file_of_another_one() {
     let (mut other, mut rig) = (Rig::imaged(9, &[]), Rig::imaged(9, &[]));
     rig.saver_is_slow = true;
