@@ -390,3 +390,21 @@ fn runs(pages: &[usize], most: usize) -> impl Iterator<Item = Range<usize>> {
     let runs = neighbours.flat_map(move |run| run.chunks(most));
     runs.map(|run| run[0]..run[0] + run.len())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_busy_memory_keeps_its_youngest_copies_up_to_a_limit_and_an_idle_one_none() {
+        let older: Vec<_> = (0..SPARE_COPIES + 2).rev().collect();
+        let (oldest, written) = (older[0], older[0] + 1);
+
+        let (kept, unused) = sort_out(Some(older.clone()), &[written], &[]);
+        assert_eq!(kept, [&older[2..], &[written]].concat());
+        assert_eq!(unused, [oldest - 1, oldest]);
+
+        let (kept, unused) = sort_out(Some(older.clone()), &[], &[]);
+        assert_eq!((kept.len(), unused.len()), (0, older.len()));
+    }
+}

@@ -140,6 +140,23 @@ fn a_saver_may_pause_until_half_of_the_way_to_the_next_history_point() {
 }
 
 #[test]
+fn a_saver_does_not_pause_over_a_file_that_is_no_longer_wanted() {
+    let mut rig = Rig::imaged(0, &[]);
+    rig.commands(&[&format!("put long {}", "x".repeat(10_000))]);
+    rig.saver_is_slow = true;
+    let position = rig.append_host(&HostEntry::Checkpoint);
+    rig.apply(position, 0);
+    let mut pauses = 0;
+
+    rig.worker.saver().run(|| {
+        pauses += 1;
+        rig.host(HostEntry::Retire);
+    });
+
+    assert_eq!(pauses, 1);
+}
+
+#[test]
 fn a_full_disk_stops_the_fsm_until_its_image_is_saved() {
     let mut rig = Rig::imaged(0, &[]);
     rig.snapshots.set_full(true);
