@@ -8,6 +8,7 @@ use coracle_contract::{
     MachineSpec, OUTCOME_HEADER, Reply, Sink, Source, read_commands, read_outcomes,
 };
 use wasmtime::Store;
+use wasmtime::component::TypedFunc;
 
 use crate::exchange::{with_sink, with_source};
 use crate::exports::{Answered, Applied, Functions, Guest, Started, copied_bytes};
@@ -107,6 +108,7 @@ impl Plugin {
         Ok(Instance {
             store,
             functions,
+            query: None,
             body,
             guest: Arc::clone(&self.guest),
             fuel_used: 0,
@@ -124,6 +126,8 @@ impl Plugin {
 pub struct Instance {
     store: Store<Data>,
     functions: Functions,
+    /// To check its type takes a twentieth of the time of a short query, so only the first query does that.
+    query: Option<TypedFunc<(Vec<u8>,), Answered>>,
     /// None if it is not imaged.
     body: Option<Body>,
     guest: Arc<Guest>,
@@ -291,12 +295,13 @@ impl Machine for Instance {
             ("query_fuel", query_fuel),
             self.limits().reply_bytes,
         )?;
-        let query = self.functions.query;
-        let (answer,) = self.finish(|store| {
-            query
-                .typed::<(&[u8],), Answered>(&*store)?
-                .call(store, (request,))
-        })?;
+        let query = match self.query {
+            Some(query) => query,
+            None => *self
+                .query
+                .insert(self.functions.query.typed(&self.store).map_err(host)?),
+        };
+        let (answer,) = self.finish(|store| query.call(store, (request.to_vec(),)))?;
         let left = self.store.get_fuel().map_err(host)?;
         self.fuel_used += query_fuel.saturating_sub(left);
         Ok(match answer {

@@ -4,6 +4,8 @@
 //! entries since then, takes every verdict from the live instance and runs with slack limits. If it fails where the live
 //! one did not, that is counted and it is made anew; it is never taken for divergence.
 
+use std::sync::Arc;
+
 use coracle_contract::{Environment, Explanation, FailureClass, Fault, HitLimit, Reply};
 use coracle_proto::{GroupId, Index, Instant};
 
@@ -199,7 +201,7 @@ impl Reader {
         }
         let mut twin = match twin {
             Some(twin) => twin,
-            None => self.start(now, origin.clone(), target.frozen.as_ref())?,
+            None => self.start(now, Arc::clone(origin), target.frozen.as_ref())?,
         };
         target.frozen = None;
         twin.instance
@@ -211,7 +213,7 @@ impl Reader {
     fn start(
         &mut self,
         now: Instant,
-        origin: Origin,
+        origin: Arc<Origin>,
         frozen: Option<&Frozen>,
     ) -> Result<Twin, QueryError> {
         let started = match frozen {
@@ -273,7 +275,7 @@ impl Ration {
 }
 
 /// The origin to follow, if there is a state to ask.
-fn available(target: &Target) -> Result<&Origin, QueryError> {
+fn available(target: &Target) -> Result<&Arc<Origin>, QueryError> {
     if let WorkerState::Quarantined(quarantine) = &target.state {
         let reason = quarantine.to_string();
         return Err(QueryError::Unavailable { reason });

@@ -24,7 +24,8 @@ pub(super) struct Shared {
     pub(super) skipped: Index,
     pub(super) committed: Index,
     applied: Index,
-    origin: Option<Origin>,
+    /// Each query looks whether its twin still follows this one, so they are compared by their address.
+    origin: Option<Arc<Origin>>,
     detours: Detours,
     state: WorkerState,
     frozen: Option<Frozen>,
@@ -37,7 +38,7 @@ pub(super) struct Shared {
 /// An instance for queries, and the history that it follows.
 #[derive(Debug)]
 pub(super) struct Twin {
-    pub(super) origin: Origin,
+    pub(super) origin: Arc<Origin>,
     pub(super) instance: Instance,
 }
 
@@ -45,7 +46,7 @@ pub(super) struct Twin {
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) applied: Index,
-    pub(super) origin: Option<Origin>,
+    pub(super) origin: Option<Arc<Origin>>,
     /// What it goes on from: a twin if one is free, else an image if there is one, else the origin.
     pub(super) twin: Option<Twin>,
     pub(super) frozen: Option<Frozen>,
@@ -70,12 +71,12 @@ impl Published {
         let mut shared = self.shared();
         // What is given up is dropped without the lock, for that takes a while.
         let mut twins = Vec::new();
-        if shared.origin.as_ref() == origin {
+        if shared.origin.as_deref() == origin {
             let new = detours.range(shared.applied + 1..);
             let new = new.map(|(index, detour)| (*index, detour.clone()));
             shared.detours.extend(new);
         } else {
-            (shared.origin, shared.detours) = (origin.cloned(), detours.clone());
+            (shared.origin, shared.detours) = (origin.cloned().map(Arc::new), detours.clone());
             twins = std::mem::take(&mut shared.twins);
         }
         if shared.frozen.is_some() && frozen.is_none() {
@@ -167,7 +168,7 @@ impl Published {
 
     pub(super) fn give_back(&self, twin: Twin) {
         let mut shared = self.shared();
-        if shared.origin.as_ref() == Some(&twin.origin) {
+        if shared.origin.as_ref().map(Arc::as_ptr) == Some(Arc::as_ptr(&twin.origin)) {
             shared.twins.push(twin);
         }
     }
