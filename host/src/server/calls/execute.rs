@@ -334,6 +334,9 @@ impl Calls {
         entry: HostEntry,
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
+        if entry != HostEntry::Retire {
+            self.check_not_retired(group)?;
+        }
         self.inbox
             .ask(deadline, |waiter| Event::ProposeHost {
                 group,
@@ -469,8 +472,19 @@ impl Calls {
                 let cause = describe(&status.state);
                 Err(Why::Ended { cause }.into())
             }
-            _ => Ok(()),
+            _ => self.check_not_retired(group),
         }
+    }
+
+    /// The replicas of a retired fsm go at any moment. A further entry might never be applied, and its client would be
+    /// left in doubt.
+    fn check_not_retired(&self, group: GroupId) -> Result<(), Failure> {
+        let status = self.known.worker(group);
+        if status.is_some_and(|it| it.state == WorkerState::Retired) {
+            let cause = "the fsm is retired".into();
+            return Err(Why::Ended { cause }.into());
+        }
+        Ok(())
     }
 
     /// Retires a group in its own log, then drops it from the directory.
