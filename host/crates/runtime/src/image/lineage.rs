@@ -9,6 +9,7 @@
 //! after a freeze   b          a              a             b
 //! ```
 
+mod copies;
 mod legacy;
 
 use std::collections::BTreeMap;
@@ -16,12 +17,15 @@ use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Instant;
 
 use coracle_contract::{Generation, PAGE_BYTES, Page};
 
 use super::arena::Plot;
 use super::mapping::{Memory, Watch};
 use crate::budget::Share;
+
+use copies::Copies;
 
 pub(crate) use legacy::Legacy;
 
@@ -30,10 +34,6 @@ pub(super) const MEMORY_PAGES: u32 = 1 << 20;
 
 /// Neighbours that are compared and copied at once.
 const RUN_PAGES: usize = 64;
-
-/// Copies that a busy memory keeps although it has not written to them lately. To write to a copy again takes a third
-/// of the time that a new one takes.
-const SPARE_COPIES: usize = 2048;
 
 /// The newest generation of all lineages.
 static NEWEST: AtomicU64 = AtomicU64::new(0);
@@ -66,8 +66,8 @@ struct View {
     watch: Watch,
     /// So many pages it had when it was last forked or frozen. These map the plot.
     pages: usize,
-    /// Those of them that were copies then, the youngest last; none unless writes to them are tracked.
-    copies: Option<Vec<usize>>,
+    /// Those of them that were copies then; none unless writes to them are tracked.
+    copies: Option<Copies>,
 }
 
 /// The pages of one image.
@@ -129,7 +129,7 @@ impl Lineage {
 
     /// The image of these memories. After an error they are good for nothing, and older images are as they were.
     ///
-    /// With it comes the number of pages that were written although they were copies already.
+    /// With it comes the number of pages that were written before the last freeze, too.
     pub(super) fn freeze(
         self: &Arc<Self>,
         memories: &mut [Memory],
@@ -201,7 +201,7 @@ impl Users {
     }
 
     /// Notes that a memory was just forked or frozen.
-    fn note_view(&mut self, number: usize, memory: &Memory, copies: Option<Vec<usize>>) {
+    fn note_view(&mut self, number: usize, memory: &Memory, copies: Option<Copies>) {
         self.views.retain(|view| view.address != memory.address());
         self.views.push(View {
             memory: number,
@@ -232,13 +232,19 @@ impl Freeze<'_> {
         }
         own.sort_unstable();
         own.dedup();
-        let same = self.store(&own, tracked)?;
-        own.truncate(own.partition_point(|it| *it < had));
-        let older = copies.as_deref().unwrap_or_default();
-        let rewritten = older.len() - without(older, &own).len();
-        let (copies, unused) = sort_out(copies, &own, &same);
+        let mut same = self.store(&own, tracked)?;
+        own.retain(|page| *page < had);
+        same.retain(|page| *page < had);
+        let mut copies = copies.unwrap_or_default();
+        let rewritten = copies.count_rewritten(&own);
+        let changed = &self.users.written[self.number][..had];
+        let mut unused = copies.renew((Instant::now(), self.generation), own, changed);
+        if tracked == 0 {
+            // Without tracking, each copy that is kept has to be compared at every freeze.
+            unused = runs(&same, usize::MAX).collect();
+        }
         if arena.shares() {
-            for pages in runs(&unused, usize::MAX) {
+            for pages in unused {
                 self.memory.discard(bytes(&pages))?;
             }
             let first = number(self.number, had);
@@ -357,29 +363,6 @@ fn place(number: u32) -> (usize, usize) {
     (memory as usize, page as usize)
 }
 
-/// The copies that a memory keeps at a freeze, and those that it gives up. `older`: those that it kept last time, if
-/// writes are tracked. `own`: those that may have been written since, of which `same` have not changed.
-///
-/// A page that has changed stays a copy, for it will probably be written again. While the instance is busy, so do the
-/// youngest of the others; but without tracking, each of them would have to be compared at every freeze.
-fn sort_out(older: Option<Vec<usize>>, own: &[usize], same: &[usize]) -> (Vec<usize>, Vec<usize>) {
-    let changed = without(own, same);
-    let is_busy = older.is_some() && !changed.is_empty();
-    let mut unused = without(&older.unwrap_or_default(), own);
-    unused.extend(without(own, &changed));
-    let spare = if is_busy { SPARE_COPIES } else { 0 };
-    let mut kept = unused.split_off(unused.len().saturating_sub(spare));
-    kept.extend(changed);
-    unused.sort_unstable();
-    (kept, unused)
-}
-
-/// The others are ascending.
-fn without(pages: &[usize], others: &[usize]) -> Vec<usize> {
-    let is_left = |page: &usize| others.binary_search(page).is_err();
-    pages.iter().copied().filter(is_left).collect()
-}
-
 pub(super) fn bytes(pages: &Range<usize>) -> Range<usize> {
     pages.start * PAGE_BYTES..pages.end * PAGE_BYTES
 }
@@ -389,22 +372,4 @@ fn runs(pages: &[usize], most: usize) -> impl Iterator<Item = Range<usize>> {
     let neighbours = pages.chunk_by(|one, next| one + 1 == *next);
     let runs = neighbours.flat_map(move |run| run.chunks(most));
     runs.map(|run| run[0]..run[0] + run.len())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_busy_memory_keeps_its_youngest_copies_up_to_a_limit_and_an_idle_one_none() {
-        let older: Vec<_> = (0..SPARE_COPIES + 2).rev().collect();
-        let (oldest, written) = (older[0], older[0] + 1);
-
-        let (kept, unused) = sort_out(Some(older.clone()), &[written], &[]);
-        assert_eq!(kept, [&older[2..], &[written]].concat());
-        assert_eq!(unused, [oldest - 1, oldest]);
-
-        let (kept, unused) = sort_out(Some(older.clone()), &[], &[]);
-        assert_eq!((kept.len(), unused.len()), (0, older.len()));
-    }
 }

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use coracle_contract::{Generation, PAGE_BYTES};
 
-use super::{Lineage, View, bytes, number, runs};
+use super::{Copies, Lineage, View, bytes, number, runs};
 use crate::image::mapping::Memory;
 
 /// What is known of the memories that a fork takes over.
@@ -43,7 +43,7 @@ impl Lineage {
         (at, memory): (usize, &mut Memory),
         legacy: &mut Legacy,
         generation: Generation,
-    ) -> io::Result<Option<Vec<usize>>> {
+    ) -> io::Result<Option<Copies>> {
         let (inherited, size) = (memory.settle()?, memory.len() / PAGE_BYTES);
         let arena = self.plot.arena();
         if !arena.shares() {
@@ -54,7 +54,7 @@ impl Lineage {
         let is_its = |view: &&mut View| view.address == memory.address() && view.memory == at;
         let view = legacy.views.iter_mut().find(is_its);
         let view = view.filter(|_| legacy.generation == generation);
-        let (pages, mut copies) = view.map_or((0, None), |it| (it.pages, it.copies.take()));
+        let (pages, copies) = view.map_or((0, None), |it| (it.pages, it.copies.take()));
         let end = pages.min(inherited.end / PAGE_BYTES);
         let kept = end.min(inherited.start / PAGE_BYTES)..end;
         self.put_back((at, memory), &kept, copies.is_some())?;
@@ -64,9 +64,6 @@ impl Lineage {
             if copies.is_some() {
                 arena.track(memory, &pages)?;
             }
-        }
-        if let Some(copies) = &mut copies {
-            copies.retain(|page| kept.contains(page));
         }
         Ok(copies)
     }
