@@ -187,6 +187,8 @@ pub struct Snapshot {
     pub keep: u64,
     /// An fsm that is imaged gives up its memory when it has been idle for so long, for each 16 MiB of it; 0: never.
     pub sleep_after_ms: u64,
+    /// An fsm that is imaged is frozen after so many bytes of commands, or as much other work.
+    pub freeze_bytes: u64,
 }
 
 /// Bounds of this node.
@@ -268,6 +270,7 @@ impl Default for Snapshot {
             rate_bytes: 0,
             keep: 2,
             sleep_after_ms: 30_000,
+            freeze_bytes: 1 << 20,
         }
     }
 }

@@ -107,13 +107,13 @@ impl Settings {
         self.http.subscribe()
     }
 
-    /// When checkpoints are due.
+    /// When checkpoints and freezes are due.
     pub(super) fn worker_options(&self) -> WorkerOptions {
         let current = self.current.borrow();
         WorkerOptions {
             checkpoint_entries: current.snapshot.entries,
             checkpoint_bytes: current.snapshot.bytes,
-            ..WorkerOptions::default()
+            ..WorkerOptions::default().freezing_after(self.file.snapshot.freeze_bytes)
         }
     }
 

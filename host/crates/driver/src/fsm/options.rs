@@ -109,6 +109,19 @@ impl Default for WorkerOptions {
 }
 
 impl WorkerOptions {
+    /// The same with another [`freeze_bytes`](Self::freeze_bytes). The other measures of a freeze change in proportion.
+    #[must_use]
+    pub fn freezing_after(self, freeze_bytes: u64) -> Self {
+        let scaled = |measure: u64| measure.saturating_mul(freeze_bytes) / self.freeze_bytes.max(1);
+        Self {
+            freeze_entries: scaled(self.freeze_entries),
+            freeze_bytes,
+            freeze_fuel: scaled(self.freeze_fuel),
+            freeze_pages: scaled(self.freeze_pages),
+            ..self
+        }
+    }
+
     /// Whether it would take too long to apply this much again.
     pub(super) fn freezes_after(&self, tail: &Due) -> bool {
         tail.urgent

@@ -59,6 +59,21 @@ fn commands_that_touch_many_pages_are_frozen_sooner() {
 }
 
 #[test]
+fn the_other_measures_of_a_freeze_follow_its_bytes() {
+    let repeated = |freeze_bytes| {
+        let mut rig = Rig::imaged(0, &[]);
+        let options = WorkerOptions::default().freezing_after(freeze_bytes);
+        rig.worker.set_options(options);
+        add(&mut rig, 1100);
+        let before = rig.machines.calls();
+        rig.commands(&["trap"]);
+        rig.machines.calls() - before - 1
+    };
+    assert!(repeated(1 << 20) < 100);
+    assert!(repeated(2 << 20) > 1024);
+}
+
+#[test]
 fn many_traps_in_an_entry_do_not_cost_their_square_and_suspend_nobody_behind_it() {
     let mut rig = Rig::imaged(0, &[]);
     let commands = ["add n 1", "trap"].repeat(MAX_FAILURES as usize);
