@@ -45,7 +45,7 @@ class Clients:
 
     def __init__(self, cluster):
         self.nodes = [urlsplit(url).netloc for url in cluster.urls]
-        self.token = (cluster.folder / "cluster/admin.token").read_text().strip()
+        self.token = cluster.token
         self.own = threading.local()
         self.repeated = []
 

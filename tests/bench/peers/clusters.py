@@ -90,6 +90,7 @@ class Coracle(Cluster):
         run(self.program, "init", self.folder / "cluster", "--base-port", self.port, env=self.env)
         for node in sorted(self.folder.glob("cluster/n?")):
             self.spawn(self.program, "start", node, env=self.env)
+        self.token = (self.folder / "cluster/admin.token").read_text().strip()
         self.urls = self.ask("context", "list")[0]["endpoints"]
         self.env["CORACLE_ENDPOINTS"] = ",".join(self.urls)
         self.ask("fsm", "create", "kv", self.plugin)
@@ -125,11 +126,10 @@ class Coracle(Cluster):
         return self.ask("apply", "kv", "--lines", self.lines(count))["rate"]
 
     def curl(self, count):
-        token = (self.folder / "cluster/admin.token").read_text().strip()
         leader = next(it for it in self.ask("status")["fsms"] if it["name"] == "kv")["leader"]
         file, began = self.lines(count), time.monotonic()
         said = run(
-            "curl", "-sS", "-H", f"Authorization: Bearer {token}", "-H", "Content-Type: application/x-ndjson",
+            "curl", "-sS", "-H", f"Authorization: Bearer {self.token}", "-H", "Content-Type: application/x-ndjson",
             "--data-binary", f"@{file}", f"{self.urls[leader - 1]}/v1/fsms/kv/apply",
         )
         rate = count / (time.monotonic() - began)

@@ -3,31 +3,34 @@
 
     images.py KV_PLUGIN MEGABYTES[,...] PROGRAM [OTHER_PROGRAM]
 
-Each program gets its own cluster. They are measured in turns, and the table has the medians. Rates vary most, so they get
-RATE_TURNS turns, and the rest gets TURNS.
+Each program gets its own cluster. They are measured in TURNS turns, and the table has the medians.
 """
 
 import http.client
+import json
 import os
 import random
 import re
+import signal
 import statistics
+import subprocess
 import sys
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
-from itertools import chain
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack, suppress
+from itertools import chain, cycle
 from pathlib import Path
 from urllib.request import Request, urlopen
 
 from clusters import Coracle
 
 TURNS = int(os.environ.get("TURNS", 3))
-RATE_TURNS = int(os.environ.get("RATE_TURNS", 9))
-SECONDS = int(os.environ.get("SECONDS_EACH", 2))
-SHARE_SECONDS = 60
+SECONDS = int(os.environ.get("SECONDS_EACH", 16))
+SLICE_SECONDS = 0.1
+SNAPSHOT_SECONDS = int(os.environ.get("SNAPSHOT_SECONDS", 120))
 VALUE_BYTES = 1000
+MANY_KEYS = 1_000_000
 # The most are just less than the 1 MiB after which a replica freezes at the latest.
 PUTS_BEFORE_TRAP = (1000, 500, 400, 300, 200)
 # A stop as long as this is not worth being measured several times.
@@ -35,10 +38,26 @@ LONG_MS = 500
 
 
 class Large(Coracle):
-    is_stopped_by_snapshots = False
+    def start(self):
+        self.clients = set()
+        super().start()
+
+    def ask(self, *words):
+        command = [self.program, *map(str, words), "-o", "json"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=self.env) as client:
+            self.clients.add(client)
+            said, complaint = client.communicate()
+            self.clients.remove(client)
+        if client.returncode != 0:
+            raise SystemExit(f"{' '.join(command)} failed: {complaint}")
+        return json.loads(said)
+
+    def tell_clients(self, what):
+        for client in list(self.clients):
+            client.send_signal(what)
 
     def spawn(self, *command, env=None):
-        """No snapshot comes by itself, for it would fall into some other measurement."""
+        """Entries and bytes bring no snapshot about, for it would fall into some other measurement."""
         with open(command[-1] / "coracle.toml", "a") as settings:
             settings.write("\n[snapshot]\nentries = 1000000000\nbytes = 100000000000\n")
         super().spawn(*command, env=env)
@@ -69,9 +88,8 @@ class Large(Coracle):
 
     def connect(self):
         leader = next(it for it in self.ask("status")["fsms"] if it["name"] == "kv")["leader"]
-        token = (self.folder / "cluster/admin.token").read_text().strip()
         connection = http.client.HTTPConnection(self.urls[leader - 1].removeprefix("http://"))
-        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/octet-stream", "Coracle-Timeout": "600s"}
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/octet-stream", "Coracle-Timeout": "600s"}
 
         def send(what, body, status=200):
             began = time.monotonic()
@@ -129,55 +147,57 @@ class Large(Coracle):
 
         return max(map(of, self.nodes))
 
-    def beside(self, other):
-        """Writes, while the other thing is done again and again: their rate, and the latencies of one more client."""
-        with ThreadPoolExecutor() as pool:
-            writing = pool.submit(self.latencies, lambda: self.write(256))
-            while not writing.done():
-                other()
-            try:
-                times, cell = writing.result()
-            except SystemExit as error:
-                # Snapshots that stop the fsm can starve its clients until they give up.
-                print(error, file=sys.stderr)
-                return 0, [float("inf")]
-        return cell["rate"], times
-
     def fuel(self):
         """How much the commands have used, and when that was."""
-        token = (self.folder / "cluster/admin.token").read_text().strip()
-        with urlopen(Request(f"{self.urls[0]}/metrics", headers={"Authorization": f"Bearer {token}"})) as metrics:
+        with urlopen(Request(f"{self.urls[0]}/metrics", headers={"Authorization": f"Bearer {self.token}"})) as metrics:
             used = re.search(r'coracle_fsm_fuel_total\{fsm="kv"\} (\S+)', metrics.read().decode())
         return float(used[1]), time.monotonic()
 
-    def share_with_snapshots(self):
-        """Of the rate without them. The machine's speed changes within seconds, so one load has both in quick turns."""
-        send, sums = self.connect(), [[0, 0], [0, 0]]
+    def turn(self, work, end):
+        """Does the work again and again for a second. Gives the fuel of that time, its length, and a client's latencies."""
+
+        def timed():
+            fuel, began = self.fuel()
+            while time.monotonic() < began + 1:
+                # What comes behind the end of the load must not count.
+                wait([work()], max(0, end - time.monotonic()))
+                if time.monotonic() > end:
+                    break
+            more, ended = self.fuel()
+            return more - fuel, ended - began
+
+        times, (fuel, seconds) = self.latencies(timed)
+        return fuel, seconds, times
+
+    def beside_snapshots(self):
+        """Turns without snapshots and with them, and how long each one took. The machine's speed changes within seconds, so
+        one load has both kinds in quick turns."""
+        send, turns, took = self.connect(), ([], []), []
         with ThreadPoolExecutor() as pool:
-            writing = pool.submit(self.ask, "bench", "apply", "--sizes", 128, "--clients", 256, "--seconds", SHARE_SECONDS)
-            end = time.monotonic() + SHARE_SECONDS - 5
+            writing = pool.submit(self.ask, "bench", "apply", "--sizes", 128, "--clients", 256, "--seconds", SNAPSHOT_SECONDS)
+            works = (lambda: pool.submit(time.sleep, 1), lambda: pool.submit(lambda: took.append(send("snapshot", ""))))
+            end = time.monotonic() + SNAPSHOT_SECONDS - 1
             time.sleep(2)
-            while time.monotonic() < end:
-                for work, total in zip((lambda: time.sleep(1), lambda: send("snapshot", "")), sums):
-                    before = self.fuel()
-                    while time.monotonic() < before[1] + 1:
-                        work()
-                    total[:] = (had + now - then for had, now, then in zip(total, self.fuel(), before))
-                    # Followers may still be writing.
-                    time.sleep(0.3)
-            writing.result()
-        plain, busy = (fuel / seconds for fuel, seconds in sums)
-        return busy / plain
+            while time.monotonic() < end - 3:
+                for work, kind in zip(works, turns):
+                    kind.append(self.turn(work, end))
+                # Followers may still be writing, and this waits for them.
+                self.snapshot()
+            # Snapshots that stop the fsm can starve its clients until they give up.
+            with suppress(SystemExit):
+                writing.result()
+        return *turns, took
 
     def mixed(self, readers, writers):
-        """Queries and commands a second, while both are sent. Each of the four kinds of query has one second."""
+        """Queries and commands a second, while both are sent. Each of the four kinds of query has a quarter of the time."""
         with ThreadPoolExecutor() as pool:
-            writing = pool.submit(self.ask, "bench", "apply", "--sizes", 128, "--clients", writers, "--seconds", 4)
+            writing = pool.submit(self.ask, "bench", "apply", "--sizes", 128, "--clients", writers, "--seconds", SECONDS)
             # The writer measures the disk first.
             time.sleep(0.5)
-            cells = self.ask("bench", "reads", "--clients", readers, "--seconds", 1)
-            queries = statistics.mean(it["queries_per_second"] for it in cells)
-            return queries, writing.result()["results"][0]["commands_per_second"]
+            cells = self.ask("bench", "reads", "--clients", readers, "--seconds", SECONDS // 4)
+            written = writing.result()["results"][0]
+        assert not any(it["errors"] for it in [*cells, written]), (cells, written)
+        return statistics.mean(it["queries_per_second"] for it in cells), written["commands_per_second"]
 
 
 def stops(it):
@@ -187,34 +207,71 @@ def stops(it):
     yield {"longest stop by a checkpoint, ms": stop, "MB written, 1 % scattered": scattered}
     yield {"MB written, 1 % clustered": it.checkpoint(range(hundredth))[1]}
     yield {"longest stop by a trap, ms": it.trap()}
-    yield {"first query, ms": it.connect()("query", "get probe"), "MB of a node with queries": it.memory()}
+    yield {"first query, ms": it.connect()("query", "get probe"), "MB of a node behind that query": it.memory()}
 
 
-def reads(it):
+def side_by_side(clusters, work):
+    """What the work gives for each cluster. The machine's speed changes by a third within seconds, which would hide a few
+    percent. So all work at once, and in each short slice of time the clients of all clusters but one are stopped."""
+    with ThreadPoolExecutor() as pool:
+        working = [pool.submit(work, it) for it in clusters]
+        try:
+            for allowed in cycle(clusters):
+                for it in clusters:
+                    it.tell_clients(signal.SIGCONT if it is allowed else signal.SIGSTOP)
+                if not wait(working, SLICE_SECONDS).not_done:
+                    return [it.result() for it in working]
+        finally:
+            for it in clusters:
+                it.tell_clients(signal.SIGCONT)
+
+
+def writes(clusters):
+    cells = side_by_side(clusters, lambda it: it.write(256))
+    yield [{"commands a second": it["rate"] * len(clusters)} for it in cells]
+
+
+def scattered_writes(clusters):
+    """Each of them writes to other pages than those before it. Their keys make the state larger, so they come last."""
+    file = clusters[0].folder / "scattered.txt"
+
+    def load(keys):
+        file.write_text("".join(f"put k{key:07} ".ljust(128, "x") + "\n" for key in keys))
+        return side_by_side(clusters, lambda it: it.ask("apply", "kv", "--lines", file, "--timeout", "300s")["rate"])
+
+    load(range(MANY_KEYS))
+    for _ in range(TURNS):
+        rates = load(random.choices(range(MANY_KEYS), k=MANY_KEYS // 4))
+        yield [{f"commands a second, at random on {MANY_KEYS} keys": it * len(clusters)} for it in rates]
+    yield [{"MB of a node behind those": it.memory()} for it in clusters]
+
+
+def reads(clusters):
     for mix, clients in {"50:50": (28, 128), "95:5": (64, 8)}.items():
-        queries, commands = it.mixed(*clients)
-        yield {f"operations a second, {mix}": queries + commands, f"of which queries at {mix}": queries}
+        for it in clusters:
+            # While a first query waits for its twin the writers would come to their end, and leave the readers alone.
+            it.connect()("query", "get probe")
+        rates = side_by_side(clusters, lambda it: it.mixed(*clients))
+        rates = [(queries * len(clusters), commands * len(clusters)) for queries, commands in rates]
+        yield [{f"operations a second, {mix}": sum(it), f"of which queries at {mix}": it[0]} for it in rates]
+    yield [{"MB of a node behind those queries and commands": it.memory()} for it in clusters]
 
 
-def writes(it):
-    plain, times = it.beside(lambda: time.sleep(0.1))
-    yield {"commands a second": plain, "p99.9, ms": times}
-    # Where snapshots leave hardly any time for commands, one turn says all.
-    if not it.is_stopped_by_snapshots:
-        send, took = it.connect(), []
-        rate, times = it.beside(lambda: took.append(send("snapshot", "")))
-        it.is_stopped_by_snapshots = rate < plain / 10
-        it.with_snapshots = {
-            "commands a second with snapshots": rate,
-            "p99.9 with snapshots, ms": times,
-            "each of those snapshots takes, ms": statistics.median(took),
-        }
-    yield it.with_snapshots
+def snapshots(it):
+    *kinds, took = it.beside_snapshots()
+    (plain, plain_times), (busy, busy_times) = (
+        (sum(fuel) / sum(seconds), list(chain(*times))) for fuel, seconds, times in (zip(*turns) for turns in kinds)
+    )
+    yield {
+        "rate with one snapshot after the other, % of that between them": 100 * busy / plain,
+        "p99.9 between them, ms": plain_times,
+        "p99.9 with them, ms": busy_times,
+        "each of those snapshots takes, ms": statistics.median(took),
+    }
 
 
-def share(it):
-    percent = 0 if it.is_stopped_by_snapshots else 100 * it.share_with_snapshots()
-    yield {"rate with snapshots in quick turns, % (0: not measured)": percent}
+def one_by_one(measures):
+    return lambda clusters: zip(*map(measures, clusters))
 
 
 def summary(turns):
@@ -232,10 +289,11 @@ def main(plugin, sizes, *programs):
             for cluster in clusters:
                 cluster.fill(megabytes)
             rows = {}
-            for turn, measures in enumerate([stops] * TURNS + [writes] * RATE_TURNS + [reads] * RATE_TURNS + [share]):
+            repeated = [it for it in (one_by_one(stops), writes, reads) for _ in range(TURNS)]
+            for turn, measures in enumerate(repeated + [one_by_one(snapshots), scattered_writes]):
                 # Whoever comes second meets what the first one is still writing to the disk.
                 order = -1 if turn % 2 else 1
-                for step in zip(*map(measures, clusters[::order])):
+                for step in measures(clusters[::order]):
                     for name in step[0]:
                         rows.setdefault(name, []).append([figures[name] for figures in step[::order]])
                         print(name, [round(summary([it]), 1) for it in rows[name][-1]], file=sys.stderr)
