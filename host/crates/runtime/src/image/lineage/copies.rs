@@ -17,9 +17,16 @@ const KEPT_FOR: Duration = Duration::from_secs(10);
 /// About so many pages are given up one by one at a freeze, for commands wait meanwhile.
 const GIVEN_UP_PAGES: usize = 2048;
 
-/// The oldest come first. A page may be in several batches, and may be a copy no longer.
+/// The batches have no more than so many numbers for each page of the memory, however fast it writes.
+const NUMBERS_PER_PAGE: usize = 4;
+
 #[derive(Debug, Default)]
-pub(super) struct Copies(VecDeque<Batch>);
+pub(super) struct Copies {
+    /// The oldest come first. A page may be in several of them, and may be a copy no longer.
+    batches: VecDeque<Batch>,
+    /// Of pages, in all batches together.
+    numbers: usize,
+}
 
 /// The pages that were written before one freeze, in ascending order.
 #[derive(Debug)]
@@ -32,46 +39,69 @@ struct Batch {
 impl Copies {
     /// How many of these pages were written before the last freeze, too.
     pub(super) fn count_rewritten(&self, pages: &[usize]) -> usize {
-        let last = self.0.back().map_or(&[][..], |it| &it.pages);
+        let last = self.batches.back().map_or(&[][..], |it| &it.pages);
         let is_rewritten = |page: &&usize| last.binary_search(page).is_ok();
         pages.iter().filter(is_rewritten).count()
     }
 
     /// Keeps the pages of a freeze, and names those that are given up. `changed`: when each page has last changed.
     ///
-    /// A memory that has written nothing is idle, and gives up all.
+    /// A memory that has written nothing, or is frozen seldom, gives up all that it had kept.
     pub(super) fn renew(
         &mut self,
         (at, generation): (Instant, Generation),
         pages: Vec<usize>,
         changed: &[Generation],
     ) -> Vec<Range<usize>> {
-        let is_idle = pages.is_empty();
-        let is_old = |batch: &mut Batch| is_idle || at.duration_since(batch.at) > KEPT_FOR;
-        let mut unused = Vec::new();
-        while (is_idle || unused.len() < GIVEN_UP_PAGES)
-            && let Some(batch) = self.0.pop_front_if(is_old)
-        {
-            let is_unused = |page: &usize| {
-                let changed = changed.get(*page);
-                changed.is_some_and(|it| is_idle || *it <= batch.generation)
-            };
-            unused.extend(batch.pages.into_iter().filter(is_unused));
-        }
-        if is_idle {
-            self.0.shrink_to_fit();
-        } else {
-            self.0.push_back(Batch {
+        let is_old = |batch: &Batch| at.duration_since(batch.at) > KEPT_FOR;
+        let unused = match pages.is_empty() || self.batches.back().is_some_and(is_old) {
+            true => self.give_up_all(changed.len()),
+            false => self.give_up_some(is_old, changed),
+        };
+        if !pages.is_empty() {
+            self.numbers += pages.len();
+            self.batches.push_back(Batch {
                 at,
                 generation,
                 pages,
             });
         }
+        unused
+    }
+
+    fn give_up_some(
+        &mut self,
+        is_old: impl Fn(&Batch) -> bool,
+        changed: &[Generation],
+    ) -> Vec<Range<usize>> {
+        let (mut unused, most) = (Vec::new(), NUMBERS_PER_PAGE * changed.len());
+        while unused.len() < GIVEN_UP_PAGES
+            && let Some(batch) = self
+                .batches
+                .pop_front_if(|it| is_old(it) || self.numbers > most)
+        {
+            self.numbers -= batch.pages.len();
+            let is_unused =
+                |page: &usize| changed.get(*page).is_some_and(|it| *it <= batch.generation);
+            unused.extend(batch.pages.into_iter().filter(is_unused));
+        }
+        unused.sort_unstable();
+        unused.dedup();
+        runs(&unused, usize::MAX).collect()
+    }
+
+    /// `size`: the pages that the memory has. It may have had more before a failed call.
+    fn give_up_all(&mut self, size: usize) -> Vec<Range<usize>> {
+        let batches = std::mem::take(self).batches.into_iter();
+        let mut unused: Vec<_> = batches
+            .flat_map(|it| it.pages)
+            .filter(|it| *it < size)
+            .collect();
         unused.sort_unstable();
         unused.dedup();
         match unused[..] {
             // The pages between them are the plot's, and only have to be mapped again.
-            [first, .., last] if is_idle && unused.len() > GIVEN_UP_PAGES => {
+            [first, .., last] if unused.len() > GIVEN_UP_PAGES => {
                 std::iter::once(first..last + 1).collect()
             }
             _ => runs(&unused, usize::MAX).collect(),
@@ -113,7 +143,41 @@ mod tests {
     fn many_copies_are_given_up_in_parts_while_commands_come_and_at_once_when_they_end() {
         let many = GIVEN_UP_PAGES;
         let part = |at: usize| (0, (1 + at * many..=(at + 1) * many).collect());
-        let freezes = [part(0), part(1), part(2), (11, vec![0]), (12, vec![])];
-        assert_eq!(given_up(&freezes)[3..], [[(1, many)], [(0, 3 * many)]]);
+        let freezes = [
+            part(0),
+            part(1),
+            part(2),
+            (9, vec![0]),
+            (11, vec![0]),
+            (12, vec![]),
+        ];
+        assert_eq!(given_up(&freezes)[4..], [[(1, many)], [(0, 3 * many)]]);
+    }
+
+    #[test]
+    fn a_trickle_of_commands_does_not_keep_the_copies_of_a_burst() {
+        let part = |at: usize| {
+            (
+                0,
+                (at * GIVEN_UP_PAGES..(at + 1) * GIVEN_UP_PAGES).collect(),
+            )
+        };
+        let freezes = [part(1), part(2), (1000, vec![0])];
+        assert_eq!(
+            given_up(&freezes)[2],
+            [(GIVEN_UP_PAGES, 3 * GIVEN_UP_PAGES - 1)]
+        );
+    }
+
+    #[test]
+    fn what_is_remembered_of_a_small_memory_stays_small_however_often_it_is_frozen() {
+        let (mut copies, now) = (Copies::default(), Instant::now());
+        for generation in (1..1000).map(Generation) {
+            assert_eq!(
+                copies.renew((now, generation), vec![0, 1], &[generation; 2]),
+                []
+            );
+        }
+        assert_eq!(copies.batches.len(), NUMBERS_PER_PAGE + 1);
     }
 }
