@@ -26,6 +26,9 @@ const MAX_FLOW: u64 = 1 << 30;
 /// Largest ballast; it is written in full.
 const MAX_BALLAST_BYTES: u64 = 1 << 40;
 
+/// With much less, a history point by itself would be too much to repeat, and no fsm would ever sleep.
+const MIN_FREEZE_BYTES: u64 = 64 << 10;
+
 /// One key and what is wrong with its value.
 #[derive(Debug)]
 pub(super) struct Wrong {
@@ -186,6 +189,10 @@ fn limits(config: &Config) -> Result<(), Wrong> {
         let rate = s.rate_bytes;
         let reason = format!("{rate} is neither 0 (no limit) nor at least {MIN_BULK_RATE}");
         return wrong("snapshot.rate_bytes", reason);
+    }
+    if s.freeze_bytes < MIN_FREEZE_BYTES {
+        let reason = format!("{} is less than {MIN_FREEZE_BYTES}", s.freeze_bytes);
+        return wrong("snapshot.freeze_bytes", reason);
     }
     if config.storage.ballast_bytes > MAX_BALLAST_BYTES {
         let ballast = config.storage.ballast_bytes;

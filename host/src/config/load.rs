@@ -258,6 +258,12 @@ http = "127.0.0.1:7401"
             ),
             (
                 "[tls]",
+                "[snapshot]\nfreeze_bytes = 0\n[tls]",
+                8,
+                "snapshot.freeze_bytes",
+            ),
+            (
+                "[tls]",
                 "[limits]\ncommand_bytes = 0\n[tls]",
                 8,
                 "not between 1 and",
