@@ -81,7 +81,7 @@ class Large(Coracle):
         file.unlink()
 
     def snapshot(self):
-        index = self.ask("snapshot", "take", "kv", "--timeout", "300s")["index"]
+        index = self.ask("snapshot", "take", "kv", "--timeout", "600s")["index"]
         while not all(list(node.glob(f"**/*-{index:020}-*.snapshot")) for node in self.folder.glob("cluster/n?")):
             time.sleep(0.05)
         return index
