@@ -3,6 +3,9 @@
 //! Rows are only deleted from the beginning of the table, up to the oldest commit that holds
 //! anything live. A group that is rarely written can pin old rows: when too much is dead behind it,
 //! its live set is written anew, at the end.
+//!
+//! All groups wait while rows are deleted, and one snapshot can make gigabytes dead. So they go in
+//! slices, with other commits between them.
 
 use std::collections::VecDeque;
 
@@ -20,6 +23,13 @@ const MAX_REBASE_BYTES: u64 = 1024 * 1024;
 /// Dead bytes, as a multiple of what is put up with, from which groups are written anew.
 const REBASE_FACTOR: u64 = 4;
 
+/// Dead bytes, as a multiple of what is put up with, by which a slice is larger than what was stored
+/// since the last one. So deleting catches up, however large the commits are.
+const SLICE_FACTOR: u64 = 2;
+
+/// While slices are due, one of so many commits deletes one.
+const SLICE_COMMITS: usize = 16;
+
 /// Keeps account of the commits in the table.
 #[derive(Debug)]
 pub(crate) struct Collector {
@@ -29,6 +39,8 @@ pub(crate) struct Collector {
     garbage_bytes: u64,
     /// All groups are looked at once so many bytes are stored.
     next_check: u64,
+    /// Commits that are to be stored before the next slice.
+    rest: usize,
 }
 
 /// What the next commit does beside its writes.
@@ -48,6 +60,7 @@ impl Collector {
             stored_bytes: 0,
             garbage_bytes,
             next_check: garbage_bytes,
+            rest: 0,
         }
     }
 
@@ -56,6 +69,7 @@ impl Collector {
         let bytes = stream_bytes as u64 + row_count(stream_bytes) as u64 * ROW_OVERHEAD_BYTES;
         self.commits.push_back((commit, bytes));
         self.stored_bytes += bytes;
+        self.rest = self.rest.saturating_sub(1);
     }
 
     /// Rows below `cut` are gone.
@@ -78,8 +92,15 @@ impl Collector {
     /// Plans the next commit. Rows are deleted one commit or more after what was live in them was
     /// written anew, so that a reader who has looked into the index still finds the rows that it
     /// names. The anchored commit stays as well: the next start compares it with the anchor.
-    pub(crate) fn plan(&mut self, index: &LogIndex, anchored: u64) -> Plan {
-        if self.stored_bytes < self.next_check {
+    ///
+    /// Where room `is_short`, proposals are refused, and no commits would come for further slices.
+    pub(crate) fn plan(
+        &mut self,
+        index: &LogIndex,
+        anchored: u64,
+        is_short: impl Fn() -> bool,
+    ) -> Plan {
+        if self.stored_bytes < self.next_check || (self.rest > 0 && !is_short()) {
             return Plan::default();
         }
         let mut oldest: Vec<_> = index.oldest_commits().collect();
@@ -93,7 +114,9 @@ impl Collector {
         let garbage = self.stored_bytes.saturating_sub(live);
         let mut plan = Plan::default();
         if self.bytes_below(cut) >= self.garbage_bytes {
-            plan.delete_below = Some(cut);
+            let slice = self.slice().filter(|end| *end < cut && !is_short());
+            self.rest = slice.map_or(0, |_| SLICE_COMMITS);
+            plan.delete_below = Some(slice.unwrap_or(cut));
         }
         if garbage > live.max(REBASE_FACTOR * self.garbage_bytes) {
             plan.rebase = self.pinning(index, &oldest, anchored);
@@ -120,6 +143,19 @@ impl Collector {
         groups
     }
 
+    /// The first commit behind the oldest slice.
+    fn slice(&self) -> Option<u64> {
+        let newest = self.commits.iter().rev().take(SLICE_COMMITS);
+        let most = SLICE_FACTOR * self.garbage_bytes + newest.map(|(_, own)| own).sum::<u64>();
+        let mut bytes = 0;
+        let end = self.commits.iter().find(|(_, own)| {
+            let is_full = bytes >= most;
+            bytes += own;
+            is_full
+        });
+        end.map(|(commit, _)| *commit)
+    }
+
     fn bytes_below(&self, cut: u64) -> u64 {
         let below = self.commits.iter().take_while(|(commit, _)| *commit < cut);
         below.map(|(_, bytes)| bytes).sum()
@@ -133,5 +169,43 @@ impl Collector {
             bytes * 2 >= self.stored_bytes
         });
         middle.map_or(0, |(commit, _)| *commit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Commits of one row, which take 1000 bytes.
+    const STREAM_BYTES: usize = 1000 - ROW_OVERHEAD_BYTES as usize;
+
+    /// How many bytes each of 400 commits deletes, behind 100 000 that are dead at once.
+    fn deletions(is_short: bool) -> Vec<u64> {
+        let mut collector = Collector::new(4000);
+        (1..=100).for_each(|commit| collector.stored(commit, STREAM_BYTES));
+        let deletion = |commit: u64| {
+            let before = collector.stored_bytes;
+            let plan = collector.plan(&LogIndex::new(0), commit - 1, || is_short);
+            collector.deleted_below(plan.delete_below.unwrap_or(0));
+            let deleted = before - collector.stored_bytes;
+            collector.stored(commit, STREAM_BYTES);
+            deleted
+        };
+        (101..=500).map(deletion).collect()
+    }
+
+    #[test]
+    fn many_dead_rows_go_in_slices_that_catch_up() {
+        let deleted = deletions(false);
+
+        assert_eq!(deleted.iter().max(), Some(&24_000));
+        assert_eq!((deleted[0], deleted[16]), (24_000, 24_000));
+        assert_eq!(deleted[1..16], [0; 15]);
+        assert!(deleted.iter().sum::<u64>() > 490_000);
+    }
+
+    #[test]
+    fn where_room_is_short_all_dead_rows_go_at_once() {
+        assert_eq!(deletions(true)[0], 99_000);
     }
 }

@@ -235,7 +235,8 @@ impl Store {
     /// written anew so that old rows can go.
     fn stage(&mut self, writes: &[Write]) -> Result<(Commit, Plan), LogError> {
         let index = self.shared.index();
-        let plan = self.collector.plan(&index, self.anchor.synced().commit);
+        let (anchored, space) = (self.anchor.synced().commit, &self.shared.space);
+        let plan = self.collector.plan(&index, anchored, || space.low());
         let mut batch = Batch::new(&index, self.next);
         for group in &plan.rebase {
             let entries = match index.replicas.get(group) {
