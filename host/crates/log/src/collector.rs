@@ -113,12 +113,14 @@ impl Collector {
             .sum();
         let garbage = self.stored_bytes.saturating_sub(live);
         let mut plan = Plan::default();
+        self.rest = 0;
         if self.bytes_below(cut) >= self.garbage_bytes {
             let slice = self.slice().filter(|end| *end < cut && !is_short());
             self.rest = slice.map_or(0, |_| SLICE_COMMITS);
             plan.delete_below = Some(slice.unwrap_or(cut));
         }
-        if garbage > live.max(REBASE_FACTOR * self.garbage_bytes) {
+        // Rows that only wait for their slice are no reason to write a group anew.
+        if self.rest == 0 && garbage > live.max(REBASE_FACTOR * self.garbage_bytes) {
             plan.rebase = self.pinning(index, &oldest, anchored);
         }
         self.next_check = match plan == Plan::default() {
@@ -175,6 +177,8 @@ impl Collector {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::Record;
+    use crate::row::Location;
 
     /// Commits of one row, which take 1000 bytes.
     const STREAM_BYTES: usize = 1000 - ROW_OVERHEAD_BYTES as usize;
@@ -202,6 +206,26 @@ mod tests {
         assert_eq!((deleted[0], deleted[16]), (24_000, 24_000));
         assert_eq!(deleted[1..16], [0; 15]);
         assert!(deleted.iter().sum::<u64>() > 490_000);
+    }
+
+    #[test]
+    fn no_group_is_written_anew_while_slices_are_due() {
+        let (group, mut index) = (GroupId(1), LogIndex::new(0));
+        let at = Location {
+            commit: 40,
+            offset: 0,
+            len: 20,
+        };
+        let pin = Record::Removed { group, born: 0 };
+        assert!(index.apply(pin, at, false).is_ok());
+        let rebased = |first: u64| {
+            let mut collector = Collector::new(4000);
+            (first..=100).for_each(|commit| collector.stored(commit, STREAM_BYTES));
+            collector.plan(&index, 100, || false).rebase
+        };
+
+        assert_eq!(rebased(1), []);
+        assert_eq!(rebased(25), [group]);
     }
 
     #[test]
