@@ -245,6 +245,32 @@ fn an_instance_that_has_had_room_to_grow_has_room_for_its_image_and_its_next_for
 }
 
 #[test]
+fn a_memory_that_gives_up_thousands_of_copies_at_once_keeps_its_bytes() {
+    for paging in [Paging::Tracked, Paging::Shared] {
+        on_guest_stack(move || {
+            let roomy = SCRIBBLER.replace("$pages 1 8", "$pages 1 200");
+            let (engine, _) = scribbler(paging);
+            let plugin = engine.stage(&component(&roomy)).unwrap();
+            let grow = [*b"g\0\0\0"; 199];
+            let (mut live, mut plain) = (after(&plugin, &grow), after(&plugin, &grow));
+            for value in 1..=3u32 {
+                // The pages between those that are written lie in the range that is given up.
+                for page in (0..3200u32).filter(|page| page % 8 != value) {
+                    let [low, middle, high, _] = u32::to_le_bytes(page << 12 | value);
+                    let command = [b'w', low, middle, high];
+                    assert_eq!(apply(&mut live, &command), apply(&mut plain, &command));
+                }
+                live.freeze().unwrap();
+                let rested = live.freeze().unwrap();
+                let expected = apply(&mut plain, b"a\0\0\0");
+                assert_eq!(apply(&mut fork(&plugin, &rested), b"a\0\0\0"), expected);
+                assert_eq!(apply(&mut live, b"a\0\0\0"), expected);
+            }
+        });
+    }
+}
+
+#[test]
 fn only_the_pages_that_were_written_have_changed() {
     on_guest_stack(|| {
         let (_engine, plugin) = scribbler(Paging::Tracked);
