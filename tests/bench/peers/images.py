@@ -31,8 +31,9 @@ SLICE_SECONDS = 0.1
 SNAPSHOT_SECONDS = int(os.environ.get("SNAPSHOT_SECONDS", 120))
 VALUE_BYTES = 1000
 MANY_KEYS = 1_000_000
-# The most are just less than the 1 MiB after which a replica freezes at the latest.
+# The most are just less than the 1 MiB after which a replica freezes at the latest. A large state has that once for each step.
 PUTS_BEFORE_TRAP = (1000, 500, 400, 300, 200)
+KEYS_OF_A_STEP = 500_000
 # A stop as long as this is not worth being measured several times.
 LONG_MS = 500
 
@@ -127,8 +128,9 @@ class Large(Coracle):
     def trap(self):
         """How much there is to repeat depends on when the last freeze was, so this is the longest of several."""
         send, longest = self.connect(), 0
+        steps = max(1, self.keys // KEYS_OF_A_STEP)
         for puts in PUTS_BEFORE_TRAP:
-            self.put(random.sample(range(self.keys), puts))
+            self.put(random.sample(range(self.keys), puts * steps))
             times, _ = self.latencies(lambda: (send("apply", "get long", 422), send("apply", "put after x")))
             longest = max(longest, times[-1])
             self.snapshot()

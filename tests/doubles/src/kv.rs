@@ -5,7 +5,7 @@
 //! (only if it is not alone), `host-fault` (only where it is not stood: [`NativeKvs::set_immune`]). Queries: `get KEY`, `len`, `time`, `history` (a digest of all that
 //! this instance went through), `trap`, `fuel`. Settings: `init=refuse|trap`,
 //! `snapshot=refuse|trap|host-fault`, `restore=refuse|trap|host-fault`, `apply=trap`, `version=TEXT` (a prefix
-//! of what `get` answers), `caller=ask` (it gets one command in each call, with who gives it).
+//! of what `get` answers), `caller=ask` (it gets one command in each call, with who gives it), `memory_mib=NUMBER` (what it says that it has).
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -260,6 +260,11 @@ impl Machine for NativeKv {
 
     fn is_imaged(&self) -> bool {
         self.image.is_some()
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        let mib = self.settings.get("memory_mib");
+        mib.and_then(|mib| mib.parse().ok()).unwrap_or(0u64) << 20
     }
 
     fn touched_pages(&self) -> u64 {

@@ -79,7 +79,7 @@ impl Worker {
         let (Mode::Imaged, Some(live)) = (self.mode, &self.live) else {
             return Ok(());
         };
-        let options = &self.context.options;
+        let options = self.context.options.for_memory(live.machine.memory_bytes());
         if self.frozen.is_none()
             || options.freezes_after(&self.unfrozen)
             || live.machine.touched_pages() > options.freeze_pages

@@ -44,6 +44,10 @@ pub(super) const MAX_SAVES: usize = 2;
 /// An fsm with no more memory than this sleeps without a snapshot, if it never had one and its log is short.
 pub(super) const SMALL_BYTES: u64 = 4 << 20;
 
+/// A freeze looks at the table of all pages, so the work between two of them grows with the memory, in steps of this size.
+/// With 1600 MiB it is three times that of [`WorkerOptions`].
+const FREEZE_STEP_BYTES: u64 = 512 << 20;
+
 /// Bytes of entries read from the log at once.
 pub(super) const READ_BYTES: usize = 1 << 20;
 
@@ -119,6 +123,14 @@ impl WorkerOptions {
             freeze_fuel: scaled(self.freeze_fuel),
             freeze_pages: scaled(self.freeze_pages),
             ..self
+        }
+    }
+
+    /// Those for an instance with so much memory.
+    pub(super) fn for_memory(self, bytes: u64) -> Self {
+        match bytes / FREEZE_STEP_BYTES {
+            0 | 1 => self,
+            steps => self.freezing_after(self.freeze_bytes.saturating_mul(steps)),
         }
     }
 

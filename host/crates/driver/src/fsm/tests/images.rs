@@ -74,6 +74,18 @@ fn the_other_measures_of_a_freeze_follow_its_bytes() {
 }
 
 #[test]
+fn a_large_memory_is_frozen_more_rarely() {
+    let repeated = |memory_mib| {
+        let mut rig = Rig::imaged(9, &[("memory_mib", memory_mib)]);
+        add(&mut rig, 25);
+        let before = rig.machines.calls();
+        rig.commands(&["trap"]);
+        rig.machines.calls() - before - 1
+    };
+    assert_eq!(["1023", "1024", "1600"].map(repeated), [5, 6, 25]);
+}
+
+#[test]
 fn many_traps_in_an_entry_do_not_cost_their_square_and_suspend_nobody_behind_it() {
     let mut rig = Rig::imaged(0, &[]);
     let commands = ["add n 1", "trap"].repeat(MAX_FAILURES as usize);
