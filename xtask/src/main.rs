@@ -1,5 +1,6 @@
 //! The project's own commands: `cargo xtask`.
 
+mod beside; // runs a program with the processor time that other work leaves
 mod chaos; // real faults on real processes
 mod demo; // builds a node and runs its demo
 mod failpoints; // nodes that fail at places in their code
@@ -21,7 +22,7 @@ use runs::{Failure, say};
 const USAGE: &str = "usage: cargo xtask VERB
 
   demo [--release] [-- ARGS]  three nodes in one process and a shell; ARGS go to `coracle demo`
-  test                        everything there is to test
+  test [--searches]           everything there is to test, or only the searches that need no node
   verify                      format, lints, docs, rules of the house, licences
   fix                         format, and apply what clippy suggests
   plugins                     build the components into plugins/NAME.wasm of cargo's target folder
@@ -77,6 +78,7 @@ fn run(verb: &str, rest: &[String]) -> Result<(), Failure> {
         "model" => model::search(rest),
         "mutants" => mutants::run(rest),
         "bench" => test::bench(rest),
+        "test" if rest == [test::SEARCHES] => test::searches(),
         "test" => alone(verb, rest).and_then(|()| test::run()),
         "verify" => alone(verb, rest).and_then(|()| verify::run()),
         "fix" => alone(verb, rest).and_then(|()| verify::fix()),

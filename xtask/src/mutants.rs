@@ -39,7 +39,7 @@ pub(crate) fn short() -> Result<(), Failure> {
 
 /// Builds the one program that holds the mutants, from a copy of the sources. The whole workspace is
 /// in view and the target folder is the usual one, so that dependencies are not compiled again.
-fn build() -> Result<Command, Failure> {
+pub(crate) fn build() -> Result<Command, Failure> {
     let target = target_folder()?;
     let sources = target.join("mutants");
     copy::write(&sources)?;

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use crate::{
+    beside::beside,
     demo::build_programs,
     runs::{Failure, step},
     seed::{fresh_seed, with_commit},
@@ -44,19 +45,17 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What `test` does: the corpus, and a few minutes of seeds that nobody has seen, each run twice.
-pub(crate) fn short(simulator: impl Fn() -> Command) -> Result<(), Failure> {
+/// What `test` does: the corpus, and a few minutes of seeds that nobody has seen, each run twice. Those take one processor,
+/// and `work` has the others meanwhile.
+pub(crate) fn short(
+    simulator: impl Fn() -> Command,
+    work: impl FnOnce() -> Result<(), Failure>,
+) -> Result<(), Failure> {
     play_corpus(&mut with_commit(simulator()))?;
-    step(
-        "simulating fresh seeds, each of them twice",
-        with_commit(simulator()).args([
-            "--minutes",
-            MINUTES,
-            "--twice",
-            "--start",
-            &fresh_seed().to_string(),
-        ]),
-    )?;
+    let mut sweep = with_commit(simulator());
+    sweep.args(["--minutes", MINUTES, "--twice", "--start"]);
+    sweep.arg(fresh_seed().to_string());
+    beside("the simulation of fresh seeds", &sweep, work)?;
     step("measuring the simulator", simulator().arg("--speed"))
 }
 

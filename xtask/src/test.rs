@@ -3,6 +3,7 @@
 use std::{path::Path, process::Command};
 
 use crate::{
+    beside::beside,
     chaos,
     demo::build_programs,
     failpoints, model, mutants, plugins,
@@ -12,14 +13,36 @@ use crate::{
     workspace::{cargo, peers, root},
 };
 
+/// The argument of `test` that asks for [`searches`] only.
+pub(crate) const SEARCHES: &str = "--searches";
+
 pub(crate) fn run() -> Result<(), Failure> {
     let plugins = plugins::build()?;
     let programs = build_programs(&["coracle", "coracle-chaos", "coracle-sim"], false)?;
     step(
-        "testing every crate, the plugins natively, and real processes",
-        with(&plugins, &mut cargo("test --workspace --no-fail-fast"))
-            .env("CORACLE_FUZZ_SEED", fresh_seed().to_string()),
+        "building the tests",
+        &mut cargo("test --workspace --no-run"),
     )?;
+    let searches = cargo(&format!("xtask test {SEARCHES}"));
+    beside("the searches that need no node", &searches, || {
+        step(
+            "testing every crate, the plugins natively, and real processes",
+            with(&plugins, &mut cargo("test --workspace --no-fail-fast"))
+                .env("CORACLE_FUZZ_SEED", fresh_seed().to_string()),
+        )
+    })?;
+    mutants::short()?;
+    let simulator = || Command::new(programs.join("coracle-sim"));
+    sim::short(simulator, || {
+        chaos::short(&plugins, &programs)?;
+        failpoints::short(&plugins, &programs)
+    })?;
+    say("all tests passed");
+    Ok(())
+}
+
+/// What only computes, and has no deadline.
+pub(crate) fn searches() -> Result<(), Failure> {
     step(
         "playing the same schedules on the core and on the raft crate",
         &mut peers("test --quiet -p coracle-differential")?,
@@ -29,12 +52,8 @@ pub(crate) fn run() -> Result<(), Failure> {
         "building the core for wasm, as a proof that it does no IO",
         &mut cargo("build -p coracle-proto --target wasm32-wasip2"),
     )?;
-    sim::short(|| Command::new(programs.join("coracle-sim")))?;
-    mutants::short()?;
-    chaos::short(&plugins, &programs)?;
-    failpoints::short(&plugins, &programs)?;
-    say("all tests passed");
-    Ok(())
+    // They do have a deadline, so they are only built here.
+    mutants::build().map(drop)
 }
 
 /// `bench ARGS`.

@@ -27,6 +27,8 @@ pub(crate) fn run() -> Result<(), Failure> {
         "checking the format of the model",
         &mut model("fmt --all --check")?,
     )?;
+    // With the profile of its search, so that its macros are compiled once.
+    let lint = "clippy --release --all-targets -- -D warnings";
     step("linting the model", &mut model(lint)?)?;
     let components = "-p coracle-guest -p hostile -p hostile-describe-trap";
     let how = "--target wasm32-wasip2 --profile plugin -- -D warnings";
