@@ -187,7 +187,8 @@ pub struct Snapshot {
     pub keep: u64,
     /// An fsm that is imaged gives up its memory when it has been idle for so long, for each 16 MiB of it; 0: never.
     pub sleep_after_ms: u64,
-    /// An fsm that is imaged is frozen after so many bytes of commands, or as much other work.
+    /// An fsm that is imaged is frozen after so many bytes of commands, or as much other work. From 1 GiB of memory on, that
+    /// counts once for each 512 MiB.
     pub freeze_bytes: u64,
 }
 

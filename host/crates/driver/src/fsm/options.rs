@@ -128,9 +128,13 @@ impl WorkerOptions {
 
     /// Those for an instance with so much memory.
     pub(super) fn for_memory(self, bytes: u64) -> Self {
-        match bytes / FREEZE_STEP_BYTES {
-            0 | 1 => self,
-            steps => self.freezing_after(self.freeze_bytes.saturating_mul(steps)),
+        let steps = (bytes / FREEZE_STEP_BYTES).max(1);
+        Self {
+            freeze_entries: self.freeze_entries.saturating_mul(steps),
+            freeze_bytes: self.freeze_bytes.saturating_mul(steps),
+            freeze_fuel: self.freeze_fuel.saturating_mul(steps),
+            freeze_pages: self.freeze_pages.saturating_mul(steps),
+            ..self
         }
     }
 

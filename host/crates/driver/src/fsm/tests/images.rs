@@ -83,6 +83,10 @@ fn a_large_memory_is_frozen_more_rarely() {
         rig.machines.calls() - before - 1
     };
     assert_eq!(["1023", "1024", "1600"].map(repeated), [5, 6, 25]);
+
+    let rare = WorkerOptions::default().freezing_after(1 << 30);
+    let for_large = rare.for_memory(1600 << 20);
+    assert_eq!(for_large.freeze_fuel, 3 * rare.freeze_fuel);
 }
 
 #[test]
