@@ -13,8 +13,8 @@ use crate::{
 /// Runs that failed once.
 const CORPUS: &str = "tests/sim/corpus";
 
-/// How long `test` looks at fresh seeds.
-const MINUTES: &str = "2";
+/// How many fresh seeds `test` looks at: about two minutes of one processor.
+const SEEDS: &str = "200";
 
 /// Words of `coracle-sim` that ask for something else than a sweep.
 const OTHERS: [&str; 8] = [
@@ -45,7 +45,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What `test` does: the corpus, and a few minutes of seeds that nobody has seen, each run twice. Those take one processor,
+/// What `test` does: the corpus, and seeds that nobody has seen, each run twice. Those take one processor,
 /// and `work` has the others meanwhile.
 pub(crate) fn short(
     simulator: impl Fn() -> Command,
@@ -53,7 +53,7 @@ pub(crate) fn short(
 ) -> Result<(), Failure> {
     play_corpus(&mut with_commit(simulator()))?;
     let mut sweep = with_commit(simulator());
-    sweep.args(["--minutes", MINUTES, "--twice", "--start"]);
+    sweep.args(["--seeds", SEEDS, "--twice", "--start"]);
     sweep.arg(fresh_seed().to_string());
     beside("the simulation of fresh seeds", &sweep, work)?;
     step("measuring the simulator", simulator().arg("--speed"))
