@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::api::{ApiError, Connected, Service};
@@ -26,6 +26,9 @@ pub(super) const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// A client that is silent for so long in the middle of a request or an answer is not there any more. What
 /// it was sent may be a file that was deleted and still takes room on the disk.
 const GONE: Duration = Duration::from_secs(120);
+
+/// How often a silent client is looked for while a new one waits for its place.
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// All connections, each with a number of its own, and the requests of those that have several at a time.
 #[derive(Debug, Default)]
@@ -122,9 +125,17 @@ impl Clients {
         }
     }
 
-    /// Ends the connection whose client has been silent for longest, if there is a silent one.
-    pub(super) fn end_most_silent(&self) {
-        self.end(|now| Some((!now.asked, Reverse(now.silent?))));
+    /// Sees to it that one of `places` is free, or will be in a moment. All clients may be waiting for the node just now,
+    /// and fall silent right afterwards.
+    pub(super) async fn free_one_of(&self, places: &Semaphore) {
+        while places.available_permits() == 0 && !self.end_most_silent() {
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    /// Ends the connection whose client has been silent for longest; whether there was a silent one.
+    fn end_most_silent(&self) -> bool {
+        self.end(|now| Some((!now.asked, Reverse(now.silent?))))
     }
 
     /// Ends the connection for which `blame` answers the most; whether there was one.
@@ -305,6 +316,16 @@ mod tests {
         first.is_waited_for();
         clients.end_most_silent();
         assert!(!is_open(&first));
+    }
+
+    #[tokio::test]
+    async fn a_client_that_falls_silent_makes_room_for_one_that_waits_already() {
+        let (clients, places) = (Arc::new(Clients::default()), Semaphore::new(0));
+        let client = clients.add();
+        client.asks();
+        let falls_silent = async { client.is_waited_for() };
+        tokio::join!(biased; clients.free_one_of(&places), falls_silent);
+        assert!(!is_open(&client));
     }
 
     #[test]

@@ -63,9 +63,7 @@ pub async fn serve(
         while tasks.try_join_next().is_some() {}
         let accepted = async {
             let accepted = listener.accept().await;
-            if places.available_permits() == 0 {
-                clients.end_most_silent();
-            }
+            clients.free_one_of(&places).await;
             (Arc::clone(&places).acquire_owned().await, accepted)
         };
         let (permit, accepted) = tokio::select! {
