@@ -79,6 +79,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &["coracle-client", "coracle-proto", "coracle-transport"],
     ),
     ("coracle-hostile", &["coracle-client", "coracle-it"]),
+    ("coracle-releases", &["coracle-client", "coracle-it"]),
     ("coracle-languages", &["coracle-it"]),
     (
         "coracle-chaos",
@@ -144,6 +145,7 @@ const KEPT_IN: &[(&str, &[&str])] = &[
             "coracle-fuzz",
             "coracle-hostile",
             "coracle-mutants",
+            "coracle-releases",
             "coracle-transport",
         ],
     ),

@@ -1,0 +1,8 @@
+//! What is kept of each release, for the tests of the two promises (docs/upgrading.md).
+
+use std::path::{Path, PathBuf};
+
+/// The folder with what is kept of a release, which is named by its commit.
+pub fn kept(release: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(release)
+}

@@ -1,0 +1,1 @@
+//! The two promises: data keeps opening, and programs keep working.
