@@ -53,7 +53,7 @@ const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7401";
 
 /// Replicated state machines as WebAssembly plugins.
 #[derive(Debug, Parser)]
-#[command(name = "coracle", version, propagate_version = true, after_help = EXAMPLES)]
+#[command(name = "coracle", version = crate::RELEASE, propagate_version = true, after_help = EXAMPLES)]
 struct Cli {
     #[command(flatten)]
     global: Global,

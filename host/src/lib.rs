@@ -15,3 +15,21 @@ pub mod recover;
 pub mod server;
 pub mod signature;
 pub mod ticket;
+
+use std::process::ExitCode;
+
+/// The version of this build and the commit that it was made from, as in `0.2.0 (1a2b3c4)`.
+pub const RELEASE: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("BUILT_FROM"), ")");
+
+/// Runs the program with the arguments of this process.
+pub fn main() -> ExitCode {
+    // The node starts this program once more for each plugin that has to be compiled.
+    if std::env::args_os()
+        .nth(1)
+        .is_some_and(|word| word == coracle_runtime::COMPILE)
+    {
+        return coracle_runtime::serve_compiler();
+    }
+    allocator::give_large_pieces_back();
+    cli::main()
+}

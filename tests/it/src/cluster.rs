@@ -80,6 +80,20 @@ pub fn binary() -> PathBuf {
     path
 }
 
+/// The binary with failpoints and the other hooks for tests, built beside this test.
+///
+/// # Panics
+/// If it is not there.
+pub fn failpoints_binary() -> PathBuf {
+    let path = profile_folder().join("coracle-failpoints");
+    assert!(
+        path.exists(),
+        "{} is missing: run `cargo xtask test --long failpoints`",
+        path.display()
+    );
+    path
+}
+
 impl Cluster {
     /// Starts `count` nodes and waits until they have a leader.
     pub fn start(count: u64) -> Self {
@@ -189,6 +203,11 @@ impl Cluster {
 
     /// Like `start_node`, with these environment variables.
     pub fn start_node_with(&mut self, id: u64, environment: &[(&str, &str)]) {
+        self.start_node_from(id, &binary(), environment);
+    }
+
+    /// Like `start_node_with`, with another build of `coracle`.
+    pub fn start_node_from(&mut self, id: u64, program: &Path, environment: &[(&str, &str)]) {
         let log = self.log_path(id);
         let stderr = File::options()
             .create(true)
@@ -197,7 +216,7 @@ impl Cluster {
             .expect("a log file");
         let node = self.node_mut(id);
         assert!(node.process.is_none(), "node {id} runs already");
-        let process = Command::new(binary())
+        let process = Command::new(program)
             .arg("start")
             .arg(&node.config)
             .envs(environment.iter().copied())

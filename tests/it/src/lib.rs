@@ -6,6 +6,6 @@ mod load;
 mod ports;
 mod wait;
 
-pub use cluster::{Cluster, TOKEN, binary, plugin};
+pub use cluster::{Cluster, TOKEN, binary, failpoints_binary, plugin};
 pub use load::Load;
 pub use wait::{eventually, eventually_for};

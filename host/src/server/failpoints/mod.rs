@@ -7,6 +7,7 @@
 //! node that leads now, while it runs.
 
 mod disk;
+mod hooks;
 mod log;
 mod machines;
 
@@ -17,6 +18,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 pub(super) use disk::FailingDisk;
+pub(super) use hooks::{misread, runs_test_epoch};
 pub(super) use log::FailingLog;
 pub(super) use machines::FailingMachines;
 

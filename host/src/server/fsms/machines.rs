@@ -83,29 +83,13 @@ impl Machines for Sandboxes {
     }
 }
 
-/// The engine epochs that this node runs, oldest first. A debug build can be told to run the one that
-/// exists for tests as well.
+/// The engine epochs that this node runs, oldest first.
 pub(crate) fn epochs() -> &'static [Epoch] {
-    #[cfg(debug_assertions)]
-    if std::env::var_os("CORACLE_TEST_EPOCH").is_some() {
+    #[cfg(feature = "failpoints")]
+    if crate::server::failpoints::runs_test_epoch() {
         return coracle_runtime::TEST_EPOCHS;
     }
     EPOCHS
-}
-
-/// A debug build can be told to diverge: it reads each `~` behind the word `astray` in a command as another letter.
-#[cfg(debug_assertions)]
-fn misread(frame: &[u8]) -> std::borrow::Cow<'_, [u8]> {
-    static LETTER: std::sync::LazyLock<Option<u8>> =
-        std::sync::LazyLock::new(|| std::env::var("CORACLE_TEST_ASTRAY").ok()?.bytes().next());
-    let Some(letter) = *LETTER else {
-        return frame.into();
-    };
-    let read = |at: usize| match frame[..=at].ends_with(b"astray~") {
-        true => letter,
-        false => frame[at],
-    };
-    (0..frame.len()).map(read).collect()
 }
 
 /// An instance whose snapshots and freezes are timed.
@@ -119,8 +103,8 @@ struct Measured {
 
 impl Machine for Measured {
     fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
-        #[cfg(debug_assertions)]
-        let frame = &*misread(frame);
+        #[cfg(feature = "failpoints")]
+        let frame = &*crate::server::failpoints::misread(frame);
         self.instance.apply(environment, frame)
     }
 

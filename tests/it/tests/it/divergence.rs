@@ -1,7 +1,7 @@
 //! Nodes that misread a command: they are found out, quarantined and healed, or the fsm stops.
 
 use coracle_client::{FsmState, QueryOptions};
-use coracle_it::{Cluster, Load, eventually};
+use coracle_it::{Cluster, Load, eventually, failpoints_binary};
 use serde_json::Value;
 
 /// Each of these nodes reads `astray~` with its own id for the last letter.
@@ -9,7 +9,11 @@ fn with_flaws(flawed: &[u64]) -> Cluster {
     let mut cluster = Cluster::init(3);
     for id in 1..=3 {
         match flawed.contains(&id) {
-            true => cluster.start_node_with(id, &[("CORACLE_TEST_ASTRAY", &id.to_string())]),
+            true => cluster.start_node_from(
+                id,
+                &failpoints_binary(),
+                &[("CORACLE_TEST_ASTRAY", &id.to_string())],
+            ),
             false => cluster.start_node(id),
         }
     }

@@ -1,9 +1,9 @@
 //! A cluster is upgraded node by node to a build that runs another engine epoch.
 
 use coracle_client::Code;
-use coracle_it::{Cluster, eventually, plugin};
+use coracle_it::{Cluster, eventually, failpoints_binary, plugin};
 
-/// What a debug build must be told to run the epoch that exists for tests, in which a call to the
+/// What a build with failpoints must be told to run the epoch that exists for tests, in which a call to the
 /// host costs 100,000 fuel instead of 100.
 const UPGRADED: [(&str, &str); 1] = [("CORACLE_TEST_EPOCH", "1")];
 
@@ -23,12 +23,12 @@ fn an_fsm_moves_to_a_new_epoch_when_all_nodes_run_it_and_waits_on_a_node_that_do
 
     for id in [1, 2] {
         cluster.stop(id);
-        cluster.start_node_with(id, &UPGRADED);
+        cluster.start_node_from(id, &failpoints_binary(), &UPGRADED);
         cluster.wait_for_leader();
         assert_eq!(time(&cluster), None, "node 3 does not know the fifth epoch");
     }
     cluster.stop(3);
-    cluster.start_node_with(3, &UPGRADED);
+    cluster.start_node_from(3, &failpoints_binary(), &UPGRADED);
     eventually("the fsm to move to the fifth epoch", || {
         match time(&cluster) {
             Some(Code::Fuel) => Ok(()),
@@ -48,7 +48,7 @@ fn an_fsm_moves_to_a_new_epoch_when_all_nodes_run_it_and_waits_on_a_node_that_do
     cluster.coracle_ok(&["apply", "h", "ok"]);
 
     cluster.stop(3);
-    cluster.start_node_with(3, &UPGRADED);
+    cluster.start_node_from(3, &failpoints_binary(), &UPGRADED);
     cluster.coracle_ok(&["apply", "h", "ok"]);
     cluster.converged_chain("h");
 }

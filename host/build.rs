@@ -1,0 +1,44 @@
+//! Finds out which commit is being built, for `coracle --version`.
+
+use std::{env, path::Path, process::Command};
+
+/// Names the commit where the sources came without their history.
+const GIVEN: &str = "CORACLE_BUILD_COMMIT";
+
+/// `git archive` puts the commit here (`.gitattributes`).
+const ARCHIVED: &str = "$Format:%H$";
+
+/// Digits of a commit that are shown.
+const DIGITS: usize = 7;
+
+fn main() {
+    println!("cargo::rerun-if-env-changed={GIVEN}");
+    println!("cargo::rerun-if-changed=build.rs");
+    let archived = || (!ARCHIVED.starts_with('$')).then(|| ARCHIVED.to_owned());
+    let commit = env::var(GIVEN).ok().or_else(archived).or_else(checked_out);
+    let commit: String = commit.map_or_else(
+        || "unknown commit".into(),
+        |commit| commit.chars().take(DIGITS).collect(),
+    );
+    println!("cargo::rustc-env=BUILT_FROM={commit}");
+}
+
+fn checked_out() -> Option<String> {
+    // Sources that were unpacked inside another repository must not name its commit.
+    git(&["ls-files", "--error-unmatch", "build.rs"])?;
+    let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);
+    for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
+        // A missing file counts as changed, and everything would be built again each time.
+        let path = git(&["rev-parse", "--git-path", name]);
+        if let Some(path) = path.filter(|path| Path::new(path).exists()) {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+    git(&["rev-parse", "HEAD"])
+}
+
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(arguments).output().ok()?;
+    let printed = String::from_utf8(output.stdout).ok()?;
+    output.status.success().then(|| printed.trim().to_owned())
+}

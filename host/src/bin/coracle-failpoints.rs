@@ -1,0 +1,5 @@
+//! The program with failpoints and the other hooks for tests.
+
+fn main() -> std::process::ExitCode {
+    coracle::main()
+}
