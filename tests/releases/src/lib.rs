@@ -1,5 +1,7 @@
 //! What is kept of each release, for the tests of the two promises (docs/upgrading.md).
 
+pub mod folder;
+
 use std::path::{Path, PathBuf};
 
 /// The folder with what is kept of a release, which is named by its commit.

@@ -1,0 +1,51 @@
+//! Opens the data folders that a release has left, with new certificates and on free ports.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use coracle_it::Cluster;
+
+/// A cluster of that name whose nodes find the folders `n1/data`, `n2/data` and so on of a `.tar.gz` as their own. None
+/// is started.
+///
+/// Certificates and configurations are made anew: kept ones would expire, and name ports that may be taken. To the cluster
+/// it is as if all nodes had moved.
+///
+/// # Panics
+/// If the archive cannot be unpacked, or lacks a node.
+pub fn unpack(archive: &Path, name: &str, nodes: u64) -> Cluster {
+    let cluster = Cluster::init_with(nodes, &["--cluster", name]);
+    for id in cluster.ids() {
+        let data = cluster.data(id);
+        let node = data.parent().expect("the data is in the node's folder");
+        let status = Command::new("tar")
+            .arg("-xzf")
+            .arg(archive)
+            .arg("-C")
+            .arg(node.parent().expect("the node is in the cluster's folder"))
+            .args(["--no-same-owner", &format!("n{id}/data")])
+            .status()
+            .expect("tar runs");
+        assert!(status.success(), "tar ended with {status}");
+        fs::remove_file(node.join("first-start")).expect("init leaves it");
+    }
+    cluster
+}
+
+/// Asks the command line what a release was asked, by lines of `ARGUMENTS => FIRST LINE OF THE ANSWER`.
+///
+/// # Panics
+/// If an answer is another one.
+pub fn check_answers(cluster: &Cluster, answers: &Path) {
+    let answers = fs::read_to_string(answers).expect("the answers are kept");
+    for line in answers.lines() {
+        let (words, wanted) = line.split_once(" => ").expect("a question and its answer");
+        // An fsm stands still while its plugin is compiled.
+        let words: Vec<&str> = words.split(' ').chain(["--timeout", "120s"]).collect();
+        let output = cluster.coracle(&words);
+        let said = [output.stdout, output.stderr].concat();
+        let said = String::from_utf8_lossy(&said);
+        assert_eq!(said.lines().next(), Some(wanted), "coracle {words:?}");
+    }
+}
