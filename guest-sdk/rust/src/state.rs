@@ -1,6 +1,8 @@
 //! The usual forms of a snapshot: the state as JSON, which a plugin in any language can read; or a header, and then
 //! fields written one by one, so that a large state is never in memory twice.
 
+mod tagged;
+
 use std::io::{BufRead, Read, Write};
 
 use serde::{Serialize, de::DeserializeOwned};
@@ -10,27 +12,80 @@ use crate::Error;
 /// Bytes that cross to the host at a time.
 pub const CHUNK_BYTES: usize = 64 << 10;
 
-/// Writes the whole state as JSON. Keys of maps must be texts or numbers, and floating-point numbers finite: JSON has no
-/// others.
+/// The kinds of headers that [`load`] knows, each in one layout. No JSON begins like them.
+const TAGGED: &[u8; 8] = b"sdkstate";
+const POSTCARD: &[u8; 8] = b"postcard";
+const FORMAT: u32 = 1;
+
+/// Writes the whole state as JSON, and needs no memory for that.
+///
+/// A state that JSON cannot hold gets a form that only [`load`] reads: one with a key that is no text or number, with a
+/// floating-point number that is not finite, or with `Some(None)` or `Some(())`. To find that out, `Serialize` is called
+/// more than once.
 ///
 /// # Errors
-/// The sink fails, or the value's own `Serialize`.
+/// The sink fails, or the value's own `Serialize`, or that gives something else each time.
 pub fn save<T: Serialize>(state: &T, sink: &mut impl Write) -> Result<(), Error> {
-    Ok(serde_json::to_writer(sink, state)?)
+    let survey = tagged::survey(state)?;
+    if survey.beyond_json {
+        write_header(sink, TAGGED, FORMAT)?;
+        tagged::write(state, sink)?;
+    } else {
+        serde_json::to_writer(sink, state)?;
+    }
+    // One that drains an iterator has been written as empty.
+    if tagged::survey(state)? != survey {
+        return Err(Error::new(
+            "the state changes when it is serialized: write it with `serde_json::to_writer`",
+        ));
+    }
+    Ok(())
 }
 
-/// Reads what [`save`] wrote, in this language or another one. Needs its size in memory once more.
+/// Reads what [`save`] wrote, in this language or another one, and in any release. Needs its size in memory once more.
+///
+/// The first release wrote postcard, which has no names: such a state needs the types and the order of fields that it was
+/// saved with.
 ///
 /// # Errors
 /// The source fails or holds something else.
 pub fn load<T: DeserializeOwned>(source: &mut impl BufRead) -> Result<T, Error> {
     let mut bytes = Vec::new();
     source.read_to_end(&mut bytes)?;
-    let mut json = serde_json::Deserializer::from_slice(&bytes);
+    let (state, rest) = if let Some(body) = behind_header(&bytes, POSTCARD)? {
+        postcard::take_from_bytes(body).map_err(another)?
+    } else if let Some(body) = behind_header(&bytes, TAGGED)? {
+        tagged::read(body).map_err(another)?
+    } else {
+        return from_json(&bytes).map_err(another);
+    };
+    match rest.len() {
+        0 => Ok(state),
+        extra => Err(left(extra)),
+    }
+}
+
+/// What follows the header, if it is of this kind.
+fn behind_header<'a>(mut bytes: &'a [u8], magic: &[u8; 8]) -> Result<Option<&'a [u8]>, Error> {
+    if !bytes.starts_with(magic) {
+        return Ok(None);
+    }
+    match read_header(&mut bytes, magic)? {
+        FORMAT => Ok(Some(bytes)),
+        format => Err(unknown_format(format)),
+    }
+}
+
+fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> serde_json::Result<T> {
+    let mut json = serde_json::Deserializer::from_slice(bytes);
     // What a client has nested as deep as he may stands deeper in a state.
     json.disable_recursion_limit();
-    let state = T::deserialize(&mut json).and_then(|state| json.end().map(|()| state));
-    state.map_err(|error| Error::new(format!("the snapshot is another one: {error}")))
+    let state = T::deserialize(&mut json)?;
+    json.end().map(|()| state)
+}
+
+fn another(error: impl std::fmt::Display) -> Error {
+    Error::new(format!("the snapshot is another one: {error}"))
 }
 
 /// Writes what kind of state follows, and the version of its layout.
@@ -140,6 +195,145 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+
+    fn saved(state: &impl Serialize) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        save(state, &mut bytes).unwrap();
+        bytes
+    }
+
+    /// Answers what was saved. `Debug` compares, because NaN is not equal to itself.
+    fn comes_back<T: Serialize + DeserializeOwned + std::fmt::Debug>(state: T) -> Vec<u8> {
+        let mut bytes = saved(&state);
+        let loaded: T = load(&mut &bytes[..]).unwrap();
+        assert_eq!(format!("{loaded:?}"), format!("{state:?}"));
+        for end in 0..bytes.len() {
+            assert!(load::<T>(&mut &bytes[..end]).is_err(), "cut at {end}");
+        }
+        bytes.push(0);
+        assert!(load::<T>(&mut &bytes[..]).is_err(), "a byte too many");
+        bytes.pop();
+        bytes
+    }
+
+    #[test]
+    fn postcard_is_read_also_where_its_bytes_are_json() {
+        let old = |bytes: &[u8]| [b"postcard\x01\0\0\0", bytes].concat();
+        assert_eq!(load(&mut &old(b"1")[..]), Ok(49_u64));
+        assert_eq!(load(&mut &b"1"[..]), Ok(1_u64));
+        let error = |bytes: &[u8]| load::<u64>(&mut &bytes[..]).unwrap_err().to_string();
+        let extra = "snapshot has at least 1 bytes after its end";
+        assert_eq!(error(&old(b"11")), extra);
+        assert!(error(&old(b"\x80")).starts_with("the snapshot is another one: "));
+        let newer = "snapshot format 9 is unknown to this version of the plugin";
+        assert_eq!(error(b"postcard\x09\0\0\x001"), newer);
+        assert_eq!(error(b"sdkstate\x09\0\0\x001"), newer);
+    }
+
+    #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, serde::Deserialize)]
+    enum Shape {
+        Unit,
+        New(i128),
+        Tuple(u128, char),
+        Struct { on: bool, small: i8 },
+    }
+
+    #[test]
+    fn what_json_cannot_hold_comes_back() {
+        comes_back(BTreeMap::from([((1_u8, "a".to_owned()), -2_i64)]));
+        comes_back(BTreeMap::from([(vec![0xff_u8], ())]));
+        comes_back(BTreeMap::from([(None, 1), (Some(2), 2)]));
+        comes_back(BTreeMap::from([(Some([1, 2]), 1)]));
+        comes_back(BTreeMap::from([(c"bytes".to_owned(), 1)]));
+        let (on, small) = (true, i8::MIN);
+        comes_back(BTreeMap::from([
+            (Shape::Unit, 1),
+            (Shape::New(i128::MIN), 2),
+            (Shape::Tuple(u128::MAX, '\u{e4}'), 3),
+            (Shape::Struct { on, small }, 4),
+        ]));
+        comes_back((f64::INFINITY, -0.0_f64, 0.1_f32));
+        comes_back([Some(f32::NEG_INFINITY), None]);
+        comes_back([Some(f64::NAN)]);
+        comes_back([None, Some(None), Some(Some(1))]);
+        comes_back([Some(())]);
+    }
+
+    #[test]
+    fn what_json_can_hold_stays_json() {
+        let keys = (
+            BTreeMap::from([(-1, Shape::New(2))]),
+            BTreeMap::from([(Shape::Unit, [None, Some(1.5)])]),
+            BTreeMap::from([(Some(true), ())]),
+        );
+        let json = br#"[{"-1":{"New":2}},{"Unit":[null,1.5]},{"true":null}]"#;
+        assert_eq!(comes_back(keys), json);
+    }
+
+    #[test]
+    fn the_tagged_form_keeps_its_bytes() {
+        let key = (
+            Shape::Struct {
+                on: true,
+                small: -2,
+            },
+            Some(300_u16),
+        );
+        let state = BTreeMap::from([(
+            key,
+            (f32::INFINITY, 0.0, c"b".to_owned(), false, (), None::<u8>),
+        )]);
+        let bytes = b"sdkstate\x01\0\0\0\x0c\x0b\x0c\x09\x06Struct\x0c\x09\x02on\x04\x09\x05small\x06\x03\x0d\x0d\
+            \x02\x05\xac\x02\x0d\x0b\x07\x80\x80\x80\xfc\x07\x08\0\x0a\x01b\x03\0\x01\x0d\x0d";
+        assert_eq!(comes_back(state), bytes);
+    }
+
+    #[test]
+    fn fields_go_by_their_names_in_the_tagged_form_too() {
+        #[derive(Serialize)]
+        struct Before {
+            best: f64,
+            count: u8,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            note: Option<u8>,
+            any: Option<serde_json::Value>,
+        }
+        #[derive(Debug, Default, serde::Deserialize)]
+        #[serde(default)]
+        struct After {
+            new: u8,
+            count: Option<u64>,
+            best: f64,
+            #[serde(flatten)]
+            rest: BTreeMap<String, serde_json::Value>,
+        }
+        let before = Before {
+            best: f64::INFINITY,
+            count: 7,
+            note: None,
+            any: Some(serde_json::json!({"a": [null]})),
+        };
+        let after: After = load(&mut &saved(&before)[..]).unwrap();
+        assert_eq!(
+            (after.new, after.count, after.best),
+            (0, Some(7), f64::INFINITY)
+        );
+        assert_eq!(
+            after.rest,
+            BTreeMap::from([("any".into(), before.any.unwrap())])
+        );
+    }
+
+    #[test]
+    fn a_state_that_is_used_up_by_a_look_at_it_is_not_saved_as_empty() {
+        struct Once(std::cell::Cell<Vec<u8>>);
+        impl Serialize for Once {
+            fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+                to.collect_seq(self.0.take())
+            }
+        }
+        assert!(save(&Once(vec![1].into()), &mut Vec::new()).is_err());
+    }
 
     #[test]
     fn value_comes_back_as_it_was_saved() {

@@ -126,6 +126,8 @@ fn states() {
     state::write_header(&mut seeds[1], b"coraclkv", 2).expect("writes");
     state::write_u64(&mut seeds[1], 7).expect("writes");
     state::write_bytes(&mut seeds[1], b"bytes").expect("writes");
+    seeds.push(b"postcard\x01\0\0\0\x01\x01a\x02\x01\xac\x02".to_vec());
+    seeds.push(b"sdkstate\x01\0\0\0\x0b\x0b\x09\x01a\x0b\x05\x01\x05\xac\x02\x0d\x0d\x0d".to_vec());
     fuzz!(20_000, 200, |tape: &[u8]| {
         let bytes = input(&mut Tape::new(tape), &seeds);
         let allowed = SLACK + 64 * bytes.len();

@@ -51,7 +51,7 @@ pub(crate) const RUST: Language = Language {
     templates: templates!("rust" "rs" "counter" "kv" "lock" "queue" "ledger"),
     files: sdk!(
         "environment.rs" "error.rs" "export.rs" "format.rs" "frame.rs" "guest.rs" "lib.rs" "machine.rs" "short.rs"
-        "state.rs" "test_host.rs"
+        "state.rs" "state/tagged.rs" "state/tagged/read.rs" "state/tagged/write.rs" "test_host.rs"
     ),
     tools: &[&CARGO, &WASM],
     build,
