@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use coracle_client::{Client, ClientError, Event, EventFilter, EventKind};
+use coracle_client::{Client, ClientError, Event, EventFilter, EventKind, Exact, Happening};
 use coracle_contract::printable;
 use tokio::sync::mpsc;
 
@@ -70,14 +70,14 @@ async fn follow(
     client: Client,
     filter: EventFilter,
     mut after: Option<u64>,
-    sender: mpsc::Sender<Result<Event, ClientError>>,
+    sender: mpsc::Sender<Result<Exact<Event>, ClientError>>,
 ) {
     let mut known = false;
     while !sender.is_closed() {
         match client.events(&filter, after).await {
             Ok(mut stream) => {
                 known = true;
-                while let Ok(Some(event)) = stream.next().await {
+                while let Ok(Some(event)) = stream.next_exact().await {
                     after = Some(event.id);
                     if sender.send(Ok(event)).await.is_err() {
                         return;
@@ -95,16 +95,26 @@ async fn follow(
     }
 }
 
-fn print(global: &Global, event: &Event) -> Result<(), Failure> {
-    if global.json() {
-        return console::json(event);
-    }
-    let what = serde_json::to_value(&event.what).map_err(|e| Failure::other(e.to_string()))?;
+fn print(global: &Global, event: &Exact<Event>) -> Result<(), Failure> {
+    // This also stands for the events of newer nodes, which are shown as they came.
+    let is_lagged = matches!(event.what, Happening::Lagged { .. });
+    let what = match (global.json(), is_lagged) {
+        (true, true) => return console::json(event.json()),
+        (true, false) => return console::json(&**event),
+        (false, true) => event.json().clone(),
+        (false, false) => {
+            serde_json::to_value(&event.what).map_err(|e| Failure::other(e.to_string()))?
+        }
+    };
     let mut words = Vec::new();
     if let Some(members) = what.as_object() {
         let kind = members.get("type").and_then(|kind| kind.as_str());
         words.push(kind.unwrap_or_default().to_owned());
-        let others = members.iter().filter(|(name, _)| *name != "type");
+        let told = ["type", "id", "time_ms", "node", "group", "fsm"];
+        let told = if is_lagged { &told[..] } else { &told[..1] };
+        let others = members
+            .iter()
+            .filter(|(name, _)| !told.contains(&name.as_str()));
         words.extend(others.map(|(name, value)| match value.as_str() {
             Some(text) => format!("{name}={text}"),
             None => format!("{name}={value}"),

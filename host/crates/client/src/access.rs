@@ -115,6 +115,7 @@ pub struct AccessInfo {
     /// Whom it names.
     pub principal: String,
     /// What it lets its bearer do.
+    #[serde(deserialize_with = "crate::nearest::word")]
     pub role: Role,
     /// The only fsm for which it is good; none for the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]

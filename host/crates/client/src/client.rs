@@ -5,6 +5,7 @@ mod authority;
 mod body;
 mod collect;
 pub(crate) mod events;
+mod exact;
 mod https;
 mod members;
 mod native;
@@ -38,6 +39,7 @@ use crate::model::{
 use crate::{ClientError, Endpoint, header, random_key};
 use body::{Body, OnProgress};
 pub use events::EventStream;
+pub use exact::ExactClient;
 use native::{Lanes, Links};
 use send::{Call, Reply};
 pub use session::{Session, SessionOptions};

@@ -1,5 +1,7 @@
 //! Events of nodes.
 
+mod heard;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::Deed;
 
 /// Something that has happened on one node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Event {
     /// A number that rises from event to event of a node, also over restarts. A follower that was
     /// cut off continues after the last one that it has seen.
@@ -133,7 +135,8 @@ pub enum Happening {
     },
     /// Somebody wants to change something, or it is known what came of it. Only for admins of the cluster.
     Administered(Deed),
-    /// This follower missed events: it was too slow, or was away for too long.
+    /// This follower missed events: it was too slow, or was away for too long. It also stands for one event
+    /// that is newer than this crate, see [`EventStream::next_exact`](crate::EventStream::next_exact).
     Lagged {
         /// Number of missed events, if known.
         missed: Option<u64>,

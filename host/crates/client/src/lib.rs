@@ -21,6 +21,19 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Newer nodes
+//!
+//! Fields and frames that this crate does not know are passed over. An unknown word becomes the nearest one that it has:
+//!
+//! | unknown | is read as | the node's own word |
+//! |---|---|---|
+//! | code | the [`Code`] that fits its outcome and status | [`Problem::exact_code`] |
+//! | outcome | [`Outcome::Unknown`] | |
+//! | state of an fsm | [`FsmState::Waiting`] | [`Client::exact`] |
+//! | stage of a plugin | [`Stage::Unknown`] | [`Client::exact`] |
+//! | role of a node, of a token | [`MemberRole::Learner`], [`Role::Read`] | [`Client::exact`] |
+//! | event | [`Happening::Lagged`], with one missed | [`EventStream::next_exact`] |
 
 // Its users read the documentation outside this repository.
 #![warn(missing_docs)]
@@ -33,13 +46,16 @@ mod duration;
 mod endpoint;
 mod error;
 mod event;
+mod exact;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../tests/fuzz/entries/client.rs"]
 pub mod fuzzing;
 pub mod header;
 mod key;
+mod limit_overrides;
 mod members;
 mod model;
+mod nearest;
 mod policy;
 mod problem;
 mod session_id;
@@ -54,14 +70,17 @@ pub use audit::{AuditTrail, Deed};
 pub use authority::{AuthorityInfo, FinishAuthority};
 pub use client::operate::*;
 pub use client::{
-    Applied, Client, ClientBuilder, Consistency, EventStream, Queried, QueryOptions, Session,
-    SessionOptions,
+    Applied, Client, ClientBuilder, Consistency, EventStream, ExactClient, Queried, QueryOptions,
+    Session, SessionOptions,
 };
 pub use duration::{InvalidDuration, parse_duration};
 pub use endpoint::{Endpoint, InvalidEndpoint};
 pub use error::{AttemptError, ClientError};
 pub use event::{Event, EventFilter, EventKind, Happening, InvalidKind};
+pub use exact::Exact;
 pub use key::random_key;
+#[allow(deprecated, reason = "programs of the first release use it")]
+pub use limit_overrides::LimitOverrides;
 pub use members::{
     ChangeMember, ChangeParameters, CreateToken, InvalidRole, MemberChange, MemberChanged,
     MemberInfo, MemberList, MemberRole, PlaceFsm, Placed, TokenCreated, TokenInfo, TokenList,

@@ -59,9 +59,11 @@ pub struct MemberInfo {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The role that it has now.
+    #[serde(deserialize_with = "crate::nearest::word")]
     pub role: MemberRole,
     /// The role that it gets once it has caught up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::nearest::optional")]
     pub becomes: Option<MemberRole>,
     /// The node that it replaces then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -311,6 +313,7 @@ pub struct TokenCreated {
     /// The ticket for `coracle start --join`. Secret: whoever has it can become a node.
     pub ticket: String,
     /// The role of nodes that join with it.
+    #[serde(deserialize_with = "crate::nearest::word")]
     pub role: MemberRole,
     /// When it expires, seconds since the Unix epoch.
     pub expires: u64,
@@ -330,6 +333,7 @@ pub struct TokenInfo {
     /// Its id, 16 hex digits.
     pub id: String,
     /// The role of nodes that join with it.
+    #[serde(deserialize_with = "crate::nearest::word")]
     pub role: MemberRole,
     /// When it expires, seconds since the Unix epoch.
     pub expires: u64,

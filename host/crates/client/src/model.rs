@@ -149,6 +149,7 @@ pub struct NodeStaging {
     /// The node.
     pub node: u64,
     /// What it does.
+    #[serde(deserialize_with = "crate::nearest::word")]
     pub stage: Stage,
     /// For how long it has done so, if it waits or compiles.
     pub seconds: u64,
@@ -200,6 +201,7 @@ pub struct FsmInfo {
     #[serde(default)]
     pub limits: BTreeMap<String, u64>,
     /// Its state on the node that was asked.
+    #[serde(deserialize_with = "crate::nearest::word")]
     pub state: FsmState,
 }
 
@@ -373,6 +375,7 @@ pub struct FsmStatus {
     /// Its Raft group.
     pub group: u64,
     /// Its state on this node.
+    #[serde(deserialize_with = "crate::nearest::word")]
     pub state: FsmState,
     /// Leader of its group, if known.
     pub leader: Option<u64>,

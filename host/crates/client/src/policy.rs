@@ -1,6 +1,6 @@
 //! The rule by which a failed request is repeated or given up.
 
-use crate::{Code, Outcome, Problem};
+use crate::{Code, Outcome, Problem, nearest};
 
 /// How an attempt has ended without success.
 #[derive(Debug)]
@@ -50,9 +50,11 @@ fn after_problem(problem: &Problem, repeatable: bool) -> Next {
 
 /// Whether an answer also tells what became of an earlier attempt whose answer was lost. The
 /// guest's own outcome does, because it comes from the remembered outcomes; "busy" says nothing
-/// about it.
+/// about it, and an unknown code only if it names a place in the log.
 pub(crate) fn settles(problem: &Problem) -> bool {
-    !problem.retryable
+    let is_known = nearest::known::<Code>(problem.exact_code()).is_some();
+    (is_known || problem.index.is_some())
+        && !problem.retryable
         && !matches!(
             problem.code,
             Code::Suspended

@@ -1,8 +1,13 @@
 //! Errors as they cross the wire: RFC 9457 problem details.
 
+mod heard;
+
 use data_encoding::BASE64;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+/// What stands before the code in [`Problem::kind`].
+const URN: &str = "urn:coracle:problem:";
 
 /// Whether what was asked for has happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
@@ -247,7 +252,7 @@ impl Code {
 }
 
 /// Problem details (RFC 9457) with this interface's extension members.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Problem {
     /// A URN naming the code.
     #[serde(rename = "type")]
@@ -293,7 +298,7 @@ impl Problem {
         let name = serde_json::to_value(code).ok();
         let name = name.as_ref().and_then(|v| v.as_str()).unwrap_or("internal");
         Self {
-            kind: format!("urn:coracle:problem:{name}"),
+            kind: format!("{URN}{name}"),
             title: code.title().to_owned(),
             status: code.status(),
             detail: detail.into(),
@@ -308,6 +313,18 @@ impl Problem {
             reply: None,
             reply_base64: None,
         }
+    }
+
+    /// The node's own word for the code. If that is newer than [`Code`], [`code`](Self::code) is the nearest one.
+    pub fn exact_code(&self) -> &str {
+        self.kind.strip_prefix(URN).unwrap_or(&self.kind)
+    }
+
+    /// Gives it a code that [`Code`] does not have. Clients that do not know it go by [`code`](Self::code).
+    #[must_use]
+    pub fn with_exact_code(mut self, word: &str) -> Self {
+        self.kind = format!("{URN}{word}");
+        self
     }
 
     /// The guest ran a command or a query, and said no with these bytes.

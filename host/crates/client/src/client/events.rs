@@ -12,7 +12,9 @@ use tokio::time::timeout;
 use super::Client;
 use super::body::Body;
 use super::collect::collect;
-use crate::{AttemptError, ClientError, Endpoint, Event, EventFilter, Problem, header};
+use crate::{
+    AttemptError, ClientError, Endpoint, Event, EventFilter, EventKind, Exact, Problem, header,
+};
 
 /// Longest line of the stream.
 const MAX_LINE_BYTES: usize = 1 << 20;
@@ -29,6 +31,8 @@ pub struct EventStream {
     buffer: BytesMut,
     /// Bytes of the buffer that are known to hold no end of a line.
     scanned: usize,
+    /// The message that is being read has a name that is no kind of event here, so it need not be one.
+    is_foreign: bool,
 }
 
 impl Client {
@@ -81,6 +85,7 @@ pub(crate) async fn opened(
             body,
             buffer: BytesMut::new(),
             scanned: 0,
+            is_foreign: false,
         });
     }
     let failed = |reason: String| {
@@ -116,15 +121,45 @@ impl EventStream {
     ///
     /// If what comes is no stream of events.
     pub async fn next(&mut self) -> Result<Option<Event>, ClientError> {
+        self.next_as(|data| serde_json::from_slice(data)).await
+    }
+
+    /// The same with the node's own words, for events that are newer than [`Happening`](crate::Happening).
+    ///
+    /// # Errors
+    ///
+    /// If what comes is no stream of events.
+    pub async fn next_exact(&mut self) -> Result<Option<Exact<Event>>, ClientError> {
+        // Not by way of the JSON, which keeps one value of a field that comes twice.
+        self.next_as(|data| {
+            Ok(Exact {
+                known: serde_json::from_slice(data)?,
+                json: serde_json::from_slice(data)?,
+            })
+        })
+        .await
+    }
+
+    async fn next_as<T>(
+        &mut self,
+        read: fn(&[u8]) -> serde_json::Result<T>,
+    ) -> Result<Option<T>, ClientError> {
         loop {
             while let Some(line) = self.line()? {
                 if line.as_ref() == b"event: goaway" {
                     return Ok(None);
                 }
-                if let Some(data) = line.strip_prefix(b"data:") {
-                    return serde_json::from_slice(data)
-                        .map(Some)
-                        .map_err(|e| self.nonsense(format!("an event: {e}")));
+                if let Some(name) = line.strip_prefix(b"event: ") {
+                    let is_named = |kind: &EventKind| kind.word().as_bytes() == name;
+                    self.is_foreign = !EventKind::ALL.iter().any(is_named);
+                } else if let Some(data) = line.strip_prefix(b"data:") {
+                    match read(data) {
+                        Ok(event) => return Ok(Some(event)),
+                        Err(_) if self.is_foreign => {}
+                        Err(e) => return Err(self.nonsense(format!("an event: {e}"))),
+                    }
+                } else if line.is_empty() {
+                    self.is_foreign = false;
                 }
             }
             match timeout(SILENCE, self.body.frame()).await {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{Buf as _, BufMut as _, Bytes};
 
 use super::{WireError, fields, frame};
-use crate::{Problem, SessionId};
+use crate::{Code, Problem, SessionId};
 
 const WELCOME: u8 = 1;
 const OPENED: u8 = 2;
@@ -97,8 +97,24 @@ impl Response {
     /// # Errors
     /// If it is no response.
     pub fn decode(mut frame: Bytes) -> Result<Self, WireError> {
-        let frame = &mut frame;
-        let response = match frame.try_get_u8()? {
+        let response = Self::begin(&mut frame, |_| Err(WireError::Bad("status")))?;
+        fields::end(&frame, response.ok_or(WireError::Bad("kind"))?)
+    }
+
+    /// The same for a node that may be newer: further fields at the end are passed over, and of an answer with an unknown
+    /// status nobody knows the outcome. None for an unknown kind of frame.
+    pub(crate) fn hear(mut frame: Bytes) -> Result<Option<Self>, WireError> {
+        Self::begin(&mut frame, |status| {
+            let detail = format!("the answer has status {status}, which needs a newer client");
+            Ok(Answer::Failed(Box::new(Problem {
+                retryable: false,
+                ..Problem::new(Code::OutcomeUnknown, detail)
+            })))
+        })
+    }
+
+    fn begin(frame: &mut Bytes, unknown: UnknownStatus) -> Result<Option<Self>, WireError> {
+        Ok(Some(match frame.try_get_u8()? {
             WELCOME => Self::Welcome(frame.try_get_u64_le()?),
             OPENED => Self::Opened(
                 fields::flag(frame)?
@@ -110,12 +126,11 @@ impl Response {
                 term: fields::number(frame)?,
                 staleness: fields::time(frame)?,
                 withheld: fields::flag(frame)?,
-                each: fields::list(frame, answer)?,
+                each: fields::list(frame, |frame| answer(frame, unknown))?,
             }),
             PROBLEM => Self::Problem(problem(&fields::bytes(frame)?)?),
-            _ => return Err(WireError::Bad("kind")),
-        };
-        fields::end(frame, response)
+            _ => return Ok(None),
+        }))
     }
 }
 
@@ -134,7 +149,10 @@ fn put_answer(out: &mut Vec<u8>, answer: &Answer) {
     }
 }
 
-fn answer(frame: &mut Bytes) -> Result<Answer, WireError> {
+/// What to make of an answer with this status.
+type UnknownStatus = fn(u8) -> Result<Answer, WireError>;
+
+fn answer(frame: &mut Bytes, unknown: UnknownStatus) -> Result<Answer, WireError> {
     let (status, number) = (frame.try_get_u8()?, frame.try_get_u64_le()?);
     let bytes = fields::bytes(frame)?;
     Ok(match status {
@@ -143,7 +161,7 @@ fn answer(frame: &mut Bytes) -> Result<Answer, WireError> {
         REFUSED => Answer::Refused(number, bytes),
         FAILED => Answer::Failed(problem(&bytes)?),
         FORGOTTEN => Answer::Forgotten(number),
-        _ => return Err(WireError::Bad("status")),
+        _ => unknown(status)?,
     })
 }
 

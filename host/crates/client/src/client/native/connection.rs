@@ -100,7 +100,7 @@ async fn enter(
     stream.write_all(&out).await?;
     stream.flush().await?;
     match read(&mut stream, &mut BytesMut::new()).await {
-        Ok((_, response)) => Ok(Some((stream, response))),
+        Ok((_, response)) => Ok(response.map(|response| (stream, response))),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
         // Some proxies hang up on what is no HTTP.
         Err(_) if !target.endpoint.is_https() && !target.has_welcomed.load(Ordering::Relaxed) => {
@@ -140,7 +140,9 @@ async fn converse(
     let reading = async {
         let mut buffer = BytesMut::new();
         loop {
-            let (id, response) = read(&mut from, &mut buffer).await?;
+            let (id, Some(response)) = read(&mut from, &mut buffer).await? else {
+                continue;
+            };
             let caller = callers().remove(&id);
             let _gone = caller.map(|caller| caller.send(Ok(Some(response))));
         }
@@ -158,10 +160,11 @@ async fn converse(
     error
 }
 
+/// The next frame with its id; none if it is of an unknown kind.
 async fn read(
     from: &mut (impl AsyncRead + Unpin),
     buffer: &mut BytesMut,
-) -> io::Result<(u32, Response)> {
+) -> io::Result<(u32, Option<Response>)> {
     loop {
         if let Some(head) = Head::peek(buffer) {
             if head.length > MAX_REPLY_BYTES {
@@ -169,7 +172,7 @@ async fn read(
             }
             if let Some(frame) = head.take(buffer) {
                 let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
-                return Ok((head.id, Response::decode(frame).map_err(invalid)?));
+                return Ok((head.id, Response::hear(frame).map_err(invalid)?));
             }
         }
         buffer.reserve(READ_BYTES);

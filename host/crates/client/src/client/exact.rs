@@ -1,0 +1,64 @@
+//! The requests whose replies have states or roles, for programs that want the node's own words.
+
+use super::{Client, fsm_path};
+use crate::{
+    AccessList, ClientError, DigestHex, Exact, FsmInfo, FsmList, MemberList, Staging, Status,
+    TokenList,
+};
+
+/// Asks as the methods of [`Client`] with the same names do, and fails as they do. Each reply is [`Exact`].
+///
+/// ```no_run
+/// # async fn example(client: coracle_client::Client) -> Result<(), coracle_client::ClientError> {
+/// let fsm = client.exact().get_fsm("kv").await?;
+/// println!("{:?}, which is nearest to {}", fsm.word("/state"), fsm.state);
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct ExactClient<'a>(&'a Client);
+
+impl Client {
+    /// For replies with the states, roles and fields that are newer than this crate.
+    pub fn exact(&self) -> ExactClient<'_> {
+        ExactClient(self)
+    }
+}
+
+impl ExactClient<'_> {
+    /// See [`Client::status`].
+    pub async fn status(self) -> Result<Exact<Status>, ClientError> {
+        self.0.get("/v1/status".into()).await
+    }
+
+    /// See [`Client::get_fsm`].
+    pub async fn get_fsm(self, name: &str) -> Result<Exact<FsmInfo>, ClientError> {
+        self.0.get(fsm_path(name, "")?).await
+    }
+
+    /// See [`Client::list_fsms`].
+    pub async fn list_fsms(self) -> Result<Exact<FsmList>, ClientError> {
+        self.0.get("/v1/fsms".into()).await
+    }
+
+    /// See [`Client::staging`].
+    pub async fn staging(self, plugin: DigestHex) -> Result<Exact<Staging>, ClientError> {
+        self.0.get(format!("/v1/plugins/{plugin}/staging")).await
+    }
+
+    /// See [`Client::members`].
+    pub async fn members(self) -> Result<Exact<MemberList>, ClientError> {
+        self.0.get("/v1/members".into()).await
+    }
+
+    /// See [`Client::tokens`].
+    pub async fn tokens(self) -> Result<Exact<TokenList>, ClientError> {
+        self.0.get("/v1/tokens".into()).await
+    }
+
+    /// See [`Client::access`].
+    pub async fn access(self) -> Result<Exact<AccessList>, ClientError> {
+        self.0.get("/v1/access".into()).await
+    }
+}

@@ -1,0 +1,69 @@
+//! The limits of a new fsm as a struct, for programs that were written against the first release.
+
+#![allow(deprecated, reason = "it is defined here")]
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+macro_rules! overrides {
+    ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
+        /// Limits of one fsm that differ from the defaults. `.into()` makes [`CreateFsm::limits`](crate::CreateFsm::limits)
+        /// of them.
+        #[deprecated(since = "0.2.0", note = "`CreateFsm::limits` is a map by name; `.into()` makes one of this")]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+        #[serde(deny_unknown_fields, default)]
+        pub struct LimitOverrides {
+            $(
+                $(#[doc = $doc])+
+                #[serde(skip_serializing_if = "Option::is_none")]
+                pub $name: Option<u64>,
+            )+
+        }
+
+        impl From<LimitOverrides> for BTreeMap<String, u64> {
+            fn from(limits: LimitOverrides) -> Self {
+                let all = [$((stringify!($name), limits.$name)),+].into_iter();
+                all.filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+            }
+        }
+    };
+}
+
+overrides! {
+    /// Linear memory, bytes.
+    memory_bytes,
+    /// Elements over all tables.
+    table_elements,
+    /// Fuel for one command.
+    command_fuel,
+    /// Fuel for one query.
+    query_fuel,
+    /// Fuel for instantiation, `init` and `describe`.
+    start_fuel,
+    /// Fuel for `snapshot` and `restore` per MiB of memory.
+    state_fuel_per_mib,
+    /// Bytes in one command.
+    command_bytes,
+    /// Bytes of reply to one command or query.
+    reply_bytes,
+    /// Bytes of reply to one group of commands.
+    group_reply_bytes,
+    /// Bytes of one snapshot's state.
+    snapshot_bytes,
+    /// Bytes of log output per call.
+    log_bytes,
+}
+
+impl LimitOverrides {
+    /// No overrides, as this struct or as a map, whichever is wanted. So `limits: LimitOverrides::default()` fits
+    /// [`CreateFsm`](crate::CreateFsm). Where nothing says which is wanted, name the type:
+    /// `let mut limits: LimitOverrides = LimitOverrides::default();`.
+    #[allow(
+        clippy::should_implement_trait,
+        reason = "it does, for one of the types"
+    )]
+    pub fn default<T: From<Self>>() -> T {
+        <Self as Default>::default().into()
+    }
+}
