@@ -21,6 +21,12 @@ pub mod steward;
 pub mod task;
 mod trace;
 
+// The first release had these here.
+#[doc(hidden)]
+pub use coracle_contract::{
+    Digest, Environment, FailureClass, Fault, Limits, Machine, MachineSpec, Machines, Reply, Sink,
+    Source,
+};
 pub use disk::{Disk, File};
 pub use hasher::Hasher;
 pub use log::{

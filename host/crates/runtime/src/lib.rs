@@ -38,6 +38,11 @@ mod structure;
 mod urgency;
 
 pub use budget::Share;
+// The first release had these here.
+#[doc(hidden)]
+pub use coracle_contract::{
+    Environment, FailureClass, Fault, Limits, Reply, Sink, Source, printable,
+};
 pub use engine::{CONTRACTS, Engine, EngineOptions, STACK_BYTES};
 #[cfg(debug_assertions)]
 pub use epoch::TEST_EPOCHS;
