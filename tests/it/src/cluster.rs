@@ -120,10 +120,15 @@ impl Cluster {
 
     /// Like `init`, with more arguments for `coracle init`.
     pub fn init_with(count: u64, arguments: &[&str]) -> Self {
+        Self::init_from(&binary(), count, arguments)
+    }
+
+    /// Like `init_with`, with another build of `coracle`.
+    pub fn init_from(program: &Path, count: u64, arguments: &[&str]) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         // Room for nodes that join later.
         let ports = Ports::take(MAX_PORTS);
-        let output = Command::new(binary())
+        let output = Command::new(program)
             .args(["init", "-o", "json", "--nodes", &count.to_string()])
             .args(arguments)
             .args(["--base-port", &ports.base.to_string()])

@@ -1,6 +1,7 @@
 //! Nodes that come with a ticket.
 
 use std::fs::File;
+use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use coracle_client::{CreateToken, MemberInfo, MemberList, MemberRole};
@@ -26,11 +27,16 @@ impl Cluster {
 
     /// Starts a new node with a ticket, under the next id; answers the id at once.
     pub fn start_joining(&mut self, ticket: &str) -> u64 {
+        self.start_joining_from(&binary(), ticket)
+    }
+
+    /// Like `start_joining`, with another build of `coracle`.
+    pub fn start_joining_from(&mut self, program: &Path, ticket: &str) -> u64 {
         let id = self.ids().len() as u64 + 1;
         let log = self.log_path(id);
         let stderr = File::create(&log).expect("a log file");
         let process = self
-            .join_command(ticket, id)
+            .join_command(program, ticket, id)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(stderr)
@@ -56,7 +62,7 @@ impl Cluster {
     /// Tries to join as node `id`, which must fail; answers how.
     pub fn join_fails(&self, ticket: &str, id: u64) -> Output {
         let output = self
-            .join_command(ticket, id)
+            .join_command(&binary(), ticket, id)
             .stdin(Stdio::null())
             .output()
             .expect("coracle start runs");
@@ -64,9 +70,9 @@ impl Cluster {
         output
     }
 
-    fn join_command(&self, ticket: &str, id: u64) -> Command {
+    fn join_command(&self, program: &Path, ticket: &str, id: u64) -> Command {
         let (quic, http) = self.addresses(id);
-        let mut command = Command::new(binary());
+        let mut command = Command::new(program);
         command
             .args(["start", "--join", ticket, "--quic", &quic, "--http", &http])
             .arg(self.folder().join(format!("n{id}")));

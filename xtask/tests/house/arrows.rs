@@ -79,7 +79,16 @@ const ARROWS: &[(&str, &[&str])] = &[
         &["coracle-client", "coracle-proto", "coracle-transport"],
     ),
     ("coracle-hostile", &["coracle-client", "coracle-it"]),
-    ("coracle-releases", &["coracle-client", "coracle-it"]),
+    (
+        "coracle-releases",
+        &[
+            "coracle-client",
+            "coracle-guest",
+            "coracle-it",
+            "release-461fb13",
+            "release-944e5cb",
+        ],
+    ),
     ("coracle-languages", &["coracle-it"]),
     (
         "coracle-chaos",

@@ -1,1 +1,7 @@
 //! The two promises: data keeps opening, and programs keep working.
+
+#![allow(clippy::unwrap_used, reason = "a test says so by failing")]
+
+mod closed_types;
+mod programs;
+mod rolling;
