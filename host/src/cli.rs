@@ -13,6 +13,7 @@ mod demo;
 mod dev;
 mod events;
 mod failure;
+mod former;
 mod fsm;
 mod history;
 mod init;

@@ -35,8 +35,10 @@ Examples:
   coracle demo --languages")]
 pub(super) struct Demo {
     /// The plugin that the fsm kv of the demo runs
-    #[arg(required_unless_present = "languages")]
+    #[arg(required_unless_present_any = ["languages", "former_plugin"])]
     plugin: Option<PathBuf>,
+    #[arg(long = "plugin", value_name = "PLUGIN", hide = true, conflicts_with_all = ["plugin", "languages"])]
+    former_plugin: Option<PathBuf>,
     /// Instead, build the same small store in every language whose tools are here, and have each go on with the state of the last
     #[arg(long, conflicts_with = "plugin")]
     languages: bool,
@@ -49,10 +51,14 @@ pub(super) struct Demo {
 }
 
 impl Demo {
+    fn plugin(&self) -> Option<&Path> {
+        self.plugin.as_deref().or(self.former_plugin.as_deref())
+    }
+
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         start::log_to_stderr("error")?;
         // Before anything is started for nothing.
-        self.plugin.as_deref().map(plugin::read).transpose()?;
+        self.plugin().map(plugin::read).transpose()?;
         let lines = lines(self.exec.as_deref())?;
         let started = Instant::now();
         let mut terminate = signal(SignalKind::terminate()).map_err(unheard)?;
@@ -93,7 +99,7 @@ impl Demo {
         });
         let leader = progress::during("electing a leader", leader).await?;
         banner(cluster, leader, started);
-        match &self.plugin {
+        match self.plugin() {
             Some(plugin) => {
                 begin(&client, plugin).await?;
                 console::say(&format!("fsm {FSM} runs {}", plugin.display()));

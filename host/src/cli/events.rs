@@ -33,6 +33,8 @@ pub(super) struct Events {
     /// Begin after the event with this id instead of now; with a single endpoint
     #[arg(long, value_name = "ID")]
     after: Option<u64>,
+    #[arg(long, value_name = "ID", hide = true, conflicts_with = "after")]
+    from: Option<u64>,
     /// End after so many events
     #[arg(long, value_name = "COUNT")]
     count: Option<u64>,
@@ -44,10 +46,11 @@ impl Events {
             kinds: self.kinds.iter().copied().collect(),
             fsm: self.fsm.clone(),
         };
+        let after = self.after.or(self.from);
         let (sender, mut events) = mpsc::channel(WAITING);
         for endpoint in global.endpoints()? {
             let client = global.client_of(vec![endpoint])?;
-            let follower = follow(client, filter.clone(), self.after, sender.clone());
+            let follower = follow(client, filter.clone(), after, sender.clone());
             tokio::spawn(follower);
         }
         drop(sender);

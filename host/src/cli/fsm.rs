@@ -47,8 +47,10 @@ pub(super) struct Create {
     /// The name of the new fsm: a-z, 0-9, '-', '_', beginning with a letter
     name: String,
     /// The plugin: a file, or the digest of a plugin that the cluster has
-    #[arg(value_name = "PLUGIN", required_unless_present = "from_snapshot")]
+    #[arg(value_name = "PLUGIN", required_unless_present_any = ["from_snapshot", "former_plugin"])]
     plugin: Option<PathBuf>,
+    #[arg(long = "plugin", value_name = "PLUGIN", hide = true, conflicts_with = "plugin")]
+    former_plugin: Option<PathBuf>,
     /// Begin with the data of a saved snapshot; plugin, config and limits are its own unless given
     #[arg(long, value_name = "FILE")]
     from_snapshot: Option<PathBuf>,
@@ -290,11 +292,9 @@ impl Create {
             config: self.settings.iter().cloned().collect(),
             limits: self.limits.iter().cloned().collect(),
         };
-        match (&self.from_snapshot, &self.plugin) {
-            (Some(file), plugin) => {
-                self.create_from(client, file, plugin.as_deref(), spec)
-                    .await
-            }
+        let plugin = self.plugin.as_deref().or(self.former_plugin.as_deref());
+        match (&self.from_snapshot, plugin) {
+            (Some(file), plugin) => self.create_from(client, file, plugin, spec).await,
             (None, Some(plugin)) => create(client, &self.name, plugin, spec).await,
             (None, None) => Err(Failure::usage("name a plugin")),
         }

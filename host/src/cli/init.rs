@@ -7,15 +7,14 @@ use coracle_transport::identity::IdentityError;
 use serde::Serialize;
 
 use super::context::{self, Context};
-use super::{Failure, Global, console, token_variable};
+use super::{Failure, Global, console, former, token_variable};
 use crate::init::{InitError, Node, init, init_for, local_addresses};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Writes the folders DIR/n1, DIR/n2, ... All nodes listen on 127.0.0.1; to move one to another
-machine,
-change its addresses in every coracle.toml and carry its folder there. Keep the files ca.key secret:
-whoever has one can act as any node. More nodes can join later, see
+machine, change its addresses in every coracle.toml and carry its folder there. Keep the files
+ca.key secret: whoever has one can act as any node. More nodes can join later, see
 `coracle token create join --help`.
 
 DIR/admin.token is the access token of the first admin (the one in CORACLE_TOKEN, or a new one). This
@@ -26,7 +25,10 @@ Examples:
   coracle start cluster/n1")]
 pub(super) struct Init {
     /// The folder to write; must be empty or not exist
-    dir: PathBuf,
+    #[arg(required = true)]
+    dir: Option<PathBuf>,
+    #[arg(long = "dir", value_name = "DIR", hide = true, conflicts_with = "dir")]
+    former_dir: Option<PathBuf>,
     /// Number of nodes, 1 to 9
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: u64,
@@ -47,6 +49,7 @@ struct Document<'a> {
 
 impl Init {
     pub(super) fn run(&self, global: &Global) -> Result<(), Failure> {
+        let dir = former::either(&self.dir, &self.former_dir);
         let addresses = local_addresses(self.nodes, self.base_port)?;
         let used = addresses.iter().find(|its| !super::local::is_free(its));
         if let Some(its) = used {
@@ -57,8 +60,8 @@ impl Init {
         }
         let cluster = self.cluster.as_deref();
         let laid_out = match token_variable() {
-            Some(token) => init_for(token, &self.dir, cluster, &addresses, "")?,
-            None => init(&self.dir, cluster, &addresses, "")?,
+            Some(token) => init_for(token, dir, cluster, &addresses, "")?,
+            None => init(dir, cluster, &addresses, "")?,
         };
         let (nodes, token_file) = (&laid_out.nodes, &laid_out.token_file);
         let endpoints = nodes.iter().map(|node| node.http.clone()).collect();
@@ -75,7 +78,7 @@ impl Init {
             .map(str::to_owned)
             .to_vec();
         let rows = nodes.iter().map(|node| {
-            let folder = self.dir.join(format!("n{}", node.id));
+            let folder = dir.join(format!("n{}", node.id));
             vec![
                 format!("n{}", node.id),
                 node.quic.to_string(),

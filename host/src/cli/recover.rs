@@ -30,6 +30,10 @@ pub(super) struct Recover {
     /// The folder, data folder or configuration file of every node that is left
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<PathBuf>,
+    #[arg(long = "data-dir", value_name = "DIR", hide = true, conflicts_with = "nodes")]
+    data_dirs: Vec<PathBuf>,
+    #[arg(long = "config", value_name = "FILE", hide = true, conflicts_with = "nodes")]
+    configs: Vec<PathBuf>,
     /// The nodes that continue, e.g. n2,n3 [default: the one with the best log]
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     survivors: Vec<Name>,
@@ -59,11 +63,7 @@ impl Recover {
     pub(super) fn run(&self, global: &Global) -> Result<(), Failure> {
         let survivors: BTreeSet<NodeId> = self.survivors.iter().map(|name| name.0).collect();
         let request = Request {
-            folders: self
-                .nodes
-                .iter()
-                .map(|it| data_folder(it))
-                .collect::<Result<_, _>>()?,
+            folders: self.folders()?,
             survivors: (!survivors.is_empty()).then_some(survivors),
             copies: self.copies.clone(),
             write: self.yes,
@@ -76,6 +76,21 @@ impl Recover {
         }
         console::say(&closing(&report));
         Ok(())
+    }
+
+    /// The data folders of the nodes, however they were given.
+    fn folders(&self) -> Result<Vec<PathBuf>, Failure> {
+        let configs = self.configs.iter().map(|file| Config::load(file));
+        let configs = configs.collect::<Result<Vec<_>, _>>()?;
+        if let Some([one, other]) = configs.windows(2).find(|it| it[0].cluster != it[1].cluster) {
+            let (one, other) = (&one.cluster, &other.cluster);
+            let text = format!("the configurations are of clusters {one} and {other}");
+            return Err(Failure::usage(text));
+        }
+        let configured = configs.into_iter().map(|config| config.data_dir);
+        let exact = self.data_dirs.iter().cloned().chain(configured).map(Ok);
+        let named = self.nodes.iter().map(|node| data_folder(node));
+        named.chain(exact).collect()
     }
 }
 

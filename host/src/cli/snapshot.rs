@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use coracle_client::{Client, DigestHex, Restore, SnapshotInfo};
 
 use super::failure::Exit;
-use super::{Failure, Global, console, progress};
+use super::{Failure, Global, console, former, progress};
 
 mod file;
 
@@ -60,7 +60,10 @@ first with `coracle snapshot save`.")]
         /// The fsm
         fsm: String,
         /// The saved snapshot
-        file: PathBuf,
+        #[arg(required = true)]
+        file: Option<PathBuf>,
+        #[arg(long, value_name = "FILE", hide = true, conflicts_with = "file")]
+        from: Option<PathBuf>,
     },
 }
 
@@ -80,7 +83,10 @@ struct Save {
     /// The fsm
     fsm: String,
     /// The file to write; must not exist
-    file: PathBuf,
+    #[arg(required = true)]
+    file: Option<PathBuf>,
+    #[arg(long, value_name = "FILE", hide = true, conflicts_with = "file")]
+    out: Option<PathBuf>,
     /// Take no new snapshot: save the newest one that the asked node has, however old it is
     #[arg(long)]
     last: bool,
@@ -96,7 +102,7 @@ impl Snapshot {
             (Some(Command::List { fsm }), _) => list(global, fsm).await,
             (Some(Command::Save(save)), _) => save.run(global).await,
             (Some(Command::Inspect { file }), _) => show(global, &inspect(file)?),
-            (Some(Command::Restore { fsm, file }), _) => restore(global, fsm, file).await,
+            (Some(Command::Restore { fsm, file, from }), _) => restore(global, fsm, former::either(file, from)).await,
             (None, None) => Err(Failure::usage("name an fsm")),
         }
     }
@@ -147,22 +153,38 @@ fn short(digest: DigestHex) -> String {
 impl Save {
     async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
-        must_not_exist(&self.file)?;
+        let file = former::either(&self.file, &self.out);
+        must_not_exist(file)?;
         let wanted = match (self.last, self.index) {
+            (false, None) if self.out.is_some() => self.newest(&client).await?,
             (false, None) => self.current(&client).await?,
             (_, index) => self.find(&client, index).await?,
         };
-        save(&client, &self.fsm, &wanted, &self.file).await?;
+        save(&client, &self.fsm, &wanted, file).await?;
         if global.json() {
             return console::json(&wanted);
         }
         console::say(&format!(
             "{} holds {} up to log index {}, verified",
-            self.file.display(),
+            file.display(),
             self.fsm,
             wanted.index
         ));
+        if wanted.image_only {
+            console::say(&format!(
+                "it has only an image: to restore it, a cluster needs plugin {}",
+                wanted.plugin
+            ));
+        }
         console::data(&wanted.digest.to_string())
+    }
+
+    /// What `--out` has always saved: the node's newest snapshot, which takes no leader. If there is none, one is taken.
+    async fn newest(&self, client: &Client) -> Result<SnapshotInfo, Failure> {
+        match client.snapshots(&self.fsm).await?.snapshots.pop() {
+            Some(newest) => Ok(newest),
+            None => self.current(client).await,
+        }
     }
 
     /// A snapshot with everything that was acknowledged before: the newest one if nothing was

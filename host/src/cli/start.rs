@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use tracing_subscriber::EnvFilter;
 
-use super::Failure;
+use super::{Failure, console, former};
 use crate::config::{Config, ConfigError};
 use crate::init::CONFIGURATION;
 use crate::server::{self, LogControl};
@@ -32,8 +32,12 @@ Examples:
   coracle start node4")]
 pub(super) struct Start {
     /// The folder of the node, which contains coracle.toml; or a configuration file
-    #[arg(value_name = "NODE")]
-    path: PathBuf,
+    #[arg(value_name = "NODE", required = true)]
+    path: Option<PathBuf>,
+    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["path", "join"])]
+    config: Option<PathBuf>,
+    #[arg(long, value_name = "DIR", hide = true, conflicts_with = "path")]
+    data_dir: Option<PathBuf>,
     /// Join a running cluster with this ticket; NODE is a new folder
     #[arg(
         long,
@@ -58,16 +62,31 @@ pub(super) struct Start {
 
 impl Start {
     pub(super) async fn run(&self) -> Result<(), Failure> {
+        let path = self.node();
         if let Some(ticket) = &self.join {
             let ticket: Ticket = ticket.parse()?;
-            return join::run(self, ticket, &self.path).await;
+            return join::run(self, ticket, path).await;
         }
-        let mut config = Config::load(&configuration(&self.path))?;
+        let mut config = Config::load(&configuration(path))?;
         config.trace_events.clone_from(&self.trace_events);
         let log = log_to_stderr(&config.log.level)?;
         server::run(config, log)
             .await
             .map_err(|e| Failure::other(format!("{e:#}")))
+    }
+
+    /// The folder or the configuration file of the node, however it was given.
+    fn node(&self) -> &Path {
+        let Some(config) = &self.config else {
+            return former::either(&self.path, &self.data_dir);
+        };
+        if let Some(folder) = &self.data_dir {
+            let folder = folder.display();
+            console::say(&format!(
+                "{folder} is not used: the configuration says where the data is"
+            ));
+        }
+        config
     }
 }
 

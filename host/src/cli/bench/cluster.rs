@@ -1,7 +1,7 @@
 //! The cluster that a benchmark measures: a running one, or nodes in this process.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use coracle_client::{Client, ClientError, Code, CreateFsm, DigestHex, Endpoint};
@@ -15,6 +15,8 @@ pub(super) struct Where {
     /// The plugin from which fsms are created where they do not exist; required without --endpoint
     #[arg(value_name = "PLUGIN")]
     plugin: Option<PathBuf>,
+    #[arg(long = "plugin", value_name = "PLUGIN", hide = true, conflicts_with = "plugin")]
+    former_plugin: Option<PathBuf>,
     /// How many nodes run in this process, without --endpoint
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: u64,
@@ -24,6 +26,10 @@ pub(super) struct Where {
 }
 
 impl Where {
+    fn plugin(&self) -> Option<&Path> {
+        self.plugin.as_deref().or(self.former_plugin.as_deref())
+    }
+
     /// Answers the endpoints, and the nodes if they run in this process; `global` is about them then.
     pub(super) async fn open(
         &self,
@@ -32,7 +38,7 @@ impl Where {
         if !global.endpoints.is_empty() {
             return Ok((global.endpoints.clone(), None));
         }
-        if self.plugin.is_none() {
+        if self.plugin().is_none() {
             let text = "want a plugin for nodes in this process, or --endpoint URL";
             return Err(Failure::usage(text));
         }
@@ -47,7 +53,7 @@ impl Where {
     /// Creates the fsm if it does not exist.
     pub(super) async fn provide(&self, client: &Client, name: &str) -> Result<(), Failure> {
         let missing = |error: &ClientError| error.code() == Some(Code::NotFound);
-        match (client.get_fsm(name).await, &self.plugin) {
+        match (client.get_fsm(name).await, self.plugin()) {
             (Ok(_), _) => Ok(()),
             (Err(error), Some(plugin)) if missing(&error) => {
                 let spec = CreateFsm {
