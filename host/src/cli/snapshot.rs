@@ -55,7 +55,10 @@ enum Command {
 Every replica takes over the snapshot's state, and the idempotency keys remembered in it, at the
 same log index. Plugin, config and limits stay as they are. If the plugin cannot restore the
 snapshot, nothing changes and the exit code is 9. The state until then is lost: to keep it, save it
-first with `coracle snapshot save`.")]
+first with `coracle snapshot save`.
+
+A file that has only an image of another plugin is converted first, by that plugin. If the cluster
+does not have it any more, upload it with `coracle plugin add`.")]
     Restore {
         /// The fsm
         fsm: String,
@@ -73,8 +76,9 @@ The file holds everything that was acknowledged before the call: a new snapshot 
 is any change since the newest one. The file is verified and durable when the command returns. If
 it is interrupted, the same command goes on where it stopped. Prints the snapshot's digest.
 
-Other plugins can restore the file too. With --last or --index it may have only an image, which fits
-no plugin but its own; that also works for a plugin without a `snapshot` function.
+Other plugins can restore the file too. With --last or --index it may have only an image, which a
+cluster can restore only if it has the plugin that wrote it; that also works for a plugin without a
+`snapshot` function.
 
 Examples:
   coracle snapshot save kv kv.snapshot
@@ -102,7 +106,9 @@ impl Snapshot {
             (Some(Command::List { fsm }), _) => list(global, fsm).await,
             (Some(Command::Save(save)), _) => save.run(global).await,
             (Some(Command::Inspect { file }), _) => show(global, &inspect(file)?),
-            (Some(Command::Restore { fsm, file, from }), _) => restore(global, fsm, former::either(file, from)).await,
+            (Some(Command::Restore { fsm, file, from }), _) => {
+                restore(global, fsm, former::either(file, from)).await
+            }
             (None, None) => Err(Failure::usage("name an fsm")),
         }
     }
@@ -207,7 +213,7 @@ impl Save {
         if found.image_only {
             let text =
                 format!("the node has saved only an image of {fsm}, for want of memory or disk");
-            let hint = "try again; `--last` saves the image, which fits only the same plugin";
+            let hint = "try again; `--last` saves the image, which is of no use without its plugin";
             return Err(Failure::other(text).hint(hint));
         }
         Ok(found)

@@ -18,6 +18,7 @@ pub(super) mod leadership;
 pub(super) mod member_list;
 pub(super) mod members;
 pub(super) mod reads;
+mod restore;
 pub(super) mod scrape;
 pub(super) mod service;
 mod sessions;
@@ -98,7 +99,13 @@ impl Calls {
         transport.set_bulk_rate(settings.get().snapshot.rate_bytes);
         let peers = Arc::new(Peers { node, transport });
         let files = shelf.files.clone();
-        let library = Library::open(config, shelf, Arc::clone(&peers), Arc::clone(&known))?;
+        let library = Library::open(
+            config,
+            shelf,
+            Arc::clone(&peers),
+            Arc::clone(&known),
+            &metrics,
+        )?;
         let calls = Arc::new(Self {
             node,
             fsms: Arc::new(Fsms::new(&alarm)),

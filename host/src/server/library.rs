@@ -2,6 +2,7 @@
 //! majority before an entry names them, and fetched by whoever lacks one.
 
 pub(super) mod bulk;
+pub(super) mod converter;
 mod images;
 pub(super) mod plugins;
 pub(super) mod room;
@@ -25,14 +26,17 @@ use tracing::{info, warn};
 
 use super::calls::call::Call;
 use super::calls::failure::{Failure, Why};
+use super::fsms::machines::Sandboxes;
 use super::known::Known;
 use super::library::bulk::Bulk;
+use super::library::converter::Converter;
 use super::library::plugins::{PluginError, Plugins};
 use super::library::room::Room;
 use super::library::transfers::blocking;
 use super::library::uses::Uses;
 use super::peers::{Peers, is_answer};
 use crate::config::Config;
+use crate::metrics::Metrics;
 
 #[derive(Debug)]
 pub(super) struct Library {
@@ -44,6 +48,7 @@ pub(super) struct Library {
     /// The entries that name them.
     pub(super) log: Reader,
     pub(super) room: Room,
+    pub(super) converter: Arc<Converter>,
     peers: Arc<Peers>,
     known: Arc<Known>,
     /// Bytes of a plugin that is fetched.
@@ -76,6 +81,7 @@ impl Library {
         shelf: Shelf,
         peers: Arc<Peers>,
         known: Arc<Known>,
+        metrics: &Arc<Metrics>,
     ) -> anyhow::Result<Self> {
         let Shelf {
             disk,
@@ -87,15 +93,19 @@ impl Library {
         let images = files.images()?.into_iter().map(Attachment::Image);
         let uses = Uses::of(stored.chain(images));
         let low_water_bytes = config.storage.low_water_bytes;
+        let room = Room {
+            disk,
+            low_water_bytes,
+        };
+        let sandboxes = Sandboxes::new(Arc::clone(&plugins), Arc::clone(metrics));
+        let converter = Converter::new(sandboxes, files.clone(), Arc::clone(&uses), room.clone());
         Ok(Self {
             plugins,
             files,
             uses,
             log,
-            room: Room {
-                disk,
-                low_water_bytes,
-            },
+            room,
+            converter: Arc::new(converter),
             peers,
             known,
             max_plugin_bytes: usize::try_from(config.limits.plugin_bytes).unwrap_or(usize::MAX),

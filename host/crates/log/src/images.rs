@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use coracle_contract::Digest;
-use coracle_driver::{File, Section, SnapshotError, SnapshotReader};
+use coracle_driver::{File, Section, SnapshotError, SnapshotReader, SnapshotWriter};
 use coracle_proto::{GroupId, LogId};
 
 use crate::snapshot_files::{IMAGE_EXTENSION, SnapshotFiles, TEMPORARY_EXTENSION};
@@ -148,6 +148,16 @@ impl SnapshotFiles {
     pub fn has_image(&self, digest: &Digest) -> bool {
         let path = self.0.image(digest, IMAGE_EXTENSION);
         FileReader::open(&*self.0.disk, &path).is_ok_and(|(_, found)| found == *digest)
+    }
+
+    /// Begins an image that this node makes itself. It gets its name when it is finished.
+    pub fn create_image(
+        &self,
+        group: GroupId,
+        last: LogId,
+        header: &[u8],
+    ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
+        Ok(Box::new(self.begin(group, last, header, None)?.of_image()))
     }
 
     /// Adds bytes to an image that is being received, at `offset`. Answers how many are here then; if there

@@ -81,13 +81,13 @@ impl SnapshotFiles {
         self.named(group, last, digest)?.verify()
     }
 
-    fn begin(
+    pub(crate) fn begin(
         &self,
         group: GroupId,
         last: LogId,
         header: &[u8],
         below: Option<(LogId, Digest)>,
-    ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
+    ) -> Result<FileWriter, SnapshotError> {
         let temporary = self.0.temporary(group);
         if header.len() > MAX_HEADER_BYTES {
             return Err(SnapshotError::Damaged {
@@ -104,11 +104,7 @@ impl SnapshotFiles {
             below,
             header: header.to_vec(),
         };
-        Ok(Box::new(FileWriter::create(
-            self.0.clone(),
-            temporary,
-            head,
-        )?))
+        FileWriter::create(self.0.clone(), temporary, head)
     }
 
     /// Opens the file of this name, which must hold what its name says.
@@ -161,7 +157,7 @@ impl SnapshotStore for SnapshotFiles {
         last: LogId,
         header: &[u8],
     ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
-        self.begin(group, last, header, None)
+        Ok(Box::new(self.begin(group, last, header, None)?))
     }
 
     fn create_above(
@@ -171,7 +167,8 @@ impl SnapshotStore for SnapshotFiles {
         header: &[u8],
         below: &SnapshotRef,
     ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
-        self.begin(group, last, header, Some((below.last, below.digest)))
+        let below = Some((below.last, below.digest));
+        Ok(Box::new(self.begin(group, last, header, below)?))
     }
 
     fn open(
@@ -363,15 +360,9 @@ impl Folder {
     }
 
     /// Gives a complete and synced file its name, durably.
-    pub(crate) fn publish(
-        &self,
-        temporary: &Path,
-        head: &Head,
-        digest: &Digest,
-    ) -> Result<(), SnapshotError> {
-        let path = self.named(head.group, head.last, digest);
+    pub(crate) fn publish(&self, temporary: &Path, path: &Path) -> Result<(), SnapshotError> {
         let name = path.display().to_string();
-        let renamed = self.disk.rename(temporary, &path);
+        let renamed = self.disk.rename(temporary, path);
         renamed
             .and_then(|()| self.disk.sync_dir(&self.path))
             .map_err(io_error("naming", &name))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use coracle_contract::Digest;
 use coracle_driver::{File, Hasher, Section, SnapshotError, SnapshotWriter};
 
-use crate::snapshot_files::Folder;
+use crate::snapshot_files::{Folder, IMAGE_EXTENSION};
 use crate::snapshot_format::{
     ChunkHead, Head, MAX_CHUNK_BYTES, TRAILER_BYTES, encode_trailer, io_error,
 };
@@ -36,6 +36,7 @@ pub(crate) struct Temporary {
     /// For messages.
     pub(crate) name: String,
     fate: Fate,
+    is_image: bool,
 }
 
 /// What happens to a temporary file when it is dropped.
@@ -60,6 +61,7 @@ impl Temporary {
             file,
             name,
             fate: Fate::Removed,
+            is_image: false,
         })
     }
 
@@ -92,7 +94,11 @@ impl Temporary {
         if head.below.is_some() {
             FileReader::within(&self.folder, &self.path)?;
         }
-        self.folder.publish(&self.path, head, digest)?;
+        let path = match self.is_image {
+            true => self.folder.image(digest, IMAGE_EXTENSION),
+            false => self.folder.named(head.group, head.last, digest),
+        };
+        self.folder.publish(&self.path, &path)?;
         self.fate = Fate::Published;
         Ok(())
     }
@@ -126,6 +132,12 @@ impl FileWriter {
         let head = writer.head.encode();
         writer.put(&head)?;
         Ok(writer)
+    }
+
+    /// Has the file named as an image, not as a snapshot of its group.
+    pub(crate) fn of_image(mut self) -> Self {
+        self.temporary.is_image = true;
+        self
     }
 
     fn put(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {

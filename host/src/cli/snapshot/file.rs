@@ -80,7 +80,7 @@ impl Image {
             .map(|(k, v)| format!("{k}={v}"))
             .collect();
         let state = match self.image_only {
-            true => "none, so no other plugin can restore this file".to_owned(),
+            true => "none, so the cluster that restores this file needs its plugin".to_owned(),
             false => format!("{} bytes", self.state_bytes),
         };
         let image = match self.image_bytes {

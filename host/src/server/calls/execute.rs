@@ -8,13 +8,11 @@ use coracle_client::{Code, Outcome};
 use coracle_contract::Digest;
 use coracle_driver::directory::{DirectoryCommand, Refusal};
 use coracle_driver::fsm::{Mode, WorkerState, WorkerStatus};
-use coracle_driver::payload::Attachment;
 use coracle_driver::task::{Command, HostEntry, Task};
 use coracle_driver::{Event, Proposal, Run};
 use coracle_proto::{GroupId, Index, NodeId, ReadMode};
 use coracle_transport::BoxFuture;
 use tokio::time::{Instant, sleep, timeout_at};
-use tracing::info;
 
 use crate::api::Message;
 use crate::join::wire::Request;
@@ -529,25 +527,6 @@ impl Calls {
             calls.library.check_room(&plugin, bytes)?;
             calls.library.stage_here(plugin, &[peer]).await.map(drop)
         })
-    }
-
-    /// Restores a group from an image; this node must lead it.
-    async fn restore_here(
-        &self,
-        group: GroupId,
-        image: Digest,
-        fresh: bool,
-        deadline: Instant,
-    ) -> Result<CallReply, Failure> {
-        let point = self.read_point(group, ReadMode::Index, deadline).await?;
-        let _held = self.library.uses.hold(Attachment::Image(image)).await;
-        self.library.image_everywhere(image, deadline).await?;
-        let entry = HostEntry::Restore { image, fresh };
-        let restored = self.host_entry(group, entry, deadline).await;
-        if restored.is_ok() {
-            info!(%group, %image, after = point, "an fsm was restored from an image");
-        }
-        restored
     }
 }
 

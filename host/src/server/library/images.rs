@@ -48,6 +48,11 @@ impl Library {
         added.await.map_err(internal)
     }
 
+    /// Refuses a tenant who has more bytes of images here than his share, converted ones included.
+    pub(crate) fn check_brought(&self, tenant: &str) -> Result<(), Failure> {
+        self.check_share(Some(tenant), self.uses.brought(tenant), 0)
+    }
+
     /// Refuses so many more bytes of images if that is more than the tenant's snapshots may have, or more than half of
     /// the room that others leave.
     fn check_share(&self, tenant: Option<&str>, used: u64, more: u64) -> Result<(), Failure> {

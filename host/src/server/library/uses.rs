@@ -76,13 +76,16 @@ impl Uses {
         check: impl FnOnce(u64) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut stored = self.stored();
-        let brought = stored.values().filter_map(|its| its.brought.as_ref());
-        let own = brought.filter(|(owner, _)| owner == tenant);
-        check(own.map(|(_, bytes)| bytes).sum())?;
+        check(brought_by(&stored, tenant))?;
         let its = self.used(&mut stored, what);
         let brought = its.brought.get_or_insert_with(|| (tenant.to_owned(), 0));
         brought.1 = brought.1.max(end);
         Ok(())
+    }
+
+    /// How many bytes a tenant has brought of everything.
+    pub(crate) fn brought(&self, tenant: &str) -> u64 {
+        brought_by(&self.stored(), tenant)
     }
 
     /// Everything that nobody holds on to, and when it was last used.
@@ -129,6 +132,12 @@ impl Uses {
     fn stored(&self) -> MutexGuard<'_, BTreeMap<Attachment, Use>> {
         self.stored.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn brought_by(stored: &BTreeMap<Attachment, Use>, tenant: &str) -> u64 {
+    let brought = stored.values().filter_map(|its| its.brought.as_ref());
+    let own = brought.filter(|(owner, _)| owner == tenant);
+    own.map(|(_, bytes)| bytes).sum()
 }
 
 impl Drop for Held {

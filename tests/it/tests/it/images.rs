@@ -111,9 +111,14 @@ fn a_snapshot_holds_what_has_changed_and_a_late_replica_gets_all_its_layers() {
 }
 
 #[test]
-fn an_export_fits_any_plugin_and_an_image_only_its_own() {
+fn an_export_and_an_image_fit_their_own_plugin_and_another() {
     let cluster = Cluster::start(3);
-    for (fsm, plugin) in [("kv", "kv"), ("same", "kv"), ("other", "kv-v2")] {
+    for (fsm, plugin) in [
+        ("kv", "kv"),
+        ("same", "kv"),
+        ("other", "kv-v2"),
+        ("converted", "kv-v2"),
+    ] {
         cluster.create_fsm(fsm, plugin, &[]);
     }
     let file = |name| cluster.folder().join(name).display().to_string();
@@ -122,13 +127,11 @@ fn an_export_fits_any_plugin_and_an_image_only_its_own() {
     cluster.coracle_ok(&["snapshot", "save", "kv", &file("image"), "--last"]);
     cluster.coracle_ok(&["snapshot", "save", "kv", &file("export")]);
 
-    let refused = cluster.coracle(&["snapshot", "restore", "other", &file("image")]);
+    cluster.coracle_ok(&["snapshot", "restore", "converted", &file("image")]);
     cluster.coracle_ok(&["snapshot", "restore", "same", &file("image")]);
     cluster.coracle_ok(&["snapshot", "restore", "other", &file("export")]);
 
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(said.contains("only an image of plugin"), "{said}");
-    for fsm in ["same", "other"] {
+    for fsm in ["same", "other", "converted"] {
         assert_eq!(ask(&cluster, 2, fsm, "get a"), "1");
         cluster.converged_chain(fsm);
     }

@@ -69,7 +69,7 @@ impl DirectoryState {
     }
 
     /// Whether somebody has signed the plugin whom the fsm's tenant trusts.
-    pub(super) fn check_signed(&self, fsm: &str, plugin: Digest) -> Result<(), Refusal> {
+    pub fn check_signed(&self, fsm: &str, plugin: Digest) -> Result<(), Refusal> {
         let tenant = tenant_of(fsm);
         let Some(trusted) = self.signers.get(tenant) else {
             return Ok(());

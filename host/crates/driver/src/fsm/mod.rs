@@ -10,6 +10,7 @@ mod apply;
 mod batch;
 mod chain;
 mod checkpoint;
+mod convert;
 mod freshness;
 mod frozen;
 #[cfg(feature = "fuzzing")]
@@ -39,6 +40,7 @@ mod waiters;
 mod worker;
 
 pub use chain::{CHAIN_INTERVAL, CHAIN_KEPT, ChainHead};
+pub use convert::{ConvertError, convert};
 pub use freshness::Freshness;
 pub use header::{HeaderError, ImageSummary, SNAPSHOT_FORMAT, SessionSummary, SnapshotHeader};
 pub use options::{

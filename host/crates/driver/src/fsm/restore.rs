@@ -138,8 +138,8 @@ fn image_missing(image: &Digest, reason: &str) -> Stop {
 
 fn foreign(plugin: &Digest) -> GuestFailure {
     unreadable(format!(
-        "the file has only an image of plugin {plugin}: restore it into an fsm with that plugin, and save that one \
-         without `--last` or `--index`"
+        "the file has only an image of plugin {plugin}, which the fsm does not run now: try again, and a leader of this \
+         release converts it first"
     ))
 }
 

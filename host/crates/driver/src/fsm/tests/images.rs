@@ -1,10 +1,12 @@
 //! An fsm that is imaged: what failures and checkpoints cost, and what it does when it is idle.
 
-use coracle_contract::{Digest, FailureClass, MachineSpec};
+use coracle_contract::{Digest, FailureClass, Limits, MachineSpec};
 
 use super::memory::Stage;
 use super::rig::{GROUP, Rig, ok, outcome, spec};
-use crate::fsm::{MAX_FAILURES, Mode, SnapshotHeader, WorkerOptions, WorkerState};
+use crate::fsm::{
+    ConvertError, MAX_FAILURES, Mode, SnapshotHeader, WorkerOptions, WorkerState, convert,
+};
 use crate::task::{Answer, HostEntry, NotApplied, Outcome, Progress, Report, Task};
 use crate::{SnapshotRef, SnapshotStore as _};
 
@@ -332,6 +334,61 @@ fn an_image_is_restored_by_its_own_plugin_and_an_export_by_any() {
 
         assert_eq!(restored == Outcome::Done, is_restored, "{restored:?}");
         assert_eq!(rig.ask("get n"), if is_restored { "9" } else { "1" });
+    }
+}
+
+/// The newest snapshot of `source`, converted into an image of `rig`.
+fn converted(source: &Rig, rig: &Rig, limits: Limits) -> Result<Digest, ConvertError> {
+    let mut file = source.last_snapshot().unwrap();
+    let mut header = header(source, &file);
+    header.spec.limits = limits;
+    let mut reader = source.snapshots.open(GROUP, file.last, &file.digest)?;
+    let create = |header: &[u8]| rig.snapshots.create(GROUP, file.last, header);
+    file.digest = convert(&*source.machines, header, reader.as_mut(), create)?;
+    rig.snapshots.add_image(&file);
+    Ok(file.digest)
+}
+
+#[test]
+fn an_image_that_was_converted_is_restored_by_another_plugin_with_its_keys() {
+    let (mut source, mut rig) = (Rig::imaged(0, &[]), Rig::imaged(0, &[]));
+    source.keyed(&[("add n 9", Some("k"))]);
+    source.checkpoint();
+    let plugin = Digest([2; 32]);
+    rig.host(HostEntry::Activate(MachineSpec {
+        plugin,
+        ..spec(&[])
+    }));
+
+    let (image, fresh) = (converted(&source, &rig, Limits::default()).unwrap(), false);
+
+    assert_eq!(
+        outcome(rig.host(HostEntry::Restore { image, fresh })),
+        Outcome::Done
+    );
+    rig.keyed(&[("add n 9", Some("k"))]);
+    assert_eq!(rig.ask("get n"), "9");
+}
+
+#[test]
+fn an_image_whose_plugin_fails_or_writes_too_much_is_not_converted() {
+    let usual = Limits::default().snapshot_bytes;
+    for (config, snapshot_bytes) in [(&[("snapshot", "trap")][..], usual), (&[], 1)] {
+        let (mut source, rig) = (Rig::imaged(0, config), Rig::imaged(0, &[]));
+        add(&mut source, 1);
+        source.checkpoint();
+
+        let refused = converted(
+            &source,
+            &rig,
+            Limits {
+                snapshot_bytes,
+                ..Limits::default()
+            },
+        );
+
+        assert!(matches!(refused, Err(ConvertError::Save(_))), "{refused:?}");
+        assert!(rig.snapshots.is_empty());
     }
 }
 

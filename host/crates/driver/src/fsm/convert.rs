@@ -1,0 +1,87 @@
+//! From a file that has only an image to one that any plugin can restore: the image's own plugin writes the logical form.
+//!
+//! One node does this before anything enters a log, so it need not come out the same anywhere else.
+
+use coracle_contract::{Digest, Explanation, Machines};
+
+use super::SnapshotHeader;
+use super::history::{Stop, Trouble};
+use super::image_file::PageSource;
+use super::options::CHUNK_BYTES;
+use super::state_file::StateSink;
+use crate::task::Step;
+use crate::{Section, SnapshotError, SnapshotReader, SnapshotWriter};
+
+/// Why an image has not got its logical form.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ConvertError {
+    /// The file has no image, or one that does not fit the plugin or the limits.
+    #[error("it cannot be loaded")]
+    Load(Explanation),
+    /// The plugin's `snapshot` is missing, has refused, or has failed.
+    #[error("that plugin cannot write its state for another one")]
+    Save(Explanation),
+    /// This node lacks the memory for now.
+    #[error("{0}")]
+    NoMemory(String),
+    /// This node lacks room on its disk.
+    #[error("{0}")]
+    NoRoom(String),
+    /// This node is at fault in another way.
+    #[error("{0}")]
+    Host(String),
+}
+
+/// Copies the remembered commands of a file, and writes its state in the logical form. Answers the digest of the new file.
+///
+/// `header` is that of the file, with the limits and the epoch under which its plugin is to run. `create` is given the
+/// header of the new one. The call needs the stack that machines need.
+///
+/// # Errors
+/// See [`ConvertError`]. No file is left then.
+pub fn convert(
+    machines: &dyn Machines,
+    mut header: SnapshotHeader,
+    reader: &mut dyn SnapshotReader,
+    create: impl FnOnce(&[u8]) -> Result<Box<dyn SnapshotWriter>, SnapshotError>,
+) -> Result<Digest, ConvertError> {
+    let Some(summary) = header.image.take() else {
+        return Err(ConvertError::Load("the file has no image".into()));
+    };
+    let mut writer = create(&header.encode())?;
+    loop {
+        match reader.read(Section::Sessions, CHUNK_BYTES)? {
+            chunk if chunk.is_empty() => break,
+            chunk => writer.write(Section::Sessions, &chunk)?,
+        }
+    }
+    let spec = &header.spec;
+    let mut pages = PageSource::new(reader);
+    let image = machines.load(spec, &summary.outline, &mut pages);
+    pages.failed.map_or(Ok(()), Err)?;
+    let machine = image.and_then(|image| machines.fork(spec, &*image, false));
+    let mut machine = machine.map_err(|fault| Trouble::of(Step::Restore, fault))?;
+    let mut sink = StateSink::new(writer.as_mut(), spec.limits.snapshot_bytes);
+    let saved = machine.snapshot(&header.environment, &mut sink);
+    sink.taken(saved)?;
+    Ok(writer.finish()?)
+}
+
+impl From<Trouble> for ConvertError {
+    fn from(trouble: Trouble) -> Self {
+        match trouble {
+            Trouble::Guest(failure) if failure.step == Step::Snapshot => Self::Save(failure.detail),
+            Trouble::Guest(failure) => Self::Load(failure.detail),
+            Trouble::Stop(Stop::Unsupported(reason)) => Self::Load((&*reason).into()),
+            Trouble::Stop(Stop::Starved(reason)) => Self::NoMemory(reason),
+            Trouble::Stop(Stop::NoRoom(reason)) => Self::NoRoom(reason),
+            Trouble::Stop(stop) => Self::Host(stop.to_string()),
+        }
+    }
+}
+
+impl From<SnapshotError> for ConvertError {
+    fn from(error: SnapshotError) -> Self {
+        Trouble::Stop(error.into()).into()
+    }
+}

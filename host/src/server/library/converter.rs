@@ -1,0 +1,199 @@
+//! Gives the logical form to files that users bring with only an image, on threads of their own.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+
+use coracle_client::Code;
+use coracle_contract::Digest;
+use coracle_driver::fsm::{ConvertError, SnapshotHeader, convert};
+use coracle_driver::payload::Attachment;
+use coracle_driver::{Section, SnapshotError, SnapshotStore as _, SnapshotWriter};
+use coracle_log::SnapshotFiles;
+use coracle_runtime::{STACK_BYTES, Urgency};
+use tokio::sync::{OwnedMutexGuard, Semaphore, oneshot};
+use tokio::time::{Instant, timeout_at};
+use tracing::warn;
+
+use super::room::Room;
+use super::uses::Uses;
+use crate::server::calls::failure::{Failure, Why};
+use crate::server::fsms::machines::Sandboxes;
+
+/// Files that a node converts at a time. Each takes a thread, and memory of guests.
+const MAX_CONVERSIONS: usize = 4;
+
+/// Between two looks at the room on the disk.
+const ROOM_STEP_BYTES: u64 = 4 << 20;
+
+#[derive(Debug)]
+pub(crate) struct Converter {
+    sandboxes: Sandboxes,
+    files: SnapshotFiles,
+    uses: Arc<Uses>,
+    room: Room,
+    places: Arc<Semaphore>,
+}
+
+/// What is to be converted.
+#[derive(Debug)]
+pub(crate) struct Conversion {
+    pub(crate) image: Digest,
+    /// That of the file, with what its plugin is to run under.
+    pub(crate) header: SnapshotHeader,
+    /// For whom the new file counts.
+    pub(crate) tenant: String,
+}
+
+impl Converter {
+    pub(super) fn new(
+        sandboxes: Sandboxes,
+        files: SnapshotFiles,
+        uses: Arc<Uses>,
+        room: Room,
+    ) -> Self {
+        Self {
+            sandboxes,
+            files,
+            uses,
+            room,
+            places: Arc::new(Semaphore::new(MAX_CONVERSIONS)),
+        }
+    }
+
+    /// Answers the digest of a new image here that any plugin can restore, and gives the fsm's turn back.
+    ///
+    /// A guest cannot be interrupted. So it keeps the turn if the client gives up, and no fsm has more than one place.
+    pub(crate) async fn convert(
+        self: &Arc<Self>,
+        conversion: Conversion,
+        turn: OwnedMutexGuard<()>,
+        deadline: Instant,
+    ) -> Result<(Digest, OwnedMutexGuard<()>), Failure> {
+        let place = timeout_at(deadline, Arc::clone(&self.places).acquire_owned()).await;
+        let place = place.ok().and_then(Result::ok).ok_or(Why::Busy)?;
+        let (converter, plugin) = (Arc::clone(self), conversion.header.spec.plugin);
+        let (answer, answered) = oneshot::channel();
+        let thread = std::thread::Builder::new().name("converter".into());
+        let spawned = thread.stack_size(STACK_BYTES).spawn(move || {
+            let _place = place;
+            if let Err(error) = Urgency::Background.apply() {
+                warn!(%error, "the urgency of a thread cannot be changed");
+            }
+            let _gone = answer.send((converter.run(conversion), turn));
+        });
+        let internal = |reason: String| Failure::not_applied(Code::Internal, reason);
+        spawned.map_err(|error| internal(format!("cannot start a thread: {error}")))?;
+        let ended = |_| internal("the thread that converts the image has ended".into());
+        let (converted, turn) = answered.await.map_err(ended)?;
+        Ok((converted.map_err(|error| failure(plugin, error))?, turn))
+    }
+
+    fn run(&self, conversion: Conversion) -> Result<Digest, ConvertError> {
+        let Conversion {
+            image,
+            header,
+            tenant,
+        } = conversion;
+        let (group, last) = (header.group, header.last);
+        let create = |header: &[u8]| {
+            let writer: Box<dyn SnapshotWriter> = Box::new(WithinRoom {
+                file: self.files.create_image(group, last, header)?,
+                room: self.room.clone(),
+                written: 0,
+                granted: 0,
+            });
+            Ok(writer)
+        };
+        let mut reader = self.files.open_image(&image)?;
+        let converted = convert(&self.sandboxes, header, reader.as_mut(), create)?;
+        // From now on it is removed like an upload, whether or not anybody still waits for it.
+        let bytes = self.files.image(&converted)?.bytes;
+        let what = Attachment::Image(converted);
+        let Ok(()) = self
+            .uses
+            .bring(what, &tenant, bytes, |_| Ok::<_, Infallible>(()));
+        Ok(converted)
+    }
+}
+
+fn failure(plugin: Digest, error: ConvertError) -> Failure {
+    let words = format!(
+        "the file has only an image of plugin {plugin}, and {error}; everything is as before"
+    );
+    match error {
+        ConvertError::Load(detail) | ConvertError::Save(detail) => Failure {
+            detail: Some(Box::new(detail)),
+            ..Failure::not_applied(Code::RestoreFailed, words)
+        },
+        ConvertError::NoMemory(_) => Failure::not_applied(Code::Busy, words),
+        ConvertError::NoRoom(_) => Failure::not_applied(Code::DiskFull, words),
+        ConvertError::Host(_) => Failure::not_applied(Code::Internal, words),
+    }
+}
+
+/// A file that leaves as much of the disk free as an upload does. Nobody knows its length beforehand.
+#[derive(Debug)]
+struct WithinRoom {
+    file: Box<dyn SnapshotWriter>,
+    room: Room,
+    written: u64,
+    /// So many bytes it may have without another look.
+    granted: u64,
+}
+
+impl SnapshotWriter for WithinRoom {
+    fn write(&mut self, section: Section, bytes: &[u8]) -> Result<(), SnapshotError> {
+        let (before, more) = (self.written, bytes.len() as u64);
+        self.written += more;
+        if self.written > self.granted {
+            let more = more.max(ROOM_STEP_BYTES);
+            self.room
+                .check(more, before)
+                .map_err(|full| SnapshotError::Io {
+                    context: "writing its state".into(),
+                    source: io::Error::new(io::ErrorKind::StorageFull, full),
+                })?;
+            self.granted = before + more;
+        }
+        self.file.write(section, bytes)
+    }
+
+    fn finish(self: Box<Self>) -> Result<Digest, SnapshotError> {
+        self.file.finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_doubles::disk::MemoryDisk;
+    use coracle_proto::{GroupId, LogId};
+
+    use super::*;
+
+    #[test]
+    fn a_file_that_would_fill_the_disk_is_given_up_in_time() {
+        let disk = Arc::new(MemoryDisk::new());
+        disk.set_capacity(Some(8 * ROOM_STEP_BYTES));
+        let files = SnapshotFiles::open(Arc::clone(&disk) as _, "snapshots".as_ref()).unwrap();
+        let mut file = WithinRoom {
+            file: files
+                .create_image(GroupId(1), LogId::default(), &[])
+                .unwrap(),
+            room: Room {
+                disk,
+                low_water_bytes: 0,
+            },
+            written: 0,
+            granted: 0,
+        };
+        let step = vec![0; ROOM_STEP_BYTES as usize];
+
+        let refused = (0..7).find_map(|_| file.write(Section::State, &step).err());
+
+        let refused = ConvertError::from(refused.unwrap());
+        assert!(matches!(refused, ConvertError::NoRoom(_)), "{refused:?}");
+        drop(file);
+        assert_eq!(files.images().unwrap(), []);
+    }
+}
