@@ -81,12 +81,17 @@ async fn serve(api: &Api, fsm: String, request: Request) -> Result<Response, Api
         Ok(identified) => identified,
         Err(refused) => return Ok(refused),
     };
-    if let (Some(format), Some(caller)) = (batch::Format::of(&parts.headers), &caller) {
+    let named = batch::Format::of(&parts.headers);
+    let format = named.filter(|format| !batch::is_one_command(*format, &parts.headers));
+    if let (Some(format), Some(caller)) = (format, &caller) {
         return Box::pin(batch::serve(api, (caller.token, fsm), format, &parts, body)).await;
     }
     let body = gate::receive(api, (&parts, body), &place, ENTRANCE, &mut caller).await?;
     let caller = caller.expect("invariant: the entrance needs a role");
     let fsm = request::fsm_name(Ok(Path(fsm)))?;
+    if named.is_some() {
+        batch::check_one_line(&body)?;
+    }
     let (body, _taken) = gate::take(api, (Some(&caller), &place), body)?;
     let key = request::key(&parts.headers)?.map(|key| caller.own_key(key));
     let time = api.time(&parts.headers)?;

@@ -64,6 +64,29 @@ impl Format {
     }
 }
 
+/// Whether a request that names lines is one command all the same. Before there were batches every body was one,
+/// whatever its type; a batch has no idempotency key, so a request with one is not taken from anybody.
+pub(super) fn is_one_command(format: Format, headers: &HeaderMap) -> bool {
+    format == Format::Lines
+        && headers.contains_key(header::IDEMPOTENCY_KEY)
+        && !headers.contains_key(header::SESSION)
+}
+
+/// Refuses such a command if it has several lines: its client more likely means a batch.
+pub(super) fn check_one_line(body: &[u8]) -> Result<(), ApiError> {
+    match body.trim_ascii().contains(&b'\n') {
+        true => Err(has_key()),
+        false => Ok(()),
+    }
+}
+
+fn has_key() -> ApiError {
+    bad_request("a batch has no idempotency key".into()).with_hint(
+        "repeat a batch with the header Coracle-Session of its first answer; send one command of several lines as \
+         application/octet-stream",
+    )
+}
+
 struct Batch {
     api: Api,
     came: Came,
@@ -135,8 +158,7 @@ impl Batch {
             ));
         }
         if headers.contains_key(header::IDEMPOTENCY_KEY) {
-            let hint = "repeat a batch with the header Coracle-Session of its first answer";
-            return Err(bad_request("a batch has no idempotency key".into()).with_hint(hint));
+            return Err(has_key());
         }
         let session = request::parsed(headers, header::SESSION, "the name of a session")?;
         match (session, request::parsed(headers, header::OMITTED, "a number of commands")?) {

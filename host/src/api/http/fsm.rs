@@ -1,5 +1,6 @@
 //! `/v1/fsms`: commands and queries, and what becomes of an fsm.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::extract::rejection::PathRejection;
@@ -8,9 +9,11 @@ use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Barrier, CreateFsm, FsmInfo, FsmList, LimitsSet, QueryOptions, Removed, SetLimits, Skip,
-    Skipped, Snapshotted, TakeSnapshot, Trust, Trusted, Upgrade, Upgraded, header,
+    Barrier, CreateFsm, DigestHex, FsmInfo, FsmList, LimitsSet, QueryOptions, Removed, SetLimits,
+    Skip, Skipped, Snapshotted, TakeSnapshot, Trust, Trusted, Upgrade, Upgraded, header,
 };
+use coracle_contract::Limits;
+use serde::Deserialize;
 
 use super::operation::{DEPLOY, Operation, READ, SOMEWHERE, delete, get, patch, post, put};
 use super::{Api, request};
@@ -164,6 +167,36 @@ async fn barrier(
     time.read(reached).await.map(Json)
 }
 
+/// [`CreateFsm`] as a client may write it: a limit that is `null` has its default.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewFsm {
+    plugin: DigestHex,
+    #[serde(default)]
+    config: BTreeMap<String, String>,
+    #[serde(default)]
+    limits: BTreeMap<String, Option<u64>>,
+}
+
+impl TryFrom<NewFsm> for CreateFsm {
+    type Error = ApiError;
+
+    fn try_from(new: NewFsm) -> Result<Self, ApiError> {
+        let unset = new.limits.iter().filter(|(_, value)| value.is_none());
+        let unset = unset.map(|(name, _)| (name.clone(), 0)).collect();
+        let known = Limits::default().with(&unset);
+        known.map_err(|unknown| request::bad_request(format!("limits: {unknown}")))?;
+        let limits = new.limits.into_iter();
+        Ok(Self {
+            plugin: new.plugin,
+            config: new.config,
+            limits: limits
+                .filter_map(|(name, value)| Some((name, value?)))
+                .collect(),
+        })
+    }
+}
+
 async fn create(
     State(api): State<Api>,
     name: Name,
@@ -172,7 +205,7 @@ async fn create(
 ) -> Result<Json<FsmInfo>, ApiError> {
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
-    let spec: CreateFsm = request::json(&body)?;
+    let spec = request::json::<NewFsm>(&body)?.try_into()?;
     let created = api.service().create_fsm(name, spec, time.deadline());
     time.act(created).await.map(Json)
 }
