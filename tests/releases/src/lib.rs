@@ -1,6 +1,7 @@
 //! What is kept of each release, for the tests of the two promises (docs/upgrading.md).
 
 pub mod folder;
+pub mod http;
 
 use std::path::{Path, PathBuf};
 

@@ -3,5 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a test says so by failing")]
 
 mod closed_types;
+mod former_flags;
+mod image_only;
 mod programs;
+mod requests;
 mod rolling;
+mod surface;
