@@ -21,6 +21,8 @@ mod leader;
 mod local;
 mod log;
 mod members;
+#[cfg(test)]
+mod mentions;
 mod panic_hook;
 mod plugin;
 mod progress;

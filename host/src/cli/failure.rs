@@ -226,7 +226,7 @@ fn remedy(error: &ClientError) -> Option<String> {
             "start a node with `coracle start`, or name one with --endpoint or CORACLE_ENDPOINTS"
         }
         ClientError::Unknown(_) => {
-            "it may have been applied; look before asking again, or ask again with the same --key"
+            "it may have been applied; look before asking again, or repeat a `coracle apply` with the same --key"
         }
         ClientError::Protocol(_) => "check that --endpoint names the HTTP port of a node",
         ClientError::NoAnswer(_) => "ask again, name more nodes, or raise --timeout",

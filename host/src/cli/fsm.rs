@@ -49,7 +49,12 @@ pub(super) struct Create {
     /// The plugin: a file, or the digest of a plugin that the cluster has
     #[arg(value_name = "PLUGIN", required_unless_present_any = ["from_snapshot", "former_plugin"])]
     plugin: Option<PathBuf>,
-    #[arg(long = "plugin", value_name = "PLUGIN", hide = true, conflicts_with = "plugin")]
+    #[arg(
+        long = "plugin",
+        value_name = "PLUGIN",
+        hide = true,
+        conflicts_with = "plugin"
+    )]
     former_plugin: Option<PathBuf>,
     /// Begin with the data of a saved snapshot; plugin, config and limits are its own unless given
     #[arg(long, value_name = "FILE")]

@@ -183,7 +183,7 @@ impl Node {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Returns when the asked node has applied everything that was acknowledged before the call, and prints
-the log index. After that, queries with --stale at this node reflect all of it.
+the log index. After that, `coracle query --stale` at this node reflects all of it.
 
 Example:
   coracle barrier kv --endpoint http://127.0.0.1:7405")]

@@ -30,9 +30,19 @@ pub(super) struct Recover {
     /// The folder, data folder or configuration file of every node that is left
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<PathBuf>,
-    #[arg(long = "data-dir", value_name = "DIR", hide = true, conflicts_with = "nodes")]
+    #[arg(
+        long = "data-dir",
+        value_name = "DIR",
+        hide = true,
+        conflicts_with = "nodes"
+    )]
     data_dirs: Vec<PathBuf>,
-    #[arg(long = "config", value_name = "FILE", hide = true, conflicts_with = "nodes")]
+    #[arg(
+        long = "config",
+        value_name = "FILE",
+        hide = true,
+        conflicts_with = "nodes"
+    )]
     configs: Vec<PathBuf>,
     /// The nodes that continue, e.g. n2,n3 [default: the one with the best log]
     #[arg(long, value_name = "NODES", value_delimiter = ',')]

@@ -15,7 +15,12 @@ pub(super) struct Where {
     /// The plugin from which fsms are created where they do not exist; required without --endpoint
     #[arg(value_name = "PLUGIN")]
     plugin: Option<PathBuf>,
-    #[arg(long = "plugin", value_name = "PLUGIN", hide = true, conflicts_with = "plugin")]
+    #[arg(
+        long = "plugin",
+        value_name = "PLUGIN",
+        hide = true,
+        conflicts_with = "plugin"
+    )]
     former_plugin: Option<PathBuf>,
     /// How many nodes run in this process, without --endpoint
     #[arg(long, value_name = "N", default_value_t = 3)]

@@ -236,8 +236,8 @@ pub(crate) enum Why {
     NoMembers,
     #[error(
         "would leave {alive} of {voters} voters that answer, a majority is {majority}; silent: {}. \
-         Bring them back or remove them first; with --force it is carried out as soon as a majority \
-         answers",
+         Bring them back or remove them first; `coracle members remove --force` records a removal, which is \
+         carried out as soon as a majority answers",
         names(.silent)
     )]
     NoQuorum {

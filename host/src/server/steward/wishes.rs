@@ -138,6 +138,6 @@ pub(crate) fn removed_message(node: NodeId, stop: Stop) -> String {
     format!(
         "{node} was removed from the cluster{said}, for good: its data folder may be deleted. To use \
          this machine again, join as a new node: `coracle token create join` on a member, then \
-         `coracle start --join TICKET --data-dir NEW_FOLDER` here"
+         `coracle start NEW_FOLDER --join TICKET` here"
     )
 }
