@@ -16,6 +16,7 @@ use coracle_client::DigestHex;
 use coracle_transport::AuthorityFiles;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use ceilings::within_ceilings;
 pub use load::ConfigError;
 pub(crate) use memory::half_of_memory;
 pub use settings::{HOT, SettingError, parse_value};

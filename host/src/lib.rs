@@ -11,6 +11,7 @@ mod files;
 pub mod init;
 pub mod join;
 mod metrics;
+pub mod migration;
 pub mod recover;
 pub mod server;
 pub mod signature;

@@ -92,7 +92,11 @@ pub fn decode_marker(bytes: &[u8]) -> Option<Marker> {
 fn look(locked: &[Locked], said: &dyn Fn(&str)) -> Result<Vec<Folder>, RecoverError> {
     let looked = locked.iter().map(|folder| {
         said(&format!("reading {}", folder.path.display()));
-        folder.look()
+        let looked = folder.look()?;
+        if looked.is_migrated {
+            said("it is of an earlier release: if it survives, it is migrated first");
+        }
+        Ok(looked)
     });
     looked.collect()
 }

@@ -114,6 +114,11 @@ impl Failure {
         Self::new(Exit::Usage, message)
     }
 
+    /// Whether a node has answered with this code.
+    pub(super) fn has_code(&self, code: Code) -> bool {
+        matches!(self.error.as_deref(), Some(ClientError::Problem(it)) if it.code == code)
+    }
+
     /// Adds a hint that says what to do.
     pub(super) fn hint(mut self, hint: &str) -> Self {
         self.hint = Some(hint.to_owned());

@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use coracle_client::{Client, CreateFsm, DigestHex, FsmInfo, Outcome, PlaceFsm, Restore, Skip};
+use coracle_client::{
+    Client, Code, CreateFsm, DigestHex, FsmInfo, Outcome, PlaceFsm, Restore, Skip,
+};
 
 use super::failure::Exit;
 use super::{Failure, Global, console, members, plugin, progress, snapshot};
@@ -336,7 +338,23 @@ impl Create {
         // One that an interrupted attempt has left may go on; whatever else is there stays.
         let existed = self.exists(client).await?;
         snapshot::bring(client, file, &image).await?;
-        let info = create(client, &self.name, plugin.unwrap_or(&own), spec).await?;
+        let plugin = plugin.unwrap_or(&own);
+        let lower = image.lower_limits().filter(|_| self.limits.is_empty());
+        let info = match (
+            create(client, &self.name, plugin, spec.clone()).await,
+            lower,
+        ) {
+            (Err(refused), Some(limits)) if refused.has_code(Code::BadRequest) => {
+                let info = create(client, &self.name, plugin, CreateFsm { limits, ..spec }).await?;
+                console::say(&format!(
+                    "warning: limits of the snapshot were above the cluster's ceilings, and were lowered: see `coracle fsm \
+                     limits {}`",
+                    self.name
+                ));
+                info
+            }
+            (created, _) => created?,
+        };
         let restore = Restore {
             image: image.digest,
             fresh: true,

@@ -29,11 +29,15 @@ const CEILINGS: Limits = Limits {
 /// What an operator may raise them to.
 const MAX_FUEL: u64 = 1_000_000_000_000;
 
+/// These limits, as far as a node that sets no ceilings allows them.
+pub(crate) fn within_ceilings(limits: Limits) -> Limits {
+    let lowered = above(&limits, &CEILINGS).map(|(name, _, most)| (name.to_owned(), most));
+    limits.with(&lowered.collect()).unwrap_or(CEILINGS)
+}
+
 impl super::Config {
     /// The most that may be asked for.
     pub(super) fn ceilings(&self) -> Result<Limits, String> {
-        let ceilings = CEILINGS.with(&self.ceilings);
-        let ceilings = ceilings.map_err(|error| error.to_string())?;
         let most = Limits {
             command_fuel: MAX_FUEL,
             query_fuel: MAX_FUEL,
@@ -41,10 +45,27 @@ impl super::Config {
             state_fuel_per_mib: MAX_FUEL,
             ..CEILINGS
         };
+        // Who makes a limit the default allows it, unless a ceiling is written down as well.
+        let defaults = CEILINGS.with(&self.fsm).unwrap_or(CEILINGS);
+        let raised = above(&defaults, &CEILINGS).map(|(name, value, _)| (name.to_owned(), value));
+        let mut raised: BTreeMap<_, _> = raised.collect();
+        above(&defaults, &most).for_each(|(name, ..)| _ = raised.remove(name));
+        raised.extend(self.ceilings.clone());
+        let ceilings = CEILINGS.with(&raised).map_err(|error| error.to_string())?;
         match above(&ceilings, &most).next() {
             Some((name, value, most)) => Err(format!("{name}: {value} is more than {most}")),
             None => Ok(ceilings),
         }
+    }
+
+    /// Says which default limit is above a ceiling that is written down. One that no fsm can have is refused when an fsm is
+    /// created: a node whose file has it has always started.
+    pub(super) fn check_defaults(&self, defaults: &Limits) -> Result<(), String> {
+        let is_free = |(name, _): &(&str, u64)| !self.ceilings.contains_key(*name);
+        let free = defaults.by_name().filter(is_free);
+        let free = free.map(|(name, _)| (name.to_owned(), 0)).collect();
+        let bound = defaults.with(&free).map_err(|error| error.to_string())?;
+        self.check_limits(&bound, None)
     }
 
     /// The most bytes that a snapshot of a new fsm may have.
@@ -83,7 +104,41 @@ fn above(limits: &Limits, most: &Limits) -> impl Iterator<Item = (&'static str, 
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
+    use crate::config::Config;
+
+    /// A configuration of 461fb13, which ends with `[fsm] command_fuel = 5000000000`, and more lines.
+    fn kept(more: &str) -> Result<Config, String> {
+        let old = include_str!("../../../tests/releases/461fb13/coracle.toml");
+        Config::parse(&format!("{old}{more}"), Path::new("coracle.toml")).map_err(|e| e.to_string())
+    }
+
+    fn fuel(command_fuel: u64) -> Limits {
+        Limits {
+            command_fuel,
+            ..Limits::default()
+        }
+    }
+
+    #[test]
+    fn a_default_limit_raises_a_ceiling_that_is_not_written_down() {
+        let config = kept("").unwrap();
+        assert_eq!(config.check_limits(&fuel(5_000_000_000), None), Ok(()));
+        assert!(config.check_limits(&fuel(5_000_000_001), None).is_err());
+
+        let refused = kept("[ceilings]\ncommand_fuel = 2000000000\n").unwrap_err();
+        assert!(refused.contains("is more than 2000000000"), "{refused}");
+    }
+
+    #[test]
+    fn a_default_limit_that_no_fsm_can_have_is_refused_when_one_is_created() {
+        let config = kept("memory_bytes = 8589934592\n").unwrap();
+        let defaults = Limits::default().with(&config.fsm).unwrap();
+        let refused = config.check_limits(&defaults, None).unwrap_err();
+        assert!(refused.starts_with("memory_bytes: 8589934592"), "{refused}");
+    }
 
     #[test]
     fn what_is_built_in_may_be_asked_for_and_what_has_no_end_may_not() {

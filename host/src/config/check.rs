@@ -64,7 +64,7 @@ fn fsm_limits(config: &Config) -> Result<(), Wrong> {
         return wrong("ceilings", reason);
     }
     let limits = limits.map_err(|error| error.to_string());
-    match limits.and_then(|limits| config.check_limits(&limits, None)) {
+    match limits.and_then(|limits| config.check_defaults(&limits)) {
         Ok(()) => Ok(()),
         Err(reason) => wrong("fsm", reason),
     }

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use coracle_driver::{LogError, SnapshotError};
 use coracle_proto::{GroupId, Index, NodeId};
 
+use crate::migration::MigrationError;
+
 /// Errors of a recovery.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
@@ -24,6 +26,11 @@ pub enum RecoverError {
     Snapshot {
         path: PathBuf,
         source: SnapshotError,
+    },
+    #[error("{}: {source}", path.display())]
+    Migration {
+        path: PathBuf,
+        source: MigrationError,
     },
     #[error("{} and {} are both of {node}: one of them is a copy, give only the newer one",
             first.display(), second.display())]
@@ -84,6 +91,12 @@ pub(super) fn io_error(
 pub(super) fn log_error(path: &Path) -> impl FnOnce(LogError) -> RecoverError {
     let path = path.to_owned();
     move |source| RecoverError::Log { path, source }
+}
+
+/// Makes an error of a folder that is of another release.
+pub(super) fn migration_error(path: &Path) -> impl FnOnce(MigrationError) -> RecoverError {
+    let path = path.to_owned();
+    move |source| RecoverError::Migration { path, source }
 }
 
 /// Makes an error of a folder's snapshots.

@@ -7,8 +7,9 @@ use coracle_driver::{Disk, Recovered, SnapshotRef};
 use coracle_log::{Options, Overlay, Reader, RealDisk, SnapshotFiles, Store};
 use coracle_proto::{GroupId, NodeId};
 
-use super::error::{RecoverError, io_error, log_error, snapshot_error};
-use crate::server::{Quarantines, SNAPSHOTS};
+use super::error::{RecoverError, io_error, log_error, migration_error, snapshot_error};
+use crate::migration::{self, Migrated};
+use crate::server::{Quarantines, SNAPSHOTS, fill_random};
 
 /// A data folder that is locked, so that no node can start with it.
 #[derive(Debug)]
@@ -26,6 +27,10 @@ pub(super) struct Folder {
     pub(super) reader: Reader,
     pub(super) recovered: Recovered,
     pub(super) snapshots: SnapshotFiles,
+    /// What its log has lost.
+    pub(super) loss: Option<String>,
+    /// It is of an earlier release.
+    pub(super) is_migrated: bool,
 }
 
 impl Locked {
@@ -35,12 +40,14 @@ impl Locked {
             return Err(RecoverError::NoLog { path: path.into() });
         }
         let disk = RealDisk::open(path).map_err(io_error("cannot use", path))?;
-        if !Store::has_state(&disk).map_err(io_error("cannot read", path))? {
+        let disk: Arc<dyn Disk> = Arc::new(disk);
+        migration::check(&disk).map_err(migration_error(path))?;
+        if !Store::has_state(&*disk).map_err(io_error("cannot read", path))? {
             return Err(RecoverError::NoLog { path: path.into() });
         }
         Ok(Self {
             path: path.to_owned(),
-            disk: Arc::new(disk),
+            disk,
         })
     }
 
@@ -52,23 +59,41 @@ impl Locked {
 
     /// Opens the contents to read. Repairs that the log needs stay in memory.
     pub(super) fn look(&self) -> Result<Folder, RecoverError> {
-        self.folder(Arc::new(Overlay::new(Arc::clone(&self.disk))))
+        let overlay: Arc<dyn Disk> = Arc::new(Overlay::new(Arc::clone(&self.disk)));
+        let options = self.options()?;
+        let migrated = migration::look(&overlay, &options).map_err(migration_error(&self.path))?;
+        self.folder(overlay, options, migrated)
     }
 
     /// Opens the contents to write.
     pub(super) fn write(&self) -> Result<Folder, RecoverError> {
-        self.folder(Arc::clone(&self.disk))
+        let options = self.options()?;
+        let migrated = migration::open(&self.disk, &self.path, &options);
+        let migrated = migrated.map_err(migration_error(&self.path))?;
+        self.folder(Arc::clone(&self.disk), options, migrated)
     }
 
-    fn folder(&self, disk: Arc<dyn Disk>) -> Result<Folder, RecoverError> {
-        let node = Store::owner(&*disk).map_err(log_error(&self.path))?;
-        let options = Options {
-            node,
+    fn options(&self) -> Result<Options, RecoverError> {
+        let mut store = [0; 16];
+        let random = fill_random(&mut store).map_err(std::io::Error::other);
+        random.map_err(io_error("cannot name the log of", &self.path))?;
+        Ok(Options {
+            node: self.node()?,
+            store,
             accept_loss: true,
             ballast_bytes: 0,
             low_water_bytes: 0,
             ..Options::default()
-        };
+        })
+    }
+
+    fn folder(
+        &self,
+        disk: Arc<dyn Disk>,
+        options: Options,
+        migrated: Option<Migrated>,
+    ) -> Result<Folder, RecoverError> {
+        let node = options.node;
         let (store, reader, recovered) =
             Store::open(Arc::clone(&disk), options).map_err(log_error(&self.path))?;
         let snapshots =
@@ -76,6 +101,10 @@ impl Locked {
         Ok(Folder {
             path: self.path.clone(),
             node,
+            is_migrated: migrated.is_some(),
+            loss: migrated
+                .and_then(|it| it.loss)
+                .or(store.loss().map(str::to_owned)),
             store,
             reader,
             recovered,

@@ -177,7 +177,7 @@ fn folder_report(folder: &Folder, plan: &Plan, names: &BTreeMap<GroupId, &str>) 
         path: folder.path.clone(),
         node: folder.node.0,
         survives: plan.survivors.contains(&folder.node),
-        loss: folder.store.loss().map(str::to_owned),
+        loss: folder.loss.clone(),
         groups: groups.collect(),
     }
 }

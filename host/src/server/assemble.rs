@@ -37,6 +37,7 @@ use super::steward::address_book::AddressBook;
 use super::storage::{self, Storage, fill_random};
 use crate::config::{Config, half_of_memory};
 use crate::metrics::Metrics;
+use crate::migration::saved;
 
 /// A peer that is gone without a word is reported after so many election timeouts: groups that
 /// have gone quiet rely on it.
@@ -89,7 +90,7 @@ pub(super) fn assemble(
     let settings = Settings::open(config, disk, log_control)?;
     let context = WorkerContext {
         log: Arc::new(reader.clone()),
-        snapshots: Arc::new(files.clone()),
+        snapshots: saved::for_workers(files.clone()),
         machines,
         options: settings.worker_options(),
     };

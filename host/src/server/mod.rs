@@ -45,5 +45,6 @@ pub(crate) use calls::members::MAX_TOKEN_TTL;
 pub(crate) use fsms::quarantines::Quarantines;
 pub use settings::LogControl;
 pub use start::{Handle, run, run_with, start};
+pub(crate) use storage::fill_random;
 pub use storage::{CLUSTER, FIRST_START, SNAPSHOTS};
 pub(crate) use usage::TenantTotals;

@@ -16,6 +16,7 @@ use super::consensus::metered_disk::MeteredDisk;
 use super::reserve::ReservingDisk;
 use crate::config::Config;
 use crate::metrics::Metrics;
+use crate::migration::{self, MigrationError};
 
 /// Lies beside the configuration of a node that was laid out and never started. Without it an
 /// empty data folder means that a node which has voted and acknowledged lost its memory: started
@@ -57,6 +58,11 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
     #[cfg(feature = "failpoints")]
     let disk = super::failpoints::FailingDisk(disk);
     let disk: Arc<dyn Disk> = Arc::new(disk);
+    let options = options(config)?;
+    migration::open(&disk, folder, &options).map_err(|error| match error {
+        MigrationError::Log(error) => advise(error, config.node),
+        error => anyhow::anyhow!("{}: {error}", folder.display()),
+    })?;
     let marker = marker(folder);
     let fresh = !Store::has_state(disk.as_ref()).context("cannot look for the log")?;
     if fresh && !marker.exists() {
@@ -70,8 +76,8 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
         );
     }
     info!(folder = %folder.display(), "opening the log; after a crash it is read in full");
-    let (store, reader, recovered) = Store::open(Arc::clone(&disk), options(config)?)
-        .map_err(|error| advise(error, config.node))?;
+    let (store, reader, recovered) =
+        Store::open(Arc::clone(&disk), options).map_err(|error| advise(error, config.node))?;
     if marker.exists() {
         fs::remove_file(&marker).with_context(|| format!("cannot remove {}", marker.display()))?;
     }
@@ -143,7 +149,7 @@ fn options(config: &Config) -> anyhow::Result<Options> {
 }
 
 /// Fills a buffer from the operating system's generator.
-pub(super) fn fill_random(buffer: &mut [u8]) -> anyhow::Result<()> {
+pub(crate) fn fill_random(buffer: &mut [u8]) -> anyhow::Result<()> {
     use std::io::Read as _;
     fs::File::open("/dev/urandom")
         .and_then(|mut random| random.read_exact(buffer))

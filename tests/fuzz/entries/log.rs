@@ -74,6 +74,7 @@ pub fn read_row(key: u64, value: &[u8]) -> Option<&[u8]> {
 /// An identity as it is stored.
 pub fn identity(store: [u8; 16], node: u64) -> Vec<u8> {
     Identity {
+        format: crate::LOG_FORMAT,
         store,
         node: NodeId(node),
     }
@@ -98,6 +99,7 @@ pub fn move_anchor(disk: &Arc<dyn Disk>, path: &Path) -> Result<(u64, u64), LogE
 /// Creates an anchor.
 pub fn create_anchor(disk: &Arc<dyn Disk>, path: &Path) -> Result<(), LogError> {
     let identity = Identity {
+        format: crate::LOG_FORMAT,
         store: [7; 16],
         node: NodeId(1),
     };

@@ -55,6 +55,14 @@ pub trait SnapshotStore: Send + Sync + fmt::Debug {
     /// trailer.
     fn open_image(&self, digest: &Digest) -> Result<Box<dyn SnapshotReader>, SnapshotError>;
 
+    /// The same for an fsm of engine epoch 1, whose entries may name an image that is of their own release.
+    fn open_image_of_first_epoch(
+        &self,
+        digest: &Digest,
+    ) -> Result<Box<dyn SnapshotReader>, SnapshotError> {
+        self.open_image(digest)
+    }
+
     /// Begins to receive a file from a peer as raw bytes.
     fn receive(&self, group: GroupId) -> Result<Box<dyn SnapshotReceiver>, SnapshotError>;
 

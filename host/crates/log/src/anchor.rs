@@ -44,6 +44,9 @@ const FILE_BYTES: u64 = SLOTS * SLOT_BYTES as u64;
 /// Length of an encoded identity.
 const IDENTITY_BYTES: usize = 4 + 16 + 8 + 4;
 
+/// What is higher is no number of a format.
+const MAX_FORMAT: u32 = 0xffff;
+
 const RECORD_BYTES: usize = 8 + IDENTITY_BYTES + 8 + 32 + 4;
 
 /// The commit that is known to be durable.
@@ -236,6 +239,21 @@ impl Anchor {
         (self.counter, self.latest) = (counter, slot);
         Ok(())
     }
+}
+
+/// The highest format that the file names, whichever that is; none if it is damaged beyond that.
+pub(crate) fn format_of(file: &dyn File) -> std::io::Result<Option<u32>> {
+    let mut bytes = vec![0; file.len()?.min(FILE_BYTES) as usize];
+    file.read_at(0, &mut bytes)?;
+    let copies = || bytes.chunks(COPY_BYTES);
+    let sound = copies().filter_map(Record::decode);
+    if let Some(format) = sound.map(|record| record.identity.format).max() {
+        return Ok(Some(format));
+    }
+    // The records of a later format may look different. No accident writes the same small number into all of them.
+    let mut numbers = copies().filter_map(|copy| Fields(copy.get(8..)?).u32().ok());
+    let first = numbers.next().filter(|it| (1..=MAX_FORMAT).contains(it));
+    Ok(first.filter(|first| numbers.all(|it| it == *first)))
 }
 
 /// Where a slot begins.

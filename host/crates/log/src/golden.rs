@@ -52,6 +52,7 @@ fn floor() -> Floor {
 
 fn identity() -> Identity {
     Identity {
+        format: crate::LOG_FORMAT,
         store: *b"sixteen of bytes",
         node: NodeId(5),
     }

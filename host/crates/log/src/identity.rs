@@ -4,40 +4,43 @@ use coracle_proto::NodeId;
 
 use crate::fields::{Fields, Malformed};
 
-/// The format of the log: of the table, rows, records and the anchor.
-const FORMAT: u32 = 1;
-
 /// The first thing that is written into a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
+    /// See [`LOG_FORMAT`](crate::LOG_FORMAT).
+    pub(crate) format: u32,
     pub(crate) store: [u8; 16],
     pub(crate) node: NodeId,
 }
 
 impl Identity {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = FORMAT.to_le_bytes().to_vec();
+        let mut out = self.format.to_le_bytes().to_vec();
         out.extend_from_slice(&self.store);
         out.extend_from_slice(&self.node.0.to_le_bytes());
         out.extend_from_slice(&crc32c::crc32c(&out).to_le_bytes());
         out
     }
 
+    /// The format of a sound identity. In every format it begins with that and ends with its checksum.
+    pub(crate) fn format_of(bytes: &[u8]) -> Option<u32> {
+        let (covered, checksum) = bytes.split_last_chunk()?;
+        let is_sound = *checksum == crc32c::crc32c(covered).to_le_bytes();
+        Fields(covered).u32().ok().filter(|_| is_sound)
+    }
+
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut fields = Fields(bytes);
-        let format = fields.u32()?;
         let identity = Self {
+            format: fields.u32()?,
             store: fields.array()?,
             node: NodeId(fields.u64()?),
         };
-        let covered = &bytes[..bytes.len() - fields.0.len()];
-        if fields.u32()? != crc32c::crc32c(covered) {
-            return Err(Malformed("the checksum of the identity does not match"));
-        }
+        fields.u32()?;
         fields.end()?;
-        match format {
-            FORMAT => Ok(identity),
-            _ => Err(Malformed("it has a format this version does not know")),
+        match Self::format_of(bytes) {
+            Some(_) => Ok(identity),
+            None => Err(Malformed("the checksum of the identity does not match")),
         }
     }
 }

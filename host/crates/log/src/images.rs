@@ -10,6 +10,7 @@ use coracle_contract::Digest;
 use coracle_driver::{File, Section, SnapshotError, SnapshotReader, SnapshotWriter};
 use coracle_proto::{GroupId, LogId};
 
+use crate::formats::NewerSnapshot;
 use crate::snapshot_files::{IMAGE_EXTENSION, SnapshotFiles, TEMPORARY_EXTENSION};
 use crate::snapshot_format::io_error;
 use crate::snapshot_layers::FileReader;
@@ -75,6 +76,11 @@ pub fn inspect_snapshot(path: &Path) -> Result<Inspected, SnapshotError> {
         let file = file.try_clone().map_err(io_error("opening", &name))?;
         FileReader::new(Box::new(ReadOnly(file)), name.clone())
     };
+    let head = ReadOnly(file.try_clone().map_err(io_error("opening", &name))?);
+    if let Some(newer) = NewerSnapshot::of(&head) {
+        let reason = format!("{newer}: use the version of coracle that saved it, or a later one");
+        return Err(SnapshotError::Damaged { file: name, reason });
+    }
     let (mut reader, digest) = open()?;
     reader.verify()?;
     let (mut reader, _) = open()?;

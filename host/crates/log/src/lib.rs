@@ -14,6 +14,7 @@ mod batch;
 mod collector;
 mod errors;
 mod fields;
+mod formats;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../tests/fuzz/entries/log.rs"]
 pub mod fuzzing;
@@ -42,6 +43,7 @@ mod store;
 mod table;
 
 pub use errors::engine_cannot_unwind;
+pub use formats::{LOG_FORMAT, LogFormats, NewerSnapshot, OtherFormat, TranslateState};
 pub use images::{Inspected, SnapshotInfo, inspect_snapshot};
 pub use options::Options;
 pub use overlay::Overlay;

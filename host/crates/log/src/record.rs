@@ -9,6 +9,7 @@ use coracle_driver::Floor;
 use coracle_proto::{Entry, EntryKind, GroupId, HardState, Index};
 
 use crate::fields::{Fields, Malformed, put_floor, put_hard_state};
+use crate::formats::OtherFormat;
 
 /// Bytes before a record's body.
 pub(crate) const RECORD_HEADER_BYTES: usize = 4 + 4 + 1 + 1 + 3 * 8;
@@ -126,6 +127,14 @@ impl Record {
     /// Decodes the record at the beginning of `bytes`, verifying its checksum. Returns it and its
     /// length.
     pub(crate) fn decode(bytes: &[u8]) -> Result<(Self, usize), Malformed> {
+        Self::decode_as(bytes, None)
+    }
+
+    /// The same in another format.
+    pub(crate) fn decode_as(
+        bytes: &[u8],
+        other: Option<OtherFormat>,
+    ) -> Result<(Self, usize), Malformed> {
         let mut fields = Fields(bytes);
         let checksum = fields.u32()?;
         let len = RECORD_HEADER_BYTES.saturating_add(fields.u32()? as usize);
@@ -136,9 +145,15 @@ impl Record {
             return Err(Malformed("the checksum of a record does not match"));
         }
         let mut fields = Fields(&covered[4..]);
-        let (kind, detail) = (fields.u8()?, fields.u8()?);
+        let (kind, mut detail) = (fields.u8()?, fields.u8()?);
         let group = GroupId(fields.u64()?);
         let (index, term) = (fields.u64()?, fields.u64()?);
+        let translated;
+        if let (STATE, Some(other)) = (kind, other) {
+            (detail, translated) =
+                (other.state)(detail, fields.0).ok_or(Malformed("a state record is malformed"))?;
+            fields = Fields(&translated);
+        }
         let record = match kind {
             STATE => Self::State {
                 group,

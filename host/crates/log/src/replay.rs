@@ -6,6 +6,7 @@ use crate::anchor::{Claim, Synced};
 use crate::collector::Collector;
 use crate::errors::{damaged, lost};
 use crate::fields::Malformed;
+use crate::formats::OtherFormat;
 use crate::index::{Inconsistent, LogIndex};
 use crate::record::Record;
 use crate::row::{Location, parse, row_count};
@@ -41,6 +42,7 @@ struct Replay {
     anchored: u64,
     /// The commit that the anchor names, as found.
     witness: Option<Synced>,
+    other: Option<OtherFormat>,
 }
 
 /// Replays the table and compares it with the anchor.
@@ -50,6 +52,7 @@ pub(crate) fn replay(
     index: LogIndex,
     collector: Collector,
     accept_loss: bool,
+    other: Option<OtherFormat>,
 ) -> Result<Replayed, LogError> {
     let mut replay = Replay {
         index,
@@ -62,6 +65,7 @@ pub(crate) fn replay(
         first: 0,
         anchored: claim.synced.commit,
         witness: None,
+        other,
     };
     view.each(|key, value| replay.row(key, value))?;
     replay.check_rows()?;
@@ -129,7 +133,7 @@ impl Replay {
         }
         let mut offset = 0;
         while offset < self.stream.len() {
-            let (record, len) = Record::decode(&self.stream[offset..])
+            let (record, len) = Record::decode_as(&self.stream[offset..], self.other)
                 .map_err(|Malformed(reason)| damaged(format!("commit {commit}: {reason}")))?;
             let at = Location {
                 commit,
@@ -238,6 +242,7 @@ mod tests {
         let (path, temporary) = (Path::new("log"), Path::new("tmp"));
         let disk = MemoryDisk::new();
         let identity = Identity {
+            format: crate::LOG_FORMAT,
             store: [1; 16],
             node: NodeId(1),
         };
@@ -254,8 +259,15 @@ mod tests {
             synced: anchor,
             later: false,
         };
-        replay(&view, claim, LogIndex::new(0), Collector::new(1), false)
-            .map_err(|error| error.to_string())
+        replay(
+            &view,
+            claim,
+            LogIndex::new(0),
+            Collector::new(1),
+            false,
+            None,
+        )
+        .map_err(|error| error.to_string())
     }
 
     fn three(first: u64) -> Vec<(u64, Vec<u8>)> {

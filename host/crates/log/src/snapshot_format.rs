@@ -18,9 +18,9 @@ use coracle_proto::{GroupId, LogId};
 
 use crate::fields::{Fields, Malformed, put_log_id};
 
-const MAGIC: [u8; 8] = *b"coracles";
+pub(crate) const MAGIC: [u8; 8] = *b"coracles";
 const FORMAT: u32 = 1;
-const LAYER_FORMAT: u32 = 2;
+pub(crate) const LAYER_FORMAT: u32 = 2;
 
 /// Bytes before the caller's header.
 pub(crate) const HEADER_START_BYTES: usize = 8 + 4 + 8 + 16 + 4;

@@ -41,10 +41,12 @@ use crate::anchor::{Anchor, Synced};
 use crate::batch::{Batch, Commit};
 use crate::collector::{Collector, Plan};
 use crate::errors::{again, io_error, lost, refused};
+use crate::formats::{LOG_FORMAT, OtherFormat};
 use crate::identity::Identity;
 use crate::index::LogIndex;
 use crate::journal::{Frame, Journal};
 use crate::options::Options;
+use crate::overlay::Overlay;
 use crate::reader::{Reader, Shared, read, wanted};
 use crate::recovered::recovered;
 use crate::replay::replay;
@@ -53,10 +55,10 @@ use crate::space::Space;
 use crate::table::{Change, Table};
 
 const FOLDER: &str = "log";
-const LOG: &str = "log/log.redb";
+pub(crate) const LOG: &str = "log/log.redb";
 const LOG_TEMPORARY: &str = "log/log.redb.tmp";
 const JOURNAL: &str = "log/journal";
-const ANCHOR: &str = "log/anchor";
+pub(crate) const ANCHOR: &str = "log/anchor";
 const ANCHOR_TEMPORARY: &str = "log/anchor.tmp";
 const BALLAST: &str = "log/ballast";
 
@@ -100,6 +102,23 @@ impl Store {
         disk: Arc<dyn Disk>,
         options: Options,
     ) -> Result<(Self, Reader, Recovered), LogError> {
+        Self::open_as(disk, options, None)
+    }
+
+    /// Opens a log of another format, to read it. Nothing reaches the disk.
+    pub fn read_as(
+        disk: Arc<dyn Disk>,
+        options: Options,
+        format: OtherFormat,
+    ) -> Result<(Self, Reader, Recovered), LogError> {
+        Self::open_as(Arc::new(Overlay::new(disk)), options, Some(format))
+    }
+
+    fn open_as(
+        disk: Arc<dyn Disk>,
+        options: Options,
+        other: Option<OtherFormat>,
+    ) -> Result<(Self, Reader, Recovered), LogError> {
         let space = Space::new(
             disk.clone(),
             BALLAST.into(),
@@ -114,12 +133,21 @@ impl Store {
             options.cache_bytes,
             options.two_phase,
         )?;
+        let (found, wanted) = (
+            table.identity()?.format,
+            other.map_or(LOG_FORMAT, |it| it.number),
+        );
+        if found != wanted {
+            let reason = format!("it has format {found}, not {wanted}");
+            return Err(refused("opening the log", reason));
+        }
         let (mut journal, gap) = open_journal(&*disk, &table, &options)?;
         let (mut anchor, unwitnessed) = open_anchor(&*disk, &table, &options)?;
         let index = LogIndex::new(options.recent_bytes);
         let collector = Collector::new(options.garbage_bytes);
         let accept = options.accept_loss;
-        let replayed = replay(&table.view()?, anchor.claim(), index, collector, accept)?;
+        let claim = anchor.claim();
+        let replayed = replay(&table.view()?, claim, index, collector, accept, other)?;
         table.merge()?;
         journal.wipe(options.journal_bytes)?;
         // If the last run ended in an error of the disk, what was read just now may be in memory
@@ -382,6 +410,7 @@ fn prepare(disk: &dyn Disk, options: &Options) -> Result<(), LogError> {
         (false, Some(other)) => Err(lost(format!("there is {other} but no {LOG}"))),
         (false, None) => {
             let identity = Identity {
+                format: LOG_FORMAT,
                 store: options.store,
                 node: options.node,
             };

@@ -125,6 +125,11 @@ impl Table {
     }
 
     pub(crate) fn identity(&self) -> Result<Identity, LogError> {
+        Identity::decode(&self.identity_bytes()?)
+            .map_err(|error| damaged(format!("the log's identity: {}", error.0)))
+    }
+
+    pub(crate) fn identity_bytes(&self) -> Result<Vec<u8>, LogError> {
         let context = "reading the log's identity";
         contained(context, || {
             self.with_database(|database| {
@@ -138,8 +143,7 @@ impl Table {
                     .get(IDENTITY)
                     .map_err(|error| self.failed(context, error))?
                     .ok_or_else(|| damaged("the log has no identity"))?;
-                Identity::decode(value.value())
-                    .map_err(|error| damaged(format!("the log's identity: {}", error.0)))
+                Ok(value.value().to_vec())
             })
         })
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coracle_contract::Digest;
-use coracle_driver::fsm::{Applied, SnapshotHeader, Solo, SoloError};
+use coracle_driver::fsm::{Applied, Solo, SoloError};
 use coracle_driver::{SnapshotRef, SnapshotStore as _};
 use coracle_log::{RealDisk, SnapshotFiles, inspect_snapshot};
 use coracle_proto::{GroupId, Index};
@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 use super::super::history::{History, repeated};
 use super::super::{Failure, plugin};
+use crate::migration::saved;
 
 /// Bytes of a snapshot that are copied at once.
 const PIECE_BYTES: u64 = 1 << 20;
@@ -185,8 +186,8 @@ fn copy(
         done += piece.len() as u64;
     }
     let (digest, header) = receiver.finish(None).map_err(failed)?;
-    let header = SnapshotHeader::decode(&header).map_err(failed)?;
-    Ok(header.reference(digest))
+    let header = saved::header(&header).map_err(failed)?;
+    saved::present_snapshot(files, group, header.reference(digest)).map_err(failed)
 }
 
 fn failed(error: impl Display) -> Failure {

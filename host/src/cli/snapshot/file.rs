@@ -8,13 +8,14 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use coracle_client::{Client, ClientError, Code, DigestHex, SNAPSHOT_PART_BYTES, SnapshotInfo};
 use coracle_contract::Limits;
-use coracle_driver::fsm::SnapshotHeader;
 use coracle_log::inspect_snapshot;
 use serde::Serialize;
 
 use super::super::Failure;
 use super::super::progress::{Progress, Unit};
 use super::super::times::moment;
+use crate::config::within_ceilings;
+use crate::migration::saved;
 
 /// Ending of the name of a file that is not complete yet.
 const PARTIAL: &str = "partial";
@@ -47,7 +48,7 @@ pub(in super::super) struct Image {
 /// Verifies a file and reads its header.
 pub(in super::super) fn inspect(path: &Path) -> Result<Image, Failure> {
     let found = inspect_snapshot(path).map_err(|e| Failure::other(e.to_string()))?;
-    let header = SnapshotHeader::decode(&found.info.header)
+    let header = saved::header(&found.info.header)
         .map_err(|e| Failure::other(format!("{}: {e}", path.display())))?;
     let image_only = !header.has_state();
     let spec = header.spec;
@@ -110,11 +111,21 @@ impl Image {
 
     /// The limits of its fsm, for a new one.
     pub(in super::super) fn limits(&self) -> BTreeMap<String, u64> {
-        let limits = self.limits.by_name();
-        limits
-            .map(|(name, value)| (name.to_owned(), value))
-            .collect()
+        by_name(self.limits)
     }
+
+    /// Lower ones, if a cluster may refuse those: the first engine epoch had far higher ceilings.
+    pub(in super::super) fn lower_limits(&self) -> Option<BTreeMap<String, u64>> {
+        let lower = within_ceilings(self.limits);
+        (self.epoch == 1 && lower != self.limits).then(|| by_name(lower))
+    }
+}
+
+fn by_name(limits: Limits) -> BTreeMap<String, u64> {
+    let limits = limits.by_name();
+    limits
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect()
 }
 
 /// Refuses to write over a file.

@@ -41,8 +41,9 @@ impl Calls {
                 let (image, turn) = self.fitting(group, brought, header, deadline).await?;
                 (image, Some(turn))
             }
-            // The worker says what is wrong with a header.
-            _ => (brought, None),
+            Ok(_) => (brought, None),
+            // Unless it is of an earlier release, the worker says what is wrong with the header.
+            Err(_) => (library.present_image(brought).await?, None),
         };
         let _held = library.uses.hold(Attachment::Image(image)).await;
         library.image_everywhere(image, deadline).await?;

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{Library, NotFetched, nobody_gave};
+use crate::migration::saved;
 use crate::server::calls::call::Call;
 use crate::server::calls::failure::{Failure, Why};
 use crate::server::library::bulk::Bulk;
@@ -145,6 +146,16 @@ impl Library {
             }
         }
         Err(nobody_gave(format!("image {image}"), &tried))
+    }
+
+    /// The image that an entry names for one that is here: another one, if it is of an earlier release.
+    pub(crate) async fn present_image(&self, image: Digest) -> Result<Digest, Failure> {
+        let (files, uses) = (self.files.clone(), Arc::clone(&self.uses));
+        let present = blocking(move || {
+            let present = saved::present_image(&files, image);
+            present.inspect(|it| uses.note(Attachment::Image(*it)))
+        });
+        present.await.map_err(internal)
     }
 
     /// Has an image durable on a majority, this node included.

@@ -51,11 +51,11 @@ impl AddressBook {
             Some(bytes) => Kept::decode(&bytes)?,
             None => Kept::default(),
         };
-        Ok(Self {
-            disk,
-            kept,
-            known: BTreeMap::new(),
-        })
+        // The directory says these once more, and that must not undo what was edited: if all nodes have moved, they could
+        // not reach its leader to say so.
+        let address = |it: &Entry| Some((NodeId(it.id), it.quic.parse().ok()?));
+        let known = kept.nodes.iter().filter_map(address).collect();
+        Ok(Self { disk, kept, known })
     }
 
     /// Whom to connect to before the directory has spoken.

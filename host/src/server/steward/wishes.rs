@@ -53,6 +53,11 @@ async fn attempt(calls: &Arc<Calls>, errand: Errand) -> Result<(), Failure> {
         }
         Errand::Epoch { group, epoch } => {
             info!(%group, epoch, "an fsm moves to a newer engine epoch");
+            // It serves while the plugin is compiled here, but not once the entry waits for that.
+            if let Some(spec) = calls.known.worker(group).and_then(|it| it.spec.clone()) {
+                calls.library.stage_here(spec.plugin, &[]).await?;
+            }
+            let deadline = Instant::now() + STEP_TIMEOUT;
             let moved = calls.host_entry(group, HostEntry::Epoch(epoch), deadline);
             moved.await.map(drop)
         }

@@ -276,6 +276,19 @@ fn addresses() {
 }
 
 #[test]
+fn earlier_releases() {
+    use coracle::migration::fuzzing::{read, seeds};
+    let seeds = seeds();
+    for (decoder, seed) in seeds.iter().enumerate() {
+        assert!(read(seed)[decoder], "seed {decoder} is sound");
+    }
+    fuzz!(10_000, 300, |tape: &[u8]| {
+        let bytes = input(&mut Tape::new(tape), &seeds);
+        within(SLACK + 256 * bytes.len(), || read(&bytes));
+    });
+}
+
+#[test]
 fn markers() {
     let seeds = [
         r#"{"at":1,"survivors":[2],"removed":[1,3],"groups":[{"group":0,"last":[2,9],"source":2}]}"#,

@@ -5,6 +5,7 @@
 mod closed_types;
 mod former_flags;
 mod image_only;
+mod migration;
 mod programs;
 mod requests;
 mod rolling;

@@ -31,6 +31,11 @@ impl Worker {
     fn apply_normal(&mut self, entry: &Entry) -> Result<(), Stop> {
         let payload = decode(entry)?;
         let environment = environment(entry.index, &payload, self.time);
+        let is_of_first_epoch = self.is_of_first_epoch()
+            && matches!(
+                payload.body,
+                Body::Checkpoint | Body::Activate(_) | Body::Restore { .. }
+            );
         let (verdict, mark) = match payload.body {
             Body::Commands(batch) => return self.apply_commands(entry, &environment, &batch),
             Body::Create(spec) => (self.create(&environment, spec)?, Mark::None),
@@ -53,9 +58,17 @@ impl Worker {
             // Its work was done when it was committed.
             Body::Skip { .. } => (DONE, Mark::None),
         };
+        let mark = match mark {
+            Mark::None if is_of_first_epoch => Mark::NoneInFirstEpoch,
+            mark => mark,
+        };
         self.time = environment.time;
         self.settle(entry, vec![verdict], mark);
         Ok(())
+    }
+
+    pub(super) fn is_of_first_epoch(&self) -> bool {
+        self.origin.as_ref().is_some_and(|it| it.spec.epoch == 1)
     }
 
     fn apply_commands(

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::verdict::Verdict;
 use crate::Hasher;
-use crate::task::Outcome;
+use crate::task::{Outcome, Step};
 
 /// Heads at multiples of this index are kept.
 pub const CHAIN_INTERVAL: Index = 256;
@@ -58,24 +58,40 @@ impl Chain {
     }
 
     pub(super) fn push(&mut self, index: Index, verdicts: &[Verdict], state: Option<&Digest>) {
-        self.link(index, verdicts, state);
-        if index.is_multiple_of(CHAIN_INTERVAL) {
-            self.keep(index);
-        }
+        self.link(index, verdicts, state, hash_verdict);
+        self.keep(index);
+    }
+
+    /// The link of a checkpoint, an upgrade or a restore that saved nothing, in engine epoch 1. Another replica may have it in
+    /// a snapshot of the release that knew no other epoch, where the step that failed was hashed by its name.
+    pub(super) fn push_in_first_epoch(&mut self, index: Index, verdicts: &[Verdict]) {
+        self.link(index, verdicts, None, hash_verdict_by_name);
+        self.keep(index);
     }
 
     /// Its head is not kept, or a replica that finds it in a later snapshot would show it without the image.
     pub(super) fn push_history_point(&mut self, index: Index) {
-        self.link(index, &[Verdict::Applied(Outcome::Done)], None);
+        self.link(
+            index,
+            &[Verdict::Applied(Outcome::Done)],
+            None,
+            hash_verdict,
+        );
     }
 
-    fn link(&mut self, index: Index, verdicts: &[Verdict], state: Option<&Digest>) {
+    fn link(
+        &mut self,
+        index: Index,
+        verdicts: &[Verdict],
+        state: Option<&Digest>,
+        hash: fn(&mut Hasher, &Verdict),
+    ) {
         let mut hasher = Hasher::default();
         hasher.update(self.head.0);
         hasher.update(index.to_le_bytes());
         hasher.update((verdicts.len() as u32).to_le_bytes());
         for verdict in verdicts {
-            hash_verdict(&mut hasher, verdict);
+            hash(&mut hasher, verdict);
         }
         match state {
             Some(digest) => {
@@ -88,6 +104,9 @@ impl Chain {
     }
 
     fn keep(&mut self, index: Index) {
+        if !index.is_multiple_of(CHAIN_INTERVAL) {
+            return;
+        }
         while self.recent.len() >= CHAIN_KEPT {
             self.recent.pop_front();
         }
@@ -124,6 +143,30 @@ fn hash_verdict(hasher: &mut Hasher, verdict: &Verdict) {
     }
 }
 
+fn hash_verdict_by_name(hasher: &mut Hasher, verdict: &Verdict) {
+    let Verdict::Applied(Outcome::HostEntryFailed {
+        step,
+        class,
+        message,
+    }) = verdict
+    else {
+        return hash_verdict(hasher, verdict);
+    };
+    let (name, message): (&[u8], &[u8]) = match step {
+        Step::Init => (b"init", message),
+        Step::Apply => (b"apply", message),
+        Step::Snapshot => (b"snapshot", message),
+        Step::Restore => (b"restore", message),
+        Step::Begin => (
+            b"restore",
+            b"commands were applied before it could begin from the snapshot",
+        ),
+    };
+    hasher.update([0, 4, class.map_or(u8::MAX, |class| class as u8)]);
+    hash_bytes(hasher, 0, name);
+    hash_bytes(hasher, 0, message);
+}
+
 fn hash_outcome(hasher: &mut Hasher, outcome: &Outcome) {
     match outcome {
         Outcome::Ok(bytes) => hash_bytes(hasher, 0, bytes),
@@ -154,7 +197,6 @@ mod tests {
     use coracle_proto::LogId;
 
     use super::*;
-    use crate::task::Step;
     use coracle_contract::FailureClass;
 
     /// Every kind of link, pinned: replicas of different builds compare their heads.

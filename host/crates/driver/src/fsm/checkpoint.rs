@@ -30,6 +30,8 @@ pub(super) enum Mark {
     State(Digest),
     /// An image. Its digest may be known only later.
     Image(Option<Digest>),
+    /// Nothing, and a failure goes into the chain as engine epoch 1 has it.
+    NoneInFirstEpoch,
 }
 
 impl Worker {

@@ -90,7 +90,11 @@ impl Worker {
     }
 
     fn open_image(&mut self, image: &Digest) -> Result<Box<dyn SnapshotReader>, Stop> {
-        match self.context.snapshots.open_image(image) {
+        let opened = match self.is_of_first_epoch() {
+            true => self.context.snapshots.open_image_of_first_epoch(image),
+            false => self.context.snapshots.open_image(image),
+        };
+        match opened {
             Ok(reader) => Ok(reader),
             Err(SnapshotError::Io { context, source }) => {
                 Err(SnapshotError::Io { context, source }.into())

@@ -545,6 +545,7 @@ impl Worker {
     pub(super) fn link(&mut self, index: Index, verdicts: &[Verdict], mark: Mark) {
         match mark {
             Mark::None => self.chain.push(index, verdicts, None),
+            Mark::NoneInFirstEpoch => self.chain.push_in_first_epoch(index, verdicts),
             Mark::State(digest) => self.chain.push(index, verdicts, Some(&digest)),
             Mark::Image(_) => self.chain.push_history_point(index),
         }

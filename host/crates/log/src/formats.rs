@@ -1,0 +1,132 @@
+//! Which formats the files of a folder have, found out without changing them.
+//!
+//! Every format, also a later one, has its number in the same place: at the beginning of the log's identity, at byte 8 of each
+//! record of the anchor, and behind the magic of a snapshot file.
+
+use std::fmt;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use coracle_driver::fsm::SNAPSHOT_FORMAT;
+use coracle_driver::{Disk, File};
+
+use crate::anchor;
+use crate::identity::Identity;
+use crate::overlay::Overlay;
+use crate::snapshot_format::{HEADER_START_BYTES, Head, LAYER_FORMAT, MAGIC};
+use crate::store::{ANCHOR, LOG};
+use crate::table::Table;
+
+/// The format of the log that is written: of the table, rows, records, the journal and the anchor.
+///
+/// Number 2 is taken, by the release 461fb13, which came before this format. The next one is 3.
+pub const LOG_FORMAT: u32 = 1;
+
+/// Bytes between the start of a layer's head and its header: the log id and the digest of the layer below.
+const BELOW_BYTES: u64 = 16 + 32;
+
+/// Another format of the log, which differs only in the records of a replica's state.
+#[derive(Debug, Clone, Copy)]
+pub struct OtherFormat {
+    pub number: u32,
+    pub state: TranslateState,
+}
+
+/// Gives cause and body of a state record as [`LOG_FORMAT`] has them; none if it is malformed.
+pub type TranslateState = fn(u8, &[u8]) -> Option<(u8, Vec<u8>)>;
+
+/// The formats that the files of a log name. One that is missing or damaged names none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogFormats {
+    pub table: Option<u32>,
+    pub anchor: Option<u32>,
+}
+
+impl LogFormats {
+    /// Looks at the log of a data folder.
+    pub fn of(disk: &Arc<dyn Disk>) -> io::Result<Self> {
+        // redb writes to a file that it opens.
+        let overlay = Overlay::new(Arc::clone(disk));
+        let table = Table::open(&overlay, Path::new(LOG), 0, false);
+        let table = match table.and_then(|table| table.identity_bytes()) {
+            Ok(identity) => Identity::format_of(&identity),
+            Err(coracle_driver::LogError::Io { source, .. })
+                if source.kind() != io::ErrorKind::NotFound =>
+            {
+                return Err(source);
+            }
+            Err(_) => None,
+        };
+        let anchor = match disk.open(Path::new(ANCHOR), false) {
+            Ok(file) => anchor::format_of(&*file)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => return Err(error),
+        };
+        Ok(Self { table, anchor })
+    }
+}
+
+/// A part of a snapshot file is of a format that came after this build.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NewerSnapshot {
+    part: &'static str,
+    found: u32,
+    newest: u32,
+}
+
+impl NewerSnapshot {
+    /// Looks at the head of a file. A number that differs because a bit has turned is damage, and not found here.
+    pub fn of(file: &dyn File) -> Option<Self> {
+        let mut start = [0; HEADER_START_BYTES];
+        file.read_at(0, &mut start).ok()?;
+        let format = u32::from_le_bytes(*start.strip_prefix(&MAGIC)?.first_chunk()?);
+        if format > LAYER_FORMAT {
+            let has_rotted = (1..=LAYER_FORMAT).any(|known| is_sound_as(file, start, known));
+            return (!has_rotted).then_some(Self {
+                part: "head",
+                found: format,
+                newest: LAYER_FORMAT,
+            });
+        }
+        let below = BELOW_BYTES * u64::from(format == LAYER_FORMAT);
+        let mut header = [0; 4];
+        file.read_at(HEADER_START_BYTES as u64 + below, &mut header)
+            .ok()?;
+        let found = u32::from_le_bytes(header);
+        (found > SNAPSHOT_FORMAT && is_sound_as(file, start, format)).then_some(Self {
+            part: "header",
+            found,
+            newest: SNAPSHOT_FORMAT,
+        })
+    }
+}
+
+impl fmt::Display for NewerSnapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            part,
+            found,
+            newest,
+        } = self;
+        write!(
+            f,
+            "its {part} has format {found}, and this version knows the formats 1 to {newest}"
+        )
+    }
+}
+
+/// Whether the head matches its checksum if it is taken to be of this format.
+fn is_sound_as(file: &dyn File, mut start: [u8; HEADER_START_BYTES], format: u32) -> bool {
+    start[MAGIC.len()..][..4].copy_from_slice(&format.to_le_bytes());
+    let Ok(len) = Head::encoded_len(&start) else {
+        return false;
+    };
+    if !file.len().is_ok_and(|whole| whole >= len as u64) {
+        return false;
+    }
+    let mut head = start.to_vec();
+    head.resize(len, 0);
+    let rest = file.read_at(HEADER_START_BYTES as u64, &mut head[HEADER_START_BYTES..]);
+    rest.is_ok() && Head::decode(&head).is_ok()
+}

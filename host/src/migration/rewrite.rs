@@ -1,0 +1,380 @@
+//! Reads the log and the snapshots of 461fb13, and writes them as a new log and new files.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coracle_contract::{Digest, MachineSpec};
+use coracle_driver::directory::DirectoryCommand;
+use coracle_driver::fsm::SnapshotHeader;
+use coracle_driver::payload::{self, Body};
+use coracle_driver::task::Command;
+use coracle_driver::{
+    Disk, Floor, Log as _, LogReader as _, Recovered, RecoveredGroup, Section, SnapshotError,
+    SnapshotRef, SnapshotStore as _, Write, WriteKind,
+};
+use coracle_log::{Options, OtherFormat, Overlay, Reader, SnapshotFiles, Store};
+use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId};
+use tracing::warn;
+
+use super::directory::OldDirectory;
+use super::encoding::{self, OldState};
+use super::saved::{self, Translated};
+use super::{Migrated, MigrationError, OLD_LOG_FORMAT};
+use crate::server::SNAPSHOTS;
+
+/// Bytes of entries that are read, and written, at once.
+const BATCH_BYTES: usize = 4 << 20;
+
+/// Writes in one commit, at most.
+const BATCH_WRITES: usize = 16_384;
+
+/// A folder of 461fb13, open to be read.
+#[derive(Debug)]
+pub(super) struct OldLog {
+    store: Store,
+    reader: Reader,
+    recovered: Recovered,
+    files: SnapshotFiles,
+}
+
+/// The log that is being written.
+struct NewLog {
+    store: Store,
+    files: SnapshotFiles,
+    waiting: Vec<Write>,
+    bytes: usize,
+}
+
+/// Group 0, as far as its entries were gone through.
+struct System {
+    directory: OldDirectory,
+    /// None before it was created.
+    spec: Option<MachineSpec>,
+    last: LogId,
+    time: u64,
+}
+
+impl OldLog {
+    /// Checks every row, and the anchor.
+    pub(super) fn open(disk: &Arc<dyn Disk>, options: &Options) -> Result<Self, MigrationError> {
+        let format = OtherFormat {
+            number: OLD_LOG_FORMAT,
+            state: encoding::state_record,
+        };
+        let options = Options {
+            journal_bytes: 0,
+            ..without_reserves(options)
+        };
+        let (store, reader, recovered) = Store::read_as(Arc::clone(disk), options, format)?;
+        let overlay = Arc::new(Overlay::new(Arc::clone(disk)));
+        Ok(Self {
+            store,
+            reader,
+            recovered,
+            files: SnapshotFiles::open(overlay, Path::new(SNAPSHOTS))?,
+        })
+    }
+
+    /// Writes a log into the empty data folder `root`, and the snapshots into a folder of a disk.
+    pub(super) fn rewrite(
+        &self,
+        root: Arc<dyn Disk>,
+        (disk, snapshots): (&Arc<dyn Disk>, &Path),
+        options: &Options,
+    ) -> Result<Migrated, MigrationError> {
+        let mut new = NewLog {
+            store: Store::open(root, without_reserves(options))?.0,
+            files: SnapshotFiles::open(Arc::clone(disk), snapshots)?,
+            waiting: Vec::new(),
+            bytes: 0,
+        };
+        for (&group, &born) in &self.recovered.removed {
+            let floor = bare_floor(LogId::default(), Configuration::default());
+            new.write(group, WriteKind::Host { floor, born })?;
+            new.write(group, WriteKind::Remove)?;
+        }
+        for (&group, found) in &self.recovered.groups {
+            match group {
+                GroupId::SYSTEM => self.system(found, &mut new, options.accept_loss)?,
+                _ => self.fsm(group, found, &mut new)?,
+            }
+        }
+        // A hint is for a replica that is durable.
+        new.flush()?;
+        for (&group, found) in &self.recovered.groups {
+            let index = found.applied;
+            new.write(group, WriteKind::Applied { index })?;
+        }
+        new.flush()?;
+        new.store.close()?;
+        let loss = self.store.loss().map(str::to_owned);
+        Ok(Migrated { loss })
+    }
+
+    fn fsm(
+        &self,
+        group: GroupId,
+        found: &RecoveredGroup,
+        new: &mut NewLog,
+    ) -> Result<(), MigrationError> {
+        let mut floor = found.floor.clone();
+        for file in self.files.list(group)? {
+            match self.snapshot(group, file.last, &file.digest, &new.files) {
+                Ok(written) => {
+                    let named = floor.snapshot.as_mut();
+                    if let Some(named) = named.filter(|it| it.digest == file.digest) {
+                        (named.digest, named.plugin) = (written.digest, written.plugin);
+                    }
+                }
+                Err(error @ SnapshotError::Io { .. }) => return Err(error.into()),
+                // If the floor names it, the replica fetches another node's, as it would have before.
+                Err(error) => warn!(%error, "a snapshot cannot be read, and is not migrated"),
+            }
+        }
+        let from = floor.last.index + 1;
+        new.host(group, found, floor)?;
+        self.each(group, from, found.initial.last, |entry| {
+            new.append(group, with_present_spec(entry))
+        })
+    }
+
+    fn snapshot(
+        &self,
+        group: GroupId,
+        last: LogId,
+        digest: &Digest,
+        to: &SnapshotFiles,
+    ) -> Result<SnapshotRef, SnapshotError> {
+        let mut old = self.translated(group, last, digest)?;
+        let header = old.header.clone();
+        let writer = to.create(group, last, &header.encode())?;
+        Ok(header.reference(saved::copy(&mut old, writer)?))
+    }
+
+    fn translated(
+        &self,
+        group: GroupId,
+        last: LogId,
+        digest: &Digest,
+    ) -> Result<Translated, SnapshotError> {
+        let reader = self.files.open(group, last, digest)?;
+        Translated::of(reader).map_err(|_| SnapshotError::Damaged {
+            file: format!("of {group} at {last}"),
+            reason: "its header is malformed".into(),
+        })
+    }
+
+    /// What is known to be committed goes into a snapshot, by the old rules. The entries behind it get commands that do the
+    /// same by the present ones. With `settle`, all that is in the log counts as committed.
+    fn system(
+        &self,
+        found: &RecoveredGroup,
+        new: &mut NewLog,
+        settle: bool,
+    ) -> Result<(), MigrationError> {
+        let (group, last) = (GroupId::SYSTEM, found.initial.last);
+        let mut system = self.begin(found)?;
+        let committed = if settle {
+            last
+        } else {
+            found.applied.min(last)
+        };
+        self.each(group, system.last.index + 1, committed, |entry| {
+            system.apply(entry);
+            Ok(())
+        })?;
+        let floor = match system.header(found) {
+            Some(header) => {
+                let mut writer = new.files.create(group, header.last, &header.encode())?;
+                writer.write(Section::State, &system.directory.state().encode())?;
+                Floor {
+                    snapshot: Some(header.reference(writer.finish()?)),
+                    ..bare_floor(header.last, header.configuration)
+                }
+            }
+            None => {
+                system = self.begin(found)?;
+                found.floor.clone()
+            }
+        };
+        new.host(group, found, floor)?;
+        self.each(group, system.last.index + 1, last, |entry| {
+            let mut present = system.directory.state().clone();
+            let index = entry.index;
+            let (entry, commands) = system.apply(entry);
+            for command in commands {
+                // Whatever it answers, only the state counts.
+                let _ = present.apply(index, system.time, command);
+            }
+            match present == *system.directory.state() {
+                true => new.append(group, entry),
+                false => Err(MigrationError::Unsettled { index }),
+            }
+        })
+    }
+
+    /// Group 0 as of its snapshot.
+    fn begin(&self, found: &RecoveredGroup) -> Result<System, MigrationError> {
+        let Some(snapshot) = &found.floor.snapshot else {
+            return Ok(System {
+                directory: OldDirectory::of(OldState::default()),
+                spec: None,
+                last: found.floor.last,
+                time: 0,
+            });
+        };
+        let read = || {
+            let mut old = self.translated(GroupId::SYSTEM, snapshot.last, &snapshot.digest)?;
+            let state = saved::section(&mut old, Section::State)?;
+            Ok((old.header, state))
+        };
+        let no_directory = |reason| MigrationError::NoDirectory { reason };
+        let (header, state) = read().map_err(|error: SnapshotError| match error {
+            SnapshotError::Io { .. } => error.into(),
+            _ => no_directory(error.to_string()),
+        })?;
+        let state =
+            encoding::state(&state).ok_or_else(|| no_directory("it is malformed".into()))?;
+        Ok(System {
+            directory: OldDirectory::of(state),
+            spec: Some(header.spec),
+            last: header.last,
+            time: header.environment.time,
+        })
+    }
+
+    fn each(
+        &self,
+        group: GroupId,
+        mut from: Index,
+        through: Index,
+        mut take: impl FnMut(Entry) -> Result<(), MigrationError>,
+    ) -> Result<(), MigrationError> {
+        while from <= through {
+            for entry in self.reader.entries(group, from, through, BATCH_BYTES)? {
+                from = entry.index + 1;
+                take(entry)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl System {
+    /// Applies an entry by the old rules. Gives its present form, and the commands in that.
+    fn apply(&mut self, entry: Entry) -> (Entry, Vec<DirectoryCommand>) {
+        self.last = entry.id();
+        let mut entry = with_present_spec(entry);
+        let mut commands = Vec::new();
+        let normal = Some(&entry.payload).filter(|_| entry.kind == EntryKind::Normal);
+        let Some(Ok(old)) = normal.map(payload::decode) else {
+            return (entry, commands);
+        };
+        self.time = self.time.max(old.time);
+        match old.body {
+            Body::Create(spec) if self.spec.is_none() => self.spec = Some(spec),
+            Body::Commands(batch) => {
+                let most = self.spec.as_ref().map_or(0, |it| it.limits.command_bytes);
+                let bodies = (0..batch.len()).map(|ordinal| batch.body(ordinal));
+                let bodies = bodies.filter(|body| body.len() as u64 <= most);
+                for command in bodies.filter_map(encoding::command) {
+                    commands.extend(self.directory.apply(entry.index, self.time, command));
+                }
+                let mut bodies: Vec<_> = commands.iter().map(|it| it.encode().into()).collect();
+                // An entry has at least one command. An empty one is refused.
+                bodies.resize(bodies.len().max(1), Bytes::new());
+                let command = |body| Command {
+                    body,
+                    key: None,
+                    caller: None,
+                };
+                let present: Vec<_> = bodies.into_iter().map(command).collect();
+                entry.payload = payload::encode_commands(old.time, old.seed, &present);
+            }
+            _ => {}
+        }
+        (entry, commands)
+    }
+
+    /// The header of a snapshot of it; none before the directory was created.
+    fn header(&self, found: &RecoveredGroup) -> Option<SnapshotHeader> {
+        let mut configurations = found.initial.configurations.iter();
+        let configuration = configurations.rfind(|it| it.index <= self.last.index)?;
+        encoding::bare_header(self.last, configuration, self.time, self.spec.as_ref()?)
+    }
+}
+
+impl NewLog {
+    fn host(
+        &mut self,
+        group: GroupId,
+        found: &RecoveredGroup,
+        floor: Floor,
+    ) -> Result<(), MigrationError> {
+        let born = found.born;
+        self.write(group, WriteKind::Host { floor, born })?;
+        let (hard_state, entries) = (Some(found.initial.hard_state), Vec::new());
+        self.write(
+            group,
+            WriteKind::Append {
+                hard_state,
+                entries,
+            },
+        )
+    }
+
+    fn append(&mut self, group: GroupId, entry: Entry) -> Result<(), MigrationError> {
+        self.bytes += entry.payload.len();
+        let (hard_state, entries) = (None, vec![entry]);
+        self.write(
+            group,
+            WriteKind::Append {
+                hard_state,
+                entries,
+            },
+        )
+    }
+
+    fn write(&mut self, group: GroupId, kind: WriteKind) -> Result<(), MigrationError> {
+        let id = None;
+        self.waiting.push(Write { group, id, kind });
+        match self.bytes >= BATCH_BYTES || self.waiting.len() >= BATCH_WRITES {
+            true => self.flush(),
+            false => Ok(()),
+        }
+    }
+
+    fn flush(&mut self) -> Result<(), MigrationError> {
+        self.bytes = 0;
+        Ok(self.store.commit(&std::mem::take(&mut self.waiting))?)
+    }
+}
+
+/// What does not decode stays as it is: the fsm halts there, as it did before.
+fn with_present_spec(mut entry: Entry) -> Entry {
+    if entry.kind == EntryKind::Normal
+        && let Some(payload) = encoding::payload_with_spec(&entry.payload)
+    {
+        entry.payload = payload;
+    }
+    entry
+}
+
+fn bare_floor(last: LogId, configuration: Configuration) -> Floor {
+    Floor {
+        last,
+        configuration,
+        snapshot: None,
+    }
+}
+
+/// The node takes its reserves when it opens the log itself.
+fn without_reserves(options: &Options) -> Options {
+    Options {
+        ballast_bytes: 0,
+        low_water_bytes: 0,
+        recent_bytes: 0,
+        ..options.clone()
+    }
+}
