@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test says so by failing")]
 
 mod closed_types;
+mod folder_944e5cb;
 mod former_flags;
 mod image_only;
 mod migration;

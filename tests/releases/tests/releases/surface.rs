@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use coracle_client::DigestHex;
 use coracle_it::{Cluster, binary, eventually};
 use coracle_releases::http::ask;
 use coracle_releases::kept;
@@ -171,14 +172,8 @@ fn the_golden_files_of_a_release_never_change() {
     let mut changed = list("944e5cb", "golden.sha256");
     changed.retain(|line| {
         let (digest, path) = line.split_once("  ").unwrap();
-        let found = fs::read(root.join(path)).map(Sha256::digest);
-        let hex = |found: &[u8]| {
-            found
-                .iter()
-                .map(|it| format!("{it:02x}"))
-                .collect::<String>()
-        };
-        !found.is_ok_and(|found| hex(&found) == digest)
+        let found = fs::read(root.join(path));
+        !found.is_ok_and(|bytes| DigestHex(Sha256::digest(bytes).into()).to_string() == digest)
     });
     assert_eq!(changed, [""; 0], "what is new gets a file of its own");
 }
