@@ -116,6 +116,7 @@ mod tests {
                 last: (3, 700),
                 source: 1,
             }],
+            release: None,
         };
         let text = serde_json::to_string(&marker).expect("encodes");
         let kept = coracle_golden::text("golden/recovered.v1.json", &text);

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_client::{AccessCreated, AccessList, AccessRevoked, AuditTrail, CreateAccess};
+use coracle_client::{
+    AccessCreated, AccessList, AccessRevoked, AuditTrail, CreateAccess, EnableTokens, TokensEnabled,
+};
 use coracle_contract::Digest;
 use coracle_driver::directory::{AccessToken, Deed, FIRST_PRINCIPAL, Role, Scope};
 use tokio::time::Instant;
@@ -21,6 +23,9 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// Stands for the token of a program on the node's own machine that has sent none. No token or key has this digest.
+    pub const LOCAL: Digest = Digest([0; 32]);
+
     /// What the caller sends to an fsm.
     pub fn message(&self, body: Bytes) -> Message {
         Message {
@@ -57,6 +62,15 @@ pub trait AccessService: Send + Sync {
     /// Who bears the token with this SHA-256. A node that may not know what was revoked waits, and
     /// then refuses; `alone` has it answer from what it knows.
     fn caller(self: Arc<Self>, token: Digest, alone: bool, deadline: Instant) -> Future<Caller>;
+
+    /// Gives a cluster that has no tokens its first one.
+    fn enable_tokens(
+        self: Arc<Self>,
+        wanted: EnableTokens,
+        deadline: Instant,
+    ) -> Future<TokensEnabled> {
+        not_served()
+    }
 
     /// Writes down that a deed begins. Answers with its id; with none while the cluster keeps no trail yet.
     fn begin_deed(self: Arc<Self>, deed: Deed, deadline: Instant) -> Future<Option<u64>> {

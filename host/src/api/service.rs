@@ -10,8 +10,8 @@ use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     Barrier, Check, Code, ConfigChange, ConfigChanged, ConfigView, Consistency, CreateFsm,
     DigestHex, Drained, EventFilter, FsmInfo, Leaders, Leadership, LimitsSet, PluginInfo,
-    QueryOptions, Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Staging,
-    Status, TakeSnapshot, Trust, Trusted, Upgraded, Version,
+    QueryOptions, Releases, Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread,
+    Staging, Status, TakeSnapshot, Trust, Trusted, Upgraded, Version,
 };
 use tokio::time::Instant;
 
@@ -330,6 +330,11 @@ pub trait Service:
 
     /// What this node runs.
     fn version(self: Arc<Self>) -> Future<Version> {
+        not_served()
+    }
+
+    /// What all nodes run; must not need a leader.
+    fn releases(self: Arc<Self>) -> Future<Releases> {
         not_served()
     }
 

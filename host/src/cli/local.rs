@@ -162,11 +162,8 @@ impl LocalCluster {
         for endpoint in self.endpoints()? {
             let builder = Client::builder(vec![endpoint.clone()]).token(&self.token);
             let builder = builder.timeout(LOOK_TIMEOUT);
-            let status = builder.retries(false).build()?.status().await;
-            views.push(View {
-                endpoint: endpoint.to_string(),
-                status,
-            });
+            let client = builder.retries(false).build()?;
+            views.push(View::of(&endpoint, &client).await);
         }
         Ok(views)
     }

@@ -1,7 +1,12 @@
 //! `coracle status`: nodes and fsms, as each node sees them.
 
+mod releases;
+
 use clap::Args;
-use coracle_client::{ClientError, RecoveredInfo, Status as NodeStatus};
+use coracle_client::{
+    Client, ClientError, Endpoint, RecoveredInfo, Releases, Status as NodeStatus,
+};
+use coracle_contract::printable;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
@@ -12,7 +17,8 @@ use super::{Failure, Global, console};
 #[command(after_help = "\
 Asks every endpoint, and shows what each node says; needs no leader. Nodes that have the same
 APPLIED must have the same CHAIN. With -o json it prints the status of the first node that answers,
-and in `nodes` the answer of each endpoint.
+and in `nodes` the answer of each endpoint. Below the nodes it says which features are in use, and
+for which nodes the others wait.
 
 Example:
   coracle status --endpoint http://127.0.0.1:7401,http://127.0.0.1:7403")]
@@ -23,6 +29,28 @@ pub(super) struct Status {}
 pub(super) struct View {
     pub(super) endpoint: String,
     pub(super) status: Result<NodeStatus, ClientError>,
+    /// What it says of all nodes; one of version 0.1.0 only says what it runs itself.
+    releases: Option<Releases>,
+}
+
+impl View {
+    /// Asks the one endpoint of a client.
+    pub(super) async fn of(endpoint: &Endpoint, client: &Client) -> Self {
+        let status = client.status().await;
+        let releases = match status {
+            Ok(_) => releases::ask(client).await,
+            Err(_) => None,
+        };
+        Self {
+            endpoint: endpoint.to_string(),
+            status,
+            releases,
+        }
+    }
+
+    fn version(&self) -> Option<&str> {
+        releases::version(self.releases.as_ref()?, self.status.as_ref().ok()?.node)
+    }
 }
 
 impl Status {
@@ -46,16 +74,7 @@ async fn ask_all(global: &Global) -> Result<Vec<View>, Failure> {
     let mut tasks = JoinSet::new();
     for (position, endpoint) in global.endpoints()?.into_iter().enumerate() {
         let client = global.client_of(vec![endpoint.clone()])?;
-        let endpoint = endpoint.to_string();
-        tasks.spawn(async move {
-            (
-                position,
-                View {
-                    endpoint,
-                    status: client.status().await,
-                },
-            )
-        });
+        tasks.spawn(async move { (position, View::of(&endpoint, &client).await) });
     }
     let mut views = tasks.join_all().await;
     views.sort_by_key(|(position, _)| *position);
@@ -74,19 +93,32 @@ pub(super) fn document(views: &[View]) -> Result<Map<String, Value>, Failure> {
     let nodes = views.iter().map(|view| {
         Ok(match &view.status {
             Ok(status) => json!({"endpoint": view.endpoint, "reachable": true,
-                                 "status": value(status)?}),
+                                 "version": view.version(), "status": value(status)?}),
             Err(error) => json!({"endpoint": view.endpoint, "reachable": false,
                                  "error": error.to_string()}),
         })
     });
     document.insert("nodes".into(), nodes.collect::<Result<Value, Failure>>()?);
+    if let Some(releases) = fullest(views) {
+        document.insert("releases".into(), json!(releases));
+    }
     Ok(document)
+}
+
+/// What the node says that knows most of the others.
+fn fullest(views: &[View]) -> Option<&Releases> {
+    let known = |it: &&Releases| {
+        let versions = it.nodes.iter().filter(|node| node.version.is_some());
+        (it.tokenless, it.features.len(), versions.count())
+    };
+    let all = views.iter().filter_map(|view| view.releases.as_ref());
+    all.rev().max_by_key(known)
 }
 
 /// Prints two tables: the nodes, and the fsms as each node sees them.
 pub(super) fn text(views: &[View]) -> String {
     let head = |cells: &[&str]| cells.iter().map(|c| (*c).to_owned()).collect::<Vec<_>>();
-    let mut nodes = vec![head(&["NODE", "HTTP", "LEADER", "TERM"])];
+    let mut nodes = vec![head(&["NODE", "HTTP", "LEADER", "TERM", "VERSION"])];
     let mut fsms = vec![head(&[
         "FSM", "NODE", "STATE", "LEADER", "TERM", "APPLIED", "FIRST", "SNAPSHOT", "PLUGIN", "CHAIN",
     ])];
@@ -100,10 +132,11 @@ pub(super) fn text(views: &[View]) -> String {
                     view.endpoint.clone(),
                     leader,
                     status.term.to_string(),
+                    printable(view.version().unwrap_or("unknown")).to_string(),
                 ]);
                 fsms.extend(fsm_rows(status));
             }
-            Err(_) => nodes.push(head(&["?", &view.endpoint, "unreachable", "-"])),
+            Err(_) => nodes.push(head(&["?", &view.endpoint, "unreachable", "-", "-"])),
         }
     }
     // By fsm, then by node: what should be equal stands one above the other.
@@ -113,6 +146,13 @@ pub(super) fn text(views: &[View]) -> String {
         if let Some(recovered) = &status.recovered {
             text = format!("{text}\n{}", recovery(status.node, recovered));
         }
+    }
+    let shown: Vec<u64> = views
+        .iter()
+        .filter_map(|it| Some(it.status.as_ref().ok()?.node))
+        .collect();
+    for line in fullest(views).map_or_else(Vec::new, |it| releases::lines(it, &shown)) {
+        text = format!("{text}\n{line}");
     }
     if fsms.len() > 1 {
         text = format!("{text}\n\n{}", console::table(&fsms));
@@ -160,6 +200,8 @@ fn name(leader: Option<u64>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use coracle_client::NodeRelease;
+
     use super::*;
 
     fn view(node: u64) -> View {
@@ -171,7 +213,10 @@ mod tests {
             fsyncs: None,
             recovered: None,
         };
+        let mut releases = Releases::default();
+        releases.nodes = vec![NodeRelease::new(node, Some("0.1.0".into()))];
         View {
+            releases: Some(releases),
             endpoint: format!("http://n{node}"),
             status: Ok(status),
         }
@@ -181,6 +226,7 @@ mod tests {
         let status = Err(ClientError::Unreachable(Vec::new()));
         View {
             endpoint: "http://gone".into(),
+            releases: None,
             status,
         }
     }
@@ -190,12 +236,13 @@ mod tests {
         let views = [silent(), view(2)];
         assert_eq!(
             text(&views),
-            "NODE  HTTP         LEADER       TERM\n\
-             ?     http://gone  unreachable  -\n\
-             n2    http://n2    n1           2"
+            "NODE  HTTP         LEADER       TERM  VERSION\n\
+             ?     http://gone  unreachable  -     -\n\
+             n2    http://n2    n1           2     0.1.0"
         );
         let document = document(&views).expect("json");
         assert_eq!(document["node"], 2);
+        assert_eq!(document["nodes"][1]["version"], "0.1.0");
         assert_eq!(document["nodes"][0]["reachable"], false);
         assert_eq!(document["nodes"][1]["status"]["leader"], 1);
     }

@@ -1,5 +1,7 @@
 //! `coracle token`: access tokens for clients, and tickets with which new nodes join.
 
+mod enable;
+
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -22,6 +24,8 @@ pub(super) enum Token {
     /// Make an access token or a ticket
     #[command(subcommand)]
     Create(Create),
+    /// Turn access tokens on, for good, in a cluster that was migrated from 461fb13
+    Enable(enable::Enable),
     /// List access tokens, and the tokens of tickets that can still be used
     List,
     /// Revoke a token: no request comes in with it any more, and no node can join
@@ -141,6 +145,7 @@ impl Token {
         match self {
             Self::Create(Create::Join(join)) => join.run(global).await,
             Self::Create(Create::Access(access)) => access.run(global).await,
+            Self::Enable(enable) => enable.run(global).await,
             Self::List => list(global).await,
             Self::Revoke { id } => revoke(id, global).await,
             Self::Show { ticket } => show(ticket, global),

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
+use coracle_driver::features::Feature;
 use coracle_transport::join::{self, JoinError};
 
 use super::folder::{FolderError, NodeFolder};
@@ -73,10 +74,11 @@ impl Joiner {
             quic: quic.to_string(),
             http: http.to_string(),
             csr: key.csr().to_vec(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: crate::RELEASE.to_owned(),
+            features: Some(Feature::names()),
         };
         let verifier = self.ticket.secret.verifier();
-        let mut attempts = Vec::new();
+        let (mut attempts, mut outdated) = (Vec::new(), None);
         for address in &self.ticket.addresses {
             let asked = join::dial(*address, self.ticket.pin, |exporter| {
                 Request::prove(&fields, &verifier, &exporter)
@@ -85,6 +87,11 @@ impl Joiner {
             });
             let answer = match asked.await {
                 Ok(bytes) => decode_answer(&bytes).map_err(JoinFailure::Answer)?,
+                // The next may have been started with the new release.
+                Err(error @ JoinError::Outdated { .. }) => {
+                    outdated = Some(error);
+                    continue;
+                }
                 Err(error) => {
                     attempts.push(explain(&error));
                     continue;
@@ -102,6 +109,9 @@ impl Joiner {
                     return Ok(admission.node);
                 }
             }
+        }
+        if let Some(outdated) = outdated {
+            return Err(JoinFailure::Refused(outdated.to_string()));
         }
         Err(JoinFailure::NoAnswer {
             cluster: self.ticket.cluster.clone(),
@@ -178,7 +188,10 @@ fn explain(error: &JoinError) -> String {
              `coracle token create join`"
         }
         JoinError::Untrusted { .. } => "check the clocks of both machines",
-        JoinError::Busy { .. } | JoinError::NotHere { .. } | JoinError::TooLarge { .. } => "",
+        JoinError::Busy { .. }
+        | JoinError::Outdated { .. }
+        | JoinError::NotHere { .. }
+        | JoinError::TooLarge { .. } => "",
         JoinError::Timeout { .. } | JoinError::Lost { .. } => {
             "run the same command again: it goes on where it was"
         }

@@ -1,8 +1,10 @@
 //! Messages of the protocol `coracle-join/1`, and the proof that a new node has the ticket.
 //!
-//! A request is `u8` version, 32 bytes of proof, and the fields (postcard). The proof is an
+//! A request is `u8` version, 32 bytes of proof, the fields and the node's features (postcard). The proof is an
 //! HMAC-SHA256 (RFC 2104) under the token's verifier over the secret of the connection and the
 //! fields, so it is worthless on another connection, and the ticket's secret is never sent.
+
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -31,6 +33,9 @@ pub(crate) struct Fields {
     pub(crate) csr: Vec<u8>,
     /// The release that it runs.
     pub(crate) version: String,
+    /// The features that it knows; none from a node of version 0.1.0. They follow the rest, where older nodes do not look.
+    #[serde(skip)]
+    pub(crate) features: Option<BTreeSet<String>>,
 }
 
 /// A request to join, whose proof may still have to be checked.
@@ -66,7 +71,11 @@ pub(crate) struct Refused {
 impl Request {
     /// Makes a request with a proof for one connection.
     pub(crate) fn prove(fields: &Fields, verifier: &[u8; 32], exporter: &[u8; 32]) -> Self {
-        let fields = postcard::to_stdvec(fields).expect("invariant: plain data encodes");
+        let bytes = match &fields.features {
+            Some(features) => postcard::to_stdvec(&(fields, features)),
+            None => postcard::to_stdvec(fields),
+        };
+        let fields = bytes.expect("invariant: plain data encodes");
         Self {
             proof: proof(verifier, exporter, &fields),
             fields,
@@ -102,7 +111,13 @@ impl Request {
 
     /// The fields. They can be trusted only if the proof was checked.
     pub(crate) fn fields(&self) -> Result<Fields, String> {
-        postcard::from_bytes(&self.fields).map_err(|error| format!("malformed request: {error}"))
+        let malformed = |error| format!("malformed request: {error}");
+        let (fields, rest) = postcard::take_from_bytes(&self.fields).map_err(malformed)?;
+        let features = match rest {
+            [] => None,
+            rest => Some(postcard::from_bytes(rest).map_err(malformed)?),
+        };
+        Ok(Fields { features, ..fields })
     }
 }
 
@@ -166,6 +181,7 @@ mod tests {
             http: "127.0.0.1:2".into(),
             csr: vec![1, 2, 3],
             version: "0".into(),
+            features: None,
         }
     }
 
@@ -208,6 +224,23 @@ mod tests {
             &[("admitted", Ok(admission)), ("refused", Err(refused))],
             encode_answer,
             |bytes| decode_answer(bytes).expect("decodes"),
+        );
+    }
+
+    #[test]
+    fn features_follow_what_older_nodes_read() {
+        let named = Fields {
+            features: Some(["tokenless".to_owned()].into()),
+            ..fields()
+        };
+        let request = Request::prove(&named, &[1; 32], &[2; 32]);
+        assert_eq!(request.fields(), Ok(named));
+        assert_eq!(postcard::from_bytes(&request.fields), Ok(fields()));
+        coracle_golden::check(
+            "golden/join-request.v2.hex",
+            &[("request", request)],
+            Request::encode,
+            |bytes| Request::decode(bytes).expect("decodes"),
         );
     }
 

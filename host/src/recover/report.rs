@@ -113,6 +113,9 @@ pub struct Marker {
     pub removed: Vec<u64>,
     /// The last entry that was kept of each group.
     pub groups: Vec<MemberReport>,
+    /// The release that did it; none before 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<String>,
 }
 
 /// The last entry that was kept of a group.

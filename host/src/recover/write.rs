@@ -225,6 +225,7 @@ fn mark(path: &Path, plan: &Plan, report: &Report) -> Result<(), RecoverError> {
         survivors: report.survivors.clone(),
         removed: report.removed.clone(),
         groups: groups.collect(),
+        release: Some(crate::RELEASE.to_owned()),
     };
     let file = path.join(MARKER);
     let text = serde_json::to_vec(&marker).expect("invariant: plain data encodes");

@@ -6,12 +6,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use anyhow::Context as _;
 use coracle_contract::Machines;
 use coracle_driver::directory::{DirectoryHandle, NativeMachines};
+use coracle_driver::features::Feature;
 use coracle_driver::fsm::WorkerContext;
 use coracle_driver::{Disk, Entropy, Event, Node, Outbox, Recovered, ReplicaKind};
 use coracle_log::Reader;
 use coracle_proto::{Configuration, GroupId, Index, NodeId};
 use coracle_runtime::{Engine, EngineOptions, Paging};
 use coracle_transport::Config as TransportConfig;
+use coracle_transport::Introduction;
 use coracle_transport::identity::Credentials;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -138,6 +140,7 @@ pub(super) fn assemble(
             Arc::clone(&calls.fsms).sweep(Arc::clone(&calls.known), Arc::clone(&calls.settings)),
         ),
         tokio::spawn(Arc::clone(&calls).learn_access()),
+        tokio::spawn(Arc::clone(&calls).watch_tokenless()),
         tokio::spawn(Arc::clone(&calls).compare_chains()),
         tokio::spawn(identity::keep(Arc::clone(&calls))),
         tokio::spawn(audit::follow(
@@ -267,6 +270,12 @@ pub(super) fn transport_config(config: &Config) -> anyhow::Result<TransportConfi
         listen: config.listen.quic,
         peers: peers.map(|peer| (NodeId(peer.id), peer.quic)).collect(),
         epochs: epochs().iter().map(|epoch| epoch.number).collect(),
+        introduction: Introduction {
+            release: crate::RELEASE.to_owned(),
+            features: Feature::names(),
+            // Known once the data folder is open.
+            migrated: false,
+        },
         limits: coracle_transport::TransportOptions::detecting(
             config.raft.election_timeout() * DETECTION_TIMEOUTS,
         ),

@@ -13,6 +13,7 @@ pub(super) mod create;
 mod divergence;
 pub(super) mod execute;
 pub(super) mod failure;
+mod features;
 pub(super) mod forward;
 pub(super) mod leadership;
 pub(super) mod member_list;
@@ -28,6 +29,7 @@ pub(super) mod spread;
 mod staging;
 pub(super) mod status;
 pub(super) mod tenants;
+pub(super) mod tokenless;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -38,6 +40,7 @@ use coracle_proto::NodeId;
 use coracle_transport::{Config as TransportConfig, Transport};
 
 use self::activate::Turns;
+use self::tokenless::Tokenless;
 use super::alarm::Alarm;
 use super::consensus::Inbox;
 use super::fsms::Fsms;
@@ -69,6 +72,8 @@ pub(super) struct Calls {
     /// Whether the node gives its leaderships up.
     pub(super) draining: AtomicBool,
     pub(super) turns: Mutex<Turns>,
+    /// Whether programs on this machine get in without a token.
+    pub(super) tokenless: Tokenless,
 }
 
 impl Calls {
@@ -85,6 +90,7 @@ impl Calls {
         let node = NodeId(config.node);
         let (alarm, inbox) = (Alarm::new(), Inbox::new());
         let known = Arc::new(Known::new(config, directory, Arc::clone(&metrics)));
+        let tokenless = Tokenless::new(config);
         let handler = Arc::new(PeerHandler {
             inbox: inbox.clone(),
             known: Arc::clone(&known),
@@ -122,6 +128,7 @@ impl Calls {
             draining: AtomicBool::new(false),
             turns: Mutex::default(),
             settings: Arc::new(settings),
+            tokenless,
             known,
             inbox,
             peers,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use coracle_client::Code;
 use coracle_proto::NodeId;
 use coracle_proto::quorum::majority;
-use coracle_transport::{BulkError, BulkReader, RequestError, Transport};
+use coracle_transport::{BulkError, BulkReader, Introduction, RequestError, Transport};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -23,6 +23,9 @@ const SILENCE: Duration = Duration::from_secs(30);
 
 /// Between two looks whether a node that is waited for still hears.
 const LISTENING_PAUSE: Duration = Duration::from_secs(5);
+
+/// The version of a node that names none.
+const UNNAMED_RELEASE: &str = "0.1.0";
 
 /// The traffic between nodes gets a thread for so many processors.
 const PROCESSORS_PER_THREAD: usize = 4;
@@ -53,6 +56,18 @@ impl Peers {
     pub(super) fn reaches(&self, node: NodeId) -> bool {
         let state = self.transport.peer_state(node);
         node == self.node || state.is_some_and(|state| state.connected)
+    }
+
+    /// What a node that is connected says of its release.
+    pub(super) fn introduction(&self, node: NodeId) -> Option<Introduction> {
+        if node == self.node {
+            return Some(self.transport.introduction());
+        }
+        let state = self.transport.peer_state(node).filter(|it| it.connected)?;
+        Some(state.introduction.unwrap_or_else(|| Introduction {
+            release: UNNAMED_RELEASE.to_owned(),
+            ..Introduction::default()
+        }))
     }
 
     /// Whether a node reads who gives a command.

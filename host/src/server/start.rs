@@ -16,6 +16,7 @@ use tracing::{error, info, warn};
 
 use super::Calls;
 use super::assemble::{Running, assemble, transport_config};
+use super::calls::tokenless;
 use super::consensus::Consensus;
 use super::consensus::log_writer::LogWriter;
 use super::settings::LogControl;
@@ -121,6 +122,7 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
     };
     let book = AddressBook::open(Arc::clone(&opened.disk))?;
     transport.peers = book.first(&config);
+    transport.introduction.migrated = tokenless::is_migrated(&*opened.disk)?;
     let disk = Arc::downgrade(&opened.disk);
     let Running {
         calls,

@@ -46,6 +46,7 @@ pub(super) async fn run(
     let mut view = View::default();
     while !calls.alarm.is_stopping() {
         let (directory, changed) = (calls.known.directory(), calls.known.take_changed());
+        calls.peers.transport.require(&directory.features);
         view.only = steward.focus(clock.now(), directory, changed, &view.ended);
         if look(&calls, &mut view).await {
             if steward.trusts(&view) {

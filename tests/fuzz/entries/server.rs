@@ -175,6 +175,7 @@ pub fn joins() -> Vec<Vec<u8>> {
         http: "127.0.0.1:2".into(),
         csr: vec![1, 2, 3],
         version: "0".into(),
+        features: Some(["tokenless".to_owned()].into()),
     };
     let refused = Refused {
         message: "no".into(),

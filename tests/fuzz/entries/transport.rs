@@ -7,13 +7,18 @@ use crate::bulk::fuzzing as bulk;
 use crate::hello::Hello;
 use crate::versions::Versions;
 
-/// A hello with these epochs.
+/// A hello with these epochs; if there are none, also without an introduction.
 pub fn hello(epochs: Vec<u32>) -> Vec<u8> {
     let hello = Hello {
         versions: Versions::SUPPORTED,
         cluster: "prod".to_owned(),
         node: NodeId(7),
         incarnation: 0x0123_4567_89ab_cdef,
+        introduction: (!epochs.is_empty()).then(|| crate::Introduction {
+            release: "0.2.0 (0123abc)".to_owned(),
+            features: ["tokenless".to_owned()].into(),
+            migrated: true,
+        }),
         epochs,
     };
     hello.encode().map_or_else(|_| Vec::new(), Into::into)

@@ -617,5 +617,20 @@ mutants! {
             "host/crates/driver/src/directory/plugins.rs":
                 "self.check_signed(name, plugin)?;"
                     => ""
+        OneNodeMigrated "one-node-migrated"
+            "One node that says it came by migration opens the cluster to programs without a token."
+            "host/crates/driver/src/tokenless.rs":
+                "agree >= majority(voters.len())"
+                    => "agree >= majority(1)"
+        OpenWithTokens "open-with-tokens"
+            "A migrated cluster serves programs without a token after tokens were turned on."
+            "host/crates/driver/src/tokenless.rs":
+                "!directory.access.is_empty()"
+                    => "false"
+        FeatureAfterJoin "feature-after-join"
+            "A feature comes into use though a node has joined that nobody asked about it."
+            "host/crates/driver/src/directory/state.rs":
+                "self.members.check_index(Some(members))?;"
+                    => ""
     }
 }

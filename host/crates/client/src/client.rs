@@ -10,6 +10,7 @@ mod https;
 mod members;
 mod native;
 pub(crate) mod operate;
+mod releases;
 pub(crate) mod send;
 mod session;
 mod snapshots;

@@ -58,6 +58,7 @@ mod model;
 mod nearest;
 mod policy;
 mod problem;
+mod releases;
 mod session_id;
 mod snapshots;
 mod tenants;
@@ -93,6 +94,7 @@ pub use model::{
     Stage, Staging, Status, Trust, Trusted, Upgrade, Upgraded, check_fsm_name,
 };
 pub use problem::{Code, Outcome, Problem};
+pub use releases::{EnableTokens, FeatureInfo, NodeRelease, Releases, TokensEnabled};
 pub use session_id::{InvalidSession, SessionId};
 pub use snapshots::{
     ImageReceived, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo, SnapshotList, TakeSnapshot,

@@ -9,6 +9,7 @@
 pub mod directory;
 mod disk;
 pub mod divergence;
+pub mod features;
 pub mod fsm;
 mod hasher;
 mod log;
@@ -19,6 +20,7 @@ mod run;
 mod snapshot;
 pub mod steward;
 pub mod task;
+pub mod tokenless;
 mod trace;
 
 // The first release had these here.

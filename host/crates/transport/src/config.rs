@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use coracle_proto::NodeId;
 
+use crate::hello::Hello;
 use crate::identity::{ClusterName, Credentials, IdentityError, Name};
-use crate::limits::{MAX_EPOCHS, MIN_DETECTION};
+use crate::limits::{MAX_EPOCHS, MAX_HELLO_BYTES, MIN_DETECTION};
+use crate::release::Introduction;
 use crate::tls::Tls;
 
 /// What a transport needs to start.
@@ -27,6 +29,8 @@ pub struct Config {
     pub peers: BTreeMap<NodeId, SocketAddr>,
     /// Engine epochs that this node runs, told to every peer; at most [`MAX_EPOCHS`].
     pub epochs: Vec<u32>,
+    /// What this node says of its release to every peer.
+    pub introduction: Introduction,
     /// Times and queue sizes.
     pub limits: TransportOptions,
 }
@@ -40,7 +44,11 @@ impl Config {
                 given: self.epochs.len(),
             });
         }
-        Tls::new(self).map(drop)
+        Tls::new(self)?;
+        match Hello::new(self, u64::MAX).encode() {
+            Ok(hello) if hello.len() <= MAX_HELLO_BYTES => Ok(()),
+            _ => Err(TransportError::LongHello),
+        }
     }
 }
 
@@ -123,6 +131,9 @@ pub enum TransportError {
     /// More engine epochs than fit in a hello.
     #[error("{given} engine epochs are above the limit of {MAX_EPOCHS}")]
     Epochs { given: usize },
+    /// No peer would read the hello.
+    #[error("release and features do not fit into a hello of {MAX_HELLO_BYTES} bytes")]
+    LongHello,
     /// The TLS library refuses the certificate or key.
     #[error("tls: {reason}")]
     Tls { reason: String },

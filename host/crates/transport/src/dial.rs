@@ -39,7 +39,11 @@ async fn attempt(
         .connect_with(config, addr, SERVER_NAME)
         .map_err(|error| PeerFailure::network(format!("cannot dial: {error}")))?;
     let connection = connecting.await?;
-    match shared.hello.greet(&connection, node).await {
+    let greeted = shared.hello.greet(&connection, node).await.and_then(|it| {
+        it.hello.check_features(&shared.required.borrow())?;
+        Ok(it)
+    });
+    match greeted {
         Ok(greeted) => Ok((connection, greeted)),
         Err(error) => {
             if error.is_refusal() {
@@ -59,6 +63,7 @@ fn failure(connection: &Connection, error: HelloError) -> PeerFailure {
     }
     match error {
         HelloError::Versions(mismatch) => mismatch.into(),
+        HelloError::Release(mismatch) => mismatch.into(),
         HelloError::ForeignCluster { .. } | HelloError::OtherNode { .. } => {
             PeerFailure::identity(error)
         }

@@ -6,6 +6,7 @@ use quinn::ConnectionError;
 
 use crate::handler::Refusal;
 use crate::quic::close;
+use crate::release::ReleaseMismatch;
 use crate::versions::VersionMismatch;
 
 /// Why the last attempt to connect failed, or the last connection ended.
@@ -14,6 +15,9 @@ pub enum PeerFailure {
     /// No wire version in common.
     #[error(transparent)]
     Versions(#[from] VersionMismatch),
+    /// The peer runs a release that cannot take part.
+    #[error(transparent)]
+    Release(#[from] ReleaseMismatch),
     /// The peer says that this node is no member of the cluster any more, or not yet.
     #[error("the peer says that this node {0}")]
     NotMember(Refusal),
@@ -72,7 +76,7 @@ impl FailureKind {
 impl PeerFailure {
     pub fn kind(&self) -> FailureKind {
         match self {
-            Self::Versions(_) => FailureKind::Versions,
+            Self::Versions(_) | Self::Release(_) => FailureKind::Versions,
             Self::NotMember(_) => FailureKind::NotMember,
             Self::Identity { .. } => FailureKind::Identity,
             Self::Closed { .. } => FailureKind::Closed,

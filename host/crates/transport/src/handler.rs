@@ -50,8 +50,9 @@ pub trait Handler: Send + Sync {
     /// `request` says. `exporter` is a secret of this very connection, which the asking side has
     /// too: a proof bound to it cannot be carried over to another connection. The reply has at
     /// most [`MAX_JOIN_BYTES`](crate::MAX_JOIN_BYTES); an empty one says that nobody can join here.
-    fn join(&self, request: Bytes, exporter: [u8; 32]) -> BoxFuture<Bytes> {
-        let _ = (request, exporter);
+    /// `outdated`: its connection looks like one of 461fb13.
+    fn join(&self, request: Bytes, exporter: [u8; 32], outdated: bool) -> BoxFuture<Bytes> {
+        let _ = (request, exporter, outdated);
         Box::pin(std::future::ready(Bytes::new()))
     }
 

@@ -1,6 +1,8 @@
 //! The hello: the first exchange on every connection. Each side says who it is and which wire
 //! versions it speaks, and both take the newest that they have in common.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use coracle_proto::NodeId;
 use quinn::{Connection, SendStream};
@@ -9,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::Config;
 use crate::frame::{self, FrameError};
 use crate::limits::MAX_HELLO_BYTES;
+use crate::release::{Introduction, ReleaseMismatch};
 use crate::versions::{VersionMismatch, Versions};
 
 /// What each side says of itself.
@@ -21,10 +24,13 @@ pub(crate) struct Hello {
     pub(crate) incarnation: u64,
     /// The engine epochs that the node runs.
     pub(crate) epochs: Vec<u32>,
+    /// None from a node of version 0.1.0.
+    pub(crate) introduction: Option<Introduction>,
 }
 
 /// A hello as it is sent, in postcard. It is read before a version is agreed on, so it only ever
 /// grows: new fields are added at the end, and a node that does not know them ignores them.
+/// The [`Introduction`] follows these.
 #[derive(Serialize, Deserialize)]
 struct Sent {
     min_version: u16,
@@ -51,6 +57,8 @@ pub(crate) enum HelloError {
     OtherNode { said: NodeId, certified: NodeId },
     #[error(transparent)]
     Versions(#[from] VersionMismatch),
+    #[error(transparent)]
+    Release(#[from] ReleaseMismatch),
     #[error("hello is malformed: {0}")]
     Malformed(#[from] postcard::Error),
     #[error("hello: {0}")]
@@ -79,6 +87,7 @@ impl Hello {
             node: config.node,
             incarnation,
             epochs: config.epochs.clone(),
+            introduction: Some(config.introduction.clone()),
         }
     }
 
@@ -98,11 +107,12 @@ impl Hello {
         })
     }
 
-    /// Waits for the dialler's hello, checks it and answers.
+    /// Waits for the dialler's hello, checks it and answers. It must name the `required` features.
     pub(crate) async fn answer(
         &self,
         connection: &Connection,
         certified: NodeId,
+        required: &BTreeSet<String>,
     ) -> Result<Greeted, HelloError> {
         let (mut send, mut recv) = connection.accept_bi().await?;
         let greeting = Self::decode(&frame::read(&mut recv, MAX_HELLO_BYTES).await?)?;
@@ -114,6 +124,7 @@ impl Hello {
             }
             Err(error) => return Err(error),
         };
+        greeting.check_features(required)?;
         frame::write(&mut send, self.encode()?).await?;
         Ok(Greeted {
             hello: greeting,
@@ -141,6 +152,9 @@ impl Hello {
             let said = peer.node;
             return Err(HelloError::OtherNode { said, certified });
         }
+        if peer.is_outdated() {
+            return Err(ReleaseMismatch::Outdated(certified).into());
+        }
         let mismatch = VersionMismatch {
             own: self.versions,
             peer: peer.versions,
@@ -148,6 +162,28 @@ impl Hello {
         };
         let common = self.versions.common(peer.versions);
         Ok(common.ok_or(mismatch)?)
+    }
+
+    /// Whether it comes from 461fb13, which claims the wire versions 1 to 2 and names no release. 944e5cb claims only
+    /// 1, and whoever speaks a real version 2 names its release.
+    fn is_outdated(&self) -> bool {
+        self.introduction.is_none() && (self.versions.oldest, self.versions.newest) == (1, 2)
+    }
+
+    /// Refuses a node that does not name all of these features.
+    pub(crate) fn check_features(
+        &self,
+        required: &BTreeSet<String>,
+    ) -> Result<(), ReleaseMismatch> {
+        let named = self.introduction.as_ref().map(|it| &it.features);
+        let lacks = |feature: &&String| !named.is_some_and(|named| named.contains(*feature));
+        match required.iter().find(lacks) {
+            Some(feature) => Err(ReleaseMismatch::Lacks {
+                node: self.node,
+                feature: feature.clone(),
+            }),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn encode(&self) -> Result<Bytes, HelloError> {
@@ -159,11 +195,20 @@ impl Hello {
             incarnation: self.incarnation,
             epochs: self.epochs.clone(),
         };
-        Ok(postcard::to_stdvec(&sent)?.into())
+        let bytes = postcard::to_stdvec(&sent)?;
+        Ok(match &self.introduction {
+            Some(introduction) => postcard::to_extend(introduction, bytes)?.into(),
+            None => bytes.into(),
+        })
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, HelloError> {
-        let (sent, _newer_fields) = postcard::take_from_bytes::<Sent>(bytes)?;
+        let (sent, rest) = postcard::take_from_bytes::<Sent>(bytes)?;
+        let introduction = match rest {
+            [] => None,
+            // What follows it are the fields of a newer node.
+            rest => Some(postcard::take_from_bytes(rest)?.0),
+        };
         Ok(Self {
             versions: Versions {
                 oldest: sent.min_version,
@@ -173,6 +218,7 @@ impl Hello {
             node: NodeId(sent.node),
             incarnation: sent.incarnation,
             epochs: sent.epochs,
+            introduction,
         })
     }
 }
@@ -187,6 +233,7 @@ impl Hello {
             node,
             incarnation,
             epochs: vec![1],
+            introduction: None,
         }
     }
 }
@@ -195,9 +242,74 @@ impl Hello {
 mod tests {
     use super::*;
 
+    fn introduced(features: &[&str]) -> Hello {
+        let introduction = Introduction {
+            release: "0.2.0 (0123abc)".into(),
+            features: names(features),
+            migrated: true,
+        };
+        Hello {
+            introduction: Some(introduction),
+            ..Hello::of("prod", NodeId(3), 900)
+        }
+    }
+
+    fn names(features: &[&str]) -> BTreeSet<String> {
+        features.iter().map(|&it| it.to_owned()).collect()
+    }
+
+    #[test]
+    fn an_introduction_follows_what_older_nodes_read() {
+        let hello = introduced(&["timers", "tokenless"]);
+        let before = Hello::of("prod", NodeId(3), 900).encode().expect("encodes");
+        assert!(hello.encode().expect("encodes").starts_with(&before));
+        coracle_golden::check(
+            "golden/hello.v2.hex",
+            &[("prod-3", hello)],
+            |hello| hello.encode().expect("encodes").into(),
+            |bytes| Hello::decode(bytes).expect("decodes"),
+        );
+    }
+
+    #[test]
+    fn of_the_two_releases_that_claim_version_1_the_first_is_refused() {
+        let own = Hello::of("prod", NodeId(1), 0);
+        let check = |bytes| own.check(&Hello::decode(bytes).expect("decodes"), NodeId(3));
+        let refused = check(b"\x01\x02\x04prod\x03\x09\x01\x01").expect_err("461fb13");
+        let words = refused.to_string();
+        assert!(
+            words.starts_with("n3 runs version 0.1.0 (461fb13)"),
+            "{words}"
+        );
+        assert!(words.contains("stop all, then start all"), "{words}");
+        let agreed = check(b"\x01\x01\x04prod\x03\x09\x04\x01\x02\x03\x04");
+        assert_eq!(agreed.ok(), Some(1), "944e5cb");
+        let mut later = introduced(&[]);
+        later.versions.newest = 2;
+        assert_eq!(own.check(&later, NodeId(3)).ok(), Some(1));
+    }
+
+    #[test]
+    fn a_node_must_name_what_is_required_and_may_name_more() {
+        let silent = Hello::of("prod", NodeId(3), 9);
+        assert_eq!(silent.check_features(&names(&[])), Ok(()));
+        let timers = names(&["timers"]);
+        assert_eq!(
+            introduced(&["timers", "unheard-of"]).check_features(&timers),
+            Ok(())
+        );
+        for hello in [silent, introduced(&["events"])] {
+            let (node, feature) = (NodeId(3), "timers".to_owned());
+            assert_eq!(
+                hello.check_features(&timers),
+                Err(ReleaseMismatch::Lacks { node, feature })
+            );
+        }
+    }
+
     #[test]
     fn fields_added_by_a_newer_version_are_ignored() {
-        let hello = Hello::of("prod", NodeId(3), 9);
+        let hello = introduced(&["timers"]);
         let mut bytes = hello.encode().expect("encodes").to_vec();
         bytes.extend_from_slice(b"something new");
         assert_eq!(Hello::decode(&bytes).expect("decodes"), hello);

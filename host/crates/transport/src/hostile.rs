@@ -76,6 +76,7 @@ impl Arena {
             listen: loopback(),
             peers: BTreeMap::new(),
             epochs: vec![1],
+            introduction: crate::Introduction::default(),
             limits: TransportOptions::default(),
         };
         let victim = Transport::start(config, Arc::new(Untouched)).expect("starts");
@@ -224,6 +225,50 @@ async fn a_newer_node_is_spoken_with_in_the_version_that_both_know() {
 
     assert_eq!(greeted.version, 1);
     assert_eq!(greeted.hello.versions, Versions::SUPPORTED);
+}
+
+#[tokio::test]
+async fn a_node_of_461fb13_is_told_to_stop_all_and_start_all() {
+    let arena = Arena::new();
+    let identity = arena.authority.issue_node(PEER).expect("certificate");
+    let connection = arena.connect(&identity, ALPN_RAFT).await;
+    let mut old = Hello::of("prod", PEER, 1);
+    old.versions.newest = 2;
+
+    old.greet(&connection, VICTIM).await.expect_err("refused");
+
+    assert_closed(
+        &closed(&connection).await,
+        close::REFUSED,
+        "stop all, then start all",
+    );
+}
+
+#[tokio::test]
+async fn a_join_is_not_asked_of_a_node_that_connects_as_461fb13_does() {
+    let authority = Authority::generate("prod").expect("authority");
+    let identity = authority.issue_node(VICTIM).expect("certificate");
+    let (cluster, trust) = identity::trusted(authority.cert_pem()).expect("authority");
+    let tls = Tls::assemble(cluster, &identity, vec![trust]).expect("tls");
+    // The defaults of QUIC say nothing of acknowledgements.
+    let settings = quinn::ServerConfig::with_crypto(Arc::new(tls.server().expect("tls")));
+    let old = Endpoint::server(settings, loopback()).expect("listens");
+    let addr = old.local_addr().expect("address");
+    tokio::spawn(async move {
+        let mut open = Vec::new();
+        while let Some(incoming) = old.accept().await {
+            open.push(incoming.await);
+        }
+    });
+
+    let pin = authority.spki_pin().expect("pin");
+    let asked = crate::join::dial(addr, pin, |_| panic!("it would make a member")).await;
+
+    let words = asked.expect_err("refused").to_string();
+    assert!(
+        words.contains("version 0.1.0") && words.contains("stop all, then start all"),
+        "{words}"
+    );
 }
 
 #[tokio::test]

@@ -126,9 +126,26 @@ async fn handle(shared: Arc<Shared>, incoming: Incoming, _slot: OwnedSemaphorePe
             let Some(_registered) = Registered::new(&shared, &peer) else {
                 return;
             };
-            match peer.bulk {
-                true => bulk::serve_all(&shared, &peer).await,
-                false => serve(&shared, &peer).await,
+            shared.mismatches().remove(&peer.node);
+            let mut served = std::pin::pin!(async {
+                match peer.bulk {
+                    true => bulk::serve_all(&shared, &peer).await,
+                    false => serve(&shared, &peer).await,
+                }
+            });
+            tokio::select! {
+                () = &mut served => {}
+                _ = shared.close_once_lacking(&peer.connection, &peer.greeted.hello) => served.await,
+            }
+        }
+        Err(AdmitError::Hello(HelloError::Release(mismatch))) => {
+            shared.counters.connections_refused.one();
+            // It dials again and again, until somebody starts another release there.
+            let before = shared
+                .mismatches()
+                .insert(mismatch.node(), mismatch.clone());
+            if before.as_ref() != Some(&mismatch) {
+                tracing::warn!(%remote, "connection refused: {mismatch}");
             }
         }
         Err(error) => {
@@ -156,7 +173,8 @@ async fn admit(shared: &Shared, incoming: Incoming) -> Result<Admitted, AdmitErr
         quic::turn_away(&connection, node, refusal);
         return Err(AdmitError::NotAccepted(node, refusal));
     }
-    let greeted = shared.hello.answer(&connection, node).await;
+    let required = shared.required.borrow().clone();
+    let greeted = shared.hello.answer(&connection, node, &required).await;
     let greeted = greeted.map_err(|error| refuse(error.into()))?;
     Ok(Admitted::Peer(Arrived {
         connection,

@@ -29,6 +29,7 @@ mod listener_check;
 mod peer;
 mod peer_stats;
 mod quic;
+mod release;
 mod request;
 mod shared;
 mod stats;
@@ -51,6 +52,7 @@ pub use limits::{
 };
 pub use peer::PeerState;
 pub use peer_stats::{BulkStats, PeerStats};
+pub use release::{Introduction, ReleaseMismatch, STOP_ALL};
 pub use request::RequestError;
 pub use stats::Stats;
 pub use tls::{ALPN_BULK, ALPN_JOIN, ALPN_RAFT};

@@ -100,3 +100,8 @@ pub(crate) const RELEASE_POLL: Duration = Duration::from_millis(1);
 pub(crate) const UNACKNOWLEDGED_PACKETS: VarInt = VarInt::from_u32(7);
 /// How long it may wait with that.
 pub(crate) const ACKNOWLEDGE_WITHIN: Duration = Duration::from_millis(5);
+/// For a node that is asked for a join to show that it does not run 461fb13, and how often to look.
+pub(crate) const JOIN_RELEASE_WAIT: Duration = Duration::from_millis(500);
+pub(crate) const JOIN_RELEASE_POLL: Duration = Duration::from_millis(5);
+/// Connections on which it may fail to show that, since a packet can be lost.
+pub(crate) const JOIN_RELEASE_TRIES: usize = 3;

@@ -18,6 +18,7 @@ use crate::lane::{Dropped, Lane, LaneQueue};
 use crate::limits::{APPEND_LANES, MIN_BACKOFF};
 use crate::peer_stats::PeerCounters;
 use crate::quic::{self, close};
+use crate::release::Introduction;
 use crate::shared::Shared;
 use crate::tls::ALPN_RAFT;
 use crate::writer;
@@ -33,6 +34,8 @@ pub struct PeerState {
     pub version: Option<u16>,
     /// The engine epochs that the peer runs, as it last said.
     pub epochs: Vec<u32>,
+    /// What it has said of its release over the connection that stands: it may come back as another.
+    pub introduction: Option<Introduction>,
     /// Why the last attempt failed or the last connection ended, if there was one.
     pub last_error: Option<PeerFailure>,
 }
@@ -106,6 +109,7 @@ impl Peer {
             connected: link.up.is_some(),
             version: link.up.as_ref().map(|(_, peer)| peer.version),
             epochs: link.epochs.clone(),
+            introduction: (link.up.as_ref()).and_then(|(_, peer)| peer.hello.introduction.clone()),
             last_error: link.last_error.clone(),
         }
     }
@@ -226,11 +230,13 @@ async fn serve(
     stop: &mut watch::Receiver<bool>,
 ) {
     tracing::info!(peer = %peer.node, addr = %connection.remote_address(), "connected");
+    let hello = greeted.hello.clone();
     peer.set_up(connection, greeted);
     shared.handler.peer_up(peer.node);
     let writers = writer::spawn_all(shared, peer, connection, stop);
     let why = tokio::select! {
         why = connection.closed() => why.into(),
+        mismatch = shared.close_once_lacking(connection, &hello) => mismatch.into(),
         () = writer::flushed(writers) => {
             quic::close_connection(connection, close::SHUTDOWN, "shutting down");
             PeerFailure::network("stopped")

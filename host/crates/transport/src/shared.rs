@@ -1,11 +1,11 @@
 //! What all tasks of a transport have in common.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use coracle_proto::NodeId;
 use quinn::{Connection, Endpoint};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use crate::bulk::Throttle;
 use crate::config::TransportOptions;
@@ -19,6 +19,7 @@ use crate::limits::{
 };
 use crate::peer::Peer;
 use crate::quic;
+use crate::release::ReleaseMismatch;
 use crate::stats::Counters;
 use crate::tls::Tls;
 
@@ -27,6 +28,8 @@ pub(crate) struct Shared {
     pub(crate) limits: TransportOptions,
     pub(crate) handler: Arc<dyn Handler>,
     pub(crate) hello: Hello,
+    /// The features that every peer must name.
+    pub(crate) required: watch::Sender<BTreeSet<String>>,
     pub(crate) counters: Counters,
     pub(crate) inbound_slots: Arc<Semaphore>,
     pub(crate) request_slots: Semaphore,
@@ -40,6 +43,8 @@ pub(crate) struct Shared {
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
     inbound: Mutex<BTreeMap<NodeId, Connection>>,
     arrived: Mutex<BTreeMap<usize, (NodeId, Connection)>>,
+    /// Why the release of a node was last refused. Only nodes with a certificate get this far.
+    mismatches: Mutex<BTreeMap<NodeId, ReleaseMismatch>>,
 }
 
 impl Shared {
@@ -54,6 +59,7 @@ impl Shared {
             tls: Mutex::new(Arc::new(tls)),
             handler,
             hello,
+            required: watch::Sender::default(),
             counters: Counters::default(),
             inbound_slots: Arc::new(Semaphore::new(MAX_INBOUND_CONNECTIONS)),
             request_slots: Semaphore::new(MAX_INBOUND_REQUESTS),
@@ -67,6 +73,7 @@ impl Shared {
             peers: Mutex::default(),
             inbound: Mutex::default(),
             arrived: Mutex::default(),
+            mismatches: Mutex::default(),
         }
     }
 
@@ -109,6 +116,30 @@ impl Shared {
         self.arrived
             .lock()
             .expect("no panic under the connections' lock")
+    }
+
+    /// Waits until a feature is required that this hello does not name, and closes its connection then.
+    pub(crate) async fn close_once_lacking(
+        &self,
+        connection: &Connection,
+        hello: &Hello,
+    ) -> ReleaseMismatch {
+        let mut required = self.required.subscribe();
+        loop {
+            let checked = hello.check_features(&required.borrow_and_update());
+            if let Err(mismatch) = checked {
+                quic::close_connection(connection, quic::close::REFUSED, &mismatch.to_string());
+                return mismatch;
+            }
+            // The sender lives as long as `self`.
+            let _ = required.changed().await;
+        }
+    }
+
+    pub(crate) fn mismatches(&self) -> MutexGuard<'_, BTreeMap<NodeId, ReleaseMismatch>> {
+        self.mismatches
+            .lock()
+            .expect("no panic under the mismatches' lock")
     }
 
     /// Closes all connections that a node made to us.

@@ -10,7 +10,7 @@
 //!
 //! A snapshot or plugin has a connection of its own, as long as it takes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex};
@@ -31,6 +31,7 @@ use crate::limits::{CLOSE_TIMEOUT, RELEASE_POLL};
 use crate::peer::{self, Peer, PeerState};
 use crate::peer_stats::PeerStats;
 use crate::quic::{self, close};
+use crate::release::Introduction;
 use crate::request::{self, RequestError};
 use crate::shared::Shared;
 use crate::stats::Stats;
@@ -118,6 +119,21 @@ impl Transport {
             self.tasks().peers.remove(&node);
         }
         self.shared.cut_inbound(node, Refusal::Removed);
+    }
+
+    /// What this node says of its release.
+    pub fn introduction(&self) -> Introduction {
+        self.shared.hello.introduction.clone().unwrap_or_default()
+    }
+
+    /// Speaks only with nodes that name these features from now on, beside those that were required before.
+    /// Connections with others are closed.
+    pub fn require(&self, features: &BTreeSet<String>) {
+        self.shared.required.send_if_modified(|required| {
+            let before = required.len();
+            required.extend(features.iter().cloned());
+            required.len() > before
+        });
     }
 
     /// The state of the connection to a peer; `None` if the peer is unknown.

@@ -5,9 +5,12 @@ use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
-use coracle_client::{AccessCreated, AccessList, AccessRevoked, AuditTrail, Code, CreateAccess};
+use coracle_client::{
+    AccessCreated, AccessList, AccessRevoked, AuditTrail, Code, CreateAccess, EnableTokens,
+    TokensEnabled,
+};
 
-use super::operation::{ADMIN_SOMEWHERE, Operation, SOMEWHERE, delete, get, post};
+use super::operation::{ADMIN_SOMEWHERE, CLUSTER_ADMIN, Operation, SOMEWHERE, delete, get, post};
 use super::{Api, request};
 use crate::api::{ApiError, Caller};
 
@@ -30,6 +33,15 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .takes::<CreateAccess>()
         .answers::<AccessCreated>(),
+        post(
+            CLUSTER_ADMIN,
+            "/v1/access/enable",
+            enable,
+            "enableTokens",
+            "Gives a migrated cluster its first access token; from then on every request needs one.",
+        )
+        .takes::<EnableTokens>()
+        .answers::<TokensEnabled>(),
         get(
             ADMIN_SOMEWHERE,
             "/v1/audit",
@@ -79,6 +91,18 @@ async fn create(
     let access: CreateAccess = request::json(&body)?;
     let made = api.service().create_access(caller, access, time.deadline());
     time.act(made).await.map(Json)
+}
+
+async fn enable(
+    State(api): State<Api>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<TokensEnabled>, ApiError> {
+    let time = api.time(&headers)?;
+    let enabled = api
+        .service()
+        .enable_tokens(request::json(&body)?, time.deadline());
+    time.act(enabled).await.map(Json)
 }
 
 async fn revoke(

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::gate::Entrance;
 use super::operation::Needs;
-use super::serve::Came;
+use super::serve::{Came, Way};
 use super::{Api, request};
 use crate::access;
 use crate::api::{ApiError, Caller};
@@ -40,9 +40,15 @@ pub(super) async fn check(
 pub(super) fn known_by(token: Option<&str>, came: Option<&Came>) -> Result<Digest, ApiError> {
     // It knows a client's certificate by its key, as it knows a token by its digest.
     let shown = || came.and_then(|came| came.shown).map(Digest);
+    // Not over TLS: there the header `Host` is not checked, and no program from before the tokens speaks it.
+    let local = || {
+        came.filter(|came| came.way == Way::Local)
+            .map(|_| Caller::LOCAL)
+    };
     token
         .map(access::digest)
         .or_else(shown)
+        .or_else(local)
         .ok_or_else(|| unauthorized("no access token came"))
 }
 

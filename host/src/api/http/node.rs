@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use bytes::Bytes;
 use coracle_client::{
-    Check, ConfigChange, ConfigChanged, ConfigView, Probe, Status, Version, header,
+    Check, ConfigChange, ConfigChanged, ConfigView, Probe, Releases, Status, Version, header,
 };
 
 use super::operation::{ADMIN, NOTHING, Operation, READ, get, patch};
@@ -32,6 +32,14 @@ pub(super) fn operations() -> Vec<Operation> {
             "What the asked node runs.",
         )
         .answers::<Version>(),
+        get(
+            READ,
+            "/v1/releases",
+            releases,
+            "getReleases",
+            "What each node runs, and which features are in use.",
+        )
+        .answers::<Releases>(),
         get(
             READ,
             "/v1/config",
@@ -95,6 +103,11 @@ async fn status(State(api): State<Api>, headers: HeaderMap) -> Result<Json<Statu
 async fn version(State(api): State<Api>, headers: HeaderMap) -> Result<Json<Version>, ApiError> {
     let time = api.time(&headers)?;
     time.read(api.service().version()).await.map(Json)
+}
+
+async fn releases(State(api): State<Api>, headers: HeaderMap) -> Result<Json<Releases>, ApiError> {
+    let time = api.time(&headers)?;
+    time.read(api.service().releases()).await.map(Json)
 }
 
 async fn config(State(api): State<Api>, headers: HeaderMap) -> Result<Json<ConfigView>, ApiError> {

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use coracle_client::{
     AccessCreated, AccessInfo, AccessList, AccessRevoked, AuditTrail, Code, CreateAccess,
+    EnableTokens, TokensEnabled,
 };
 use coracle_contract::Digest;
 use coracle_driver::directory::{AccessToken, Deed, DirectoryCommand, Refusal, Role, Scope};
@@ -36,6 +37,9 @@ const MAX_TTL: u64 = 100 * 365 * 24 * 3600;
 impl AccessService for Calls {
     fn caller(self: Arc<Self>, token: Digest, alone: bool, deadline: Instant) -> Future<Caller> {
         Box::pin(async move {
+            if token == Caller::LOCAL {
+                return self.local_caller(deadline).await;
+            }
             let current = || self.known.is_in_touch().then_some(());
             if !alone && self.known.until(deadline, current).await.is_none() {
                 return Err(cut_off());
@@ -55,6 +59,14 @@ impl AccessService for Calls {
                 }),
             }
         })
+    }
+
+    fn enable_tokens(
+        self: Arc<Self>,
+        wanted: EnableTokens,
+        deadline: Instant,
+    ) -> Future<TokensEnabled> {
+        Box::pin(async move { self.turn_tokens_on(&wanted.token, deadline).await })
     }
 
     fn begin_deed(self: Arc<Self>, deed: Deed, deadline: Instant) -> Future<Option<u64>> {
@@ -100,6 +112,10 @@ impl AccessService for Calls {
         deadline: Instant,
     ) -> Future<AccessCreated> {
         Box::pin(async move {
+            if caller.token == Caller::LOCAL {
+                let error = ApiError::new(Code::Conflict, "access tokens are off in this cluster");
+                return Err(error.with_hint("turn them on first, with `coracle token enable`"));
+            }
             if wanted
                 .ttl_seconds
                 .is_some_and(|ttl| ttl == 0 || ttl > MAX_TTL)
@@ -209,9 +225,11 @@ impl Calls {
     }
 
     /// Waits until the directory has the first token. Whatever else is about tokens, tenants or the audit trail must not
-    /// come before it: until then, nodes of an older release may be left that could not apply it.
+    /// come before it: until then, nodes of an older release may be left that could not apply it. A migrated
+    /// cluster has none of those.
     pub(super) async fn founded(&self, deadline: Instant) -> Result<(), Failure> {
-        let founded = || (!self.known.directory().access.is_empty()).then_some(());
+        let has_token = || !self.known.directory().access.is_empty();
+        let founded = || (has_token() || self.is_tokenless()).then_some(());
         let founded = self.known.until(deadline, founded).await;
         founded.ok_or(Why::Directory(Refusal::NotFounded).into())
     }

@@ -7,11 +7,12 @@ use bytes::Bytes;
 use coracle_client::{Code, node_id};
 use coracle_driver::directory::{DirectoryCommand, DirectoryState, NewNode};
 use coracle_proto::{GroupId, NodeId, ReadMode};
+use coracle_transport::STOP_ALL;
 use coracle_transport::identity::request_key;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::join::wire::{Admission, Refused, Request, encode_answer, key_digest};
+use crate::join::wire::{Admission, Fields, Refused, Request, encode_answer, key_digest};
 use crate::metrics::Joined;
 use crate::server::Calls;
 use crate::server::calls::call::{Call, CallReply, Hidden};
@@ -25,13 +26,25 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
 const KEY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Answers a node that has nothing but a ticket.
-pub(crate) async fn answer(calls: Arc<Calls>, request: Bytes, exporter: [u8; 32]) -> Bytes {
+pub(crate) async fn answer(
+    calls: Arc<Calls>,
+    request: Bytes,
+    exporter: [u8; 32],
+    outdated: bool,
+) -> Bytes {
     let deadline = Instant::now() + JOIN_TIMEOUT;
     let answer = match Request::decode(&request) {
         Err(message) => Err(Refused {
             message,
             again: false,
         }),
+        // What a node says of its release counts for more than how its connection looks.
+        Ok(request) if outdated && request.fields().is_ok_and(|it| it.features.is_none()) => {
+            Err(Refused {
+                message: format!("the new node runs version 0.1.0 (461fb13); {STOP_ALL}"),
+                again: false,
+            })
+        }
         Ok(Request { proof, fields }) => {
             let call = Call::Join {
                 proof,
@@ -105,6 +118,7 @@ impl Calls {
             let name = name.to_owned();
             return Err(Why::NameLikeId { name }.into());
         }
+        check_features(&state, &fields)?;
         let authority = self.signing_authority()?;
         let key = request_key(&fields.csr).map_err(|error| bad(error.to_string()))?;
         let new = NewNode {
@@ -163,6 +177,19 @@ impl Calls {
         info!("this node votes: it keeps the key of the cluster's authority");
         Ok(())
     }
+}
+
+/// Refuses a node that nobody would speak with, before it is a member.
+fn check_features(state: &DirectoryState, fields: &Fields) -> Result<(), Failure> {
+    let named = fields.features.clone().unwrap_or_default();
+    let Some(feature) = state.features.difference(&named).next() else {
+        return Ok(());
+    };
+    let words = format!(
+        "the version that the new node runs lacks the feature {feature}, which the cluster uses: start it \
+         with the release that the other nodes run"
+    );
+    Err(Failure::not_applied(Code::Conflict, words))
 }
 
 fn node_of(reply: &[u8]) -> Result<NodeId, Failure> {

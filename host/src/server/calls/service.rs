@@ -8,8 +8,8 @@ use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     Barrier, Check, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, DigestHex, Drained,
     EventFilter, FsmInfo, FsmState, Leaders, Leadership, LimitsSet, PluginInfo, QueryOptions,
-    Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Stage, Staging, Status,
-    TakeSnapshot, Trust, Trusted, Upgraded, Version,
+    Releases, Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Stage, Staging,
+    Status, TakeSnapshot, Trust, Trusted, Upgraded, Version,
 };
 use coracle_contract::{Digest, UnknownLimit};
 use coracle_driver::directory::{
@@ -464,6 +464,10 @@ impl Service for Calls {
                 epochs: epochs().iter().map(|epoch| epoch.number).collect(),
             })
         })
+    }
+
+    fn releases(self: Arc<Self>) -> Future<Releases> {
+        Box::pin(async move { Ok(self.known_releases()) })
     }
 
     fn status(self: Arc<Self>) -> Future<Status> {

@@ -55,6 +55,7 @@ impl Handler for PeerHandler {
         info!(peer = %node, "connected");
         self.known.tell_all(Happening::PeerUp { peer: node.0 });
         self.inbox.push(Event::PeerUp(node));
+        self.known.announce();
     }
 
     fn peer_down(&self, node: NodeId) {
@@ -72,7 +73,7 @@ impl Handler for PeerHandler {
         }
     }
 
-    fn join(&self, request: Bytes, exporter: [u8; 32]) -> BoxFuture<Bytes> {
+    fn join(&self, request: Bytes, exporter: [u8; 32], outdated: bool) -> BoxFuture<Bytes> {
         let calls = self.calls();
         Box::pin(async move {
             let Some(calls) = calls else {
@@ -80,7 +81,7 @@ impl Handler for PeerHandler {
             };
             let stopped = calls.alarm.stopped();
             tokio::select! {
-                answer = admit::answer(calls, request, exporter) => answer,
+                answer = admit::answer(calls, request, exporter, outdated) => answer,
                 () = stopped => Bytes::new(),
             }
         })

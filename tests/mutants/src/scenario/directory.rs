@@ -5,6 +5,8 @@ use coracle_driver::directory::{
     DirectoryCommand, DirectoryState, Founder, JoinToken, NewFsm, NewNode, NodeRole, Placement,
     Plugin,
 };
+use coracle_driver::features::{Census, Feature};
+use coracle_driver::tokenless::{Entry, Own, came_by_migration, entry};
 use coracle_proto::{Index, NodeId};
 
 use super::Outcome;
@@ -166,6 +168,33 @@ pub(super) fn join_before_founders() -> Outcome {
     directory.apply(2, found(3));
     let founded = (1..=3).all(|node| directory.has(node));
     rule(founded, "a node that joined keeps the founders out")
+}
+
+/// One of three nodes says that it came by migration.
+pub(super) fn one_node_migrated() -> Outcome {
+    let believed = came_by_migration(&Directory::of(3).state, &[NodeId(1)].into());
+    rule(!believed, "a minority opens the cluster")
+}
+
+/// A migrated cluster gets its first token.
+pub(super) fn open_with_tokens() -> Outcome {
+    let mut directory = Directory::of(3);
+    let token = Digest([1; 32]);
+    directory.apply(0, DirectoryCommand::FoundAccess { token });
+    let closed = entry(Own::default(), &directory.state, true) == Entry::Tokens;
+    rule(closed, "a cluster with a token serves without one")
+}
+
+/// A node joins between the census for a feature and its first use.
+pub(super) fn feature_after_join() -> Outcome {
+    let mut directory = Directory::of(3);
+    let census = Census::take(&directory.state, [], |_| Some(Feature::names()));
+    let first_use = census.first_use(Feature::Tokenless);
+    directory.apply(0, token());
+    directory.apply(1, join(1));
+    directory.apply(2, first_use.map_err(|lacking| lacking.to_string())?);
+    let waits = !directory.state.uses(Feature::Tokenless);
+    rule(waits, "a feature is in use that a member has not named")
 }
 
 /// The only node that runs an fsm is to lose its vote.

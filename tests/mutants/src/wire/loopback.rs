@@ -97,6 +97,7 @@ fn start(authority: &Authority, node: NodeId) -> Result<Node, String> {
         listen: ([127, 0, 0, 1], 0).into(),
         peers: BTreeMap::new(),
         epochs: vec![1],
+        introduction: coracle_transport::Introduction::default(),
         limits: TransportOptions::default(),
     };
     let handler = Arc::new(Giver(Arc::clone(&seen)));

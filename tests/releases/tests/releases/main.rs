@@ -11,3 +11,4 @@ mod programs;
 mod requests;
 mod rolling;
 mod surface;
+mod tokenless;

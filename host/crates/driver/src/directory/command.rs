@@ -153,6 +153,9 @@ pub enum DirectoryCommand {
         limits: Limits,
         seen: Index,
     },
+    /// Records that a [feature](crate::features) is in use, for good. Every node has named it that was a member as of
+    /// `members`. Repeating it is fine.
+    UseFeature { name: String, members: Index },
 }
 
 impl DirectoryCommand {

@@ -178,6 +178,10 @@ fn commands() -> Vec<DirectoryCommand> {
             group,
             limits: limits(),
         },
+        C::UseFeature {
+            name: "tokenless".into(),
+            members: 41,
+        },
     ]
 }
 
@@ -340,16 +344,38 @@ fn state() -> DirectoryState {
             newest_signs: true,
         },
         limits: BTreeMap::from([(GroupId(9), (limits(), 7))]),
+        features: BTreeSet::new(),
     }
 }
 
 #[test]
 fn every_command_has_its_golden_bytes() {
     check_variants(
-        "golden/directory-commands.v1.hex",
+        "golden/directory-commands.v2.hex",
         commands(),
         DirectoryCommand::encode,
         DirectoryCommand::decode,
+    );
+}
+
+#[test]
+fn the_commands_of_944e5cb_are_written_as_before() {
+    let kept = |file| std::fs::read_to_string(file).expect("a golden file");
+    let before = kept("golden/directory-commands.v1.hex");
+    assert!(kept("golden/directory-commands.v2.hex").starts_with(&before));
+}
+
+#[test]
+fn a_state_with_a_feature_in_use_has_its_golden_bytes() {
+    let with = DirectoryState {
+        features: BTreeSet::from(["tokenless".into()]),
+        ..state()
+    };
+    check(
+        "golden/directory-state.v5.hex",
+        &[("full", with)],
+        DirectoryState::encode,
+        |bytes| DirectoryState::decode(bytes).expect("a state"),
     );
 }
 

@@ -8,6 +8,7 @@ use coracle_proto::Index;
 use super::command::DirectoryCommand;
 use super::refusal::Refusal;
 use super::state::DirectoryState;
+use crate::features::Feature;
 
 /// Bytes of state read at once.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -82,6 +83,7 @@ impl Directory {
             handle,
             commands: 0,
         };
+        directory.check_features()?;
         directory.publish(index);
         Ok(directory)
     }
@@ -93,6 +95,17 @@ impl Directory {
         match result {
             Ok(reply) => Reply::Ok(reply.into()),
             Err(refusal) => Reply::Refused(refusal.encode().into()),
+        }
+    }
+
+    /// A release that lacks a feature in use would misread what follows, so it goes no further.
+    fn check_features(&self) -> Result<(), Fault> {
+        let is_known = |name: &&String| Feature::ALL.iter().any(|it| it.name() == *name);
+        match self.state.features.iter().find(|name| !is_known(name)) {
+            Some(name) => Err(Fault::Unsupported(format!(
+                "the cluster uses the feature {name}, which this version lacks"
+            ))),
+            None => Ok(()),
         }
     }
 
@@ -110,6 +123,7 @@ impl Machine for Directory {
             .into_iter()
             .map(|place| self.command(environment, &frame[place]))
             .collect();
+        self.check_features()?;
         self.commands += replies.len() as u64;
         self.publish(environment.index);
         Ok(replies)

@@ -303,7 +303,7 @@ impl ClusterMembers {
         self.nodes.get_mut(&id).ok_or(unknown)
     }
 
-    fn check_index(&self, expected: Option<Index>) -> Result<(), Refusal> {
+    pub(super) fn check_index(&self, expected: Option<Index>) -> Result<(), Refusal> {
         match expected {
             Some(expected) if expected != self.index => Err(Refusal::OtherIndex {
                 expected,

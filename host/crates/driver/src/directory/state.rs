@@ -18,10 +18,12 @@ use super::plugins::Plugin;
 use super::refusal::Refusal;
 use super::signatures::Signer;
 use super::tenant::{DEFAULT_TENANT, Quotas, tenant_of};
+use crate::features::Feature;
 
 /// Version of the encoding of the state. Version 1 ends before [`DirectoryState::access`], version 2 before
-/// [`DirectoryState::authorities`], version 3 before [`DirectoryState::limits`].
-const VERSION: u8 = 4;
+/// [`DirectoryState::authorities`], version 3 before [`DirectoryState::limits`], version 4 before
+/// [`DirectoryState::features`].
+const VERSION: u8 = 5;
 
 /// Characters in the name of an fsm, without its tenant's.
 pub const MAX_NAME: usize = 63;
@@ -55,6 +57,8 @@ pub struct DirectoryState {
     pub authorities: Authorities,
     /// The limits of fsms that have others than they were created with, and how much of its log each had seen by then.
     pub(super) limits: BTreeMap<GroupId, (Limits, Index)>,
+    /// The names of the features that are in use.
+    pub features: BTreeSet<String>,
 }
 
 impl DirectoryState {
@@ -72,13 +76,19 @@ impl DirectoryState {
         self.limits.get(&fsm.group).map_or(fsm.limits, |it| it.0)
     }
 
+    /// Whether every node knows this feature, and always will.
+    pub fn uses(&self, feature: Feature) -> bool {
+        self.features.contains(feature.name())
+    }
+
     /// Its bytes.
     pub fn encode(&self) -> Vec<u8> {
         let bytes = postcard::to_extend(self, vec![VERSION]);
         let mut bytes = bytes.expect("invariant: plain data encodes");
-        // Until somebody changes a limit, nodes of the release before can read it, and write the same.
-        if self.limits.is_empty() {
-            bytes[0] = 3;
+        // What is not used yet is left out: older nodes can read the rest, and write the same.
+        let unused = [(4, self.features.is_empty()), (3, self.limits.is_empty())];
+        for (version, _) in unused.into_iter().take_while(|(_, unused)| *unused) {
+            bytes[0] = version;
             bytes.pop();
         }
         bytes
@@ -92,11 +102,12 @@ impl DirectoryState {
             Some((&version @ 1..VERSION, rest)) => {
                 // An empty map is one zero; an empty trail is two, and so are no authorities.
                 let missing = match version {
-                    1 => 10,
-                    2 => 3,
+                    1 => 11,
+                    2 => 4,
+                    3 => 2,
                     _ => 1,
                 };
-                let whole = [rest, &[0; 10][..missing]].concat();
+                let whole = [rest, &[0; 11][..missing]].concat();
                 postcard::from_bytes(&whole).map_err(malformed)
             }
             Some((version, _)) => Err(format!(
@@ -202,7 +213,17 @@ impl DirectoryState {
             C::SetSigners { tenant, signers } => self.set_signers(tenant, signers),
             C::SignPlugin { plugin, signer } => self.sign_plugin(plugin, signer),
             C::ReplaceAuthority(step) => self.replace_authority(step),
+            C::UseFeature { name, members } => self.use_feature(name, members),
         }
+    }
+
+    fn use_feature(&mut self, name: String, members: Index) -> CommandResult {
+        check_name(&name)?;
+        if !self.features.contains(&name) {
+            self.members.check_index(Some(members))?;
+            self.features.insert(name);
+        }
+        Ok(Vec::new())
     }
 
     fn create(&mut self, index: Index, new: NewFsm) -> CommandResult {

@@ -8,12 +8,15 @@ use quinn::{Connection, ConnectionError, Endpoint};
 
 use crate::config::TransportOptions;
 use crate::frame;
-use crate::limits::{CLOSE_TIMEOUT, HANDSHAKE_TIMEOUT, JOIN_ANSWER_TIMEOUT, MAX_JOIN_BYTES};
+use crate::limits::{
+    CLOSE_TIMEOUT, HANDSHAKE_TIMEOUT, JOIN_ANSWER_TIMEOUT, JOIN_RELEASE_POLL, JOIN_RELEASE_TRIES,
+    JOIN_RELEASE_WAIT, MAX_JOIN_BYTES,
+};
 use crate::quic::{self, close};
 use crate::tls::SERVER_NAME;
 
 use super::pinned::{Judgement, PinnedVerifier};
-use super::{ANSWERED, BUSY, JoinError, NOT_HERE, exporter};
+use super::{ANSWERED, BUSY, JoinError, NOT_HERE, exporter, looks_outdated};
 
 /// Asks the node at `addr` to let this one in. It must show a certificate from the authority whose
 /// public key has the SHA-256 `ca_spki_pin` (see [`spki_pin`](crate::identity::spki_pin)). The
@@ -36,12 +39,11 @@ pub async fn dial(
     result
 }
 
-async fn connect_and_ask(
+async fn connect(
     endpoint: &Endpoint,
     addr: SocketAddr,
     pin: [u8; 32],
-    request: impl FnOnce([u8; 32]) -> Bytes,
-) -> Result<Bytes, JoinError> {
+) -> Result<Connection, JoinError> {
     let unreachable = |reason: String| JoinError::Unreachable { addr, reason };
     let verifier = Arc::new(PinnedVerifier::new(pin));
     let crypto = Arc::clone(&verifier)
@@ -52,15 +54,45 @@ async fn connect_and_ask(
     let connecting = endpoint
         .connect_with(config, addr, SERVER_NAME)
         .map_err(|error| unreachable(error.to_string()))?;
-    let connection = match tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await {
-        Ok(Ok(connection)) => connection,
-        Ok(Err(error)) => return Err(refused(addr, &verifier, error)),
-        Err(_) => {
-            return Err(unreachable(format!(
-                "timed out after {HANDSHAKE_TIMEOUT:?}"
-            )));
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await {
+        Ok(Ok(connection)) => Ok(connection),
+        Ok(Err(error)) => Err(refused(addr, &verifier, error)),
+        Err(_) => Err(unreachable(format!(
+            "timed out after {HANDSHAKE_TIMEOUT:?}"
+        ))),
+    }
+}
+
+/// Connects to a node that does not run 461fb13. One that does would make a member that it cannot speak with.
+async fn connect_to_current(
+    endpoint: &Endpoint,
+    addr: SocketAddr,
+    pin: [u8; 32],
+) -> Result<Connection, JoinError> {
+    for _ in 0..JOIN_RELEASE_TRIES {
+        let connection = connect(endpoint, addr, pin).await?;
+        let shown = async {
+            while looks_outdated(&connection) {
+                tokio::time::sleep(JOIN_RELEASE_POLL).await;
+            }
+        };
+        let patience = JOIN_RELEASE_WAIT + connection.rtt();
+        if tokio::time::timeout(patience, shown).await.is_ok() {
+            return Ok(connection);
         }
-    };
+        let words = JoinError::Outdated { addr }.to_string();
+        quic::close_connection(&connection, close::REFUSED, &words);
+    }
+    Err(JoinError::Outdated { addr })
+}
+
+async fn connect_and_ask(
+    endpoint: &Endpoint,
+    addr: SocketAddr,
+    pin: [u8; 32],
+    request: impl FnOnce([u8; 32]) -> Bytes,
+) -> Result<Bytes, JoinError> {
+    let connection = connect_to_current(endpoint, addr, pin).await?;
     let lost = |reason: &str| JoinError::Lost {
         addr,
         reason: reason.to_owned(),

@@ -46,6 +46,9 @@ pub enum JoinError {
     /// This node answers no joins. Nothing was handled; ask another one.
     #[error("{addr} takes in no new nodes; try another address")]
     NotHere { addr: SocketAddr },
+    /// It runs 461fb13. Nothing was sent.
+    #[error("the node at {addr} runs version 0.1.0 (461fb13); {}", crate::STOP_ALL)]
+    Outdated { addr: SocketAddr },
     /// The request does not fit.
     #[error("join request of {bytes} bytes is above the limit of {MAX_JOIN_BYTES}")]
     TooLarge { bytes: usize },
@@ -55,6 +58,13 @@ pub enum JoinError {
     /// The connection was lost, or the other side does not keep to the protocol.
     #[error("connection to {addr} lost: {reason}")]
     Lost { addr: SocketAddr, reason: String },
+}
+
+/// Whether the other end has behaved like 461fb13 so far. A join has no hello, and the requests and answers of 461fb13 and
+/// 944e5cb are the same to the byte. But every release after the first says in its first packet how often it wants
+/// acknowledgements. That packet can be lost, so a yes is not certain.
+fn looks_outdated(connection: &Connection) -> bool {
+    connection.stats().frame_rx.ack_frequency == 0
 }
 
 /// The secret of a connection, the same on both ends.

@@ -15,7 +15,7 @@ use crate::limits::{
 use crate::quic::{self, close};
 use crate::shared::Shared;
 
-use super::{ANSWERED, BUSY, NOT_HERE, exporter};
+use super::{ANSWERED, BUSY, NOT_HERE, exporter, looks_outdated};
 
 /// How many may join, at once and over time.
 #[derive(Debug)]
@@ -94,7 +94,9 @@ async fn answer(shared: &Shared, connection: &Connection) -> Result<(), ServeErr
     }
     let request = read(&mut recv).await?;
     let secret = exporter(connection).ok_or(ServeError::Exporter)?;
-    let answer = shared.handler.join(request, secret);
+    let answer = shared
+        .handler
+        .join(request, secret, looks_outdated(connection));
     let answer = timeout(JOIN_ANSWER_TIMEOUT, answer)
         .await
         .map_err(|_| ServeError::Unanswered)?;

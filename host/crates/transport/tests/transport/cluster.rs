@@ -146,7 +146,11 @@ impl Handler for Recording {
     }
 
     /// Welcomes, unless somebody is refused.
-    fn join(&self, request: Bytes, exporter: [u8; 32]) -> BoxFuture<Bytes> {
+    fn join(&self, request: Bytes, exporter: [u8; 32], outdated: bool) -> BoxFuture<Bytes> {
+        assert!(
+            !outdated,
+            "a node of this release looks like one of 461fb13"
+        );
         let recorder = Arc::clone(&self.0);
         Box::pin(async move {
             if recorder.refuses.lock().expect("lock").is_some() {
@@ -333,6 +337,7 @@ pub(crate) fn config(authority: &Authority, node: NodeId) -> Config {
         listen: "127.0.0.1:0".parse().expect("address"),
         peers: BTreeMap::new(),
         epochs: vec![1],
+        introduction: coracle_transport::Introduction::default(),
         limits: TransportOptions::default(),
     }
 }

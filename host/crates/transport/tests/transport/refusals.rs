@@ -132,3 +132,45 @@ async fn a_transport_does_not_start_with_anothers_certificate() {
     let name = |name| ClusterName::new(name).expect("name");
     assert_eq!((found, expected), (name("test"), name("prod")));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_lacks_a_required_feature_is_cut_off_and_kept_out() {
+    let authority = authority("prod");
+    let knowing = |node| {
+        let mut config = config(&authority, node);
+        config.introduction.features.insert("timers".to_owned());
+        start(config)
+    };
+    let (one, two, three) = (knowing(ONE), start(config(&authority, TWO)), knowing(THREE));
+    one.transport.set_peer(TWO, two.addr());
+    one.transport.set_peer(THREE, three.addr());
+    two.transport.set_peer(ONE, one.addr());
+    one.until_up(TWO).await;
+    one.until_up(THREE).await;
+    two.until_up(ONE).await;
+
+    one.transport.require(&["timers".to_owned()].into());
+
+    one.recorder
+        .until("cut", |seen| seen.down.contains(&TWO))
+        .await;
+    two.recorder
+        .until("cut", |seen| seen.down.contains(&ONE))
+        .await;
+    one.until_counted("refusals", |stats| stats.connections_refused >= 2)
+        .await;
+    let said = ["version that n2 runs lacks the feature timers"];
+    one.until_refused(TWO, &said).await;
+    two.until_refused(ONE, &said).await;
+    let state = |node| one.transport.peer_state(node).expect("known");
+    assert_eq!(state(TWO).introduction, None);
+    let named = state(THREE).introduction.expect("it stays connected");
+    assert!(named.features.contains("timers"));
+}
+
+#[test]
+fn features_that_no_peer_could_read_are_refused_at_the_start() {
+    let mut config = config(&authority("prod"), ONE);
+    config.introduction.features = (0..100).map(|it| format!("feature-{it}")).collect();
+    assert!(matches!(config.check(), Err(TransportError::LongHello)));
+}

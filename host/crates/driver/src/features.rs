@@ -1,0 +1,270 @@
+//! Features: whatever is new on the wire or in a log waits until all nodes have named it (docs/formats.md).
+//!
+//! Each node names the features that it knows in its hello. Before the first use of one, [`Census::first_use`] finds the
+//! nodes that lack it. If there are none, the directory records it as in use, for good: from then on nobody speaks with
+//! a node that lacks it. Until then nothing is written, so every node can go back to an older release.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use coracle_proto::{Index, NodeId};
+
+use crate::directory::{DirectoryCommand, DirectoryState};
+
+macro_rules! features {
+    ($($(#[$doc:meta])* $feature:ident = $name:literal,)*) => {
+        /// Something that an older release could not read.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Feature {
+            $($(#[$doc])* $feature,)*
+        }
+
+        impl Feature {
+            /// All that this release knows.
+            pub const ALL: &[Self] = &[$(Self::$feature),*];
+
+            /// What hellos and the directory call it. A name never changes.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$feature => $name,)*
+                }
+            }
+        }
+    };
+}
+
+features! {
+    /// The directory says that the cluster came by migration: see [`tokenless`](crate::tokenless).
+    Tokenless = "tokenless",
+}
+
+impl Feature {
+    /// What a node of this release names.
+    pub fn names() -> BTreeSet<String> {
+        Self::ALL.iter().map(|it| it.name().to_owned()).collect()
+    }
+}
+
+impl fmt::Display for Feature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// What every node of the cluster names now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Census {
+    /// The last change of the members that were counted.
+    members: Index,
+    /// Nothing for a node that does not answer.
+    named: BTreeMap<NodeId, Option<BTreeSet<String>>>,
+}
+
+/// A feature cannot be used yet.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the feature {feature} waits until all nodes have named it: {}", self.remedies())]
+pub struct Lacking {
+    pub feature: Feature,
+    /// Nodes whose release does not know it.
+    pub older: Vec<NodeId>,
+    /// Nodes that do not answer. Whatever they named before, they may come back with an older release.
+    pub silent: Vec<NodeId>,
+}
+
+impl Lacking {
+    fn remedies(&self) -> String {
+        let kinds = [
+            (&self.older, "upgrade", ""),
+            (&self.silent, "start or remove", " (no answer)"),
+        ];
+        let kinds = kinds.iter().filter(|(nodes, ..)| !nodes.is_empty());
+        let remedies = kinds.map(|(nodes, remedy, why)| {
+            let nodes: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
+            format!("{remedy} {}{why}", nodes.join(", "))
+        });
+        remedies.collect::<Vec<_>>().join("; ")
+    }
+}
+
+impl Census {
+    /// Counts every node of the directory, whatever its role, since each applies the log of group 0; and `system`, the
+    /// members of that group, which may still need the vote of a node that the directory has dropped. `named` says what
+    /// a node names over a connection that stands.
+    pub fn take(
+        directory: &DirectoryState,
+        system: impl IntoIterator<Item = NodeId>,
+        named: impl Fn(NodeId) -> Option<BTreeSet<String>>,
+    ) -> Self {
+        let nodes = directory.members.nodes.keys().copied().chain(system);
+        Self {
+            members: directory.members.index,
+            named: nodes.map(|node| (node, named(node))).collect(),
+        }
+    }
+
+    /// The nodes that were counted, in ascending order.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.named.keys().copied()
+    }
+
+    /// The features that any node names, also those that only a newer one knows.
+    pub fn features(&self) -> BTreeSet<String> {
+        self.named.values().flatten().flatten().cloned().collect()
+    }
+
+    /// The nodes that do not name a feature, in ascending order.
+    pub fn lacking(&self, feature: &str) -> impl Iterator<Item = NodeId> {
+        let names = move |named: &BTreeSet<String>| named.contains(feature);
+        let lacking = self.named.iter();
+        let lacking = lacking.filter(move |(_, named)| !named.as_ref().is_some_and(names));
+        lacking.map(|(node, _)| *node)
+    }
+
+    /// The command that records a feature as in use. The directory refuses it if a node has joined since the census.
+    pub fn first_use(&self, feature: Feature) -> Result<DirectoryCommand, Lacking> {
+        let answers = |node: &NodeId| self.named[node].is_some();
+        let (older, silent): (Vec<_>, Vec<_>) = self.lacking(feature.name()).partition(answers);
+        if !older.is_empty() || !silent.is_empty() {
+            return Err(Lacking {
+                feature,
+                older,
+                silent,
+            });
+        }
+        Ok(DirectoryCommand::UseFeature {
+            name: feature.name().to_owned(),
+            members: self.members,
+        })
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use coracle_contract::{Environment, Fault, Machine as _, write_commands};
+
+    use super::*;
+    use crate::directory::{Directory, DirectoryCommand as C, Founder, NodeRole, Refusal};
+
+    const FEATURE: Feature = Feature::Tokenless;
+
+    /// A cluster whose nodes 1, 2, ... have these roles.
+    pub(crate) fn cluster(roles: &[NodeRole]) -> DirectoryState {
+        let founders = (1..=roles.len() as u64).map(|node| Founder {
+            node: NodeId(node),
+            quic: format!("q{node}"),
+            http: format!("h{node}"),
+        });
+        let (cluster, founders) = ("c".into(), founders.collect());
+        let mut state = DirectoryState::default();
+        state
+            .apply(1, 0, C::FoundCluster { cluster, founders })
+            .expect("is founded");
+        for (node, role) in state.members.nodes.values_mut().zip(roles) {
+            node.role = *role;
+        }
+        state
+    }
+
+    fn mixed() -> DirectoryState {
+        cluster(&[
+            NodeRole::Voter,
+            NodeRole::Voter,
+            NodeRole::Learner,
+            NodeRole::Witness,
+        ])
+    }
+
+    fn all_name_it(state: &DirectoryState) -> C {
+        let census = Census::take(state, [], |_| Some(Feature::names()));
+        census.first_use(FEATURE).expect("nobody lacks it")
+    }
+
+    #[test]
+    fn a_feature_waits_for_every_node_whatever_its_role() {
+        for old in (1..=4).map(NodeId) {
+            let named = |node| {
+                Some(if node == old {
+                    BTreeSet::new()
+                } else {
+                    Feature::names()
+                })
+            };
+            let refused = Census::take(&mixed(), [], named).first_use(FEATURE);
+            assert_eq!(refused.expect_err("one lacks it").older, [old]);
+        }
+    }
+
+    #[test]
+    fn the_refusal_names_who_lacks_it_and_what_to_do() {
+        let named = |node: NodeId| match node.0 {
+            1 => Some(Feature::names()),
+            2 | 4 => Some(BTreeSet::new()),
+            _ => None,
+        };
+        let refused = Census::take(&mixed(), [], named).first_use(FEATURE);
+        assert_eq!(
+            refused.expect_err("three lack it").to_string(),
+            "the feature tokenless waits until all nodes have named it: upgrade n2, n4; start or remove n3 (no answer)"
+        );
+    }
+
+    #[test]
+    fn a_dropped_node_counts_as_long_as_group_0_has_it() {
+        let named = |node: NodeId| (node.0 < 9).then(Feature::names);
+        let refused = Census::take(&mixed(), [NodeId(9)], named).first_use(FEATURE);
+        assert_eq!(refused.expect_err("it may vote").silent, [NodeId(9)]);
+    }
+
+    #[test]
+    fn what_only_a_newer_node_names_holds_nothing_up_and_is_shown() {
+        let named = |node: NodeId| {
+            let mut names = Feature::names();
+            names.extend((node.0 == 2).then(|| "unheard-of".to_owned()));
+            Some(names)
+        };
+        let census = Census::take(&mixed(), [], named);
+        assert!(census.first_use(FEATURE).is_ok());
+        assert!(census.features().contains("unheard-of"));
+        assert!(census.lacking("unheard-of").eq([1, 3, 4].map(NodeId)));
+    }
+
+    #[test]
+    fn only_the_first_use_changes_the_format_of_the_directory() {
+        let mut state = mixed();
+        let command = all_name_it(&state);
+        assert_eq!((state.uses(FEATURE), state.encode()[0]), (false, 3));
+        state.apply(2, 0, command).expect("is recorded");
+        assert_eq!((state.uses(FEATURE), state.encode()[0]), (true, 5));
+        assert_eq!(DirectoryState::decode(&state.encode()), Ok(state));
+    }
+
+    #[test]
+    fn a_census_from_before_a_change_of_the_members_is_worth_nothing() {
+        let mut state = mixed();
+        let command = all_name_it(&state);
+        state.members.index = 2;
+        let refused = state.apply(3, 0, command);
+        assert!(matches!(refused, Err(Refusal::OtherIndex { .. })));
+        assert!(!state.uses(FEATURE));
+    }
+
+    #[test]
+    fn a_release_that_lacks_a_feature_in_use_stops_applying() {
+        let name = "unheard-of".to_owned();
+        let command = C::UseFeature { name, members: 0 }.encode();
+        let mut frame = Vec::new();
+        write_commands(&mut frame, [command.as_slice()].into_iter());
+        let mut directory = Directory::start(0, None, None).expect("starts");
+        let (index, time, seed) = (1, 0, [0; 32]);
+        let applied = directory.apply(&Environment { index, time, seed }, &frame);
+        assert!(matches!(applied, Err(Fault::Unsupported(why)) if why.contains("unheard-of")));
+    }
+
+    #[test]
+    fn names_are_short_words_and_differ() {
+        assert_eq!(Feature::names().len(), Feature::ALL.len());
+        // The rest of a hello may take 256 of its 1024 bytes.
+        let bytes: usize = Feature::ALL.iter().map(|it| it.name().len() + 1).sum();
+        assert!(bytes <= 768, "{bytes}");
+    }
+}

@@ -1,0 +1,107 @@
+//! Who gets into a cluster that has no access token.
+//!
+//! 461fb13 had no tokens, so a cluster that was migrated from it serves programs on a node's own machine without one, until
+//! it gets its first token. That is for good: the directory never gives up its last admin.
+//!
+//! No single node is believed that the cluster came by migration. A majority of the voters must say so of their own data
+//! folders. Once [`Feature::Tokenless`] is in use the directory remembers that they did, for the nodes that replace them.
+
+use std::collections::BTreeSet;
+
+use coracle_proto::NodeId;
+use coracle_proto::quorum::majority;
+
+use crate::directory::DirectoryState;
+use crate::features::Feature;
+
+/// What a node knows of itself.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Own {
+    /// Its configuration names a first token.
+    pub admin: bool,
+    /// It was recovered by force, so the entry with the first token may be among those that were lost.
+    pub recovered: bool,
+}
+
+/// Who gets in at a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Entry {
+    /// Whoever has a token.
+    Tokens,
+    /// Programs on the node's own machine, without a token.
+    Tokenless,
+    /// Nobody.
+    Nobody,
+}
+
+/// Whether the cluster came by migration. `migrated`: the nodes that say so of their folders.
+pub fn came_by_migration(directory: &DirectoryState, migrated: &BTreeSet<NodeId>) -> bool {
+    let voters = directory.wanted_system().voters;
+    let agree = voters.intersection(migrated).count();
+    directory.uses(Feature::Tokenless) || agree >= majority(voters.len())
+}
+
+/// Who gets in. [`Entry::Tokenless`] may be acted on only if `directory` has all that a majority has committed.
+pub fn entry(own: Own, directory: &DirectoryState, came_by_migration: bool) -> Entry {
+    if own.admin || !directory.access.is_empty() {
+        return Entry::Tokens;
+    }
+    match came_by_migration && !own.recovered {
+        true => Entry::Tokenless,
+        false => Entry::Nobody,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_contract::Digest;
+
+    use super::*;
+    use crate::directory::NodeRole::{Learner, Voter, Witness};
+    use crate::directory::{DirectoryCommand as C, Refusal};
+    use crate::features::tests::cluster;
+
+    fn confirmed(directory: &DirectoryState, nodes: &[u64]) -> bool {
+        came_by_migration(directory, &nodes.iter().copied().map(NodeId).collect())
+    }
+
+    #[test]
+    fn it_takes_a_majority_of_those_who_vote() {
+        let state = cluster(&[Voter, Voter, Witness, Learner, Learner]);
+        assert!(confirmed(&state, &[1, 2]) && confirmed(&state, &[2, 3]));
+        for few in [&[][..], &[1], &[1, 4, 5], &[1, 8, 9]] {
+            assert!(!confirmed(&state, few), "{few:?}");
+        }
+        assert!(!confirmed(&cluster(&[Voter; 4]), &[1, 2]));
+        assert!(!confirmed(&DirectoryState::default(), &[1]));
+    }
+
+    #[test]
+    fn the_directory_remembers_it_for_nodes_that_came_later() {
+        let mut state = cluster(&[Voter; 3]);
+        state.features.insert(Feature::Tokenless.name().to_owned());
+        assert!(confirmed(&state, &[]));
+    }
+
+    #[test]
+    fn the_first_token_ends_it_for_good() {
+        let (mut state, own) = (cluster(&[Voter]), Own::default());
+        assert_eq!(entry(own, &state, false), Entry::Nobody);
+        assert_eq!(entry(own, &state, true), Entry::Tokenless);
+        let token = Digest([1; 32]);
+        state
+            .apply(2, 0, C::FoundAccess { token })
+            .expect("is applied");
+        let revoked = state.apply(3, 0, C::RevokeAccess { digest: token });
+        assert_eq!(revoked, Err(Refusal::LastAdmin));
+        assert_eq!(entry(own, &state, true), Entry::Tokens);
+    }
+
+    #[test]
+    fn a_configured_token_or_a_forced_recovery_closes_the_node() {
+        let state = cluster(&[Voter]);
+        let own = |admin, recovered| Own { admin, recovered };
+        assert_eq!(entry(own(true, false), &state, true), Entry::Tokens);
+        assert_eq!(entry(own(false, true), &state, true), Entry::Nobody);
+    }
+}

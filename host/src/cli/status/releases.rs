@@ -1,0 +1,80 @@
+//! What `coracle status` says of versions, features and missing tokens.
+
+use coracle_client::{Client, Code, NodeRelease, Releases};
+use coracle_contract::printable;
+
+/// What a node says of releases; nothing if it has stopped answering.
+pub(super) async fn ask(client: &Client) -> Option<Releases> {
+    match client.releases().await {
+        Err(error) if error.code() == Some(Code::NotFound) => {
+            let own = client.version().await.ok()?;
+            let mut releases = Releases::default();
+            releases.nodes = vec![NodeRelease::new(own.node, Some(own.version))];
+            Some(releases)
+        }
+        releases => releases.ok(),
+    }
+}
+
+pub(super) fn version(releases: &Releases, node: u64) -> Option<&str> {
+    let found = releases.nodes.iter().find(|it| it.node == node);
+    found?.version.as_deref()
+}
+
+/// The lines below the table, in which the nodes `shown` stand already.
+pub(super) fn lines(releases: &Releases, shown: &[u64]) -> Vec<String> {
+    let others = releases.nodes.iter().filter(|it| !shown.contains(&it.node));
+    let others = others.filter_map(|it| {
+        let version = printable(it.version.as_ref()?);
+        Some(format!("n{} runs version {version}", it.node))
+    });
+    let features = releases.features.iter().filter_map(|feature| {
+        let name = printable(&feature.name);
+        let lacking: Vec<String> = feature.lacking.iter().map(|id| format!("n{id}")).collect();
+        match (feature.in_use, lacking.is_empty()) {
+            (true, _) => Some(format!(
+                "feature {name} is in use: no node can go back to a release without it"
+            )),
+            (false, false) => Some(format!(
+                "feature {name} is not in use, and not named by {}",
+                lacking.join(", ")
+            )),
+            (false, true) => None,
+        }
+    });
+    let warning = releases.tokenless.then(|| {
+        "warning: access tokens are off, and every program on a node's machine may do everything; \
+         `coracle token enable` turns them on for good"
+            .to_owned()
+    });
+    others.chain(features).chain(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_client::FeatureInfo;
+
+    use super::*;
+
+    #[test]
+    fn nodes_that_were_not_asked_and_features_that_matter_get_a_line() {
+        let mut releases = Releases::default();
+        let versions = [(1, Some("0.2.0 (abc)")), (2, Some("0.1.0")), (3, None)];
+        releases.nodes = versions
+            .map(|(node, it)| NodeRelease::new(node, it.map(Into::into)))
+            .into();
+        releases.features = vec![
+            FeatureInfo::new("backups".into(), true, vec![]),
+            FeatureInfo::new("events".into(), false, vec![]),
+            FeatureInfo::new("timers".into(), false, vec![2, 3]),
+        ];
+        assert_eq!(
+            lines(&releases, &[1]),
+            [
+                "n2 runs version 0.1.0",
+                "feature backups is in use: no node can go back to a release without it",
+                "feature timers is not in use, and not named by n2, n3",
+            ]
+        );
+    }
+}
