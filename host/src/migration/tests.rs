@@ -7,7 +7,8 @@ use coracle_doubles::disk::{Fault, MemoryDisk};
 use coracle_driver::directory::{
     DirectoryCommand as C, DirectoryState, Founder, NewFsm, NodeRole, Placement, Plugin,
 };
-use coracle_driver::{LogReader as _, Recovered, SnapshotStore as _};
+use coracle_driver::fsm::SnapshotHeader;
+use coracle_driver::{LogReader as _, Recovered, Section, SnapshotReader, SnapshotStore as _};
 use coracle_log::{Overlay, SnapshotFiles, Store};
 use coracle_proto::{Entry, GroupId, NodeId};
 
@@ -84,7 +85,7 @@ fn log(disk: &MemoryDisk, node: u64) -> (Recovered, BTreeMap<(GroupId, Index), E
         if let Some(it) = &found.floor.snapshot
             && let Ok(file) = snapshots.open(*group, it.last, &it.digest)
         {
-            let header = coracle_driver::fsm::SnapshotHeader::decode(file.header()).unwrap();
+            let header = SnapshotHeader::decode(file.header()).unwrap();
             assert_eq!(header.reference(it.digest), *it);
         }
     }
@@ -131,7 +132,7 @@ fn votes_entries_and_removed_groups_stay_and_the_old_folder_is_copied() {
     };
     assert_eq!(essence(&after), essence(&before));
     let now = files(&disk);
-    for (path, bytes) in &old {
+    for (path, bytes) in old.iter().filter(|it| !folder::ends_in(it.0, "tmp")) {
         assert!(
             now[&Path::new(folder::COPY).join(path)] == *bytes,
             "{path:?}"
@@ -444,4 +445,27 @@ fn commands_of_the_directory_are_read_by_their_old_numbers() {
     assert_eq!(read(&[1, 14, 4]), Some(C::DropNode { node, expected }));
     assert_eq!(read(&[1, 16, 7]), Some(C::RevokeToken { id: 7 }));
     assert_eq!(read(&[1, 19, 7]), None);
+}
+
+#[test]
+fn only_an_entry_of_the_first_epoch_reads_an_old_image() {
+    let disk = disk_with(&kept(1));
+    run(&disk, 1).unwrap();
+    let files = SnapshotFiles::open(Arc::new(disk), Path::new(SNAPSHOTS)).unwrap();
+    let old = files.images().unwrap()[0];
+    let store = saved::for_workers(files.clone());
+    let read = |mut file: Box<dyn SnapshotReader>| {
+        let header = SnapshotHeader::decode(file.header()).ok()?;
+        let pieces = std::iter::repeat_with(|| file.read(Section::Sessions, 7).unwrap());
+        let keys: Vec<u8> = pieces.take_while(|it| !it.is_empty()).flatten().collect();
+        Some((header, keys))
+    };
+
+    // Nodes of 944e5cb fail such an entry.
+    assert_eq!(read(store.open_image(&old).unwrap()), None);
+    let translated = read(store.open_image_of_first_epoch(&old).unwrap()).unwrap();
+    assert!(translated.0.sessions.commands > 0);
+    let present = saved::present_image(&files, old).unwrap();
+    assert_eq!(read(store.open_image(&present).unwrap()), Some(translated));
+    assert_eq!(saved::present_image(&files, present).unwrap(), present);
 }

@@ -368,7 +368,7 @@ mutants! {
         ChainSkipsOutcomes "chain-skips-outcomes"
             "The outcome chain leaves the outcomes out."
             "host/crates/driver/src/fsm/chain.rs":
-                "hash_verdict(&mut hasher, verdict);" => ""
+                "hash(&mut hasher, verdict);" => ""
         WaiterIdByIndexAlone "waiter-by-index-alone"
             "A client that waits at an index is answered by any entry there."
             "host/crates/driver/src/fsm/waiters.rs":

@@ -103,7 +103,14 @@ fn a_cluster_of_461fb13_that_was_killed_gives_its_answers_and_goes_on() {
     cluster.kill(1);
     cluster.kill(3);
     cluster.start_node(3);
-    ask(&cluster, "leader transfer n3 --fsm back");
+    eventually("n3 to lead", || {
+        let output = cluster.coracle(&["leader", "transfer", "n3", "--fsm", "back"]);
+        output
+            .status
+            .success()
+            .then_some(())
+            .ok_or(format!("{output:?}"))
+    });
     assert_eq!(ask(&cluster, "query back get since"), "1");
     assert_eq!(ask(&cluster, "query kv get tail"), "1");
     assert_eq!(ask(&cluster, "query counter sum"), "50");
@@ -227,7 +234,8 @@ fn a_folder_of_a_newer_format_is_named_as_such_and_left_untouched() {
     }
     fs::remove_file(data.join("cluster")).unwrap();
     let snapshot = files(&data.join("snapshots")).into_keys().next().unwrap();
-    let changes: [(PathBuf, fn(&mut [u8])); 5] = [
+    type Change = fn(&mut [u8]);
+    let changes: [(PathBuf, Change); 5] = [
         (data.join("log/anchor"), newer_anchor),
         (data.join("log/anchor"), |it| {
             it.chunks_mut(2048)

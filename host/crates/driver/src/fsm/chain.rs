@@ -199,6 +199,39 @@ mod tests {
     use super::*;
     use coracle_contract::FailureClass;
 
+    /// The head is the one that 461fb13 has for these links.
+    #[test]
+    fn in_the_first_epoch_a_failed_step_is_hashed_by_its_name() {
+        let mut chain = Chain::new();
+        let verdicts = [
+            Verdict::Applied(Outcome::Ok(b"a".to_vec())),
+            Verdict::Applied(Outcome::Refused(b"b".to_vec())),
+            Verdict::Applied(Outcome::Failed(FailureClass::Fuel)),
+            Verdict::Applied(Outcome::HostEntryFailed {
+                step: Step::Restore,
+                class: None,
+                message: b"no".to_vec(),
+            }),
+            Verdict::Replayed {
+                position: LogId { term: 0, index: 7 },
+                outcome: Outcome::Done,
+            },
+            Verdict::KeyReused,
+            Verdict::Suspended,
+            Verdict::TooLarge { bytes: 2, limit: 1 },
+            Verdict::NotRunning,
+            Verdict::Retired,
+        ];
+
+        chain.push_in_first_epoch(1, &verdicts);
+        chain.push(2, &[], Some(&Digest([9; 32])));
+
+        assert_eq!(
+            chain.head().to_string(),
+            "b06f51655105aa69f05a9f9ea01f1c216b1c1d72710c4202b41c15ab578c4684"
+        );
+    }
+
     /// Every kind of link, pinned: replicas of different builds compare their heads.
     #[test]
     fn the_chain_has_this_golden_head() {
