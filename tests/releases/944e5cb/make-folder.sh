@@ -65,8 +65,8 @@ as shop apply shop/orders put order 17
 as bank apply ledger issue bank 100
 as bank apply ledger pay alice 30
 
-# An image of more than a megabyte is saved in layers.
-for key in $(seq 12); do printf 'put large%s %0100000d\n' "$key" "$key"; done | c apply kv --lines - >/dev/null
+# An image of more than a megabyte is saved in layers. Commands of this size go past the journal, into redb.
+for key in $(seq 4); do printf 'put large%s %0300000d\n' "$key" "$key"; done | c apply kv --lines - >/dev/null
 c apply kv --key first put first 1
 c snapshot take kv
 puts kv 1 40

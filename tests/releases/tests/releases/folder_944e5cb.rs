@@ -132,8 +132,8 @@ fn the_folder_opens_with_its_answers_sessions_tenants_and_tokens_and_goes_on() {
     }
     check_answers(&cluster, &file("answers.txt"));
     assert_eq!(
-        ok(&cluster, "query kv get large12"),
-        "0".repeat(99_998) + "12"
+        ok(&cluster, "query kv get large4"),
+        "0".repeat(299_999) + "4"
     );
     let setting = &json(&cluster, "config show snapshot.entries")["settings"][0];
     assert_eq!(setting["value"], 50_000);
@@ -176,7 +176,7 @@ fn the_folder_opens_with_its_answers_sessions_tenants_and_tokens_and_goes_on() {
 }
 
 #[test]
-fn the_folder_has_layers_of_images_and_commits_that_are_only_in_a_journal() {
+fn the_folder_has_layers_of_images_and_commits_in_both_redb_and_the_journal() {
     let mut cluster = old_cluster();
     for id in 1..=3 {
         let snapshots = files(&cluster.data(id).join("snapshots"));
@@ -189,11 +189,9 @@ fn the_folder_has_layers_of_images_and_commits_that_are_only_in_a_journal() {
         fs::write(cluster.data(id).join("log/journal"), "").unwrap();
         cluster.start_node(id);
         assert!(!cluster.wait_for_exit(id).success());
-        assert!(
-            cluster.log(id).contains("acknowledged"),
-            "{}",
-            cluster.log(id)
-        );
+        let said = cluster.log(id);
+        assert!(said.contains("acknowledged data is missing"), "{said}");
+        assert!(!said.contains("the log ends with commit 0"), "{said}");
     }
 }
 
