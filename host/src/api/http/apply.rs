@@ -82,15 +82,16 @@ async fn serve(api: &Api, fsm: String, request: Request) -> Result<Response, Api
         Err(refused) => return Ok(refused),
     };
     let named = batch::Format::of(&parts.headers);
-    let format = named.filter(|format| !batch::is_one_command(*format, &parts.headers));
-    if let (Some(format), Some(caller)) = (format, &caller) {
+    if let (Some(format), Some(caller)) = (named, &caller)
+        && !batch::is_one_command(format, &parts.headers, caller)
+    {
         return Box::pin(batch::serve(api, (caller.token, fsm), format, &parts, body)).await;
     }
     let body = gate::receive(api, (&parts, body), &place, ENTRANCE, &mut caller).await?;
     let caller = caller.expect("invariant: the entrance needs a role");
     let fsm = request::fsm_name(Ok(Path(fsm)))?;
     if named.is_some() {
-        batch::check_one_line(&body)?;
+        batch::check_one_command(&body, &caller)?;
     }
     let (body, _taken) = gate::take(api, (Some(&caller), &place), body)?;
     let key = request::key(&parts.headers)?.map(|key| caller.own_key(key));

@@ -24,7 +24,7 @@ use super::bodies::Held;
 use super::request::{self, Time, bad_request};
 use super::serve::Came;
 use super::{Api, native};
-use crate::api::ApiError;
+use crate::api::{ApiError, Caller};
 use commands::{Commands, Part};
 use replies::Replies;
 
@@ -65,16 +65,16 @@ impl Format {
 }
 
 /// Whether a request that names lines is one command all the same. Before there were batches every body was one,
-/// whatever its type; a batch has no idempotency key, so a request with one is not taken from anybody.
-pub(super) fn is_one_command(format: Format, headers: &HeaderMap) -> bool {
+/// whatever its type. Since then a batch has needed a token and has had no idempotency key.
+pub(super) fn is_one_command(format: Format, headers: &HeaderMap, caller: &Caller) -> bool {
     format == Format::Lines
-        && headers.contains_key(header::IDEMPOTENCY_KEY)
         && !headers.contains_key(header::SESSION)
+        && (caller.token == Caller::LOCAL || headers.contains_key(header::IDEMPOTENCY_KEY))
 }
 
-/// Refuses such a command if it has several lines: its client more likely means a batch.
-pub(super) fn check_one_line(body: &[u8]) -> Result<(), ApiError> {
-    match body.trim_ascii().contains(&b'\n') {
+/// Refuses such a command of several lines from a client with a token, who more likely means a batch.
+pub(super) fn check_one_command(body: &[u8], caller: &Caller) -> Result<(), ApiError> {
+    match caller.token != Caller::LOCAL && body.trim_ascii().contains(&b'\n') {
         true => Err(has_key()),
         false => Ok(()),
     }

@@ -1,7 +1,9 @@
 //! Requests that 461fb13 served and 944e5cb refused are served again.
 
-use coracle_it::Cluster;
-use coracle_releases::http::ask;
+use std::fs;
+
+use coracle_it::{Cluster, eventually, plugin};
+use coracle_releases::http::{ask, ask_bare};
 use serde_json::json;
 
 #[test]
@@ -34,4 +36,32 @@ fn a_limit_may_be_null_and_a_line_of_json_with_a_key_is_one_command() {
     assert_eq!((first.status, first.text().as_str()), (200, "ok"));
     assert_eq!(again.header("idempotency-replayed"), Some("true"));
     assert_eq!(first.header("coracle-index"), again.header("coracle-index"));
+}
+
+#[test]
+fn without_a_token_lines_of_json_are_one_command() {
+    let mut cluster = Cluster::init(1);
+    let config = fs::read_to_string(cluster.config(1)).unwrap();
+    fs::write(cluster.config(1), config.split_once("[access]").unwrap().0).unwrap();
+    fs::create_dir_all(cluster.data(1)).unwrap();
+    fs::write(cluster.data(1).join("migrated-from"), "461fb13\n").unwrap();
+    fs::remove_file(cluster.folder().join("contexts.toml")).unwrap();
+    cluster.start_node(1);
+    eventually("an fsm", || {
+        let mut create = cluster.command(&["fsm", "create", "kv", plugin("kv").to_str().unwrap()]);
+        let created = create.env_remove("CORACLE_TOKEN").output().unwrap();
+        created
+            .status
+            .success()
+            .then_some(())
+            .ok_or(format!("{created:?}"))
+    });
+    let (node, lines) = (cluster.http(1), ["Content-Type: application/x-ndjson"]);
+
+    let applied = ask_bare(node, "POST /v1/fsms/kv/apply", &lines, b"put a {}\n[]");
+
+    assert_eq!(applied.text(), "ok");
+    assert!(applied.header("coracle-index").is_some());
+    let found = ask_bare(node, "POST /v1/fsms/kv/query", &[], b"get a");
+    assert_eq!(found.text(), "{}\n[]");
 }
