@@ -91,7 +91,7 @@ impl Https {
             let (_, certificate) = identity::trusted(authority)?;
             roots.add(certificate).map_err(tls_error)?;
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(crate::tls::provider());
         // Most clients have a token, and show no certificate.
         let clients =
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
@@ -177,7 +177,7 @@ impl Certificates {
     fn make(&self, authority: &str) -> Result<CertifiedKey, IdentityError> {
         let authority = Authority::find(authority, &read(&self.files.key)?)?;
         let (certificate, key) = authority.issue_server(&self.names)?;
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = crate::tls::provider();
         CertifiedKey::from_der(vec![certificate], key, &provider).map_err(|error| invalid(&error))
     }
 
@@ -241,7 +241,7 @@ mod tests {
         let mut roots = RootCertStore::empty();
         let (_, root) = identity::trusted(known.cert_pem()).expect("an authority");
         roots.add(root).expect("a root");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(crate::tls::provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .expect("TLS 1.3")

@@ -19,6 +19,15 @@ use crate::config::{Config, TransportError};
 use crate::identity::{self, ClusterName, Credentials, IdentityError, Name, Subject};
 use crate::listener_check::{Checked, ListenerCheck};
 
+/// The algorithms of every connection and certificate.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but the provider that has is a large build in C"
+)]
+pub(crate) fn provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 /// Raft traffic and requests.
 pub const ALPN_RAFT: &[u8] = b"coracle-raft/1";
 /// Snapshots and plugin bytes.
@@ -111,7 +120,7 @@ impl Tls {
             chain: std::iter::once(own).chain(authorities).collect(),
             key: identity.private_key()?,
             roots: Arc::new(roots),
-            provider: Arc::new(rustls::crypto::ring::default_provider()),
+            provider: Arc::new(provider()),
         })
     }
 

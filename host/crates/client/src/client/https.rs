@@ -37,6 +37,10 @@ pub(super) fn tls(
     if roots.is_empty() && authority.is_some() {
         return Err(wrong("there is none in the file".to_owned()));
     }
+    #[expect(
+        deprecated,
+        reason = "ring has no post-quantum key exchange, but the provider that has is a large build in C"
+    )]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let tls = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])

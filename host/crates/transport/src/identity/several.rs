@@ -91,7 +91,7 @@ pub(crate) fn is_signed_by(certificate: &str, authority: &str) -> Result<bool, I
     let (begins, _) = certificate_validity(certificate)?;
     let begun = Duration::from_secs(u64::try_from(begins).unwrap_or_default() + 1);
     let begun = UnixTime::since_unix_epoch(begun);
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = crate::tls::provider();
     let algorithms = provider.signature_verification_algorithms.all;
     Ok(verify_server_cert_signed_by_trust_anchor(&own, &roots, &[], begun, algorithms).is_ok())
 }

@@ -35,7 +35,7 @@ impl PinnedVerifier {
     pub(super) fn new(pin: [u8; 32]) -> Self {
         Self {
             pin,
-            provider: Arc::new(rustls::crypto::ring::default_provider()),
+            provider: Arc::new(tls::provider()),
             judgement: Mutex::default(),
         }
     }
