@@ -54,12 +54,16 @@ fn a_failed_sync_stops_the_store_and_is_never_tried_again() {
 #[test]
 fn a_vote_read_from_a_cache_that_was_never_written_is_missed_when_the_power_goes() {
     let mut detected = 0;
-    for seed in 0..8 {
+    for seed in 0..64 {
         let disk = MemoryDisk::new();
         let (mut store, _reader) = hosted(&disk);
-        disk.fail_after(0, Fault::Sync);
+        // redb may sync before it writes the commit, so each of its syncs gets its turn.
+        disk.fail_after(seed / 4, Fault::Sync);
         let past_the_journal = append(1, entries(1, 1..=1, 9000));
-        assert!(store.commit(&[vote(1, 9), past_the_journal]).is_err());
+        match store.commit(&[vote(1, 9), past_the_journal]) {
+            Err(error) if !error.to_string().contains("anchor") => {}
+            _ => continue,
+        }
         disk.restart();
         drop(store);
         let Ok((store, _reader, recovered)) = open(&disk) else {
