@@ -2,6 +2,8 @@
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
+use std::panic;
+use std::sync::Once;
 
 thread_local! {
     /// Bytes of this thread that are in use, and the most there were since the last look.
@@ -55,9 +57,25 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
+/// Leaves out what the report of a panic takes. With `RUST_BACKTRACE` it reads the program's debug
+/// information and keeps it, also for a panic that the work catches.
+fn overlook_panic_reports() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        let report = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            let (in_use, peak) = (IN_USE.get(), PEAK.get());
+            report(panic);
+            IN_USE.set(in_use);
+            PEAK.set(peak);
+        }));
+    });
+}
+
 /// What `work` gives, and how many more bytes than before it had in use at one time on this
 /// thread.
 pub fn peak_bytes<T>(work: impl FnOnce() -> T) -> (T, usize) {
+    overlook_panic_reports();
     let before = IN_USE.get();
     PEAK.set(before);
     let result = work();
@@ -90,6 +108,12 @@ mod tests {
             }
         });
         assert!((10_000..20_000).contains(&peak), "{peak}");
+    }
+
+    #[test]
+    fn the_backtrace_of_a_panic_is_not_counted() {
+        let (caught, peak) = peak_bytes(|| panic::catch_unwind(|| panic!("caught")));
+        assert!(caught.is_err() && peak < 10_000, "{peak}");
     }
 
     #[test]
