@@ -14,8 +14,7 @@ use crate::script;
 
 #[test]
 fn the_confchange_vectors_are_reproduced() {
-    let Some(folder) = std::env::var_os("CORACLE_VECTORS") else {
-        println!("skipped: CORACLE_VECTORS is not set");
+    let Some(folder) = script::vectors() else {
         return;
     };
     for file in script::files(&Path::new(&folder).join("confchange")) {

@@ -120,3 +120,14 @@ pub(crate) fn files(folder: &Path) -> Vec<std::path::PathBuf> {
     assert!(!paths.is_empty(), "no scripts in {}", folder.display());
     paths
 }
+
+/// The folder with etcd-raft's vectors, which are not in this repository. Says so if there is none.
+pub(crate) fn vectors() -> Option<std::ffi::OsString> {
+    use std::io::Write as _;
+    let folder = std::env::var_os("CORACLE_VECTORS");
+    if folder.is_none() {
+        // What `eprintln!` writes is hidden when a test passes.
+        let _ = writeln!(std::io::stderr(), "skipped: CORACLE_VECTORS is not set");
+    }
+    folder
+}

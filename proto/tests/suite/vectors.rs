@@ -17,8 +17,7 @@ type Id = u64;
 
 #[test]
 fn the_quorum_vectors_are_reproduced() {
-    let Some(folder) = std::env::var_os("CORACLE_VECTORS") else {
-        println!("skipped: CORACLE_VECTORS is not set");
+    let Some(folder) = script::vectors() else {
         return;
     };
     for file in script::files(&Path::new(&folder).join("quorum")) {

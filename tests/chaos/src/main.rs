@@ -234,9 +234,10 @@ fn list(output: Output) {
 fn summary(output: Output, results: &[Played]) -> ExitCode {
     let summary = Summary::of(results);
     print(&output.summary(&summary));
-    match summary.failed {
-        0 => ExitCode::SUCCESS,
-        _ => ExitCode::FAILURE,
+    let must_play_all = std::env::var_os("CI").is_some();
+    match summary.failed > 0 || must_play_all && summary.skipped > 0 {
+        false => ExitCode::SUCCESS,
+        true => ExitCode::FAILURE,
     }
 }
 

@@ -4,8 +4,10 @@ mod cluster;
 mod joining;
 mod load;
 mod ports;
+mod skip;
 mod wait;
 
 pub use cluster::{Cluster, TOKEN, binary, failpoints_binary, plugin};
 pub use load::Load;
+pub use skip::skip;
 pub use wait::{eventually, eventually_for};

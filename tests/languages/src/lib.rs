@@ -2,12 +2,11 @@
 
 mod dev;
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::OnceLock;
 
-use coracle_it::binary;
+use coracle_it::{binary, skip};
 use tempfile::TempDir;
 
 pub use dev::Dev;
@@ -23,11 +22,6 @@ pub const LANGUAGES: [&str; 8] = [
     "typescript",
     "python",
 ];
-
-/// Whether `CORACLE_LANGUAGES=all` asks for every template, and for a failure where tools are missing.
-pub fn everything() -> bool {
-    std::env::var("CORACLE_LANGUAGES").is_ok_and(|wanted| wanted == "all")
-}
 
 /// A project in a temporary folder.
 #[derive(Debug)]
@@ -87,9 +81,7 @@ impl Project {
 }
 
 fn skipped(language: &str, why: &str) -> Option<Project> {
-    assert!(!everything(), "{language} cannot be built: {why}");
-    // What `println!` writes is hidden when a test passes.
-    let _ = writeln!(std::io::stderr(), "skipped {language}: {why}");
+    skip(&format!("{language} cannot be built: {why}"));
     None
 }
 

@@ -4,18 +4,12 @@
 use std::path::Path;
 use std::process::Command;
 
-use coracle_languages::{Project, everything, succeed};
+use coracle_languages::{Project, succeed};
 
 #[test]
 fn templates_pass_their_tests_as_they_stand() {
     for language in ["rust", "go", "javascript", "typescript", "python"] {
-        // The pages show `lock`. The others ask nothing more of an SDK.
-        let templates = match (everything(), language) {
-            (true, _) => &["lock", "ledger", "queue"][..],
-            (false, "typescript") => &[],
-            (false, _) => &["lock"],
-        };
-        for template in templates {
+        for template in ["lock", "ledger", "queue"] {
             if let Some(project) = Project::new(template, language, template) {
                 println!("{language} {template}");
                 succeed(project.coracle(&["test"]));

@@ -10,7 +10,7 @@ pub const USAGE: &str = "usage: coracle-mutants [--quarter] [--seeds N] [--jobs 
 
 Switches deliberate bugs on, one after the other, and says whether the tests notice.
 
-  --quarter      the fixed quarter of the mutants that is always tested
+  --quarter      a fixed quarter of the mutants, for a quick look
   --mutant NAME  this one only; may be given several times
   --seeds N      seeds of the random search (0: scenarios only); default 40
   --seed X       only this seed, of one mutant
@@ -33,7 +33,7 @@ const SEEDS: u64 = 40;
 /// Processes at a time, unless others are wanted.
 const JOBS: usize = 2;
 
-/// One mutant in so many is always tested.
+/// `--quarter` takes one mutant in so many.
 const QUARTER: usize = 4;
 
 /// What is to be done.

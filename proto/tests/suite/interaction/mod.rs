@@ -40,8 +40,7 @@ pub(crate) fn born(node: u64, born: Index) -> ReplicaId {
 
 #[test]
 fn the_interaction_vectors_are_reproduced_by_meaning() {
-    let Some(folder) = std::env::var_os("CORACLE_VECTORS") else {
-        println!("skipped: CORACLE_VECTORS is not set");
+    let Some(folder) = script::vectors() else {
         return;
     };
     let mut wrong = Vec::new();

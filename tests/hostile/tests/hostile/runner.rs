@@ -32,9 +32,6 @@ const GIVEN_BACK: Duration = Duration::from_secs(40);
 /// What a node may write into its log during a case.
 const LOGGED_BYTES: usize = 4 << 20;
 
-/// Of those cases that are slow, one in so many is played with a commit.
-const SHARE: usize = 4;
-
 /// One test at a time: the neighbour is measured.
 pub(crate) fn turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
@@ -66,21 +63,13 @@ pub(crate) fn play(cases: Vec<Case>) {
     assert!(harmful.is_empty(), "these did harm: {harmful:#?}");
 }
 
-/// Those that are quick, and every fourth of the others; all of them if `CORACLE_HOSTILE` is `all`.
-/// If it is anything else, those whose description has these words.
-fn chosen(cases: Vec<Case>) -> Vec<Case> {
+/// All of them, or those whose description has the words in `CORACLE_HOSTILE`.
+fn chosen(mut cases: Vec<Case>) -> Vec<Case> {
     let wanted = std::env::var("CORACLE_HOSTILE").unwrap_or_default();
-    let mut slow = 0_usize;
-    let mut is_chosen = |case: &Case| match wanted.as_str() {
-        "all" => true,
-        "" if case.is_slow => {
-            slow += 1;
-            slow.is_multiple_of(SHARE)
-        }
-        "" => true,
-        words => words.split(',').any(|words| case.tries.contains(words)),
-    };
-    cases.into_iter().filter(|case| is_chosen(case)).collect()
+    if wanted != "all" {
+        cases.retain(|case| wanted.split(',').any(|words| case.tries.contains(words)));
+    }
+    cases
 }
 
 /// Three nodes, the healthy fsm and its clients.

@@ -85,7 +85,7 @@ fn answer(mut stream: TcpStream, page: &str) -> std::io::Result<String> {
 #[test]
 fn a_page_that_an_operator_looks_at_commands_no_node_and_reads_nothing() {
     let Some(browser) = browser() else {
-        println!("not run: there is no chromium here");
+        coracle_it::skip("there is no chromium here");
         return;
     };
     let cluster = Cluster::start(1);

@@ -163,3 +163,24 @@ fn the_demo_works_on_a_terminal() {
         String::from_utf8_lossy(&output.stdout)
     );
 }
+
+#[test]
+fn the_program_that_people_run_has_no_hooks_for_tests() {
+    let program = std::fs::read(coracle_it::binary()).unwrap();
+    let program = String::from_utf8_lossy(&program);
+    assert!(program.contains("CORACLE_TOKEN"));
+    assert!(!program.contains("CORACLE_TEST_") && !program.contains("CORACLE_FAILPOINTS"));
+}
+
+#[test]
+fn the_version_names_the_commit() {
+    let mut coracle = Command::new(coracle_it::binary());
+    let printed = String::from_utf8(coracle.arg("--version").output().unwrap().stdout).unwrap();
+    let commit = printed.strip_prefix(concat!("coracle ", env!("CARGO_PKG_VERSION"), " ("));
+    let commit = commit
+        .and_then(|rest| rest.strip_suffix(")\n"))
+        .expect(&printed);
+    let has_history = std::path::Path::new("../../.git").exists();
+    let is_commit = commit.len() == 7 && u32::from_str_radix(commit, 16).is_ok();
+    assert!(is_commit || !has_history, "{printed}");
+}

@@ -1,6 +1,6 @@
 //! Nodes that clients reach by HTTPS.
 
-use std::net::{IpAddr, UdpSocket};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -21,12 +21,33 @@ fn curl(url: &str, authority: &Path) -> Output {
     curl.args(["--data-binary", "get a", url]).output().unwrap()
 }
 
-/// An address of this machine that others could reach. Nothing is sent to find it.
-fn reachable() -> Option<IpAddr> {
-    let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
-    socket.connect("192.0.2.1:9").ok()?;
-    let address = socket.local_addr().ok()?.ip();
-    (!address.is_loopback()).then_some(address)
+/// Tells a test that it runs in a network of its own, and which address it has there beside loopback.
+const ADDRESS: &str = "CORACLE_TEST_ADDRESS";
+
+/// An address that is not loopback, in a network that nobody else is in. Outside of it, the test is
+/// run again inside, and there is none.
+fn private_address() -> Option<IpAddr> {
+    if let Ok(address) = std::env::var(ADDRESS) {
+        return Some(address.parse().unwrap());
+    }
+    let inside = |program: &Path| {
+        let script = format!("ip link set lo up && ip addr add ${ADDRESS} dev lo && exec \"$@\"");
+        let mut unshare = Command::new("unshare");
+        unshare.args(["--net", "--map-root-user", "sh", "-c", &script, "sh"]);
+        unshare.arg(program).env(ADDRESS, "192.0.2.1");
+        unshare
+    };
+    let tried = inside(Path::new("true")).output();
+    if !tried.is_ok_and(|tried| tried.status.success()) {
+        coracle_it::skip("`unshare` and `ip` cannot make a network here");
+        return None;
+    }
+    let mut again = inside(&std::env::current_exe().unwrap());
+    again.args(["--exact", std::thread::current().name().unwrap()]);
+    let again = again.output().unwrap();
+    let printed = String::from_utf8_lossy(&again.stdout);
+    assert!(printed.contains("ok. 1 passed"), "{printed}");
+    None
 }
 
 #[test]
@@ -53,8 +74,7 @@ fn a_node_is_known_by_the_certificate_of_its_cluster_and_by_no_other() {
 
 #[test]
 fn what_comes_over_a_network_has_to_be_encrypted() {
-    let Some(address) = reachable() else {
-        println!("not run: this machine has no address but its own");
+    let Some(address) = private_address() else {
         return;
     };
     let mut cluster = Cluster::init(1);

@@ -34,3 +34,4 @@ mod shutdown;
 mod snapshots;
 mod tenants;
 mod upgrade;
+mod whole_line;

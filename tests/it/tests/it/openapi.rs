@@ -15,7 +15,7 @@ fn a_stranger_who_reads_the_description_meets_no_surprise() {
         .output()
         .is_err()
     {
-        println!("not run: `pip install schemathesis` brings what reads the description");
+        coracle_it::skip("`pip install schemathesis` brings what reads the description");
         return;
     }
     let cluster = Cluster::start(1);

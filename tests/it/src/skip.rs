@@ -1,0 +1,15 @@
+//! Tests whose tool is missing.
+
+use std::io::Write as _;
+
+/// Says that this test leaves something out, and why.
+///
+/// # Panics
+/// In CI, which has to have every tool.
+pub fn skip(why: &str) {
+    assert!(std::env::var_os("CI").is_none(), "CI skips nothing: {why}");
+    let thread = std::thread::current();
+    let test = thread.name().unwrap_or("a test");
+    // What `eprintln!` writes is hidden when a test passes.
+    let _ = writeln!(std::io::stderr(), "skipped in {test}: {why}");
+}
