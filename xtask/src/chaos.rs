@@ -1,52 +1,39 @@
 //! Real faults on real processes.
 
-use std::path::Path;
 use std::process::Command;
 
 use crate::{
-    demo::build_programs,
+    build::build_programs,
     plugins,
-    runs::{Failure, step},
+    runs::{Failure, output, step},
     seed::fresh_seed,
     workspace::target_folder,
 };
 
-/// What `test` plays, in two to three minutes: kills, pauses, a cut, weather, crashes at an fsync, lost
-/// and full disks, changes of members and an upgrade. Clocks, memory, failing fsyncs, disks that stand
-/// still, restarts and interrupted snapshots are left to `chaos`.
-const SHORT: &[&str] = &[
-    "kill-leader",
-    "kill-everyone",
-    "pause",
-    "one-way",
-    "weather",
-    "crash-at-first-start",
-    "crash-before-fsync",
-    "full-follower",
-    "wiped-disk",
-    "churn",
-    "upgrade",
-];
+/// The scenario that needs a build of its own, and has a slice of its own.
+pub(crate) const FAILPOINTS: &str = "failpoints";
 
 /// `chaos ARGS`.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
-    let plugins = plugins::build()?;
-    let programs = build_programs(&["coracle", "coracle-chaos"], false)?;
-    let mut chaos = command(&plugins, &programs)?;
-    step("playing with real processes", chaos.args(arguments))
+    step("playing with real processes", command()?.args(arguments))
 }
 
-/// A short selection, with seeds of this commit.
-pub(crate) fn short(plugins: &Path, programs: &Path) -> Result<(), Failure> {
-    let mut chaos = command(plugins, programs)?;
-    for name in SHORT {
+/// Every other scenario that there is, with seeds of this commit.
+pub(crate) fn test() -> Result<(), Failure> {
+    let listed = output(command()?.arg("--list"))?;
+    let names = listed.lines().filter_map(|line| line.split(' ').next());
+    let mut chaos = command()?;
+    for name in names.filter(|name| *name != FAILPOINTS) {
         chaos.args(["--scenario", name]);
     }
     chaos.args(["--traces", "--seed", &fresh_seed().to_string()]);
-    step("playing a few scenarios with real processes", &mut chaos)
+    step("playing every scenario with real processes", &mut chaos)
 }
 
-fn command(plugins: &Path, programs: &Path) -> Result<Command, Failure> {
+/// `coracle-chaos`, with all that it needs built.
+pub(crate) fn command() -> Result<Command, Failure> {
+    let plugins = plugins::build()?;
+    let programs = build_programs(&["coracle", "coracle-chaos"], false)?;
     let mut chaos = Command::new(programs.join("coracle-chaos"));
     chaos.env("CORACLE_PLUGINS", plugins);
     chaos.arg("--reports").arg(target_folder()?.join("chaos"));

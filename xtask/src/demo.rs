@@ -1,11 +1,10 @@
 //! Builds a node and runs its demo.
 
-use std::{os::unix::process::CommandExt, path::PathBuf, process::Command};
+use std::{os::unix::process::CommandExt, process::Command};
 
 use crate::{
-    plugins,
-    runs::{Failure, not_started, say, step},
-    workspace::{cargo, target_folder},
+    build, plugins,
+    runs::{Failure, not_started, say},
 };
 
 /// `demo [--release] [-- ARGS]`; ends in `coracle demo`, which has the terminal to itself.
@@ -27,30 +26,11 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     let languages = passed.iter().any(|argument| argument == "--languages");
     let plugin = match languages {
         true => None,
-        false => Some(plugins::build()?.join("kv.wasm")),
+        false => Some(plugins::build_examples()?.join("kv.wasm")),
     };
-    let programs = build_programs(&["coracle"], release)?;
-    let mut demo = Command::new(programs.join("coracle"));
+    let mut demo = Command::new(build::node(release)?);
     demo.arg("demo").args(plugin).args(passed);
     say("starting three nodes");
     let error = demo.exec();
     Err(not_started(&demo, &error))
-}
-
-/// Builds programs of the workspace and answers the folder they are in. With `--workspace`, their
-/// dependencies have the same features as in `test`, so that nothing is compiled twice.
-pub(crate) fn build_programs(names: &[&str], release: bool) -> Result<PathBuf, Failure> {
-    let mut build = cargo("build --workspace");
-    for name in names {
-        build.args(["--bin", name]);
-    }
-    if release {
-        build.arg("--release");
-    }
-    let what = format!(
-        "building {} (minutes the first time, then seconds)",
-        names.join(" and ")
-    );
-    step(&what, &mut build)?;
-    Ok(target_folder()?.join(if release { "release" } else { "debug" }))
 }

@@ -1,17 +1,22 @@
 //! The project's own commands: `cargo xtask`.
 
-mod beside; // runs a program with the processor time that other work leaves
+mod bench; // the benchmarks
+mod build; // builds programs
 mod chaos; // real faults on real processes
 mod demo; // builds a node and runs its demo
+mod dependencies; // licences, advisories and patches
 mod failpoints; // nodes that fail at places in their code
 mod fuzz; // looks for inputs that break a decoder
+mod lint; // the languages beside Rust
 mod model; // searches slices of what the core can do
 mod mutants; // deliberate bugs that the tests must catch
 mod plugins; // builds the components
+mod previous; // builds the previous release
 mod runs; // runs other programs and says so
 mod seed; // where searches of this commit begin
 mod sim; // seeds and tapes of the simulator
-mod test; // everything there is to test
+mod test; // runs tiers of tests
+mod tiers; // which test is in which tier
 mod verify; // everything that must be clean
 mod workspace; // where things are
 
@@ -22,8 +27,12 @@ use runs::{Failure, say};
 const USAGE: &str = "usage: cargo xtask VERB
 
   demo [--release] [-- ARGS]  three nodes in one process and a shell; ARGS go to `coracle demo`
-  test [--searches]           everything there is to test, or only the searches that need no node
-  verify                      format, lints, docs, rules of the house, licences
+  build                       the program and the plugins of the README, as the demo uses them
+  test                        the quick tier of the tests
+  test --long [SLICE ...]     the rest of them, or some slices of it; `test --list` names the slices
+  test --turn                 the slices whose turn it is with this commit, as in CI
+  verify                      format, lints, docs, rules of the house, dependencies
+  lint                        only the lints and type checks of the languages beside Rust
   fix                         format, and apply what clippy suggests
   plugins                     build the components into plugins/NAME.wasm of cargo's target folder
   sim [--seeds N] [--minutes M] ...
@@ -77,9 +86,10 @@ fn run(verb: &str, rest: &[String]) -> Result<(), Failure> {
         "fuzz" => fuzz::run(rest),
         "model" => model::search(rest),
         "mutants" => mutants::run(rest),
-        "bench" => test::bench(rest),
-        "test" if rest == [test::SEARCHES] => test::searches(),
-        "test" => alone(verb, rest).and_then(|()| test::run()),
+        "bench" => bench::run(rest),
+        "test" => test::run(rest),
+        "build" => alone(verb, rest).and_then(|()| build::run()),
+        "lint" => alone(verb, rest).and_then(|()| lint::run()),
         "verify" => alone(verb, rest).and_then(|()| verify::run()),
         "fix" => alone(verb, rest).and_then(|()| verify::fix()),
         "plugins" => alone(verb, rest).and_then(|()| plugins::build().map(drop)),

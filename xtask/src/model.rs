@@ -2,7 +2,7 @@
 
 use crate::{
     runs::{Failure, step},
-    workspace::model,
+    workspace::{cargo, model, peers},
 };
 
 /// `model [SLICE ...]`: optimised, since it is about millions of states.
@@ -12,8 +12,16 @@ pub(crate) fn search(arguments: &[String]) -> Result<(), Failure> {
     step("searching slices of what the core can do", &mut run)
 }
 
-/// Every slice, and whether bugs put in are found.
+/// Every slice, whether bugs put in are found, and the other proofs of the core alone.
 pub(crate) fn test() -> Result<(), Failure> {
+    step(
+        "playing the same schedules on the core and on the raft crate",
+        &mut peers("test --quiet -p coracle-differential")?,
+    )?;
+    step(
+        "building the core for wasm, as a proof that it does no IO",
+        &mut cargo("build -p coracle-proto --target wasm32-wasip2"),
+    )?;
     search(&[])?;
     step(
         "searching slices with bugs put in",

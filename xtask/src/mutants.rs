@@ -16,9 +16,6 @@ use crate::{
     workspace::{cargo, target_folder},
 };
 
-/// What `test` tries: a fixed quarter of the mutants, each in few seeds.
-const SHORT: &[&str] = &["--quarter", "--seeds", "10"];
-
 /// `mutants ARGS`.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     let mut mutants = build()?;
@@ -28,18 +25,9 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     )
 }
 
-/// The fixed quarter.
-pub(crate) fn short() -> Result<(), Failure> {
-    let mut mutants = build()?;
-    step(
-        "switching a quarter of the deliberate bugs on, one after the other",
-        mutants.args(SHORT),
-    )
-}
-
 /// Builds the one program that holds the mutants, from a copy of the sources. The whole workspace is
 /// in view and the target folder is the usual one, so that dependencies are not compiled again.
-pub(crate) fn build() -> Result<Command, Failure> {
+fn build() -> Result<Command, Failure> {
     let target = target_folder()?;
     let sources = target.join("mutants");
     copy::write(&sources)?;

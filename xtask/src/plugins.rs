@@ -16,10 +16,18 @@ const PROFILE: &str = "plugin";
 
 /// Builds every plugin and answers the folder with `NAME.wasm` for each.
 pub(crate) fn build() -> Result<PathBuf, Failure> {
+    build_only(&names()?)
+}
+
+/// Like [`build`], for those that the README uses.
+pub(crate) fn build_examples() -> Result<PathBuf, Failure> {
+    build_only(&["kv".into(), "kv-v2".into()])
+}
+
+fn build_only(names: &[String]) -> Result<PathBuf, Failure> {
     ensure_target()?;
-    let names = names()?;
     let mut build = cargo(&format!("build --profile {PROFILE} --target {TARGET}"));
-    for name in &names {
+    for name in names {
         build.args(["-p", name]);
     }
     step(
@@ -30,7 +38,7 @@ pub(crate) fn build() -> Result<PathBuf, Failure> {
     let folder = target.join("plugins");
     fs::create_dir_all(&folder)
         .map_err(|error| Failure::io(format_args!("create {}", folder.display()), &error))?;
-    for name in &names {
+    for name in names {
         let built = target
             .join(TARGET)
             .join(PROFILE)

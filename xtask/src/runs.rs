@@ -1,6 +1,11 @@
 //! Runs other programs, and says in one line what for.
 
-use std::{fmt, io, process::Command, time::Instant};
+use std::{
+    fmt,
+    io::{self, Write as _},
+    process::Command,
+    time::Instant,
+};
 
 /// Why a verb did not come to its end.
 #[derive(Debug)]
@@ -54,13 +59,8 @@ pub(crate) fn step(what: &str, command: &mut Command) -> Result<(), Failure> {
     let status = command
         .status()
         .map_err(|error| not_started(command, &error))?;
-    let seconds = began.elapsed().as_secs();
-    if seconds >= LONG_SECONDS {
-        say(&format!(
-            "that took {}:{:02} minutes",
-            seconds / 60,
-            seconds % 60
-        ));
+    if began.elapsed().as_secs() >= LONG_SECONDS {
+        say(&format!("that took {}", minutes(began)));
     }
     if status.success() {
         return Ok(());
@@ -70,6 +70,31 @@ pub(crate) fn step(what: &str, command: &mut Command) -> Result<(), Failure> {
         Some(USAGE_CODE) => Failure::Refused { what },
         _ => Failure::Failed { what },
     })
+}
+
+/// The time since `began`, for people.
+pub(crate) fn minutes(began: Instant) -> String {
+    let seconds = began.elapsed().as_secs();
+    format!("{}:{:02} minutes", seconds / 60, seconds % 60)
+}
+
+/// Says that what needs `program` is left out. In CI nothing may be.
+pub(crate) fn skip(program: &str, install: &str) -> Result<(), Failure> {
+    let missing = Failure::Missing {
+        program: program.into(),
+        install: install.into(),
+    };
+    if std::env::var_os("CI").is_some() {
+        return Err(missing);
+    }
+    // What `eprintln!` writes is hidden when a test passes.
+    let _ = writeln!(io::stderr(), "xtask: skipped: {missing}");
+    Ok(())
+}
+
+/// Whether `command` can be run, and succeeds.
+pub(crate) fn answers(command: &mut Command) -> bool {
+    command.output().is_ok_and(|output| output.status.success())
 }
 
 /// What `command` prints, without showing it.
@@ -95,7 +120,8 @@ pub(crate) fn not_started(command: &Command, error: &io::Error) -> Failure {
     let install = match program.as_str() {
         "rustup" => "apt-get install rustup",
         "c++" => "apt-get install g++",
-        "cargo-deny" => "cargo install --locked cargo-deny",
+        "git" => "apt-get install git",
+        "tar" => "apt-get install tar",
         _ => "rustup toolchain install",
     };
     Failure::Missing {

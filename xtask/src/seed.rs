@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::{runs::output, workspace::root};
+use crate::{runs::output, workspace::git};
 
 /// Distance between the first seeds of two commits, at least.
 const SEEDS_PER_COMMIT: u64 = 1_000_000;
@@ -29,10 +29,5 @@ pub(crate) fn with_commit(mut program: Command) -> Command {
 }
 
 fn head() -> Option<String> {
-    output(
-        Command::new("git")
-            .current_dir(root())
-            .args(["rev-parse", "HEAD"]),
-    )
-    .ok()
+    output(&mut git("rev-parse HEAD")).ok()
 }

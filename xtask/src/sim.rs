@@ -3,8 +3,7 @@
 use std::process::Command;
 
 use crate::{
-    beside::beside,
-    demo::build_programs,
+    build::build_programs,
     runs::{Failure, step},
     seed::{fresh_seed, with_commit},
     workspace::root,
@@ -45,18 +44,16 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What `test` does: the corpus, and seeds that nobody has seen, each run twice. Those take one processor,
-/// and `work` has the others meanwhile.
-pub(crate) fn short(
-    simulator: impl Fn() -> Command,
-    work: impl FnOnce() -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    play_corpus(&mut with_commit(simulator()))?;
-    let mut sweep = with_commit(simulator());
+/// What the slice does: the corpus, and seeds that nobody has seen, each run twice.
+pub(crate) fn test() -> Result<(), Failure> {
+    let simulator = build_programs(&["coracle-sim"], false)?.join("coracle-sim");
+    play_corpus(&mut with_commit(Command::new(&simulator)))?;
+    let mut sweep = with_commit(Command::new(&simulator));
     sweep.args(["--seeds", SEEDS, "--twice", "--start"]);
-    sweep.arg(fresh_seed().to_string());
-    beside("the simulation of fresh seeds", &sweep, work)?;
-    step("measuring the simulator", simulator().arg("--speed"))
+    step(
+        "simulating fresh seeds",
+        sweep.arg(fresh_seed().to_string()),
+    )
 }
 
 fn play_corpus(simulator: &mut Command) -> Result<(), Failure> {

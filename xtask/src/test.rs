@@ -1,80 +1,78 @@
-//! Everything there is to test.
+//! `test`: the quick tier, or slices of the long one.
 
-use std::{path::Path, process::Command};
+use std::time::Instant;
 
 use crate::{
-    beside::beside,
-    chaos,
-    demo::build_programs,
-    failpoints, model, mutants, plugins,
-    runs::{Failure, say, step},
-    seed::fresh_seed,
-    sim,
-    workspace::{cargo, peers, root},
+    runs::{Failure, minutes, output, say},
+    tiers::{self, QUICK, SLICES, Tier, suite::Suite},
+    workspace::git,
 };
 
-/// The argument of `test` that asks for [`searches`] only.
-pub(crate) const SEARCHES: &str = "--searches";
-
-pub(crate) fn run() -> Result<(), Failure> {
-    let plugins = plugins::build()?;
-    let programs = build_programs(&["coracle", "coracle-chaos", "coracle-sim"], false)?;
-    step(
-        "building the tests",
-        &mut cargo("test --workspace --no-run"),
-    )?;
-    let searches = cargo(&format!("xtask test {SEARCHES}"));
-    beside("the searches that need no node", &searches, || {
-        step(
-            "testing every crate, the plugins natively, and real processes",
-            with(&plugins, &mut cargo("test --workspace --no-fail-fast"))
-                .env("CORACLE_FUZZ_SEED", fresh_seed().to_string()),
-        )
-    })?;
-    mutants::short()?;
-    let simulator = || Command::new(programs.join("coracle-sim"));
-    sim::short(simulator, || {
-        chaos::short(&plugins, &programs)?;
-        failpoints::short(&plugins, &programs)
-    })?;
-    say("all tests passed");
-    Ok(())
+/// `test [--long [SLICE ...] | --turn | --list]`.
+pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
+    let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let chosen = match words.as_slice() {
+        [] => vec![&QUICK],
+        ["--long"] => SLICES.iter().collect(),
+        ["--long", names @ ..] => slices(names)?,
+        ["--searches"] => slices(&["model"])?,
+        ["--turn"] => tiers::turn(commits()),
+        ["--list"] => {
+            list();
+            return Ok(());
+        }
+        _ => {
+            let words = words.join(" ");
+            return Err(Failure::Usage(format!("`test` does not know `{words}`")));
+        }
+    };
+    let suite = Suite::build()?;
+    tiers::check(&suite.tests)?;
+    say(&format!("each of {} tests has a tier", suite.tests.len()));
+    let mut failed = Vec::new();
+    for tier in chosen {
+        say(&format!("{}: {}", tier.name, tier.about));
+        let began = Instant::now();
+        let ran = (tier.run)(&suite, &tier.select(&suite.tests));
+        let verdict = ran
+            .as_ref()
+            .map_or_else(ToString::to_string, |()| "passed".into());
+        say(&format!(
+            "{}, after {}: {verdict}",
+            tier.name,
+            minutes(began)
+        ));
+        failed.extend(ran.is_err().then_some(tier.name));
+    }
+    let what = failed.join(", ");
+    let passed = failed.is_empty().then_some(());
+    passed.ok_or(Failure::Failed { what })
 }
 
-/// What only computes, and has no deadline.
-pub(crate) fn searches() -> Result<(), Failure> {
-    step(
-        "playing the same schedules on the core and on the raft crate",
-        &mut peers("test --quiet -p coracle-differential")?,
-    )?;
-    model::test()?;
-    step(
-        "building the core for wasm, as a proof that it does no IO",
-        &mut cargo("build -p coracle-proto --target wasm32-wasip2"),
-    )?;
-    // They do have a deadline, so they are only built here.
-    mutants::build().map(drop)
+fn slices(names: &[&str]) -> Result<Vec<&'static Tier>, Failure> {
+    let slice = |name: &&str| {
+        let found = SLICES.iter().find(|slice| slice.name == *name);
+        found.ok_or_else(|| {
+            let known: Vec<_> = SLICES.iter().map(|slice| slice.name).collect();
+            let known = known.join(", ");
+            Failure::Usage(format!("there is no slice `{name}`; there are {known}"))
+        })
+    };
+    names.iter().map(slice).collect()
 }
 
-/// `bench ARGS`.
-pub(crate) fn bench(arguments: &[String]) -> Result<(), Failure> {
-    let plugins = plugins::build()?;
-    if let [first, rest @ ..] = arguments
-        && first == "--peers"
-    {
-        let mut bench = Command::new(root().join("tests/bench/peers/measure.py"));
-        bench.arg(build_programs(&["coracle"], true)?.join("coracle"));
-        return step(
-            "measuring beside etcd",
-            bench.arg(plugins.join("kv.wasm")).args(rest),
+/// How many commits lead to this one: a turn is the same for all who test it, and another for the next.
+fn commits() -> usize {
+    let counted = output(&mut git("rev-list --count HEAD")).unwrap_or_default();
+    counted.trim().parse().unwrap_or(0)
+}
+
+#[expect(clippy::print_stdout, reason = "the list is the output")]
+fn list() {
+    for slice in SLICES {
+        println!(
+            "{:<11}{:>3} min  {}",
+            slice.name, slice.minutes, slice.about
         );
     }
-    let programs = build_programs(&["coracle-bench"], true)?;
-    let mut bench = Command::new(programs.join("coracle-bench"));
-    bench.args(arguments);
-    step("running the benchmarks", with(&plugins, &mut bench))
-}
-
-fn with<'a>(plugins: &Path, command: &'a mut Command) -> &'a mut Command {
-    command.env("CORACLE_PLUGINS", plugins)
 }

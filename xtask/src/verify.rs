@@ -1,11 +1,9 @@
 //! Everything that must be clean.
 
-use std::process::Command;
-
 use crate::{
-    plugins,
-    runs::{Failure, say, step},
-    workspace::{cargo, model, peers, root},
+    dependencies, lint, plugins,
+    runs::{Failure, answers, say, step},
+    workspace::{cargo, model, peers},
 };
 
 pub(crate) fn run() -> Result<(), Failure> {
@@ -19,7 +17,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     )?;
     step(
         "linting every crate",
-        &mut cargo("clippy --workspace --all-targets -- -D warnings"),
+        &mut cargo("clippy --workspace --all-targets --features coracle/failpoints -- -D warnings"),
     )?;
     let lint = "clippy --workspace --all-targets -- -D warnings";
     step("linting what stands beside other cores", &mut peers(lint)?)?;
@@ -43,10 +41,18 @@ pub(crate) fn run() -> Result<(), Failure> {
     )?;
     step(
         "checking the rules of the house",
-        &mut cargo("test --quiet -p xtask"),
+        &mut cargo("test --quiet -p xtask --test house"),
     )?;
-    licences()?;
-    say("all clean");
+    lint::run()?;
+    let reports = dependencies::check()?;
+    say(if reports.is_empty() {
+        "all clean"
+    } else {
+        "clean, but:"
+    });
+    for report in reports {
+        say(&format!("warning: {report}"));
+    }
     Ok(())
 }
 
@@ -69,38 +75,4 @@ fn needs(subcommand: &str, component: &str) -> Result<(), Failure> {
         program: format!("cargo {subcommand}"),
         install: format!("rustup component add {component}"),
     })
-}
-
-fn licences() -> Result<(), Failure> {
-    if !answers(Command::new("cargo-deny").arg("--version")) {
-        say("skipped licences and bans: cargo-deny is missing \
-             (`cargo install --locked cargo-deny` installs it)");
-        return Ok(());
-    }
-    step(
-        "checking licences, bans and sources",
-        Command::new("cargo-deny")
-            .current_dir(root())
-            .args(["check", "licenses", "bans", "sources"]),
-    )?;
-    advisories()
-}
-
-/// The database is fetched over the network; out of its reach there is nothing to check against.
-fn advisories() -> Result<(), Failure> {
-    let mut check = Command::new("cargo-deny");
-    check.current_dir(root()).args(["check", "advisories"]);
-    let unreachable = check.output().is_ok_and(|output| {
-        !output.status.success()
-            && String::from_utf8_lossy(&output.stderr).contains("failed to fetch advisory database")
-    });
-    if unreachable {
-        say("skipped advisories: their database is out of reach");
-        return Ok(());
-    }
-    step("checking advisories", &mut check)
-}
-
-fn answers(command: &mut Command) -> bool {
-    command.output().is_ok_and(|output| output.status.success())
 }

@@ -1,6 +1,7 @@
 //! Where things are.
 
 use std::{
+    ffi::OsString,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -14,10 +15,21 @@ pub(crate) fn root() -> &'static Path {
         .expect("xtask is a folder of the workspace")
 }
 
+/// The cargo that runs xtask.
+pub(crate) fn cargo_program() -> OsString {
+    std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
+}
+
+/// `git LINE`, in the workspace. The words of the line hold no spaces.
+pub(crate) fn git(line: &str) -> Command {
+    let mut command = Command::new("git");
+    command.current_dir(root()).args(line.split_whitespace());
+    command
+}
+
 /// `cargo LINE`, in the workspace. The words of the line hold no spaces.
 pub(crate) fn cargo(line: &str) -> Command {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
+    let mut command = Command::new(cargo_program());
     command.current_dir(root()).args(line.split_whitespace());
     // Cargo has set these for xtask. Build scripts that look at them, as that of `ring` does, would
     // run again after each change between `cargo` and `cargo xtask`, and what depends on them too.

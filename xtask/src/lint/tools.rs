@@ -1,0 +1,141 @@
+//! The usual linter and type checker of each language. `.ci/run` installs them.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use super::is_exempt;
+use crate::{
+    runs::{Failure, answers, not_started, output, say, skip, step},
+    workspace::{root, target_folder},
+};
+
+pub(super) fn python(top: &Path, files: &[&str], sources: &[&str]) -> Result<(), Failure> {
+    if has("ruff", "--version", "pip install ruff")? {
+        let mut ruff = at(top, "ruff", "check --no-cache");
+        step("linting Python", ruff.args(files))?;
+    }
+    if !sources.is_empty() && has("mypy", "--version", "pip install mypy")? {
+        let cache = target_folder()?.join("mypy");
+        // One at a time, since many are called `main.py`. What they import may be exempt.
+        for source in sources {
+            let mut mypy = at(top, "mypy", "--strict --follow-imports=silent --cache-dir");
+            mypy.env("MYPYPATH", root().join("guest-sdk/python"));
+            step("checking types of Python", mypy.arg(&cache).arg(source))?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn script(top: &Path, files: &[&str], sources: &[&str]) -> Result<(), Failure> {
+    if !has("npm", "--version", "apt-get install npm")? {
+        return Ok(());
+    }
+    let packages = npm_packages()?;
+    let programs = packages.join("node_modules/.bin");
+    let mut eslint = at(top, programs.join("eslint"), "--max-warnings 0 --config");
+    eslint.arg(packages.join("eslint.config.mjs")).args(files);
+    step("linting JavaScript and TypeScript", &mut eslint)?;
+
+    for source in sources.iter().map(|source| top.join(source)) {
+        // A template is checked where it will stand: beside the SDK.
+        let sdk = root().join("guest-sdk/javascript");
+        let project = format!(
+            r#"{{"extends": "./tsconfig.base.json", "files": [{source:?}],
+                "compilerOptions": {{"rootDirs": [{sdk:?}, {:?}]}}}}"#,
+            source.parent().unwrap_or(top)
+        );
+        let file = packages.join("tsconfig.json");
+        fs::write(&file, project).map_err(|error| Failure::io("write tsconfig.json", &error))?;
+        let mut tsc = at(top, programs.join("tsc"), "--project");
+        step("checking types of JavaScript and TypeScript", tsc.arg(file))?;
+    }
+    Ok(())
+}
+
+/// Installs the packages of `.ci/lint` into cargo's target folder, and answers where.
+fn npm_packages() -> Result<PathBuf, Failure> {
+    let folder = target_folder()?.join("lint");
+    for name in ["package.json", "eslint.config.mjs", "tsconfig.base.json"] {
+        fs::create_dir_all(&folder)
+            .and_then(|()| fs::copy(root().join(".ci/lint").join(name), folder.join(name)))
+            .map_err(|error| Failure::io(format_args!("copy .ci/lint/{name}"), &error))?;
+    }
+    output(&mut at(
+        &folder,
+        "npm",
+        "install --prefer-offline --no-audit",
+    ))?;
+    Ok(folder)
+}
+
+pub(super) fn go(top: &Path, files: &[&str]) -> Result<(), Failure> {
+    if !has("go", "version", "apt-get install golang")? {
+        return Ok(());
+    }
+    say("linting Go");
+    let mut findings = output(at(top, "gofmt", "-l").args(files))?.replace('\n', ": run gofmt\n");
+    for file in files {
+        findings += &vet(top, &top.join(file))?;
+    }
+    let what = format!("linting Go\n{findings}");
+    let clean = findings.is_empty().then_some(());
+    clean.ok_or(Failure::Failed { what })
+}
+
+/// What `go vet`, which checks types too, finds in the package of a file, but for exempt files.
+fn vet(top: &Path, file: &Path) -> Result<String, Failure> {
+    let sdk = root().join("guest-sdk/go");
+    let folder = file.parent().unwrap_or(top);
+    let module = folder.ancestors().find(|it| it.join("go.mod").is_file());
+    let mut vet = at(module.unwrap_or(&sdk), "go", "vet");
+    match module {
+        Some(module) if module != sdk => vet.arg(folder),
+        // A plugin is one file, which is built with the SDK.
+        _ => vet.envs([("GOOS", "wasip1"), ("GOARCH", "wasm")]).arg(
+            if folder == sdk.join("coracle") {
+                folder
+            } else {
+                file
+            },
+        ),
+    };
+    let vetted = vet.output().map_err(|error| not_started(&vet, &error))?;
+    if vetted.status.success() {
+        return Ok(String::new());
+    }
+    let counts = |line: &&str| {
+        let named = module
+            .unwrap_or(&sdk)
+            .join(line.split(':').next().unwrap_or(line));
+        let named = named.strip_prefix(top).ok().and_then(Path::to_str);
+        !line.starts_with('#') && !named.is_some_and(is_exempt)
+    };
+    let said = String::from_utf8_lossy(&vetted.stderr);
+    let findings = said.lines().filter(counts);
+    Ok(findings.flat_map(|line| [line, "\n"]).collect())
+}
+
+pub(super) fn shell(top: &Path, files: &[&str]) -> Result<(), Failure> {
+    if has("shellcheck", "--version", "apt-get install shellcheck")? {
+        let mut shellcheck = at(top, "shellcheck", "--external-sources");
+        step("linting shell scripts", shellcheck.args(files))?;
+    }
+    Ok(())
+}
+
+/// Whether the program is there; in CI it has to be.
+pub(super) fn has(program: &str, question: &str, install: &str) -> Result<bool, Failure> {
+    match answers(Command::new(program).arg(question)) {
+        true => Ok(true),
+        false => skip(program, install).map(|()| false),
+    }
+}
+
+fn at(folder: &Path, program: impl AsRef<Path>, line: &str) -> Command {
+    let mut command = Command::new(program.as_ref());
+    command.current_dir(folder).args(line.split_whitespace());
+    command
+}
