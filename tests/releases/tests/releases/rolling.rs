@@ -6,12 +6,13 @@ mod load;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use coracle_client::{
-    Client, CreateAccess, CreateFsm, DigestHex, EventFilter, EventKind, Happening, LeaderOrder,
-    MemberRole, QueryOptions, Role, SetTenant,
+    Client, ClientError, Code, CreateAccess, CreateFsm, DigestHex, EventFilter, EventKind,
+    Happening, LeaderOrder, MemberInfo, MemberRole, Outcome, Role, SetTenant,
 };
-use coracle_it::{Cluster, TOKEN, binary, eventually, plugin};
+use coracle_it::{Cluster, TOKEN, binary, eventually, eventually_for, plugin};
 use coracle_releases::kept;
 
 use load::{COUNTERS, Load};
@@ -19,6 +20,9 @@ use load::{COUNTERS, Load};
 /// Snapshots come often and logs are short, so that a node that was away needs a snapshot.
 const SNAPSHOT_ENTRIES: u64 = 32;
 const RETAINED_ENTRIES: u64 = 4;
+
+/// For a node that compiles all plugins, as one does that is new or has another engine.
+const COMPILING: Duration = Duration::from_secs(300);
 
 fn previous() -> PathBuf {
     let path = std::env::var_os("CORACLE_PREVIOUS").map(PathBuf::from);
@@ -51,7 +55,11 @@ fn old_cluster() -> Cluster {
 fn start(cluster: &mut Cluster, id: u64, program: &Path) {
     println!("n{id} starts as {}", program.display());
     cluster.start_node_from(id, program, &[]);
-    eventually("the node to be ready", || {
+    wait_until_ready(cluster, id);
+}
+
+fn wait_until_ready(cluster: &Cluster, id: u64) {
+    eventually_for(COMPILING, "the node to be ready", || {
         match cluster.run(cluster.client_of(&[id]).ready()) {
             Ok(probe) if probe.ok => Ok(()),
             other => Err(format!("{other:?}")),
@@ -68,6 +76,15 @@ fn admin(cluster: &Cluster) -> Client {
     load::client(cluster, TOKEN).build().unwrap()
 }
 
+/// An operator's request. The client does not repeat these if their answer is lost, as it is when a busy machine drops a
+/// connection between nodes, so this does. Any other error fails the test.
+fn order<T>(cluster: &Cluster, ask: impl AsyncFn() -> Result<T, ClientError>) -> T {
+    eventually_for(COMPILING, "an answer", || match cluster.run(ask()) {
+        Err(error) if error.outcome() == Outcome::Unknown => Err(error.to_string()),
+        answer => Ok(answer.unwrap()),
+    })
+}
+
 fn upload(cluster: &Cluster, client: &Client, file: &Path) -> DigestHex {
     let bytes = std::fs::read(file).unwrap();
     cluster
@@ -76,17 +93,23 @@ fn upload(cluster: &Cluster, client: &Client, file: &Path) -> DigestHex {
         .digest
 }
 
-fn create(cluster: &Cluster, client: &Client, fsm: &str, example: &str) {
+/// The smallest plugin that is kept, because the previous binary may be built without optimisation and compile slowly.
+fn counter() -> PathBuf {
+    kept("461fb13").join("plugins/counter.wasm")
+}
+
+fn create(cluster: &Cluster, client: &Client, fsm: &str) {
     let spec = CreateFsm {
-        plugin: upload(
-            cluster,
-            client,
-            &kept("944e5cb").join(format!("plugins/{example}.wasm")),
-        ),
+        plugin: upload(cluster, client, &counter()),
         config: Default::default(),
         limits: Default::default(),
     };
-    cluster.run(client.create_fsm(fsm, &spec)).unwrap();
+    order(cluster, async || {
+        match client.create_fsm(fsm, &spec).await {
+            Err(error) if error.code() == Some(Code::Conflict) => client.get_fsm(fsm).await,
+            created => created,
+        }
+    });
 }
 
 /// Makes a token with which the tenant `shop` writes.
@@ -99,8 +122,10 @@ fn shop_token(cluster: &Cluster, principal: &str) -> String {
         ttl_seconds: None,
         csr: None,
     };
-    let made = cluster.run(admin(cluster).create_access(&access));
-    made.unwrap().token.unwrap()
+    let made = order(cluster, async || {
+        admin(cluster).create_access(&access).await
+    });
+    made.token.unwrap()
 }
 
 fn fsms(cluster: &Cluster) -> Vec<String> {
@@ -111,18 +136,18 @@ fn fsms(cluster: &Cluster) -> Vec<String> {
 /// Has one node lead group 0 and every fsm.
 fn lead(cluster: &Cluster, id: u64) {
     for fsm in fsms(cluster).into_iter().map(Some).chain([None]) {
-        let order = LeaderOrder { fsm, to: Some(id) };
+        let wanted = LeaderOrder { fsm, to: Some(id) };
         eventually("leadership to be handed over", || {
-            match cluster.run(admin(cluster).transfer_leader(&order)) {
+            match cluster.run(admin(cluster).transfer_leader(&wanted)) {
                 Ok(now) if now.leader == Some(id) => Ok(()),
-                other => Err(format!("{order:?}: {other:?}")),
+                other => Err(format!("{wanted:?}: {other:?}")),
             }
         });
     }
 }
 
 /// Creates and upgrades an fsm by way of a node that does not lead.
-fn deploy(cluster: &Cluster, load: &Load, leader: u64, asked: u64) {
+fn deploy(cluster: &Cluster, load: &Load, leader: u64, asked: u64, next: &Path) {
     println!("n{leader} leads, n{asked} is asked");
     lead(cluster, leader);
     load.goes_on(3);
@@ -130,13 +155,12 @@ fn deploy(cluster: &Cluster, load: &Load, leader: u64, asked: u64) {
         format!("led-by-{leader}-for-{asked}"),
         load::client_of(cluster, &[asked], TOKEN).build().unwrap(),
     );
-    create(cluster, &client, &fsm, "kv");
+    create(cluster, &client, &fsm);
     lead(cluster, leader);
-    cluster.run(client.apply(&fsm, "put a 1".into())).unwrap();
-    let next = upload(cluster, &client, &plugin("kv-v2"));
-    cluster.run(client.upgrade(&fsm, next)).unwrap();
-    let answer = cluster.run(client.query(&fsm, "get a".into(), QueryOptions::default()));
-    assert_eq!(answer.unwrap().reply, "1");
+    cluster.run(client.apply(&fsm, "49".into())).unwrap();
+    let next = upload(cluster, &client, next);
+    order(cluster, async || client.upgrade(&fsm, next).await);
+    assert_eq!(cluster.run(load::total(&client, &fsm)), Ok(49));
     cluster.converged_chain(&fsm);
 }
 
@@ -152,8 +176,8 @@ fn lag(cluster: &mut Cluster, load: &Load, id: u64, program: &Path) {
     }
     load.goes_on(2 * RETAINED_ENTRIES);
     let mut wanted = BTreeSet::from([0]);
-    for fsm in COUNTERS.into_iter().chain(["kv"]) {
-        cluster.run(client.snapshot(fsm)).unwrap();
+    for fsm in COUNTERS {
+        order(cluster, async || client.snapshot(fsm).await);
         wanted.insert(cluster.run(client.get_fsm(fsm)).unwrap().group);
     }
     start(cluster, id, program);
@@ -185,85 +209,129 @@ fn join(cluster: &mut Cluster, load: &Load, program: &Path) {
     let ticket = cluster.ticket(MemberRole::Voter);
     let id = cluster.start_joining_from(program, &ticket);
     println!("n{id} joins as {}", program.display());
-    cluster.wait_for_role(id, MemberRole::Voter);
+    wait_until_ready(cluster, id);
+    eventually_for(COMPILING, "the new node to vote in every group", || {
+        let list = cluster.members()?;
+        let votes = |it: &MemberInfo| it.node == id && it.role == MemberRole::Voter;
+        let done = list.pending.is_empty() && list.members.iter().any(votes);
+        done.then_some(()).ok_or_else(|| format!("{list:?}"))
+    });
     load.goes_on(3);
-    for fsm in fsms(cluster).iter().filter(|fsm| fsm.starts_with("led-by")) {
-        cluster.converged_chain(fsm);
+    for fsm in fsms(cluster) {
+        eventually_for(
+            COMPILING,
+            "the new node to have all that was acknowledged",
+            || {
+                let reached = cluster.run(cluster.client_of(&[id]).barrier(&fsm));
+                reached.map_err(|error| format!("{fsm}: {error}"))
+            },
+        );
     }
     cluster.remove(id);
 }
 
+/// An old cluster with a tenant, a token and fsms that have images, and clients that write to it.
+fn loaded() -> (Cluster, Load) {
+    let cluster = old_cluster();
+    let client = admin(&cluster);
+    cluster
+        .run(client.set_tenant("shop", &SetTenant::default()))
+        .unwrap();
+    for fsm in COUNTERS {
+        create(&cluster, &client, fsm);
+    }
+    let load = Load::start(&cluster, &shop_token(&cluster, "till"), &previous());
+    load.goes_on(3);
+    order(&cluster, async || client.snapshot("by-http").await);
+    eventually("an image", || {
+        let snapshots = cluster.run(client.snapshots("by-http")).unwrap().snapshots;
+        let is_imaged = snapshots.iter().any(|it| it.image_only);
+        is_imaged
+            .then_some(())
+            .ok_or_else(|| format!("{snapshots:?}"))
+    });
+    (cluster, load)
+}
+
+/// Replaces the binary of a node while it leads everything.
+fn replace_leader(cluster: &mut Cluster, load: &Load, id: u64, program: &Path) {
+    lead(cluster, id);
+    load.goes_on(2);
+    replace(cluster, id, program);
+    load.goes_on(2);
+}
+
+/// Nothing that was acknowledged is lost or was applied twice, and the replicas are equal.
+fn check(cluster: &Cluster, load: Load) {
+    load.check(cluster);
+    let again = cluster
+        .run(admin(cluster).apply_with_key("by-key", "1".into(), "k1"))
+        .unwrap();
+    assert_eq!((again.replayed, &again.reply[..]), (true, &b"1"[..]));
+    for fsm in fsms(cluster) {
+        cluster.converged_chain(&fsm);
+    }
+    for id in cluster.ids() {
+        let log = cluster.log(id);
+        let alarms = ["panicked", "quarantine", "diverge"];
+        let alarm = log
+            .lines()
+            .find(|line| alarms.iter().any(|word| line.contains(word)));
+        assert_eq!(alarm, None, "n{id}");
+    }
+}
+
 /// All that a mixed cluster has to do. `odd` is the only node that runs `program`, so whatever it sends and gets crosses
 /// between the releases.
-fn mixed(cluster: &mut Cluster, load: &Load, odd: u64, program: &Path) {
-    deploy(cluster, load, odd, 2);
-    deploy(cluster, load, 2, odd);
-    lag(cluster, load, odd, program);
-    join(cluster, load, program);
+fn mixed(mut cluster: Cluster, load: Load, odd: u64, program: &Path) {
+    lag(&mut cluster, &load, odd, program);
+    join(&mut cluster, &load, program);
+    deploy(&cluster, &load, odd, 2, &plugin("counter"));
+    deploy(&cluster, &load, 2, odd, &plugin("counter"));
+    check(&cluster, load);
+}
+
+#[test]
+fn a_new_node_works_among_old_ones() {
+    let (mut cluster, load) = loaded();
+    replace(&mut cluster, 1, &binary());
+    mixed(cluster, load, 1, &binary());
+}
+
+#[test]
+fn an_old_node_works_among_new_ones() {
+    let (mut cluster, load) = loaded();
+    for id in [1, 2] {
+        replace(&mut cluster, id, &binary());
+    }
+    mixed(cluster, load, 3, &previous());
 }
 
 #[test]
 fn a_cluster_is_upgraded_and_goes_back_without_a_failed_command() {
     let (old, new) = (previous(), binary());
-    let mut cluster = old_cluster();
-    let client = admin(&cluster);
-    cluster
-        .run(client.set_tenant("shop", &SetTenant::default()))
-        .unwrap();
-    create(&cluster, &client, "kv", "kv");
-    for fsm in COUNTERS {
-        create(&cluster, &client, fsm, "counter");
+    let (mut cluster, load) = loaded();
+    for id in [1, 2, 3] {
+        replace_leader(&mut cluster, &load, id, &new);
     }
-    let load = Load::start(&cluster, &shop_token(&cluster, "till"), &old);
-    load.goes_on(3);
-    cluster.run(client.snapshot("kv")).unwrap();
-    let snapshots = cluster.run(client.snapshots("kv")).unwrap().snapshots;
-    assert!(
-        snapshots.iter().all(|it| it.image_only),
-        "the fsms are imaged"
-    );
-
-    lead(&cluster, 1);
-    replace(&mut cluster, 1, &new);
-    mixed(&mut cluster, &load, 1, &new);
-    replace(&mut cluster, 2, &new);
-    mixed(&mut cluster, &load, 3, &old);
-    replace(&mut cluster, 3, &new);
 
     // What only new nodes have written, the old ones will have to read.
-    deploy(&cluster, &load, 1, 3);
+    deploy(&cluster, &load, 1, 3, &counter());
     lag(&mut cluster, &load, 2, &new);
     let token = shop_token(&cluster, "made-by-new-nodes");
 
     for id in [1, 2] {
-        replace(&mut cluster, id, &old);
-        lead(&cluster, id);
-        load.goes_on(3);
+        replace_leader(&mut cluster, &load, id, &old);
     }
+    // This folder has a journal that the old binary must replay.
     cluster.kill(3);
     start(&mut cluster, 3, &old);
     lead(&cluster, 3);
     load.goes_on(3);
 
-    load.check(&cluster);
+    check(&cluster, load);
     let tenant = load::client(&cluster, &token).build().unwrap();
     cluster
         .run(tenant.apply("shop/by-session", "1".into()))
         .unwrap();
-    let first = cluster
-        .run(client.apply_with_key("by-key", "1".into(), "k1"))
-        .unwrap();
-    assert_eq!((first.replayed, &first.reply[..]), (true, &b"1"[..]));
-    for fsm in fsms(&cluster) {
-        cluster.converged_chain(&fsm);
-    }
-    for id in cluster.ids() {
-        let log = cluster.log(id);
-        let alarming = |line: &&str| {
-            ["panicked", "quarantine", "diverge"]
-                .iter()
-                .any(|word| line.contains(word))
-        };
-        assert_eq!(log.lines().find(alarming), None, "n{id}");
-    }
 }

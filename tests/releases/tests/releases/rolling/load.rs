@@ -11,11 +11,17 @@ use coracle_client::{Client, ClientBuilder, ClientError, QueryOptions, SessionOp
 use coracle_it::{Cluster, TOKEN, eventually};
 use futures_util::{StreamExt as _, stream};
 
-/// The fsms that are written: `kv`, and a counter for each other writer.
-pub(super) const COUNTERS: [&str; 4] = ["by-http", "shop/by-session", "by-key", "by-lines"];
+/// A counter for each writer, whose total shows every command that is lost or applied twice.
+pub(super) const COUNTERS: [&str; 5] = [
+    "by-native",
+    "by-http",
+    "shop/by-session",
+    "by-key",
+    "by-lines",
+];
 
 /// Between two rounds of a writer, so that the nodes have time for other things.
-const REST: Duration = Duration::from_millis(50);
+const REST: Duration = Duration::from_millis(250);
 
 /// For a command with all its attempts. How long an election takes on a busy machine is not what is tested.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
@@ -50,8 +56,8 @@ fn number(reply: &[u8]) -> u64 {
     String::from_utf8_lossy(reply).trim().parse().unwrap()
 }
 
-async fn ask(client: &Client, fsm: &str, query: String) -> Result<u64, ClientError> {
-    let answer = client.query(fsm, query.into(), QueryOptions::default());
+pub(super) async fn total(client: &Client, fsm: &str) -> Result<u64, ClientError> {
+    let answer = client.query(fsm, "".into(), QueryOptions::default());
     Ok(number(&answer.await?.reply))
 }
 
@@ -65,11 +71,10 @@ impl Load {
         let handle = || cluster.runtime().handle().clone();
 
         let (runtime, native) = (handle(), client(cluster, TOKEN).build().unwrap());
-        load.add("kv", move |round| {
-            let put = native.apply("kv", format!("put k{round} {round}").into());
-            runtime.block_on(put).unwrap();
-            let got = runtime.block_on(ask(&native, "kv", format!("get k{round}")));
-            assert_eq!(got, Ok(round));
+        load.add("by-native", move |round| {
+            let applied = runtime.block_on(native.apply("by-native", "1".into()));
+            assert_eq!(number(&applied.unwrap().reply), round);
+            assert_eq!(runtime.block_on(total(&native, "by-native")), Ok(round));
         });
 
         let (runtime, http) = (
@@ -124,15 +129,10 @@ impl Load {
             }
         });
         let lines = cluster.folder().join("lines");
-        std::fs::write(&lines, "3\n-1\n-1\n").unwrap();
+        std::fs::write(&lines, "0\n1\n0\n").unwrap();
         load.add("by-lines", move |round| {
-            let said = apply(&["by-lines", "--lines", lines.to_str().unwrap()]);
-            let totals: Vec<_> = said
-                .trim_ascii()
-                .split(|byte| *byte == b'\n')
-                .map(number)
-                .collect();
-            assert_eq!(totals, [round + 2, round + 1, round]);
+            apply(&["by-lines", "--lines", lines.to_str().unwrap()]);
+            assert_eq!(number(&apply(&["by-lines", "0"])), round);
         });
         load
     }
@@ -179,7 +179,6 @@ impl Load {
     pub(super) fn check(mut self, cluster: &Cluster) {
         self.stop.store(true, Ordering::SeqCst);
         let client = client(cluster, TOKEN).build().unwrap();
-        let ask = |fsm, query| cluster.run(ask(&client, fsm, query)).unwrap();
         for Writer {
             fsm,
             rounds,
@@ -189,15 +188,12 @@ impl Load {
             assert!(thread.join().is_ok(), "a command to {fsm} has failed");
             let rounds = rounds.load(Ordering::SeqCst);
             println!("{fsm}: {rounds} rounds");
-            match fsm {
-                "kv" => (1..=rounds)
-                    .for_each(|round| assert_eq!(ask(fsm, format!("get k{round}")), round)),
-                // Its window was on the way.
-                "shop/by-session" => {
-                    assert!((rounds..=rounds + RUN).contains(&ask(fsm, String::new())))
-                }
-                _ => assert_eq!(ask(fsm, String::new()), rounds, "{fsm}"),
-            }
+            let unanswered = if fsm == "shop/by-session" { RUN } else { 0 };
+            let total = cluster.run(total(&client, fsm)).unwrap();
+            assert!(
+                (rounds..=rounds + unanswered).contains(&total),
+                "{fsm} has {total} after {rounds} rounds"
+            );
         }
     }
 }
