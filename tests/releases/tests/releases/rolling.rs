@@ -2,6 +2,7 @@
 //!
 //! `CORACLE_PREVIOUS` names the binary of 944e5cb.
 
+mod features;
 mod load;
 
 use std::collections::BTreeSet;
@@ -12,7 +13,7 @@ use coracle_client::{
     Client, ClientError, Code, CreateAccess, CreateFsm, DigestHex, EventFilter, EventKind,
     Happening, LeaderOrder, MemberInfo, MemberRole, Outcome, Role, SetTenant,
 };
-use coracle_it::{Cluster, TOKEN, binary, eventually, eventually_for, plugin};
+use coracle_it::{Cluster, TOKEN, binary, eventually, eventually_for};
 use coracle_releases::kept;
 
 use load::{COUNTERS, Load};
@@ -286,8 +287,15 @@ fn check(cluster: &Cluster, load: Load) {
 fn mixed(mut cluster: Cluster, load: Load, odd: u64, program: &Path) {
     lag(&mut cluster, &load, odd, program);
     join(&mut cluster, &load, program);
-    deploy(&cluster, &load, odd, 2, &plugin("counter"));
-    deploy(&cluster, &load, 2, odd, &plugin("counter"));
+    // An empty custom section makes it another plugin.
+    let next = cluster.folder().join("next.wasm");
+    let bytes = [
+        std::fs::read(counter()).unwrap(),
+        b"\0\x05\x04next".to_vec(),
+    ];
+    std::fs::write(&next, bytes.concat()).unwrap();
+    deploy(&cluster, &load, odd, 2, &next);
+    deploy(&cluster, &load, 2, odd, &next);
     check(&cluster, load);
 }
 
