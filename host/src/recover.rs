@@ -18,7 +18,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use coracle_proto::NodeId;
+use coracle_proto::{GroupId, Index, NodeId};
 
 pub use error::RecoverError;
 pub use report::{
@@ -81,6 +81,18 @@ pub fn marker(data_dir: &Path) -> Option<Marker> {
     let mut taken = file.take(MAX_MARKER_BYTES);
     taken.read_to_end(&mut bytes).ok()?;
     decode_marker(&bytes)
+}
+
+/// The entry of group 0 from which on the directory is without the nodes that a recovery of this
+/// folder has removed; 0 if there was none. Whoever acts on an earlier directory makes them voters
+/// again, and the groups lose their majority once more.
+pub(crate) fn forced_until(data_dir: &Path) -> Index {
+    /// The configuration, and then the removals.
+    const FORCED_ENTRIES: Index = 2;
+    let groups = marker(data_dir).map(|marker| marker.groups);
+    let mut groups = groups.into_iter().flatten();
+    let system = groups.find(|it| it.group == GroupId::SYSTEM.0);
+    system.map_or(0, |it| it.last.1.saturating_add(FORCED_ENTRIES))
 }
 
 /// Decodes a marker.

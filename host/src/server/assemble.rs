@@ -128,7 +128,8 @@ pub(super) fn assemble(
     if system.is_none() && !calls.settings.file.joined {
         calls.inbox.push(host_system_group(&calls));
     }
-    let mark = system.map_or(0, |system| system.applied) as Index;
+    let forced = crate::recover::forced_until(&calls.settings.file.data_dir);
+    let mark: Index = system.map_or(0, |system| system.applied).max(forced);
     #[cfg(feature = "failpoints")]
     let store = super::failpoints::FailingLog(store);
     let (inbox, metrics) = (calls.inbox.clone(), Arc::clone(&calls.metrics));
