@@ -1,8 +1,8 @@
 //! What the release 461fb13 has stored, brought into the present formats.
 //!
 //! That release wrote log format 2, and other encodings of limits, remembered commands and the directory under numbers that
-//! are in use again. Nothing outside this module reads any of them. A data folder is rewritten once, by [`open`]; a saved
-//! snapshot whenever it is read, see [`saved`].
+//! are in use again. Nothing outside this module reads any of them. A data folder is rewritten once, by `open`; a saved
+//! snapshot whenever it is read, see `saved.rs`.
 //!
 //! Nodes migrate without asking each other, and their snapshots stand at different indexes. So an entry becomes the same
 //! bytes on every node, and applying it gives what it gave then. For fsms the engine epoch 1 sees to the latter, for the

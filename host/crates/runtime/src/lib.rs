@@ -2,7 +2,7 @@
 //!
 //! Knows no Raft. An [`Engine`] (one per process) stages bytes into a [`Plugin`]; a plugin starts
 //! [`Instance`]s; every call into an instance has a budget and ends in a result or in one of three
-//! kinds of [`Fault`](coracle_contract::Fault). No type of wasmtime leaves the crate.
+//! kinds of [`Fault`]. No type of wasmtime leaves the crate.
 
 mod budget;
 mod cache;
