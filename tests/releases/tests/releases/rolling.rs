@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use coracle_client::{
     Client, ClientError, Code, CreateAccess, CreateFsm, DigestHex, EventFilter, EventKind,
-    Happening, LeaderOrder, MemberInfo, MemberRole, Outcome, Role, SetTenant,
+    FsmState, Happening, LeaderOrder, MemberInfo, MemberRole, Outcome, Role, SetTenant,
 };
 use coracle_it::{Cluster, TOKEN, binary, eventually, eventually_for};
 use coracle_releases::kept;
@@ -59,12 +59,23 @@ fn start(cluster: &mut Cluster, id: u64, program: &Path) {
     wait_until_ready(cluster, id);
 }
 
+/// A node is ready while it still compiles its plugins. If the next node that stops handed it a leadership then, that fsm
+/// would stand still until it is done.
 fn wait_until_ready(cluster: &Cluster, id: u64) {
-    eventually_for(COMPILING, "the node to be ready", || {
-        match cluster.run(cluster.client_of(&[id]).ready()) {
-            Ok(probe) if probe.ok => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
+    let client = cluster.client_of(&[id]);
+    eventually_for(COMPILING, "the node to run all fsms", || {
+        let probe = cluster
+            .run(client.ready())
+            .map_err(|error| error.to_string())?;
+        // The cluster that has no tokens refuses this one, and has no fsms.
+        let status = cluster.run(client.list_fsms());
+        let all_run = match &status {
+            Ok(list) => list.fsms.iter().all(|it| it.state == FsmState::Running),
+            Err(error) => error.code() == Some(Code::Unauthorized),
+        };
+        (probe.ok && all_run)
+            .then_some(())
+            .ok_or_else(|| format!("{probe:?}, {status:?}"))
     });
 }
 
