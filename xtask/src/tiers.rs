@@ -2,7 +2,7 @@
 
 pub(crate) mod suite; // the test programs that cargo has built
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::Path};
 
 use crate::{chaos, failpoints, model, mutants, previous, runs::Failure, sim};
 use suite::{Suite, Test};
@@ -148,7 +148,11 @@ pub(crate) const SLICES: &[Tier] = &[
         about: "a rolling upgrade from the previous release, which is built from git",
         minutes: 10,
         rules: &[("tests/releases", "rolling::")],
-        run: |suite, tests| suite.run(tests, &[(previous::VARIABLE, &previous::build()?)]),
+        run: |suite, tests| {
+            // Each test has nodes compile, and judges by whether any command fails meanwhile.
+            let alone = ("RUST_TEST_THREADS", Path::new("1"));
+            suite.run(tests, &[(previous::VARIABLE, &previous::build()?), alone])
+        },
     },
 ];
 
