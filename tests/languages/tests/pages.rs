@@ -27,16 +27,24 @@ fn blocks(page: &str) -> Vec<(&str, &str)> {
     fenced.filter_map(|block| block.split_once('\n')).collect()
 }
 
+/// The texts of all files in a folder, at any depth.
+fn texts(folder: &Path) -> Vec<String> {
+    let entries = fs::read_dir(folder).into_iter().flatten();
+    let paths = entries.map(|entry| entry.expect("an entry").path());
+    let texts = paths.flat_map(|path| match path.is_dir() {
+        true => texts(&path),
+        false => fs::read_to_string(path).into_iter().collect(),
+    });
+    texts.collect()
+}
+
+/// The templates, and the machines that the tests of states build.
 fn templates() -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    for language in fs::read_dir(root().join("guest-sdk")).expect("the SDKs") {
-        let folder = language.expect("an entry").path().join("templates");
-        for file in fs::read_dir(folder).into_iter().flatten() {
-            let text = fs::read_to_string(file.expect("an entry").path()).expect("a template");
-            found.insert(text.trim().to_owned());
-        }
-    }
-    found
+    let sdks = fs::read_dir(root().join("guest-sdk")).expect("the SDKs");
+    let folders = sdks.map(|sdk| sdk.expect("an entry").path().join("templates"));
+    let folders = folders.chain([root().join("tests/languages/state")]);
+    let texts = folders.flat_map(|folder| texts(&folder));
+    texts.map(|text| text.trim().to_owned()).collect()
 }
 
 #[test]
@@ -64,18 +72,7 @@ fn the_smallest_machines_have_at_most_fifteen_lines_of_code() {
     }
 }
 
-/// The sources of plugins with a flaw, without indentation.
-fn flawed(folder: &Path) -> Vec<String> {
-    let entries = fs::read_dir(folder)
-        .expect("a folder")
-        .map(|entry| entry.expect("an entry").path());
-    let sources = entries.flat_map(|path| match path.is_dir() {
-        true => flawed(&path),
-        false => vec![plain(&fs::read_to_string(path).expect("a text"))],
-    });
-    sources.collect()
-}
-
+/// A text without indentation.
 fn plain(text: &str) -> String {
     text.lines().map(str::trim).collect::<Vec<_>>().join("\n")
 }
@@ -83,7 +80,8 @@ fn plain(text: &str) -> String {
 #[test]
 fn what_goes_wrong_is_what_the_test_catches() {
     let page = fs::read_to_string(root().join("docs/authors/determinism.md")).expect("the page");
-    let sources = flawed(&Path::new(env!("CARGO_MANIFEST_DIR")).join("flawed"));
+    let sources = texts(&root().join("tests/languages/flawed"));
+    let sources: Vec<_> = sources.iter().map(|source| plain(source)).collect();
     for (kind, listing) in blocks(&page) {
         let listing = plain(listing);
         let known = sources.iter().any(|source| source.contains(listing.trim()));
