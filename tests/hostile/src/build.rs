@@ -68,7 +68,7 @@ pub fn builds() -> Vec<Case> {
             "30,000 globals",
             with(&"(global (mut i32) (i32.const 0))\n".repeat(30_000), ""),
         ),
-        answered("30,000 functions", with(&"(func)\n".repeat(30_000), "")).slow(),
+        answered("30,000 functions", with(&"(func)\n".repeat(30_000), "")),
         answered(
             "30,000 pieces of data",
             with(&"(data \"1\")\n".repeat(30_000), ""),
@@ -83,8 +83,7 @@ pub fn builds() -> Vec<Case> {
             "a loop in each of 400,000 places",
             with(&many_loops(40, 10_000), ""),
         )
-        .step("fsm create h $plugin", Answered)
-        .slow(),
+        .step("fsm create h $plugin", Answered),
         Case::new(
             "a describe that computes as long as it may",
             crate::at(crate::DESCRIBE, "(loop $spin (br $spin))"),

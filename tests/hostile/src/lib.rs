@@ -43,8 +43,6 @@ pub struct Case {
     /// node. A line that ends with `&` runs beside the next ones, and one that begins with `8 times` runs so often at
     /// the same time.
     pub steps: Vec<(String, Expected)>,
-    /// It takes seconds, so that each commit runs only some of its kind.
-    pub is_slow: bool,
 }
 
 /// What must come of a step.
@@ -73,7 +71,6 @@ impl Case {
             text: text.into(),
             next: None,
             steps: Vec::new(),
-            is_slow: false,
         }
     }
 
@@ -123,13 +120,6 @@ impl Case {
     #[must_use]
     pub fn next(mut self, text: impl Into<String>) -> Self {
         self.next = Some(text.into());
-        self
-    }
-
-    /// Only a share of those that are slow runs with each commit.
-    #[must_use]
-    pub fn slow(mut self) -> Self {
-        self.is_slow = true;
         self
     }
 }

@@ -141,8 +141,7 @@ pub fn limits() -> Vec<Case> {
         .step("fsm create h $plugin", Works)
         .step("apply h --lines 12*r --concurrency 16 &", Answered)
         .step("16 times apply h p", Answered)
-        .step("apply h a", Works)
-        .slow(),
+        .step("apply h a", Works),
         Case::new(
             "an upgrade to a plugin that needs more memory than there is",
             counter(),

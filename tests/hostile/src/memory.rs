@@ -45,8 +45,7 @@ pub fn memories() -> Vec<Case> {
             .step("query h g", Works),
         Case::created("replies of a megabyte, to many clients", large_reply())
             .step("apply h --lines 400*r --concurrency 64 --timeout 60s", Answered)
-            .step("apply h a", Works)
-            .slow(),
+            .step("apply h a", Works),
         Case::created("a reply of a megabyte that is asked for again and again", large_reply())
             .step("apply h --key again r", Works)
             .step("60 times apply h --key again r", Works)
@@ -73,13 +72,11 @@ pub fn memories() -> Vec<Case> {
 /// Six fsms of the same plugin, each of which does its worst, and answers a query.
 fn several(tries: &'static str, text: String, how: Expected) -> Case {
     let names = ["h1", "h2", "h3", "h4", "h5", "h6"];
-    names
-        .iter()
-        .fold(Case::new(tries, text).slow(), |case, name| {
-            case.step(&format!("fsm create {name} $plugin"), Works)
-                .step(&format!("apply {name} r"), how)
-                .step(&format!("query {name} g"), Works)
-        })
+    names.iter().fold(Case::new(tries, text), |case, name| {
+        case.step(&format!("fsm create {name} $plugin"), Works)
+            .step(&format!("apply {name} r"), how)
+            .step(&format!("query {name} g"), Works)
+    })
 }
 
 /// A module with these parts, started so many times.

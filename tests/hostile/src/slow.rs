@@ -17,8 +17,7 @@ pub fn slow_calls() -> Vec<Case> {
         Case::new("eight commands that take as long as they may", spinning())
             .step(DEAR, Works)
             .step("8 times apply h r --timeout 60s", FUEL)
-            .step("apply h a", Works)
-            .slow(),
+            .step("apply h a", Works),
         Case::new("six fsms that compute at the same time", spinning())
             .step("fsm create h1 $plugin", Works)
             .step("fsm create h2 $plugin", Works)
@@ -45,14 +44,12 @@ pub fn slow_calls() -> Vec<Case> {
             .logical()
             .step(LITTLE_FUEL, Works)
             .step("snapshot h", Fails("checkpoint-failed", "fuel"))
-            .step("apply h a", Works)
-            .slow(),
+            .step("apply h a", Works),
         Case::new("a restore that reads nothing, again and again", counter())
             .step(LITTLE_FUEL, Works)
             .next(empty_reads())
             .step("upgrade h $next", Fails("restore-failed", "fuel"))
-            .step("apply h a", Works)
-            .slow(),
+            .step("apply h a", Works),
         Case::created("an upgrade whose restore computes", counter())
             .next(at(RESTORE, SPIN))
             .step("upgrade h $next", Fails("restore-failed", "fuel"))
@@ -75,8 +72,7 @@ pub fn slow_calls() -> Vec<Case> {
         .step("8 times apply h r --timeout 60s &", Answered)
         .step("kill 2", Works)
         .step("start 2", Works)
-        .step("apply h a --timeout 60s", Works)
-        .slow(),
+        .step("apply h a --timeout 60s", Works),
         Case::new(
             "a node that is stopped in the middle of a long command",
             spinning(),
@@ -85,8 +81,7 @@ pub fn slow_calls() -> Vec<Case> {
         .step("8 times apply h r --timeout 60s &", Answered)
         .step("stop 3", Works)
         .step("start 3", Works)
-        .step("apply h a --timeout 60s", Works)
-        .slow(),
+        .step("apply h a --timeout 60s", Works),
         Case::new("all nodes end in the middle of a long command", spinning())
             .step(DEAR, Works)
             .step("8 times apply h r --timeout 60s &", Answered)
@@ -96,13 +91,11 @@ pub fn slow_calls() -> Vec<Case> {
             .step("start 1", Works)
             .step("start 2", Works)
             .step("start 3", Works)
-            .step("apply h a --timeout 60s", Works)
-            .slow(),
+            .step("apply h a --timeout 60s", Works),
         Case::new("an fsm that is removed while it computes", spinning())
             .step(DEAR, Works)
             .step("8 times apply h r --timeout 60s &", Answered)
-            .step("fsm remove h", Works)
-            .slow(),
+            .step("fsm remove h", Works),
         Case::new("a hundred commands that fail", counter())
             .step("fsm create h $plugin", Works)
             .step("100 times apply h p", Answered)

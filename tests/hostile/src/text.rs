@@ -89,8 +89,7 @@ pub fn texts() -> Vec<Case> {
         Case::new("the same plugin, uploaded by many", counter())
             .step("12 times plugin add $plugin", Works),
         Case::new("a large plugin that nobody will use", with(&junk(6), ""))
-            .step("plugin add $plugin", Works)
-            .slow(),
+            .step("plugin add $plugin", Works),
         Case::new(
             "a large upload that is no plugin",
             format!("(module {})", junk(6)),

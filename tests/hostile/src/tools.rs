@@ -70,7 +70,7 @@ pub fn tools() -> Vec<Case> {
         works("components within a component, which call each other", composed()),
         works("a module that prepares itself", with("(func $begin (i32.store (i32.const 900) (i32.const 1))) (start $begin)", "")),
         works("instructions of newer compilers", with("(func $two (result i32 i64) (i32.const 1) (i64.const 2))", NEWER)),
-        works("an interpreter's size", with(&interpreter(), "")).slow(),
+        works("an interpreter's size", with(&interpreter(), "")),
         works("a plugin that is upgraded, and a node that ends", with_wasi(&plain()))
             .next(plain())
             .step("upgrade h $next", Works)

@@ -73,8 +73,7 @@ pub fn unseen() -> Vec<Case> {
             Works,
         )
         .step("8 times apply h r --timeout 60s", TRAP)
-        .step("apply h a", Works)
-        .slow(),
+        .step("apply h a", Works),
         Case::new(
             "an import whose address gives the terminal orders",
             strange_import(),
