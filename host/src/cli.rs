@@ -37,6 +37,7 @@ mod tenant;
 mod test;
 mod times;
 mod token;
+mod verification;
 mod words;
 
 use std::path::PathBuf;

@@ -191,6 +191,8 @@ pub struct Snapshot {
     /// An fsm that is imaged is frozen after so many bytes of commands, or as much other work. From 1 GiB of memory on, that
     /// counts once for each 512 MiB.
     pub freeze_bytes: u64,
+    /// Whether the state of an fsm can still be exported is checked at most so often; 0: never.
+    pub check_interval_ms: u64,
 }
 
 /// Bounds of this node.
@@ -273,6 +275,7 @@ impl Default for Snapshot {
             keep: 2,
             sleep_after_ms: 30_000,
             freeze_bytes: 1 << 20,
+            check_interval_ms: 3_600_000,
         }
     }
 }

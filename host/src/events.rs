@@ -6,7 +6,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use coracle_client::{Event, EventFilter, Happening};
+use coracle_client::{Event, EventFilter, EventKind, Happening};
+use serde::Serialize;
 use tokio::sync::broadcast;
 
 use crate::metrics::Metrics;
@@ -23,6 +24,43 @@ pub const MAX_SUBSCRIBERS: i64 = 256;
 /// Shift of the start time in an id, so that the ids of a restarted node are higher.
 const IDS_PER_MILLISECOND: u64 = 1000;
 
+/// What has happened to an fsm, and is newer than [`Happening`]. Programs match that enum exhaustively, and older ones
+/// fail on a type that they do not know. So to them it is an event that they have missed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "exact_type", rename_all = "snake_case")]
+pub(crate) enum Newer {
+    /// An export would be refused.
+    FsmUnexportable { index: u64, reason: String },
+    /// That is no longer so.
+    FsmExportable { index: u64 },
+}
+
+/// An event as it is sent.
+#[derive(Debug, Clone, Serialize)]
+pub struct Told {
+    /// What every client can read.
+    #[serde(flatten)]
+    pub event: Event,
+    #[serde(flatten)]
+    newer: Option<Newer>,
+}
+
+impl Told {
+    /// Its group; none if everybody receives it.
+    pub fn kind(&self) -> Option<EventKind> {
+        let newer = self.newer.as_ref().map(|_| EventKind::Fsm);
+        newer.or(self.event.what.kind())
+    }
+
+    fn passes(&self, filter: &EventFilter) -> bool {
+        if self.newer.is_none() {
+            return filter.wants(&self.event);
+        }
+        let is_named = filter.fsm.is_none() || filter.fsm == self.event.fsm;
+        is_named && (filter.kinds.is_empty() || filter.kinds.contains(&EventKind::Fsm))
+    }
+}
+
 /// The events of one node.
 pub struct Events {
     node: u64,
@@ -32,9 +70,9 @@ pub struct Events {
 
 struct Ring {
     next: u64,
-    kept: VecDeque<Arc<Event>>,
+    kept: VecDeque<Arc<Told>>,
     /// Gone once the node stops.
-    live: Option<broadcast::Sender<Arc<Event>>>,
+    live: Option<broadcast::Sender<Arc<Told>>>,
 }
 
 /// The events for one client.
@@ -43,10 +81,10 @@ pub struct Subscriber {
     node: u64,
     /// The last event that was seen or passed over.
     last: u64,
-    backlog: VecDeque<Arc<Event>>,
+    backlog: VecDeque<Arc<Told>>,
     /// Events that are returned before all others.
     missed: Option<Option<u64>>,
-    live: broadcast::Receiver<Arc<Event>>,
+    live: broadcast::Receiver<Arc<Told>>,
     metrics: Arc<Metrics>,
 }
 
@@ -70,17 +108,34 @@ impl Events {
 
     /// Publishes an event.
     pub(crate) fn tell(&self, group: Option<u64>, fsm: Option<String>, what: Happening) {
-        let kind = what.kind().map_or("other", |kind| kind.word());
-        self.metrics.events.emitted(kind);
+        self.publish(group, fsm, what, None);
+    }
+
+    /// The same for one that [`Happening`] lacks.
+    pub(crate) fn tell_newer(&self, group: u64, fsm: Option<String>, newer: Newer) {
+        let missed = Happening::Lagged { missed: Some(1) };
+        self.publish(Some(group), fsm, missed, Some(newer));
+    }
+
+    fn publish(
+        &self,
+        group: Option<u64>,
+        fsm: Option<String>,
+        what: Happening,
+        newer: Option<Newer>,
+    ) {
         let mut ring = self.ring();
-        let event = Arc::new(Event {
+        let event = Event {
             id: ring.next,
             time_ms: now_ms(),
             node: self.node,
             group,
             fsm,
             what,
-        });
+        };
+        let event = Arc::new(Told { event, newer });
+        let kind = event.kind().map_or("other", EventKind::word);
+        self.metrics.events.emitted(kind);
         ring.next += 1;
         if ring.kept.len() == KEPT {
             ring.kept.pop_front();
@@ -113,11 +168,11 @@ impl Events {
             metrics: Arc::clone(&self.metrics),
         };
         if let Some(from) = from {
-            let oldest = ring.kept.front().map_or(ring.next, |event| event.id);
+            let oldest = ring.kept.front().map_or(ring.next, |told| told.event.id);
             if from + 1 < oldest {
                 subscriber.missed = Some(None);
             }
-            let after = ring.kept.iter().filter(|event| event.id > from);
+            let after = ring.kept.iter().filter(|told| told.event.id > from);
             subscriber.backlog = after.cloned().collect();
         }
         Ok(subscriber)
@@ -135,15 +190,15 @@ impl Events {
 
 impl Subscriber {
     /// The next event that the filter lets through; `None` once the node stops.
-    pub async fn next(&mut self) -> Option<Event> {
+    pub async fn next(&mut self) -> Option<Told> {
         if let Some(missed) = self.missed.take() {
             return Some(self.lagged(missed));
         }
         loop {
-            let event = match self.backlog.pop_front() {
-                Some(event) => event,
+            let told = match self.backlog.pop_front() {
+                Some(told) => told,
                 None => match self.live.recv().await {
-                    Ok(event) => event,
+                    Ok(told) => told,
                     Err(broadcast::error::RecvError::Lagged(count)) => {
                         self.metrics.events.lagged.inc_by(count);
                         self.last += count;
@@ -152,22 +207,23 @@ impl Subscriber {
                     Err(broadcast::error::RecvError::Closed) => return None,
                 },
             };
-            self.last = self.last.max(event.id);
-            if self.filter.wants(&event) {
-                return Some((*event).clone());
+            self.last = self.last.max(told.event.id);
+            if told.passes(&self.filter) {
+                return Some((*told).clone());
             }
         }
     }
 
-    fn lagged(&self, missed: Option<u64>) -> Event {
-        Event {
+    fn lagged(&self, missed: Option<u64>) -> Told {
+        let event = Event {
             id: self.last,
             time_ms: now_ms(),
             node: self.node,
             group: None,
             fsm: None,
             what: Happening::Lagged { missed },
-        }
+        };
+        Told { event, newer: None }
     }
 }
 
@@ -203,8 +259,6 @@ fn now_ms() -> u64 {
 mod tests {
     use std::collections::BTreeSet;
 
-    use coracle_client::EventKind;
-
     use super::*;
 
     fn events() -> Events {
@@ -231,10 +285,30 @@ mod tests {
         events.close();
 
         let mut seen = Vec::new();
-        while let Some(event) = follower.next().await {
-            seen.push(event.what);
+        while let Some(told) = follower.next().await {
+            seen.push(told.event.what);
         }
         assert_eq!(seen, [taken(1), taken(2)]);
+    }
+
+    #[tokio::test]
+    async fn a_newer_event_is_filtered_as_what_it_is_and_older_clients_can_read_it() {
+        let events = events();
+        let follow = |kind, fsm: &str| {
+            let (kinds, fsm) = (BTreeSet::from([kind]), Some(fsm.to_owned()));
+            events.subscribe(EventFilter { kinds, fsm }, None).unwrap()
+        };
+        let mut follower = follow(EventKind::Fsm, "kv");
+        let others = [follow(EventKind::Fsm, "x"), follow(EventKind::Peer, "kv")];
+        events.tell_newer(3, Some("kv".into()), Newer::FsmExportable { index: 7 });
+        events.close();
+
+        let json = serde_json::to_string(&follower.next().await.unwrap()).unwrap();
+        let end = r#""type":"lagged","missed":1,"exact_type":"fsm_exportable","index":7}"#;
+        assert!(json.ends_with(end), "{json}");
+        for mut other in others {
+            assert!(other.next().await.is_none());
+        }
     }
 
     #[tokio::test]
@@ -242,7 +316,7 @@ mod tests {
         let events = events();
         let mut follower = events.subscribe(EventFilter::default(), None).unwrap();
         tell(&events, 1);
-        let last = follower.next().await.unwrap().id;
+        let last = follower.next().await.unwrap().event.id;
         drop(follower);
         tell(&events, 2);
         tell(&events, 3);
@@ -250,8 +324,8 @@ mod tests {
         let mut back = events
             .subscribe(EventFilter::default(), Some(last))
             .unwrap();
-        assert_eq!(back.next().await.unwrap().what, taken(2));
-        assert_eq!(back.next().await.unwrap().what, taken(3));
+        assert_eq!(back.next().await.unwrap().event.what, taken(2));
+        assert_eq!(back.next().await.unwrap().event.what, taken(3));
     }
 
     #[tokio::test]
@@ -261,9 +335,9 @@ mod tests {
         (0..count).for_each(|index| tell(&events, index));
         let mut back = events.subscribe(EventFilter::default(), Some(5)).unwrap();
 
-        let first = back.next().await.unwrap().what;
+        let first = back.next().await.unwrap().event.what;
         assert_eq!(first, Happening::Lagged { missed: None });
-        assert_eq!(back.next().await.unwrap().what, taken(10));
+        assert_eq!(back.next().await.unwrap().event.what, taken(10));
     }
 
     #[tokio::test]
@@ -273,9 +347,9 @@ mod tests {
         let count = WAITING as u64 + 7;
         (0..count).for_each(|index| tell(&events, index));
 
-        let first = slow.next().await.unwrap().what;
+        let first = slow.next().await.unwrap().event.what;
         assert_eq!(first, Happening::Lagged { missed: Some(7) });
-        assert_eq!(slow.next().await.unwrap().what, taken(7));
+        assert_eq!(slow.next().await.unwrap().event.what, taken(7));
     }
 
     #[test]

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_client::wire::{Answers, Run};
 use coracle_client::{
-    Barrier, Check, Code, ConfigChange, ConfigChanged, ConfigView, Consistency, CreateFsm,
+    Barrier, Check, Checked, Code, ConfigChange, ConfigChanged, ConfigView, Consistency, CreateFsm,
     DigestHex, Drained, EventFilter, FsmInfo, Leaders, Leadership, LimitsSet, PluginInfo,
     QueryOptions, Releases, Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread,
-    Staging, Status, TakeSnapshot, Trust, Trusted, Upgraded, Version,
+    Staging, StatusReport, TakeSnapshot, Trust, Trusted, Upgraded, Version,
 };
 use tokio::time::Instant;
 
@@ -288,13 +288,14 @@ pub trait Service:
         not_served()
     }
 
-    /// Replaces the plugin of an fsm at a log index; answers when the new one serves.
+    /// Replaces the plugin of an fsm at a log index; answers when the new one serves. `force`: without a rehearsal.
     fn upgrade(
         self: Arc<Self>,
         name: String,
         plugin: DigestHex,
+        force: bool,
         deadline: Instant,
-    ) -> Future<Upgraded> {
+    ) -> Future<Checked<Upgraded>> {
         not_served()
     }
 
@@ -318,13 +319,14 @@ pub trait Service:
         not_served()
     }
 
-    /// Takes a snapshot now.
+    /// Takes a snapshot now. `force`: an export is not verified.
     fn snapshot(
         self: Arc<Self>,
         name: String,
         wanted: TakeSnapshot,
+        force: bool,
         deadline: Instant,
-    ) -> Future<Snapshotted> {
+    ) -> Future<Checked<Snapshotted>> {
         not_served()
     }
 
@@ -339,7 +341,7 @@ pub trait Service:
     }
 
     /// How this node sees the cluster; must not need a leader.
-    fn status(self: Arc<Self>) -> Future<Status> {
+    fn status(self: Arc<Self>) -> Future<StatusReport> {
         not_served()
     }
 

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_client::{DigestHex, ImageReceived, Restore, Restored, SnapshotInfo, SnapshotList};
+use coracle_client::{
+    DigestHex, ImageReceived, Restore, Restored, SnapshotInfo, SnapshotList, Verification,
+};
 use tokio::time::Instant;
 
 use super::service::not_served;
@@ -37,6 +39,16 @@ pub trait SnapshotService: Send + Sync {
         index: Option<u64>,
         deadline: Instant,
     ) -> Future<Box<dyn OpenSnapshot>> {
+        not_served()
+    }
+
+    /// Restores one of them in a fresh instance, and compares; `None`: the newest.
+    fn verify_snapshot(
+        self: Arc<Self>,
+        fsm: String,
+        index: Option<u64>,
+        deadline: Instant,
+    ) -> Future<Verification> {
         not_served()
     }
 

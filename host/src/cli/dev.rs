@@ -99,8 +99,10 @@ impl Dev {
         let began = Instant::now();
         let file = build(&self.folder).await?;
         let built = began.elapsed().as_secs_f64();
-        let kept = match fsm::upgrade(client, FSM, &file).await {
-            Ok(upgraded) if upgraded.unsaved.is_some() => "with what it makes of the last commands",
+        let kept = match fsm::upgrade(client, FSM, &file, false).await {
+            Ok(upgraded) if upgraded.done.unsaved.is_some() => {
+                "with what it makes of the last commands"
+            }
             Ok(_) => "with its state",
             Err(failure) if failure.is_of_fsm() => {
                 failure.print(false);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use coracle_client::{Client, ClientError, Event, EventFilter, EventKind, Exact, Happening};
 use coracle_contract::printable;
+use serde_json::Value;
 use tokio::sync::mpsc;
 
 use super::{Failure, Global, console};
@@ -102,9 +103,9 @@ fn print(global: &Global, event: &Exact<Event>) -> Result<(), Failure> {
     // This also stands for the events of newer nodes, which are shown as they came.
     let is_lagged = matches!(event.what, Happening::Lagged { .. });
     let what = match (global.json(), is_lagged) {
-        (true, true) => return console::json(event.json()),
+        (true, true) => return console::json(&in_own_words(event)),
         (true, false) => return console::json(&**event),
-        (false, true) => event.json().clone(),
+        (false, true) => in_own_words(event),
         (false, false) => {
             serde_json::to_value(&event.what).map_err(|e| Failure::other(e.to_string()))?
         }
@@ -127,4 +128,16 @@ fn print(global: &Global, event: &Exact<Event>) -> Result<(), Failure> {
     let about = event.fsm.clone().or(group).unwrap_or_else(|| "-".into());
     let line = format!("n{} {about} {}", event.node, words.join(" "));
     console::data(&printable(&line))
+}
+
+/// Without the `lagged` that a node puts before an event for clients that would not know it.
+fn in_own_words(event: &Exact<Event>) -> Value {
+    let mut json = event.json().clone();
+    if let Some(members) = json.as_object_mut()
+        && let Some(exact) = members.remove("exact_type")
+    {
+        members.remove("missed");
+        members.insert("type".into(), exact);
+    }
+    json
 }

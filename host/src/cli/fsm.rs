@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use coracle_client::{
-    Client, Code, CreateFsm, DigestHex, FsmInfo, Outcome, PlaceFsm, Restore, Skip,
+    Checked, Client, Code, CreateFsm, DigestHex, FsmInfo, Outcome, PlaceFsm, Restore, Skip,
+    Upgraded,
 };
 
 use super::failure::Exit;
-use super::{Failure, Global, console, members, plugin, progress, snapshot};
+use super::{Failure, Global, console, members, plugin, progress, snapshot, verification};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Fsm {
@@ -72,7 +73,10 @@ pub(super) struct Create {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Returns when the new plugin serves, and prints the log index from which on it does. All nodes change
-at that index. If the new plugin cannot restore the data, the old one continues and the exit code is
+at that index.
+
+The upgrade is rehearsed on a copy first, while commands go on. If the new plugin cannot restore the
+data, or is the same build and does not give it back as it was, nothing changes and the exit code is
 9.
 
 Example:
@@ -82,6 +86,9 @@ pub(super) struct Upgrade {
     fsm: String,
     /// The new plugin: a file, or the digest of a plugin that the cluster has
     plugin: PathBuf,
+    /// Do not rehearse it
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Debug, Args)]
@@ -415,11 +422,11 @@ async fn resolve(client: &Client, plugin: &Path) -> Result<DigestHex, Failure> {
 impl Upgrade {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
-        let upgraded = upgrade(&client, &self.fsm, &self.plugin).await?;
+        let upgraded = upgrade(&client, &self.fsm, &self.plugin, self.force).await?;
         if global.json() {
             console::json(&upgraded)
         } else {
-            console::data(&upgraded.index.to_string())
+            console::data(&upgraded.done.index.to_string())
         }
     }
 }
@@ -429,15 +436,23 @@ pub(super) async fn upgrade(
     client: &Client,
     fsm: &str,
     plugin: &Path,
-) -> Result<coracle_client::Upgraded, Failure> {
+    force: bool,
+) -> Result<Checked<Upgraded>, Failure> {
     coracle_client::check_fsm_name(fsm).map_err(|e| Failure::usage(e.to_string()))?;
     let digest = resolve(client, plugin).await?;
     let label = format!("upgrading {fsm}");
-    let upgraded = progress::during(&label, client.upgrade(fsm, digest)).await?;
-    if let Some(why) = &upgraded.unsaved {
+    let upgraded = progress::during(&label, client.upgrade_checked(fsm, digest, force)).await?;
+    if let Some(why) = &upgraded.done.unsaved {
         console::say(&format!(
             "warning: the old plugin could not save its state: {why}\n\
              The new one has repeated all commands since the last snapshot. Where it treats them otherwise, the state is another one."
+        ));
+    }
+    let verification = upgraded.verification.as_ref();
+    if !verification.is_some_and(|it| it.verified) {
+        console::say(&format!(
+            "{fsm} is upgraded, {}",
+            verification::words(verification)
         ));
     }
     Ok(upgraded)

@@ -7,7 +7,8 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use clap::Args;
-use coracle_driver::fsm::Applied;
+use coracle_contract::Digest;
+use coracle_driver::fsm::{Applied, Objection, Unverified};
 use coracle_driver::task::Answer;
 use coracle_proto::Index;
 use serde_json::{Map, Value};
@@ -22,7 +23,7 @@ use super::{Failure, Global, console, plugin, progress};
 Both builds run on this machine, on a copy: the fsm notices nothing. The new build takes over the state that the
 old one had before the first entry. Then both get the same entries, with the same time and the same random numbers
 as in the cluster. At the end the new build has to take over the old one's state once more, as an upgrade would
-have it. The exit code is 1 if it cannot, or if any outcome differs.
+have it. The exit code is 1 if it cannot, if it silently ignores a field of that state, or if any outcome differs.
 
 A cluster keeps the latest entries only: `coracle log FSM` shows them. A saved snapshot has none, so of that the
 replay shows whether the new build can restore it.
@@ -60,6 +61,8 @@ struct Found {
     first: Option<Difference>,
     /// Why the new build cannot take over the state of the old one.
     cannot_restore: Option<String>,
+    /// Why nobody knows whether it has all of that state then.
+    not_verified: Option<String>,
     /// What the old build made of the entries, as a digest.
     chain: Option<String>,
 }
@@ -108,13 +111,13 @@ impl Replay {
 }
 
 fn replay(history: &History, new: &Bytes, from: Index, to: Index) -> Result<Found, Failure> {
-    let engine = sides::engine()?;
+    let (engine, digest) = (sides::engine()?, plugin::digest(new));
     let new = &sides::stage(&engine, new)?;
     let mut found = Found::default();
     let begin = history.snapshot.as_deref();
     let plugin = history.plugin.as_ref();
     let Some(plugin) = plugin.filter(|_| !history.entries.is_empty()) else {
-        found.cannot_restore = Side::with(new, begin)?.err();
+        found.take_over(Side::with(new, begin)?, digest)?;
         return Ok(found);
     };
     let plugin = sides::stage(&engine, plugin)?;
@@ -140,12 +143,29 @@ fn replay(history: &History, new: &Bytes, from: Index, to: Index) -> Result<Foun
     found.compare(&mut old, new_side, history, to)?;
     found.chain = Some(old.chain());
     if old.runs() {
-        found.cannot_restore = old.hand_over(new)?.err();
+        found.take_over(old.hand_over(new)?, digest)?;
     }
     Ok(found)
 }
 
 impl Found {
+    /// Notes what the new build, which has this digest, has made of the old one's state.
+    fn take_over(&mut self, new: Result<Side, String>, digest: Digest) -> Result<(), Failure> {
+        match new.map(|new| new.rehearse(digest)) {
+            Err(reason) => self.cannot_restore = Some(reason),
+            Ok(finding) => match finding? {
+                Ok(()) => {}
+                Err(Objection::Unverified(doubt))
+                    if !matches!(doubt, Unverified::Ignored { .. }) =>
+                {
+                    self.not_verified = Some(doubt.to_string());
+                }
+                Err(loss) => self.cannot_restore = Some(loss.to_string()),
+            },
+        }
+        Ok(())
+    }
+
     fn compare(
         &mut self,
         old: &mut Side,
@@ -194,19 +214,25 @@ impl Found {
             None => "the new build can read the state".to_owned(),
             Some(reason) => format!("the new build cannot take over the state: {reason}"),
         });
+        lines.extend(
+            self.not_verified
+                .iter()
+                .map(|why| format!("not verified: {why}")),
+        );
         lines.join("\n")
     }
 
     /// For programs.
     fn object(&self) -> Map<String, Value> {
         let first = self.first.as_ref().map(Difference::object);
-        let fields: [(&str, Value); 7] = [
+        let fields: [(&str, Value); 8] = [
             ("from", self.range.map(|range| range.0).into()),
             ("to", self.range.map(|range| range.1).into()),
             ("commands", self.commands.into()),
             ("differences", self.differences.into()),
             ("first", first.map_or(Value::Null, Value::Object)),
             ("cannot_restore", self.cannot_restore.clone().into()),
+            ("not_verified", self.not_verified.clone().into()),
             ("chain", self.chain.clone().into()),
         ];
         let fields = fields.into_iter();

@@ -68,7 +68,10 @@ impl<'a> Shell<'a> {
             Line::Kill(node) => self.kill(node).await?,
             Line::Restart(node) => self.restart(node).await?,
             Line::Upgrade(name, file) => {
-                let index = fsm::upgrade(&self.client, &name, &file).await?.index;
+                let index = fsm::upgrade(&self.client, &name, &file, false)
+                    .await?
+                    .done
+                    .index;
                 let text = format!("{name} runs {} from index {index} on", file.display());
                 said(text, &[("index", index.into())])
             }

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use coracle_client::{Client, DigestHex, Restore, SnapshotInfo};
+use coracle_client::{Checked, Client, DigestHex, Restore, SnapshotInfo};
 
 use super::failure::Exit;
-use super::{Failure, Global, console, former, progress};
+use super::{Failure, Global, console, former, progress, verification};
 
 mod file;
 
@@ -73,8 +73,11 @@ does not have it any more, upload it with `coracle plugin add`.")]
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The file holds everything that was acknowledged before the call: a new snapshot is taken if there
-is any change since the newest one. The file is verified and durable when the command returns. If
-it is interrupted, the same command goes on where it stopped. Prints the snapshot's digest.
+is any change since the newest one. The file is durable when the command returns. If it is
+interrupted, the same command goes on where it stopped. Prints the snapshot's digest.
+
+It is `verified` if the node has restored it in a fresh instance, which gave the same state back. If
+that fails, or gives other JSON, nothing is saved and the exit code is 9.
 
 Other plugins can restore the file too. With --last or --index it may have only an image, which a
 cluster can restore only if it has the plugin that wrote it; that also works for a plugin without a
@@ -97,6 +100,9 @@ struct Save {
     /// Take no new snapshot: save the one of this log index, see `coracle snapshot list`
     #[arg(long, value_name = "INDEX", conflicts_with = "last")]
     index: Option<u64>,
+    /// Save it without verifying it, also if its plugin cannot restore it
+    #[arg(long)]
+    force: bool,
 }
 
 impl Snapshot {
@@ -161,20 +167,25 @@ impl Save {
         let client = global.client()?;
         let file = former::either(&self.file, &self.out);
         must_not_exist(file)?;
-        let wanted = match (self.last, self.index) {
+        let checked = match (self.last, self.index) {
             (false, None) if self.out.is_some() => self.newest(&client).await?,
             (false, None) => self.current(&client).await?,
-            (_, index) => self.find(&client, index).await?,
+            (_, index) => {
+                self.verify(&client, self.find(&client, index).await?)
+                    .await?
+            }
         };
-        save(&client, &self.fsm, &wanted, file).await?;
+        let wanted = &checked.done;
+        save(&client, &self.fsm, wanted, file).await?;
         if global.json() {
-            return console::json(&wanted);
+            return console::json(&checked);
         }
         console::say(&format!(
-            "{} holds {} up to log index {}, verified",
+            "{} holds {} up to log index {}, {}",
             file.display(),
             self.fsm,
-            wanted.index
+            wanted.index,
+            verification::words(checked.verification.as_ref())
         ));
         if wanted.image_only {
             console::say(&format!(
@@ -186,16 +197,16 @@ impl Save {
     }
 
     /// What `--out` has always saved: the node's newest snapshot, which takes no leader. If there is none, one is taken.
-    async fn newest(&self, client: &Client) -> Result<SnapshotInfo, Failure> {
+    async fn newest(&self, client: &Client) -> Result<Checked<SnapshotInfo>, Failure> {
         match client.snapshots(&self.fsm).await?.snapshots.pop() {
-            Some(newest) => Ok(newest),
+            Some(newest) => self.verify(client, newest).await,
             None => self.current(client).await,
         }
     }
 
     /// A snapshot with everything that was acknowledged before: the newest one if nothing was
     /// committed since, else one that is taken now.
-    async fn current(&self, client: &Client) -> Result<SnapshotInfo, Failure> {
+    async fn current(&self, client: &Client) -> Result<Checked<SnapshotInfo>, Failure> {
         let fsm = &self.fsm;
         let acknowledged = client.barrier(fsm).await.map_err(|error| {
             let hint = format!("`coracle snapshot save {fsm} FILE --last` saves what a node has");
@@ -203,20 +214,31 @@ impl Save {
         })?;
         let newest = client.snapshots(fsm).await?.snapshots.pop();
         if let Some(newest) = newest.filter(|it| it.index >= acknowledged.index && !it.image_only) {
-            return Ok(newest);
+            return self.verify(client, newest).await;
         }
         let label = format!("taking a snapshot of {fsm}");
-        let taken = progress::during(&label, client.export(fsm)).await?;
+        let taken = progress::during(&label, client.export_checked(fsm, self.force)).await?;
         // The leader has it now; the node that is asked may be a little behind.
         client.barrier(fsm).await?;
-        let found = self.find(client, Some(taken.index)).await?;
+        let found = self.find(client, Some(taken.done.index)).await?;
         if found.image_only {
             let text =
                 format!("the node has saved only an image of {fsm}, for want of memory or disk");
             let hint = "try again; `--last` saves the image, which is of no use without its plugin";
             return Err(Failure::other(text).hint(hint));
         }
-        Ok(found)
+        Ok(Checked::new(found, taken.verification))
+    }
+
+    /// For a snapshot that was there before.
+    async fn verify(
+        &self,
+        client: &Client,
+        snapshot: SnapshotInfo,
+    ) -> Result<Checked<SnapshotInfo>, Failure> {
+        let found =
+            verification::of_snapshot(client, &self.fsm, snapshot.index, self.force).await?;
+        Ok(Checked::new(snapshot, Some(found)))
     }
 
     /// A snapshot that the asked node has: the newest one unless an index is given.

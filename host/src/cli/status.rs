@@ -4,7 +4,7 @@ mod releases;
 
 use clap::Args;
 use coracle_client::{
-    Client, ClientError, Endpoint, RecoveredInfo, Releases, Status as NodeStatus,
+    Client, ClientError, Endpoint, RecoveredInfo, Releases, Status as NodeStatus, StatusReport,
 };
 use coracle_contract::printable;
 use serde_json::{Map, Value, json};
@@ -18,7 +18,7 @@ use super::{Failure, Global, console};
 Asks every endpoint, and shows what each node says; needs no leader. Nodes that have the same
 APPLIED must have the same CHAIN. With -o json it prints the status of the first node that answers,
 and in `nodes` the answer of each endpoint. Below the nodes it says which features are in use, and
-for which nodes the others wait.
+for which nodes the others wait. Below the fsms it names those whose state cannot be exported.
 
 Example:
   coracle status --endpoint http://127.0.0.1:7401,http://127.0.0.1:7403")]
@@ -28,7 +28,7 @@ pub(super) struct Status {}
 #[derive(Debug)]
 pub(super) struct View {
     pub(super) endpoint: String,
-    pub(super) status: Result<NodeStatus, ClientError>,
+    pub(super) status: Result<StatusReport, ClientError>,
     /// What it says of all nodes; one of version 0.1.0 only says what it runs itself.
     releases: Option<Releases>,
 }
@@ -36,7 +36,7 @@ pub(super) struct View {
 impl View {
     /// Asks the one endpoint of a client.
     pub(super) async fn of(endpoint: &Endpoint, client: &Client) -> Self {
-        let status = client.status().await;
+        let status = client.status_report().await;
         let releases = match status {
             Ok(_) => releases::ask(client).await,
             Err(_) => None,
@@ -82,7 +82,7 @@ async fn ask_all(global: &Global) -> Result<Vec<View>, Failure> {
 }
 
 pub(super) fn document(views: &[View]) -> Result<Map<String, Value>, Failure> {
-    let value = |status: &NodeStatus| {
+    let value = |status: &StatusReport| {
         serde_json::to_value(status).map_err(|e| Failure::other(e.to_string()))
     };
     let first = views.iter().find_map(|view| view.status.as_ref().ok());
@@ -142,7 +142,8 @@ pub(super) fn text(views: &[View]) -> String {
     // By fsm, then by node: what should be equal stands one above the other.
     fsms[1..].sort_by(|a, b| a[..2].cmp(&b[..2]));
     let mut text = console::table(&nodes);
-    for status in views.iter().filter_map(|view| view.status.as_ref().ok()) {
+    let reports = || views.iter().filter_map(|view| view.status.as_ref().ok());
+    for status in reports() {
         if let Some(recovered) = &status.recovered {
             text = format!("{text}\n{}", recovery(status.node, recovered));
         }
@@ -156,6 +157,16 @@ pub(super) fn text(views: &[View]) -> String {
     }
     if fsms.len() > 1 {
         text = format!("{text}\n\n{}", console::table(&fsms));
+    }
+    for report in reports() {
+        for it in &report.unexportable {
+            let (fsm, node, index) = (&it.fsm, report.node, it.index);
+            let line = format!(
+                "{fsm} cannot be exported, as n{node} has found at log index {index}: {}",
+                it.reason
+            );
+            text = format!("{text}\nwarning: {}", printable(&line));
+        }
     }
     text
 }
@@ -218,7 +229,7 @@ mod tests {
         View {
             releases: Some(releases),
             endpoint: format!("http://n{node}"),
-            status: Ok(status),
+            status: Ok(StatusReport::new(status, Vec::new())),
         }
     }
 

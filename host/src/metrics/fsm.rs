@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use coracle_driver::fsm::WorkerStatus;
+use coracle_driver::fsm::{Finding, WorkerStatus};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 
 use super::catalogue::{Catalogue, set, show};
-use super::labels::{Fsm, FsmPlugin, FsmResult, FsmState, Part, Tenant};
+use super::labels::{Fsm, FsmPlugin, FsmResult, FsmState, Kind, Part, Tenant};
 use super::per_group::PerGroup;
 use super::{GroupScene, Scene};
 
@@ -24,6 +24,8 @@ pub(crate) struct Fsms {
     forgotten: Family<Fsm, Counter>,
     failures: Family<Fsm, Gauge>,
     snapshot_index: Family<Fsm, Gauge>,
+    unexportable: Family<Fsm, Gauge>,
+    checks: Family<Kind, Counter>,
     tenant_commands: Family<Tenant, Counter>,
     tenant_fuel: Family<Tenant, Counter>,
     throttled: Family<Tenant, Counter>,
@@ -66,6 +68,14 @@ impl Fsms {
                 "Commands that failed since the last snapshot: at 64 an fsm that is not imaged is suspended",
             ),
             snapshot_index: c.gauges("fsm_snapshot_index", "Last index of the newest snapshot"),
+            unexportable: c.gauges(
+                "fsm_unexportable",
+                "1 if this node has found that an export of the fsm would be refused",
+            ),
+            checks: c.counters(
+                "fsm_checks",
+                "Checks whether a state comes back: verified, unverified or refused",
+            ),
             tenant_commands: c.counters(
                 "tenant_requests",
                 "Commands applied and queries answered here for all fsms of a tenant",
@@ -100,12 +110,23 @@ impl Fsms {
         }
     }
 
+    /// A round trip of a state has ended.
+    pub(crate) fn checked(&self, finding: &Finding) {
+        let kind = match finding {
+            Ok(()) => "verified",
+            Err(objection) if objection.refuses() => "refused",
+            Err(_) => "unverified",
+        };
+        self.checks.get_or_create(&Kind { kind }).inc();
+    }
+
     pub(super) fn show(&self, scene: &Scene) {
         for family in [
             &self.memory,
             &self.sessions,
             &self.failures,
             &self.snapshot_index,
+            &self.unexportable,
         ] {
             family.clear();
         }
@@ -162,6 +183,7 @@ impl Fsms {
         show(&self.forgotten, &fsm, totals.forgotten);
         set(&self.failures, &fsm, u64::from(worker.failures));
         set(&self.snapshot_index, &fsm, worker.snapshot_index);
+        set(&self.unexportable, &fsm, group.is_unexportable.into());
         let state = FsmState {
             fsm: group.fsm.clone(),
             state: group.state.clone(),

@@ -44,6 +44,8 @@ pub(crate) struct GroupScene {
     pub(crate) worker: Option<std::sync::Arc<WorkerStatus>>,
     /// State of the fsm here, in a word.
     pub(crate) state: String,
+    /// Whether this node has found that an export would be refused.
+    pub(crate) is_unexportable: bool,
     /// Name, version and digest of its plugin.
     pub(crate) plugin: Option<(String, String, String)>,
 }

@@ -140,6 +140,7 @@ pub(super) fn assemble(
         tokio::spawn(
             Arc::clone(&calls.fsms).sweep(Arc::clone(&calls.known), Arc::clone(&calls.settings)),
         ),
+        tokio::spawn(Arc::clone(&calls.checks).watch(calls.settings.check_interval())),
         tokio::spawn(Arc::clone(&calls).learn_access()),
         tokio::spawn(Arc::clone(&calls).watch_tokenless()),
         tokio::spawn(Arc::clone(&calls).compare_chains()),

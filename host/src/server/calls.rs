@@ -30,6 +30,7 @@ mod staging;
 pub(super) mod status;
 pub(super) mod tenants;
 pub(super) mod tokenless;
+mod verify;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -44,6 +45,7 @@ use self::tokenless::Tokenless;
 use super::alarm::Alarm;
 use super::consensus::Inbox;
 use super::fsms::Fsms;
+use super::fsms::checks::Checks;
 use super::known::Known;
 use super::library::transfers::Transfers;
 use super::library::{Library, Shelf};
@@ -61,6 +63,8 @@ pub(super) struct Calls {
     pub(super) inbox: Inbox,
     /// The state machines that run here.
     pub(super) fsms: Arc<Fsms>,
+    /// Whether their states come back.
+    pub(super) checks: Arc<Checks>,
     pub(super) peers: Arc<Peers>,
     /// Plugins and images.
     pub(super) library: Library,
@@ -112,9 +116,17 @@ impl Calls {
             Arc::clone(&known),
             &metrics,
         )?;
+        let fsms = Arc::new(Fsms::new(&alarm));
+        let checks = Checks::new(
+            Arc::clone(&fsms),
+            Arc::clone(&known),
+            &library,
+            Arc::clone(&metrics),
+        );
         let calls = Arc::new(Self {
             node,
-            fsms: Arc::new(Fsms::new(&alarm)),
+            fsms,
+            checks: Arc::new(checks),
             library,
             transfers: Arc::new(Transfers {
                 files,

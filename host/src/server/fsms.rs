@@ -2,6 +2,7 @@
 //! which writes images. They run on pools of threads.
 
 mod bundles;
+pub(super) mod checks;
 pub(super) mod freshness;
 mod idle;
 pub(super) mod machines;
@@ -9,6 +10,7 @@ mod pace;
 pub(super) mod pool;
 pub(super) mod quarantines;
 pub(super) mod readers;
+mod record;
 mod savers;
 pub(super) mod workers;
 
@@ -26,14 +28,15 @@ use coracle_driver::fsm::{Published, QueryError};
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index};
 use coracle_runtime::{STACK_BYTES, Urgency};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::alarm::Alarm;
 use super::calls::failure::{Failure, Why};
-use super::fsms::idle::Idle;
+use super::fsms::idle::{Awake, Idle};
 use super::fsms::pool::{Pool, Threads};
 use super::fsms::readers::{Counted, Load, MUCH, Query, ReaderActor};
+use super::fsms::record::{Flaw, Record};
 use super::fsms::savers::{SaverActor, Savers};
 use super::fsms::workers::WorkerActor;
 
@@ -67,6 +70,8 @@ pub(super) struct Fsms {
     hosted: Mutex<BTreeMap<GroupId, Box<Hosted>>>,
     /// One of them was queried since they were last looked at.
     queried: AtomicBool,
+    /// Those that had an image then.
+    awake: watch::Sender<Vec<Awake>>,
     /// Looked up once: the system reads several files for it.
     processors: usize,
 }
@@ -79,6 +84,7 @@ struct Hosted {
     reader: ReaderActor,
     lanes: Vec<Load>,
     idle: Idle,
+    record: Record,
 }
 
 impl Fsms {
@@ -103,6 +109,7 @@ impl Fsms {
             )),
             hosted: Mutex::default(),
             queried: AtomicBool::new(false),
+            awake: watch::Sender::default(),
             processors,
         }
     }
@@ -114,6 +121,7 @@ impl Fsms {
             reader,
             lanes: Vec::new(),
             idle: Idle::default(),
+            record: Record::default(),
         };
         self.hosted().insert(group, Box::new(hosted));
         let saver = SaverActor {
@@ -146,6 +154,11 @@ impl Fsms {
     /// What the replica of a group says of its chain at this index.
     pub(super) fn testimony(&self, group: GroupId, index: Index) -> Option<Testimony> {
         self.hosted().get(&group)?.published.testimony(index)
+    }
+
+    /// Why the fsm of a group cannot be exported, if this node has found that.
+    pub(super) fn flaw(&self, group: GroupId) -> Option<Flaw> {
+        self.hosted().get(&group)?.record.flaw().cloned()
     }
 
     fn hosted(&self) -> MutexGuard<'_, BTreeMap<GroupId, Box<Hosted>>> {

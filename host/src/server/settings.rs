@@ -122,6 +122,11 @@ impl Settings {
         Duration::from_millis(self.file.snapshot.sleep_after_ms)
     }
 
+    /// The least time between two checks of an fsm in the background; zero: there are none.
+    pub(super) fn check_interval(&self) -> Duration {
+        Duration::from_millis(self.file.snapshot.check_interval_ms)
+    }
+
     /// Limits of an fsm whose creator asks for none.
     pub(super) fn default_limits(&self) -> Limits {
         let limits = Limits::default().with(&self.file.fsm);

@@ -198,6 +198,18 @@ impl Usage {
         owner.map_or(Ok(()), |tenant| self.check_tenant(directory, &tenant))
     }
 
+    /// The same for work that nobody waits for, so that nobody counts as throttled.
+    pub(super) fn has_room(&self, directory: &DirectoryState, group: GroupId) -> bool {
+        let mut books = self.books();
+        books.owner(directory, group).is_none_or(|tenant| {
+            let (quotas, account) = (
+                directory.tenants.get(&*tenant),
+                books.account(directory, &tenant),
+            );
+            quotas.is_none_or(|quotas| account.excess(&tenant, quotas).is_none())
+        })
+    }
+
     /// Whether a tenant may go on.
     pub(super) fn check_tenant(&self, directory: &DirectoryState, tenant: &str) -> Result<(), Why> {
         let Some(quotas) = directory.tenants.get(tenant) else {

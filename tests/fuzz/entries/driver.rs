@@ -152,3 +152,8 @@ pub fn pages(image: &dyn coracle_contract::Image) -> Vec<u8> {
     super::image_file::write_pages(&mut file, image, &all, &mut || {}).expect("memory has room");
     file.written
 }
+
+/// What is made of two states that a guest has written.
+pub fn compare(first: &[u8], second: &[u8]) -> super::Finding {
+    super::round_trip::compare(first, second)
+}

@@ -153,6 +153,7 @@ pub fn limits() -> Vec<Case> {
         ))
         .step("fsm create h $plugin --limit memory_bytes=1000000", Works)
         .step("upgrade h $next", Fails("restore-failed", "memory"))
+        .step("upgrade h $next --force", Fails("restore-failed", "memory"))
         .step("apply h a", Works),
         Case::new(
             "a setting of a hundred kilobytes",

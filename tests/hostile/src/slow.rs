@@ -48,7 +48,7 @@ pub fn slow_calls() -> Vec<Case> {
         Case::new("a restore that reads nothing, again and again", counter())
             .step(LITTLE_FUEL, Works)
             .next(empty_reads())
-            .step("upgrade h $next", Fails("restore-failed", "fuel"))
+            .step("upgrade h $next --force", Fails("restore-failed", "fuel"))
             .step("apply h a", Works),
         Case::created("an upgrade whose restore computes", counter())
             .next(at(RESTORE, SPIN))

@@ -48,6 +48,7 @@ pub fn stacks() -> Vec<Case> {
         Case::created("an upgrade to a plugin that recurses in restore", counter())
             .next(at(RESTORE, RECURSE))
             .step("upgrade h $next", Fails("restore-failed", "too deep"))
+            .step("upgrade h $next --force", Fails("restore-failed", "too deep"))
             .step("apply h a", Works),
         Case::new(
             "recursion where a module starts",

@@ -16,6 +16,7 @@ mod session;
 mod snapshots;
 mod tenants;
 mod tries;
+mod verification;
 
 use std::collections::BTreeMap;
 use std::fmt;

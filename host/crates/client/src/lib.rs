@@ -62,6 +62,7 @@ mod releases;
 mod session_id;
 mod snapshots;
 mod tenants;
+mod verification;
 pub mod wire;
 
 pub use access::{
@@ -100,3 +101,4 @@ pub use snapshots::{
     ImageReceived, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo, SnapshotList, TakeSnapshot,
 };
 pub use tenants::{SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
+pub use verification::{Checked, StatusReport, Unexportable, Verification};

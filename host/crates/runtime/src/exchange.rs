@@ -4,11 +4,14 @@
 //! So a call that needs one runs on a thread of its own (which then has the stack that guests
 //! need), and the caller serves it until it returns.
 
+use std::cell::Cell;
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
+use std::time::Duration;
 
 use coracle_contract::{Fault, Sink, Source};
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::engine::STACK_BYTES;
 use crate::fault::HostError;
@@ -20,6 +23,15 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// Chunks on their way to a sink.
 const CHUNKS_IN_FLIGHT: usize = 4;
+
+thread_local! {
+    static TIME_BESIDE: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// The processor time of all `snapshot` and `restore` calls of this thread. Its own clock misses that.
+pub fn time_beside() -> Duration {
+    TIME_BESIDE.get()
+}
 
 /// The guest's end of a sink. What is left in it crosses when it is dropped.
 #[derive(Debug)]
@@ -159,13 +171,14 @@ fn beside<T: Send>(
             .spawn_scoped(scope, || {
                 // If it cannot be changed, it goes on as urgently as the thread that waits for it.
                 let _unchanged = Urgency::Patient.apply();
-                call()
+                (call(), clock_gettime(ClockId::ThreadCPUTime))
             })
             .map_err(|error| Fault::NoRoom(format!("cannot start a thread: {error}")))?;
         let served = serve();
-        let result = guest
+        let (result, took) = guest
             .join()
             .map_err(|_| Fault::Host("a guest call panicked".into()))?;
+        TIME_BESIDE.set(time_beside() + Duration::try_from(took).unwrap_or_default());
         served.map_err(Fault::Host)?;
         result
     })

@@ -47,6 +47,7 @@ pub use engine::{CONTRACTS, Engine, EngineOptions, STACK_BYTES};
 #[cfg(debug_assertions)]
 pub use epoch::TEST_EPOCHS;
 pub use epoch::{EPOCHS, Epoch};
+pub use exchange::time_beside;
 pub use image::{Obstacle, Paging};
 pub use instance::Instance;
 pub use process::{COMPILE, serve_compiler};

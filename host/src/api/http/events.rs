@@ -10,7 +10,7 @@ use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
-use coracle_client::{Code, Event, EventFilter, EventKind, FSM_NAME_PATTERN, check_fsm_name};
+use coracle_client::{Code, EventFilter, EventKind, FSM_NAME_PATTERN, check_fsm_name};
 use coracle_contract::Digest;
 use coracle_driver::directory::{Role, Scope};
 use futures_util::stream;
@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use super::{Api, caller, request};
 use crate::api::{ApiError, Caller};
-use crate::events::Subscriber;
+use crate::events::{Subscriber, Told};
 
 /// Without an event for so long, a comment says that the connection lives.
 const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -118,8 +118,8 @@ async fn next(
     Some((Ok("event: goaway\ndata: {}\n\n".into()), None))
 }
 
-fn lines(event: &Event) -> String {
-    let kind = event.what.kind().map_or("lagged", EventKind::word);
-    let json = serde_json::to_string(event).expect("invariant: events are json");
-    format!("id: {}\nevent: {kind}\ndata: {json}\n\n", event.id)
+fn lines(told: &Told) -> String {
+    let kind = told.kind().map_or("lagged", EventKind::word);
+    let json = serde_json::to_string(told).expect("invariant: events are json");
+    format!("id: {}\nevent: {kind}\ndata: {json}\n\n", told.event.id)
 }

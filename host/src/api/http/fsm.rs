@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Barrier, CreateFsm, DigestHex, FsmInfo, FsmList, LimitsSet, QueryOptions, Removed, SetLimits,
-    Skip, Skipped, Snapshotted, TakeSnapshot, Trust, Trusted, Upgrade, Upgraded, header,
+    Barrier, Checked, CreateFsm, DigestHex, FsmInfo, FsmList, LimitsSet, QueryOptions, Removed,
+    SetLimits, Skip, Skipped, Snapshotted, TakeSnapshot, Trust, Trusted, Upgrade, Upgraded, header,
 };
 use coracle_contract::Limits;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::operation::{DEPLOY, Operation, READ, SOMEWHERE, delete, get, patch, post, put};
@@ -23,6 +24,20 @@ use crate::api::{ApiError, Caller, Queried};
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(300);
 
 type Name = Result<Path<String>, PathRejection>;
+
+/// What may stand behind the question mark of an upgrade or an export. Nodes that check nothing ignore it there, but would
+/// refuse it in the body.
+#[derive(Debug, Deserialize, JsonSchema)]
+struct Forced {
+    /// Do it without a check that the state comes back.
+    #[serde(default)]
+    force: bool,
+}
+
+fn is_forced(query: Result<Query<Forced>, QueryRejection>) -> Result<bool, ApiError> {
+    let query = query.map_err(|e| request::bad_request(format!("the query: {e}")))?;
+    Ok(query.force)
+}
 
 pub(super) fn operations() -> Vec<Operation> {
     const TIMEOUT: &[&str] = &[header::TIMEOUT];
@@ -90,7 +105,8 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .headers(TIMEOUT)
         .takes::<Upgrade>()
-        .answers::<Upgraded>(),
+        .asks::<Forced>()
+        .answers::<Checked<Upgraded>>(),
         patch(
             DEPLOY,
             "/v1/fsms/{fsm}/limits",
@@ -130,7 +146,8 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .headers(TIMEOUT)
         .may_take::<TakeSnapshot>()
-        .answers::<Snapshotted>(),
+        .asks::<Forced>()
+        .answers::<Checked<Snapshotted>>(),
     ]
 }
 
@@ -247,12 +264,14 @@ async fn upgrade(
     State(api): State<Api>,
     name: Name,
     headers: HeaderMap,
+    query: Result<Query<Forced>, QueryRejection>,
     body: Bytes,
-) -> Result<Json<Upgraded>, ApiError> {
+) -> Result<Json<Checked<Upgraded>>, ApiError> {
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
     let Upgrade { plugin } = request::json(&body)?;
-    let upgraded = api.service().upgrade(name, plugin, time.deadline());
+    let force = is_forced(query)?;
+    let upgraded = api.service().upgrade(name, plugin, force, time.deadline());
     time.act(upgraded).await.map(Json)
 }
 
@@ -300,14 +319,16 @@ async fn snapshot(
     State(api): State<Api>,
     name: Name,
     headers: HeaderMap,
+    query: Result<Query<Forced>, QueryRejection>,
     body: Bytes,
-) -> Result<Json<Snapshotted>, ApiError> {
+) -> Result<Json<Checked<Snapshotted>>, ApiError> {
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
     let wanted = match body.is_empty() {
         true => TakeSnapshot::default(),
         false => request::json(&body)?,
     };
-    let taken = api.service().snapshot(name, wanted, time.deadline());
+    let force = is_forced(query)?;
+    let taken = api.service().snapshot(name, wanted, force, time.deadline());
     time.act(taken).await.map(Json)
 }

@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use bytes::Bytes;
 use coracle_client::{
-    Check, ConfigChange, ConfigChanged, ConfigView, Probe, Releases, Status, Version, header,
+    Check, ConfigChange, ConfigChanged, ConfigView, Probe, Releases, StatusReport, Version, header,
 };
 
 use super::operation::{ADMIN, NOTHING, Operation, READ, get, patch};
@@ -23,7 +23,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getStatus",
             "How the asked node sees the cluster.",
         )
-        .answers::<Status>(),
+        .answers::<StatusReport>(),
         get(
             READ,
             "/v1/version",
@@ -95,7 +95,10 @@ pub(super) fn operations() -> Vec<Operation> {
     all.map(Operation::open).into()
 }
 
-async fn status(State(api): State<Api>, headers: HeaderMap) -> Result<Json<Status>, ApiError> {
+async fn status(
+    State(api): State<Api>,
+    headers: HeaderMap,
+) -> Result<Json<StatusReport>, ApiError> {
     let time = api.time(&headers)?;
     time.read(api.service().status()).await.map(Json)
 }

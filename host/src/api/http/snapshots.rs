@@ -15,6 +15,7 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
     Code, DigestHex, ImageReceived, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotList,
+    Verification,
 };
 use coracle_contract::Digest;
 use futures_util::stream;
@@ -48,6 +49,14 @@ pub(super) fn operations() -> Vec<Operation> {
             "The file of a snapshot.",
         )
         .answers_bytes(),
+        post(
+            READ,
+            "/v1/fsms/{fsm}/snapshots/{index}/verify",
+            verify,
+            "verifySnapshot",
+            "Restores a snapshot beside the fsm, and compares.",
+        )
+        .answers::<Verification>(),
         get(
             DEPLOY,
             "/v1/fsms/{fsm}/log/{index}",
@@ -112,12 +121,8 @@ async fn entries(
     time.read(entries).await
 }
 
-async fn fetch(
-    State(api): State<Api>,
-    Extension(caller): Extension<Caller>,
-    path: Given<(String, String)>,
-    headers: HeaderMap,
-) -> Result<Response, ApiError> {
+/// The fsm, and the index of its snapshot; none for the newest.
+fn snapshot_of(path: Given<(String, String)>) -> Result<(String, Option<u64>), ApiError> {
     let Path((name, index)) = path.map_err(|e| bad(e.to_string()))?;
     let name = request::fsm_name(Ok(Path(name)))?;
     let index = match index.as_str() {
@@ -128,6 +133,27 @@ async fn fetch(
                 .map_err(|_| bad(format!("snapshot {number:?}: want its index, or `latest`")))?,
         ),
     };
+    Ok((name, index))
+}
+
+async fn verify(
+    State(api): State<Api>,
+    path: Given<(String, String)>,
+    headers: HeaderMap,
+) -> Result<Json<Verification>, ApiError> {
+    let (name, index) = snapshot_of(path)?;
+    let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
+    let verified = api.service().verify_snapshot(name, index, time.deadline());
+    time.read(verified).await.map(Json)
+}
+
+async fn fetch(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    path: Given<(String, String)>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let (name, index) = snapshot_of(path)?;
     let time = api.time(&headers)?;
     let place = api.take_place(&api.downloads, &name, 0, MAX_DOWNLOADS);
     let place = place.ok_or_else(|| {

@@ -32,7 +32,7 @@ pub(super) async fn relay(
         let began = Instant::now();
         match written.is_empty() {
             true => begin(client, &file).await?,
-            false => fsm::upgrade(client, FSM, &file).await.map(drop)?,
+            false => fsm::upgrade(client, FSM, &file, false).await.map(drop)?,
         }
         let seconds = began.elapsed().as_secs_f64();
         let command = format!("put {} {}", language.name, written.len());

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coracle_contract::Digest;
-use coracle_driver::fsm::{Applied, Solo, SoloError};
+use coracle_driver::fsm::{Applied, Finding, RoundTrip, Solo, SoloError};
 use coracle_driver::{SnapshotRef, SnapshotStore as _};
 use coracle_log::{RealDisk, SnapshotFiles, inspect_snapshot};
 use coracle_proto::{GroupId, Index};
@@ -30,6 +30,9 @@ pub(in super::super) struct Side {
     solo: Solo,
     files: SnapshotFiles,
     group: GroupId,
+    plugin: Arc<SolePlugin>,
+    /// The snapshot that it began with.
+    first: Option<SnapshotRef>,
     _folder: TempDir,
 }
 
@@ -122,16 +125,30 @@ impl Side {
         let files = SnapshotFiles::open(disk, Path::new("snapshots")).map_err(failed)?;
         let snapshot = begin(&files)?;
         let (machines, store) = (Arc::clone(plugin), Arc::new(files.clone()));
-        match Solo::begin(group, machines, store, snapshot) {
+        match Solo::begin(group, machines, store, snapshot.clone()) {
             Ok(solo) => Ok(Ok(Self {
                 solo,
                 files,
                 group,
+                plugin: Arc::clone(plugin),
+                first: snapshot,
                 _folder: folder,
             })),
             Err(SoloError::Guest(reason)) => Ok(Err(reason)),
             Err(error) => Err(failed(error)),
         }
+    }
+
+    /// What a rehearsal would say of the state that it has just begun with. `digest`: that of its plugin.
+    pub(super) fn rehearse(self, digest: Digest) -> Result<Finding, Failure> {
+        drop(self.solo);
+        let Some(first) = &self.first else {
+            return Ok(Ok(()));
+        };
+        let opened = self.files.open(self.group, first.last, &first.digest);
+        let mut file = opened.map_err(failed)?;
+        // The fsm's limit of a snapshot is the only one here.
+        Ok(RoundTrip::new(&*self.plugin, Some(digest), &mut |_| Ok(())).of_file(file.as_mut()))
     }
 
     /// Lays the entries up to `to` before it that it has not applied yet.

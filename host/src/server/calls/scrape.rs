@@ -118,6 +118,7 @@ impl Calls {
             state: worker
                 .as_ref()
                 .map_or_else(|| "starting".into(), |worker| state_of(worker).to_string()),
+            is_unexportable: self.fsms.flaw(status.group).is_some(),
             status,
             worker,
             plugin,

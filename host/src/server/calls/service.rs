@@ -6,10 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_client::wire::{Answers, Run};
 use coracle_client::{
-    Barrier, Check, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, DigestHex, Drained,
-    EventFilter, FsmInfo, FsmState, Leaders, Leadership, LimitsSet, PluginInfo, QueryOptions,
-    Releases, Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Stage, Staging,
-    Status, TakeSnapshot, Trust, Trusted, Upgraded, Version,
+    Barrier, Check, Checked, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, DigestHex,
+    Drained, EventFilter, FsmInfo, FsmState, Leaders, Leadership, LimitsSet, PluginInfo,
+    QueryOptions, Releases, Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread,
+    Stage, Staging, StatusReport, TakeSnapshot, Trust, Trusted, Upgraded, Version,
 };
 use coracle_contract::{Digest, UnknownLimit};
 use coracle_driver::directory::{
@@ -28,6 +28,7 @@ use crate::server::Calls;
 use crate::server::calls::call::{Call, CallReply};
 use crate::server::calls::execute::describe;
 use crate::server::calls::failure::{Failure, Why};
+use crate::server::calls::verify::forced;
 use crate::server::fsms::machines::{IMAGE_EPOCH, epochs};
 use crate::signature::{Signature, SignatureError};
 
@@ -364,14 +365,19 @@ impl Service for Calls {
         self: Arc<Self>,
         name: String,
         plugin: DigestHex,
+        force: bool,
         deadline: Instant,
-    ) -> Future<Upgraded> {
+    ) -> Future<Checked<Upgraded>> {
         Box::pin(async move {
-            let group = self.group_of(&name, deadline).await?;
+            let (group, plugin) = (self.group_of(&name, deadline).await?, Digest(plugin.0));
+            let verification = match force {
+                true => forced(),
+                false => self.rehearse((&name, group), plugin, deadline).await?,
+            };
             let call = Call::Upgrade {
                 group: group.0,
                 name: name.clone(),
-                plugin: Digest(plugin.0),
+                plugin,
             };
             let upgraded = self.at_leader(call, deadline).await;
             let upgraded = upgraded.map_err(|failure| failure.of(&name))?;
@@ -380,8 +386,13 @@ impl Service for Calls {
                 _ => None,
             };
             let index = at(upgraded)?;
-            self.wait_applied(group, index, deadline).await?;
-            Ok(Upgraded { index, unsaved })
+            if self.known.worker(group).is_some() {
+                self.wait_applied(group, index, deadline).await?;
+            }
+            Ok(Checked::new(
+                Upgraded { index, unsaved },
+                Some(verification),
+            ))
         })
     }
 
@@ -435,10 +446,15 @@ impl Service for Calls {
         self: Arc<Self>,
         name: String,
         wanted: TakeSnapshot,
+        force: bool,
         deadline: Instant,
-    ) -> Future<Snapshotted> {
+    ) -> Future<Checked<Snapshotted>> {
         Box::pin(async move {
             let group = self.group_of(&name, deadline).await?;
+            let foreseen = match wanted.export && !force {
+                true => Some(self.before_export((&name, group), deadline).await?),
+                false => None,
+            };
             // Otherwise the leader may run an older release, whose checkpoints all have the logical form.
             let is_logical = self
                 .known
@@ -451,7 +467,11 @@ impl Service for Calls {
             let taken = self.at_leader(call, deadline).await;
             let index = at(taken.map_err(|failure| failure.of(&name))?)?;
             self.wait_saved(group, index, deadline).await;
-            Ok(Snapshotted { index })
+            let verification = match foreseen {
+                Some(it) => Some(self.after_export(&name, (it, index), deadline).await?),
+                None => wanted.export.then(forced),
+            };
+            Ok(Checked::new(Snapshotted { index }, verification))
         })
     }
 
@@ -470,7 +490,7 @@ impl Service for Calls {
         Box::pin(async move { Ok(self.known_releases()) })
     }
 
-    fn status(self: Arc<Self>) -> Future<Status> {
+    fn status(self: Arc<Self>) -> Future<StatusReport> {
         Box::pin(async move { self.cluster_status().await.ok_or_else(stopped) })
     }
 

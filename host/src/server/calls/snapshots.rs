@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_client::{
-    Code, DigestHex, ImageReceived, Restore, Restored, SnapshotInfo, SnapshotList,
+    Code, DigestHex, ImageReceived, Restore, Restored, SnapshotInfo, SnapshotList, Verification,
 };
 use coracle_contract::Digest;
 use coracle_driver::fsm::{SnapshotHeader, WorkerState};
@@ -24,9 +24,9 @@ use crate::server::library::transfers::blocking;
 const LAST_MOMENT: Duration = Duration::from_millis(100);
 
 /// A snapshot file that is open.
-struct Opened {
-    info: SnapshotInfo,
-    reader: Box<dyn SnapshotReader>,
+pub(super) struct Opened {
+    pub(super) info: SnapshotInfo,
+    pub(super) reader: Box<dyn SnapshotReader>,
 }
 
 impl OpenSnapshot for Opened {
@@ -71,7 +71,7 @@ impl Calls {
         Ok(list.iter().filter_map(info).collect())
     }
 
-    async fn opened(
+    pub(super) async fn opened(
         self: &Arc<Self>,
         fsm: &str,
         index: Option<u64>,
@@ -181,6 +181,15 @@ impl SnapshotService for Calls {
             let opened: Box<dyn OpenSnapshot> = Box::new(self.opened(&fsm, index, deadline).await?);
             Ok(opened)
         })
+    }
+
+    fn verify_snapshot(
+        self: Arc<Self>,
+        fsm: String,
+        index: Option<u64>,
+        deadline: Instant,
+    ) -> Future<Verification> {
+        Box::pin(async move { self.verify_file(&fsm, index, deadline).await })
     }
 
     fn entries(self: Arc<Self>, fsm: String, from: u64, deadline: Instant) -> Future<Bytes> {

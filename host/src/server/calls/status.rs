@@ -1,6 +1,6 @@
 //! How this node sees the cluster.
 
-use coracle_client::{ChainHead, FsmState, FsmStatus, Status};
+use coracle_client::{ChainHead, FsmState, FsmStatus, Status, StatusReport, Unexportable};
 use coracle_driver::GroupStatus;
 use coracle_driver::directory::{DirectoryState, Fsm};
 use coracle_proto::GroupId;
@@ -10,7 +10,7 @@ use crate::server::calls::service::state_of;
 
 impl Calls {
     /// The status; `None` if the node stops. Needs no leader.
-    pub(crate) async fn cluster_status(&self) -> Option<Status> {
+    pub(crate) async fn cluster_status(&self) -> Option<StatusReport> {
         let statuses = self.inbox.look(|node| node.statuses()).await?;
         let of = |group: GroupId| {
             let at = statuses.binary_search_by_key(&group, |status| status.group);
@@ -19,7 +19,7 @@ impl Calls {
         let system = of(GroupId::SYSTEM);
         let directory = self.known.directory();
         let fsms = directory.fsms.iter();
-        Some(Status {
+        let status = Status {
             node: self.node.0,
             leader: system.and_then(leader),
             term: system.map_or(0, |status| status.raft.hard_state.term),
@@ -28,7 +28,12 @@ impl Calls {
                 .collect(),
             fsyncs: Some(self.metrics.store.commits.get()),
             recovered: self.known.recovered.clone(),
-        })
+        };
+        let unexportable = directory.fsms.iter().filter_map(|(name, fsm)| {
+            let flaw = self.fsms.flaw(fsm.group)?;
+            Some(Unexportable::new(name.to_owned(), flaw.index, flaw.reason))
+        });
+        Some(StatusReport::new(status, unexportable.collect()))
     }
 
     fn fsm_status(

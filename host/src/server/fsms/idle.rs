@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coracle_driver::fsm::Published;
 use coracle_driver::task::Task;
-use coracle_proto::Index;
+use coracle_proto::{GroupId, Index};
 use tokio::task::spawn_blocking;
 
 use super::Fsms;
@@ -27,11 +27,15 @@ const SLEEP_BYTES: u64 = 16 << 20;
 /// So many fsms fall asleep before the small pieces of memory that they have had are given back.
 const TRIM_AFTER: usize = 256;
 
+/// An fsm that has an image, and for how long it has applied nothing.
+pub(super) type Awake = (GroupId, Duration);
+
 /// What a look at all fsms has found.
 #[derive(Debug, Default)]
 struct Sweep {
     /// Those whose twins are to go.
     unused: Vec<Published>,
+    awake: Vec<Awake>,
     /// So many were told to sleep.
     sleepers: usize,
     /// Some have something to give back later, even if nothing happens until then.
@@ -58,6 +62,7 @@ impl Fsms {
             }
             let sweep = self.sweep_once(&known, settings.sleep_after());
             (goes_on, sleepers) = (sweep.goes_on, sleepers + sweep.sleepers);
+            self.awake.send_replace(sweep.awake);
             if !sweep.unused.is_empty() {
                 spawn_blocking(move || sweep.unused.iter().for_each(Published::drop_twins));
             }
@@ -74,6 +79,9 @@ impl Fsms {
             let has_image = hosted.published.has_image();
             let may_have_twins = !hosted.lanes.is_empty() && idle.without_queries < TWINS_AFTER;
             sweep.goes_on |= has_image || may_have_twins;
+            if has_image {
+                sweep.awake.push((*group, idle.without_entries));
+            }
             if has_image
                 && let Some(status) = known.worker(*group)
                 && let Some(task) = idle.task(sleep_after, status.memory_bytes)

@@ -193,6 +193,24 @@ fn outcomes(replies: &[Reply]) -> Vec<u8> {
 }
 
 #[test]
+fn guest_states() {
+    let seeds = [
+        br#"{"a":[1,-2.50e3,null,{"b":"\u00e9\ud83d\ude00\n"}],"c":true}"#.to_vec(),
+        br#"{"~#state":1,"shared":[{}]} {"a":{"~#ref":0},"~#:{\"~#ref\":0}":[[]]}"#.to_vec(),
+    ];
+    fuzz!(30_000, 400, |tape: &[u8]| {
+        let mut tape = Tape::new(tape);
+        let (first, second) = (input(&mut tape, &seeds), input(&mut tape, &seeds));
+        let refuses = |one: &[u8], other: &[u8]| {
+            let most = 64 * 1024 + 1024 * (one.len() + other.len());
+            within(most, || fuzzing::compare(one, other)).is_err_and(|it| it.refuses())
+        };
+        assert!(!refuses(&first, &first));
+        assert_eq!(refuses(&first, &second), refuses(&second, &first));
+    });
+}
+
+#[test]
 fn sessions() {
     let seeds = [
         fuzzing::sessions(&[]),

@@ -63,7 +63,7 @@ fn text(path: &Path) -> &str {
 fn upgrade_in_vain(cluster: &Cluster, number: u8) -> String {
     let path = variant(cluster, "counter", number, 10);
     let digest = cluster.coracle_ok(&["plugin", "add", text(&path)]);
-    let output = cluster.coracle(&["upgrade", "kv", text(&path)]);
+    let output = cluster.coracle(&["upgrade", "kv", text(&path), "--force"]);
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(9), "{said}");
     digest.trim().to_owned()

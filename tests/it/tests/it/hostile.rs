@@ -88,7 +88,8 @@ fn an_export_that_fails_changes_nothing() {
         cluster.coracle_ok(&["apply", name, "ok"]);
 
         let file = cluster.folder().join(name);
-        let output = cluster.coracle(&["snapshot", "save", name, file.to_str().unwrap()]);
+        let output =
+            cluster.coracle(&["snapshot", "save", name, file.to_str().unwrap(), "--force"]);
 
         assert_eq!(
             output.status.code(),

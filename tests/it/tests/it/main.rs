@@ -34,4 +34,5 @@ mod shutdown;
 mod snapshots;
 mod tenants;
 mod upgrade;
+mod verification;
 mod whole_line;

@@ -153,7 +153,7 @@ fn a_history_goes_on_across_new_limits_and_an_upgrade_that_failed() {
     cluster.create_fsm("kv", "kv", &[]);
     cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
     cluster.coracle_ok(&["fsm", "limits", "kv", "log_bytes=7"]);
-    let refused = cluster.coracle(&["upgrade", "kv", text(&plugin("counter"))]);
+    let refused = cluster.coracle(&["upgrade", "kv", text(&plugin("counter")), "--force"]);
     assert_eq!(refused.status.code(), Some(9));
     cluster.coracle_ok(&["apply", "kv", "put", "a", "2"]);
 

@@ -36,7 +36,12 @@ fn an_upgrade_whose_restore_fails_leaves_the_old_plugin_running_and_says_why() {
     cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
 
     // `counter` cannot read the snapshot of `kv`.
-    let output = cluster.coracle(&["upgrade", "kv", plugin("counter").to_str().unwrap()]);
+    let output = cluster.coracle(&[
+        "upgrade",
+        "kv",
+        plugin("counter").to_str().unwrap(),
+        "--force",
+    ]);
 
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(9), "{message}");
@@ -57,7 +62,7 @@ fn an_upgrade_whose_restore_traps_leaves_the_old_plugin_running() {
     let before = cluster.fsm_status(1, "h").unwrap().plugin;
 
     let same = plugin("hostile");
-    let output = cluster.coracle(&["upgrade", "h", same.to_str().unwrap()]);
+    let output = cluster.coracle(&["upgrade", "h", same.to_str().unwrap(), "--force"]);
 
     assert_eq!(
         output.status.code(),

@@ -122,11 +122,19 @@ impl DirectoryState {
     /// majority has it and the entry of the fsm's log that needs it.
     pub(super) fn plan_upgrade(&mut self, group: GroupId, plugin: Digest) -> CommandResult {
         let name = self.fsm_of(group).map_or("", |(name, _)| name);
-        if !self.may_use(tenant_of(name), &plugin) {
+        self.check_upgrade(name, plugin)?;
+        self.change_plugins(group, |fsm| fsm.planned = Some(plugin))
+    }
+
+    /// Whether an fsm may be upgraded to a plugin.
+    ///
+    /// # Errors
+    /// If its tenant may not use that, or wants a signature that it lacks.
+    pub fn check_upgrade(&self, fsm: &str, plugin: Digest) -> Result<(), Refusal> {
+        if !self.may_use(tenant_of(fsm), &plugin) {
             return Err(Refusal::UnknownPlugin { plugin });
         }
-        self.check_signed(name, plugin)?;
-        self.change_plugins(group, |fsm| fsm.planned = Some(plugin))
+        self.check_signed(fsm, plugin)
     }
 
     pub(super) fn set_plugin(&mut self, group: GroupId, plugin: Digest) -> CommandResult {

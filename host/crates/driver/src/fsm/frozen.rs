@@ -92,6 +92,7 @@ impl Worker {
     /// Goes on with an instance that comes from no image of the history so far.
     pub(super) fn begin_anew(&mut self, instance: Instance) {
         (self.frozen, self.past) = (None, Past::default());
+        self.totals.beginnings += 1;
         self.go_live(instance);
     }
 

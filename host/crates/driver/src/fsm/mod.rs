@@ -25,6 +25,7 @@ mod options;
 mod quarantine;
 mod reader;
 mod restore;
+mod round_trip;
 mod runs;
 mod saver;
 mod sessions;
@@ -48,6 +49,7 @@ pub use options::{
     WorkerOptions,
 };
 pub use reader::{QueryError, Reader, ReaderStatus};
+pub use round_trip::{Allowance, FailedCall, Finding, Objection, RoundTrip, Unverified};
 pub use saver::Saver;
 pub use shared::Published;
 pub use solo::{Applied, Solo, SoloError};

@@ -161,6 +161,20 @@ impl Published {
         }
     }
 
+    /// The same for a fork that no query has touched, with all verdicts since the origin.
+    pub(super) fn without_twin(&self) -> Target {
+        let waited = self.0.1.wait_while(self.shared(), |it| it.is_freezing);
+        let shared = waited.unwrap_or_else(PoisonError::into_inner);
+        Target {
+            applied: shared.applied,
+            origin: shared.origin.clone(),
+            twin: None,
+            frozen: shared.frozen.clone(),
+            detours: shared.detours.clone(),
+            state: shared.state.clone(),
+        }
+    }
+
     /// A free twin that has applied this index.
     pub(super) fn twin_at(&self, index: Index) -> Option<Twin> {
         self.shared().twins.pop_if(|twin| twin.instance.at >= index)

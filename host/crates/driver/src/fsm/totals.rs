@@ -20,6 +20,8 @@ pub struct Totals {
     pub replayed: u64,
     /// Commands with a key that the session table forgot for want of room.
     pub forgotten: u64,
+    /// How often the instance was replaced by one with another state, plugin or limits.
+    pub beginnings: u64,
     /// Fuel of the calls that succeeded.
     pub fuel: u64,
     /// Time of the last entry, nanoseconds since the Unix epoch.

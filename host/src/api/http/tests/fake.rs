@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use coracle_client::{
-    Check, Code, ConfigChange, ConfigChanged, CreateFsm, DigestHex, EventFilter, FsmInfo, FsmState,
-    Leaders, Leadership, LimitsSet, PluginInfo, QueryOptions, Removed, SnapshotInfo, Snapshotted,
-    Status, Upgraded,
+    Check, Checked, Code, ConfigChange, ConfigChanged, CreateFsm, DigestHex, EventFilter, FsmInfo,
+    FsmState, Leaders, Leadership, LimitsSet, PluginInfo, QueryOptions, Removed, SnapshotInfo,
+    Snapshotted, Status, StatusReport, Upgraded,
 };
 use coracle_contract::Digest;
 use coracle_driver::directory::{AccessToken, Role, Scope};
@@ -300,11 +300,18 @@ impl Service for Fake {
         ready(Ok(Removed { name }))
     }
 
-    fn upgrade(self: Arc<Self>, _: String, _: DigestHex, _: Instant) -> Future<Upgraded> {
-        ready(Ok(Upgraded {
+    fn upgrade(
+        self: Arc<Self>,
+        _: String,
+        _: DigestHex,
+        _: bool,
+        _: Instant,
+    ) -> Future<Checked<Upgraded>> {
+        let upgraded = Upgraded {
             index: 40,
             unsaved: None,
-        }))
+        };
+        ready(Ok(Checked::new(upgraded, None)))
     }
 
     fn set_limits(
@@ -323,20 +330,22 @@ impl Service for Fake {
         self: Arc<Self>,
         _: String,
         _: coracle_client::TakeSnapshot,
+        _: bool,
         _: Instant,
-    ) -> Future<Snapshotted> {
-        ready(Ok(Snapshotted { index: 41 }))
+    ) -> Future<Checked<Snapshotted>> {
+        ready(Ok(Checked::new(Snapshotted { index: 41 }, None)))
     }
 
-    fn status(self: Arc<Self>) -> Future<Status> {
-        ready(Ok(Status {
+    fn status(self: Arc<Self>) -> Future<StatusReport> {
+        let status = Status {
             node: 1,
             leader: None,
             term: 3,
             fsms: Vec::new(),
             fsyncs: None,
             recovered: None,
-        }))
+        };
+        ready(Ok(StatusReport::new(status, Vec::new())))
     }
 
     fn ready(&self) -> Vec<Check> {

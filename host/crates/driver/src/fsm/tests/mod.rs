@@ -12,6 +12,7 @@ mod random;
 mod restarts;
 mod restores;
 pub(super) mod rig;
+mod round_trips;
 mod sessions;
 mod skips;
 mod solo;

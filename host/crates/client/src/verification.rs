@@ -1,0 +1,108 @@
+//! Whether a state comes back as it was saved.
+
+use std::ops::Deref;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Status;
+
+/// What a node has found when it restored a state in a fresh instance, had that write it again, and compared the two.
+/// A state that is refused for it gives an error instead.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Verification {
+    /// Whether the state came back.
+    pub verified: bool,
+    /// Why it is not verified, for people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+/// The reply to an export or an upgrade, with what was found before it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "{T}")]
+#[non_exhaustive]
+pub struct Checked<T> {
+    /// What was done.
+    #[serde(flatten)]
+    pub done: T,
+    /// Missing for a snapshot that is no export, and from a node of a release that checks nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verification: Option<Verification>,
+}
+
+/// Reply of `GET /v1/status`: how one node sees the cluster. Needs no leader.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Status")]
+#[non_exhaustive]
+pub struct StatusReport {
+    /// Leaders and progress.
+    #[serde(flatten)]
+    pub status: Status,
+    /// The fsms of which this node has found that an export would be refused, sorted by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unexportable: Vec<Unexportable>,
+}
+
+/// An fsm whose state cannot be written, or does not come back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Unexportable {
+    /// Its name.
+    pub fsm: String,
+    /// The log index at which that was last found.
+    pub index: u64,
+    /// What is wrong, for people.
+    pub reason: String,
+}
+
+impl Verification {
+    /// The state came back.
+    pub fn verified() -> Self {
+        Self {
+            verified: true,
+            reason: None,
+        }
+    }
+
+    /// Nobody knows whether it does.
+    pub fn not_verified(reason: impl Into<String>) -> Self {
+        Self {
+            verified: false,
+            reason: Some(reason.into()),
+        }
+    }
+}
+
+impl<T> Checked<T> {
+    /// What was done, and what was found.
+    pub fn new(done: T, verification: Option<Verification>) -> Self {
+        Self { done, verification }
+    }
+}
+
+impl StatusReport {
+    /// A status, and what the node's checks have found.
+    pub fn new(status: Status, unexportable: Vec<Unexportable>) -> Self {
+        Self {
+            status,
+            unexportable,
+        }
+    }
+}
+
+impl Deref for StatusReport {
+    type Target = Status;
+
+    fn deref(&self) -> &Status {
+        &self.status
+    }
+}
+
+impl Unexportable {
+    /// What was found of this fsm at this index.
+    pub fn new(fsm: String, index: u64, reason: String) -> Self {
+        Self { fsm, index, reason }
+    }
+}

@@ -1,0 +1,166 @@
+//! Where two states that are JSON differ in more than order.
+
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
+
+use coracle_contract::printable;
+
+use super::json::{Json, Part, Value};
+
+/// Steps of a path. Each reads what is below it once more.
+const MAX_STEPS: usize = 32;
+
+/// Parts of one list or object that are kept to be matched. Those that are equal and at the same place are not kept.
+const MAX_PARTS: usize = 1 << 16;
+
+/// Parts of one list or object into which the search goes on.
+const MAX_FOLLOWED: usize = 256;
+
+/// Bytes of a key in a path.
+const MAX_KEY_BYTES: usize = 64;
+
+#[derive(Debug)]
+pub(super) struct Difference {
+    /// Such as `/users/ann/tags/0`.
+    pub(super) path: String,
+    pub(super) steps: usize,
+    /// Where its key is in the first state, if it is a member that the second one lacks.
+    pub(super) lost: Option<Range<usize>>,
+}
+
+/// The first difference of which `pick` makes something, in the order of the first state.
+pub(super) fn find<T>(
+    first: &Json<'_>,
+    second: &Json<'_>,
+    mut pick: impl FnMut(Difference) -> Option<T>,
+) -> Option<T> {
+    let mut search = Search {
+        first,
+        second,
+        pick: &mut pick,
+    };
+    let found = search.values(&first.state, &second.state, "", 0);
+    found.break_value().or_else(|| {
+        let found = match (&first.mark, &second.mark) {
+            (Some(one), Some(other)) => search.values(one, other, "", 0),
+            (None, None) => return None,
+            _ => search.report("/~#state", 1, None),
+        };
+        found.break_value()
+    })
+}
+
+struct Search<'a, T> {
+    first: &'a Json<'a>,
+    second: &'a Json<'a>,
+    pick: &'a mut dyn FnMut(Difference) -> Option<T>,
+}
+
+/// A part of the first state and what has become of it; one of the two may be missing.
+type Pair = (Option<Part>, Option<Part>);
+
+impl<T> Search<'_, T> {
+    fn values(&mut self, one: &Value, other: &Value, path: &str, steps: usize) -> ControlFlow<T> {
+        if one.print.content == other.print.content {
+            return ControlFlow::Continue(());
+        }
+        let (first, second) = (self.first, self.second);
+        let opening = first.opening(one);
+        let is_alike = opening == second.opening(other) && matches!(opening, b'[' | b'{');
+        if !is_alike || steps == MAX_STEPS || first.is_tag(one) || second.is_tag(other) {
+            return self.report(path, steps, None);
+        }
+        let (pairs, is_cut) = pairs(first.parts(one), second.parts(other));
+        let below = |json: &Json<'_>, part: &Part| format!("{path}/{}", step(json, part));
+        for pair in pairs {
+            match pair {
+                (Some(one), Some(other)) => {
+                    self.values(&one.value, &other.value, &below(first, &one), steps + 1)?;
+                }
+                (Some(lost), None) if !is_cut => {
+                    self.report(&below(first, &lost), steps + 1, lost.key.map(|it| it.span))?;
+                }
+                (None, Some(new)) if !is_cut => {
+                    self.report(&below(second, &new), steps + 1, None)?
+                }
+                // Its match may be among those that were not looked at.
+                _ => {}
+            }
+        }
+        match is_cut {
+            true => self.report(path, steps, None),
+            false => ControlFlow::Continue(()),
+        }
+    }
+
+    fn report(&mut self, path: &str, steps: usize, lost: Option<Range<usize>>) -> ControlFlow<T> {
+        let path = if path.is_empty() { "/" } else { path }.to_owned();
+        match (self.pick)(Difference { path, steps, lost }) {
+            Some(found) => ControlFlow::Break(found),
+            None => ControlFlow::Continue(()),
+        }
+    }
+}
+
+/// The parts that have no equal on the other side: members paired by their keys, items in their order. Says too whether
+/// there were too many to look at all.
+fn pairs(
+    mut first: impl Iterator<Item = Part>,
+    mut second: impl Iterator<Item = Part>,
+) -> (Vec<Pair>, bool) {
+    let (mut ones, mut others) = (Vec::new(), Vec::new());
+    let is_cut = loop {
+        match (first.next(), second.next()) {
+            (None, None) => break false,
+            (Some(one), Some(other)) if identity(&one) == identity(&other) => {}
+            _ if ones.len().max(others.len()) == MAX_PARTS => break true,
+            (one, other) => {
+                ones.extend(one);
+                others.extend(other);
+            }
+        }
+    };
+    // Items have no key, so the first that is left matches.
+    let by_key = |part: &Part| (identity(part).0, part.position);
+    let left = without(&others, &ones).map(|part| (by_key(part), part));
+    let mut left: BTreeMap<_, _> = left.collect();
+    let mut pairs = Vec::new();
+    for one in without(&ones, &others).take(MAX_FOLLOWED) {
+        let key = identity(one).0;
+        let place = left.range((key, 0)..=(key, usize::MAX)).next();
+        let other = place.map(|it| *it.0).and_then(|place| left.remove(&place));
+        pairs.push((Some(one.clone()), other.cloned()));
+    }
+    let new = left.into_values().min_by_key(|part| part.position);
+    if pairs.len() < MAX_FOLLOWED {
+        pairs.extend(new.map(|new| (None, Some(new.clone()))));
+    }
+    (pairs, is_cut)
+}
+
+/// These parts, less one for each equal one among the others.
+fn without<'a>(parts: &'a [Part], others: &[Part]) -> impl Iterator<Item = &'a Part> + use<'a> {
+    let mut counts = BTreeMap::new();
+    for other in others {
+        *counts.entry(identity(other)).or_insert(0) += 1;
+    }
+    parts.iter().filter(move |part| {
+        let count = counts.get_mut(&identity(part)).filter(|count| **count > 0);
+        count.map(|count| *count -= 1).is_none()
+    })
+}
+
+fn identity(part: &Part) -> (u64, u64) {
+    let key = part.key.as_ref().map_or(0, |key| key.hash);
+    (key, part.value.print.content)
+}
+
+fn step(json: &Json<'_>, part: &Part) -> String {
+    let Some(key) = &part.key else {
+        return part.position.to_string();
+    };
+    let key = &json.bytes[key.span.clone()];
+    let shown = String::from_utf8_lossy(&key[..key.len().min(MAX_KEY_BYTES)]);
+    let more = if key.len() > MAX_KEY_BYTES { "..." } else { "" };
+    format!("{}{more}", printable(&shown))
+}

@@ -1,0 +1,393 @@
+//! Reads a state that is JSON (docs/state-form.md) without building it in memory. Each value gets a fingerprint, which is the
+//! same however the value is spelled.
+
+use std::ops::Range;
+
+/// Lists and objects inside each other, at 40 bytes each. A deeper state counts as no JSON.
+pub(super) const MAX_DEPTH: usize = 1 << 19;
+
+/// How the mark of a marked state begins.
+const MARK: &[u8] = br#"{"~#state":"#;
+
+/// What stands before the number of a reference in an escaped key.
+const ESCAPED_REF: &[u8] = br#"~#ref\":"#;
+
+/// Its number depends on the order in which a writer has met the objects.
+const REF: u64 = Hash::of(b"~#ref");
+
+/// In a marked state, the order of the lists under these keys means nothing.
+const UNORDERED: [u64; 3] = [Hash::of(b"~#set"), Hash::of(b"~#map"), Hash::of(b"shared")];
+
+/// A state of one JSON value, or of a mark and one value.
+#[derive(Debug)]
+pub(super) struct Json<'a> {
+    pub(super) bytes: &'a [u8],
+    pub(super) state: Value,
+    pub(super) mark: Option<Value>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Value {
+    pub(super) span: Range<usize>,
+    pub(super) print: Fingerprint,
+}
+
+/// Neither of them depends on the order of members.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Fingerprint {
+    /// Without regard to the order of list items.
+    pub(super) content: u64,
+    pub(super) ordered: u64,
+}
+
+/// A member of an object, or an item of a list.
+#[derive(Debug, Clone)]
+pub(super) struct Part {
+    pub(super) position: usize,
+    pub(super) key: Option<Key>,
+    pub(super) value: Value,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Key {
+    /// Without its quotes.
+    pub(super) span: Range<usize>,
+    pub(super) hash: u64,
+}
+
+impl<'a> Json<'a> {
+    /// None if the state has another form.
+    pub(super) fn read(bytes: &'a [u8]) -> Option<Self> {
+        let mut plain = Scanner::new(bytes, 0, false);
+        let state = plain.value()?;
+        if plain.peek().is_none() {
+            let mark = None;
+            return Some(Self { bytes, state, mark });
+        }
+        let mut marked = Scanner::new(bytes, 0, true);
+        let mut both = [marked.value()?, marked.value()?];
+        let is_mark = |value: &Value| bytes[value.span.clone()].starts_with(MARK);
+        if !is_mark(&both[0]) {
+            both.reverse();
+        }
+        let [mark, state] = both;
+        (is_mark(&mark) && marked.peek().is_none()).then_some(Self {
+            bytes,
+            state,
+            mark: Some(mark),
+        })
+    }
+
+    /// The first letter of a value.
+    pub(super) fn opening(&self, value: &Value) -> u8 {
+        self.bytes[value.span.start]
+    }
+
+    /// Whether a value is a tag, such as a reference.
+    pub(super) fn is_tag(&self, value: &Value) -> bool {
+        let rest = self.bytes[value.span.clone()].strip_prefix(br#"{"~#"#);
+        let is_word = |rest: &[u8]| !rest.starts_with(b":") && !rest.starts_with(b"state");
+        self.mark.is_some() && rest.is_some_and(is_word)
+    }
+
+    /// Those of a list or an object.
+    pub(super) fn parts(&self, of: &Value) -> impl Iterator<Item = Part> + use<'a> {
+        let is_object = self.opening(of) == b'{';
+        let inside = &self.bytes[..of.span.end - 1];
+        let mut scanner = Scanner::new(inside, of.span.start + 1, self.mark.is_some());
+        (0..).map_while(move |position| {
+            let key = match is_object {
+                true => Some(scanner.key()?),
+                false => None,
+            };
+            let value = scanner.value()?;
+            scanner.takes(b',');
+            Some(Part {
+                position,
+                key,
+                value,
+            })
+        })
+    }
+}
+
+#[derive(Debug)]
+struct Scanner<'a> {
+    bytes: &'a [u8],
+    at: usize,
+    is_marked: bool,
+}
+
+/// A list or an object whose end has not come yet.
+#[derive(Debug)]
+struct Open {
+    closing: u8,
+    is_ordered: bool,
+    /// That of the member which is being read.
+    key: u64,
+    count: u64,
+    /// A sum does not depend on the order of its terms.
+    sum: Fingerprint,
+}
+
+impl Open {
+    fn add(&mut self, part: Fingerprint) {
+        let place = match self.is_ordered {
+            true => self.count,
+            false => self.key,
+        };
+        self.sum.content = self.sum.content.wrapping_add(pair(self.key, part.content));
+        self.sum.ordered = self.sum.ordered.wrapping_add(pair(place, part.ordered));
+        self.count += 1;
+    }
+
+    fn print(&self) -> Fingerprint {
+        Fingerprint {
+            content: pair(self.closing.into(), self.sum.content),
+            ordered: pair(self.closing.into(), self.sum.ordered),
+        }
+    }
+}
+
+impl<'a> Scanner<'a> {
+    fn new(bytes: &'a [u8], at: usize, is_marked: bool) -> Self {
+        Self {
+            bytes,
+            at,
+            is_marked,
+        }
+    }
+
+    /// Without recursion, for a guest chooses how deep it is.
+    fn value(&mut self) -> Option<Value> {
+        self.peek()?;
+        let (start, mut open) = (self.at, Vec::<Open>::new());
+        loop {
+            let under = open.last().filter(|_| self.is_marked).map(|it| it.key);
+            let mut print = match self.begin(under) {
+                None => self.scalar(under == Some(REF))?,
+                Some(empty) if self.takes(empty.closing) => empty.print(),
+                Some(_) if open.len() == MAX_DEPTH => return None,
+                Some(mut inner) => {
+                    self.next_key(&mut inner)?;
+                    open.push(inner);
+                    continue;
+                }
+            };
+            loop {
+                let Some(inner) = open.last_mut() else {
+                    let span = start..self.at;
+                    return Some(Value { span, print });
+                };
+                inner.add(print);
+                if self.takes(b',') {
+                    self.next_key(inner)?;
+                    break;
+                }
+                self.takes(inner.closing).then_some(())?;
+                print = open.pop()?.print();
+            }
+        }
+    }
+
+    /// The list or object that begins here, if one does. `under`: its key, in a marked state.
+    fn begin(&mut self, under: Option<u64>) -> Option<Open> {
+        let closing = match self.peek()? {
+            b'[' => b']',
+            b'{' => b'}',
+            _ => return None,
+        };
+        self.at += 1;
+        Some(Open {
+            closing,
+            is_ordered: closing == b']' && !under.is_some_and(|key| UNORDERED.contains(&key)),
+            key: 0,
+            count: 0,
+            sum: Fingerprint::default(),
+        })
+    }
+
+    fn next_key(&mut self, within: &mut Open) -> Option<()> {
+        if within.closing == b'}' {
+            within.key = self.key()?.hash;
+        }
+        Some(())
+    }
+
+    fn key(&mut self) -> Option<Key> {
+        self.takes(b'"').then_some(())?;
+        let start = self.at;
+        let hash = self.text(self.is_marked && self.rest().starts_with(b"~#:"))?;
+        let span = start..self.at - 1;
+        self.takes(b':').then_some(Key { span, hash })
+    }
+
+    fn scalar(&mut self, is_ref: bool) -> Option<Fingerprint> {
+        let hash = match self.peek()? {
+            b'"' => {
+                self.at += 1;
+                self.text(false)?
+            }
+            b'-' | b'0'..=b'9' if is_ref => self.number().and(Some(REF))?,
+            b'-' | b'0'..=b'9' => pair(b'0'.into(), self.number()?),
+            _ => {
+                let words: [&[u8]; 3] = [b"true", b"false", b"null"];
+                let word = words.into_iter().find(|it| self.rest().starts_with(it))?;
+                self.at += word.len();
+                pair(b'w'.into(), Hash::of(word))
+            }
+        };
+        Some(Fingerprint {
+            content: hash,
+            ordered: hash,
+        })
+    }
+
+    /// From behind its first quote. `has_refs`: it is an escaped key.
+    fn text(&mut self, has_refs: bool) -> Option<u64> {
+        let mut hash = Hash::NEW;
+        loop {
+            if has_refs && self.bytes[..self.at].ends_with(ESCAPED_REF) {
+                self.digits();
+            }
+            match self.byte()? {
+                b'"' => return Some(hash.0),
+                b'\\' => self.escape(&mut hash)?,
+                byte => hash.add(&[byte]),
+            }
+        }
+    }
+
+    fn escape(&mut self, hash: &mut Hash) -> Option<()> {
+        let byte = match self.byte()? {
+            b'u' => return self.code_point(hash),
+            b'b' => 8,
+            b'f' => 12,
+            b'n' => b'\n',
+            b'r' => b'\r',
+            b't' => b'\t',
+            byte @ (b'"' | b'\\' | b'/') => byte,
+            _ => return None,
+        };
+        hash.add(&[byte]);
+        Some(())
+    }
+
+    fn code_point(&mut self, hash: &mut Hash) -> Option<()> {
+        let first = code_unit(self.rest())?;
+        let second = self.rest()[4..].strip_prefix(br"\u").and_then(code_unit);
+        match char::decode_utf16([first, second.unwrap_or_default()]).next()? {
+            Ok(letter) => {
+                hash.add(letter.encode_utf8(&mut [0; 4]).as_bytes());
+                self.at += 6 * letter.len_utf16() - 2;
+            }
+            // A lone surrogate is like no letter: UTF-8 has no byte 0xff.
+            Err(_) => {
+                hash.add(&[0xff]);
+                hash.add(&first.to_be_bytes());
+                self.at += 4;
+            }
+        }
+        Some(())
+    }
+
+    /// By its exact value: `10`, `10.0` and `1e1` are one number.
+    fn number(&mut self) -> Option<u64> {
+        let mut hash = Hash::NEW;
+        hash.add(&[self.skips(b"-").into()]);
+        let whole = self.digits()?;
+        let fraction = match self.skips(b".") {
+            true => self.digits()?,
+            false => &[],
+        };
+        let mut exponent = 0;
+        if self.skips(b"eE") {
+            let start = self.at;
+            self.skips(b"+-");
+            self.digits()?;
+            let text = str::from_utf8(&self.bytes[start..self.at]).ok()?;
+            exponent = i64::from(text.parse::<i32>().ok()?);
+        }
+        let digits = || whole.iter().chain(fraction);
+        let leading = digits().take_while(|it| **it == b'0').count();
+        let trailing = digits().rev().take_while(|it| **it == b'0').count();
+        let end = whole.len() + fraction.len() - trailing;
+        if leading < end {
+            hash.add(&(exponent + whole.len() as i64 - leading as i64).to_le_bytes());
+            let significant = digits().take(end).skip(leading);
+            significant.for_each(|digit| hash.add(&[*digit]));
+        }
+        Some(hash.0)
+    }
+
+    /// At least one.
+    fn digits(&mut self) -> Option<&'a [u8]> {
+        let rest = self.rest();
+        let count = rest.iter().take_while(|it| it.is_ascii_digit()).count();
+        self.at += count;
+        (count > 0).then_some(&rest[..count])
+    }
+
+    fn rest(&self) -> &'a [u8] {
+        &self.bytes[self.at..]
+    }
+
+    fn byte(&mut self) -> Option<u8> {
+        let byte = *self.rest().first()?;
+        self.at += 1;
+        Some(byte)
+    }
+
+    /// Goes over the next byte if it is one of these.
+    fn skips(&mut self, one_of: &[u8]) -> bool {
+        let is_there = self.rest().first().is_some_and(|it| one_of.contains(it));
+        self.at += usize::from(is_there);
+        is_there
+    }
+
+    /// The next byte behind blanks.
+    fn peek(&mut self) -> Option<u8> {
+        while self.skips(b" \t\r\n") {}
+        self.rest().first().copied()
+    }
+
+    fn takes(&mut self, byte: u8) -> bool {
+        self.peek().is_some() && self.skips(&[byte])
+    }
+}
+
+fn code_unit(bytes: &[u8]) -> Option<u16> {
+    u16::from_str_radix(str::from_utf8(bytes.get(..4)?).ok()?, 16).ok()
+}
+
+/// FNV-1a. It is to find accidents: whoever forges a collision hides a fault of his own plugin.
+#[derive(Debug)]
+struct Hash(u64);
+
+impl Hash {
+    const NEW: Self = Self(0xcbf2_9ce4_8422_2325);
+
+    const fn of(bytes: &[u8]) -> u64 {
+        let mut hash = Self::NEW;
+        hash.add(bytes);
+        hash.0
+    }
+
+    const fn add(&mut self, mut bytes: &[u8]) {
+        while let [byte, rest @ ..] = bytes {
+            self.0 = (self.0 ^ *byte as u64).wrapping_mul(0x100_0000_01b3);
+            bytes = rest;
+        }
+    }
+}
+
+/// One hash of two, mixed as SplitMix64 does it, so that sums of them do not cancel.
+fn pair(first: u64, second: u64) -> u64 {
+    let mix = |number: u64| {
+        let number = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        number ^ (number >> 31)
+    };
+    mix(mix(first) ^ second)
+}

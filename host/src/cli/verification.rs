@@ -1,0 +1,39 @@
+//! What is said of a state that a node has checked, or has not.
+
+use coracle_client::{Client, ClientError, Code, Verification};
+use coracle_contract::printable;
+
+use super::{Failure, progress};
+
+/// `verified`, or `not verified` and why. None: the node has not said.
+pub(super) fn words(verification: Option<&Verification>) -> String {
+    match verification {
+        Some(it) if it.verified => "verified".to_owned(),
+        Some(it) => format!(
+            "not verified: {}",
+            printable(it.reason.as_deref().unwrap_or_default())
+        ),
+        None => "not verified: the node runs a release that checks nothing".to_owned(),
+    }
+}
+
+/// Has a node check a snapshot that it has. Only a state that does not come back keeps anybody from his backup.
+pub(super) async fn of_snapshot(
+    client: &Client,
+    fsm: &str,
+    index: u64,
+    force: bool,
+) -> Result<Verification, Failure> {
+    if force {
+        return Ok(Verification::not_verified("it was forced"));
+    }
+    let label = format!("verifying the snapshot of {fsm}");
+    let unchecked = |error: ClientError| match error.code() {
+        Some(Code::RestoreFailed) => Err(error.into()),
+        _ => Ok(Verification::not_verified(format!(
+            "the node has not checked it: {error}"
+        ))),
+    };
+    let checked = progress::during(&label, client.verify_snapshot(fsm, index)).await;
+    checked.or_else(unchecked)
+}

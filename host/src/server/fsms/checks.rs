@@ -1,0 +1,223 @@
+//! Runs the round trips of states on threads of their own: for exports and upgrades, and by itself from time to time.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant as StdInstant, SystemTime};
+
+use coracle_contract::Digest;
+use coracle_driver::SnapshotReader;
+use coracle_driver::fsm::{
+    Finding, Published, RoundTrip, Unverified, WorkerContext, WorkerOptions,
+};
+use coracle_proto::GroupId;
+use coracle_runtime::{Engine, STACK_BYTES, Urgency, time_beside};
+use tokio::sync::{Mutex as Turn, Semaphore, oneshot};
+use tokio::time::{Instant, timeout_at};
+use tracing::warn;
+
+use super::Fsms;
+use super::machines::Sandboxes;
+use super::pool::processor_time;
+use super::record::Stamp;
+use crate::events::Newer;
+use crate::metrics::Metrics;
+use crate::server::known::Known;
+use crate::server::library::Library;
+
+/// Checks that clients wait for at a time. Each takes a thread, and memory of guests.
+const MAX_CHECKS: usize = 8;
+
+/// A check in the background begins only if the guests have so many times its fsm's memory left, lest it take what a
+/// command needs: two states, and an instance that counts twice.
+const HEADROOM: u64 = 6;
+
+/// What is checked.
+#[derive(Debug)]
+pub(crate) enum Subject {
+    /// The state that an fsm has now, in its own plugin or in this one.
+    Running(Option<Digest>),
+    File(Box<dyn SnapshotReader>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Checks {
+    fsms: Arc<Fsms>,
+    known: Arc<Known>,
+    context: WorkerContext,
+    engine: Arc<Engine>,
+    metrics: Arc<Metrics>,
+    places: Arc<Semaphore>,
+    /// No fsm has more than one place.
+    turns: Mutex<BTreeMap<GroupId, Arc<Turn<()>>>>,
+}
+
+impl Checks {
+    pub(in crate::server) fn new(
+        fsms: Arc<Fsms>,
+        known: Arc<Known>,
+        library: &Library,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        // The times of guests' calls are to show what commands wait for, and these stand behind everything else.
+        let unread = Arc::new(Metrics::new());
+        let context = WorkerContext {
+            log: Arc::new(library.log.clone()),
+            snapshots: Arc::new(library.files.clone()),
+            machines: Arc::new(Sandboxes::new(Arc::clone(&library.plugins), unread)),
+            options: WorkerOptions::default(),
+        };
+        Self {
+            fsms,
+            known,
+            context,
+            engine: Arc::clone(&library.plugins.engine),
+            metrics,
+            places: Arc::new(Semaphore::new(MAX_CHECKS)),
+            turns: Mutex::default(),
+        }
+    }
+
+    /// For a client. What has not ended by the deadline is not verified.
+    pub(crate) async fn check(
+        self: &Arc<Self>,
+        group: GroupId,
+        subject: Subject,
+        deadline: Instant,
+    ) -> Finding {
+        let turn = {
+            let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+            turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+            Arc::clone(turns.entry(group).or_default())
+        };
+        let checked = timeout_at(deadline, async {
+            let turn = turn.lock_owned().await;
+            let place = Arc::clone(&self.places).acquire_owned().await;
+            self.apart(group, subject, (turn, place)).await
+        });
+        let late = |_| Err(Unverified::Host("the check took too long".into()).into());
+        checked.await.unwrap_or_else(late)
+    }
+
+    /// Checks the fsms that are awake and due, one at a time, for as long as the node runs.
+    pub(in crate::server) async fn watch(self: Arc<Self>, interval: Duration) {
+        let mut awake = self.fsms.awake.subscribe();
+        while !interval.is_zero() && awake.changed().await.is_ok() {
+            let all = awake.borrow_and_update().clone();
+            for (group, idle) in all {
+                if self.begins(group, idle, interval) {
+                    let _noted = self.apart(group, Subject::Running(None), ()).await;
+                }
+            }
+        }
+    }
+
+    /// Whether a check in the background begins now. It is for the leader, and for a node that has a warning to take back.
+    fn begins(&self, group: GroupId, idle: Duration, interval: Duration) -> bool {
+        let status = self.known.worker(group);
+        let Some((stamp, status)) = status.and_then(|it| Some((Stamp::of(&it)?, it))) else {
+            return false;
+        };
+        let leads = self.known.leader(group) == Some(self.known.node);
+        let (mut all, now) = (self.fsms.hosted(), StdInstant::now());
+        let Some(hosted) = all.get_mut(&group) else {
+            return false;
+        };
+        let (used, limit) = self.engine.memory();
+        let begins = (leads || hosted.record.flaw().is_some())
+            && hosted.record.is_due(stamp, idle, interval, now)
+            && hosted.published.has_image()
+            && used.saturating_add(HEADROOM * status.memory_bytes) <= limit
+            && self.known.usage.has_room(&self.known.directory(), group);
+        if begins {
+            hosted.record.begin(stamp, now);
+        }
+        begins
+    }
+
+    /// A guest cannot be interrupted, so its thread keeps what is `held` if nobody waits any more.
+    async fn apart(
+        self: &Arc<Self>,
+        group: GroupId,
+        subject: Subject,
+        held: impl Send + 'static,
+    ) -> Finding {
+        let published = self
+            .fsms
+            .hosted()
+            .get(&group)
+            .map(|it| it.published.clone());
+        let published = published.ok_or(Unverified::NotRunning)?;
+        let (checks, (answer, answered)) = (Arc::clone(self), oneshot::channel());
+        let thread = std::thread::Builder::new().name("check".into());
+        let spawned = thread.stack_size(STACK_BYTES).spawn(move || {
+            let _held = held;
+            if let Err(error) = Urgency::Background.apply() {
+                warn!(%error, "the urgency of a thread cannot be changed");
+            }
+            let finding = checks.run((group, &published), subject, || answer.is_closed());
+            // A nanosecond is worth a unit of fuel, as for a worker.
+            let took = (processor_time() + time_beside()).as_nanos();
+            let (known, fuel) = (&checks.known, u64::try_from(took).unwrap_or(u64::MAX));
+            known.usage.add(&known.directory(), group, (0, fuel));
+            checks.metrics.fsms.checked(&finding);
+            let _gone = answer.send(finding);
+        });
+        spawned.map_err(|error| Unverified::Host(format!("cannot start a thread: {error}")))?;
+        let ended = |_| Unverified::Host("the thread of the check has ended".into());
+        answered.await.map_err(ended)?
+    }
+
+    fn run(
+        &self,
+        (group, published): (GroupId, &Published),
+        subject: Subject,
+        is_given_up: impl Fn() -> bool,
+    ) -> Finding {
+        let (mut share, mut taken) = (self.engine.share(), 0);
+        let mut allowance = |bytes: u64| {
+            let (used, limit) = self.engine.memory();
+            if is_given_up() {
+                return Err("nobody waits for the check any more".into());
+            }
+            if bytes > taken && used + (bytes - taken) > limit {
+                return Err(format!(
+                    "the guests of this node have no {bytes} bytes left for the state (limits.guest_memory_bytes)"
+                ));
+            }
+            share.set(bytes);
+            taken = bytes;
+            Ok(())
+        };
+        let machines = &*self.context.machines;
+        let successor = match subject {
+            Subject::File(mut file) => {
+                return RoundTrip::new(machines, None, &mut allowance).of_file(file.as_mut());
+            }
+            Subject::Running(successor) => successor,
+        };
+        let status = self.known.worker(group).ok_or(Unverified::NotRunning)?;
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let now = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
+        let trip = RoundTrip::new(machines, successor, &mut allowance);
+        let finding = trip.of_running(&self.context, (group, published), now);
+        // What another plugin makes of the state says nothing of exports.
+        if successor.is_none() || successor == status.spec.as_ref().map(|it| it.plugin) {
+            let news = self.fsms.hosted().get_mut(&group).and_then(|hosted| {
+                hosted
+                    .record
+                    .note(Stamp::of(&status), status.applied, &finding)
+            });
+            news.into_iter().for_each(|news| self.tell(group, news));
+        }
+        finding
+    }
+
+    fn tell(&self, group: GroupId, news: Newer) {
+        if let Newer::FsmUnexportable { index, .. } = news {
+            warn!(%group, index, "an fsm cannot be exported: `coracle status` says why");
+        }
+        let directory = self.known.directory();
+        let fsm = directory.fsm_of(group).map(|(name, _)| name.to_owned());
+        self.known.events.tell_newer(group.0, fsm, news);
+    }
+}
