@@ -50,6 +50,13 @@ pub(crate) struct Fsms {
 
 impl Fsms {
     pub(super) fn new(c: &mut Catalogue) -> Self {
+        let checks = c.counters(
+            "fsm_checks",
+            "Checks whether a state comes back: verified, unverified or refused",
+        );
+        for kind in ["verified", "unverified", "refused"] {
+            show(&checks, &Kind { kind }, 0);
+        }
         Self {
             commands: c.counters("fsm_apply", "Commands applied here, by what came of them"),
             fuel: c.counters("fsm_fuel", "Fuel used by applied commands"),
@@ -72,10 +79,7 @@ impl Fsms {
                 "fsm_unexportable",
                 "1 if this node has found that an export of the fsm would be refused",
             ),
-            checks: c.counters(
-                "fsm_checks",
-                "Checks whether a state comes back: verified, unverified or refused",
-            ),
+            checks,
             tenant_commands: c.counters(
                 "tenant_requests",
                 "Commands applied and queries answered here for all fsms of a tenant",
