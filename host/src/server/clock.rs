@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use coracle_proto::Instant;
 
-/// Monotonic time since the node started, for timers; wall time, for entries.
+/// Monotonic time since the node started, for timers; wall time, for entries and queries.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Clock {
     origin: std::time::Instant,

@@ -19,7 +19,7 @@
 //! | `random`, `hash` | answers 16 random bytes in hex; the order of a `std` hash set |
 //! | `log` | writes a line into the host's log, prints another, and answers `ok` |
 //!
-//! Queries: `ok`, `count`, `spin`. A setting with the value `true` does this: `start-spin` (in `init`),
+//! Queries: `ok`, `count`, `spin`, `time`, `clock`. A setting with the value `true` does this: `start-spin` (in `init`),
 //! `init-err`, `snapshot-trap`, `snapshot-endless`, `restore-trap`, `query-trap`, `query-spin`.
 //! There are no settings when `describe` is called; the plugin `hostile-describe-trap` traps there.
 
@@ -106,6 +106,8 @@ impl StateMachine for Hostile {
             b"ok" => Ok(b"ok".to_vec()),
             b"spin" => misdeed::spin(),
             b"count" => Ok(self.count.to_string().into()),
+            b"time" => Ok(environment.time().to_string().into()),
+            b"clock" => Ok(probe::clock().into()),
             _ => Err(format!("unknown query \"{}\"", query.escape_ascii())),
         }
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use coracle_contract::Reply;
-use coracle_driver::fsm::{QueryError, Reader};
+use coracle_driver::fsm::{Clocks, QueryError, Reader};
 use coracle_proto::{GroupId, Index};
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::oneshot;
@@ -112,10 +112,15 @@ impl ReaderActor {
         let (began, caller) = (self.clock.now(), caller.as_deref().map(str::as_bytes));
         let (mut results, mut bytes) = (Vec::with_capacity(bodies.len()), 0);
         for body in bodies.iter() {
-            let now = self.clock.now();
+            let now = Clocks {
+                monotonic: self.clock.now(),
+                wall: Clock::wall(),
+            };
             let result = match results.last() {
                 None => self.reader.query(now, query.min_index, body, caller),
-                Some(Ok(_)) if bytes < BATCH_REPLY_BYTES && now.since(began) < BATCH_TIME => {
+                Some(Ok(_))
+                    if bytes < BATCH_REPLY_BYTES && now.monotonic.since(began) < BATCH_TIME =>
+                {
                     self.reader.query_too(now, query.min_index, body, caller)
                 }
                 Some(_) => break,

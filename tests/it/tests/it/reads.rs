@@ -1,6 +1,6 @@
 //! Which state answers a query, and how fresh it is.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use coracle_client::{Code, Consistency, QueryOptions};
 use coracle_it::Cluster;
@@ -71,5 +71,32 @@ fn a_bound_that_can_be_kept_is_kept() {
         let answer = answer.unwrap();
         assert_eq!(answer.reply.as_ref(), b"1");
         assert!(answer.staleness.unwrap() <= Duration::from_secs(60));
+    }
+}
+
+#[test]
+fn a_query_sees_the_present_though_no_command_comes() {
+    let cluster = Cluster::start(3);
+    cluster.create_fsm("h", "hostile", &[]);
+    cluster.coracle_ok(&["apply", "h", "ok"]);
+    let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+    for id in cluster.ids() {
+        let client = cluster.client_of(&[id]);
+        for consistency in [
+            Consistency::Linearizable,
+            Consistency::Leader,
+            Consistency::Stale,
+        ] {
+            for clock in ["time", "clock"] {
+                let before = now();
+                let query = client.query("h", clock.into(), options(consistency));
+                let seen = cluster.run(query).unwrap().reply;
+                let seen = Duration::from_nanos(str::from_utf8(&seen).unwrap().parse().unwrap());
+                assert!(
+                    (before..=now()).contains(&seen),
+                    "{clock} on n{id}, {consistency:?}"
+                );
+            }
+        }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use coracle_driver::fsm::QueryError;
+use coracle_driver::fsm::{Clocks, QueryError};
 use coracle_driver::task::WaiterId;
 use coracle_history::History;
 use coracle_proto::{GroupId, NodeId};
@@ -24,7 +24,7 @@ impl World {
         let Some(process) = self.processes.get_mut(&node) else {
             return Ok(());
         };
-        let now = process.clock.at(self.now);
+        let (now, wall) = (process.clock.at(self.now), process.wall(self.now));
         if process.paused_until > self.now && process.running.is_some() {
             let again = Action::Request {
                 to: node,
@@ -57,7 +57,11 @@ impl World {
             self.found(waiter, Found::TooStale);
             return Ok(());
         }
-        let answer = reader.query(now, query.min_index, query.body.as_bytes(), None);
+        let clocks = Clocks {
+            monotonic: now,
+            wall,
+        };
+        let answer = reader.query(clocks, query.min_index, query.body.as_bytes(), None);
         if reader.status().differences > 0 {
             return violated("reader", format!("{node} {group}: {answer:?}"));
         }

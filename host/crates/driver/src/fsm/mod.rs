@@ -48,7 +48,7 @@ pub use options::{
     MAX_FAILURES, MAX_SESSIONS, ReaderOptions, SESSION_BYTES, SESSION_COMMANDS, WorkerContext,
     WorkerOptions,
 };
-pub use reader::{QueryError, Reader, ReaderStatus};
+pub use reader::{Clocks, QueryError, Reader, ReaderStatus};
 pub use round_trip::{Allowance, FailedCall, Finding, Objection, RoundTrip, Unverified};
 pub use saver::Saver;
 pub use shared::Published;

@@ -28,6 +28,15 @@ pub struct Reader {
     status: ReaderStatus,
 }
 
+/// The clocks of the node that answers a query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Clocks {
+    /// From any origin.
+    pub monotonic: Instant,
+    /// Nanoseconds since the Unix epoch. The guest sees this time, unless the last entry has a later one.
+    pub wall: u64,
+}
+
 /// Rebuilds that are allowed now.
 #[derive(Debug, Clone)]
 struct Ration {
@@ -112,29 +121,29 @@ impl Reader {
     }
 
     /// Asks the state at the applied index, which must be at least `min_index`; says at which index
-    /// it was asked. `now`: any monotonic time. `caller`: who asks, if that is known.
+    /// it was asked. `caller`: who asks, if that is known.
     pub fn query(
         &mut self,
-        now: Instant,
+        now: Clocks,
         min_index: Index,
         request: &[u8],
         caller: Option<&[u8]>,
     ) -> Result<(Index, Reply), QueryError> {
-        let twin = self.follow(now, min_index)?;
-        self.ask(twin, request, caller)
+        let twin = self.follow(now.monotonic, min_index)?;
+        self.ask(twin, now.wall, request, caller)
     }
 
     /// Like [`query`](Self::query), for one that came together with the last: the state that was fresh enough for that one
     /// answers, whatever was applied since.
     pub fn query_too(
         &mut self,
-        now: Instant,
+        now: Clocks,
         min_index: Index,
         request: &[u8],
         caller: Option<&[u8]>,
     ) -> Result<(Index, Reply), QueryError> {
         match self.published.twin_at(min_index) {
-            Some(twin) => self.ask(twin, request, caller),
+            Some(twin) => self.ask(twin, now.wall, request, caller),
             None => self.query(now, min_index, request, caller),
         }
     }
@@ -142,12 +151,14 @@ impl Reader {
     fn ask(
         &mut self,
         mut twin: Twin,
+        wall: u64,
         request: &[u8],
         caller: Option<&[u8]>,
     ) -> Result<(Index, Reply), QueryError> {
         let environment = Environment {
             index: twin.instance.at,
-            time: twin.instance.time,
+            // The twin keeps its own time: the entries that it is fed next must look as they do to the live instance.
+            time: wall.max(twin.instance.time),
             seed: [0; 32],
         };
         twin.instance.machine.set_caller(caller);

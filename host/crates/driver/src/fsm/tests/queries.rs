@@ -30,10 +30,24 @@ fn a_reader_sees_what_the_live_instance_does_and_leaves_it_alone() {
 }
 
 #[test]
-fn a_query_sees_the_time_of_the_applied_index() {
-    let mut rig = Rig::created(&[]);
-    rig.commands(&["put a 1"]);
-    assert_eq!(rig.ask("time"), "2000");
+fn a_query_sees_the_clock_of_its_node_and_no_time_before_the_last_entry() {
+    for mut rig in [Rig::created(&[]), Rig::imaged(1, &[])] {
+        rig.commands(&["put a 1"]);
+        for (wall, seen) in [(9000, "9000"), (1999, "2000"), (2001, "2001")] {
+            rig.wall = wall;
+            assert_eq!(rig.ask("time"), seen);
+        }
+    }
+}
+
+#[test]
+fn the_clock_of_a_query_reaches_no_command() {
+    let (mut asked, mut alone) = (Rig::created(&[]), Rig::created(&[]));
+    asked.wall = u64::MAX;
+    asked.ask("time");
+
+    assert_eq!(asked.commands(&["time"]), alone.commands(&["time"]));
+    assert_eq!(asked.ask("history"), alone.history());
 }
 
 #[test]

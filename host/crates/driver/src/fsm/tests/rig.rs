@@ -10,7 +10,7 @@ use coracle_proto::{
 
 use super::memory::{MemoryLog, MemorySnapshots};
 use crate::fsm::{
-    QueryError, Reader, ReaderOptions, Worker, WorkerContext, WorkerOptions, WorkerStatus,
+    Clocks, QueryError, Reader, ReaderOptions, Worker, WorkerContext, WorkerOptions, WorkerStatus,
 };
 use crate::payload::{encode_commands, encode_host};
 use crate::task::{Answer, Command, HostEntry, Outcome, Progress, Report, Task, WaiterId};
@@ -30,6 +30,8 @@ pub(super) struct Rig {
     /// Everything reported that is no answer, in order.
     pub(super) reports: Vec<Report>,
     pub(super) term: Term,
+    /// What the clock shows when a query is asked.
+    pub(super) wall: u64,
     /// Its saver does nothing by itself.
     pub(super) saver_is_slow: bool,
     next_waiter: u64,
@@ -83,6 +85,7 @@ impl Rig {
             worker,
             reader,
             reports: Vec::new(),
+            wall: 0,
             term: 1,
             saver_is_slow: false,
             next_waiter: 0,
@@ -295,6 +298,10 @@ impl Rig {
         min_index: Index,
         request: &str,
     ) -> Result<(Index, Reply), QueryError> {
+        let now = Clocks {
+            monotonic: now,
+            wall: self.wall,
+        };
         self.reader.query(now, min_index, request.as_bytes(), None)
     }
 
