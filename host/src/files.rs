@@ -1,15 +1,61 @@
-//! Small files that are replaced as a whole: certificates, keys, contexts.
+//! Files and folders that are for their owner only, and small files that are replaced as a whole.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use tempfile::TempDir;
 
 /// For its owner only.
 pub(crate) const PRIVATE_FOLDER: u32 = 0o700;
 pub(crate) const PRIVATE_FILE: u32 = 0o600;
 pub(crate) const PUBLIC_FILE: u32 = 0o644;
+/// The bits of a mode for the group and for all.
+const OTHERS: u32 = 0o077;
+
+/// Creates a folder, and those above it that are missing, for its owner only.
+pub(crate) fn create_private_folder(path: &Path) -> io::Result<()> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(PRIVATE_FOLDER)
+        .create(path)
+}
+
+/// A folder in `parent` that is for its owner only, and is removed when it is dropped.
+pub(crate) fn private_temporary(parent: &Path) -> io::Result<TempDir> {
+    let private = Permissions::from_mode(PRIVATE_FOLDER);
+    tempfile::Builder::new()
+        .prefix("coracle-")
+        .permissions(private)
+        .tempdir_in(parent)
+}
+
+/// Options to open a file that is created for its owner only if it is missing.
+pub(crate) fn private_file() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).mode(PRIVATE_FILE);
+    options
+}
+
+/// Like [`fs::write`]; a new file is for its owner only.
+pub(crate) fn write_private(path: &Path, bytes: impl AsRef<[u8]>) -> io::Result<()> {
+    private_file()
+        .truncate(true)
+        .open(path)?
+        .write_all(bytes.as_ref())
+}
+
+/// Takes from everybody else what they may do with a file or folder that was there before. Whether there was anything to take.
+pub(crate) fn make_private(file: &File) -> io::Result<bool> {
+    let mode = file.metadata()?.permissions().mode();
+    let is_open = mode & OTHERS != 0;
+    if is_open {
+        file.set_permissions(Permissions::from_mode(mode & !OTHERS))?;
+    }
+    Ok(is_open)
+}
 
 /// Writes a file completely or not at all. Durable when it returns.
 pub(crate) fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
@@ -35,13 +81,11 @@ pub(crate) fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(temporary, path)?;
     let folder = path.parent().filter(|it| !it.as_os_str().is_empty());
-    fs::File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
     use super::*;
 
     #[test]

@@ -1,6 +1,7 @@
 //! Histories: what an fsm was given, and what it takes to repeat that. A folder with the recorded entries, the
 //! plugin, and the snapshot after which they begin, if they do not begin with the fsm.
 
+use std::env::temp_dir;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -16,6 +17,7 @@ use tokio::time::{Duration, timeout};
 use super::progress::{Progress, Unit};
 use super::{Failure, Global, console, plugin, snapshot};
 use crate::bundle::{ENTRIES, PLUGIN, SNAPSHOT};
+use crate::files::{private_temporary, write_private};
 
 /// Bytes of entries in one history. They are kept in memory.
 const MAX_BYTES: usize = 1 << 30;
@@ -50,7 +52,7 @@ impl History {
             return Self::open(source);
         }
         let fsm = source.to_string_lossy();
-        let folder = tempfile::tempdir().map_err(|e| failed(&std::env::temp_dir(), e))?;
+        let folder = private_temporary(&temp_dir()).map_err(|e| failed(&temp_dir(), e))?;
         let copy = folder.path().join("history");
         save(&global.client()?, &fsm, &copy).await?;
         Ok(Self {
@@ -118,11 +120,11 @@ async fn write(
     begin: Option<&SnapshotInfo>,
 ) -> Result<(), Failure> {
     let parent = out.parent().filter(|it| !it.as_os_str().is_empty());
-    let folder = tempfile::tempdir_in(parent.unwrap_or(Path::new(".")));
+    let folder = private_temporary(parent.unwrap_or(Path::new(".")));
     let folder = folder.map_err(|e| failed(out, e))?;
     let put = |name, bytes: &[u8]| {
         let path = folder.path().join(name);
-        fs::write(&path, bytes).map_err(|e| failed(&path, e))
+        write_private(&path, bytes).map_err(|e| failed(&path, e))
     };
     if let Some(begin) = begin {
         snapshot::save(client, fsm, begin, &folder.path().join(SNAPSHOT)).await?;

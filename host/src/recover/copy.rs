@@ -7,6 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::error::{RecoverError, io_error};
 use super::folder::Locked;
 use super::plan::Plan;
+use crate::files::create_private_folder;
 
 /// Free space that must remain beside a copy, in bytes.
 const SPARE_BYTES: u64 = 16 << 20;
@@ -52,7 +53,7 @@ fn copy_folder(from: &Path, to: &Path) -> Result<(), RecoverError> {
     if to.exists() {
         return Err(RecoverError::CopyExists { path: to.into() });
     }
-    fs::create_dir_all(to).map_err(io_error("cannot create", to))?;
+    create_private_folder(to).map_err(io_error("cannot create", to))?;
     let needed = size(from, MAX_DEPTH)? + SPARE_BYTES;
     let free = coracle_log::free_bytes(to).map_err(io_error("cannot look at", to))?;
     if free < needed {
@@ -106,7 +107,7 @@ fn copy_tree(from: &Path, to: &Path, depth: u32) -> Result<(), RecoverError> {
             let file = File::open(&target).map_err(failed())?;
             file.sync_all().map_err(failed())?;
         } else if depth > 0 {
-            fs::create_dir(&target).map_err(io_error("cannot create", &target))?;
+            create_private_folder(&target).map_err(io_error("cannot create", &target))?;
             copy_tree(&path, &target, depth - 1)?;
         }
     }

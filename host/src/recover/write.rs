@@ -15,6 +15,7 @@ use super::error::{RecoverError, io_error, log_error, snapshot_error};
 use super::folder::{Folder, Locked};
 use super::plan::{GroupPlan, Plan};
 use super::report::{MARKER, Marker, MemberReport, Report};
+use crate::files::{create_private_folder, write_private};
 
 /// Most bytes that are copied at once.
 const CHUNK_BYTES: usize = 4 << 20;
@@ -62,7 +63,7 @@ fn bring_plugins(folders: &Folders, node: NodeId) -> Result<(), RecoverError> {
     let Some(target) = folders.get(&node).map(|folder| folder.path.join(PLUGINS)) else {
         return Ok(());
     };
-    fs::create_dir_all(&target).map_err(io_error("cannot create", &target))?;
+    create_private_folder(&target).map_err(io_error("cannot create", &target))?;
     for other in folders.values().filter(|folder| folder.node != node) {
         let source = other.path.join(PLUGINS);
         let Ok(files) = fs::read_dir(&source) else {
@@ -230,7 +231,7 @@ fn mark(path: &Path, plan: &Plan, report: &Report) -> Result<(), RecoverError> {
     let file = path.join(MARKER);
     let text = serde_json::to_vec(&marker).expect("invariant: plain data encodes");
     let failed = || io_error("cannot write", &file);
-    fs::write(&file, text).map_err(failed())?;
+    write_private(&file, text).map_err(failed())?;
     let written = fs::File::open(&file).map_err(failed())?;
     written.sync_all().map_err(failed())?;
     sync_folder(path)

@@ -9,12 +9,13 @@ use anyhow::{Context as _, bail};
 use coracle_driver::{Disk, LogError, Recovered};
 use coracle_log::{Options, Reader, RealDisk, SnapshotFiles, Store};
 use coracle_proto::NodeId;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::consensus::log_writer;
 use super::consensus::metered_disk::MeteredDisk;
 use super::reserve::ReservingDisk;
 use crate::config::Config;
+use crate::files::{create_private_folder, make_private, write_private};
 use crate::metrics::Metrics;
 use crate::migration::{self, MigrationError};
 
@@ -50,7 +51,7 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
     #[cfg(feature = "failpoints")]
     super::failpoints::announce()?;
     let folder = &config.data_dir;
-    fs::create_dir_all(folder)
+    create_private_folder(folder)
         .with_context(|| format!("cannot create the data folder {}", folder.display()))?;
     let disk = RealDisk::open(folder)
         .with_context(|| format!("cannot use the data folder {}", folder.display()))?;
@@ -81,6 +82,7 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
     if marker.exists() {
         fs::remove_file(&marker).with_context(|| format!("cannot remove {}", marker.display()))?;
     }
+    close_to_others(folder);
     name_cluster(folder, &config.cluster)?;
     info!(groups = recovered.groups.len(), fresh, "the log is open");
     let outside = ReservingDisk::over(Arc::clone(&disk), config.storage.low_water_bytes);
@@ -93,6 +95,26 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
         reader,
         recovered,
     })
+}
+
+/// An earlier release or an operator may have made the folder for all to read. Whoever cannot enter it reads nothing in it.
+fn close_to_others(folder: &Path) {
+    const STICKY: u32 = 0o1000;
+    let closed =
+        fs::File::open(folder).and_then(|opened| match opened.metadata()?.mode() & STICKY {
+            0 => make_private(&opened),
+            _ => Err(std::io::Error::other(
+                "it is shared by all users, like /tmp",
+            )),
+        });
+    let folder = folder.display();
+    match closed {
+        Ok(false) => {}
+        Ok(true) => info!(%folder, "the data folder is for its owner only from now on"),
+        Err(error) => {
+            warn!(%folder, %error, "other users can enter the data folder: use one of mode 700")
+        }
+    }
 }
 
 /// How a new node takes the place of one that must not come back.
@@ -123,7 +145,7 @@ fn name_cluster(folder: &Path, cluster: &str) -> anyhow::Result<()> {
         return Ok(());
     }
     let temporary = path.with_extension("tmp");
-    let written = fs::write(&temporary, cluster)
+    let written = write_private(&temporary, cluster)
         .and_then(|()| fs::File::open(&temporary)?.sync_all())
         .and_then(|()| fs::rename(&temporary, &path));
     written.with_context(|| format!("cannot write {}", path.display()))

@@ -2,7 +2,7 @@
 
 use std::fs::{self, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt as _, FileExt, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,6 +10,10 @@ use coracle_driver::{Disk, File};
 
 /// Held locked while anything in the folder is in use.
 const LOCK: &str = "lock";
+
+/// The modes of what it creates: all data of all fsms is in there.
+const FOLDER_MODE: u32 = 0o700;
+const FILE_MODE: u32 = 0o600;
 
 /// A data folder. One process, and one `RealDisk` in it, at a time.
 #[derive(Debug)]
@@ -29,10 +33,11 @@ impl RealDisk {
     /// Opens the folder, creating it if need be, and locks it.
     pub fn open(root: impl Into<PathBuf>) -> io::Result<Self> {
         let root = root.into();
-        fs::create_dir_all(&root)?;
+        create_folder(&root)?;
         let lock = fs::OpenOptions::new()
             .create(true)
             .truncate(false)
+            .mode(FILE_MODE)
             .write(true)
             .open(root.join(LOCK))?;
         match lock.try_lock() {
@@ -63,6 +68,7 @@ impl Disk for RealDisk {
             .write(true)
             .create(create)
             .truncate(false)
+            .mode(FILE_MODE)
             .open(self.at(path))?;
         Ok(Box::new(RealFile {
             file,
@@ -79,7 +85,7 @@ impl Disk for RealDisk {
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(self.at(path))
+        create_folder(&self.at(path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -106,6 +112,13 @@ impl Disk for RealDisk {
     fn free_bytes(&self) -> io::Result<Option<u64>> {
         free_bytes(&self.root).map(Some)
     }
+}
+
+fn create_folder(path: &Path) -> io::Result<()> {
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(FOLDER_MODE)
+        .create(path)
 }
 
 /// Bytes that are free where `path` is.

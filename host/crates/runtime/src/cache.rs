@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::hash::{Hash, Hasher};
 use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest as _, Sha256};
@@ -67,7 +68,11 @@ impl Cache {
         secret: [u8; 32],
         reserve: u64,
     ) -> Result<Self, StageError> {
-        fs::create_dir_all(&folder).map_err(|source| failed("create", &folder, &source))?;
+        let made = fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&folder);
+        made.map_err(|source| failed("create", &folder, &source))?;
         let secret = Secret(secret);
         Ok(Self {
             folder,
@@ -142,7 +147,9 @@ impl Cache {
         // Another node may write the same.
         let temporary = path.with_extension(format!("tmp-{}", std::process::id()));
         let write = || {
-            let mut file = fs::File::create(&temporary)?;
+            let mut options = fs::File::options();
+            let options = options.write(true).create(true).truncate(true).mode(0o600);
+            let mut file = options.open(&temporary)?;
             file.write_all(&mac)?;
             file.write_all(&code)?;
             fs::rename(&temporary, &path)

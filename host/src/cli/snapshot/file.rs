@@ -11,10 +11,11 @@ use coracle_contract::Limits;
 use coracle_log::inspect_snapshot;
 use serde::Serialize;
 
-use super::super::Failure;
 use super::super::progress::{Progress, Unit};
 use super::super::times::moment;
+use super::super::{Failure, console};
 use crate::config::within_ceilings;
+use crate::files::{make_private, private_file};
 use crate::migration::saved;
 
 /// Ending of the name of a file that is not complete yet.
@@ -147,11 +148,14 @@ pub(in super::super) async fn save(
     must_not_exist(out)?;
     let partial = partial(out, wanted);
     let failed = |e| Failure::other(format!("cannot write {}: {e}", partial.display()));
-    let mut file = File::options()
-        .create(true)
-        .append(true)
-        .open(&partial)
-        .map_err(failed)?;
+    let mut file = private_file().append(true).open(&partial).map_err(failed)?;
+    // An earlier release may have begun it. Some file systems have no modes, and can still take a backup.
+    if let Err(error) = make_private(&file) {
+        console::say(&format!(
+            "warning: other users may be able to read {}: {error}",
+            out.display()
+        ));
+    }
     let mut done = file.metadata().map_err(failed)?.len();
     let label = format!("saving {fsm}");
     let progress = Progress::new(label, Unit::Bytes, Some(wanted.bytes));

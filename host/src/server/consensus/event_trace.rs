@@ -1,7 +1,7 @@
 //! The trace of a node that `coracle start --trace-events FILE` asks for: what it does, for a
 //! specification of Raft to judge.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom, Write};
 use std::path::Path;
 
@@ -27,9 +27,10 @@ impl EventTrace {
         config: &NodeConfig,
         recovered: &Recovered,
     ) -> io::Result<Self> {
-        let mut options = OpenOptions::new();
-        let options = options.read(true).append(true).create(true);
-        let mut file = options.open(path)?;
+        let mut file = crate::files::private_file()
+            .read(true)
+            .append(true)
+            .open(path)?;
         let (lines, end) = whole_lines(&file)?;
         // The last life was killed while it wrote a line.
         file.set_len(end)?;
@@ -102,7 +103,7 @@ mod tests {
         let config = NodeConfig::new(NodeId(1));
         for _ in 0..2 {
             EventTrace::open(&path, &config, &Recovered::default()).expect("a file");
-            let mut file = OpenOptions::new().append(true).open(&path).expect("a file");
+            let mut file = File::options().append(true).open(&path).expect("a file");
             file.write_all(b"{\"cut o").expect("a write");
         }
         EventTrace::open(&path, &config, &Recovered::default()).expect("a file");

@@ -16,6 +16,7 @@ use coracle_log::{Reader, SnapshotFiles, SnapshotInfo};
 use coracle_proto::{Entry, EntryKind, GroupId, Index, NodeId};
 
 use crate::bundle::{ENTRIES, PLUGIN, REPORT, Report, SNAPSHOT};
+use crate::files::{create_private_folder, private_file, write_private};
 use crate::server::library::plugins::Plugins;
 use crate::server::library::room::Room;
 
@@ -62,11 +63,11 @@ impl Bundles {
             folder.join(format!("{}-{}", status.group, quarantine.ruling.index)),
         );
         make_room(&folder, [&draft, &path])?;
-        fs::create_dir(&draft)?;
-        fs::write(draft.join(ENTRIES), entries)?;
-        fs::write(draft.join(PLUGIN), plugin)?;
-        fs::write(
-            draft.join(REPORT),
+        create_private_folder(&draft)?;
+        write_private(&draft.join(ENTRIES), entries)?;
+        write_private(&draft.join(PLUGIN), plugin)?;
+        write_private(
+            &draft.join(REPORT),
             serde_json::to_vec_pretty(&self.report(quarantine, trail))?,
         )?;
         if let Some(snapshot) = snapshot {
@@ -131,7 +132,7 @@ impl Bundles {
         let mut reader = self
             .files
             .open(snapshot.group, snapshot.last, &snapshot.digest)?;
-        let mut file = fs::File::create(to)?;
+        let mut file = private_file().truncate(true).open(to)?;
         for at in (0..snapshot.bytes).step_by(PIECE_BYTES as usize) {
             let mut piece = vec![0; (snapshot.bytes - at).min(PIECE_BYTES) as usize];
             reader.read_raw(at, &mut piece)?;

@@ -52,7 +52,7 @@ impl Quarantines {
 
     /// Durable when it returns.
     pub(super) fn keep(&self, group: GroupId, quarantine: &Quarantine) -> io::Result<()> {
-        fs::create_dir_all(self.data.join(FOLDER))?;
+        files::create_private_folder(&self.data.join(FOLDER))?;
         fs::File::open(&self.data)?.sync_all()?;
         files::replace(
             &path(&self.data, group),
