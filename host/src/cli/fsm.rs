@@ -324,6 +324,7 @@ impl Create {
         mut spec: CreateFsm,
     ) -> Result<FsmInfo, Failure> {
         let image = snapshot::inspect(file)?;
+        image.note_other_name(&self.name);
         if spec.config.is_empty() {
             spec.config = image.config.clone();
         }

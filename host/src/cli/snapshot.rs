@@ -268,6 +268,7 @@ fn show(global: &Global, image: &Image) -> Result<(), Failure> {
 async fn restore(global: &Global, fsm: &str, file: &Path) -> Result<(), Failure> {
     let client = global.client()?;
     let image = inspect(file)?;
+    image.note_other_name(fsm);
     bring(&client, file, &image).await?;
     let wanted = Restore {
         image: image.digest,

@@ -43,6 +43,7 @@ fn read(folder: &Folder) -> Option<DirectoryState> {
         log: Arc::new(folder.reader.clone()),
         snapshots: Arc::new(folder.snapshots.clone()),
         machines: Arc::new(NativeMachines::new(handle.clone(), Arc::new(NoOthers))),
+        directory: handle.clone(),
         options: WorkerOptions::default(),
     };
     let mut worker = Worker::new(GroupId::SYSTEM, context, &found.floor);

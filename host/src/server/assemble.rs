@@ -94,6 +94,7 @@ pub(super) fn assemble(
         log: Arc::new(reader.clone()),
         snapshots: saved::for_workers(files.clone()),
         machines,
+        directory: directory.clone(),
         options: settings.worker_options(),
     };
     let shelf = Shelf {

@@ -131,7 +131,7 @@ pub fn read(section: Bytes) -> Option<Vec<u8>> {
 
 fn written(table: &Sessions) -> Vec<u8> {
     let mut writer = Memory::default();
-    match write_sessions(&mut writer, table) {
+    match write_sessions(&mut writer, table, None) {
         Ok(()) => writer.written,
         Err(_) => Vec::new(),
     }

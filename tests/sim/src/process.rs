@@ -360,6 +360,7 @@ impl Running {
             log: Arc::clone(&self.reader),
             snapshots: Arc::new(self.snapshots.clone()) as Arc<dyn SnapshotStore>,
             machines: Arc::clone(&self.machines),
+            directory: self.directory.clone(),
             options: WorkerOptions {
                 checkpoint_entries: plan.settings.checkpoint_entries,
                 // No two replicas freeze at the same entries.

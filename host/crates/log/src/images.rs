@@ -7,6 +7,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use coracle_contract::Digest;
+use coracle_driver::fsm::{Label, read_label};
 use coracle_driver::{File, Section, SnapshotError, SnapshotReader, SnapshotWriter};
 use coracle_proto::{GroupId, LogId};
 
@@ -34,7 +35,9 @@ pub struct SnapshotInfo {
 pub struct Inspected {
     /// What it says of itself.
     pub info: SnapshotInfo,
-    /// Bytes of remembered commands.
+    /// Whose state it is; files of earlier releases do not say.
+    pub label: Option<Label>,
+    /// Bytes of remembered commands, sessions and the label.
     pub session_bytes: u64,
     /// Bytes of the logical form.
     pub state_bytes: u64,
@@ -89,6 +92,7 @@ pub fn inspect_snapshot(path: &Path) -> Result<Inspected, SnapshotError> {
     Ok(Inspected {
         page_bytes: section_bytes(&mut reader, Section::Pages)?,
         info: info(&reader, digest),
+        label: read_label(&mut open()?.0)?,
         session_bytes,
         state_bytes,
     })

@@ -21,18 +21,25 @@ use crate::migration::saved;
 /// Ending of the name of a file that is not complete yet.
 const PARTIAL: &str = "partial";
 
+const UNKNOWN: &str = "unknown: the file does not say, as those of earlier releases do not";
+
 /// A saved snapshot that was verified.
 #[derive(Debug, Serialize)]
 pub(in super::super) struct Image {
     pub(in super::super) digest: DigestHex,
+    /// This and the other names are unknown in files of earlier releases.
+    fsm: Option<String>,
+    cluster: Option<String>,
     bytes: u64,
     group: u64,
-    index: u64,
+    pub(in super::super) index: u64,
     term: u64,
     /// Nanoseconds since the Unix epoch.
     time: u64,
     configuration: String,
     pub(in super::super) plugin: DigestHex,
+    /// With its version.
+    plugin_name: Option<String>,
     pub(in super::super) config: BTreeMap<String, String>,
     contract: String,
     epoch: u32,
@@ -52,9 +59,13 @@ pub(in super::super) fn inspect(path: &Path) -> Result<Image, Failure> {
     let header = saved::header(&found.info.header)
         .map_err(|e| Failure::other(format!("{}: {e}", path.display())))?;
     let image_only = !header.has_state();
-    let spec = header.spec;
+    let (spec, label) = (header.spec, found.label.as_ref());
+    let plugin = label.and_then(|it| it.plugin.as_ref());
+    let shown = |name: &str| name.escape_debug().to_string();
     Ok(Image {
         digest: DigestHex(found.info.digest.0),
+        fsm: label.map(|it| shown(&it.fsm)),
+        cluster: label.map(|it| shown(&it.cluster)),
         bytes: found.info.bytes,
         group: found.info.group.0,
         index: found.info.last.index,
@@ -62,6 +73,7 @@ pub(in super::super) fn inspect(path: &Path) -> Result<Image, Failure> {
         time: header.environment.time,
         configuration: header.configuration.to_string(),
         plugin: DigestHex(spec.plugin.0),
+        plugin_name: plugin.map(|(name, version)| shown(format!("{name} {version}").trim())),
         config: spec.config.into_iter().collect(),
         contract: spec.contract,
         epoch: spec.epoch,
@@ -90,11 +102,13 @@ impl Image {
             bytes => format!("{bytes} bytes"),
         };
         format!(
-            "digest         {}, verified\nbytes          {}\ngroup          g{}\n\
+            "digest         {}, verified\nfsm            {}\ncluster        {}\nbytes          {}\ngroup          g{}\n\
              last entry     {}/{}\ntime           {}\nconfiguration  {}\n\
-             plugin         {}\nconfig         {}\ncontract       {}, engine epoch {}\n\
-             remembered     {} keys; with the sessions {} bytes\nstate          {state}\nimage          {image}",
+             plugin         {}{}\nconfig         {}\ncontract       {}, engine epoch {}\n\
+             remembered     {} keys; with sessions and names {} bytes\nstate          {state}\nimage          {image}",
             self.digest,
+            self.fsm.as_deref().unwrap_or(UNKNOWN),
+            self.cluster.as_deref().unwrap_or(UNKNOWN),
             self.bytes,
             self.group,
             self.term,
@@ -102,12 +116,27 @@ impl Image {
             moment(self.time / 1_000_000_000),
             self.configuration,
             self.plugin,
+            self.plugin_name
+                .as_ref()
+                .map(|name| format!(", {name}"))
+                .unwrap_or_default(),
             config.join(" "),
             self.contract,
             self.epoch,
             self.sessions,
             self.session_bytes,
         )
+    }
+
+    /// Says so if it is to go into an fsm of another name.
+    pub(in super::super) fn note_other_name(&self, into: &str) {
+        if let (Some(fsm), Some(cluster)) = (&self.fsm, &self.cluster)
+            && fsm != into
+        {
+            console::say(&format!(
+                "note: the snapshot was saved from another fsm, {fsm} of cluster {cluster}, and goes into {into}"
+            ));
+        }
     }
 
     /// The limits of its fsm, for a new one.

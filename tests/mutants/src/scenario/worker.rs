@@ -75,6 +75,7 @@ impl Rig {
             log: Arc::clone(&log) as _,
             snapshots: Arc::new(snapshots.map_err(|error| format!("harness: {error}"))?),
             machines: Arc::new(NativeKvs::new()),
+            directory: Default::default(),
             options: WorkerOptions::default(),
         };
         let worker = Worker::new(GROUP, context.clone(), &floor(None));

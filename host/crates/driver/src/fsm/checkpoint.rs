@@ -9,7 +9,7 @@ use super::sessions::Sessions;
 use super::state_file::{StateSink, write_sessions};
 use super::verdict::Verdict;
 use super::worker::{Due, Worker};
-use super::{SessionSummary, SnapshotHeader};
+use super::{Label, SessionSummary, SnapshotHeader};
 use crate::task::{Outcome, Progress, Step};
 use crate::{SnapshotError, SnapshotRef};
 
@@ -207,7 +207,8 @@ impl Worker {
             .snapshots
             .create(self.group, entry.id(), &header.encode())
             .map_err(stop)?;
-        write_sessions(writer.as_mut(), &self.sessions)?;
+        let label = Label::of(&self.context.directory, &header);
+        write_sessions(writer.as_mut(), &self.sessions, label)?;
         if origin.spec.epoch == spec.epoch {
             // Those that are to come may be what it takes to save it.
             instance.machine.set_limits(&spec.limits);

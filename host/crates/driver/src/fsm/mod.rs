@@ -21,6 +21,7 @@ mod history;
 mod history_point;
 mod image_file;
 mod keys;
+mod label;
 mod options;
 mod quarantine;
 mod reader;
@@ -44,6 +45,7 @@ pub use chain::{CHAIN_INTERVAL, CHAIN_KEPT, ChainHead};
 pub use convert::{ConvertError, convert};
 pub use freshness::Freshness;
 pub use header::{HeaderError, ImageSummary, SNAPSHOT_FORMAT, SessionSummary, SnapshotHeader};
+pub use label::Label;
 pub use options::{
     MAX_FAILURES, MAX_SESSIONS, ReaderOptions, SESSION_BYTES, SESSION_COMMANDS, WorkerContext,
     WorkerOptions,
@@ -53,6 +55,7 @@ pub use round_trip::{Allowance, FailedCall, Finding, Objection, RoundTrip, Unver
 pub use saver::Saver;
 pub use shared::Published;
 pub use solo::{Applied, Solo, SoloError};
+pub use state_file::read_label;
 pub use status::{Mode, WorkerState, WorkerStatus};
 pub use totals::Totals;
 pub use worker::Worker;

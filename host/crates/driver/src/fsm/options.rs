@@ -6,6 +6,7 @@ use std::time::Duration;
 use coracle_contract::Machines;
 
 use super::worker::Due;
+use crate::directory::DirectoryHandle;
 use crate::{LogReader, SnapshotStore};
 
 /// Commands with an `Idempotency-Key` that are remembered per fsm. With [`SESSION_BYTES`] this is
@@ -72,6 +73,8 @@ pub struct WorkerContext {
     pub snapshots: Arc<dyn SnapshotStore>,
     /// Makes instances.
     pub machines: Arc<dyn Machines>,
+    /// Only for the labels of snapshot files. With an empty one they have none.
+    pub directory: DirectoryHandle,
     /// When checkpoints are due.
     pub options: WorkerOptions,
 }

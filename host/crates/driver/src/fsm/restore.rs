@@ -5,7 +5,6 @@
 use coracle_contract::{Digest, Environment, FailureClass, MachineSpec};
 use coracle_proto::Entry;
 
-use super::SnapshotHeader;
 use super::checkpoint::{Concluded, DONE, Mark, SKIPPED, overflow};
 use super::history::{GuestFailure, Stop, Trouble, load};
 use super::options::CHUNK_BYTES;
@@ -14,6 +13,7 @@ use super::sessions::Sessions;
 use super::state_file::{read_sessions, write_sessions};
 use super::status::Mode;
 use super::worker::Worker;
+use super::{Label, SnapshotHeader};
 use crate::task::Step;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef};
 
@@ -118,7 +118,8 @@ impl Worker {
             .snapshots
             .create(self.group, entry.id(), &header.encode());
         let mut writer = created.map_err(Stop::from)?;
-        write_sessions(writer.as_mut(), sessions)?;
+        let label = Label::of(&self.context.directory, &header);
+        write_sessions(writer.as_mut(), sessions, label)?;
         let mut left = spec.limits.snapshot_bytes;
         loop {
             let chunk = match reader.read(Section::State, CHUNK_BYTES) {

@@ -13,6 +13,7 @@ use coracle_proto::{GroupId, LogId};
 use super::header::{ImageSummary, SnapshotHeader};
 use super::history::{Stop, Trouble};
 use super::image_file::{Changes, PageTree, Pause, write_pages};
+use super::label::Label;
 use super::options::WorkerContext;
 use super::sessions::Sessions;
 use super::shared::locked;
@@ -289,7 +290,8 @@ impl Save {
             None => store.create(self.group(), header.last, &bytes),
         };
         let mut writer = created.map_err(Stop::from)?;
-        write_sessions(writer.as_mut(), &self.sessions)?;
+        let label = Label::of(&self.context.directory, &header);
+        write_sessions(writer.as_mut(), &self.sessions, label)?;
         if has_state {
             self.write_state(writer.as_mut())?;
         }

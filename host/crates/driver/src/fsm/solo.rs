@@ -12,6 +12,7 @@ use super::options::{WorkerContext, WorkerOptions};
 use super::state_file::read_header;
 use super::status::WorkerStatus;
 use super::worker::Worker;
+use crate::directory::DirectoryHandle;
 use crate::payload::Body;
 use crate::task::{Answer, NotApplied, Progress, Report, Task, WaiterId};
 use crate::{Floor, LogError, LogReader, SnapshotRef, SnapshotStore};
@@ -66,6 +67,7 @@ impl Solo {
             log: Arc::clone(&log) as _,
             snapshots,
             machines,
+            directory: DirectoryHandle::default(),
             options: WorkerOptions::default(),
         };
         let floor = Floor {

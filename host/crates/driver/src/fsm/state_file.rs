@@ -7,7 +7,7 @@ use super::checkpoint::overflow;
 use super::history::{Stop, Trouble};
 use super::options::{CHUNK_BYTES, MAX_SESSION_RECORD_BYTES, WorkerContext};
 use super::sessions::Sessions;
-use super::{HeaderError, SnapshotHeader};
+use super::{HeaderError, Label, SnapshotHeader};
 use crate::task::Step;
 use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotWriter};
 
@@ -129,17 +129,17 @@ impl Source for StateSource {
 }
 
 /// Writes the session section: records in postcard, each behind its length (u32, little-endian). The keys come first.
-/// If there are sessions, an empty record follows, and then theirs.
+/// If there is a label or there are sessions, an empty record follows, and then theirs.
 pub(super) fn write_sessions(
     writer: &mut dyn SnapshotWriter,
     sessions: &Sessions,
+    label: Option<Label>,
 ) -> Result<(), Stop> {
     let mut buffer = Vec::with_capacity(CHUNK_BYTES);
     let keys = sessions.keys.iter().map(postcard::to_stdvec);
-    let mut records = sessions
-        .records()
-        .map(|it| postcard::to_stdvec(&it))
-        .peekable();
+    let label = label.iter().map(|it| Ok(it.encode()));
+    let records = sessions.records().map(|it| postcard::to_stdvec(&it));
+    let mut records = label.chain(records).peekable();
     let border = records.peek().map(|_| Ok(Vec::new()));
     for record in keys.chain(border).chain(records) {
         let record = record.expect("invariant: plain data encodes");
@@ -187,13 +187,49 @@ pub(super) fn read_header(
 pub(super) fn read_sessions(
     reader: &mut dyn SnapshotReader,
 ) -> Result<Result<Sessions, SessionsError>, Stop> {
-    let mut sessions = Sessions::default();
-    let (mut buffer, mut behind_keys) = (Vec::new(), false);
+    let (mut sessions, mut behind_keys) = (Sessions::default(), false);
+    let read = read_records(reader, &mut |record| {
+        if behind_keys {
+            sessions.restore(postcard::from_bytes(record)?);
+        } else if record.is_empty() {
+            behind_keys = true;
+        } else {
+            sessions.keys.insert(postcard::from_bytes(record)?);
+        }
+        Ok(())
+    })?;
+    Ok(read.map(|()| sessions))
+}
+
+/// The label of a file that was just opened; none if an earlier release has written it.
+///
+/// # Errors
+/// If the file cannot be read.
+pub fn read_label(reader: &mut dyn SnapshotReader) -> Result<Option<Label>, SnapshotError> {
+    let (mut label, mut is_next) = (None, false);
+    // Whoever restores the file says what is wrong with its sessions.
+    let _malformed = read_records(reader, &mut |record| {
+        if std::mem::replace(&mut is_next, record.is_empty()) {
+            label = Label::decode(record);
+        }
+        Ok(())
+    })?;
+    Ok(label)
+}
+
+type Take<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), SessionsError>;
+
+/// Gives each record of the session section to `take`.
+fn read_records(
+    reader: &mut dyn SnapshotReader,
+    take: Take<'_>,
+) -> Result<Result<(), SessionsError>, SnapshotError> {
+    let mut buffer = Vec::new();
     loop {
         let chunk = reader.read(Section::Sessions, CHUNK_BYTES)?;
         let end = chunk.is_empty();
         buffer.extend(chunk);
-        let used = match take_sessions(&buffer, &mut sessions, &mut behind_keys) {
+        let used = match take_records(&buffer, take) {
             Ok(used) => used,
             Err(error) => return Ok(Err(error)),
         };
@@ -203,17 +239,13 @@ pub(super) fn read_sessions(
         }
     }
     Ok(match buffer.len() {
-        0 => Ok(sessions),
+        0 => Ok(()),
         bytes => Err(SessionsError::Cut { bytes }),
     })
 }
 
-/// Decodes the complete records at the front; returns how many bytes they took.
-fn take_sessions(
-    buffer: &[u8],
-    sessions: &mut Sessions,
-    behind_keys: &mut bool,
-) -> Result<usize, SessionsError> {
+/// Takes the complete records at the front; returns how many bytes they took.
+fn take_records(buffer: &[u8], take: Take<'_>) -> Result<usize, SessionsError> {
     let mut rest = buffer;
     while let Some((len, after)) = rest.split_first_chunk() {
         let claimed = u32::from_le_bytes(*len) as usize;
@@ -223,13 +255,7 @@ fn take_sessions(
         let Some((record, after)) = after.split_at_checked(claimed) else {
             break;
         };
-        if *behind_keys {
-            sessions.restore(postcard::from_bytes(record)?);
-        } else if record.is_empty() {
-            *behind_keys = true;
-        } else {
-            sessions.keys.insert(postcard::from_bytes(record)?);
-        }
+        take(record)?;
         rest = after;
     }
     Ok(buffer.len() - rest.len())

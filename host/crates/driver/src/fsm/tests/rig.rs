@@ -68,6 +68,7 @@ impl Rig {
             log: Arc::clone(&log) as _,
             snapshots: Arc::clone(&snapshots) as _,
             machines: Arc::clone(&machines) as _,
+            directory: Default::default(),
             options,
         };
         let floor = Floor {

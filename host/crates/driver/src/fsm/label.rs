@@ -1,0 +1,89 @@
+//! The label of a snapshot file: whose state it is, for people. No replica decides anything by it.
+//!
+//! ```text
+//! the record `Ended(0)` | version u8 | the label in postcard
+//! ```
+//!
+//! It is the first record of the sessions. Nodes of 944e5cb read that record, which changes nothing, and pass over the rest.
+//! So a file that has a label needs no feature, and restores in that release too.
+
+use serde::{Deserialize, Serialize};
+
+use super::SnapshotHeader;
+use super::sessions::Record;
+use crate::directory::DirectoryHandle;
+
+/// A later one may add fields at the end.
+const VERSION: u8 = 1;
+
+const CARRIER: Record = Record::Ended(0);
+
+/// The names that the header of a snapshot lacks. Anybody can have written those of a file that a user brings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Label {
+    /// With its tenant, unless that is the default one.
+    pub fsm: String,
+    pub cluster: String,
+    /// What the plugin calls itself, and its version.
+    pub plugin: Option<(String, String)>,
+}
+
+impl Label {
+    /// That of the file with this header; none for group 0, and while this node does not know the fsm.
+    pub(super) fn of(directory: &DirectoryHandle, header: &SnapshotHeader) -> Option<Self> {
+        let directory = directory.state();
+        let (fsm, _) = directory.fsm_of(header.group)?;
+        let plugin = directory.plugins.get(&header.spec.plugin);
+        Some(Self {
+            fsm: fsm.to_owned(),
+            cluster: directory.members.cluster.clone(),
+            plugin: plugin.map(|it| (it.name.clone(), it.version.clone())),
+        })
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        postcard::to_stdvec(&(CARRIER, VERSION, self)).expect("invariant: plain data encodes")
+    }
+
+    /// None if the record is no label.
+    pub(super) fn decode(record: &[u8]) -> Option<Self> {
+        match postcard::from_bytes::<(Record, u8, Self)>(record) {
+            Ok((carrier, VERSION.., label)) if carrier == CARRIER => Some(label),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn label() -> Label {
+        Label {
+            fsm: "shop/stock".into(),
+            cluster: "blue".into(),
+            plugin: Some(("kv".into(), "1.2.3".into())),
+        }
+    }
+
+    #[test]
+    fn a_label_has_its_golden_bytes() {
+        let decode = |bytes: &[u8]| Label::decode(bytes).expect("a label");
+        coracle_golden::check(
+            "golden/label.v1.hex",
+            &[("stock", label())],
+            Label::encode,
+            decode,
+        );
+    }
+
+    #[test]
+    fn whoever_knows_no_labels_reads_a_record_without_effect() {
+        assert_eq!(
+            postcard::from_bytes(&label().encode()),
+            Ok(Record::Ended(0))
+        );
+        let ended = postcard::to_stdvec(&Record::Ended(7)).expect("encodes");
+        assert_eq!(Label::decode(&ended), None);
+    }
+}
