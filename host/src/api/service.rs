@@ -268,6 +268,7 @@ pub trait Service:
         self: Arc<Self>,
         name: String,
         spec: CreateFsm,
+        index_above: u64,
         deadline: Instant,
     ) -> Future<FsmInfo> {
         not_served()

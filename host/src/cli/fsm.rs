@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use coracle_client::{
-    Checked, Client, Code, CreateFsm, DigestHex, FsmInfo, Outcome, PlaceFsm, Restore, Skip,
-    Upgraded,
+    Checked, Client, ClientError, Code, CreateFsm, DigestHex, FsmInfo, MAX_INDEX_ABOVE, Outcome,
+    PlaceFsm, Restore, Skip, Upgraded,
 };
 
 use super::failure::Exit;
@@ -42,9 +42,13 @@ pub(super) enum Fsm {
 Returns when the fsm serves. A plugin that is a file is uploaded first. A snapshot may come from
 another cluster; without a PLUGIN this cluster must have the one that wrote it.
 
+The log of an fsm that is made from a snapshot begins above the snapshot's index, so that fencing
+tokens go on growing. If higher ones may have been handed out after the backup, say --index-above.
+
 Examples:
   coracle fsm create kv kv.wasm
   coracle fsm create kv2 --from-snapshot kv.snapshot
+  coracle fsm create locks --from-snapshot locks.snapshot --index-above 1000000000
   coracle fsm create jobs queue.wasm --config retries=3 --limit memory_bytes=67108864")]
 pub(super) struct Create {
     /// The name of the new fsm: a-z, 0-9, '-', '_', beginning with a letter
@@ -62,6 +66,9 @@ pub(super) struct Create {
     /// Begin with the data of a saved snapshot; plugin, config and limits are its own unless given
     #[arg(long, value_name = "FILE")]
     from_snapshot: Option<PathBuf>,
+    /// Begin the log above this index, if that is higher than the snapshot's; at most 2^52
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=MAX_INDEX_ABOVE))]
+    index_above: Option<u64>,
     /// A setting that the plugin understands; may be repeated
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = setting)]
     settings: Vec<(String, String)>,
@@ -309,9 +316,48 @@ impl Create {
         let plugin = self.plugin.as_deref().or(self.former_plugin.as_deref());
         match (&self.from_snapshot, plugin) {
             (Some(file), plugin) => self.create_from(client, file, plugin, spec).await,
-            (None, Some(plugin)) => create(client, &self.name, plugin, spec).await,
+            (None, Some(plugin)) => {
+                let index = self.index_above.unwrap_or(0);
+                let (info, low) = self.create_above(client, plugin, spec, index).await?;
+                low.iter().for_each(|warning| console::say(warning));
+                Ok(info)
+            }
             (None, None) => Err(Failure::usage("name a plugin")),
         }
+    }
+
+    /// Creates the fsm with a log that begins above `index`. Where the cluster cannot do that, as beside nodes of an earlier
+    /// release, it begins at 1, and there is a warning for the caller to show.
+    async fn create_above(
+        &self,
+        client: &Client,
+        plugin: &Path,
+        mut spec: CreateFsm,
+        index: u64,
+    ) -> Result<(FsmInfo, Option<String>), Failure> {
+        let name = &self.name;
+        if index == 0 {
+            return Ok((create(client, name, plugin, spec).await?, None));
+        }
+        coracle_client::check_fsm_name(name).map_err(|e| Failure::usage(e.to_string()))?;
+        spec.plugin = resolve(client, plugin).await?;
+        let label = format!("creating fsm {name}");
+        let why = match progress::during(&label, client.create_fsm_above(name, &spec, index)).await
+        {
+            // If it has another cause, the second try is refused too.
+            Err(ClientError::Problem(it))
+                if matches!(it.code, Code::Conflict | Code::BadRequest) =>
+            {
+                it.detail
+            }
+            created => return Ok((created?, None)),
+        };
+        let info = progress::during(&label, client.create_fsm(name, &spec)).await?;
+        let warning = format!(
+            "warning: the log index of {name} does not begin above {index}, so fencing tokens may repeat: {why}\n\
+             If they must not, remove the fsm, and create it again when all nodes are up and run this release."
+        );
+        Ok((info, Some(warning)))
     }
 
     /// Creates the fsm and restores the snapshot before any command is applied. If that fails, the
@@ -348,18 +394,20 @@ impl Create {
         snapshot::bring(client, file, &image).await?;
         let plugin = plugin.unwrap_or(&own);
         let lower = image.lower_limits().filter(|_| self.limits.is_empty());
-        let info = match (
-            create(client, &self.name, plugin, spec.clone()).await,
+        let index = image.index.max(self.index_above.unwrap_or(0));
+        let (info, low) = match (
+            self.create_above(client, plugin, spec.clone(), index).await,
             lower,
         ) {
             (Err(refused), Some(limits)) if refused.has_code(Code::BadRequest) => {
-                let info = create(client, &self.name, plugin, CreateFsm { limits, ..spec }).await?;
+                let spec = CreateFsm { limits, ..spec };
+                let created = self.create_above(client, plugin, spec, index).await?;
                 console::say(&format!(
                     "warning: limits of the snapshot were above the cluster's ceilings, and were lowered: see `coracle fsm \
                      limits {}`",
                     self.name
                 ));
-                info
+                created
             }
             (created, _) => created?,
         };
@@ -369,7 +417,10 @@ impl Create {
         };
         let label = format!("restoring {}", self.name);
         match progress::during(&label, client.restore(&self.name, restore)).await {
-            Ok(_) => Ok(info),
+            Ok(_) => {
+                low.iter().for_each(|warning| console::say(warning));
+                Ok(info)
+            }
             Err(error) if existed && error.outcome() == Outcome::NotApplied => {
                 let name = &self.name;
                 let text = format!(

@@ -66,6 +66,12 @@ impl History {
         let read = fs::read(&path).map_err(|e| failed(&path, e))?;
         let entries = recording::decode(&read.into()).map_err(|e| failed(&path, e))?;
         let snapshot = folder.join(SNAPSHOT);
+        if !snapshot.exists() && !is_whole(&entries) {
+            return Err(failed(
+                &snapshot,
+                "it is missing, and the entries begin after it",
+            ));
+        }
         Ok(Self {
             snapshot: snapshot.exists().then_some(snapshot),
             plugin: Some(plugin::read(&folder.join(PLUGIN))?),
@@ -162,7 +168,11 @@ fn beginning<'a>(
     let Some(first) = entries.first() else {
         return snapshots.last().map(Some);
     };
-    let mut after = first.index - 1;
+    let mut after = if is_whole(entries) {
+        0
+    } else {
+        first.index - 1
+    };
     // An upgrade to another plugin has failed, unless one back to this plugin follows.
     let mut has_left = false;
     for entry in entries {
@@ -180,6 +190,12 @@ fn beginning<'a>(
         0 => Some(None),
         _ => snapshots.iter().find(fits).map(Some),
     }
+}
+
+/// Whether the entries begin with the fsm. The log of one that was made from a snapshot does not begin at 1.
+fn is_whole(entries: &[Entry]) -> bool {
+    entries.first().is_none_or(|first| first.index == 1)
+        || matches!(entries.iter().find_map(body), Some(Body::Create(_)))
 }
 
 /// An entry of the history of a plugin, as it is repeated. An upgrade to another plugin has failed, and so has no effect.
@@ -255,5 +271,15 @@ mod tests {
         assert_eq!(begin(&entries(1..=20, 8)), Some(8), "after a restore");
         assert_eq!(begin(&entries(1..=20, 13)), None, "no snapshot since");
         assert_eq!(begin(&[]), Some(12), "nothing but snapshots");
+        let mut high = entries(100..=120, 0);
+        let spec = coracle_contract::MachineSpec {
+            plugin: Digest([2; 32]),
+            config: Vec::new(),
+            limits: Default::default(),
+            contract: String::new(),
+            epoch: 1,
+        };
+        high[0].payload = encode_host(0, [0; 32], &HostEntry::Create(spec));
+        assert_eq!(begin(&high), Some(0), "with an fsm whose log begins high");
     }
 }

@@ -57,6 +57,9 @@ same log index. Plugin, config and limits stay as they are. If the plugin cannot
 snapshot, nothing changes and the exit code is 9. The state until then is lost: to keep it, save it
 first with `coracle snapshot save`.
 
+The fsm keeps its own log index. If that is below the snapshot's, there is a warning: only `coracle
+fsm create --from-snapshot` begins above it.
+
 A file that has only an image of another plugin is converted first, by that plugin. If the cluster
 does not have it any more, upload it with `coracle plugin add`.")]
     Restore {
@@ -276,6 +279,15 @@ async fn restore(global: &Global, fsm: &str, file: &Path) -> Result<(), Failure>
     };
     let label = format!("restoring {fsm}");
     let restored = progress::during(&label, client.restore(fsm, wanted)).await?;
+    if restored.index <= image.index {
+        console::say(&format!(
+            "warning: the log index of {fsm} is {}, and the snapshot was saved at {}, so fencing tokens may repeat.\n\
+             If they must not, remove the fsm and use `coracle fsm create {fsm} --from-snapshot {}`.",
+            restored.index,
+            image.index,
+            file.display()
+        ));
+    }
     if global.json() {
         console::json(&restored)
     } else {

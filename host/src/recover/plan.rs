@@ -257,7 +257,10 @@ fn best_folder(folders: &[Folder]) -> NodeId {
     let rank = |folder: &Folder| {
         let groups = &folder.recovered.groups;
         let system = groups.get(&GroupId::SYSTEM).map(last);
-        let all: u64 = groups.values().map(|found| found.initial.last).sum();
+        let all: u128 = groups
+            .values()
+            .map(|found| u128::from(found.initial.last))
+            .sum();
         (system, all, std::cmp::Reverse(folder.node))
     };
     let best = folders.iter().max_by_key(|folder| rank(folder));

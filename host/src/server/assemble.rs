@@ -294,6 +294,7 @@ fn host_system_group(calls: &Calls) -> Event {
         group: GroupId::SYSTEM,
         born: 0,
         configuration: Configuration::initial(calls.known.founders().iter().copied()),
+        base: 0,
         create: None,
     }
 }

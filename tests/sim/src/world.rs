@@ -597,7 +597,7 @@ impl World {
 
     fn summary(&self) -> Summary {
         let groups = self.invariants.groups().into_iter();
-        let committed = groups.map(|id| self.invariants.committed_entries(id));
+        let committed = groups.map(|id| self.invariants.history_length(id));
         Summary {
             digest: self.trace.digest(),
             events: self.trace.events(),

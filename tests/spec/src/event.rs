@@ -53,6 +53,9 @@ pub enum What {
         born: Index,
         /// The initial configuration; none if it was added.
         configuration: Configuration,
+        /// The group's log begins right above this index.
+        #[serde(default)]
+        base: Index,
     },
     /// A write: term, vote and entries.
     Write {
@@ -210,6 +213,27 @@ pub enum What {
 }
 
 impl What {
+    /// The same in a log that begins at 1 instead of right above `base`. The names of replicas stay.
+    pub(crate) fn lowered(&self, base: Index) -> Self {
+        let lower = |index: &mut Index| *index = index.saturating_sub(base);
+        let mut what = self.clone();
+        match &mut what {
+            Self::Start { floor, last, .. } => [&mut floor.index, &mut last.index]
+                .into_iter()
+                .for_each(lower),
+            Self::Write { entries, .. } => entries.iter_mut().for_each(|it| lower(&mut it.index)),
+            Self::Install { last, .. }
+            | Self::Compact { last, .. }
+            | Self::AsksPreVote { last, .. } => lower(&mut last.index),
+            Self::Acknowledges { index, .. }
+            | Self::Commit { index }
+            | Self::ReadPoint { index, .. }
+            | Self::Tells { index, .. } => lower(index),
+            _ => {}
+        }
+        what
+    }
+
     /// Whether only a replica that exists does this. What is said may leave a node together with
     /// the end of whoever says it, and what is asked may come for somebody who is not there.
     pub(crate) fn is_of_a_member(&self) -> bool {

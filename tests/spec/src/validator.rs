@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ReplicaId;
 use crate::event::{Event, HardState, What};
 use crate::refusal::{Verdict, contradiction};
 use crate::spec::Spec;
+use crate::{Index, ReplicaId};
 
 /// All groups of a trace, as far as it was read.
 #[derive(Debug, Clone, Default)]
 pub struct Validator {
     groups: BTreeMap<u64, Spec>,
+    /// Of the groups whose log does not begin at 1. They are judged as if it did.
+    bases: BTreeMap<u64, Index>,
     /// The place of the next event of each node.
     next: BTreeMap<u64, u64>,
     /// Nodes that ask for pre-votes.
@@ -46,7 +48,16 @@ impl Validator {
                 let groups = self.groups.values_mut();
                 groups.for_each(|group| group.boot(event.node));
             }
-            what => self.judge(event.node, event.group, what)?,
+            what @ What::Host {
+                base: base @ 1.., ..
+            } => {
+                self.judge(event.node, event.group, what)?;
+                self.bases.insert(event.group, *base);
+            }
+            what => match self.bases.get(&event.group) {
+                Some(base) => self.judge(event.node, event.group, &what.lowered(*base))?,
+                None => self.judge(event.node, event.group, what)?,
+            },
         }
         *self.next.entry(event.node).or_default() += 1;
         Ok(())
@@ -59,6 +70,7 @@ impl Validator {
                 id,
                 born,
                 configuration,
+                ..
             } => {
                 spec.pre_votes.careful.clone_from(&self.careful);
                 let born = *born;

@@ -98,7 +98,8 @@ pub use problem::{Code, Outcome, Problem};
 pub use releases::{EnableTokens, FeatureInfo, NodeRelease, Releases, TokensEnabled};
 pub use session_id::{InvalidSession, SessionId};
 pub use snapshots::{
-    ImageReceived, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo, SnapshotList, TakeSnapshot,
+    ImageReceived, MAX_INDEX_ABOVE, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo,
+    SnapshotList, TakeSnapshot,
 };
 pub use tenants::{SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
 pub use verification::{Checked, StatusReport, Unexportable, Verification};

@@ -8,6 +8,9 @@ use crate::DigestHex;
 /// Largest part of a snapshot in one request.
 pub const SNAPSHOT_PART_BYTES: usize = 4 << 20;
 
+/// The highest index that may be chosen for a log to begin above. It leaves as many again that JSON holds exactly.
+pub const MAX_INDEX_ABOVE: u64 = 1 << 52;
+
 /// A snapshot of an fsm on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotInfo {

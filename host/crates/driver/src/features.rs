@@ -36,6 +36,8 @@ macro_rules! features {
 features! {
     /// The directory says that the cluster came by migration: see [`tokenless`](crate::tokenless).
     Tokenless = "tokenless",
+    /// The log of an fsm may begin above 1: see [`DirectoryCommand::CreateFsmAbove`].
+    IndexAbove = "index-above",
 }
 
 impl Feature {

@@ -31,12 +31,31 @@ pub struct Floor {
     pub snapshot: Option<SnapshotRef>,
 }
 
+impl Floor {
+    /// That of a replica that has nothing yet, of a log whose first entry is right above `base`.
+    pub fn first(base: Index, configuration: Configuration) -> Self {
+        Self {
+            last: LogId {
+                term: 0,
+                index: base,
+            },
+            configuration,
+            snapshot: None,
+        }
+    }
+
+    /// The index before the first entry that the log ever had; none once that entry is gone. No entry has term 0.
+    pub fn base(&self) -> Option<Index> {
+        (self.last.term == 0).then_some(self.last.index)
+    }
+}
+
 /// What one write does to one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteKind {
     /// A replica starts to exist here; written before it says anything. If another replica of the
     /// group is hosted, this one takes its place and keeps its hard state, and nothing else. `born` and the initial
-    /// configuration are in the floor (`last` is zero).
+    /// configuration are in the floor (see [`Floor::first`]).
     Host {
         /// The first floor.
         floor: Floor,

@@ -197,9 +197,9 @@ impl Tracer {
         let group = write.group;
         match &write.kind {
             WriteKind::Host { floor, born } => {
-                let configuration = Voters(&floor.configuration);
+                let (configuration, base) = (Voters(&floor.configuration), floor.last.index);
                 let what = format_args!(
-                    r#""event":"host","id":"{id}","born":{born},"configuration":{configuration}"#
+                    r#""event":"host","id":"{id}","born":{born},"configuration":{configuration},"base":{base}"#
                 );
                 self.line(out, group, what);
             }

@@ -9,8 +9,9 @@ use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Barrier, Checked, CreateFsm, DigestHex, FsmInfo, FsmList, LimitsSet, QueryOptions, Removed,
-    SetLimits, Skip, Skipped, Snapshotted, TakeSnapshot, Trust, Trusted, Upgrade, Upgraded, header,
+    Barrier, Checked, CreateFsm, DigestHex, FsmInfo, FsmList, LimitsSet, MAX_INDEX_ABOVE,
+    QueryOptions, Removed, SetLimits, Skip, Skipped, Snapshotted, TakeSnapshot, Trust, Trusted,
+    Upgrade, Upgraded, header,
 };
 use coracle_contract::Limits;
 use schemars::JsonSchema;
@@ -59,7 +60,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Creates an fsm; answers when it serves.",
         )
         .headers(TIMEOUT)
-        .takes::<CreateFsm>()
+        .takes::<NewFsm>()
         .takes_settings()
         .answers::<FsmInfo>(),
         delete(
@@ -184,16 +185,28 @@ async fn barrier(
     time.read(reached).await.map(Json)
 }
 
-/// [`CreateFsm`] as a client may write it: a limit that is `null` has its default.
-#[derive(Deserialize)]
+/// Body of `PUT /v1/fsms/{fsm}`: a new fsm.
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(rename = "CreateFsm")]
 struct NewFsm {
+    /// The plugin to run; it must have been uploaded.
     plugin: DigestHex,
+    /// The plugin's settings.
     #[serde(default)]
     config: BTreeMap<String, String>,
+    /// Limits that differ from the defaults, by name; `docs/determinism.md` lists them. One that is `null` has its default.
     #[serde(default)]
     limits: BTreeMap<String, Option<u64>>,
+    /// Its log begins above this index: that of the snapshot which is to be restored into it, or a higher one.
+    #[serde(default)]
+    #[schemars(range(max = MAX_BASE))]
+    index_above: u64,
 }
+
+/// More than a user may choose, or the backups of an fsm that began there could not be restored. Every index stays below
+/// 2^53, which JSON and JavaScript hold exactly.
+const MAX_BASE: u64 = MAX_INDEX_ABOVE + MAX_INDEX_ABOVE / 2;
 
 impl TryFrom<NewFsm> for CreateFsm {
     type Error = ApiError;
@@ -222,8 +235,16 @@ async fn create(
 ) -> Result<Json<FsmInfo>, ApiError> {
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
-    let spec = request::json::<NewFsm>(&body)?.try_into()?;
-    let created = api.service().create_fsm(name, spec, time.deadline());
+    let new: NewFsm = request::json(&body)?;
+    let base = new.index_above;
+    if base > MAX_BASE {
+        return Err(request::bad_request(format!(
+            "index_above is {base}, and may be {MAX_BASE} at most"
+        )));
+    }
+    let created = api
+        .service()
+        .create_fsm(name, new.try_into()?, base, time.deadline());
     time.act(created).await.map(Json)
 }
 

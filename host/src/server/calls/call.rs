@@ -140,6 +140,14 @@ pub(crate) enum Call {
     Rule { group: GroupId, ruling: Ruling },
     /// Take a checkpoint that has the logical form: at the leader of the group.
     Export { group: u64 },
+    /// Like `CreateFsm`, with a log that begins right above `base`. Only with the feature `index-above`.
+    CreateFsmAbove {
+        name: String,
+        plugin: Digest,
+        config: BTreeMap<String, String>,
+        limits: Limits,
+        base: Index,
+    },
 }
 
 /// The answer to a [`Call`].
@@ -377,6 +385,7 @@ impl Call {
             | Self::Checkpoint { group } => Some(GroupId(*group)),
             Self::Directory { .. }
             | Self::CreateFsm { .. }
+            | Self::CreateFsmAbove { .. }
             | Self::RemoveFsm { .. }
             | Self::Member { .. }
             | Self::Join { .. }
@@ -429,6 +438,7 @@ impl Call {
             // Those that are sent on their own: registering, reporting, dropping.
             | Self::Directory { .. } => true,
             Self::CreateFsm { .. }
+            | Self::CreateFsmAbove { .. }
             | Self::RemoveFsm { .. }
             | Self::Transfer { .. }
             | Self::Restore { .. }

@@ -7,7 +7,7 @@ use coracle_client::Code;
 use coracle_contract::{Digest, Limits};
 use coracle_driver::directory::{DirectoryCommand, NewFsm, NodeRole, tenant_of};
 use coracle_driver::fsm::WorkerState;
-use coracle_proto::{GroupId, NodeId, ReadMode};
+use coracle_proto::{GroupId, Index, NodeId, ReadMode};
 use tokio::time::Instant;
 
 use crate::server::Calls;
@@ -16,10 +16,10 @@ use crate::server::calls::failure::{Failure, Why};
 
 impl Calls {
     /// Creates the fsm and waits for its first entry's outcome. One whose state machine does not
-    /// start is removed again, so that its name is free for the next attempt.
+    /// start is removed again, so that its name is free for the next attempt. Its log begins right above `base`.
     pub(crate) async fn create_here(
         self: &Arc<Self>,
-        name: String,
+        (name, base): (String, Index),
         plugin: Digest,
         config: BTreeMap<String, String>,
         limits: Limits,
@@ -51,7 +51,10 @@ impl Calls {
             known.check_room(&new).map_err(Why::Directory)?;
         }
         self.library.stage_everywhere(plugin, deadline).await?;
-        let command = DirectoryCommand::CreateFsm(new);
+        let command = match base {
+            0 => DirectoryCommand::CreateFsm(new),
+            base => DirectoryCommand::CreateFsmAbove { fsm: new, base },
+        };
         let group = match self.directory_here(&command, deadline).await? {
             CallReply::Applied { index, reply, .. } => created_group(index, &reply),
             _ => return Err(Why::Nonsense.into()),

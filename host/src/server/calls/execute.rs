@@ -81,7 +81,17 @@ impl Calls {
                 config,
                 limits,
             } => {
-                self.create_here(name, plugin, config, limits, deadline)
+                self.create_here((name, 0), plugin, config, limits, deadline)
+                    .await
+            }
+            Call::CreateFsmAbove {
+                name,
+                plugin,
+                config,
+                limits,
+                base,
+            } => {
+                self.create_here((name, base), plugin, config, limits, deadline)
                     .await
             }
             Call::RemoveFsm { name } => self.remove_here(&name, deadline).await,

@@ -19,6 +19,10 @@ use crate::server::calls::failure::{Failure, Why};
 /// For a node to show that it is still there.
 const ANSWER: Duration = Duration::from_secs(2);
 
+/// For the nodes of a cluster to meet when they have started together.
+const STARTING: Duration = Duration::from_secs(5);
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
+
 impl Calls {
     /// Call this before anything of a feature is sent or written. It costs nothing once the feature is in use. Before, it
     /// records the feature as in use, or refuses with the names of the nodes that lack it.
@@ -45,6 +49,27 @@ impl Calls {
         self.record(command, deadline).await?;
         info!(%feature, "a feature is in use: no node can go back to a release without it");
         Ok(())
+    }
+
+    /// Like [`use_feature`](Self::use_feature), for what is often the first request to a cluster that has just started.
+    pub(super) async fn use_feature_soon(
+        self: &Arc<Self>,
+        feature: Feature,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let until = deadline.min(Instant::now() + STARTING);
+        while !self.may_decide(feature) && Instant::now() < until {
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+        self.use_feature(feature, deadline).await
+    }
+
+    /// Whether the feature is in use, or all nodes have said what they know.
+    fn may_decide(&self, feature: Feature) -> bool {
+        let directory = self.known.directory();
+        let nodes = &directory.members.nodes;
+        let has_said = |node: &NodeId| self.peers.introduction(*node).is_some();
+        directory.uses(feature) || (!nodes.is_empty() && nodes.keys().all(has_said))
     }
 
     /// What the nodes run, as far as this one knows. Needs no leader.

@@ -15,7 +15,7 @@ use coracle_proto::{GroupId, ReadMode};
 use coracle_transport::BoxFuture;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::server::Calls;
 use crate::server::calls::call::CallReply;
@@ -51,6 +51,10 @@ impl Calls {
         let restored = self.host_entry(group, entry, deadline).await;
         if restored.is_ok() {
             info!(%group, %image, after = point, "an fsm was restored from an image");
+            if point < file.last.index {
+                let saved_at = file.last.index;
+                warn!(%group, saved_at, "the fsm's index is below that of the restored state, so fencing tokens may repeat");
+            }
         }
         restored
     }

@@ -15,6 +15,7 @@ use coracle_contract::{Digest, UnknownLimit};
 use coracle_driver::directory::{
     DEFAULT_TENANT, DirectoryCommand, DirectoryState, Fsm, Plugin, Role, Scope, Signer, tenant_of,
 };
+use coracle_driver::features::Feature;
 use coracle_driver::fsm::{MAX_FAILURES, WorkerState, WorkerStatus};
 use coracle_driver::payload::Attachment;
 use coracle_proto::GroupId;
@@ -303,17 +304,31 @@ impl Service for Calls {
         self: Arc<Self>,
         name: String,
         spec: CreateFsm,
+        base: u64,
         deadline: Instant,
     ) -> Future<FsmInfo> {
         Box::pin(async move {
             let limits = self.settings.default_limits().with(&spec.limits);
             let bad =
                 |error: UnknownLimit| ApiError::new(Code::BadRequest, format!("limits: {error}"));
-            let call = Call::CreateFsm {
-                name: name.clone(),
-                plugin: Digest(spec.plugin.0),
-                config: spec.config,
-                limits: limits.map_err(bad)?,
+            let (plugin, limits) = (Digest(spec.plugin.0), limits.map_err(bad)?);
+            let config = spec.config;
+            let call = if base == 0 {
+                Call::CreateFsm {
+                    name: name.clone(),
+                    plugin,
+                    config,
+                    limits,
+                }
+            } else {
+                self.use_feature_soon(Feature::IndexAbove, deadline).await?;
+                Call::CreateFsmAbove {
+                    name: name.clone(),
+                    plugin,
+                    config,
+                    limits,
+                    base,
+                }
             };
             let group = match self.at_leader(call, deadline).await? {
                 CallReply::Group { group } => GroupId(group),

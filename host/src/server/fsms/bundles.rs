@@ -84,7 +84,8 @@ impl Bundles {
         plugin: Digest,
         through: Index,
     ) -> anyhow::Result<(Option<SnapshotInfo>, Vec<Entry>)> {
-        let floor = self.log.floor(group).context("the fsm is gone")?.last.index;
+        let floor = self.log.floor(group).context("the fsm is gone")?;
+        let (base, floor) = (floor.base().unwrap_or(0), floor.last.index);
         let is_its = |it: &SnapshotInfo| {
             SnapshotHeader::decode(&it.header).is_ok_and(|header| header.spec.plugin == plugin)
         };
@@ -95,7 +96,7 @@ impl Bundles {
         let snapshots = self.files.list(group)?.into_iter().filter(is_its).map(Some);
         let mut newest = None;
         for begin in std::iter::once(None).chain(snapshots) {
-            let entries = match begin.as_ref().map_or(0, |it| it.last.index) {
+            let entries = match begin.as_ref().map_or(base, |it| it.last.index) {
                 after if after == through => Vec::new(),
                 after if (floor..through).contains(&after) => {
                     self.log

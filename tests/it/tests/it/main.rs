@@ -23,6 +23,7 @@ mod lifecycle;
 mod many_groups;
 mod membership;
 mod metrics;
+mod migrating;
 mod modes;
 mod openapi;
 mod readme;

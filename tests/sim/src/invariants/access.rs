@@ -112,7 +112,9 @@ impl Access {
                 let tokens = after.access.values().any(is_its);
                 rule(!tokens, "a token is good for a tenant that is gone")
             }
-            C::CreateFsm(new) if !before.fsms.contains_key(&new.name) => {
+            C::CreateFsm(new) | C::CreateFsmAbove { fsm: new, .. }
+                if !before.fsms.contains_key(&new.name) =>
+            {
                 let owner = tenant(&new.name);
                 let exists = owner == "default" || after.tenants.contains_key(owner);
                 rule(exists, "an fsm belongs to nobody")?;

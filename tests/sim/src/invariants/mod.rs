@@ -151,16 +151,22 @@ impl Invariants {
             pre_vote: settings.pre_vote,
             ..Self::default()
         };
-        invariants.begin(GroupId::SYSTEM, (1..=nodes).map(NodeId));
+        invariants.begin(GroupId::SYSTEM, (1..=nodes).map(NodeId), 0);
         invariants
     }
 
-    /// A group begins with these voters.
-    pub fn begin(&mut self, group: GroupId, founders: impl IntoIterator<Item = NodeId>) {
+    /// A group begins with these voters, and a log right above `base`.
+    pub fn begin(
+        &mut self,
+        group: GroupId,
+        founders: impl IntoIterator<Item = NodeId>,
+        base: Index,
+    ) {
         let shadows = (1..=self.nodes).map(|node| (NodeId(node), Shadow::default()));
         let invariants = GroupInvariants {
             membership: Membership::new(Configuration::initial(founders)),
             shadows: shadows.collect(),
+            state_machine_safety: StateMachineSafety::above(base),
             stickiness: Stickiness::new(self.election_timeout),
             check_quorum: CheckQuorum::new(self.election_timeout),
             pre_vote: self.pre_vote.then(PreVote::default),
@@ -399,7 +405,11 @@ impl Invariants {
         let directory = Arc::clone(self.directory());
         for fsm in directory.fsms.values() {
             if !self.groups.contains_key(&fsm.group) {
-                self.begin(fsm.group, fsm.nodes.iter().copied());
+                self.begin(
+                    fsm.group,
+                    fsm.nodes.iter().copied(),
+                    directory.base_of(fsm.group),
+                );
             }
         }
         let gone = before.fsms.values();
@@ -582,6 +592,12 @@ impl Invariants {
     }
 
     /// How many entries of a group are known to be committed.
+    pub fn history_length(&self, group: GroupId) -> Index {
+        let group = self.groups.get(&group);
+        group.map_or(0, |group| group.state_machine_safety.count())
+    }
+
+    /// Up to which index the entries of a group are known to be committed.
     pub fn committed_entries(&self, group: GroupId) -> Index {
         let group = self.groups.get(&group);
         group.map_or(0, |group| group.state_machine_safety.last())

@@ -15,6 +15,8 @@ const NAME: &str = "state machine safety";
 /// The one history of a group.
 #[derive(Debug, Default)]
 pub(super) struct StateMachineSafety {
+    /// The index before the first entry.
+    base: Index,
     entries: Vec<Entry>,
     /// Up to where each node was seen to commit, in its present life.
     known: BTreeMap<NodeId, Index>,
@@ -24,8 +26,20 @@ pub(super) struct StateMachineSafety {
 }
 
 impl StateMachineSafety {
+    pub(super) fn above(base: Index) -> Self {
+        Self {
+            base,
+            ..Self::default()
+        }
+    }
+
     /// The last index known to be committed.
     pub(super) fn last(&self) -> Index {
+        self.base + self.count()
+    }
+
+    /// How many entries are known to be committed.
+    pub(super) fn count(&self) -> Index {
         self.entries.len() as Index
     }
 
@@ -39,12 +53,12 @@ impl StateMachineSafety {
         let before = self.entries.len();
         let known = self.known.get(&at).copied().unwrap_or(0);
         let floor = shadow.durable.floor.index;
-        for index in known.max(floor) + 1..=through {
+        for index in known.max(floor).max(self.base) + 1..=through {
             let Some(entry) = shadow.durable.entry(index) else {
                 let detail = format!("{at} commits {index}, which is not durable there");
                 return Err(violation(detail));
             };
-            match self.entries.get((index - 1) as usize) {
+            match self.entries.get((index - self.base - 1) as usize) {
                 Some(first) if first != entry => {
                     let (first, own) = (first.id(), entry.id());
                     let detail = format!("{at} commits {own} where {first} was committed");
@@ -64,7 +78,7 @@ impl StateMachineSafety {
 
     /// What is known to be committed up to there.
     pub(super) fn entries(&self, through: Index) -> &[Entry] {
-        &self.entries[..through as usize]
+        &self.entries[..through.saturating_sub(self.base) as usize]
     }
 
     /// An entry was skipped by another.

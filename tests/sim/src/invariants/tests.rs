@@ -383,7 +383,7 @@ pub(super) fn floor() -> Floor {
 /// Nodes that host the group and have nothing yet.
 pub(super) fn cluster(nodes: u64) -> Invariants {
     let mut world = Invariants::new(nodes, 0, &Settings::default());
-    world.begin(GROUP, (1..=nodes).map(NodeId));
+    world.begin(GROUP, (1..=nodes).map(NodeId), 0);
     (1..=nodes).for_each(|node| host(&mut world, node));
     world
 }

@@ -431,13 +431,10 @@ impl World {
             && let Some(running) = &mut process.running
             && let Some(status) = running.node.status(group)
         {
+            let base = running.directory.state().base_of(group);
             // A replica that came later learns its configuration from the log.
             let founders = Some(status.raft.configuration).filter(|it| it.index == 0);
-            let floor = coracle_driver::Floor {
-                last: LogId::default(),
-                configuration: founders.unwrap_or_default(),
-                snapshot: None,
-            };
+            let floor = coracle_driver::Floor::first(base, founders.unwrap_or_default());
             running.host(&self.plan, group, &floor);
         }
         self.work_soon(node, group);
@@ -626,6 +623,7 @@ impl World {
                 group: GroupId::SYSTEM,
                 born: 0,
                 configuration: self.configuration(),
+                base: 0,
                 create: None,
             };
             self.tell(node, event);

@@ -208,7 +208,10 @@ impl World {
                     // A node was removed since the order was given.
                     (
                         Some(Refusal::BadPlacement { .. }),
-                        Some(DirectoryCommand::CreateFsm(new)),
+                        Some(
+                            DirectoryCommand::CreateFsm(new)
+                            | DirectoryCommand::CreateFsmAbove { fsm: new, .. },
+                        ),
                     ) => {
                         let members = &self.invariants.directory().members;
                         new.nodes = members.with_role(NodeRole::Voter).into_iter().collect();
@@ -271,7 +274,7 @@ fn counted(command: &DirectoryCommand) -> Option<&'static str> {
         DirectoryCommand::CompleteStaging { .. } => "learners that got their role",
         DirectoryCommand::ReplaceNode { .. } => "nodes replaced",
         DirectoryCommand::DropNode { .. } => "nodes removed",
-        DirectoryCommand::CreateFsm(_) => "fsms created",
+        DirectoryCommand::CreateFsm(_) | DirectoryCommand::CreateFsmAbove { .. } => "fsms created",
         DirectoryCommand::PlaceFsm { .. } => "fsms placed",
         DirectoryCommand::DropFsm { .. } => "fsms removed",
         _ => return None,

@@ -75,7 +75,16 @@ impl World {
         }
         match plan {
             Plan::Create { number } => {
-                let create = self.creation(number, &crate::spec());
+                let create = match self.creation(number, &crate::spec()) {
+                    // Every other log begins high, like that of an fsm that is made from a snapshot.
+                    DirectoryCommand::CreateFsm(fsm) if number % 2 == 1 => {
+                        DirectoryCommand::CreateFsmAbove {
+                            fsm,
+                            base: (1 << 52) - 7,
+                        }
+                    }
+                    create => create,
+                };
                 self.order([create].into(), Asker::Operator);
             }
             Plan::Upgrade {

@@ -2,13 +2,14 @@
 
 use bytes::Bytes;
 use http::Method;
+use serde::Serialize;
 
 use super::send::Call;
 use super::{Client, ClientError, fsm_path};
-use crate::DigestHex;
 use crate::snapshots::{
     ImageReceived, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo, SnapshotList,
 };
+use crate::{CreateFsm, DigestHex, FsmInfo};
 
 impl Client {
     /// Lists the snapshots of an fsm that the first node that answers has.
@@ -98,6 +99,37 @@ impl Client {
         let mut call = Call::new(Method::POST, path, self.inner.admin_timeout);
         call.repeatable = true;
         self.send(&call).await?.json()
+    }
+
+    /// Like [`create_fsm`](Self::create_fsm), for an fsm into which a snapshot is to be [restored](Self::restore): its log
+    /// begins above `index`, so that fencing tokens go on growing. Give the snapshot's [index](SnapshotInfo::index), or the
+    /// highest one that may have been handed out since.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]. Nothing is created while a node of an earlier release is in the cluster: `Conflict`, or
+    /// `BadRequest` from that node itself.
+    pub async fn create_fsm_above(
+        &self,
+        name: &str,
+        spec: &CreateFsm,
+        index: u64,
+    ) -> Result<FsmInfo, ClientError> {
+        #[derive(Serialize)]
+        struct Body<'a> {
+            #[serde(flatten)]
+            spec: &'a CreateFsm,
+            index_above: u64,
+        }
+        let (limit, body) = (
+            self.inner.admin_timeout,
+            Body {
+                spec,
+                index_above: index,
+            },
+        );
+        self.send_json_within(limit, Method::PUT, fsm_path(name, "")?, &body)
+            .await
     }
 
     /// Replaces the state of an fsm by that of an image; returns when the leader has done it.

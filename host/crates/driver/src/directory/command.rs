@@ -156,6 +156,8 @@ pub enum DirectoryCommand {
     /// Records that a [feature](crate::features) is in use, for good. Every node has named it that was a member as of
     /// `members`. Repeating it is fine.
     UseFeature { name: String, members: Index },
+    /// Like `CreateFsm`, for an fsm whose log begins right above `base`. Only with the feature `index-above`.
+    CreateFsmAbove { fsm: NewFsm, base: Index },
 }
 
 impl DirectoryCommand {
@@ -166,7 +168,10 @@ impl DirectoryCommand {
 
     /// Whether these bytes ask for an fsm. Its group is named after the entry, so an entry can create only one.
     pub(crate) fn creates_a_group(bytes: &[u8]) -> bool {
-        matches!(Self::decode(bytes), Ok(Self::CreateFsm(_)))
+        matches!(
+            Self::decode(bytes),
+            Ok(Self::CreateFsm(_) | Self::CreateFsmAbove { .. })
+        )
     }
 
     /// Reads what `encode` wrote.

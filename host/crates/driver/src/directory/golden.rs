@@ -182,6 +182,16 @@ fn commands() -> Vec<DirectoryCommand> {
             name: "tokenless".into(),
             members: 41,
         },
+        C::CreateFsmAbove {
+            fsm: NewFsm {
+                name: "fsm".into(),
+                plugin: PLUGIN,
+                config: config(),
+                limits: limits(),
+                nodes: vec![NODE],
+            },
+            base: 1 << 52,
+        },
     ]
 }
 
@@ -345,13 +355,14 @@ fn state() -> DirectoryState {
         },
         limits: BTreeMap::from([(GroupId(9), (limits(), 7))]),
         features: BTreeSet::new(),
+        bases: BTreeMap::new(),
     }
 }
 
 #[test]
 fn every_command_has_its_golden_bytes() {
     check_variants(
-        "golden/directory-commands.v2.hex",
+        "golden/directory-commands.v3.hex",
         commands(),
         DirectoryCommand::encode,
         DirectoryCommand::decode,
@@ -359,10 +370,29 @@ fn every_command_has_its_golden_bytes() {
 }
 
 #[test]
-fn the_commands_of_944e5cb_are_written_as_before() {
+fn the_commands_of_earlier_releases_are_written_as_before() {
     let kept = |file| std::fs::read_to_string(file).expect("a golden file");
-    let before = kept("golden/directory-commands.v1.hex");
-    assert!(kept("golden/directory-commands.v2.hex").starts_with(&before));
+    for before in [
+        "golden/directory-commands.v1.hex",
+        "golden/directory-commands.v2.hex",
+    ] {
+        assert!(kept("golden/directory-commands.v3.hex").starts_with(&kept(before)));
+    }
+}
+
+#[test]
+fn a_state_with_a_log_that_begins_high_has_its_golden_bytes() {
+    let with = DirectoryState {
+        features: BTreeSet::from(["index-above".into()]),
+        bases: BTreeMap::from([(GroupId(9), 1 << 52)]),
+        ..state()
+    };
+    check(
+        "golden/directory-state.v6.hex",
+        &[("full", with)],
+        DirectoryState::encode,
+        |bytes| DirectoryState::decode(bytes).expect("a state"),
+    );
 }
 
 #[test]

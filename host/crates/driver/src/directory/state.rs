@@ -22,8 +22,8 @@ use crate::features::Feature;
 
 /// Version of the encoding of the state. Version 1 ends before [`DirectoryState::access`], version 2 before
 /// [`DirectoryState::authorities`], version 3 before [`DirectoryState::limits`], version 4 before
-/// [`DirectoryState::features`].
-const VERSION: u8 = 5;
+/// [`DirectoryState::features`], version 5 before [`DirectoryState::bases`].
+const VERSION: u8 = 6;
 
 /// Characters in the name of an fsm, without its tenant's.
 pub const MAX_NAME: usize = 63;
@@ -59,6 +59,8 @@ pub struct DirectoryState {
     pub(super) limits: BTreeMap<GroupId, (Limits, Index)>,
     /// The names of the features that are in use.
     pub features: BTreeSet<String>,
+    /// The index before the first entry, for logs that do not begin at 1.
+    pub(super) bases: BTreeMap<GroupId, Index>,
 }
 
 impl DirectoryState {
@@ -76,6 +78,11 @@ impl DirectoryState {
         self.limits.get(&fsm.group).map_or(fsm.limits, |it| it.0)
     }
 
+    /// The index right above which the log of a group begins.
+    pub fn base_of(&self, group: GroupId) -> Index {
+        self.bases.get(&group).copied().unwrap_or(0)
+    }
+
     /// Whether every node knows this feature, and always will.
     pub fn uses(&self, feature: Feature) -> bool {
         self.features.contains(feature.name())
@@ -86,7 +93,11 @@ impl DirectoryState {
         let bytes = postcard::to_extend(self, vec![VERSION]);
         let mut bytes = bytes.expect("invariant: plain data encodes");
         // What is not used yet is left out: older nodes can read the rest, and write the same.
-        let unused = [(4, self.features.is_empty()), (3, self.limits.is_empty())];
+        let unused = [
+            (5, self.bases.is_empty()),
+            (4, self.features.is_empty()),
+            (3, self.limits.is_empty()),
+        ];
         for (version, _) in unused.into_iter().take_while(|(_, unused)| *unused) {
             bytes[0] = version;
             bytes.pop();
@@ -102,12 +113,13 @@ impl DirectoryState {
             Some((&version @ 1..VERSION, rest)) => {
                 // An empty map is one zero; an empty trail is two, and so are no authorities.
                 let missing = match version {
-                    1 => 11,
-                    2 => 4,
-                    3 => 2,
+                    1 => 12,
+                    2 => 5,
+                    3 => 3,
+                    4 => 2,
                     _ => 1,
                 };
-                let whole = [rest, &[0; 11][..missing]].concat();
+                let whole = [rest, &[0; 12][..missing]].concat();
                 postcard::from_bytes(&whole).map_err(malformed)
             }
             Some((version, _)) => Err(format!(
@@ -158,7 +170,8 @@ impl DirectoryState {
         let members = &mut self.members;
         match command {
             C::RegisterPlugin { digest, plugin } => self.register_plugin(digest, plugin),
-            C::CreateFsm(new) => self.create(index, new),
+            C::CreateFsm(new) => self.create(index, new, 0),
+            C::CreateFsmAbove { fsm, base } => self.create(index, fsm, base),
             C::SetFsmPlugin { group, plugin } => self.set_plugin(group, plugin),
             C::RetireFsm { name } => self.retire(name),
             C::DropFsm { group } => self.drop_fsm(group),
@@ -226,13 +239,14 @@ impl DirectoryState {
         Ok(Vec::new())
     }
 
-    fn create(&mut self, index: Index, new: NewFsm) -> CommandResult {
+    fn create(&mut self, index: Index, new: NewFsm, base: Index) -> CommandResult {
         check_fsm_name(&new.name)?;
         check_unique(&new)?;
         let reply = |group: GroupId| group.0.to_le_bytes().to_vec();
         if let Some(old) = self.fsms.get(&new.name) {
             let (name, group) = (new.name.clone(), old.group.0);
-            return match (old.retiring, is_same_request(old, &new)) {
+            let is_same = is_same_request(old, &new) && base <= self.base_of(old.group);
+            return match (old.retiring, is_same) {
                 (true, _) => Err(Refusal::Retiring { name, group }),
                 (false, true) => Ok(reply(old.group)),
                 (false, false) => Err(Refusal::NameTaken { name, group }),
@@ -264,6 +278,7 @@ impl DirectoryState {
             members: None,
         };
         self.fsms.insert(new.name, fsm);
+        self.bases.extend((base > 0).then_some((group, base)));
         self.forget_plugins();
         Ok(reply(group))
     }
@@ -389,6 +404,7 @@ impl DirectoryState {
             Some((name, true)) => {
                 self.fsms.remove(&name);
                 self.limits.remove(&group);
+                self.bases.remove(&group);
                 self.forget_plugins();
                 Ok(Vec::new())
             }

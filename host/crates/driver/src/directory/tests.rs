@@ -93,6 +93,25 @@ fn the_same_request_again_gets_the_same_group_even_after_an_upgrade() {
 }
 
 #[test]
+fn an_fsm_that_exists_serves_only_requests_for_a_log_that_begins_no_higher() {
+    let mut state = state();
+    let above = |base| DirectoryCommand::CreateFsmAbove {
+        fsm: new("kv"),
+        base,
+    };
+    let created = state.apply(9, 0, above(500));
+
+    assert_eq!(state.apply(10, 0, above(500)), created);
+    assert_eq!(state.apply(11, 0, create("kv")), created);
+    assert!(matches!(
+        state.apply(12, 0, above(501)),
+        Err(Refusal::NameTaken { .. })
+    ));
+    assert_eq!(state.base_of(GroupId(9)), 500);
+    assert!(DirectoryCommand::creates_a_group(&above(1).encode()));
+}
+
+#[test]
 fn another_request_for_a_taken_name_is_refused() {
     let mut state = state();
     state.apply(9, 0, create("kv")).expect("creates");

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use coracle_proto::{Entry, EntryKind, Index, LogId};
+use coracle_proto::{Entry, EntryKind, Index};
 
 use super::apply::configuration;
 use super::history::{Stop, decode, read};
@@ -153,9 +153,8 @@ impl Worker {
         // Two instances at once would need twice the memory.
         (self.live, self.frozen) = (None, None);
         let floor = Floor {
-            last: LogId::default(),
-            configuration: self.initial.clone(),
             snapshot,
+            ..self.initial.clone()
         };
         let mut again = Self::new(self.group, self.context.clone(), &floor);
         (again.commit, again.returns) = (self.commit, self.returns + 1);

@@ -71,9 +71,8 @@ impl Solo {
             options: WorkerOptions::default(),
         };
         let floor = Floor {
-            last: LogId::default(),
-            configuration: Configuration::default(),
             snapshot,
+            ..Floor::first(0, Configuration::default())
         };
         let mut worker = Worker::new(group, context, &floor);
         worker.look_around()?;
@@ -92,10 +91,15 @@ impl Solo {
         Ok(Self { worker, log, last })
     }
 
-    /// Adds committed entries. They follow those before them, or the snapshot.
+    /// Adds committed entries. They follow those before them, or the snapshot. If there is neither, the log begins with them.
     pub fn commit(&mut self, entries: impl IntoIterator<Item = Entry>) {
         let mut given = self.log.entries();
+        let is_blank = given.is_empty() && self.last == LogId::default();
         given.extend(entries);
+        if let Some(first) = given.first().filter(|_| is_blank) {
+            let floor = Floor::first(first.index.saturating_sub(1), Configuration::default());
+            self.worker = Worker::new(self.worker.group, self.worker.context.clone(), &floor);
+        }
         let through = given.last().map_or(0, |last| last.index);
         drop(given);
         self.worker.push(Task::Apply { through });

@@ -72,7 +72,7 @@ pub struct Worker {
     /// How often it has begun again without an entry.
     pub(super) returns: u32,
     /// Before the first entry.
-    pub(super) initial: Configuration,
+    pub(super) initial: Floor,
     pub(super) install: Option<SnapshotRef>,
     waiting: Option<Wait>,
     /// It stood still after its last run, and the group's consensus goes by that.
@@ -123,6 +123,10 @@ pub(super) struct Due {
 impl Worker {
     /// The worker of a group whose log begins at this floor. Nothing is restored before `run`.
     pub fn new(group: GroupId, context: WorkerContext, floor: &Floor) -> Self {
+        let base = floor
+            .base()
+            .filter(|_| floor.snapshot.is_none())
+            .unwrap_or(0);
         let mut worker = Self {
             context,
             group,
@@ -146,16 +150,16 @@ impl Worker {
             quarantine: None,
             unlinked: None,
             configuration: floor.configuration.clone(),
-            applied: 0,
+            applied: base,
             time: 0,
             snapshot: None,
             due: Due::default(),
             totals: Totals::default(),
-            commit: 0,
-            ahead: Ahead::default(),
+            commit: base,
+            ahead: Ahead::after(base, 0),
             stuck: None,
             returns: 0,
-            initial: floor.configuration.clone(),
+            initial: Floor::first(base, floor.configuration.clone()),
             install: floor.snapshot.clone(),
             waiting: None,
             stood_still: false,
@@ -164,7 +168,7 @@ impl Worker {
             reports: VecDeque::new(),
             published: Published::default(),
         };
-        if floor.snapshot.is_none() && floor.last.index != 0 {
+        if floor.snapshot.is_none() && floor.base().is_none() {
             worker.halt(format!("the floor at {} names no snapshot", floor.last));
         }
         worker

@@ -164,6 +164,8 @@ pub enum Event {
         born: Index,
         /// The initial configuration.
         configuration: Configuration,
+        /// The log begins right above this index; the same for all replicas of the group.
+        base: Index,
         /// What its leader proposes as first entry. Not needed for group 0.
         create: Option<MachineSpec>,
     },

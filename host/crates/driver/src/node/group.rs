@@ -21,8 +21,9 @@ use coracle_proto::{
 };
 
 use crate::task::{NotApplied, Task, WaiterId};
-use crate::{LogError, RecoveredGroup, Write, WriteKind, payload};
+use crate::{Floor, LogError, RecoveredGroup, Write, WriteKind, payload};
 
+use super::hosting::Heritage;
 use super::queue::CommandQueue;
 use super::tail::Tail;
 use super::turn::Turn;
@@ -102,21 +103,25 @@ struct Wanted {
 }
 
 impl Group {
-    /// A replica that starts to exist, in this initial configuration.
+    /// A replica that starts to exist, on this first floor.
     pub(super) fn first(
         turn: &mut Turn<'_>,
         id: GroupId,
         born: Index,
         hard_state: HardState,
-        configuration: Configuration,
+        floor: Floor,
     ) -> Self {
         let initial = Initial {
             hard_state,
-            configurations: vec![configuration],
+            floor: floor.last,
+            last: floor.last.index,
+            configurations: vec![floor.configuration.clone()],
             ..Initial::default()
         };
         let mut group = Self::new(turn, id, born, initial);
         group.kind = ReplicaKind::begun(group.replica, &group.committed);
+        group.applied = floor.last.index;
+        group.snapshots = Snapshotting::recovered(floor);
         group
     }
 
@@ -132,7 +137,8 @@ impl Group {
         if let Some(committed) = group.raft.configuration_at(group.commit) {
             group.committed = committed.clone();
         }
-        group.applied = found.floor.snapshot.as_ref().map_or(0, |s| s.last.index);
+        let snapshot = found.floor.snapshot.as_ref().map(|it| it.last.index);
+        group.applied = snapshot.or(found.floor.base()).unwrap_or(0);
         group
     }
 
@@ -356,8 +362,18 @@ impl Group {
     }
 
     /// What the replica that takes this one's place begins with.
-    pub(super) fn into_heritage(self) -> (HardState, Option<MachineSpec>) {
-        (self.raft.status().hard_state, self.create)
+    pub(super) fn into_heritage(self) -> Heritage {
+        let status = self.raft.status();
+        Heritage {
+            hard_state: status.hard_state,
+            // Where this one knows it no longer, the next one is given a snapshot.
+            base: if status.floor.term == 0 {
+                status.floor.index
+            } else {
+                0
+            },
+            create: self.create,
+        }
     }
 
     /// This replica is removed.

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_contract::MachineSpec;
-use coracle_proto::{Configuration, Envelope, GroupId, Index, Input, Message, NodeId, PersistId};
+use coracle_proto::{Envelope, GroupId, Index, Input, Message, NodeId, PersistId};
 
+use crate::Floor;
 use crate::task::{NotApplied, Progress, WaiterId};
 
 use super::group::Group;
@@ -127,8 +128,9 @@ impl Groups<'_> {
                 group,
                 born,
                 configuration,
+                base,
                 create,
-            } => self.host(turn, group, born, configuration, create),
+            } => self.host(turn, group, born, Floor::first(base, configuration), create),
             Event::Remove {
                 group,
                 born,
@@ -272,13 +274,13 @@ impl Groups<'_> {
         turn: &mut Turn<'_>,
         group: GroupId,
         born: Index,
-        configuration: Configuration,
+        floor: Floor,
         create: Option<MachineSpec>,
     ) {
         if self.all.contains_key(&group) {
             self.with(turn, group, |replica, _| replica.set_create(create));
         } else {
-            self.hosting.begin(turn, group, born, configuration, create);
+            self.hosting.begin(turn, group, born, floor, create);
         }
     }
 
@@ -286,8 +288,8 @@ impl Groups<'_> {
     fn replace(&mut self, turn: &mut Turn<'_>, group: GroupId, born: Index) {
         self.with(turn, group, Group::end);
         if let Some(former) = self.all.remove(&group) {
-            let (hard_state, create) = former.into_heritage();
-            self.hosting.replace(turn, group, born, hard_state, create);
+            self.hosting
+                .replace(turn, group, born, former.into_heritage());
         }
         self.with(turn, group, |_, _| {});
     }

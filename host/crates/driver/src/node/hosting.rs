@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use coracle_contract::MachineSpec;
-use coracle_proto::{Configuration, GroupId, HardState, Index, LogId, PersistId, ReplicaId};
+use coracle_proto::{Configuration, GroupId, HardState, Index, PersistId, ReplicaId};
 
 use crate::{Floor, Write, WriteKind};
 
@@ -25,8 +25,16 @@ struct Beginning {
     born: Index,
     /// That of the replica which it replaces.
     former: Option<HardState>,
-    configuration: Configuration,
+    floor: Floor,
     create: Option<MachineSpec>,
+}
+
+/// What a replica takes over from the one whose place it takes.
+#[derive(Debug)]
+pub(super) struct Heritage {
+    pub(super) hard_state: HardState,
+    pub(super) base: Index,
+    pub(super) create: Option<MachineSpec>,
 }
 
 impl Hosting {
@@ -55,7 +63,7 @@ impl Hosting {
         turn: &mut Turn<'_>,
         group: GroupId,
         born: Index,
-        configuration: Configuration,
+        floor: Floor,
         create: Option<MachineSpec>,
     ) {
         // What is known of the former replica goes before the next one comes.
@@ -63,14 +71,14 @@ impl Hosting {
         if ending || self.was_removed(group, born) || self.beginning.contains_key(&group) {
             return;
         }
-        if born == 0 && configuration.voters.is_empty() {
+        if born == 0 && floor.configuration.voters.is_empty() {
             return;
         }
         let beginning = Beginning {
-            id: write_host(turn, group, born, configuration.clone()),
+            id: write_host(turn, group, born, floor.clone()),
             born,
             former: None,
-            configuration,
+            floor,
             create,
         };
         self.beginning.insert(group, beginning);
@@ -83,16 +91,15 @@ impl Hosting {
         turn: &mut Turn<'_>,
         group: GroupId,
         born: Index,
-        former: HardState,
-        create: Option<MachineSpec>,
+        former: Heritage,
     ) {
-        let configuration = Configuration::default();
+        let floor = Floor::first(former.base, Configuration::default());
         let beginning = Beginning {
-            id: write_host(turn, group, born, configuration.clone()),
+            id: write_host(turn, group, born, floor.clone()),
             born,
-            former: Some(former),
-            configuration,
-            create,
+            former: Some(former.hard_state),
+            floor,
+            create: former.create,
         };
         self.beginning.insert(group, beginning);
     }
@@ -110,11 +117,11 @@ impl Hosting {
             node: turn.config.id,
             born: begun.born,
         };
-        let first = goes_first(group, own, &begun.configuration);
+        let first = goes_first(group, own, &begun.floor.configuration);
         let Beginning {
             born,
             former,
-            configuration,
+            floor,
             create,
             ..
         } = begun;
@@ -122,7 +129,7 @@ impl Hosting {
             turn.out.removed.push(group);
         }
         let hard_state = former.unwrap_or_default();
-        let mut replica = Group::first(turn, group, born, hard_state, configuration);
+        let mut replica = Group::first(turn, group, born, hard_state, floor);
         replica.set_create(create);
         if first {
             replica.found(turn);
@@ -152,18 +159,8 @@ impl Hosting {
     }
 }
 
-fn write_host(
-    turn: &mut Turn<'_>,
-    group: GroupId,
-    born: Index,
-    configuration: Configuration,
-) -> PersistId {
+fn write_host(turn: &mut Turn<'_>, group: GroupId, born: Index, floor: Floor) -> PersistId {
     let id = turn.shared.own_id();
-    let floor = Floor {
-        last: LogId::default(),
-        configuration,
-        snapshot: None,
-    };
     turn.out.writes.push(Write {
         group,
         id: Some(id),

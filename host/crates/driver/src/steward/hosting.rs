@@ -20,7 +20,8 @@ impl Steward {
             None => is_founder(self.config.node, fsm),
             Some(status) => status.raft.role == Role::Leader && is_starting(view, fsm.group),
         });
-        wanted.map(|fsm| self.host(fsm, 0, epoch)).collect()
+        let host = |fsm| self.host(&view.directory.1, fsm, 0, epoch);
+        wanted.map(host).collect()
     }
 
     /// Replicas that a leader has added here: they begin when it speaks to them. One that is not
@@ -38,21 +39,22 @@ impl Steward {
         }
         if group == GroupId::SYSTEM {
             // A founder has group 0 from the beginning.
-            return (replica.born > 0).then(|| host(group, replica.born, &[], None));
+            return (replica.born > 0).then(|| host(group, replica.born, &[], 0, None));
         }
         // One that the directory does not know yet is told again; one that is gone stays gone.
         let (_, fsm) = directory.fsm_of(group)?;
         // No entry of the log names the founders.
         (replica.born > 0 || is_founder(replica.node, fsm))
-            .then(|| self.host(fsm, replica.born, self.config.epoch))
+            .then(|| self.host(directory, fsm, replica.born, self.config.epoch))
     }
 
-    fn host(&self, fsm: &Fsm, born: Index, epoch: u32) -> Wish {
+    fn host(&self, directory: &DirectoryState, fsm: &Fsm, born: Index, epoch: u32) -> Wish {
         let founders = if born == 0 { &fsm.nodes[..] } else { &[] };
         host(
             fsm.group,
             born,
             founders,
+            directory.base_of(fsm.group),
             Some(spec(&self.config, fsm, epoch)),
         )
     }
@@ -78,11 +80,18 @@ fn remove(status: &GroupStatus) -> Wish {
     })
 }
 
-fn host(group: GroupId, born: Index, founders: &[NodeId], create: Option<MachineSpec>) -> Wish {
+fn host(
+    group: GroupId,
+    born: Index,
+    founders: &[NodeId],
+    base: Index,
+    create: Option<MachineSpec>,
+) -> Wish {
     Wish::Tell(Event::Host {
         group,
         born,
         configuration: Configuration::initial(founders.iter().copied()),
+        base,
         create,
     })
 }

@@ -266,7 +266,13 @@ impl Service for Fake {
         ready(Ok(self.plugins.lock().expect("lock").clone()))
     }
 
-    fn create_fsm(self: Arc<Self>, name: String, spec: CreateFsm, _: Instant) -> Future<FsmInfo> {
+    fn create_fsm(
+        self: Arc<Self>,
+        name: String,
+        spec: CreateFsm,
+        _: u64,
+        _: Instant,
+    ) -> Future<FsmInfo> {
         let info = FsmInfo {
             name: name.clone(),
             group: 5,

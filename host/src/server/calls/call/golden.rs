@@ -128,6 +128,13 @@ fn calls() -> Vec<Call> {
             ruling: ruling(Finding::Right),
         },
         C::Export { group },
+        C::CreateFsmAbove {
+            name: "fsm".into(),
+            plugin: DIGEST,
+            config: BTreeMap::from([("a".into(), "b".into())]),
+            limits: Limits::default(),
+            base: 1 << 52,
+        },
     ]
 }
 
@@ -384,11 +391,17 @@ fn who_gives_a_command_stands_before_it_in_these_bytes() {
 #[test]
 fn every_call_has_its_golden_bytes() {
     check_variants(
-        "golden/calls.v1.hex",
+        "golden/calls.v2.hex",
         calls(),
         |call| call.encode().into(),
         |bytes| Call::decode(&Bytes::copy_from_slice(bytes)),
     );
+}
+
+#[test]
+fn the_calls_of_earlier_releases_are_written_as_before() {
+    let kept = |file| std::fs::read_to_string(file).expect("a golden file");
+    assert!(kept("golden/calls.v2.hex").starts_with(&kept("golden/calls.v1.hex")));
 }
 
 #[test]

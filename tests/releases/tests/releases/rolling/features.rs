@@ -1,9 +1,12 @@
 //! What the nodes say of each other in a mixed cluster, and what waits for the last old one.
 
 use std::fs;
+use std::path::Path;
+use std::process::Command;
 
 use coracle_client::Client;
-use coracle_it::{Cluster, binary, eventually};
+use coracle_it::{Cluster, TOKEN, binary, eventually};
+use coracle_releases::kept;
 use serde_json::Value;
 
 use super::{old_cluster, previous, replace};
@@ -64,4 +67,48 @@ fn a_feature_waits_for_the_old_node_and_then_keeps_it_out() {
     cluster.kill(3);
     super::start(&mut cluster, 3, &new);
     until_feature(&cluster, true, &[]);
+}
+
+#[test]
+fn beside_old_nodes_files_restore_both_ways_and_the_index_begins_as_before() {
+    let mut cluster = old_cluster();
+    replace(&mut cluster, 2, &binary());
+    let (old, new) = (previous(), binary());
+    let run = |program: &Path, node: u64, arguments: &[&str]| {
+        let mut command = Command::new(program);
+        command.args(arguments).current_dir(cluster.folder());
+        command
+            .env("CORACLE_CONTEXTS", "none")
+            .env("CORACLE_TOKEN", TOKEN);
+        let output = command
+            .env("CORACLE_ENDPOINTS", cluster.http(node))
+            .output()
+            .unwrap();
+        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.success(), "{arguments:?}: {said}");
+        said
+    };
+    let kv = kept("944e5cb").join("plugins/kv.wasm");
+    run(&new, 2, &["fsm", "create", "kv", kv.to_str().unwrap()]);
+    run(&new, 2, &["apply", "kv", "put", "a", "1"]);
+    run(&new, 1, &["snapshot", "save", "kv", "of-old"]);
+    run(&old, 2, &["snapshot", "save", "kv", "of-new"]);
+    assert!(run(&new, 1, &["snapshot", "inspect", "of-old"]).contains("fsm            unknown"));
+    assert!(run(&new, 1, &["snapshot", "inspect", "of-new"]).contains("fsm            kv\n"));
+
+    for (fsm, program, node) in [("a", &old, 1), ("b", &new, 1), ("c", &new, 2)] {
+        let said = run(
+            program,
+            node,
+            &["fsm", "create", fsm, "--from-snapshot", "of-new"],
+        );
+        assert_eq!(
+            said.contains("fencing tokens may repeat"),
+            *program == new,
+            "{said}"
+        );
+        assert_eq!(run(&old, 3, &["query", fsm, "get", "a"]).trim(), "1");
+    }
+    // Nothing new was written, so the node can go back.
+    replace(&mut cluster, 2, &old);
 }

@@ -109,3 +109,18 @@ fn a_state_that_the_guest_refuses_is_its_own_fault_and_not_that_of_the_host() {
         "{failed:?}"
     );
 }
+
+#[test]
+fn it_goes_through_a_log_that_begins_high() {
+    let mut rig = Rig::created(&[]);
+    rig.commands(&["put a 1", "get a"]);
+    let entries = rig.log.entries(GROUP, 1, rig.log.last(), usize::MAX);
+    let mut entries = entries.expect("all are there");
+    entries.iter_mut().for_each(|it| it.index += 1 << 52);
+
+    let mut solo = solo(&Arc::default(), None);
+    solo.commit(entries);
+
+    assert_eq!(finish(&mut solo).pop().map(outcome), Some(ok("1")));
+    assert_eq!(solo.status().applied, (1 << 52) + rig.log.last());
+}

@@ -47,7 +47,7 @@ impl ReplicaKind {
             (_, Some(_)) => Self::Full,
             (Some(kind), None) => kind,
             // Only a witness forgets entries without a snapshot.
-            (None, None) if found.floor.last.index > 0 => Self::Witness,
+            (None, None) if found.floor.base().is_none() => Self::Witness,
             (None, None) if replica.born == 0 => Self::Full,
             (None, None) => Self::Unknown,
         }

@@ -104,6 +104,10 @@ impl Group {
 
     pub(super) fn send_snapshot(&mut self, turn: &mut Turn<'_>, to: ReplicaId) {
         let newest = self.snapshots.newest.clone();
+        if newest.is_none() {
+            // The peer does not know that this log begins above 1, and nothing else gets it there.
+            self.checkpoint_due(false);
+        }
         let newest = newest.filter(|_| self.availability != Availability::Quarantined);
         match newest.filter(|_| !turn.shared.down.contains(&to.node)) {
             Some(snapshot) => turn.out.snapshots.push(SendSnapshot {

@@ -434,6 +434,7 @@ fn a_snapshot_that_was_fetched_for_an_earlier_replica_is_nothing_to_a_witness() 
         group: GROUP,
         born: 0,
         configuration,
+        base: 0,
         create: None,
     }]);
     bench.persist(&out);

@@ -111,6 +111,7 @@ impl Cluster {
             group: GroupId(group),
             born: 0,
             configuration: Configuration::initial((1..=NODES).map(NodeId)),
+            base: 0,
             create: Some(spec()),
         };
         Self {

@@ -74,6 +74,7 @@ impl Bench {
             group: GROUP,
             born,
             configuration: Configuration::default(),
+            base: 0,
             create: None,
         }
     }
@@ -87,6 +88,7 @@ impl Bench {
             group: GROUP,
             born: 0,
             configuration: Configuration::initial(self.voters.iter().copied()),
+            base: 0,
             create: Some(spec()),
         }
     }

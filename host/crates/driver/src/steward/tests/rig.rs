@@ -242,6 +242,7 @@ pub(super) fn hosting(group: u64, born: Index, founders: &[u64]) -> Wish {
         group: GroupId(group),
         born,
         configuration: Configuration::initial(founders.iter().copied().map(NodeId)),
+        base: 0,
         create: Some(MachineSpec {
             plugin: PLUGIN,
             config: Vec::new(),
