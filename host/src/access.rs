@@ -22,6 +22,17 @@ pub fn is_token(text: &str) -> bool {
     drawn.is_some_and(|drawn| drawn.len() == 32 && drawn.bytes().all(|it| it.is_ascii_hexdigit()))
 }
 
+/// A message without the tokens in it, for one that quotes a file.
+pub(crate) fn hide(message: &str) -> String {
+    let mut parts = message.split(PREFIX);
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |shown, part| {
+        let rest = part.trim_start_matches(|it: char| it.is_ascii_hexdigit());
+        let gap = if rest.len() < part.len() { "..." } else { "" };
+        format!("{shown}{PREFIX}{gap}{rest}")
+    })
+}
+
 /// What the cluster keeps of a token. Nobody finds the token from it, because there are so many.
 pub fn digest(token: &str) -> Digest {
     Digest(Sha256::digest(token).into())
@@ -50,6 +61,13 @@ mod tests {
         for word in ["", "secret", "cra1", &token[1..], &token[..35]] {
             assert!(!is_token(word), "{word}");
         }
+    }
+
+    #[test]
+    fn a_message_loses_its_tokens() {
+        let token = draw().expect("random bytes");
+        let message = format!("admin = \"{token}\" # {token}, `cra1`");
+        assert_eq!(hide(&message), "admin = \"cra1...\" # cra1..., `cra1`");
     }
 
     #[test]

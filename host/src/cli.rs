@@ -15,6 +15,7 @@ mod events;
 mod failure;
 mod former;
 mod fsm;
+mod given_token;
 mod history;
 mod init;
 mod leader;
@@ -40,14 +41,21 @@ mod token;
 mod verification;
 mod words;
 
+use std::error::Error;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::str::FromStr;
 use std::time::Duration;
 
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use coracle_client::{Client, ClientBuilder, Endpoint, parse_duration};
 
+use crate::text;
 use failure::{Exit, Failure};
+use given_token::{TOKEN_VARIABLE, token_variable};
 
 /// Longest `--timeout`: nodes take no request for longer.
 const MAX_TIMEOUT: Duration = Duration::from_secs(600);
@@ -83,9 +91,6 @@ Exit codes:
   2 usage           6 conflict       9 refused by the fsm, or failed in it
   3 no endpoint can be reached";
 
-/// The variable with the access token.
-const TOKEN_VARIABLE: &str = "CORACLE_TOKEN";
-
 /// Options of all commands.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Options of all commands")]
@@ -100,14 +105,16 @@ struct Global {
         value_name = "URL",
         env = "CORACLE_ENDPOINTS",
         value_delimiter = ',',
+        value_parser = tidy::<Endpoint>(),
         global = true
     )]
     endpoints: Vec<Endpoint>,
     /// The cluster to use, see `coracle context --help` [default: the selected one]
-    #[arg(long, value_name = "NAME", env = "CORACLE_CONTEXT", global = true)]
+    #[arg(long, value_name = "NAME", env = "CORACLE_CONTEXT", value_parser = tidy::<String>(), global = true)]
     context: Option<String>,
     /// The certificate by which nodes at https:// are known, ca.crt of the cluster [default: that of the context]
     #[arg(long, value_name = "FILE", env = "CORACLE_CA", global = true)]
+    #[arg(value_parser = OsStringValueParser::new().map(text::path))]
     ca: Option<PathBuf>,
     /// The access token, if it is known already: no option, because others see those.
     #[arg(skip)]
@@ -115,6 +122,16 @@ struct Global {
     /// Time for a request with all its attempts, e.g. 500ms, 5s, 2m [default: 10s; 5m for plugins and snapshots]
     #[arg(long, value_name = "DURATION", value_parser = time_limit, global = true)]
     timeout: Option<Duration>,
+}
+
+/// Parses what may come from a variable, and so from a file. Not for secrets: an error shows the value.
+fn tidy<T>() -> impl TypedValueParser<Value = T>
+where
+    T: FromStr<Err: Error + Send + Sync + 'static> + Clone + Send + Sync + 'static,
+{
+    OsStringValueParser::new().try_map(|given: OsString| {
+        Ok::<T, Box<dyn Error + Send + Sync>>(text::value(given.as_bytes())?.parse()?)
+    })
 }
 
 /// Parses `--timeout`. Zero is refused: it would leave open whether anything was sent.
@@ -225,12 +242,15 @@ impl Global {
 
     /// The access token: that of a cluster in this process, the variable's, or the context's.
     fn token(&self) -> Result<Option<String>, Failure> {
-        let given = self.token.clone().or_else(token_variable);
-        if given.is_some() {
-            return Ok(given);
+        if self.token.is_some() {
+            return Ok(self.token.clone());
         }
-        let context = context::find(self.context.as_deref())?;
-        Ok(context.and_then(|context| context.token))
+        if let Some(token) = token_variable()? {
+            return Ok(Some(token));
+        }
+        let kept = context::find(self.context.as_deref())?.and_then(|context| context.token);
+        let token = kept.map(|it| given_token::token("the token of the context", it.as_bytes()));
+        token.transpose()
     }
 
     /// The certificate in the given file, or that of the context.
@@ -240,7 +260,7 @@ impl Global {
             return Ok(context.and_then(|context| context.authority));
         };
         let failed = |e| Failure::usage(format!("cannot read {}: {e}", file.display()));
-        std::fs::read_to_string(file).map(Some).map_err(failed)
+        text::read(file).map(Some).map_err(failed)
     }
 
     /// The same for another cluster.
@@ -279,18 +299,13 @@ impl Global {
     }
 }
 
-fn token_variable() -> Option<String> {
-    std::env::var(TOKEN_VARIABLE)
-        .ok()
-        .filter(|it| !it.is_empty())
-}
-
 /// Runs the command line.
 pub fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => {
-            if error.use_stderr() && json_is_asked_for(std::env::args()) {
+            let line = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+            if error.use_stderr() && json_is_asked_for(line) {
                 let text = error.to_string();
                 let text = text.trim_end().trim_start_matches("error: ");
                 Failure::usage(text).print(true);

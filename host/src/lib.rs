@@ -15,6 +15,7 @@ pub mod migration;
 pub mod recover;
 pub mod server;
 pub mod signature;
+mod text;
 pub mod ticket;
 
 use std::process::ExitCode;

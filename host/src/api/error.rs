@@ -38,6 +38,13 @@ impl ApiError {
         self
     }
 
+    /// Where HTTP has a status that says more than that of the code.
+    #[must_use]
+    pub(crate) fn with_status(mut self, status: u16) -> Self {
+        self.problem.status = status;
+        self
+    }
+
     /// What to do about it.
     #[must_use]
     pub fn with_hint(mut self, hint: impl Into<String>) -> Self {

@@ -1,7 +1,9 @@
 //! `coracle apply`: commands for an fsm.
 
+mod answers;
 mod how;
 mod lines;
+mod source;
 
 use std::path::PathBuf;
 
@@ -17,12 +19,14 @@ where the answer is not UTF-8. A command is applied once, however often it has t
 
 With --lines each line of the file is a command; blank lines are skipped. They are applied in their
 order and each once, also when the leader changes. Nothing is applied after a line that fails. A load
-that was interrupted goes on with --resume and the session that it named when it began.
+that was interrupted goes on with --resume and the session that it named when it began. The file may
+be UTF-8 or UTF-16, and its lines may end in LF, CRLF or CR; blanks at their ends are left out.
 
 Examples:
   coracle apply kv put boat coracle
   coracle apply kv --key order-17 put order 17     the same key is applied once
   coracle apply kv --lines commands.txt
+  coracle apply kv --lines commands.txt --answers > answers.txt
   generate | coracle apply kv --lines - -o json")]
 pub(super) struct Apply {
     /// The fsm

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::failure::Exit;
 use super::{Failure, Global, console};
 use crate::files::{PRIVATE_FILE, replace};
+use crate::{access, text};
 
 /// Names another file than the usual one.
 const FILE_VARIABLE: &str = "CORACLE_CONTEXTS";
@@ -108,7 +109,7 @@ impl Contexts {
                 }
                 let file = add(
                     name,
-                    Context::new(endpoints, super::token_variable(), global.authority()?),
+                    Context::new(endpoints, super::token_variable()?, global.authority()?),
                 )?;
                 console::say(&format!(
                     "{name} is selected, and kept in {}",
@@ -211,8 +212,12 @@ fn change(change: impl FnOnce(&mut Known) -> Result<(), Failure>) -> Result<(), 
 impl Known {
     fn load(file: &Path) -> Result<Self, Failure> {
         let wrong = |e: String| Failure::usage(format!("{}: {e}", file.display()));
-        match fs::read_to_string(file) {
-            Ok(text) => toml::from_str(&text).map_err(|e| wrong(e.message().to_owned())),
+        match text::read(file) {
+            Ok(text) => toml::from_str(&text).map_err(|e| {
+                let before = text.bytes().take(e.span().map_or(0, |span| span.start));
+                let line = 1 + before.filter(|byte| *byte == b'\n').count();
+                wrong(format!("line {line}: {}", access::hide(e.message())))
+            }),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             Err(e) => Err(wrong(e.to_string())),
         }
@@ -235,7 +240,7 @@ fn file() -> Option<PathBuf> {
             .or_else(home)?;
         Some(folder.join("coracle/contexts.toml"))
     };
-    variable(FILE_VARIABLE).map(PathBuf::from).or_else(folder)
+    variable(FILE_VARIABLE).map(text::path).or_else(folder)
 }
 
 /// Only its owner may read it, because of the tokens.

@@ -4,7 +4,7 @@ mod languages;
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _, Read, Write as _};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Instant;
@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 use super::local::LocalCluster;
 use super::shell::{Said, Shell};
 use super::{Failure, Global, console, fsm, plugin, progress, start};
+use crate::text::{Lines, MAX_LINE_BYTES};
 
 /// The fsm of the demo.
 const FSM: &str = "kv";
@@ -125,25 +126,36 @@ async fn begin(client: &Client, plugin: &Path) -> Result<(), Failure> {
 
 /// The lines of a file or of stdin, from a thread of their own: stdin blocks.
 pub(super) fn lines(script: Option<&Path>) -> Result<mpsc::Receiver<io::Result<String>>, Failure> {
-    let source: Box<dyn BufRead + Send> = match script {
-        None => Box::new(BufReader::new(io::stdin())),
-        Some(path) if path == Path::new("-") => Box::new(BufReader::new(io::stdin())),
+    let source: Box<dyn Read + Send> = match script {
+        None => Box::new(io::stdin()),
+        Some(path) if path == Path::new("-") => Box::new(io::stdin()),
         Some(path) => {
             let file = File::open(path);
             let failed = |e| Failure::other(format!("cannot read {}: {e}", path.display()));
-            Box::new(BufReader::new(file.map_err(failed)?))
+            Box::new(file.map_err(failed)?)
         }
     };
     let (sender, receiver) = mpsc::channel(1);
     thread::spawn(move || {
-        for line in source.lines() {
-            let last = line.is_err();
-            if sender.blocking_send(line).is_err() || last {
-                return;
-            }
+        if let Err(error) = pass_lines(source, &sender) {
+            let _unheard = sender.blocking_send(Err(error));
         }
     });
     Ok(receiver)
+}
+
+/// Passes lines on until the end, an error, or until nobody takes them any more.
+fn pass_lines(mut source: impl Read, to: &mpsc::Sender<io::Result<String>>) -> io::Result<()> {
+    let mut lines = Lines::new(MAX_LINE_BYTES);
+    while !lines.has_ended() {
+        lines.read(&mut source)?;
+        while let Some(line) = lines.take()? {
+            if to.blocking_send(Ok(line.text()?.to_owned())).is_err() {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
 }
 
 fn banner(cluster: &LocalCluster, leader: u64, started: Instant) {

@@ -59,7 +59,7 @@ impl Init {
             ));
         }
         let cluster = self.cluster.as_deref();
-        let laid_out = match token_variable() {
+        let laid_out = match token_variable()? {
             Some(token) => init_for(token, dir, cluster, &addresses, "")?,
             None => init(dir, cluster, &addresses, "")?,
         };

@@ -160,7 +160,7 @@ pub(super) fn digest(plugin: &[u8]) -> Digest {
 }
 
 fn sign(file: &Path, key: &Path) -> Result<(), Failure> {
-    let read_key = std::fs::read_to_string(key);
+    let read_key = crate::text::read(key);
     let failed = |e: &dyn Display| Failure::other(format!("{}: {e}", key.display()));
     let secret = read_key.map_err(|e| failed(&e))?;
     let new = Signature::make(&secret, &digest(&read(file)?)).map_err(|e| failed(&e))?;
@@ -186,12 +186,12 @@ fn sign(file: &Path, key: &Path) -> Result<(), Failure> {
 /// The signatures beside a plugin's file, verified.
 fn signatures(file: &Path) -> Result<Vec<Signature>, Failure> {
     let path = signature::beside(file);
-    let text = match std::fs::read_to_string(&path) {
+    let text = match crate::text::read(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         read => read.map_err(|e| Failure::other(format!("{}: {e}", path.display())))?,
     };
     let plugin = digest(&read(file)?);
-    let signatures = text.lines().map(|line| {
+    let signatures = text.lines().filter(|line| !line.is_empty()).map(|line| {
         let signature: Signature = line.parse()?;
         signature.verify(&plugin)?;
         Ok(signature)

@@ -2,18 +2,20 @@
 
 mod join;
 
+use std::ffi::OsString;
 use std::io;
 use std::net::SocketAddr;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use tracing_subscriber::EnvFilter;
 
-use super::{Failure, console, former};
+use super::{Failure, console, former, given_token};
 use crate::config::{Config, ConfigError};
 use crate::init::CONFIGURATION;
 use crate::server::{self, LogControl};
-use crate::ticket::Ticket;
+use crate::text;
 
 /// Variable that overrides `log.level` of the configuration.
 const LOG_VARIABLE: &str = "CORACLE_LOG";
@@ -45,7 +47,7 @@ pub(super) struct Start {
         env = "CORACLE_TICKET",
         hide_env_values = true
     )]
-    join: Option<String>,
+    join: Option<OsString>,
     /// Address of a new node for the other nodes [default: this machine, a free port from 7400]
     #[arg(long, value_name = "IP:PORT", requires = "join")]
     quic: Option<SocketAddr>,
@@ -64,8 +66,7 @@ impl Start {
     pub(super) async fn run(&self) -> Result<(), Failure> {
         let path = self.node();
         if let Some(ticket) = &self.join {
-            let ticket: Ticket = ticket.parse()?;
-            return join::run(self, ticket, path).await;
+            return join::run(self, given_token::ticket(ticket)?, path).await;
         }
         let mut config = Config::load(&configuration(path))?;
         config.trace_events.clone_from(&self.trace_events);
@@ -100,8 +101,10 @@ pub(super) fn configuration(node: &Path) -> PathBuf {
 
 /// Sends logs to stderr, filtered by `CORACLE_LOG` or else by `level`.
 pub(super) fn log_to_stderr(level: &str) -> Result<LogControl, Failure> {
-    let directives = std::env::var(LOG_VARIABLE).unwrap_or_else(|_| level.to_owned());
-    let filter = EnvFilter::try_new(&directives)
+    let given = std::env::var_os(LOG_VARIABLE).unwrap_or_else(|| level.into());
+    let directives = text::value(given.as_bytes());
+    let directives = directives.map_err(|e| Failure::usage(format!("{LOG_VARIABLE}: {e}")))?;
+    let filter = EnvFilter::try_new(directives)
         .map_err(|e| Failure::usage(format!("log level {directives:?}: {e}")))?;
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)

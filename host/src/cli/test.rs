@@ -32,7 +32,7 @@ Runs the plugin without a cluster. First it plays a script, which is a text like
 
 An indented line is what is expected: = an answer, ! a refusal; `...` at its end stands for any rest. Without it, the answer may
 be anything. `fill` lets the state grow, `wait 30` lets 30 seconds pass, `snapshot` shows the state, and `restore` goes on from it.
-Bytes that are no text are written \\xNN.
+JSON is sent and expected as it stands. Elsewhere \\n, \\r, \\t, \\\\ and \\xNN stand for bytes; a blank at the end of a line is \\x20.
 
 Then it gives the same commands again as a cluster might: after a restore at every point, in groups, with ten times the state.
 
@@ -116,7 +116,7 @@ impl Test {
                 return parse("the built-in script", GUESSES);
             }
         };
-        let text = fs::read_to_string(path);
+        let text = crate::text::read(path);
         let text =
             text.map_err(|e| Failure::usage(format!("cannot read {}: {e}", path.display())))?;
         parse(&path.display().to_string(), &text)

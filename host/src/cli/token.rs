@@ -2,6 +2,7 @@
 
 mod enable;
 
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -15,9 +16,10 @@ use coracle_driver::directory::MAX_TOKEN_USES;
 use serde::Serialize;
 
 use super::times::{moment, span};
-use super::{Failure, Global, console};
+use super::{Failure, Global, console, given_token};
 use crate::server::MAX_TOKEN_TTL;
-use crate::ticket::{Ticket, TicketError};
+use crate::text;
+use crate::ticket::TicketError;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Token {
@@ -36,7 +38,7 @@ pub(super) enum Token {
     /// Show what is in a ticket; needs no cluster and hides the secret
     Show {
         /// The ticket
-        ticket: String,
+        ticket: OsString,
     },
 }
 
@@ -205,7 +207,7 @@ impl Access {
 
 fn read(file: &Path) -> Result<String, Failure> {
     let failed = |e| Failure::usage(format!("cannot read {}: {e}", file.display()));
-    std::fs::read_to_string(file).map_err(failed)
+    text::read(file).map_err(failed)
 }
 
 /// Where a token is good.
@@ -301,8 +303,8 @@ fn ends(expires: Option<u64>) -> String {
     }
 }
 
-fn show(text: &str, global: &Global) -> Result<(), Failure> {
-    let ticket: Ticket = text.parse()?;
+fn show(given: &OsStr, global: &Global) -> Result<(), Failure> {
+    let ticket = given_token::ticket(given)?;
     let authority = ticket.pin.iter().map(|byte| format!("{byte:02x}"));
     let shown = Shown {
         cluster: ticket.cluster.clone(),

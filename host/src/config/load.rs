@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::fs::File;
-use std::io::Read as _;
+use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -11,6 +10,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::{Config, check};
+use crate::{access, text};
 
 /// Largest file read.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -24,7 +24,7 @@ pub enum ConfigError {
         /// The file.
         path: PathBuf,
         /// Why.
-        source: std::io::Error,
+        source: io::Error,
     },
     /// It is too large to be one.
     #[error("{} is larger than a configuration, which has at most {MAX_FILE_BYTES} bytes", path.display())]
@@ -65,17 +65,14 @@ impl Config {
     ///
     /// See [`ConfigError`].
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let read = |source| ConfigError::Read {
-            path: path.into(),
-            source,
-        };
-        let mut text = String::new();
-        // Not by the size the file claims: a device claims none and never ends.
-        let file = File::open(path).map_err(read)?;
-        let taken = file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text);
-        if taken.map_err(read)? as u64 > MAX_FILE_BYTES {
-            return Err(ConfigError::TooLarge { path: path.into() });
-        }
+        let bytes = text::read_bytes(path, MAX_FILE_BYTES).map_err(|source| {
+            let path = path.into();
+            match source.kind() {
+                io::ErrorKind::FileTooLarge => ConfigError::TooLarge { path },
+                _ => ConfigError::Read { path, source },
+            }
+        })?;
+        let text = text::decode(&bytes).map_err(|e| invalid(path, "", None, e.to_string()))?;
         Self::parse(&text, path)
     }
 
@@ -115,8 +112,8 @@ fn invalid(path: &Path, text: &str, span: Option<Range<usize>>, message: String)
     ConfigError::Invalid {
         path: path.into(),
         line,
-        text: shown.to_owned(),
-        message,
+        text: access::hide(shown),
+        message: access::hide(&message),
     }
 }
 

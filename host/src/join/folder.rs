@@ -51,7 +51,7 @@ impl NodeFolder {
     pub fn open(path: &Path, ticket: &Ticket) -> Result<Self, FolderError> {
         let folder = Self(path.to_owned());
         if folder.has_joined() {
-            let authority = fs::read_to_string(path.join("ca.crt")).unwrap_or_default();
+            let authority = crate::text::read(&path.join("ca.crt")).unwrap_or_default();
             // A node may be started with the same ticket for ever, though the cluster has another authority by now.
             let name = certificate_name(&authority);
             if name.is_ok_and(|name| name.cluster.as_str() == ticket.cluster) {
@@ -88,7 +88,7 @@ impl NodeFolder {
     /// See [`FolderError`].
     pub fn request(&self) -> Result<CertificateRequest, FolderError> {
         let path = self.0.join("node.key");
-        if let Ok(key) = fs::read_to_string(&path) {
+        if let Ok(key) = crate::text::read(&path) {
             return Ok(CertificateRequest::from_key_pem(&key)?);
         }
         let made = fs::DirBuilder::new()

@@ -259,7 +259,7 @@ fn compiled(config: &Config) -> anyhow::Result<(PathBuf, [u8; 32])> {
 /// What the transport needs, checked: certificate, authority and settings speak of one node.
 pub(super) fn transport_config(config: &Config) -> anyhow::Result<TransportConfig> {
     let read = |path: &std::path::Path| {
-        std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+        crate::text::read(path).with_context(|| format!("cannot read {}", path.display()))
     };
     let tls = &config.tls;
     let identity = Credentials::from_pem(&read(&tls.cert)?, &read(&tls.key)?)

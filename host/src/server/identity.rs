@@ -107,7 +107,7 @@ impl Calls {
     /// The authority with this certificate.
     pub(super) fn authority_of(&self, certificate: &str) -> Result<Authority, Failure> {
         let path = self.settings.file.authority_key();
-        let keys = std::fs::read_to_string(&path).map_err(|error| {
+        let keys = crate::text::read(&path).map_err(|error| {
             let detail = format!(
                 "the leader has no key to sign with, {} ({error}): copy `ca.key` of the folder that \
                  `coracle init` made there, for its owner only",
@@ -134,7 +134,7 @@ impl Calls {
         static WRITER: Mutex<()> = Mutex::new(());
         let _only = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
         let path = self.settings.file.authority_key();
-        let old = std::fs::read_to_string(&path).unwrap_or_default();
+        let old = crate::text::read(&path).unwrap_or_default();
         let all = format!("{old}\n{more}");
         let keys = trusted
             .iter()
@@ -211,7 +211,7 @@ impl Calls {
 
 fn read(path: &Path) -> Result<String, Failure> {
     let failed = |error| internal(format!("cannot read {}: {error}", path.display()));
-    std::fs::read_to_string(path).map_err(failed)
+    crate::text::read(path).map_err(failed)
 }
 
 fn internal(error: impl std::fmt::Display) -> Failure {

@@ -1,10 +1,49 @@
 //! Any bytes as text on one line, and back.
 
-/// The bytes that a text of a script stands for. A backslash begins `\\`, `\t`, `\n`, `\r` or `\xNN`; before anything else
-/// it is only itself.
-pub(crate) fn unescape(text: &str) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
+use serde::de::IgnoredAny;
+
+/// How much of a text is known.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Known {
+    All,
+    Beginning,
+}
+
+/// The bytes that a text of a script stands for. JSON has escapes of its own and stands for itself: a whole text, or an object
+/// or a list in it. For the rest see [`unescape`].
+pub(crate) fn read(text: &str, known: Known) -> Vec<u8> {
+    let text = text.as_bytes();
+    if !text.contains(&b'\\') || json_length(text, known) == Some(text.len()) {
+        return text.to_vec();
+    }
+    let (mut bytes, mut done, mut at) = (Vec::with_capacity(text.len()), 0, 0);
+    while let Some(found) = text[at..].iter().position(|byte| b"{[".contains(byte)) {
+        at += found;
+        let Some(length) = json_length(&text[at..], known) else {
+            at += 1;
+            continue;
+        };
+        bytes.extend(unescape(&text[done..at]));
+        done = at + length;
+        bytes.extend(&text[at..done]);
+        at = done;
+    }
+    bytes.extend(unescape(&text[done..]));
+    bytes
+}
+
+/// The length of the JSON with which a text begins.
+fn json_length(text: &[u8], known: Known) -> Option<usize> {
+    let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
+    match values.next()? {
+        Ok(_) => Some(values.byte_offset()),
+        Err(error) => (error.is_eof() && known == Known::Beginning).then_some(text.len()),
+    }
+}
+
+/// A backslash begins `\\`, `\t`, `\n`, `\r` or `\xNN`; before anything else it is only itself.
+pub(crate) fn unescape(mut rest: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(rest.len());
     while let Some((&first, after)) = rest.split_first() {
         let (byte, left) = match (first, after) {
             (b'\\', [b'\\', left @ ..]) => (b'\\', left),
@@ -29,24 +68,41 @@ fn digit(letter: u8) -> Option<u8> {
         .and_then(|digit| u8::try_from(digit).ok())
 }
 
-/// The bytes as text on one line, from which [`unescape`] makes them again.
+/// The bytes as text on one line, from which [`read`] makes them again.
 pub(crate) fn escape(bytes: &[u8]) -> String {
+    const AS_JSON: &[(char, &str)] = &[('\\', "\\")];
+    const SHORT: &[(char, &str)] = &[('\\', "\\\\"), ('\t', "\\t"), ('\n', "\\n"), ('\r', "\\r")];
+    let texts = [AS_JSON, SHORT].map(|names| spell(bytes, names));
+    let is_right = |text: &String| read(text, Known::All) == bytes;
+    let best = texts.into_iter().filter(is_right).min_by_key(String::len);
+    // No JSON has `\x`.
+    best.unwrap_or_else(|| spell(bytes, &[]))
+}
+
+/// With these names for characters, and `\xNN` for all others that cannot stand for themselves.
+fn spell(bytes: &[u8], names: &[(char, &str)]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for letter in chunk.valid().chars() {
-            match letter {
-                '\\' => text.push_str("\\\\"),
-                '\t' => text.push_str("\\t"),
-                '\n' => text.push_str("\\n"),
-                '\r' => text.push_str("\\r"),
-                // Whatever is more than text to a terminal, by its bytes.
-                _ if coracle_contract::printable(letter.encode_utf8(&mut [0; 4])).len() > 4 => {
-                    push_bytes(&mut text, letter.encode_utf8(&mut [0; 4]).as_bytes());
+            let mut buffer = [0; 4];
+            let own = &*letter.encode_utf8(&mut buffer);
+            match names.iter().find(|(named, _)| *named == letter) {
+                Some((_, name)) => text.push_str(name),
+                // Whatever is more than text to a script or a terminal, by its bytes.
+                None if matches!(letter, '\\' | '\t')
+                    || coracle_contract::printable(own) != own =>
+                {
+                    push_bytes(&mut text, own.as_bytes());
                 }
-                _ => text.push(letter),
+                None => text.push(letter),
             }
         }
         push_bytes(&mut text, chunk.invalid());
+    }
+    // A line loses the blanks at its end.
+    if text.ends_with(' ') {
+        text.pop();
+        push_bytes(&mut text, b" ");
     }
     text
 }
@@ -66,19 +122,53 @@ mod tests {
     proptest! {
         #[test]
         fn all_bytes_have_a_text(bytes: Vec<u8>) {
-            prop_assert_eq!(unescape(&escape(&bytes)), bytes);
+            prop_assert_eq!(read(&escape(&bytes), Known::All), bytes);
         }
 
         #[test]
         fn all_texts_have_a_text(text: String) {
             let escaped = escape(text.as_bytes());
-            prop_assert_eq!(unescape(&escaped), text.as_bytes());
+            prop_assert_eq!(read(&escaped, Known::All), text.as_bytes());
             prop_assert!(!escaped.contains(char::is_control));
+        }
+
+        #[test]
+        fn what_is_nearly_json_has_a_text(text in r#"(\[?"[n\\\n\t ]{0,3}"\]?| |\\){1,3}"#) {
+            let escaped = escape(text.as_bytes());
+            prop_assert_eq!(read(&escaped, Known::All), text.as_bytes());
+            prop_assert!(!escaped.ends_with(' '));
+        }
+    }
+
+    #[test]
+    fn json_stands_for_itself() {
+        for json in [
+            r#"{"text":"a\nb\t\\ \"c\" \u00e9"}"#,
+            r#""C:\\new""#,
+            r#"put a ["\r\n"] {"b":"\\x41"} 5"#,
+        ] {
+            assert_eq!(read(json, Known::All), json.as_bytes());
+            assert_eq!(escape(json.as_bytes()), json);
+        }
+        let begun = r#"{"text":"a\nb"#;
+        assert_eq!(read(begun, Known::Beginning), begun.as_bytes());
+    }
+
+    #[test]
+    fn beside_json_escapes_stand_for_bytes() {
+        for (text, bytes) in [
+            (r#"a\tb ["\t"]\n"#, &b"a\tb [\"\\t\"]\n"[..]),
+            (r#"say "a\nb""#, b"say \"a\nb\""),
+            (r#"{"a":"\xff"}"#, b"{\"a\":\"\xff\"}"),
+            (r#"{\n"a":1}"#, b"{\n\"a\":1}"),
+            (r#"{"a\n"#, b"{\"a\n"),
+        ] {
+            assert_eq!(read(text, Known::All), bytes, "{text}");
         }
     }
 
     #[test]
     fn a_backslash_before_anything_else_is_itself() {
-        assert_eq!(unescape(r#"\"a\" \\ \x4 \x41"#), br#"\"a\" \ \x4 A"#);
+        assert_eq!(unescape(br#"\"a\" \\ \x4 \x41"#), br#"\"a\" \ \x4 A"#);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::escape::unescape;
+use crate::escape::{Known, read, unescape};
 
 /// Most lines that a script may have.
 const MAX_LINES: usize = 100_000;
@@ -50,11 +50,14 @@ pub(crate) struct Fill {
 impl Fill {
     /// The command with the place of the number in it, for people.
     pub(crate) fn text(&self) -> Vec<u8> {
-        unescape(&self.template)
+        read(&self.template, Known::All)
     }
 
     pub(crate) fn command(&self, number: u64) -> Vec<u8> {
-        unescape(&self.template.replace(NUMBER, &number.to_string()))
+        read(
+            &self.template.replace(NUMBER, &number.to_string()),
+            Known::All,
+        )
     }
 }
 
@@ -65,15 +68,17 @@ pub(crate) struct Expected {
     pub(crate) text: Vec<u8>,
     /// Only the beginning of the text is known.
     pub(crate) open: bool,
+    /// The text if escapes count in its JSON too, as in scripts for earlier releases, which double the backslashes there.
+    former: Option<Vec<u8>>,
 }
 
 impl Expected {
     pub(crate) fn fits(&self, refused: bool, text: &[u8]) -> bool {
-        let same = match self.open {
-            true => text.starts_with(&self.text),
-            false => text == self.text,
+        let same = |wanted: &Vec<u8>| match self.open {
+            true => text.starts_with(wanted),
+            false => text == wanted,
         };
-        refused == self.refused && same
+        refused == self.refused && (same(&self.text) || self.former.as_ref().is_some_and(same))
     }
 }
 
@@ -107,6 +112,11 @@ pub enum Mistake {
     /// Too many lines.
     #[error("a script has at most {MAX_LINES} lines")]
     Long,
+    /// Nothing but comments and blank lines.
+    #[error(
+        "the script ends without a step, so it would prove nothing: write one, like `apply COMMAND`"
+    )]
+    Empty,
 }
 
 impl Script {
@@ -116,6 +126,7 @@ impl Script {
     /// [`ScriptError`] names the first line that cannot be understood.
     pub fn parse(text: &str) -> Result<Self, ScriptError> {
         let mut steps: Vec<Step> = Vec::new();
+        let mut may_be_former = true;
         for (number, text) in text.lines().enumerate() {
             let line = number + 1;
             let failed = |what| ScriptError { line, what };
@@ -131,6 +142,7 @@ impl Script {
                 step.ok_or(failed(Mistake::Orphan))?.expected = Some(expected);
             } else {
                 let action = action(text).map_err(failed)?;
+                may_be_former &= action.is_as_formerly(text);
                 steps.push(Step {
                     line,
                     action,
@@ -138,7 +150,25 @@ impl Script {
                 });
             }
         }
+        if steps.is_empty() {
+            let (line, what) = (text.lines().count().max(1), Mistake::Empty);
+            return Err(ScriptError { line, what });
+        }
+        // What sends JSON with its own escapes expects it so, too.
+        for expected in steps.iter_mut().filter_map(|step| step.expected.as_mut()) {
+            expected.former.take_if(|_| !may_be_former);
+        }
         Ok(Self { steps })
+    }
+}
+
+impl Action {
+    /// Whether its line would mean the same if escapes counted in JSON too.
+    fn is_as_formerly(&self, line: &str) -> bool {
+        match self {
+            Self::Apply(bytes) | Self::Query(bytes) => unescape(line.as_bytes()).ends_with(bytes),
+            _ => true,
+        }
     }
 }
 
@@ -160,8 +190,8 @@ fn action(text: &str) -> Result<Action, Mistake> {
         number.ok_or(Mistake::Number(most))
     };
     Ok(match word {
-        "apply" => Action::Apply(unescape(rest)),
-        "query" => Action::Query(unescape(rest)),
+        "apply" => Action::Apply(read(rest, Known::All)),
+        "query" => Action::Query(read(rest, Known::All)),
         "snapshot" => Action::Snapshot,
         "restore" => Action::Restore,
         "wait" => Action::Wait(number(rest, u64::from(u32::MAX))?),
@@ -186,11 +216,15 @@ fn expected(text: &str) -> Option<Expected> {
         "" => "",
         text => text.strip_prefix(' ')?,
     };
-    let beginning = text.strip_suffix("...");
+    let (text, known) = match text.strip_suffix("...") {
+        Some(beginning) => (beginning, Known::Beginning),
+        None => (text, Known::All),
+    };
     Some(Expected {
         refused,
-        text: unescape(beginning.unwrap_or(text)),
-        open: beginning.is_some(),
+        text: read(text, known),
+        open: known == Known::Beginning,
+        former: Some(unescape(text.as_bytes())),
     })
 }
 
@@ -224,6 +258,24 @@ mod tests {
     }
 
     #[test]
+    fn json_is_sent_and_expected_as_it_stands() {
+        let lines = [r#"apply "a\nb""#, r#"  = "a\\nb""#, r#"fill 2 [%n,"\t"]"#];
+        let steps = Script::parse(&lines.join("\n")).expect("a script").steps;
+        assert_eq!(steps[0].action, Action::Apply(br#""a\nb""#.to_vec()));
+        let expected = steps[0].expected.as_ref().expect("an answer");
+        assert!(expected.fits(false, br#""a\\nb""#) && !expected.fits(false, br#""a\nb""#));
+        assert!(matches!(&steps[1].action, Action::Fill(it) if it.command(1) == br#"[1,"\t"]"#));
+    }
+
+    #[test]
+    fn a_script_that_doubles_the_backslashes_of_an_answer_still_passes() {
+        let lines = [r"apply put a \\", "snapshot", r#"  = {"a":"\\\\"}"#];
+        let steps = Script::parse(&lines.join("\n")).expect("a script").steps;
+        let expected = steps[1].expected.as_ref().expect("an answer");
+        assert!(expected.fits(false, br#"{"a":"\\"}"#));
+    }
+
+    #[test]
     fn a_mistake_is_named_with_its_line() {
         for (text, message) in [
             ("\nput a 1", "line 2: \"put\" is no step"),
@@ -232,6 +284,8 @@ mod tests {
                 "apply a\n  = a\n  = b",
                 "line 3: this is an answer to nothing",
             ),
+            ("", "line 1: the script ends without a step"),
+            ("# to do\n\n", "line 2: the script ends without a step"),
             ("wait long", "line 1: want a number"),
             ("fill 9999999 x", "line 1: want a number of at most 1000000"),
         ] {

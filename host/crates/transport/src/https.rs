@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
@@ -69,8 +69,18 @@ pub struct Encrypted<S> {
 impl Https {
     /// For a node that clients reach under these names and addresses.
     pub fn new(files: AuthorityFiles, names: Vec<String>) -> Self {
+        Self::with_reader(files, names, |path| fs::read_to_string(path))
+    }
+
+    /// The same for files that need not be plain UTF-8.
+    pub fn with_reader(
+        files: AuthorityFiles,
+        names: Vec<String>,
+        reader: fn(&Path) -> io::Result<String>,
+    ) -> Self {
         let certificates = Certificates {
             files,
+            reader,
             names,
             current: Mutex::default(),
         };
@@ -148,6 +158,7 @@ impl std::fmt::Debug for Https {
 #[derive(Debug)]
 struct Certificates {
     files: AuthorityFiles,
+    reader: fn(&Path) -> io::Result<String>,
     names: Vec<String>,
     current: Mutex<Option<Shown>>,
 }
@@ -171,11 +182,11 @@ impl Certificates {
     /// The certificates of all authorities that the cluster trusts, in PEM. While one replaces another, clients may know
     /// only the older one, which is the first.
     fn authorities(&self) -> Result<Vec<String>, IdentityError> {
-        authorities(&read(&self.files.cert)?)
+        authorities(&self.read(&self.files.cert)?)
     }
 
     fn make(&self, authority: &str) -> Result<CertifiedKey, IdentityError> {
-        let authority = Authority::find(authority, &read(&self.files.key)?)?;
+        let authority = Authority::find(authority, &self.read(&self.files.key)?)?;
         let (certificate, key) = authority.issue_server(&self.names)?;
         let provider = crate::tls::provider();
         CertifiedKey::from_der(vec![certificate], key, &provider).map_err(|error| invalid(&error))
@@ -205,13 +216,13 @@ impl Certificates {
             }
         }
     }
-}
 
-fn read(path: &PathBuf) -> Result<String, IdentityError> {
-    fs::read_to_string(path).map_err(|error| IdentityError::File {
-        path: path.clone(),
-        reason: error.to_string(),
-    })
+    fn read(&self, path: &Path) -> Result<String, IdentityError> {
+        (self.reader)(path).map_err(|error| IdentityError::File {
+            path: path.to_owned(),
+            reason: error.to_string(),
+        })
+    }
 }
 
 fn invalid(error: &dyn std::fmt::Display) -> IdentityError {

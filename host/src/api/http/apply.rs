@@ -90,9 +90,10 @@ async fn serve(api: &Api, fsm: String, request: Request) -> Result<Response, Api
     let body = gate::receive(api, (&parts, body), &place, ENTRANCE, &mut caller).await?;
     let caller = caller.expect("invariant: the entrance needs a role");
     let fsm = request::fsm_name(Ok(Path(fsm)))?;
-    if named.is_some() {
-        batch::check_one_command(&body, &caller)?;
-    }
+    let body = match named {
+        Some(_) => batch::one_command(body, &caller)?,
+        None => body,
+    };
     let (body, _taken) = gate::take(api, (Some(&caller), &place), body)?;
     let key = request::key(&parts.headers)?.map(|key| caller.own_key(key));
     let time = api.time(&parts.headers)?;

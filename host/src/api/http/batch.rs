@@ -2,15 +2,17 @@
 //! The node is the client of a session for it.
 
 pub(super) mod commands;
+mod packed;
 mod replies;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, request::Parts};
 use axum::response::{IntoResponse as _, Response as HttpResponse};
+use bytes::Bytes;
 use coracle_client::wire::{Answer, Ask, Request, Response, Run};
 use coracle_client::{Code, Outcome, SessionId, header};
 use coracle_contract::Digest;
@@ -25,6 +27,7 @@ use super::request::{self, Time, bad_request};
 use super::serve::Came;
 use super::{Api, native};
 use crate::api::{ApiError, Caller};
+use crate::text::Lines;
 use commands::{Commands, Part};
 use replies::Replies;
 
@@ -33,6 +36,14 @@ const MAX_RUNS: usize = 8;
 const QUICK: Duration = Duration::from_millis(500);
 /// Before a run is tried again for which there was no room.
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// The content types of batches.
+pub(super) const MEDIA_TYPES: [(&str, Format); 4] = [
+    (header::LINES_MEDIA_TYPE, Format::Lines),
+    ("application/ndjson", Format::Lines),
+    ("application/jsonl", Format::Lines),
+    (header::PACKED_MEDIA_TYPE, Format::Packed),
+];
 
 /// How commands and answers are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,11 +62,11 @@ impl Format {
             .split(';')
             .next()?
             .trim();
-        [Self::Lines, Self::Packed]
-            .into_iter()
-            .find(|it| named.eq_ignore_ascii_case(it.media_type()))
+        let mut known = MEDIA_TYPES.into_iter();
+        known.find_map(|(name, format)| named.eq_ignore_ascii_case(name).then_some(format))
     }
 
+    /// That of the answer.
     fn media_type(self) -> &'static str {
         match self {
             Self::Lines => header::LINES_MEDIA_TYPE,
@@ -72,11 +83,20 @@ pub(super) fn is_one_command(format: Format, headers: &HeaderMap, caller: &Calle
         && (caller.token == Caller::LOCAL || headers.contains_key(header::IDEMPOTENCY_KEY))
 }
 
-/// Refuses such a command of several lines from a client with a token, who more likely means a batch.
-pub(super) fn check_one_command(body: &[u8], caller: &Caller) -> Result<(), ApiError> {
-    match caller.token != Caller::LOCAL && body.trim_ascii().contains(&b'\n') {
+/// Such a command. From a client with a token it is read like a batch, and refused if it has several lines: that client more
+/// likely means one.
+pub(super) fn one_command(body: Bytes, caller: &Caller) -> Result<Bytes, ApiError> {
+    if caller.token == Caller::LOCAL {
+        return Ok(body);
+    }
+    let (mut lines, mut command) = (Lines::of(&body), Vec::new());
+    while let Some(line) = lines.take().map_err(request::unreadable)? {
+        command.extend_from_slice(&line.bytes);
+        command.extend(line.has_end.then_some(b'\n'));
+    }
+    match command.trim_ascii().contains(&b'\n') {
         true => Err(has_key()),
-        false => Ok(()),
+        false => Ok(command.into()),
     }
 }
 
@@ -149,14 +169,6 @@ pub(super) async fn serve(
 impl Batch {
     /// The session, and the number of the body's first command in it.
     async fn session(&self, headers: &HeaderMap) -> Result<(SessionId, u64), ApiError> {
-        if headers
-            .get(CONTENT_ENCODING)
-            .is_some_and(|it| it != "identity")
-        {
-            return Err(bad_request(
-                "header Content-Encoding: a batch must not be compressed".into(),
-            ));
-        }
         if headers.contains_key(header::IDEMPOTENCY_KEY) {
             return Err(has_key());
         }

@@ -14,8 +14,8 @@ use super::gate::Entrance;
 use super::operation::Needs;
 use super::serve::{Came, Way};
 use super::{Api, request};
-use crate::access;
 use crate::api::{ApiError, Caller};
+use crate::{access, text};
 
 /// For a node that has just started to know again whose tokens are good.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -88,15 +88,17 @@ pub(super) async fn is_still_good(api: &Api, token: Digest) -> bool {
     api.service().caller(token, false, deadline).await.is_ok()
 }
 
-/// `Authorization: Bearer TOKEN`.
-fn token(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
-    let Some(text) = request::single(headers, AUTHORIZATION.as_str())? else {
+/// `Authorization: Bearer TOKEN`. No error shows the value.
+pub(super) fn token(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
+    const SCHEME: &[u8] = b"bearer ";
+    let Some(value) = request::once(headers, AUTHORIZATION.as_str())? else {
         return Ok(None);
     };
-    let bearer = text.split_once(' ');
-    let bearer = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+    let bearer = value.as_bytes().split_at_checked(SCHEME.len());
+    let bearer = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(SCHEME));
     let (_, token) = bearer.ok_or_else(|| unauthorized("header Authorization has no token"))?;
-    Ok(Some(token.trim()))
+    let wrong = |error| request::bad_request(format!("header Authorization: {error}"));
+    text::value(token).map(Some).map_err(wrong)
 }
 
 /// Nobody is known by what came, if anything did.

@@ -98,7 +98,7 @@ pub(super) async fn admit(
     Ok(response)
 }
 
-/// Sees who asks. The body of a request that is refused is read and thrown away.
+/// Sees who asks, and that the body can be read. That of a request that is refused is read and thrown away.
 pub(super) async fn identify(
     api: &Api,
     parts: &Parts,
@@ -114,7 +114,10 @@ pub(super) async fn identify(
         {
             // It would take the place of one that may stay.
             Some(Err(error)) => ([(CONNECTION, "close")], error).into_response(),
-            _ => return Ok((caller, body)),
+            _ => match request::check_encoding(&parts.headers, &body) {
+                Ok(()) => return Ok((caller, body)),
+                Err(error) => error.into_response(),
+            },
         },
         Err(error) => {
             api.denials.log(came, entrance, &error);

@@ -108,7 +108,9 @@ fn content(content: &Content, schemas: &mut SchemaGenerator) -> Value {
         }
         Content::Commands => {
             let bytes = json!({ "schema": { "type": "string", "format": "binary" } });
-            json!({ OCTETS: bytes, header::LINES_MEDIA_TYPE: bytes, header::PACKED_MEDIA_TYPE: bytes })
+            let batches = super::batch::MEDIA_TYPES.map(|(name, _)| name);
+            let all = [OCTETS].into_iter().chain(batches);
+            all.map(|name| (name, bytes.clone())).collect()
         }
         Content::Raw(media_type) => {
             json!({ *media_type: { "schema": { "type": "string", "format": "binary" } } })

@@ -14,11 +14,13 @@ use axum::middleware::Next;
 use axum::response::Response;
 use coracle_client::Code;
 
-use super::ApiError;
 use super::serve::{Came, Way};
+use super::{ApiError, caller};
 
-/// Content types that a page may send to another site without being asked; programs do not use them.
-const FORMS: [&str; 2] = ["text/plain", "multipart/form-data"];
+/// Content types that a page may send to another site without being asked.
+const FORMS: [&str; 2] = [TEXT, "multipart/form-data"];
+/// Also that of `fetch` in a program, if the body is a string.
+const TEXT: &str = "text/plain";
 
 /// Passes on what a program sends.
 pub(super) async fn refuse(request: Request, next: Next) -> Result<Response, ApiError> {
@@ -73,12 +75,19 @@ fn check(
     }
     let kind =
         text(CONTENT_TYPE.as_str()).map(|kind| kind.split(';').next().unwrap_or(kind).trim());
-    match kind.filter(|kind| FORMS.iter().any(|form| kind.eq_ignore_ascii_case(form))) {
-        Some(kind) => Err(
-            forbidden(format!("header Content-Type: {kind:?} is that of a form"))
-                .with_hint("send application/json or application/octet-stream"),
-        ),
+    let form = kind.and_then(|kind| {
+        FORMS
+            .into_iter()
+            .find(|form| kind.eq_ignore_ascii_case(form))
+    });
+    match form {
         None => Ok(()),
+        // A browser adds passwords and certificates by itself, but a token only for a page that the node has allowed.
+        Some(TEXT) if matches!(caller::token(headers), Ok(Some(_))) => Ok(()),
+        Some(form) => Err(
+            forbidden(format!("header Content-Type: {form:?} is that of a form"))
+                .with_hint("send application/json or application/octet-stream, or text/plain with an access token"),
+        ),
     }
 }
 
@@ -132,6 +141,28 @@ mod tests {
                 ("origin", "http://evil.example:7401"),
             ];
             assert!(asked(&method, &rebound).is_err(), "{method}");
+        }
+    }
+
+    #[test]
+    fn a_token_lets_plain_text_in_and_nothing_else() {
+        let (text, token) = (
+            ("content-type", "text/plain"),
+            ("authorization", "Bearer a"),
+        );
+        assert_eq!(asked(&Method::POST, &[text, token]), Ok(()));
+        for page in [
+            [text, ("authorization", "Basic YTpi"), ("host", "localhost")],
+            [text, token, ("origin", "https://evil.example")],
+            [text, token, ("sec-fetch-site", "cross-site")],
+            [text, token, ("host", "evil.example")],
+            [
+                ("content-type", "multipart/form-data"),
+                token,
+                ("host", "localhost"),
+            ],
+        ] {
+            assert!(asked(&Method::POST, &page).is_err(), "{page:?}");
         }
     }
 

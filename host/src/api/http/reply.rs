@@ -1,7 +1,7 @@
 //! Answers.
 
 use axum::Json;
-use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::header::{ACCEPT_ENCODING, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use coracle_client::{Code, Outcome, header};
@@ -15,6 +15,7 @@ const TERM: HeaderName = HeaderName::from_static(header::TERM);
 const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream");
 const PROBLEM: HeaderValue = HeaderValue::from_static(header::PROBLEM_MEDIA_TYPE);
 const BEARER: HeaderValue = HeaderValue::from_static("Bearer");
+const IDENTITY: HeaderValue = HeaderValue::from_static("identity");
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 /// Seconds until a retryable request should come again, where nothing better is known.
 const RETRY_SECONDS: HeaderValue = HeaderValue::from_static("1");
@@ -75,6 +76,9 @@ impl IntoResponse for ApiError {
         }
         if problem.code == Code::Unauthorized {
             headers.insert(WWW_AUTHENTICATE, BEARER);
+        }
+        if status == StatusCode::UNSUPPORTED_MEDIA_TYPE {
+            headers.insert(ACCEPT_ENCODING, IDENTITY);
         }
         response
     }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
-use axum::http::HeaderMap;
-use axum::http::header::{CONTENT_LENGTH, EXPECT};
+use axum::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, EXPECT, TRANSFER_ENCODING};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use bytes::{Bytes, BytesMut};
 use coracle_client::{
     Code, Consistency, Outcome, QueryOptions, check_fsm_name, header, parse_duration,
@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{ApiError, HttpLimits};
+use crate::text::{self, TextError};
 
 /// How long a client may be silent while it sends a body.
 pub(super) const SILENCE: Duration = Duration::from_secs(20);
@@ -34,6 +35,14 @@ pub(super) fn bad_request(detail: String) -> ApiError {
     ApiError::new(Code::BadRequest, detail)
 }
 
+/// For a body that is no text.
+pub(super) fn unreadable(error: TextError) -> ApiError {
+    match error {
+        TextError::TooLong(..) => ApiError::new(Code::TooLarge, error.to_string()),
+        _ => bad_request(format!("the body: {error}")),
+    }
+}
+
 /// The name in the path.
 pub(super) fn fsm_name(path: Result<Path<String>, PathRejection>) -> Result<String, ApiError> {
     let Path(name) = path.map_err(|e| bad_request(format!("name of the fsm: {e}")))?;
@@ -42,16 +51,24 @@ pub(super) fn fsm_name(path: Result<Path<String>, PathRejection>) -> Result<Stri
 }
 
 /// A header's value, which may be given once.
-pub(super) fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, ApiError> {
+pub(super) fn once<'a>(
+    headers: &'a HeaderMap,
+    name: &str,
+) -> Result<Option<&'a HeaderValue>, ApiError> {
     let mut values = headers.get_all(name).iter();
-    let Some(value) = values.next() else {
+    match (values.next(), values.next()) {
+        (value, None) => Ok(value),
+        _ => Err(bad_request(format!(
+            "header {name} is given more than once"
+        ))),
+    }
+}
+
+/// The same as text.
+pub(super) fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, ApiError> {
+    let Some(value) = once(headers, name)? else {
         return Ok(None);
     };
-    if values.next().is_some() {
-        return Err(bad_request(format!(
-            "header {name} is given more than once"
-        )));
-    }
     let text = value
         .to_str()
         .map_err(|_| bad_header(name, &format!("{value:?}"), "ASCII"))?;
@@ -190,6 +207,32 @@ impl Time {
     }
 }
 
+/// Refuses a body that is compressed: nothing here unpacks it, and an fsm would take it for a command.
+pub(super) fn check_encoding(headers: &HeaderMap, body: &Body) -> Result<(), ApiError> {
+    if hyper::body::Body::is_end_stream(body) {
+        return Ok(());
+    }
+    // Of all transfer codings, hyper undoes only the chunks.
+    for (name, known) in [
+        (CONTENT_ENCODING, "identity"),
+        (TRANSFER_ENCODING, "chunked"),
+    ] {
+        let values = headers.get_all(&name).into_iter();
+        let codings = values.flat_map(|it| it.to_str().unwrap_or("?").split(','));
+        let is_plain = |it: &str| {
+            ["", "identity", known]
+                .iter()
+                .any(|plain| it.eq_ignore_ascii_case(plain))
+        };
+        if let Some(coding) = codings.map(str::trim).find(|it| !is_plain(it)) {
+            return Err(bad_header(name.as_str(), coding, known)
+                .with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE.as_u16())
+                .with_hint("send the body uncompressed"));
+        }
+    }
+    Ok(())
+}
+
 /// A body of at most `limit` bytes.
 pub(super) async fn bytes(
     headers: &HeaderMap,
@@ -279,10 +322,11 @@ async fn drain(mut body: Body) {
 
 /// A JSON body, which is an object: serde would also fill the fields from a list, and take `[]` for the defaults.
 pub(super) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
-    if body.trim_ascii_start().first() != Some(&b'{') {
+    let body = text::decode(body).map_err(unreadable)?;
+    if !body.trim_ascii_start().starts_with('{') {
         return Err(bad_request("the body: want a JSON object".to_owned()));
     }
-    serde_json::from_slice(body).map_err(|e| bad_request(format!("the body: {e}")))
+    serde_json::from_str(&body).map_err(|e| bad_request(format!("the body: {e}")))
 }
 
 /// A JSON body, or the default where there is none.

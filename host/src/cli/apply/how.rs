@@ -10,6 +10,12 @@ pub(super) struct How {
     /// Go on after lines that fail, which is also faster; the exit code is that of the first
     #[arg(long, conflicts_with = "command")]
     pub(super) keep_going: bool,
+    /// Print the answer to each line; with -o json also its number, and those that fail
+    #[arg(long, conflicts_with = "command")]
+    pub(super) answers: bool,
+    /// Split at LF or CRLF, and leave all other bytes as they are, also blanks at the ends of lines
+    #[arg(long, conflicts_with = "command")]
+    pub(super) verbatim: bool,
     /// Go on with an interrupted load; the lines must be the same, and the fsm not restored since
     #[arg(long, value_name = "SESSION", value_parser = begun, conflicts_with = "command")]
     pub(super) resume: Option<Begun>,

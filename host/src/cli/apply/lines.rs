@@ -2,13 +2,10 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, IsTerminal as _};
 use std::path::Path;
-use std::thread;
 use std::time::Instant;
 
-use bytes::Bytes;
 use coracle_client::{Client, ClientError, Code, Outcome, Session};
 use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
@@ -16,13 +13,9 @@ use tokio::sync::mpsc;
 
 use super::super::progress::{Progress, Unit};
 use super::super::{Failure, console};
+use super::answers;
 use super::how::How;
-
-/// Bytes that are read at once, and how many such pieces are read ahead of what is sent.
-const READ_BYTES: usize = 64 << 10;
-const READ_AHEAD: usize = 4;
-/// Bytes of a line; more is certainly no command.
-const MAX_LINE_BYTES: u64 = 64 << 20;
+use super::source::{self, Piece};
 
 /// What is printed at the end.
 #[derive(Debug, Default, Serialize)]
@@ -39,17 +32,6 @@ struct Summary {
     last_index: u64,
 }
 
-/// A command and where it comes from.
-struct Line {
-    number: u64,
-    command: Bytes,
-    /// Bytes of the source up to its end.
-    offset: u64,
-}
-
-/// The lines of one read.
-type Piece = Result<Vec<Line>, Failure>;
-
 pub(super) async fn run(
     client: &Client,
     fsm: &str,
@@ -58,9 +40,7 @@ pub(super) async fn run(
     json: bool,
 ) -> Result<(), Failure> {
     let how = &how.as_it_began()?;
-    let (source, total) = open(file)?;
-    let (sender, pieces) = mpsc::channel(READ_AHEAD);
-    thread::spawn(move || read(source, &sender));
+    let (pieces, total) = source::open(file, how.verbatim)?;
     let started = Instant::now();
     let session = client.session(fsm, how.options()).await?;
     let name = session.id().map(|id| how.name(id));
@@ -69,23 +49,28 @@ pub(super) async fn run(
         None => "no session can be had (a proxy, or a node that is old or was never seen): one line at a time".into(),
     });
     let unit = total.map_or(Unit::Commands, |_| Unit::Bytes);
+    // A bar would be drawn among the answers.
+    let has_progress = !(how.answers && io::stdout().is_terminal());
     let mut load = Load {
         how,
+        json,
         unit,
-        progress: Progress::new(format!("applying to {fsm}"), unit, total),
+        progress: has_progress.then(|| Progress::new(format!("applying to {fsm}"), unit, total)),
         summary: Summary {
             session: name,
             ..Summary::default()
         },
     };
     let result = load.apply(session, pieces).await;
-    load.progress.finish();
-    load.summary.print(started, json)?;
+    if let Some(progress) = &load.progress {
+        progress.finish();
+    }
+    load.summary.print(started, json, how.answers)?;
     result
 }
 
 impl Summary {
-    fn print(mut self, started: Instant, json: bool) -> Result<(), Failure> {
+    fn print(mut self, started: Instant, json: bool, after_answers: bool) -> Result<(), Failure> {
         self.seconds = started.elapsed().as_secs_f64();
         self.rate = self.count as f64 / self.seconds.max(f64::MIN_POSITIVE);
         if json {
@@ -104,76 +89,20 @@ impl Summary {
                 text += &format!("; {count} {what}");
             }
         }
+        if after_answers {
+            // It would be taken for one of them.
+            console::say(&text);
+            return Ok(());
+        }
         console::data(&text)
     }
 }
 
-/// The source, and its size if it has one.
-fn open(file: &Path) -> Result<(Box<dyn Read + Send>, Option<u64>), Failure> {
-    if file == Path::new("-") {
-        return Ok((Box::new(io::stdin()), None));
-    }
-    let failed = |e| Failure::other(format!("cannot read {}: {e}", file.display()));
-    let opened = File::open(file).map_err(failed)?;
-    let metadata = opened.metadata().map_err(failed)?;
-    let total = metadata.is_file().then_some(metadata.len());
-    Ok((Box::new(opened), total))
-}
-
-/// Reads lines until the end, an error, or until nobody takes them any more.
-fn read(source: impl Read, sender: &mpsc::Sender<Piece>) {
-    let mut source = BufReader::with_capacity(READ_BYTES, source);
-    let (mut lines, mut offset) = (Vec::new(), 0);
-    for number in 1.. {
-        // What is there goes before anything is waited for.
-        let must_read = !source.buffer().contains(&b'\n');
-        if must_read
-            && sender
-                .blocking_send(Ok(std::mem::take(&mut lines)))
-                .is_err()
-        {
-            return;
-        }
-        let mut line = Vec::new();
-        let wrong = match (&mut source)
-            .take(MAX_LINE_BYTES)
-            .read_until(b'\n', &mut line)
-        {
-            Ok(0) => return,
-            Ok(n) if n as u64 == MAX_LINE_BYTES => format!("line {number} has more than {n} bytes"),
-            Err(e) => format!("cannot read line {number}: {e}"),
-            Ok(n) => {
-                offset += n as u64;
-                if !line.trim_ascii().is_empty() {
-                    lines.push(Line {
-                        number,
-                        command: trim(line).into(),
-                        offset,
-                    });
-                }
-                continue;
-            }
-        };
-        let _unheard = sender.blocking_send(Err(Failure::other(wrong)));
-        return;
-    }
-}
-
-/// Without the end of the line, of either kind.
-fn trim(mut line: Vec<u8>) -> Vec<u8> {
-    if line.last() == Some(&b'\n') {
-        line.pop();
-    }
-    if line.last() == Some(&b'\r') {
-        line.pop();
-    }
-    line
-}
-
 struct Load<'a> {
     how: &'a How,
+    json: bool,
     unit: Unit,
-    progress: Progress,
+    progress: Option<Progress>,
     summary: Summary,
 }
 
@@ -202,6 +131,9 @@ impl Load<'_> {
         let mut first = None;
         while let Some(answer) = answers.next().await {
             let (number, offset) = sent.borrow_mut().pop_front().unwrap_or_default();
+            if self.how.answers {
+                answers::print(number, &answer, self.json)?;
+            }
             let is_resumed = self.how.resume.is_some() && self.summary.count == 0;
             match answer {
                 Err(ClientError::Forgotten) if self.how.keep_going => self.summary.forgotten += 1,
@@ -214,10 +146,12 @@ impl Load<'_> {
                 }
                 Err(error) => first = first.or(Some(self.failed(number, error)?)),
             }
-            self.progress.set(match self.unit {
-                Unit::Bytes => offset,
-                Unit::Commands => self.summary.count,
-            });
+            if let Some(progress) = &self.progress {
+                progress.set(match self.unit {
+                    Unit::Bytes => offset,
+                    Unit::Commands => self.summary.count,
+                });
+            }
         }
         unread.take().or(first).map_or(Ok(()), Err)
     }
@@ -248,36 +182,5 @@ impl Load<'_> {
             Some(id) if !has_ended => failure.then(&format!("{mend}go on with --resume {id}")),
             _ => failure,
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read_all(text: &'static [u8]) -> Vec<(u64, Vec<u8>, u64)> {
-        let (sender, mut receiver) = mpsc::channel(16);
-        read(text, &sender);
-        drop(sender);
-        let mut lines = Vec::new();
-        while let Some(piece) = receiver.blocking_recv() {
-            for line in piece.expect("readable") {
-                lines.push((line.number, line.command.to_vec(), line.offset));
-            }
-        }
-        lines
-    }
-
-    #[test]
-    fn lines_keep_their_numbers_and_bytes_and_blank_ones_are_skipped() {
-        let lines = read_all(b"put a 1\n\nput b \xff\r\n  \nput c 3");
-        assert_eq!(
-            lines,
-            [
-                (1, b"put a 1".to_vec(), 8),
-                (3, b"put b \xff".to_vec(), 18),
-                (5, b"put c 3".to_vec(), 28),
-            ]
-        );
     }
 }

@@ -71,7 +71,7 @@ impl Enable {
 /// The variable's token, that of an earlier run whose request may still arrive, or a new one.
 fn choose(cluster: &str) -> Result<String, Failure> {
     let earlier = || context::find(Some(cluster)).ok()??.token;
-    match token_variable().or_else(earlier) {
+    match token_variable()?.or_else(earlier) {
         Some(token) if access::is_token(&token) => Ok(token),
         Some(_) => Err(Failure::usage(format!(
             "the token in {TOKEN_VARIABLE} or in the context {cluster} is not `cra1` and 32 hex digits"
@@ -95,7 +95,7 @@ fn keep(
             "the token is kept in {}, and `coracle` on this machine uses it (context {cluster})",
             file.display()
         )),
-        Err(failure) if token_variable().is_some() => {
+        Err(failure) if token_variable()?.is_some() => {
             console::say(&format!(
                 "the token is in no context: {}",
                 failure.message()

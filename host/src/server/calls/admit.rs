@@ -160,9 +160,9 @@ impl Calls {
         if !voter {
             return Err(Why::NoVoter { node: from.0 }.into());
         }
-        let keys = std::fs::read(self.settings.file.authority_key()).map_err(internal)?;
+        let keys = crate::text::read(&self.settings.file.authority_key()).map_err(internal)?;
         info!(peer = %from, "it gets the key of the cluster's authority");
-        Ok(CallReply::AuthorityKey(Hidden(keys)))
+        Ok(CallReply::AuthorityKey(Hidden(keys.into_bytes())))
     }
 
     /// Gets the authority's key from a peer and keeps it.

@@ -129,7 +129,7 @@ impl Calls {
 /// When certificates end. Files that cannot be read have no series.
 fn ends(files: &[(&'static str, PathBuf)]) -> Vec<(&'static str, i64)> {
     let ends = files.iter().filter_map(|(name, path)| {
-        let pem = std::fs::read_to_string(path).ok()?;
+        let pem = crate::text::read(path).ok()?;
         Some((*name, certificate_expiry(&pem).ok()?))
     });
     ends.collect()

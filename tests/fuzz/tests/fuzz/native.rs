@@ -138,6 +138,9 @@ fn batches() {
     let seeds = [
         b"put a 1\r\n\n \n12345678\r\nlast".to_vec(),
         b"\x02\0\0\0\x01\0\0\0a\0\0\0\0\0\0\0\0".to_vec(),
+        b"\xef\xbb\xbfput a \rput b\r\r\n".to_vec(),
+        b"\xff\xfea\0\x3d\xd8\xf6\xde\r\0\n\0b\0".to_vec(),
+        b"\0\0\0a\0\0\0\n\0\0\0b".to_vec(),
     ];
     let read = |body: &[u8], size, packed| {
         runtime.block_on(fuzzing::read_batch(

@@ -31,6 +31,7 @@ mod reads;
 mod recover;
 mod replay;
 mod requests;
+mod saved_text;
 mod sessions;
 mod shutdown;
 mod snapshots;

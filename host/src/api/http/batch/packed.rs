@@ -1,0 +1,59 @@
+//! The commands in packed frames, as they come.
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use coracle_client::Code;
+
+use crate::api::ApiError;
+use crate::api::http::request::bad_request;
+
+#[derive(Debug, Default)]
+pub(super) struct Packed {
+    /// Bytes of one command.
+    limit: usize,
+    buffer: BytesMut,
+    /// Commands that are left of the frame.
+    left: u32,
+    taken: u64,
+}
+
+impl Packed {
+    pub(super) fn new(limit: usize) -> Self {
+        Self {
+            limit,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn push(&mut self, piece: &[u8]) {
+        self.buffer.extend_from_slice(piece);
+    }
+
+    /// Bytes that wait here.
+    pub(super) fn waiting(&self) -> usize {
+        self.buffer.len()
+    }
+
+    /// The next command with its number, if all of it has come.
+    pub(super) fn take(&mut self, has_ended: bool) -> Result<Option<(u64, Bytes)>, ApiError> {
+        const START: usize = size_of::<u32>();
+        while self.left == 0
+            && let Ok(count) = self.buffer.try_get_u32_le()
+        {
+            self.left = count;
+        }
+        let length = (&self.buffer[..]).try_get_u32_le().unwrap_or(0) as usize;
+        if length > self.limit {
+            let detail = format!("line {} has more than {} bytes", self.taken + 1, self.limit);
+            return Err(ApiError::new(Code::TooLarge, detail));
+        }
+        if self.buffer.len() < START + length {
+            return match has_ended && (self.left > 0 || !self.buffer.is_empty()) {
+                true => Err(bad_request("the body ends inside a packed frame".into())),
+                false => Ok(None),
+            };
+        }
+        (self.taken, self.left) = (self.taken + 1, self.left.saturating_sub(1));
+        let command = self.buffer.split_to(START + length).freeze();
+        Ok(Some((self.taken, command.slice(START..))))
+    }
+}

@@ -1,0 +1,34 @@
+//! What `--answers` prints.
+
+use coracle_client::{Applied, ClientError};
+use serde_json::{Map, json};
+
+use super::super::{Failure, console};
+
+/// The answer to a line; as JSON like that in a batch over HTTP.
+pub(super) fn print(
+    line: u64,
+    answer: &Result<Applied, ClientError>,
+    json: bool,
+) -> Result<(), Failure> {
+    match answer {
+        Ok(applied) if json => {
+            let mut object = Map::from_iter([
+                ("line".to_owned(), line.into()),
+                ("index".to_owned(), applied.index.into()),
+                ("replayed".to_owned(), applied.replayed.into()),
+            ]);
+            console::reply_members(&mut object, &applied.reply);
+            console::json(&object)
+        }
+        Ok(applied) => console::bytes(&applied.reply),
+        Err(ClientError::Forgotten) if json => {
+            console::json(&json!({ "line": line, "forgotten": true }))
+        }
+        Err(ClientError::Problem(problem)) if json => {
+            console::json(&json!({ "line": line, "index": problem.index, "problem": problem }))
+        }
+        // The load says on stderr what has become of it.
+        Err(_) => Ok(()),
+    }
+}

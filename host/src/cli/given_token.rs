@@ -1,0 +1,40 @@
+//! The tokens and tickets that a user gives. One that cannot be used is an error, which never shows it: to go on without it
+//! would be to act as somebody else.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+
+use super::Failure;
+use crate::text;
+use crate::ticket::Ticket;
+
+/// The variable with the access token.
+pub(super) const TOKEN_VARIABLE: &str = "CORACLE_TOKEN";
+
+/// The token in the variable, if that is set.
+pub(super) fn token_variable() -> Result<Option<String>, Failure> {
+    let given = std::env::var_os(TOKEN_VARIABLE);
+    let token = given.map(|it| token(TOKEN_VARIABLE, it.as_bytes()));
+    let hint = format!("set it to an access token, or do without it: `unset {TOKEN_VARIABLE}`");
+    token.transpose().map_err(|failure| failure.hint(&hint))
+}
+
+/// The token in what was found at a place.
+pub(super) fn token(place: &str, found: &[u8]) -> Result<String, Failure> {
+    let wrong = match text::value(found) {
+        Err(error) => error.to_string(),
+        Ok("") => "it is empty".to_owned(),
+        Ok(token) if token.contains(['\r', '\n']) => "it has several lines".to_owned(),
+        Ok(token) if token.contains(|it| !matches!(it, ' '..='~')) => {
+            "it has characters that no token has".to_owned()
+        }
+        Ok(token) => return Ok(token.to_owned()),
+    };
+    Err(Failure::usage(format!("{place} cannot be used: {wrong}")))
+}
+
+/// The ticket in an argument or a variable.
+pub(super) fn ticket(given: &OsStr) -> Result<Ticket, Failure> {
+    let wrong = |error| Failure::usage(format!("the ticket cannot be used: {error}"));
+    Ok(text::value(given.as_bytes()).map_err(wrong)?.parse()?)
+}
