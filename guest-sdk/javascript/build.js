@@ -80,29 +80,8 @@ async function component(code) {
     // The garbage collector would let one command pay for a look at the whole state. Only cycles need it, and they are
     // gone after the next checkpoint, which begins a new instance.
     const made = await componentize({ witPath, jsSource: code, sync: true, disableGc: true });
-    return withoutStub(made.component);
+    return made.component;
   } finally {
     rmSync(witPath);
-  }
-}
-
-/**
- * The component within the component. The outer one only has a stub for an import that is no longer called, and the
- * host takes no components that pass each other strings. It does take an import of sockets, which would end the call.
- */
-function withoutStub(outer) {
-  let at = 8;
-  for (;;) {
-    const section = outer[at++];
-    let length = 0;
-    for (let unit = 1, more = true; more; unit *= 128) {
-      more = outer[at] >= 128;
-      length += (outer[at++] % 128) * unit;
-    }
-    if (section === 4) {
-      const inner = outer.toString("latin1", at, at + length);
-      return Buffer.from(inner.replaceAll("local:init/module-loader", "wasi:sockets/tcp@0.2.100"), "latin1");
-    }
-    at += length;
   }
 }

@@ -137,6 +137,13 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
+        name: "endurance",
+        about: "ten million commands for each language, in flat memory",
+        minutes: 7,
+        rules: &[("tests/languages", "endurance::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "mutants",
         about: "every deliberate bug, which the tests have to notice",
         minutes: 10,

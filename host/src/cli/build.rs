@@ -1,7 +1,7 @@
 //! `coracle new`, `coracle build` and `coracle doctor`: a plugin's project, and the tools that it needs.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use clap::Args;
 use coracle_plugin_build::{BuildError, LANGUAGES, Language, Project};
@@ -32,11 +32,14 @@ pub(super) struct New {
 #[command(after_help = "\
 Calls the language's own tools, makes a component of the result, and looks whether Coracle can run it.
 
-Example:
-  cd counter && coracle build && coracle fsm create counter counter.wasm")]
+Given a file that another tool has made, such as componentize-qjs, it makes a plugin of that, in its place.
+
+Examples:
+  cd counter && coracle build && coracle fsm create counter counter.wasm
+  coracle build output.wasm")]
 pub(super) struct Build {
-    /// The folder of the project
-    #[arg(default_value = ".")]
+    /// The folder of the project, or a .wasm file
+    #[arg(default_value = ".", value_name = "PATH")]
     folder: PathBuf,
 }
 
@@ -71,7 +74,10 @@ impl New {
 
 impl Build {
     pub(super) fn run(&self, global: &Global) -> Result<(), Failure> {
-        let file = build(&self.folder, For::Use)?;
+        let file = match self.folder.is_file() {
+            true => finish(&self.folder)?,
+            false => build(&self.folder, For::Use)?,
+        };
         let size = fs::metadata(&file).map_or(0, |file| file.len());
         if global.json() {
             return console::json(&json!({ "component": file, "bytes": size }));
@@ -97,13 +103,30 @@ pub(super) fn build(folder: &Path, purpose: For) -> Result<PathBuf, Failure> {
     let component = project.build(purpose == For::Dev)?;
     let file = project.component();
     if purpose == For::Use {
-        let engine = Engine::new(EngineOptions::default());
-        let staged = engine.and_then(|engine| engine.stage(&component).map(drop));
-        staged.map_err(|error| Failure::other(format!("it cannot be used: {error}")))?;
+        check(&component)?;
     }
-    let failed = |e| Failure::other(format!("cannot write {}: {e}", file.display()));
-    fs::write(&file, component).map_err(failed)?;
+    fs::write(&file, component).map_err(not_written(&file))?;
     Ok(file)
+}
+
+/// Replaces what another tool has made by a plugin, or leaves it as it is.
+fn finish(file: &Path) -> Result<PathBuf, Failure> {
+    let component = coracle_plugin_build::finished(file)?;
+    check(&component)?;
+    let beside = file.with_added_extension("part");
+    let written = fs::write(&beside, component).and_then(|()| fs::rename(&beside, file));
+    written.map_err(not_written(file))?;
+    Ok(file.to_owned())
+}
+
+fn check(component: &[u8]) -> Result<(), Failure> {
+    let engine = Engine::new(EngineOptions::default());
+    let staged = engine.and_then(|engine| engine.stage(component).map(drop));
+    staged.map_err(|error| Failure::other(format!("it cannot be used: {error}")))
+}
+
+fn not_written(file: &Path) -> impl FnOnce(io::Error) -> Failure {
+    move |error| Failure::other(format!("cannot write {}: {error}", file.display()))
 }
 
 impl Doctor {
@@ -114,11 +137,9 @@ impl Doctor {
         let (mut rows, mut missing) = (vec![head], 0);
         for language in chosen {
             for tool in language.tools {
-                let version = tool.version(Path::new("."));
-                missing += usize::from(version.is_none());
-                let state = version.unwrap_or_else(|| {
-                    format!("missing, or not the right release; run {}", tool.install)
-                });
+                let version = tool.check(Path::new("."));
+                missing += usize::from(version.is_err());
+                let state = version.unwrap_or_else(|error| error.to_string());
                 rows.push(vec![language.name.to_owned(), tool.name.to_owned(), state]);
             }
         }

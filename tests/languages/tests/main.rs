@@ -1,8 +1,10 @@
 //! Plugins in every language, built with that language's own tools.
 
 mod dev;
+mod endurance;
 mod environment;
 mod flawed;
 mod pages;
+mod quickjs;
 mod relay;
 mod templates;

@@ -89,7 +89,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "release-944e5cb",
         ],
     ),
-    ("coracle-languages", &["coracle-it"]),
+    (
+        "coracle-languages",
+        &["coracle-contract", "coracle-it", "coracle-runtime"],
+    ),
     (
         "coracle-chaos",
         &["coracle-client", "coracle-history", "coracle-spec"],

@@ -3,11 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use wasmparser::Parser;
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 use wit_parser::{Resolve, WorldId};
 
-use crate::BuildError;
 use crate::module::{tidy, tidy_component};
+use crate::{BuildError, quickjs};
 
 /// The contract that every plugin is written against.
 pub(crate) const CONTRACT: &str = include_str!("../../../../wit/coracle-fsm.wit");
@@ -39,10 +40,26 @@ pub(crate) fn component(module: &[u8]) -> Result<Vec<u8>, BuildError> {
     encode(module).map_err(|error| BuildError::Component(format!("{error:#}")))
 }
 
-/// The component that a language's own tool has made.
-pub(crate) fn finished(path: &Path) -> Result<Vec<u8>, BuildError> {
-    let component = fs::read(path).map_err(BuildError::file("read", path))?;
-    tidy_component(&component).map_err(|error| BuildError::Component(error.to_string()))
+/// The plugin in a file that a language's own tool has made: a component, or a core module that was written against the
+/// contract.
+///
+/// # Errors
+/// The file cannot be read, or is neither.
+pub fn finished(path: &Path) -> Result<Vec<u8>, BuildError> {
+    let made = fs::read(path).map_err(BuildError::file("read", path))?;
+    if Parser::is_core_wasm(&made) {
+        return component(&made);
+    }
+    if !Parser::is_component(&made) {
+        let why = format!("{} is not WebAssembly", path.display());
+        return Err(BuildError::Component(why));
+    }
+    finish(&made).map_err(|error| BuildError::Component(format!("{error:#}")))
+}
+
+fn finish(component: &[u8]) -> anyhow::Result<Vec<u8>> {
+    let unwrapped = quickjs::unwrapped(component)?;
+    Ok(tidy_component(unwrapped.as_deref().unwrap_or(component))?)
 }
 
 fn encode(module: &[u8]) -> anyhow::Result<Vec<u8>> {

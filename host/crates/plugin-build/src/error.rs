@@ -35,11 +35,23 @@ pub enum BuildError {
     )]
     Name(String),
     /// A program of the language is not installed.
-    #[error("missing or too old: {program}; this installs it: {install}")]
+    #[error("{program} is missing; this installs it: {install}")]
     Missing {
         /// The program.
         program: &'static str,
         /// How to install it.
+        install: &'static str,
+    },
+    /// A program of the language is there, in a release that will not do.
+    #[error("{program}: found {found}, but {wanted} is wanted; this installs it: {install}")]
+    Release {
+        /// The program.
+        program: &'static str,
+        /// What it says of itself.
+        found: String,
+        /// The releases that will do.
+        wanted: &'static str,
+        /// How to install one.
         install: &'static str,
     },
     /// The language's own tool found something wrong, and said so.

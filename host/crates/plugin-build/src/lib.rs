@@ -8,8 +8,10 @@ mod language;
 mod languages;
 mod module;
 mod project;
+mod quickjs;
 mod tool;
 
+pub use component::finished;
 pub use error::BuildError;
 pub use language::{LANGUAGES, Language};
 pub use project::Project;

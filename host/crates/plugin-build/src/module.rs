@@ -85,9 +85,16 @@ fn segments(section: DataSectionReader<'_>) -> wasmparser::Result<Option<Segment
         let Operator::I32Const { value } = offset_expr.get_operators_reader().read()? else {
             return Ok(None);
         };
-        segments.insert(value as u32 as usize, data.data);
+        if segments.insert(value as u32 as usize, data.data).is_some() {
+            return Ok(None);
+        }
     }
-    Ok(Some(segments))
+    // Where segments overlap, their order counts.
+    let ends = segments.iter().map(|(place, data)| place + data.len());
+    let apart = ends
+        .zip(segments.keys().skip(1))
+        .all(|(end, next)| end <= *next);
+    Ok(apart.then_some(segments))
 }
 
 fn join(segments: Segments<'_>) -> DataSection {
@@ -113,6 +120,17 @@ fn join(segments: Segments<'_>) -> DataSection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn data_that_overlaps_keeps_its_order() {
+        for second in [7, 8] {
+            let text = format!(
+                r#"(module (memory 1) (data (i32.const 8) "abc") (data (i32.const {second}) "de"))"#
+            );
+            let module = wat::parse_str(text).expect("a module");
+            assert_eq!(tidy(&module).expect("a module"), module);
+        }
+    }
 
     #[test]
     fn data_that_is_close_becomes_one_segment() {

@@ -19,6 +19,8 @@ pub struct Tool {
     pub(crate) probe: &'static [&'static str],
     /// Whether the first line of its answer is that of a release that will do.
     pub(crate) fits: fn(&str) -> bool,
+    /// Those releases, in words; none if any will do that is there.
+    pub(crate) wanted: Option<&'static str>,
     /// A command that installs it.
     pub install: &'static str,
 }
@@ -26,25 +28,45 @@ pub struct Tool {
 impl Tool {
     /// What it says of itself, if it is there.
     pub fn version(&self, project: &Path) -> Option<String> {
+        self.check(project).ok()
+    }
+
+    /// What it says of itself.
+    ///
+    /// # Errors
+    /// It is missing, or of a release that will not do.
+    pub fn check(&self, project: &Path) -> Result<String, BuildError> {
         self.find(project).map(|(_, version)| version)
     }
 
     /// The program, to be called in the project's folder.
     pub(crate) fn command(&self, project: &Path) -> Result<Command, BuildError> {
-        let found = self.find(project).ok_or(BuildError::Missing {
-            program: self.name,
-            install: self.install,
-        });
-        found.map(|(call, _)| at(project, call))
+        self.find(project).map(|(call, _)| at(project, call))
     }
 
-    fn find(&self, project: &Path) -> Option<(&'static [&'static str], String)> {
-        self.calls.iter().find_map(|call| {
-            let answer = at(project, call).args(self.probe).output().ok()?;
+    fn find(&self, project: &Path) -> Result<(&'static [&'static str], String), BuildError> {
+        let mut unfit = None;
+        for call in self.calls {
+            let answer = at(project, call).args(self.probe).output();
+            let Some(answer) = answer.ok().filter(|answer| answer.status.success()) else {
+                continue;
+            };
             let text = String::from_utf8_lossy(&answer.stdout);
-            let version = text.lines().next().unwrap_or_default().trim();
-            let is_it = answer.status.success() && (self.fits)(version);
-            is_it.then(|| (*call, version.to_owned()))
+            let version = text.lines().next().unwrap_or_default().trim().to_owned();
+            if (self.fits)(&version) {
+                return Ok((call, version));
+            }
+            unfit.get_or_insert(version);
+        }
+        let (program, install) = (self.name, self.install);
+        Err(match unfit.zip(self.wanted) {
+            Some((found, wanted)) => BuildError::Release {
+                program,
+                found,
+                wanted,
+                install,
+            },
+            None => BuildError::Missing { program, install },
         })
     }
 }
@@ -86,10 +108,26 @@ pub(crate) fn scratch() -> Result<TempDir, BuildError> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::Language;
 
     #[test]
-    fn a_tool_that_cannot_build_a_plugin_counts_as_missing() {
+    fn a_tool_of_another_release_is_named_with_what_was_found_and_what_is_wanted() {
+        let go = Language::named("go").expect("a language").tools[0];
+        let complaint = |calls| {
+            let tool = Tool { calls, ..*go };
+            let checked = tool.check(Path::new("."));
+            checked.expect_err("it will not do").to_string()
+        };
+        let old = complaint(&[&["no-such-program"], &["echo", "go1.19.8"]]);
+        let words = "go: found go1.19.8 version, but 1.24 or later is wanted; this installs it: ";
+        assert!(old.starts_with(words), "{old}");
+        let none = complaint(&[&["no-such-program"]]);
+        assert!(none.starts_with("go is missing; "), "{none}");
+    }
+
+    #[test]
+    fn a_tool_that_cannot_build_a_plugin_does_not_fit() {
         for (language, said, fits) in [
             ("go", "go version go1.19.8 linux/amd64", false),
             ("go", "go version go1.26.1 linux/amd64", true),

@@ -107,7 +107,8 @@ pub enum StageError {
     /// each other, or something so complex that the engine's own code between them calls itself.
     #[error(
         "is put together of components whose calls to each other cannot be bounded: none may be imported, and \
-         instead of strings or large variants they must pass lists of bytes"
+         instead of strings or large variants they must pass lists of bytes. If componentize-qjs has made it, \
+         `coracle build FILE.wasm` makes a plugin of it"
     )]
     Composed,
     /// Its functions need more of the native stack than their locals and operands explain.

@@ -12,6 +12,7 @@ static COMPILER: Tool = Tool {
     calls: &[&["go"]],
     probe: &["version"],
     fits: |said| release(said) >= [1, 24],
+    wanted: Some("1.24 or later"),
     install: "conda install -c conda-forge go, or get Go 1.24 or later from https://go.dev/dl",
 };
 

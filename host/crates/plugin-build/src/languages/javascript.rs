@@ -13,6 +13,7 @@ static NODE: Tool = Tool {
     calls: &[&["node"]],
     probe: &["--version"],
     fits: |said| release(said) >= [20, 0],
+    wanted: Some("20 or later"),
     install: "apt-get install nodejs npm (20 or later), or see https://nodejs.org",
 };
 
@@ -21,6 +22,7 @@ static NPM: Tool = Tool {
     calls: &[&["npm"]],
     probe: &["--version"],
     fits: |_| true,
+    wanted: None,
     install: "apt-get install npm",
 };
 
@@ -29,17 +31,15 @@ static TYPES: Tool = Tool {
     calls: &[&["tsc"]],
     probe: &["--version"],
     fits: |_| true,
+    wanted: None,
     install: "npm install --save-dev typescript",
 };
 
-/// They are packages of the project, and only this one tells its version.
-static PACKAGES: Tool = Tool {
-    name: "esbuild and componentize-qjs",
-    calls: &[&["esbuild"]],
-    probe: &["--version"],
-    fits: |_| true,
-    install: "npm install (in the project)",
-};
+/// The package that makes a component.
+const QUICKJS: &str = "componentize-qjs";
+
+/// The packages that a build needs. A program of the same name on the path is of no use to `build.js`.
+const PACKAGES: [&str; 2] = [QUICKJS, "esbuild"];
 
 /// JavaScript.
 pub(crate) const JAVASCRIPT: Language = Language {
@@ -64,14 +64,7 @@ pub(crate) const TYPESCRIPT: Language = Language {
 };
 
 fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
-    if PACKAGES.command(folder).is_err() {
-        let mut npm = NPM.command(folder)?;
-        run(
-            NPM.name,
-            npm.args(["install", "--no-audit", "--no-fund", "--loglevel=error"]),
-        )?;
-        PACKAGES.command(folder)?;
-    }
+    install_packages(folder)?;
     if !quick && folder.join(TYPESCRIPT.main).is_file() {
         // The other tools only leave out the types.
         run(TYPES.name, &mut TYPES.command(folder)?)?;
@@ -85,4 +78,47 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
     let mut node = NODE.command(folder)?;
     run(NODE.name, node.arg("build.js").arg(contract).arg(&output))?;
     finished(&output)
+}
+
+fn install_packages(folder: &Path) -> Result<(), BuildError> {
+    let missing = || {
+        PACKAGES
+            .into_iter()
+            .find(|it| installed(folder, it).is_none())
+    };
+    if missing().is_some() {
+        let mut npm = NPM.command(folder)?;
+        // `NODE_ENV=production` would leave them out.
+        npm.args(["install", "--include=dev"]);
+        run(
+            NPM.name,
+            npm.args(["--no-audit", "--no-fund", "--loglevel=error"]),
+        )?;
+    }
+    let install = "npm install --save-dev componentize-qjs@0.5 esbuild";
+    if let Some(program) = missing() {
+        return Err(BuildError::Missing { program, install });
+    }
+    match installed(folder, QUICKJS) {
+        Some(found) if release(&found) < [0, 4] => Err(BuildError::Release {
+            program: QUICKJS,
+            found,
+            wanted: "0.4 or later",
+            install,
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// The version of a package that Node finds from this folder.
+fn installed(folder: &Path, package: &str) -> Option<String> {
+    folder.ancestors().find_map(|folder| {
+        let manifest = folder
+            .join("node_modules")
+            .join(package)
+            .join("package.json");
+        let manifest: serde_json::Value =
+            serde_json::from_slice(&std::fs::read(manifest).ok()?).ok()?;
+        Some(manifest["version"].as_str()?.to_owned())
+    })
 }

@@ -13,6 +13,7 @@ static COMPONENTIZE: Tool = Tool {
     calls: &[&["componentize-py"]],
     probe: &["--version"],
     fits: |said| release(said) >= [0, 25],
+    wanted: Some("0.25 or later"),
     install: "pip install componentize-py==0.25.1",
 };
 

@@ -17,6 +17,7 @@ static CARGO: Tool = Tool {
     calls: &[&["cargo"]],
     probe: &["--version"],
     fits: |_| true,
+    wanted: None,
     install: "rustup toolchain install stable",
 };
 
@@ -26,6 +27,7 @@ static WASM: Tool = Tool {
     probe: &["--print", "target-libdir"],
     // It names the folder of a target that is not installed, too.
     fits: |folder| Path::new(folder).is_dir(),
+    wanted: None,
     install: "rustup target add wasm32-wasip2",
 };
 

@@ -18,6 +18,7 @@ pub(crate) static COMPILER: Tool = Tool {
     probe: &["version"],
     // Each release changes the language.
     fits: |said| release(said) == [0, 17],
+    wanted: Some("0.17"),
     install: "pip install ziglang==0.17.1",
 };
 
