@@ -89,6 +89,16 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
+        name: "greedy",
+        about: "plugins that take all the time or memory that they may, beside a healthy fsm",
+        minutes: 8,
+        rules: &[
+            ("tests/hostile", "long_calls_"),
+            ("tests/hostile", "memory_is_"),
+        ],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "fuzz",
         about: "every decoder, with its corpus and fresh inputs",
         minutes: 3,

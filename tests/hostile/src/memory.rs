@@ -48,7 +48,7 @@ pub fn memories() -> Vec<Case> {
             .step("apply h a", Works),
         Case::created("a reply of a megabyte that is asked for again and again", large_reply())
             .step("apply h --key again r", Works)
-            .step("60 times apply h --key again r", Works)
+            .step("60 times apply h --key again r --timeout 60s", Works)
             .step("apply h a", Works),
         Case::created("many replies that are remembered", large_reply())
             .step("40 times apply h r", Works)

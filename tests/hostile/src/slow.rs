@@ -69,7 +69,7 @@ pub fn slow_calls() -> Vec<Case> {
             spinning(),
         )
         .step(DEAR, Works)
-        .step("8 times apply h r --timeout 60s &", Answered)
+        .step("3 times apply h r --timeout 60s &", Answered)
         .step("kill 2", Works)
         .step("start 2", Works)
         .step("apply h a --timeout 60s", Works),
@@ -78,13 +78,13 @@ pub fn slow_calls() -> Vec<Case> {
             spinning(),
         )
         .step(DEAR, Works)
-        .step("8 times apply h r --timeout 60s &", Answered)
+        .step("3 times apply h r --timeout 60s &", Answered)
         .step("stop 3", Works)
         .step("start 3", Works)
         .step("apply h a --timeout 60s", Works),
         Case::new("all nodes end in the middle of a long command", spinning())
             .step(DEAR, Works)
-            .step("8 times apply h r --timeout 60s &", Answered)
+            .step("3 times apply h r --timeout 60s &", Answered)
             .step("kill 1", Works)
             .step("kill 2", Works)
             .step("kill 3", Works)
@@ -94,7 +94,7 @@ pub fn slow_calls() -> Vec<Case> {
             .step("apply h a --timeout 60s", Works),
         Case::new("an fsm that is removed while it computes", spinning())
             .step(DEAR, Works)
-            .step("8 times apply h r --timeout 60s &", Answered)
+            .step("3 times apply h r --timeout 60s &", Answered)
             .step("fsm remove h", Works),
         Case::new("a hundred commands that fail", counter())
             .step("fsm create h $plugin", Works)

@@ -109,7 +109,13 @@ impl Scene {
     fn play(&mut self, case: &Case) {
         let before = Memory::of(&self.cluster);
         let began = Instant::now();
+        // Without a majority nobody is served, for as long as this machine takes to start the nodes.
+        let kills = case.steps.iter().filter(|it| it.0.starts_with("kill "));
+        if kills.count() > 1 {
+            self.load.pause();
+        }
         let told = shell::play(&mut self.cluster, &self.token, case);
+        self.load.resume();
         self.load.wait_for(10);
         let took = began.elapsed();
         let peak = Memory::peak(&self.cluster);
