@@ -87,12 +87,18 @@ pub fn marker(data_dir: &Path) -> Option<Marker> {
 /// folder has removed; 0 if there was none. Whoever acts on an earlier directory makes them voters
 /// again, and the groups lose their majority once more.
 pub(crate) fn forced_until(data_dir: &Path) -> Index {
-    /// The configuration, and then the removals.
-    const FORCED_ENTRIES: Index = 2;
-    let groups = marker(data_dir).map(|marker| marker.groups);
-    let mut groups = groups.into_iter().flatten();
-    let system = groups.find(|it| it.group == GroupId::SYSTEM.0);
-    system.map_or(0, |it| it.last.1.saturating_add(FORCED_ENTRIES))
+    marker(data_dir).map_or(0, |marker| last_forced(&marker))
+}
+
+fn last_forced(marker: &Marker) -> Index {
+    /// The configuration, and the first removals: all that a marker without the index tells.
+    const AT_LEAST: Index = 2;
+    let system = marker
+        .groups
+        .iter()
+        .find(|it| it.group == GroupId::SYSTEM.0);
+    let guessed = system.map_or(0, |it| it.last.1.saturating_add(AT_LEAST));
+    marker.forced_until.unwrap_or(guessed)
 }
 
 /// Decodes a marker.
@@ -129,10 +135,22 @@ mod tests {
                 source: 1,
             }],
             release: None,
+            forced_until: None,
         };
         let text = serde_json::to_string(&marker).expect("encodes");
         let kept = coracle_golden::text("golden/recovered.v1.json", &text);
         let read = decode_marker(kept.as_bytes()).expect("decodes");
         assert_eq!(format!("{read:?}"), format!("{marker:?}"));
+    }
+
+    #[test]
+    fn the_directory_counts_from_the_last_removal_however_many_entries_they_took() {
+        let last = |more: &str| {
+            let groups = r#""groups":[{"group":0,"last":[3,700],"source":1}]"#;
+            let text = format!(r#"{{"at":0,"survivors":[1],"removed":[2],{groups}{more}}}"#);
+            last_forced(&decode_marker(text.as_bytes()).expect("a marker"))
+        };
+        assert_eq!(last(r#","forced_until":709"#), 709);
+        assert_eq!(last(""), 702);
     }
 }

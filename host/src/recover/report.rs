@@ -116,6 +116,9 @@ pub struct Marker {
     /// The release that did it; none before 0.2.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
+    /// The last entry that it forced on group 0, if the release wrote that down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forced_until: Option<u64>,
 }
 
 /// The last entry that was kept of a group.

@@ -221,12 +221,14 @@ fn mark(path: &Path, plan: &Plan, report: &Report) -> Result<(), RecoverError> {
         last: (plan.last.term, plan.last.index),
         source: plan.source.0,
     });
+    let system = plan.groups.get(&GroupId::SYSTEM);
     let marker = Marker {
         at: now.map_or(0, |now| now.as_secs()),
         survivors: report.survivors.clone(),
         removed: report.removed.clone(),
         groups: groups.collect(),
         release: Some(crate::RELEASE.to_owned()),
+        forced_until: system.and_then(|it| it.forced.last()).map(|it| it.index),
     };
     let file = path.join(MARKER);
     let text = serde_json::to_vec(&marker).expect("invariant: plain data encodes");
