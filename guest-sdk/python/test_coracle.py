@@ -2,10 +2,11 @@
 
 import unittest
 from collections import defaultdict
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from datetime import datetime
 from enum import Enum, IntEnum
 from io import BytesIO
+from ipaddress import IPv6Address
 from typing import Any
 
 from coracle import Refused, machine
@@ -44,12 +45,6 @@ class Delete:
     delete: str
 
 
-@dataclass
-class Square:
-    side: int
-    area: int = field(init=False)
-
-
 class Forms(unittest.TestCase):
     def test_a_value_comes_back_as_it_was(self):
         for kind, value, json in [
@@ -71,7 +66,7 @@ class Forms(unittest.TestCase):
                 back = read(parse(json))
                 self.assertEqual((type(back), back), (type(value), value))
 
-    def test_what_would_come_back_otherwise_is_refused(self):
+    def test_what_plain_json_cannot_hold_is_not_written_as_such(self):
         put = Put("a", "b")
         put.note = "no field"
         for kind, value in [
@@ -89,7 +84,7 @@ class Forms(unittest.TestCase):
                 form(kind)[1](value)
 
     def test_types_without_a_form_are_found_out_early(self):
-        for kind in datetime, dict, complex, dict[int | str, int], Square:
+        for kind in IPv6Address, list[Callable], dict[str, BytesIO]:
             with self.subTest(kind), self.assertRaises(TypeError):
                 form(kind)
 
@@ -182,7 +177,7 @@ class Machines(unittest.TestCase):
             {"__init__": query},
             {"names": {}},
             {"__annotations__": {"total": int}},
-            {"__annotations__": {"since": datetime}, "since": datetime(2020, 1, 1)},
+            {"__annotations__": {"host": IPv6Address}, "host": IPv6Address(1)},
         ]:
             with self.subTest(mistake), self.assertRaises(TypeError):
                 machine(type("Wrong", (), {"apply": apply, "query": query, "__module__": __name__} | mistake))

@@ -49,9 +49,9 @@ def prepare(module: ModuleType) -> None:
     for name, value in [*vars(module).items()]:
         if getattr(value, "__self__", None) is generator:
             setattr(module, name, getattr(generator, value.__name__))
-    if "datetime" in sys.modules:
-        # Python does this when it first reads a date, but by then there are no files.
-        import _strptime  # type: ignore
+    # Python does this when it first reads a date or writes a very long number, but by then there are no files.
+    import _pylong  # type: ignore
+    import _strptime  # type: ignore
 
 
 if environment:

@@ -2,14 +2,15 @@
 
 import sys
 from collections.abc import Callable
-from inspect import signature
 from io import BufferedReader, BufferedWriter, RawIOBase
 from os import _exit
 from struct import Struct
 from traceback import print_exc
-from typing import Any, get_type_hints
+from typing import Any
 
-from .forms import decoder, encode
+from .base import Form
+from .messages import decoder_of, encode
+from .scalars import BYTES
 
 Err: Any = None
 Description: Any = None
@@ -50,10 +51,10 @@ def refusing(*errors: type[Exception]) -> Callable:
 class Plugin:
     """What the host calls."""
 
-    def __init__(self, cls: Any):
+    def __init__(self, cls: Any, command: Form | None, question: Form | None):
         self.cls = cls
-        self.on_apply = handler(cls.apply)
-        self.on_query = handler(cls.query)
+        self.on_apply = handler(cls.apply, command)
+        self.on_query = handler(cls.query, question)
 
     def describe(self):
         version = getattr(sys.modules[self.cls.__module__], "__version__", "0.1.0")
@@ -90,15 +91,11 @@ class Plugin:
         self.state = self.cls.restore(BufferedReader(Source(source), PIECE))
 
 
-def handler(method: Callable) -> Callable[[Any, bytes], bytes]:
+def handler(method: Callable, form: Form | None) -> Callable[[Any, bytes], bytes]:
     """The method with its command and its answer as bytes."""
-    parameters = [*signature(method).parameters][1:]
-    if not parameters:
+    if form is None:
         return lambda state, _: encode(method(state))
-    kind = get_type_hints(method).get(parameters[0])
-    if kind is None or len(parameters) > 1:
-        raise TypeError(f"{method.__qualname__} needs one parameter with a type, such as `command: str`")
-    decode = bytes if kind is bytes else decoder(kind)
+    decode = bytes if form is BYTES else decoder_of(form)
 
     def handle(state, data):
         try:

@@ -7,4 +7,5 @@ mod flawed;
 mod pages;
 mod quickjs;
 mod relay;
+mod state_python;
 mod templates;

@@ -1,11 +1,13 @@
 //! Python.
 
-use std::path::Path;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
 use crate::component::{contract, finished};
 use crate::languages::{files, templates};
 use crate::project::write;
-use crate::tool::{Tool, release, run};
+use crate::tool::{Tool, release};
 use crate::{BuildError, Language};
 
 static COMPONENTIZE: Tool = Tool {
@@ -25,9 +27,30 @@ pub(crate) const PYTHON: Language = Language {
     files: files!(
         ".gitignore" = "gitignore"
         "coracle/__init__.py" = "python/coracle/__init__.py"
+        "coracle/anything.py" = "python/coracle/anything.py"
+        "coracle/base.py" = "python/coracle/base.py"
+        "coracle/catalog.py" = "python/coracle/catalog.py"
+        "coracle/classes.py" = "python/coracle/classes.py"
+        "coracle/definition.py" = "python/coracle/definition.py"
+        "coracle/faults.py" = "python/coracle/faults.py"
         "coracle/forms.py" = "python/coracle/forms.py"
+        "coracle/functions.py" = "python/coracle/functions.py"
         "coracle/host.py" = "python/coracle/host.py"
+        "coracle/layouts.py" = "python/coracle/layouts.py"
+        "coracle/mappings.py" = "python/coracle/mappings.py"
+        "coracle/messages.py" = "python/coracle/messages.py"
+        "coracle/migration.py" = "python/coracle/migration.py"
+        "coracle/names.py" = "python/coracle/names.py"
         "coracle/plugin.py" = "python/coracle/plugin.py"
+        "coracle/records.py" = "python/coracle/records.py"
+        "coracle/scalars.py" = "python/coracle/scalars.py"
+        "coracle/sequences.py" = "python/coracle/sequences.py"
+        "coracle/standard.py" = "python/coracle/standard.py"
+        "coracle/state.py" = "python/coracle/state.py"
+        "coracle/text.py" = "python/coracle/text.py"
+        "coracle/times.py" = "python/coracle/times.py"
+        "coracle/unions.py" = "python/coracle/unions.py"
+        "coracle/walks.py" = "python/coracle/walks.py"
     ),
     tools: &[&COMPONENTIZE],
     build,
@@ -43,11 +66,52 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
         .arg("-q")
         .arg("-d")
         .arg(scratch.path().join("wit"));
-    componentize.args(["-w", "plugin", "componentize", "main", "-o"]);
+    componentize.args(["-w", "plugin", "componentize", "main", "-p", "."]);
+    for packages in own_packages(folder) {
+        componentize.arg("-p").arg(packages);
+    }
     // It is written in Rust, whose stack says nothing to anybody here.
     componentize.env("RUST_BACKTRACE", "0");
-    run(COMPONENTIZE.name, componentize.arg(&output))?;
-    finished(&output)
+    componentize.arg("-o").arg(&output).stdin(Stdio::null());
+    let failed = || BuildError::Failed {
+        program: COMPONENTIZE.name,
+    };
+    let ran = componentize.output().map_err(|_| failed())?;
+    let said = [&ran.stdout, &ran.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    let told = format!("{}{}", said[0], for_the_author(&said[1]));
+    // If nobody listens, the outcome is still that of the build.
+    let _ = std::io::stderr().write_all(told.as_bytes());
+    match ran.status.success() {
+        true => finished(&output),
+        false => Err(failed()),
+    }
+}
+
+/// The packages of the project's virtual environment. By itself the tool finds only those of the Python that runs it.
+fn own_packages(folder: &Path) -> Vec<PathBuf> {
+    let pythons = std::fs::read_dir(folder.join(".venv/lib"));
+    let pythons = pythons.into_iter().flatten().flatten();
+    let packages = pythons.map(|python| python.path().join("site-packages"));
+    let mut packages: Vec<_> = packages.filter(|path| path.is_dir()).collect();
+    packages.sort();
+    packages
+}
+
+/// What the author's program has said as it failed, without the tool's own tracebacks before and behind it.
+fn for_the_author(said: &str) -> String {
+    let within = said.split_once("\nAssertionError: ");
+    let within = within.and_then(|(_, rest)| rest.rsplit_once("\n\nCaused by:"));
+    let Some((program, _)) = within.filter(|(program, _)| program.ends_with('\n')) else {
+        return said.to_owned();
+    };
+    let missing = program.rsplit_once("ModuleNotFoundError: No module named '");
+    match missing.and_then(|(_, rest)| rest.split(['\'', '.']).next()) {
+        Some(module) => format!(
+            "{program}If `{module}` is a package in pure Python, install it in the project's folder:\n  \
+             python3 -m venv .venv && .venv/bin/pip install {module}\n"
+        ),
+        None => program.to_owned(),
+    }
 }
 
 /// Whether a module of the author's has the word `caller`. What is imported must be known before the code runs.
@@ -65,4 +129,41 @@ fn asks_for_caller(folder: &Path) -> Result<bool, BuildError> {
         }
     }
     Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn wrapped(program: &str) -> String {
+        format!(
+            "Traceback (most recent call last):\n    sys.exit(script())\nAssertionError: {program}\n\n\
+             Caused by:\n    0: error while executing at wasm backtrace:\n"
+        )
+    }
+
+    #[test]
+    fn the_author_reads_only_what_the_program_has_said() {
+        let fault = "main.py, line 3: Shop.total: it needs a value to begin with\n";
+        assert_eq!(for_the_author(&wrapped(fault)), fault);
+        let own = wrapped("the tool has a fault of its own");
+        assert_eq!(for_the_author(&own), own);
+    }
+
+    #[test]
+    fn a_missing_package_is_named_with_the_way_to_install_it() {
+        let said = wrapped("ModuleNotFoundError: No module named 'shelves.oak'\n");
+        assert!(for_the_author(&said).ends_with("pip install shelves\n"));
+    }
+
+    #[test]
+    fn a_project_gets_every_file_of_the_sdk() {
+        let sdk = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../guest-sdk/python/coracle");
+        for entry in std::fs::read_dir(sdk).expect("the SDK") {
+            let name = entry.expect("an entry").file_name();
+            let path = format!("coracle/{}", name.to_string_lossy());
+            let listed = PYTHON.files.iter().any(|(known, _)| *known == path);
+            assert!(listed || name == "__pycache__", "{path}");
+        }
+    }
 }

@@ -1,0 +1,166 @@
+"""Makes a machine of a class, and finds all that is wrong with it."""
+
+import inspect
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from copy import deepcopy
+from dataclasses import MISSING, Field, dataclass, field, fields
+from functools import partial
+from typing import Any, BinaryIO, TypeVar, dataclass_transform, overload
+
+from . import functions, host, layouts, names
+from .base import Form
+from .catalog import catalog
+from .faults import Fault, Faults
+from .forms import restore, snapshot
+from .migration import OwnRestore
+from .plugin import Plugin
+from .records import Nominal
+from .state import dump
+
+T = TypeVar("T")
+Migrate = Callable[[dict[str, Any]], dict[str, Any] | None]
+
+NO_FIRST_VALUE = "it needs a value to begin with"
+
+
+@overload
+def machine(cls: type[T]) -> type[T]: ...
+@overload
+def machine(*, migrate: Migrate | None = None) -> Callable[[type[T]], type[T]]: ...
+@dataclass_transform(field_specifiers=(field,))
+def machine(cls: Any = None, *, migrate: Migrate | None = None) -> Any:
+    """Makes a state machine of a class, and a dataclass: each field has a type and a value to begin with.
+
+    `migrate` gets each saved state as dictionaries and lists before it is read, and may change it to fit this build.
+
+    To write the state in a way of your own, add `snapshot(self, file)`, and the class method `restore(cls, file)` to read it.
+    """
+    if cls is None:
+        return partial(machine, migrate=migrate)
+    module = sys.modules[cls.__module__]
+    names.adopt(module)
+    definition = Definition(cls, migrate)
+    host.prepare(module)
+    # The tool that builds calls this once the module has run, when each name in an annotation has a meaning.
+    vars(module)["Machine"] = definition.plugin
+    if host.environment is None:
+        faults = [fault for fault in definition.examine() if not fault.unresolved]
+        if faults:
+            raise Faults(faults)
+    return definition.cls
+
+
+class Definition:
+    def __init__(self, cls: Any, migrate: Migrate | None) -> None:
+        self.flaws: list[Fault] = []
+        self.firsts: dict[str, Any] = {}
+        self.messages: list[Form | None] = []
+        if cls.__name__ == "Machine":
+            stop([Fault(cls, "", "it needs another name, for the host looks for something else under `Machine`")])
+        if "__init__" in vars(cls):
+            stop([Fault(cls, "", "it must not have an __init__, and needs no @dataclass: write fields, such as `total: int = 0`")])
+        self.give_first_values(cls)
+        # With slots nobody can set an attribute that is no field, only to lose it with the next snapshot.
+        self.cls: Any = dataclass(slots=True)(cls)
+        inherited = [each.name for each in fields(self.cls) if each.default is each.default_factory is MISSING]
+        self.flaws += [Fault(cls, name, NO_FIRST_VALUE) for name in inherited]
+        self.is_automatic = not (hasattr(cls, "snapshot") and hasattr(cls, "restore"))
+        if not hasattr(cls, "snapshot"):
+            self.cls.snapshot = snapshot
+        if not hasattr(cls, "restore"):
+            self.cls.restore = classmethod(lambda cls, file: restore(cls, file, migrate))
+        elif migrate:
+            self.flaws.append(Fault(cls, "", "it has a `restore` of its own, so `migrate` would never be called"))
+        else:
+            self.cls.restore = staticmethod(partial(own_restore, self.cls.restore))
+
+    def give_first_values(self, cls: Any) -> None:
+        """Each machine gets copies of its own of those that can change."""
+        annotations = layouts.annotations_of(cls)
+        for name, annotation in annotations.items():
+            if layouts.is_class_variable(annotation) or "KW_ONLY" in str(annotation):
+                continue
+            first = getattr(cls, name, MISSING)
+            if first is MISSING or isinstance(first, Field) and first.default is first.default_factory is MISSING:
+                self.flaws.append(Fault(cls, name, NO_FIRST_VALUE))
+                setattr(cls, name, first := None)
+            if not isinstance(first, Field):
+                self.firsts[name] = first
+                if type(first).__hash__ is None:
+                    setattr(cls, name, field(default_factory=partial(deepcopy, first)))
+        for name, value in [*vars(cls).items()]:
+            if name not in annotations and not name.startswith("__") and (type(value).__hash__ is None or isinstance(value, Field)):
+                self.flaws.append(Fault(cls, name, "it needs a type to be part of the state, or `ClassVar` to stay out of it"))
+                delattr(cls, name)
+
+    def examine(self) -> list[Fault]:
+        faults = [*self.flaws]
+
+        def form_of(kind: Any, owner: Any = None, name: str = "") -> Form | None:
+            try:
+                return catalog.of_type(kind, owner, name)
+            except Faults as found:
+                faults.extend(found.faults)
+                return None
+
+        state = form_of(self.cls) if self.is_automatic else None
+        self.messages = []
+        for name in "apply", "query":
+            method = getattr(self.cls, name, None)
+            if method is None:
+                faults.append(Fault(self.cls, "", f"it needs a method `{name}`"))
+                continue
+            parameters = [*layouts.parameters_of(method).values()][1:]
+            if len(parameters) > 1 or parameters and parameters[0].annotation is inspect.Parameter.empty:
+                faults.append(Fault(method, "", "it needs one parameter with a type, such as `command: str`"))
+            elif parameters:
+                self.messages.append(form_of(parameters[0].annotation, inspect.unwrap(method), parameters[0].name))
+            else:
+                self.messages.append(None)
+        self.survey()
+        if self.is_automatic:
+            faults += self.unsavable(getattr(state, "fields", {}), faults)
+        return faults
+
+    def survey(self) -> None:
+        """Learns the names of the author's classes and functions. Each instance of a build must know the same."""
+        modules = names.own_modules()
+        names.declare([form.cls for form in catalog.forms.values() if isinstance(form, Nominal)])
+        names.declare([cls for module in modules for cls in names.own_classes(module)])
+        for module in modules:
+            functions.learn(module)
+
+    def unsavable(self, forms: dict[str, Form], known: list[Fault]) -> list[Fault]:
+        """What the first values show, and their types do not."""
+        faults = []
+        for name, first in self.firsts.items():
+            try:
+                dump(forms.get(name, catalog.any), first)
+            except ValueError as wrong:
+                text = str(wrong).partition(": ")[2]
+                if all(fault.text != text and fault.name != name for fault in known):
+                    faults.append(Fault(self.cls, name, text))
+        return faults
+
+    def plugin(self) -> Plugin:
+        faults = self.examine()
+        if faults:
+            stop(faults)
+        # A command has little fuel, so the forms that it may come to need are made now.
+        for cls in [cls for module in names.own_modules() for cls in names.own_classes(module)]:
+            with suppress(ValueError):
+                catalog.of_class(cls)
+        return Plugin(self.cls, *self.messages)
+
+
+def own_restore(method: Callable[[BinaryIO], Any], file: BinaryIO) -> Any:
+    return OwnRestore().call(method, file)
+
+
+def stop(faults: list[Fault]) -> None:
+    """In a build the faults are all that is said, without a traceback."""
+    if host.environment is None:
+        raise Faults(faults)
+    sys.exit(str(Faults(faults)))

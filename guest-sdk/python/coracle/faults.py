@@ -1,0 +1,61 @@
+"""What is wrong with the types of a machine, in words for its author."""
+
+import re
+import sys
+from collections import abc
+from os.path import basename
+from typing import Any, NamedTuple, get_origin
+
+
+def title(kind: Any) -> str:
+    """A type as its author has written it."""
+    if isinstance(kind, type) and not get_origin(kind):
+        return kind.__name__
+    return re.sub(r"(\w+\.|<locals>\.)+(?=[\w<])", "", str(kind))
+
+
+def no_form(kind: Any) -> str:
+    name = title(kind)
+    if not isinstance(kind, type) or kind.__module__ in ("builtins", "collections.abc", "typing", "functools"):
+        return f"the type {name} cannot be saved: keep the data that it is made of"
+    save = "dict" if issubclass(kind, abc.Mapping) else "list" if issubclass(kind, abc.Collection) else "..."
+    return (
+        f"nothing says how to save the class {name}. Add these lines above the class of the machine:\n"
+        f"    from coracle import register\n"
+        f"    register({name}, save={save}, load={'...' if save == '...' else name})"
+    )
+
+
+class Fault(NamedTuple):
+    # A class and its field, or a method and its parameter.
+    owner: Any
+    name: str
+    text: str
+    # Whether it is about a name that the module may yet define.
+    unresolved: bool = False
+
+    def __str__(self) -> str:
+        if self.owner is None:
+            return self.text
+        name = self.owner.__qualname__.rpartition("<locals>.")[2]
+        return f"{self.where()}{name}{'.' + self.name if self.name else ''}: {self.text}"
+
+    def where(self) -> str:
+        path = getattr(sys.modules.get(self.owner.__module__), "__file__", None) or ""
+        try:
+            with open(path, encoding="utf-8") as file:
+                source = file.read()
+        except (OSError, ValueError):
+            return ""
+        field = rf".*?\b{re.escape(self.name)}\s*[:=]" if self.name else ""
+        found = re.search(rf"\b(class|def) {re.escape(self.owner.__name__)}\b{field}", source, re.DOTALL)
+        line = source.count("\n", 0, found.end()) + 1 if found else None
+        return f"{basename(path)}, line {line}: " if line else ""
+
+
+class Faults(TypeError):
+    def __init__(self, faults: list[Fault]) -> None:
+        self.faults = [*dict.fromkeys(faults)]
+
+    def __str__(self) -> str:
+        return "\n".join(map(str, self.faults))

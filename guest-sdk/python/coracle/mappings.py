@@ -1,0 +1,197 @@
+"""The form of dictionaries, and how their keys are spelled."""
+
+from collections import Counter, OrderedDict, defaultdict
+from collections.abc import Callable
+from contextlib import suppress
+from reprlib import repr as short
+from typing import Any
+
+from .base import ESCAPE, SCALARS, TAG, TEXT, Compound, Form, Mismatch, Unfit, tag_of
+from .scalars import INT
+from .text import marked_text, parse
+from .walks import Reader, Writer, fits
+
+FLAVOURS: dict[str, type] = {cls.__name__: cls for cls in (dict, OrderedDict, Counter, defaultdict)}
+
+
+def hashable(key: Any) -> Any:
+    """Other languages write a pair as a list, also if it is a key."""
+    return tuple([hashable(part) for part in key]) if type(key) is list else key
+
+
+def all_text(keys: Any) -> bool:
+    return TEXT.issuperset(map(type, keys))
+
+
+class Mapping(Compound):
+    """A `dict`, or one of its flavours. Each will do in the place of the others."""
+
+    classes = frozenset(FLAVOURS.values())
+    shapes = frozenset([dict])
+    tags = frozenset(["map"])
+    word = "map"
+    key: Form
+    item: Form
+    # For a `defaultdict` that comes without one: in a command, or from a state in which it was a `dict`.
+    factory: Callable[[], Any] | None = None
+
+    def __init__(self, cls: type, name: str) -> None:
+        self.cls, self.name = cls, name
+
+    def prepare(self) -> None:
+        # Keys that are their own spelling. Where no type is declared, all others need a `~#map`.
+        self.textual = self.key.shapes == TEXT or self.key.untyped
+        self.spelled = self.key.same & TEXT if self.textual else INT.same if self.key is INT else frozenset()
+
+    def holds(self, value: Any, depth: int) -> bool:
+        if type(value) not in self.classes:
+            return False
+        return not depth or all(self.key.holds(k, depth - 1) and self.item.holds(v, depth - 1) for k, v in value.items())
+
+    def contents(self, value: Any, out: Writer, depth: int) -> Any:
+        cls = type(value)
+        if cls is self.cls and cls is not defaultdict:
+            return self.members(value, out, depth)
+        name = cls.__name__
+        if cls is defaultdict:
+            name += " " + out.any.spell_function(value.default_factory, out)
+        return out.tag("as", [name, self.members(value, out, depth + 2)])
+
+    def members(self, value: Any, out: Writer, depth: int) -> Any:
+        form, same, spelled = self.item, self.item.same, self.spelled
+        json = value if type(value) is dict else dict(value.items())
+        plain = True
+        try:
+            for key, item in value.items():
+                if type(key) not in spelled or type(key) is str and TAG in key:
+                    plain = False
+                if type(item) not in same:
+                    if json is value:
+                        json = value.copy()
+                    json[key] = form.write(item, out, depth)
+        except Unfit as wrong:
+            raise wrong.at(f"[{short(key)}]") from None
+        if not plain:
+            return self.with_keys(json, out, depth)
+        return dict(zip(map(str, json), json.values())) if self.key is INT else json
+
+    def with_keys(self, json: dict[Any, Any], out: Writer, depth: int) -> Any:
+        keys, members = [], {}
+        for key, item in json.items():
+            tags = out.tags
+            try:
+                keys.append(self.key.write(key, out, depth + 2))
+            except Unfit as wrong:
+                raise wrong.at(f"[{short(key)}]") from None
+            members[out.escaped(keys[-1]) if out.tags > tags else self.spell(keys[-1], out)] = item
+        if len(members) < len(json) or self.key.untyped and not all_text(json):
+            return out.tag("map", [[key, item] for key, item in zip(keys, json.values())])
+        return members
+
+    def spell(self, key: Any, out: Writer) -> str:
+        if type(key) is not str:
+            text = marked_text(key)
+            return out.escaped(key) if '{"~#' in text else text
+        try:
+            if not self.textual and fits(self.key, parse(key), out.any, True):
+                return out.escaped(key)
+        except ValueError:
+            pass
+        return out.key(key)
+
+    def read(self, json: Any, source: Reader) -> Any:
+        if type(json) is not dict or source.marked and tag_of(json):
+            return self.read_other(json, source)
+        return source.build(self, {} if self.cls is dict else self.empty(), json)
+
+    def empty(self) -> Any:
+        return defaultdict(self.factory) if self.cls is defaultdict else self.cls()
+
+    def read_tag(self, word: str, payload: Any, source: Reader) -> Any:
+        return source.build(self, self.empty(), {TAG + word: payload})
+
+    def read_as(self, name: str, json: Any, source: Reader) -> Any:
+        flavour, _, factory = name.partition(" ")
+        if flavour not in FLAVOURS or type(json) is not dict or tag_of(json) not in (None, "map"):
+            return self.read(json, source)
+        value = source.build(self, FLAVOURS[flavour](), json)
+        if flavour == "defaultdict":
+            value.default_factory = source.any.read_function(factory, source)
+        return value
+
+    def fill(self, value: Any, json: Any, source: Reader) -> None:
+        keys: Any = json
+        if str not in self.spelled or source.marked and TAG in "".join(json) or source.converts and not all_text(json):
+            keys, json = self.split(json, source)
+        form, same = self.item, self.item.same
+        items = json.values()
+        if not same.issuperset(map(type, items)):
+            items = []
+            try:
+                for item in json.values():
+                    items.append(item if type(item) in same else form.read(item, source))
+            except Unfit as wrong:
+                raise wrong.at(f"[{short([*keys][len(items)])}]") from None
+        if type(value) is dict and type(keys) is dict:
+            value.update(json if type(items) is not list else zip(keys, items))
+        elif SCALARS.issuperset(map(type, keys)):
+            self.insert(value, keys, items, source)
+        else:
+            source.when_filled(lambda: self.insert(value, keys, items, source))
+
+    def split(self, json: Any, source: Reader) -> tuple[list[Any], dict[Any, Any]]:
+        """The keys, and a dictionary that has the JSON of the items in the same order."""
+        if source.marked and tag_of(json):
+            pairs = json["~#map"]
+            if type(pairs) is not list or not all(type(pair) is list and len(pair) == 2 for pair in pairs):
+                raise Mismatch(json, self)
+            keys = [hashable(self.key.read(key, source)) for key, _ in pairs]
+            return keys, {place: item for place, (_, item) in enumerate(pairs)}
+        if self.key is INT:
+            try:
+                keys = [*map(int, json)]
+                if source.converts or [*map(str, keys)] == [*json]:
+                    return keys, json
+            except ValueError:
+                pass
+        return [self.read_key(text, source) for text in json], json
+
+    def read_key(self, text: Any, source: Reader) -> Any:
+        if type(text) is str and source.marked and text[:3] == ESCAPE:
+            return hashable(self.key.read(parse(text[3:]), source))
+        return self.unspell(text, lambda json: self.key.read(json, source))
+
+    def unspell(self, text: Any, read: Callable[[Any], Any]) -> Any:
+        """A key is JSON if that fits, and otherwise text."""
+        if type(text) is str and not self.textual:
+            try:
+                return read(parse(text))
+            except ValueError:
+                pass
+        return read(text)
+
+    def insert(self, value: Any, keys: Any, items: Any, source: Reader) -> None:
+        try:
+            for key, item in zip(keys, items):
+                value[key] = item
+        except TypeError as wrong:
+            raise Unfit(f"{short(key)} cannot be a key of a {self.name}: {wrong}") from None
+        if len(value) < len(keys) and not source.converts:
+            raise Unfit(f"a {self.name} would lose some of these keys, which are equal: {short(keys)}")
+
+    def take(self, json: Any) -> Any:
+        if type(json) is not dict:
+            raise Mismatch(json, self)
+        form, taken = self.item, self.item.taken
+        value = {key: item if type(item) in taken else form.take(item) for key, item in json.items()}
+        if str not in self.spelled:
+            value = {self.take_key(text): item for text, item in value.items()}
+            if len(value) < len(json):
+                raise Unfit(f"some of these keys are equal: {short([*json])}")
+        return value if self.cls is dict else defaultdict(self.factory, value) if self.cls is defaultdict else self.cls(value)
+
+    def take_key(self, text: str) -> Any:
+        if self.key is INT:
+            with suppress(ValueError):
+                return int(text)
+        return self.unspell(text, self.key.take)

@@ -1,0 +1,126 @@
+"""Commands and answers. They are plain JSON or text, and never have tags."""
+
+import json
+from collections import deque
+from collections.abc import Callable
+from itertools import accumulate
+from math import isfinite
+from typing import Any
+
+from .base import SCALARS, Ambiguous, Form, Unfit
+from .catalog import catalog
+from .classes import Converted, Derived, Member
+from .layouts import attributes_of, has_fields
+from .records import Record
+from .scalars import STR, Spelled
+from .sequences import in_order
+from .state import unlimited
+from .text import DIGITS, SPACE, WHOLE, lenient, parse, strict
+
+LIMIT = 128
+ALIKE = bytes.maketrans(b"{}123456789", b"[]000000000")
+NO_BRACKETS = bytes(set(range(256)) - set(b"[]"))
+
+with_decimals = json.JSONEncoder(ensure_ascii=False, default=str).encode
+
+
+def decoder_of(form: Form) -> Callable[[bytes], Any]:
+    """A function for commands of this form. They are JSON if that fits, otherwise text."""
+    take = form.take
+    first = frozenset('"' if form is STR else '"{[-0123456789tfn')
+    parser = DIGITS if catalog.has_decimals else WHOLE
+
+    def decode(data: bytes) -> Any:
+        text = data.decode()
+        # The first character tells most texts from JSON, and costs far less than an exception.
+        if text.lstrip(SPACE)[:1] not in first:
+            return text if form is STR else take(text)
+        try:
+            if len(data) >= LIMIT:
+                check(data)
+            value = parse(text, parser)
+            if "\\u" in text:
+                with_decimals(value).encode()  # Fails for half a character.
+            return take(value)
+        except Ambiguous:
+            raise
+        except ValueError as wrong:
+            try:
+                return take(text)
+            except ValueError:
+                raise wrong from None
+
+    return decode
+
+
+def check(json: bytes) -> None:
+    """Refuses what Python would take in but not get out again: very long numbers, and nesting that exhausts the stack."""
+    if b"\\" in json:
+        json = json.replace(rb"\\", b"").replace(rb"\"", b"")
+    outside_of_strings = b"".join(json.split(b'"')[::2]).translate(ALIKE)
+    if b"0" * LIMIT in outside_of_strings:
+        raise ValueError(f"a number has {LIMIT} digits or more")
+    brackets = outside_of_strings.translate(None, NO_BRACKETS)
+    for _ in range(4):  # That leaves nothing of most JSON, and is faster than to count.
+        brackets = brackets.replace(b"[]", b"")
+    if LIMIT in accumulate(1 if bracket == ord("[") else -1 for bracket in brackets):
+        raise ValueError(f"nested {LIMIT} deep or more")
+
+
+def encode(answer: Any) -> bytes:
+    """Bytes for an answer of any type."""
+    if type(answer) is bytes:
+        return answer
+    if type(answer) is str:
+        return answer.encode()
+    # The encoder would write the same for these two, but takes ten times as long.
+    if answer is None:
+        return b"null"
+    try:
+        if type(answer) is int:
+            return b"%d" % answer
+        text = dumps(answer)
+    except (TypeError, ValueError):
+        # It has a key, a float or a very long number that the encoder does not write by itself.
+        with unlimited("the answer", frames=None):
+            text = strict(bare(answer))
+    return json.loads(text).encode() if text[0] == '"' else text.encode(errors="backslashreplace")
+
+
+def unknown_to_the_encoder(value: Any) -> Any:
+    return in_order(value) if isinstance(value, (set, frozenset)) else bare(value)
+
+
+dumps = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=unknown_to_the_encoder).encode
+
+
+def bare(value: Any) -> Any:
+    """The bare form of a value, by its class."""
+    cls = type(value)
+    if cls in SCALARS:
+        return lenient(value) if cls is float and not isfinite(value) else value
+    if isinstance(value, dict):
+        return {key if type(key) is str else spelled(key): item if type(item) is str else bare(item) for key, item in value.items()}
+    if isinstance(value, (list, tuple, deque, set, frozenset)):
+        items = [item if type(item) is str else bare(item) for item in value]
+        return in_order(items) if isinstance(value, (set, frozenset)) else items
+    form = catalog.of_class(cls)
+    if isinstance(form, Record):
+        names: Any = form.names
+        if not has_fields(cls):
+            names = [name for name in attributes_of(value, form.slots) if not name.startswith("_")]
+        return {name: bare(item) for name in names if (item := getattr(value, name, form)) is not form}
+    if isinstance(form, Spelled):
+        return form.spell(value)
+    if isinstance(form, Member):
+        return form.bare(value)
+    if isinstance(form, (Converted, Derived)):
+        return bare(form.hook.save(value) if isinstance(form, Converted) else form.plain(value))
+    if isinstance(value, str):
+        return str(value)
+    raise Unfit(f"a {cls.__name__} cannot be part of an answer")
+
+
+def spelled(key: Any) -> str:
+    json = bare(key)
+    return json if type(json) is str else strict(json)

@@ -1,0 +1,236 @@
+"""The forms of lists, deques, tuples and sets."""
+
+from collections import deque
+from collections.abc import Iterable
+from datetime import date, timedelta
+from decimal import Decimal
+from enum import Enum
+from itertools import repeat
+from reprlib import repr as short
+from typing import Any
+from uuid import UUID
+
+from .base import SCALARS, Compound, Form, Mismatch, Unfit
+from .walks import Reader, Writer
+
+SKETCH_DEPTH = 3
+
+# The order in which the last restore has found the members of each set, all by their addresses.
+ranks: dict[int, dict[int, int]] = {}
+
+
+def in_order(items: Iterable[Any]) -> list[Any]:
+    """A set in an order that does not depend on its history."""
+    try:
+        return sorted(items)
+    except TypeError:
+        return sorted(items, key=repr)
+
+
+def sketch(value: Any, depth: int = SKETCH_DEPTH) -> str:
+    """What a value is, in short, and without addresses."""
+    if type(value) in SCALARS or isinstance(value, (bytes, Enum, Decimal, UUID, date, timedelta)):
+        return repr(value)
+    parts: Iterable[Any] = ()
+    if depth and isinstance(value, tuple):
+        parts = value
+    elif depth:
+        names = [*getattr(value, "__dict__", ()), *getattr(value, "__slots__", ())]
+        parts = [getattr(value, name, None) for name in sorted(names) if not name.startswith(("__", "_attrs_"))]
+    return f"{type(value).__name__}({','.join([sketch(part, depth - 1) for part in parts])})"
+
+
+def write_all(forms: Iterable[Form], items: Iterable[Any], out: Writer, depth: int) -> list[Any]:
+    json: list[Any] = []
+    try:
+        for form, item in zip(forms, items):
+            json.append(item if type(item) in form.same else form.write(item, out, depth))
+    except Unfit as wrong:
+        raise wrong.at(f"[{len(json)}]") from None
+    return json
+
+
+def read_all(forms: Iterable[Form], json: list[Any], source: Reader) -> list[Any]:
+    items: list[Any] = []
+    try:
+        for form, item in zip(forms, json):
+            items.append(item if type(item) in form.same else form.read(item, source))
+    except Unfit as wrong:
+        raise wrong.at(f"[{len(items)}]") from None
+    return items
+
+
+class Items(Compound):
+    """Any number of items of one type; as it stands, a `list`."""
+
+    shapes = frozenset([list])
+    tags = frozenset(["set", "tuple"])
+    item: Form
+
+    def __init__(self, cls: type, name: str) -> None:
+        self.cls, self.name, self.classes = cls, name, frozenset([cls])
+        self.mutable = self.hollow = cls not in (tuple, frozenset)
+
+    def holds(self, value: Any, depth: int) -> bool:
+        return type(value) is self.cls and (not depth or all(self.item.holds(item, depth - 1) for item in value))
+
+    def contents(self, value: Any, out: Writer, depth: int) -> Any:
+        same = self.item.same
+        for item in value:
+            if type(item) not in same:
+                return write_all(repeat(self.item), value, out, depth)
+        return value if type(value) is list else [*value]
+
+    def read(self, json: Any, source: Reader) -> Any:
+        if type(json) is not list:
+            return self.read_other(json, source)
+        if self.hollow and source.opening is not None:
+            return source.build(self, self.cls(), json)
+        source.opening = None
+        return self.cls(self.items(json, source))
+
+    def items(self, json: list[Any], source: Reader) -> list[Any]:
+        return json if self.item.same.issuperset(map(type, json)) else read_all(repeat(self.item), json, source)
+
+    def fill(self, value: Any, json: Any, source: Reader) -> None:
+        value.extend(self.items(json, source))
+
+    def take(self, json: Any) -> Any:
+        if type(json) is not list:
+            raise Mismatch(json, self)
+        item, taken = self.item, self.item.taken
+        return self.cls([each if type(each) in taken else item.take(each) for each in json])
+
+
+class Tuples(Items):
+    word = "tuple"
+
+    def label(self, json: Any, out: Writer) -> Any:
+        return out.tag("tuple", json)
+
+
+class Deques(Items):
+    def contents(self, value: Any, out: Writer, depth: int) -> Any:
+        if value.maxlen is None:
+            return super().contents(value, out, depth)
+        return out.tag("as", [f"deque {value.maxlen}", super().contents(value, out, depth + 2)])
+
+    def label(self, json: Any, out: Writer) -> Any:
+        return out.tag("as", ["deque", json]) if type(json) is list else json
+
+    def read_as(self, name: str, json: Any, source: Reader) -> Any:
+        word, _, maxlen = name.partition(" ")
+        if word != "deque" or not maxlen:
+            return self.read(json, source)
+        if type(json) is not list or not maxlen.isdecimal() or len(json) > int(maxlen):
+            raise Unfit(f"{short(json)} does not fit into a deque of {maxlen}")
+        return source.build(self, deque(maxlen=int(maxlen)), json)
+
+
+class Sets(Items):
+    word = "set"
+
+    def contents(self, value: Any, out: Writer, depth: int) -> Any:
+        if float not in self.item.same and self.item.same.issuperset(map(type, value)):
+            return in_order(value)
+        if SCALARS.issuperset(map(type, value)):
+            json = super().contents(value, out, depth)
+            unordered = float in map(type, json) and "nan" in map(repr, json)
+            return sorted(json, key=repr) if unordered else in_order(json)
+        if not out.refers:
+            return in_order(super().contents(value, out, depth))
+        # Shared objects are numbered as they are met, so the order must be settled before. Members that look alike stay
+        # as the last restore has found them: a state that is restored and saved gives the same bytes.
+        out.fragile |= not self.hollow
+        rank = ranks.get(id(value), {})
+        return super().contents(sorted(value, key=lambda item: (sketch(item), rank.get(id(item), 0))), out, depth)
+
+    def label(self, json: Any, out: Writer) -> Any:
+        json = out.tag("set", json)
+        return json if self.hollow else out.tag("as", ["frozenset", json])
+
+    def read(self, json: Any, source: Reader) -> Any:
+        if type(json) is not list:
+            return self.read_other(json, source)
+        if self.hollow:
+            return source.build(self, set(), json)
+        source.opening = None
+        unfilled = len(source.unfilled)
+        items = self.items(json, source)
+        source.fill_since(unfilled)
+        try:
+            value = frozenset(items)
+        except (TypeError, AttributeError) as wrong:
+            raise Unfit(f"no frozenset can be made of its members: {wrong}") from None
+        source.when_filled(lambda: self.check(value, items, source))
+        return value
+
+    def fill(self, value: Any, json: Any, source: Reader) -> None:
+        items = self.items(json, source)
+
+        def finish() -> None:
+            try:
+                value.update(items)
+            except TypeError as wrong:
+                raise Unfit(f"no {self.name} can be made of its members: {wrong}") from None
+            self.check(value, items, source)
+
+        if SCALARS.issuperset(map(type, items)):
+            finish()
+        else:
+            source.when_filled(finish)
+
+    def check(self, value: Any, items: list[Any], source: Reader) -> None:
+        if len(value) < len(items) and not source.converts:
+            raise Unfit(f"a {self.name} would lose some of these, which are equal: {short(items)}")
+        if source.shared is not None and not SCALARS.issuperset(map(type, items)):
+            if not value.issuperset(items):
+                raise Unfit(f"a {self.name} is part of a cycle with what its members' hashes depend on: use a set")
+            ranks[id(value)] = {id(item): rank for rank, item in enumerate(items)}
+
+    def take(self, json: Any) -> Any:
+        try:
+            return super().take(json)
+        except TypeError:
+            raise Mismatch(json, self) from None
+
+
+class Row(Compound):
+    """A tuple with a type for each of its parts."""
+
+    classes = frozenset([tuple])
+    shapes = frozenset([list])
+    tags = frozenset(["tuple"])
+    word = "tuple"
+    mutable = hollow = False
+    parts: list[Form]
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    def holds(self, value: Any, depth: int) -> bool:
+        if type(value) is not tuple or len(value) != len(self.parts):
+            return False
+        return not depth or all(part.holds(item, depth - 1) for part, item in zip(self.parts, value))
+
+    def write(self, value: Any, out: Writer, depth: int) -> Any:
+        if type(value) is not tuple or len(value) != len(self.parts):
+            return out.undeclared(value, depth)
+        return write_all(self.parts, value, out, depth + 1) if depth < out.max_depth else out.cut(self, value)
+
+    def contents(self, value: Any, out: Writer, depth: int) -> Any:
+        return write_all(self.parts, value, out, depth)
+
+    def label(self, json: Any, out: Writer) -> Any:
+        return out.tag("tuple", json)
+
+    def read(self, json: Any, source: Reader) -> Any:
+        if type(json) is not list or len(json) != len(self.parts):
+            return self.read_other(json, source)
+        source.opening = None
+        return tuple(read_all(self.parts, json, source))
+
+    def take(self, json: Any) -> Any:
+        if type(json) is not list or len(json) != len(self.parts):
+            raise Mismatch(json, self)
+        return tuple([item if type(item) in part.taken else part.take(item) for part, item in zip(self.parts, json)])

@@ -1,0 +1,79 @@
+"""JSON as text."""
+
+import json
+import re
+from binascii import b2a_base64
+from decimal import Decimal
+from reprlib import repr as short
+from typing import Any
+
+from .base import ESCAPE, Unfit
+
+SPACE = " \t\n\r"
+# From here on, a float does not hold every whole number.
+EXACT = 2.0**53
+SURROGATE = re.compile("[\ud800-\udfff]")
+TOKEN = re.compile(r'("(?:[^"\\]++|\\.)*+")(:?)|NaN|-?Infinity')
+
+strict = json.JSONEncoder(ensure_ascii=False, allow_nan=False, check_circular=False, separators=(",", ":")).encode
+lenient = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
+
+
+def marked_text(tree: Any) -> str:
+    """The text of a part of a marked state. Odd floats and texts get their tags only here, so that no other pays for a check."""
+    try:
+        text = strict(tree)
+        if text.isascii() or not SURROGATE.search(text):
+            return text
+    except ValueError:
+        text = lenient(tree)
+    return TOKEN.sub(tagged_token, text)
+
+
+def tagged_token(token: re.Match[str]) -> str:
+    string, colon = token.groups()
+    if string is None:
+        return strict({"~#float": token[0]})
+    if string.isascii() or not SURROGATE.search(string):
+        return token[0]
+    tag = strict({"~#text": base64(json.loads(string).encode(errors="surrogatepass"))})
+    return strict(ESCAPE + tag) + colon if colon else tag
+
+
+def base64(data: bytes | bytearray) -> str:
+    return b2a_base64(data, newline=False).decode()
+
+
+def decimal(text: str) -> Decimal:
+    try:
+        return Decimal(text)
+    except ArithmeticError:
+        raise Unfit(f"{short(text)} is not a number that Decimal can hold") from None
+
+
+def every_digit(text: str) -> float | Decimal:
+    number = float(text)
+    return number if repr(number) == text else decimal(text)
+
+
+def every_whole_digit(text: str) -> float | Decimal:
+    number = float(text)
+    return number if -EXACT < number < EXACT else decimal(text)
+
+
+def no_number(text: str) -> None:
+    raise Unfit(f"{text} is not JSON")
+
+
+# From the fastest to the most exact.
+FLOATS = json.JSONDecoder(parse_constant=no_number)
+WHOLE = json.JSONDecoder(parse_constant=no_number, parse_float=every_whole_digit)
+DIGITS = json.JSONDecoder(parse_constant=no_number, parse_float=every_digit)
+
+
+def parse(text: str, parser: json.JSONDecoder = DIGITS) -> Any:
+    text = text.strip(SPACE)
+    value, end = parser.raw_decode(text)
+    if end < len(text):
+        raise Unfit(f"something follows the JSON: {short(text[end : end + 100])}")
+    return value

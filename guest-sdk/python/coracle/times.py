@@ -1,0 +1,125 @@
+"""The forms of days, points in time and lengths of time."""
+
+import re
+import sys
+from datetime import date, datetime, timedelta, timezone, tzinfo
+from decimal import Decimal
+from reprlib import repr as short
+from typing import Any
+
+from .base import NUMBERS, Mismatch, Unfit
+from .scalars import Spelled
+from .walks import Reader, Writer
+
+TIME = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2}[Tt ][^\[]+)(?:\[!?([^\]]+)\])?")
+TOO_FINE = re.compile(r"[.,][0-9]{6}0*[1-9]")
+SECONDS = re.compile(r"(-?)([0-9]+)(?:\.([0-9]+))?")
+MICROSECOND = timedelta(microseconds=1)
+# A `timedelta` has 14 digits before the point, and 6 behind it.
+MAX_EXPONENT = 20
+
+
+def refuse_if_too_fine(text: str) -> None:
+    if TOO_FINE.search(text):
+        raise Unfit(f"{short(text)} is finer than the microseconds that Python holds")
+
+
+def key_of(zone: tzinfo | None) -> str | None:
+    """The name of a `ZoneInfo`. Its module is large, and only there if the author has imported it."""
+    module = sys.modules.get("zoneinfo")
+    return getattr(zone, "key", None) if module and type(zone) is module.ZoneInfo else None
+
+
+def zone_named(key: str) -> tzinfo:
+    try:
+        zone: tzinfo = sys.modules["zoneinfo"].ZoneInfo(key)
+    except (LookupError, OSError, ValueError, ImportError):
+        raise Unfit(f"this build lacks the zone {short(key)}: keep a ZoneInfo of it at the top of a module") from None
+    return zone
+
+
+def spell_time(time: datetime) -> str:
+    key = key_of(time.tzinfo)
+    return f"{time.isoformat()}[{key}]" if key else time.isoformat()
+
+
+def parse_time(text: str) -> datetime:
+    parts = TIME.fullmatch(text)
+    if not parts:
+        raise ValueError(text)
+    refuse_if_too_fine(parts[1])
+    time = datetime.fromisoformat(parts[1].upper())
+    if not parts[2]:
+        return time
+    zone = zone_named(parts[2])
+    for fold in 0, 1:
+        local = time.replace(tzinfo=zone, fold=fold)
+        if time.utcoffset() in (None, local.utcoffset()):
+            return local
+    if parts[1][-1] in "Zz":
+        return time.astimezone(zone)
+    raise Unfit(f"{text} has an offset that its zone does not have at that time")
+
+
+def text_says_all(time: datetime) -> bool:
+    zone = time.tzinfo
+    if key_of(zone):
+        return not time.fold or time.utcoffset() != time.replace(fold=0).utcoffset()
+    return not time.fold and (zone is None or type(zone) is timezone and zone.tzname(None) == str(timezone(zone.utcoffset(None))))
+
+
+class Times(Spelled):
+    """A `datetime` of which RFC 3339 cannot say all is written in parts: its local time, its zone and its fold."""
+
+    def __init__(self) -> None:
+        super().__init__(datetime, "time", spell_time, parse_time)
+
+    def write(self, value: Any, out: Writer, depth: int) -> Any:
+        if type(value) is not datetime or text_says_all(value):
+            return super().write(value, out, depth)
+        parts = [value.replace(tzinfo=None).isoformat(), out.any.write(value.tzinfo, out, depth + 3), value.fold]
+        return out.tag("as", ["datetime", parts])
+
+    def read_as(self, name: str, json: Any, source: Reader) -> Any:
+        if name != "datetime":
+            return self.read(json, source)
+        try:
+            local, zone, fold = json
+            return parse_time(local).replace(tzinfo=source.whole(source.any, zone), fold=fold)
+        except TypeError:
+            raise Mismatch(json, self) from None
+
+
+def spell_duration(duration: timedelta) -> str:
+    seconds, rest = divmod(abs(duration // MICROSECOND), 1_000_000)
+    return f"{'-' if duration.days < 0 else ''}{seconds}.{rest:06}".rstrip("0").rstrip(".")
+
+
+def parse_duration(text: str) -> timedelta:
+    parts = SECONDS.fullmatch(text)
+    if not parts:
+        raise ValueError(text)
+    refuse_if_too_fine(text)
+    sign, seconds, rest = parts.groups("")
+    return timedelta(microseconds=int(sign + seconds + rest.ljust(6, "0")[:6]))
+
+
+class Durations(Spelled):
+    """In a command, a number of seconds will do, too."""
+
+    def __init__(self) -> None:
+        super().__init__(timedelta, "duration", spell_duration, parse_duration)
+        self.shapes |= NUMBERS
+
+    def take(self, json: Any) -> Any:
+        if type(json) not in NUMBERS:
+            return super().take(json)
+        seconds = Decimal(str(json))
+        if abs(seconds.adjusted()) > MAX_EXPONENT:
+            raise Mismatch(json, self)
+        return self.parsed(f"{seconds:f}")
+
+
+TIMES = Times()
+DATES = Spelled(date, "date", date.isoformat, date.fromisoformat)
+DURATIONS = Durations()

@@ -1,0 +1,219 @@
+"""The form of a value that has one of several types."""
+
+from enum import Enum
+from reprlib import repr as short
+from types import NoneType
+from typing import Any
+
+from .base import ANY, NUMBERS, SCALARS, Ambiguous, Form, Mismatch, Unfit, named, tag_of
+from .records import Fields
+from .scalars import Choice
+from .walks import Reader, Undecided, Writer, fits
+
+# How many containers deep a value is looked at to tell, for example, `list[int]` from `list[str]`.
+LOOK = 6
+# In a `~#as`, this word comes before the name of the option that a value has.
+OPTION = "type "
+
+
+class Union(Form):
+    """In a state, bare JSON is of the first type that fits, and what that would get wrong says which type it has.
+
+    A command must fit only one type, or name it by a tag.
+    """
+
+    def link(self, options: list[Form]) -> None:
+        self.options = options
+        self.name = " | ".join(option.name for option in options)
+        self.shapes = frozenset(shape for option in options for shape in option.shapes)
+        self.by_shape = {shape: [each for each in options if shape in each.shapes] for shape in self.shapes}
+        self.same = frozenset(shape for shape, (first, *_) in self.by_shape.items() if shape in first.same)
+        self.taken = frozenset(
+            shape for shape, (first, *rest) in self.by_shape.items() if shape in first.taken and all(shape in each.same for each in rest)
+        )
+
+    def prepare(self) -> None:
+        options = self.options
+        self.by_class = {cls: [each for each in options if cls in each.classes] for option in options for cls in option.classes}
+        self.alone = {option for option in options if all(self.by_shape[shape] == [option] for shape in option.shapes)}
+        self.by_name: dict[str, Form] = {}
+        for option in options:
+            name = OPTION + option.name
+            while name in self.by_name:
+                name += "'"
+            self.by_name[name] = option
+        self.names = {option: name for name, option in self.by_name.items()}
+        records = [option for option in options if isinstance(option, Fields)]
+        self.literals, self.defaults = literal_tags(records), default_tags(records)
+        # The usual objects, by the names of their members: those of a state, and those of a command, that fit only one class.
+        self.of_state: dict[tuple[str, ...], Form] = {}
+        self.of_command: dict[tuple[str, ...], Form] = {}
+        objects = self.by_shape.get(dict, [])
+        for record in records:
+            others = [each for each in objects if each is not record]
+            if all(isinstance(each, Fields) and not each.fields.keys() >= record.fields.keys() for each in others):
+                self.of_state[tuple(record.fields)] = record
+            if not (self.literals or self.defaults) and self.narrowed(objects, record.parameters) == [record]:
+                self.of_command[tuple(record.parameters)] = record
+
+    def holds(self, value: Any, depth: int) -> bool:
+        return any(option.holds(value, depth) or is_subclass(value, option) for option in self.options)
+
+    def option_of(self, value: Any) -> Form | None:
+        options = self.by_class.get(type(value), ())
+        if len(options) == 1:
+            return options[0]
+        for option in options:
+            if option.holds(value, LOOK):
+                return option
+        others = (option for option in self.options if option.untyped or is_subclass(value, option))
+        return options[0] if options else next(others, None)
+
+    def write(self, value: Any, out: Writer, depth: int) -> Any:
+        option = self.option_of(value)
+        if option is None:
+            return out.undeclared(value, depth)
+        json = option.write(value, out, depth)
+        is_usual = option in self.alone or type(json) is dict and self.of_state.get(tuple(json)) is option
+        if is_usual or self.is_found(option, json, out):
+            return json
+        if tag_of(json) is None:
+            labelled = option.label(json, out)
+            if self.is_found(option, labelled, out):
+                return labelled
+        return out.tag("as", [self.names[option], json])
+
+    def is_found(self, option: Form, json: Any, out: Writer) -> bool:
+        """Whether a reader would take this JSON for a value of the option."""
+        marked = not out.unescaped
+        word = tag_of(json) if marked else None
+        if word == "as" and json["~#as"][0] == ANY:
+            return True
+        if word != "ref":
+            for candidate in self.candidates(json, marked):
+                if candidate is option:
+                    return True
+                if fits(candidate, json, out.any, marked):
+                    break
+        return False
+
+    def candidates(self, json: Any, marked: bool) -> list[Form]:
+        word = tag_of(json) if marked else None
+        if word is None:
+            usual = type(json) is dict and self.of_state.get(tuple(json))
+            return [usual] if usual else self.by_shape.get(type(json), [])
+        options = [option for option in self.options if NoneType not in option.classes or word == "undefined"]
+        if word == "class" and len(options) > 1:
+            name, _ = named(json["~#class"])
+            kin = [option for option in options if option.kinship(name) or option.untyped]
+            return sorted(kin, key=lambda option: -option.kinship(name))
+        return sorted(options, key=lambda option: option.word != word)
+
+    def read(self, json: Any, source: Reader) -> Any:
+        word = tag_of(json) if source.marked else None
+        if word == "ref":
+            return source.resolve(self, json["~#ref"])
+        if word == "as":
+            name, inner = named(json["~#as"])
+            if name == ANY or name.startswith(OPTION):
+                return (source.any if name == ANY else self.by_name.get(name, self)).read(inner, source)
+        candidates = self.candidates(json, source.marked)
+        if len(candidates) == 1:
+            return candidates[0].read(json, source)
+        reasons = []
+        for candidate in candidates:
+            # What a failed attempt has made of shared objects could not be taken back.
+            trial = source if source.shared is None else Reader(source.any, True)
+            try:
+                value = candidate.read(json, trial)
+            except Undecided:
+                if trial is source:
+                    raise
+            except Unfit as wrong:
+                reasons.append((candidate, wrong))
+                continue
+            return value if trial is source else candidate.read(json, source)
+        raise FitsNone(json, self, reasons)
+
+    def take(self, json: Any) -> Any:
+        candidates = self.by_shape.get(type(json), [])
+        if len(candidates) > 1 and type(json) is dict:
+            if usual := self.of_command.get(tuple(json)):
+                return usual.take(json)
+            candidates = self.narrowed(candidates, json)
+        if len(candidates) == 1:
+            return candidates[0].take(json)
+        taken, reasons = [], []
+        for candidate in candidates:
+            try:
+                taken.append((candidate, candidate.take(json)))
+            except Ambiguous:
+                raise
+            except Unfit as wrong:
+                reasons.append((candidate, wrong))
+        if not taken:
+            raise FitsNone(json, self, reasons)
+        value = taken[0][1]
+        # `Any` takes what is left, and the value of an enum is as good as a tag.
+        rivals = [(form, other) for form, other in taken[1:] if not form.untyped and not alike(value, other)]
+        if rivals and not any(isinstance(each, Enum) for _, each in taken):
+            names = " and ".join(form.name for form, _ in [taken[0], *rivals])
+            hint = '; give each a field such as `op: Literal["name"]`' if type(json) is dict else ""
+            raise Ambiguous(f"{short(json)} is ambiguous: it fits {names}{hint}")
+        return value
+
+    def narrowed(self, candidates: list[Form], json: dict[str, Any]) -> list[Form]:
+        """Leaves out what the names and tags of a command rule out, before any code of the author's runs."""
+        for name, options in self.literals.items():
+            tag = json.get(name)
+            if type(tag) in SCALARS and (type(tag), tag) in options:
+                candidates = [each for each in options[type(tag), tag] if each in candidates] or candidates
+        if len(candidates) == 1:
+            return candidates
+        knowing = [each for each in candidates if not isinstance(each, Fields) or each.parameters.keys() >= json.keys()]
+        for name, option_by in self.defaults.items():
+            tag = json.get(name)
+            option = option_by.get(tag) if type(tag) is str else None
+            if option and option in candidates and (option in knowing or option.lenient):
+                return [option]
+        complete = [each for each in knowing if not isinstance(each, Fields) or all(map(json.__contains__, each.required))]
+        return complete or candidates
+
+
+class FitsNone(Mismatch):
+    def reason(self) -> str:
+        json, form, reasons = self.args
+        why = "; ".join(f"as {option.name}: {wrong}" for option, wrong in reasons if isinstance(option, Fields))
+        return Mismatch(json, form).reason() + (f" ({why})" if why else "")
+
+
+def is_subclass(value: Any, option: Form) -> bool:
+    return isinstance(option, Fields) and option.cls in type(value).__mro__
+
+
+def alike(one: Any, other: Any) -> bool:
+    return (type(one) is type(other) or type(one) in NUMBERS and type(other) in NUMBERS) and bool(one == other)
+
+
+def literal_tags(records: list[Fields]) -> dict[str, dict[Any, list[Form]]]:
+    """For each field that is a `Literal` in all classes: the classes of each of its values."""
+    tags: dict[str, dict[Any, list[Form]]] = {}
+    for record in records:
+        for name, form in record.parameters.items():
+            if isinstance(form, Choice) and all(isinstance(each.parameters.get(name), Choice) for each in records):
+                for _, value in form.values:
+                    bare = value.value if isinstance(value, Enum) else value
+                    if type(bare) in SCALARS:
+                        tags.setdefault(name, {}).setdefault((type(bare), bare), []).append(record)
+    return tags
+
+
+def default_tags(records: list[Fields]) -> dict[str, dict[str, Fields]]:
+    """For each field whose first value is another text in each class, as in `op: str = "cancel"`: the class of each text."""
+    tags = {}
+    for name in dict.fromkeys(name for record in records for name in record.defaults):
+        having = [record for record in records if name in record.defaults]
+        options = {record.defaults[name]: record for record in having}
+        if len(options) == len(having) > 1:
+            tags[name] = options
+    return tags
