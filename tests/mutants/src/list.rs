@@ -605,7 +605,7 @@ mutants! {
         UpgradeToAnother "upgrade-to-another"
             "The same by an upgrade."
             "host/crates/driver/src/directory/plugins.rs":
-                "!self.may_use(tenant_of(name), &plugin)"
+                "!self.may_use(tenant_of(fsm), &plugin)"
                     => "!self.plugins.contains_key(&plugin)"
         AnySignature "any-signature"
             "A tenant runs what anybody has signed."
@@ -615,8 +615,8 @@ mutants! {
         UpgradeUnsigned "upgrade-unsigned"
             "An upgrade needs no signature."
             "host/crates/driver/src/directory/plugins.rs":
-                "self.check_signed(name, plugin)?;"
-                    => ""
+                "self.check_signed(fsm, plugin)"
+                    => "Ok(())"
         OneNodeMigrated "one-node-migrated"
             "One node that says it came by migration opens the cluster to programs without a token."
             "host/crates/driver/src/tokenless.rs":
