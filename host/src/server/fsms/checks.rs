@@ -6,6 +6,7 @@ use std::time::{Duration, Instant as StdInstant, SystemTime};
 
 use coracle_contract::Digest;
 use coracle_driver::SnapshotReader;
+use coracle_driver::directory::DirectoryHandle;
 use coracle_driver::fsm::{
     Finding, Published, RoundTrip, Unverified, WorkerContext, WorkerOptions,
 };
@@ -64,6 +65,8 @@ impl Checks {
             log: Arc::new(library.log.clone()),
             snapshots: Arc::new(library.files.clone()),
             machines: Arc::new(Sandboxes::new(Arc::clone(&library.plugins), unread)),
+            // A check writes no file, so it needs no label.
+            directory: DirectoryHandle::default(),
             options: WorkerOptions::default(),
         };
         Self {
