@@ -3,13 +3,9 @@ package coracle
 
 import (
 	"bytes"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"reflect"
 	"runtime"
-	"strings"
-	"unicode/utf8"
 	_ "unsafe" // for go:linkname
 )
 
@@ -22,7 +18,8 @@ var Version = "0.1.0"
 // Commands and questions are JSON, or text where their type takes text; a []byte gets them as they are. Answers are written
 // in the same way.
 //
-// Snapshots have the state as JSON, unless it has the methods Snapshot(io.Writer) error and Restore(io.Reader) error.
+// Snapshots have the state as JSON, unless it has the methods Snapshot(io.Writer) error and Restore(io.Reader) error. Register, Hook
+// and Old say more about that.
 func Run[S, C, R, Q, A any, M interface {
 	*S
 	Apply(command C) (R, error)
@@ -70,6 +67,7 @@ var (
 )
 
 func answers[C, R any](method func(C) (R, error)) func([]byte) error {
+	commandTypes = append(commandTypes, reflect.TypeFor[C]())
 	return func(text []byte) error {
 		command, err := parse[C](text)
 		if err != nil {
@@ -81,76 +79,6 @@ func answers[C, R any](method func(C) (R, error)) func([]byte) error {
 		}
 		return err
 	}
-}
-
-func parse[C any](text []byte) (command C, err error) {
-	if raw, ok := any(&command).(*[]byte); ok {
-		*raw = bytes.Clone(text)
-		return
-	}
-	if !utf8.Valid(text) {
-		return command, errors.New("not UTF-8")
-	}
-	// A string in JSON has quotes. Most text has none, and to try JSON takes long.
-	if plain, ok := any(&command).(*string); ok && bytes.IndexByte(text, '"') < 0 {
-		*plain = string(text)
-		return
-	}
-	switch err = json.Unmarshal(text, &command); {
-	case err != nil:
-		quoted, _ := json.Marshal(string(text))
-		if json.Unmarshal(quoted, &command) == nil {
-			err = nil
-		}
-	case tooDeep(text):
-		err = errors.New("nested too deep")
-	}
-	return
-}
-
-// tooDeep is true if a state that has this text within some more brackets could not be read again: 10,000 is the limit.
-func tooDeep(text []byte) bool {
-	if bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) < 9900 {
-		return false
-	}
-	return !json.Valid([]byte(strings.Repeat("[", 100) + string(text) + strings.Repeat("]", 100)))
-}
-
-func write(answer any) {
-	switch answer := answer.(type) {
-	case nil:
-		out.WriteString("null")
-		return
-	case []byte:
-		out.Write(answer)
-		return
-	case string:
-		out.WriteString(answer)
-		return
-	}
-	if list := reflect.ValueOf(answer); list.Kind() == reflect.Slice && list.IsNil() {
-		answer = [0]int{}
-	}
-	begin := out.Len()
-	if err := encode(answer); err != nil {
-		panic(err)
-	}
-	if quoted := out.Bytes()[begin:]; quoted[0] == '"' {
-		var text string
-		json.Unmarshal(quoted, &text)
-		out.Truncate(begin)
-		out.WriteString(text)
-	}
-}
-
-func encode(value any) error {
-	encoder := json.NewEncoder(&out)
-	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(value)
-	if err == nil {
-		out.Truncate(out.Len() - 1) // the end of the line
-	}
-	return err
 }
 
 //go:linkname index

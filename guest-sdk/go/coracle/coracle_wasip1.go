@@ -1,13 +1,8 @@
 package coracle
 
 import (
-	"bytes"
-	"cmp"
 	secure "crypto/rand"
-	"encoding"
 	"encoding/binary"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -15,7 +10,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"reflect"
-	"runtime"
 	"runtime/debug"
 	"strings"
 	"sync/atomic"
@@ -75,20 +69,15 @@ func queryText(_, size uint32) *[4]uint32 {
 //go:wasmexport coracle:fsm/machine@0.1.0#snapshot
 func snapshot(to sink) *[4]uint32 {
 	defer explain()
-	if state, ok := state.(writer); ok {
+	if state, ok := state.(ownForm); ok {
 		return result(state.Snapshot(to))
 	}
-	// Sorting takes three times as long while the collector is at work.
-	runtime.GC()
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	out.Reset()
-	err := encode(state)
-	// JSON has this in the place of bytes that are no text.
-	lost := []byte(`\ufffd`)
-	if bytes.Contains(out.Bytes(), lost) && bytes.Contains(bytes.ReplaceAll(out.Bytes(), []byte(`\\`), nil), lost) {
-		err = errors.New("a string in the state is not UTF-8; a []byte would keep it")
+	chunks, err := kept.save()
+	if err == nil {
+		for _, chunk := range chunks {
+			to.Write(chunk)
+		}
 	}
-	to.Write(out.Bytes())
 	return result(err)
 }
 
@@ -98,37 +87,38 @@ func restore(from source) *[4]uint32 {
 	if err := begin(); err != nil {
 		return result(err)
 	}
-	if state, ok := state.(writer); ok {
+	if state, ok := state.(ownForm); ok {
 		return result(state.Restore(from))
 	}
 	saved, err := io.ReadAll(from)
 	if err != nil {
 		return result(err)
 	}
-	forget(reflect.ValueOf(state).Elem(), func() []byte { return saved })
-	decoder := json.NewDecoder(bytes.NewReader(saved))
-	decoder.DisallowUnknownFields()
-	return result(decoder.Decode(state))
+	return result(kept.load(saved))
 }
 
-// writer is a state that goes into snapshots in a form of its own.
-type writer interface {
+// kept is nil for a state that has a form of its own.
+var kept *keeper
+
+// ownForm is a state that goes into snapshots in a form of its own.
+type ownForm interface {
 	Snapshot(io.Writer) error
 	Restore(io.Reader) error
 }
 
 // begin runs main, in a world that is the same on all replicas. An error says what is wrong with the state.
-func begin() error {
+func begin() (err error) {
 	joinLines(&line, uint32(len(line)))
 	log.SetFlags(0)
 	log.SetOutput(os.Stdout)
 	globalRand = rand.New(entropy{})
 	oldGlobalRand.Store(old.New(entropy{}))
 	main()
-	if _, ok := state.(writer); ok {
+	if _, ok := state.(ownForm); ok {
 		return nil
 	}
-	return lost(reflect.TypeOf(state), "", map[reflect.Type]bool{})
+	kept, err = keep(state)
+	return err
 }
 
 //go:linkname main main.main
@@ -153,75 +143,6 @@ var globalRand *rand.Rand
 
 //go:linkname oldGlobalRand math/rand.globalRandGenerator
 var oldGlobalRand atomic.Pointer[old.Rand]
-
-// lost finds what JSON would leave out or change in silence.
-func lost(t reflect.Type, path string, seen map[reflect.Type]bool) error {
-	pointer := reflect.PointerTo(t)
-	if seen[t] || pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]()) {
-		return nil
-	}
-	seen[t] = true
-	switch t.Kind() {
-	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
-		return lost(t.Elem(), path, seen)
-	case reflect.Interface:
-		return fmt.Errorf("the state has a value of the type %v in%s, and snapshots do not say what it holds", t, path)
-	case reflect.Struct:
-		for i := range t.NumField() {
-			field := t.Field(i)
-			path := path + " " + field.Name
-			if field.Tag.Get("json") == "-" {
-				continue
-			}
-			if !field.IsExported() && !field.Anonymous {
-				return fmt.Errorf("the state has a field%s that is not exported, so snapshots would not have it", path)
-			}
-			if err := lost(field.Type, path, seen); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// forget empties what main has filled, for JSON only adds to it. A field that is new keeps its first value: saved has nothing
-// for it. To look there takes long, and most fields are empty anyway.
-func forget(v reflect.Value, saved func() []byte) {
-	switch v.Kind() {
-	case reflect.Map:
-		if v.Len() == 0 || saved() != nil {
-			v.Set(reflect.MakeMap(v.Type()))
-		}
-	case reflect.Slice, reflect.Pointer:
-		if !v.IsNil() && saved() != nil {
-			v.SetZero()
-		}
-	case reflect.Struct:
-		for i := range v.NumField() {
-			if field := v.Type().Field(i); field.IsExported() && field.Tag.Get("json") != "-" {
-				forget(v.Field(i), func() []byte { return member(saved(), field) })
-			}
-		}
-	}
-}
-
-// member returns what a saved object has for a field, or nil. A field that is left out when it is empty has null.
-func member(object []byte, field reflect.StructField) []byte {
-	name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
-	var members map[string]json.RawMessage
-	if json.Unmarshal(object, &members); members == nil || field.Anonymous && name == "" {
-		return object
-	}
-	for key, value := range members {
-		if strings.EqualFold(key, cmp.Or(name, field.Name)) {
-			return value
-		}
-	}
-	if strings.Contains(options, "omit") {
-		return []byte("null")
-	}
-	return nil
-}
 
 // explain ends the call after a panic, and says in the log where it was.
 func explain() {

@@ -7,5 +7,6 @@ mod flawed;
 mod pages;
 mod quickjs;
 mod relay;
+mod state_go;
 mod state_python;
 mod templates;

@@ -23,8 +23,26 @@ pub(crate) const GO: Language = Language {
     templates: templates!("go" "go" "counter" "kv" "lock" "queue" "ledger"),
     files: files!(
         "go.mod" = "go/go.mod" ".gitignore" = "gitignore"
+        "coracle/check.go" = "go/coracle/check.go"
+        "coracle/command.go" = "go/coracle/command.go"
         "coracle/coracle.go" = "go/coracle/coracle.go"
         "coracle/coracle_wasip1.go" = "go/coracle/coracle_wasip1.go"
+        "coracle/dynamic.go" = "go/coracle/dynamic.go"
+        "coracle/fault.go" = "go/coracle/fault.go"
+        "coracle/fields.go" = "go/coracle/fields.go"
+        "coracle/maps.go" = "go/coracle/maps.go"
+        "coracle/marshal.go" = "go/coracle/marshal.go"
+        "coracle/numbers.go" = "go/coracle/numbers.go"
+        "coracle/plan.go" = "go/coracle/plan.go"
+        "coracle/read.go" = "go/coracle/read.go"
+        "coracle/refs.go" = "go/coracle/refs.go"
+        "coracle/scan.go" = "go/coracle/scan.go"
+        "coracle/sharing.go" = "go/coracle/sharing.go"
+        "coracle/state.go" = "go/coracle/state.go"
+        "coracle/structs.go" = "go/coracle/structs.go"
+        "coracle/time.go" = "go/coracle/time.go"
+        "coracle/types.go" = "go/coracle/types.go"
+        "coracle/write.go" = "go/coracle/write.go"
     ),
     tools: &[&COMPILER],
     build,

@@ -1,0 +1,132 @@
+package coracle
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// A checker finds all in a type that a state cannot hold.
+type checker struct {
+	seen   map[checked]bool
+	faults []string
+	// rereads is true if a type was met that reads itself, but is written by the SDK.
+	rereads bool
+}
+
+type checked struct {
+	plan *plan
+	// trusted: an UnmarshalJSON further out may fill the fields that are not exported. Each save finds out whether it does.
+	trusted bool
+}
+
+// checkState looks at the type of a state, and at those that are registered.
+func checkState(state *plan) *checker {
+	for _, t := range slices.Concat(registered, commandTypes) {
+		planOf(t)
+	}
+	c := &checker{seen: map[checked]bool{}}
+	c.check(state, state.name, false)
+	for _, t := range registered {
+		if named[nameOf(t)] != t {
+			c.report(nameOf(t), "two types have this name; rename one")
+		}
+		c.check(planOf(t), nameOf(t), false)
+	}
+	return c
+}
+
+// canBeSaved tells whether values of a type can be written field by field.
+func canBeSaved(p *plan) bool {
+	can, known := savable[p]
+	if !known {
+		c := checker{seen: map[checked]bool{}}
+		c.check(p, "", true)
+		can = len(c.faults) == 0
+		savable[p] = can
+	}
+	return can
+}
+
+var savable = map[*plan]bool{}
+
+func (c *checker) err() error {
+	if len(c.faults) == 0 {
+		return nil
+	}
+	return errors.New("the state cannot be saved:\n" + strings.Join(c.faults, "\n"))
+}
+
+func (c *checker) report(path, format string, values ...any) {
+	c.faults = append(c.faults, "  "+path+": "+fmt.Sprintf(format, values...))
+}
+
+const leaveOut = "the tag `json:\"-\"` leaves it out"
+
+func (c *checker) check(p *plan, path string, trusted bool) {
+	switch {
+	case p.paired:
+		return
+	case p.kind == kindNone:
+		c.report(path, "a %v is no data; %s", p.typ, leaveOut)
+		return
+	case p.kind == kindInterface && !isImplemented(p.typ):
+		c.report(path, "no known type is a %s; name each with coracle.Register[TYPE]() before Run", p.name)
+		return
+	case p.kind == kindStruct && !trusted && !p.rereads && isForeign(p.typ) && hasPrivate(p):
+		c.report(path, "%v has fields that are not exported; say with coracle.Hook how it is saved, or %s", p.typ, leaveOut)
+		return
+	}
+	// Only a type with a name can hold itself. The others are looked at in each place, so that each place is reported.
+	if p.typ.Name() != "" {
+		if c.seen[checked{p, trusted}] {
+			return
+		}
+		c.seen[checked{p, trusted}] = true
+	}
+	c.rereads = c.rereads || p.rereads
+	trusted = trusted || p.rereads
+	if p.key != nil {
+		c.check(p.key, path+"[key]", trusted)
+	}
+	if p.kind == kindPointer || p.kind == kindHook {
+		c.check(p.elem, path, trusted)
+	} else if p.elem != nil {
+		c.check(p.elem, path+"[]", trusted)
+	}
+	for _, f := range p.all {
+		switch path := path + "." + f.selector; {
+		case f.role == excluded || f.flat:
+		case f.role == private && !trusted:
+			c.report(path, "the field is not exported; begin its name with a capital, or %s", leaveOut)
+		default:
+			c.check(f.plan, path, trusted)
+		}
+	}
+}
+
+func isImplemented(face reflect.Type) bool {
+	for _, t := range named {
+		if t.Kind() != reflect.Interface && reflect.PointerTo(t).Implements(face) {
+			return true
+		}
+	}
+	return false
+}
+
+// isForeign is true of a type that is not of the author's module.
+func isForeign(t reflect.Type) bool {
+	module := strings.TrimSuffix(reflect.TypeFor[plan]().PkgPath(), "coracle")
+	return t.Name() != "" && t.PkgPath() != "main" && !strings.HasPrefix(t.PkgPath()+"/", module)
+}
+
+func hasPrivate(p *plan) bool {
+	for _, f := range p.all {
+		if f.role == private {
+			return true
+		}
+	}
+	return false
+}

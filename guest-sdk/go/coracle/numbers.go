@@ -1,0 +1,224 @@
+package coracle
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"math/big"
+	"strconv"
+	"strings"
+	"unsafe"
+)
+
+func loadUint(at unsafe.Pointer, size uintptr) uint64 {
+	switch size {
+	case 8:
+		return *(*uint64)(at)
+	case 4:
+		return uint64(*(*uint32)(at))
+	case 2:
+		return uint64(*(*uint16)(at))
+	}
+	return uint64(*(*uint8)(at))
+}
+
+func loadInt(at unsafe.Pointer, size uintptr) int64 {
+	unused := 64 - 8*size
+	return int64(loadUint(at, size)<<unused) >> unused
+}
+
+func storeUint(at unsafe.Pointer, size uintptr, number uint64) {
+	switch size {
+	case 8:
+		*(*uint64)(at) = number
+	case 4:
+		*(*uint32)(at) = uint32(number)
+	case 2:
+		*(*uint16)(at) = uint16(number)
+	default:
+		*(*uint8)(at) = uint8(number)
+	}
+}
+
+func loadFloat(at unsafe.Pointer, size uintptr) float64 {
+	if size == 4 {
+		return float64(*(*float32)(at))
+	}
+	return *(*float64)(at)
+}
+
+// view is a text for a function that does not keep it.
+func view(text []byte) string { return unsafe.String(unsafe.SliceData(text), len(text)) }
+
+func (w *writer) float(number float64, size uintptr) {
+	switch {
+	case math.IsNaN(number):
+		w.tagText("float", "NaN")
+	case math.IsInf(number, 1):
+		w.tagText("float", "Infinity")
+	case math.IsInf(number, -1):
+		w.tagText("float", "-Infinity")
+	default:
+		w.out = appendFloat(w.out, number, size)
+	}
+}
+
+// appendFloat spells a number as JavaScript and encoding/json do.
+func appendFloat(out []byte, number float64, size uintptr) []byte {
+	least, most := 1e-6, 1e21
+	if size == 4 {
+		least, most = float64(float32(least)), float64(float32(most))
+	}
+	if amount := math.Abs(number); amount == 0 || amount >= least && amount < most {
+		return strconv.AppendFloat(out, number, 'f', -1, int(8*size))
+	}
+	out = strconv.AppendFloat(out, number, 'e', -1, int(8*size))
+	if last := len(out) - 1; string(out[last-3:last]) == "e-0" {
+		out = append(out[:last-1], out[last])
+	}
+	return out
+}
+
+// number writes a json.Number. One that is no number stays a text.
+func (w *writer) number(text string) {
+	switch {
+	case isNumber([]byte(text)):
+		w.add(text)
+	case w.pass == answering && text == "":
+		w.add("0")
+	default:
+		w.unusual = true
+		w.text(text)
+	}
+}
+
+// floatNote names the precision and the rounding of a big.Float, which its text does not have.
+const floatNote = "big.Float %d %d"
+
+func (w *writer) bigFloat(number *big.Float) {
+	text := number.Text('g', -1)
+	if w.pass == answering {
+		w.text(text)
+		return
+	}
+	if read, _, err := big.ParseFloat(text, 0, number.Prec(), big.ToNearestEven); err != nil || read.Cmp(number) != 0 {
+		text = number.Text('p', 0)
+	}
+	if number.Prec() == 64 && number.Mode() == big.ToNearestEven {
+		w.text(text)
+	} else {
+		w.tagNamed("as", fmt.Sprintf(floatNote, number.Prec(), number.Mode()), func() { w.text(text) })
+	}
+}
+
+func (r *reader) bigFloat(number *big.Float) {
+	var precision uint
+	var mode big.RoundingMode
+	_, err := fmt.Sscanf(r.note, floatNote, &precision, &mode)
+	noted := err == nil && mode <= big.ToPositiveInf
+	text := r.numberOrText()
+	*number = big.Float{}
+	if noted {
+		number.SetPrec(precision)
+	} else if r.state == nil && isWhole(text) {
+		number.SetPrec(max(64, bitsOfWhole(text)))
+	}
+	if _, _, err := number.Parse(string(text), 0); err != nil {
+		r.fail("%.*q is no big.Float", maxShown, text)
+	} else if noted {
+		number.SetPrec(precision).SetMode(mode)
+	}
+}
+
+// bitsOfWhole is the precision that holds a whole number.
+func bitsOfWhole(digits []byte) uint {
+	if number, ok := new(big.Int).SetString(view(digits), 10); ok {
+		return uint(number.BitLen()) - number.TrailingZeroBits()
+	}
+	return 0
+}
+
+func (r *reader) numberOrText() []byte {
+	if r.peek() == '"' {
+		return r.quoted()
+	}
+	return r.number()
+}
+
+func isWhole(number []byte) bool {
+	for _, c := range number {
+		if c-'0' > 9 && c != '-' {
+			return false
+		}
+	}
+	return true
+}
+
+// setNumber stores a number in a variable of one of the kinds that hold one, or refuses it.
+func (r *reader) setNumber(p *plan, at unsafe.Pointer, text []byte) {
+	fits := false
+	switch p.kind {
+	case kindInt:
+		number, err := strconv.ParseInt(view(text), 10, int(8*p.size))
+		storeUint(at, p.size, uint64(number))
+		fits = err == nil
+	case kindUint:
+		number, err := strconv.ParseUint(view(text), 10, int(8*p.size))
+		storeUint(at, p.size, number)
+		fits = err == nil
+	case kindFloat:
+		var number float64
+		if number, fits = r.parseFloat(text, p.size); p.size == 4 {
+			*(*float32)(at) = float32(number)
+		} else {
+			*(*float64)(at) = number
+		}
+	case kindBigInt:
+		// The digits of a first value may be those of another number too.
+		*(*big.Int)(at) = big.Int{}
+		_, fits = (*big.Int)(at).SetString(view(text), 10)
+	case kindNumber:
+		*(*string)(at), fits = string(text), r.state != nil || isNumber(text)
+	}
+	if !fits {
+		r.fail("%.*s does not fit in %v", maxShown, text, p.typ)
+	}
+}
+
+// parseFloat tells whether a float can hold a number. A whole one is never rounded, and nothing is that was saved.
+func (r *reader) parseFloat(text []byte, size uintptr) (float64, bool) {
+	number, err := strconv.ParseFloat(view(text), int(8*size))
+	// So few digits are exact in either size.
+	if err != nil || len(text) <= 7 || math.IsInf(number, 0) {
+		return number, err == nil
+	}
+	if size == 8 && math.Abs(number) < 1<<53 {
+		return number, true
+	}
+	if r.state != nil && bytes.Equal(appendFloat(nil, number, size), text) {
+		return number, true
+	}
+	whole, fraction, _ := strings.Cut(view(text), ".")
+	if isWhole([]byte(whole)) && strings.Trim(fraction, "0") == "" && (r.state == nil || fraction == "") {
+		return number, strconv.FormatFloat(number, 'f', 0, 64) == whole
+	}
+	if r.state == nil {
+		return number, !roundsWhole(text, number, size)
+	}
+	if size == 8 {
+		return number, true
+	}
+	wide, _ := strconv.ParseFloat(view(text), 64)
+	short, _ := strconv.ParseFloat(strconv.FormatFloat(number, 'e', -1, 32), 64)
+	return number, wide == number || wide == short || math.IsNaN(wide)
+}
+
+// roundsWhole tells whether a number with an exponent is whole, and neither the float nor its shortest spelling, as 6.02e23 is.
+func roundsWhole(text []byte, number float64, size uintptr) bool {
+	if math.Abs(number) < 1<<24 || !bytes.ContainsAny(text, "eE") {
+		return false
+	}
+	meant, ok := new(big.Rat).SetString(view(text))
+	short, _ := new(big.Rat).SetString(strconv.FormatFloat(number, 'e', -1, int(8*size)))
+	return ok && meant.IsInt() && meant.Cmp(short) != 0 && meant.Cmp(new(big.Rat).SetFloat64(number)) != 0
+}

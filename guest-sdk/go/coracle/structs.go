@@ -1,0 +1,205 @@
+package coracle
+
+// How structs are read, and how their fields change from one build to the next.
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"unsafe"
+)
+
+// Old has the fields of a saved struct that this build has no place for: it has none of their name, or one of another type.
+//
+// A struct of the state, at any depth, may have the method
+//
+//	Migrate(old *coracle.Old) error
+//
+// It is called whenever the struct has been restored. A field that it neither takes nor drops refuses the upgrade.
+type Old struct {
+	reader *reader
+	plan   *plan
+	seen   []bool
+	left   []leftover
+}
+
+type migrator interface{ Migrate(old *Old) error }
+
+type leftover struct {
+	name string
+	text []byte
+	// why says what is wrong if it stays.
+	why *fault
+}
+
+// Take reads a field into a variable, and tells whether it is there. If it does not fit, the upgrade is refused.
+func (old *Old) Take(name string, into any) bool {
+	at := old.index(name)
+	if at < 0 {
+		return false
+	}
+	variable, r := reflect.ValueOf(into), old.reader
+	if variable.Kind() != reflect.Pointer || variable.IsNil() {
+		r.fail("Take wants a pointer to a variable for %q, not %T", name, into)
+		return false
+	}
+	p, address := planOf(variable.Type().Elem()), variable.UnsafePointer()
+	why := r.attempt(p, address, func() { r.readFrom(old.left[at].text, func() { r.value(p, address) }) })
+	if old.left[at].why = why; why == nil {
+		old.left = slices.Delete(old.left, at, at+1)
+	}
+	return why == nil
+}
+
+// Drop throws fields away, if they are there.
+func (old *Old) Drop(names ...string) {
+	old.left = slices.DeleteFunc(old.left, func(l leftover) bool { return slices.Contains(names, l.name) })
+}
+
+// Lacks tells whether the saved struct has no field of this name.
+func (old *Old) Lacks(name string) bool {
+	f := old.plan.find([]byte(name), hidden)
+	return old.index(name) < 0 && (f == nil || !old.seen[f.index])
+}
+
+func (old *Old) index(name string) int {
+	return slices.IndexFunc(old.left, func(l leftover) bool { return l.name == name })
+}
+
+// attempt reads into a variable. If it does not fit, all stays as it was.
+func (r *reader) attempt(p *plan, at unsafe.Pointer, read func()) (why *fault) {
+	if r.err != nil {
+		return r.err
+	}
+	before, first, loaded, later := r.scanner, p.clone(at), len(r.loaded), len(r.later)
+	if r.whole(read); r.err == nil {
+		return nil
+	}
+	for _, object := range r.loaded[loaded:] {
+		*object = sharedObject{text: object.text}
+	}
+	p.value(at).Set(p.value(first))
+	why, r.scanner, r.loaded, r.later = r.err, before, r.loaded[:loaded], r.later[:later]
+	return why
+}
+
+func (r *reader) object(p *plan, base unsafe.Pointer) {
+	var few [32]bool
+	seen := few[:]
+	if len(p.all) > len(few) {
+		seen = make([]bool, len(p.all))
+	}
+	var left []leftover
+	migrates := p.migrates && r.state != nil
+	r.enter('{')
+	for n := 0; r.more('}', n); n++ {
+		name := r.name()
+		if r.marked {
+			name = unescapedName(name)
+		}
+		f := p.find(name, r.sees)
+		switch {
+		case r.err != nil:
+			return
+		case f == nil && r.state == nil && p.open:
+			r.skip()
+		case f == nil && r.state == nil:
+			r.fail("no such field; there are %s", p.publicNames())
+		case migrates && (f == nil || seen[f.index]):
+			left = append(left, leftover{string(name), r.skip(), goneFault(p)})
+		case f == nil:
+			r.fail("%s", goneFault(p).what)
+		case seen[f.index]:
+			r.fail("the field comes twice")
+		case migrates:
+			at := locate(f, base, seen)
+			if why := r.attempt(f.plan, at, func() { r.member(f, at) }); why != nil {
+				left, seen[f.index] = append(left, leftover{string(name), r.skip(), why}), false
+			}
+		default:
+			r.member(f, locate(f, base, seen))
+		}
+		if r.err != nil {
+			r.err.inField(fmt.Sprintf("%.*s", maxShown, name))
+			return
+		}
+	}
+	if r.state == nil || r.err != nil {
+		return
+	}
+	r.allMissing(p.fields, base, seen)
+	if migrates {
+		r.migrate(&Old{r, p, slices.Clone(seen), left}, base)
+	}
+}
+
+func goneFault(p *plan) *fault {
+	return faultf("the saved state has this field, and %s has not; keep it, or let a method Migrate take or drop it", p.name)
+}
+
+func (p *plan) publicNames() string {
+	var names []string
+	for _, f := range p.all {
+		if f.role == public {
+			names = append(names, f.name)
+		}
+	}
+	return "[" + strings.Join(names, ", ") + "]"
+}
+
+// locate notes that a field is there, and returns its address. It makes what embedded pointers on the way lead to.
+func locate(f *field, base unsafe.Pointer, seen []bool) unsafe.Pointer {
+	if f.parent != nil {
+		made := seen[f.parent.index]
+		pointer := locate(f.parent, base, seen)
+		if !made || target(pointer) == nil {
+			*(*unsafe.Pointer)(pointer) = f.parent.plan.elem.clone(target(pointer))
+		}
+		base = target(pointer)
+	}
+	seen[f.index] = true
+	return unsafe.Add(base, f.offset)
+}
+
+func (r *reader) member(f *field, at unsafe.Pointer) {
+	if f.quoted && r.peek() == '"' {
+		if text := r.quoted(); r.err == nil {
+			r.readFrom(text, func() { r.value(f.plan, at) })
+		}
+		return
+	}
+	r.value(f.plan, at)
+}
+
+func (r *reader) allMissing(fields []*field, base unsafe.Pointer, seen []bool) {
+	for _, f := range fields {
+		at := unsafe.Add(base, f.offset)
+		if !seen[f.index] {
+			r.missing(f, at)
+		} else if f.flat && slices.ContainsFunc(f.inner, func(f *field) bool { return seen[f.index] }) {
+			r.allMissing(f.inner, target(at), seen)
+		}
+	}
+}
+
+// missing gives its value to a field that a state lacks. It was left out because it was empty, or it is new.
+func (r *reader) missing(f *field, at unsafe.Pointer) {
+	isEmpty := f.mayBeLeftOut()
+	switch {
+	case f.role > hidden:
+	case r.state.holds(at) && (isEmpty && f.staysMap(at) || !isEmpty && f.plan.kind == kindMap && target(at) == nil):
+		f.plan.value(at).Set(reflect.MakeMap(f.plan.typ))
+	case isEmpty:
+		f.plan.value(at).SetZero()
+	}
+}
+
+func (r *reader) migrate(old *Old, at unsafe.Pointer) {
+	if err := old.plan.receiver(at).(migrator).Migrate(old); err != nil {
+		r.fail("Migrate of %s: %v", old.plan.name, err)
+	} else if len(old.left) > 0 && r.err == nil {
+		r.err, r.pos = old.left[0].why, len(r.text)
+		r.err.inField(old.left[0].name)
+	}
+}

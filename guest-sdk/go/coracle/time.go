@@ -1,0 +1,159 @@
+package coracle
+
+import (
+	"fmt"
+	"math/big"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// zoneNote begins the note with the name of a fixed zone, which other languages have no use for.
+const zoneNote = "zone "
+
+// time writes a time, with its tag if no type says what it is.
+func (w *writer) time(t time.Time, tagged bool) {
+	text, fixedZone := w.spellTime(t)
+	write := func() { w.text(text) }
+	if tagged {
+		write = func() { w.tagText("time", text) }
+	}
+	if fixedZone {
+		w.tagNamed("as", zoneNote+t.Location().String(), write)
+	} else {
+		write()
+	}
+}
+
+// spellTime gives RFC 3339, as far as that goes, and tells whether the name of a fixed zone is missing in it.
+//
+// Of the two zones without an offset, UTC is "Z" and time.Local "+00:00". They differ for ==, and so as keys of a map.
+func (w *writer) spellTime(t time.Time) (text string, fixedZone bool) {
+	zone := t.Location()
+	_, offset := t.Zone()
+	layout := "2006-01-02T15:04:05.999999999-07:00"
+	if offset == 0 && (zone == time.UTC || w.pass == answering) {
+		layout = time.RFC3339Nano
+	}
+	if offset%60 != 0 {
+		text = t.Format("2006-01-02T15:04:05.999999999") + spellOffset(offset)
+	} else {
+		text = t.Format(layout)
+	}
+	w.unusual = w.unusual || offset%60 != 0 || max(offset, -offset) >= 24*3600 || text[4] != '-'
+	if zone == time.UTC || zone == time.Local || w.pass == answering {
+		return text, false
+	}
+	if from, until := t.ZoneBounds(); from.IsZero() && until.IsZero() {
+		_, local := t.Local().Zone()
+		return text, zone.String() != "" || offset == local
+	}
+	w.unusual = true
+	return text + "[" + zone.String() + "]", false
+}
+
+func spellOffset(offset int) string {
+	sign := '+'
+	if offset < 0 {
+		sign, offset = '-', -offset
+	}
+	return fmt.Sprintf("%c%02d:%02d:%02d", sign, offset/3600, offset/60%60, offset%60)
+}
+
+// parseTime is the reverse of spellTime.
+func (r *reader) parseTime(whole string) (time.Time, *fault) {
+	text, zone, hasZone := strings.Cut(whole, "[")
+	_, fraction, _ := strings.Cut(strings.Replace(text, ",", ".", 1), ".")
+	if digits := fraction[:afterDigits([]byte(fraction), 0)]; len(strings.TrimRight(digits, "0")) > 9 {
+		return time.Time{}, faultf("%.*q is finer than a time.Time", maxShown, whole)
+	}
+	t, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		var ok bool
+		if t, ok = parseWideTime(text); !ok {
+			return t, faultf("want a time such as \"2026-12-27T10:00:00Z\", not %.*q", maxShown, whole)
+		}
+	}
+	_, offset := t.Zone()
+	if name, fixed := strings.CutPrefix(r.note, zoneNote); fixed {
+		return t.In(time.FixedZone(name, offset)), nil
+	}
+	if !hasZone {
+		return t, nil
+	}
+	zone, closed := strings.CutSuffix(zone, "]")
+	if zones[zone] == nil {
+		loaded, err := time.LoadLocation(zone)
+		if err != nil || !closed {
+			return t, faultf("the zone %.*q is not known; `import _ \"time/tzdata\"` brings all zones", maxShown, zone)
+		}
+		if len(zones) == maxZones {
+			clear(zones)
+		}
+		zones[zone] = loaded
+	}
+	return t.In(zones[zone]), nil
+}
+
+// maxZones is more than there are.
+const maxZones = 1000
+
+// zones are kept, for it takes long to load one.
+var zones = map[string]*time.Location{}
+
+// parseWideTime takes what RFC 3339 has no room for: any year, and any offset.
+func parseWideTime(text string) (time.Time, bool) {
+	const leapYear = "2000"
+	if text == "" {
+		return time.Time{}, false
+	}
+	yearEnd, clockEnd := afterDigits([]byte(text), 1), strings.LastIndexAny(text, "Z+-")
+	year, err := strconv.Atoi(text[:yearEnd])
+	if err != nil || yearEnd < len(leapYear) || clockEnd <= yearEnd {
+		return time.Time{}, false
+	}
+	clock, err := time.Parse("2006-01-02T15:04:05", leapYear+text[yearEnd:clockEnd])
+	if err != nil {
+		return clock, false
+	}
+	zone := time.UTC
+	if text[clockEnd:] != "Z" {
+		var hours, minutes, seconds uint32
+		var rest string
+		read, _ := fmt.Sscanf(text[clockEnd+1:], "%d:%d:%d%s", &hours, &minutes, &seconds, &rest)
+		offset := int(hours)*3600 + int(minutes)*60 + int(seconds)
+		if text[clockEnd] == '-' {
+			offset = -offset
+		}
+		if spelled := spellOffset(offset); read < 2 || spelled != text[clockEnd:] && spelled != text[clockEnd:]+":00" {
+			return clock, false
+		}
+		zone = time.FixedZone("", offset)
+	}
+	t := time.Date(year, clock.Month(), clock.Day(), clock.Hour(), clock.Minute(), clock.Second(), clock.Nanosecond(), zone)
+	_, offset := t.Zone()
+	if _, local := t.Local().Zone(); zone != time.UTC && offset == local {
+		t = t.Local()
+	}
+	return t, t.Day() == clock.Day()
+}
+
+// spellSeconds gives the bare form of a length of time.
+func spellSeconds(length time.Duration) string {
+	seconds := big.NewRat(int64(length), int64(time.Second)).FloatString(9)
+	return strings.TrimSuffix(strings.TrimRight(seconds, "0"), ".")
+}
+
+// parseDuration takes seconds, as in "1.5", or what time.ParseDuration takes.
+func parseDuration(text string) (time.Duration, bool) {
+	if !isNumber([]byte(text)) {
+		length, err := time.ParseDuration(text)
+		return length, err == nil
+	}
+	whole, fraction, _ := strings.Cut(text, ".")
+	if fraction = strings.TrimRight(fraction, "0"); len(fraction) > 9 {
+		return 0, false
+	}
+	nanoseconds, err := strconv.ParseInt(whole+fraction+strings.Repeat("0", 9-len(fraction)), 10, 64)
+	return time.Duration(nanoseconds), err == nil
+}

@@ -1,0 +1,90 @@
+//! The state of a machine in Go comes back as it was saved.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use coracle_it::Cluster;
+use coracle_languages::{Project, succeed};
+
+/// Builds one of the machines in `state/go`.
+fn built(name: &str) -> Option<Project> {
+    let project = Project::new("machine", "go", "counter")?;
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("state/go/{name}.go"));
+    fs::copy(source, project.folder().join("main.go")).expect("a copy");
+    succeed(project.coracle(&["build"]));
+    Some(project)
+}
+
+/// The SDK's own tests, which have the property test.
+fn own_tests(experiment: &str) {
+    let sdk = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../guest-sdk/go");
+    let mut go = Command::new("go");
+    go.current_dir(sdk).env("GOEXPERIMENT", experiment);
+    succeed(go.args(["test", "./coracle"]).output().expect("Go runs"));
+}
+
+#[test]
+fn the_sdk_passes_its_own_tests_with_either_json() {
+    if Project::new("units", "go", "counter").is_none() {
+        return;
+    }
+    own_tests("");
+    // Go 1.24 does not know the experiment.
+    let mut probe = Command::new("go");
+    probe.env("GOEXPERIMENT", "jsonv2").args(["list", "errors"]);
+    if probe.output().expect("Go runs").status.success() {
+        own_tests("jsonv2");
+    }
+}
+
+#[test]
+fn random_states_go_through_export_restore_and_upgrade() {
+    let Some(project) = built("random") else {
+        return;
+    };
+    let component = project.component().display().to_string();
+    let cluster = Cluster::start(1);
+    let file = cluster.folder().join("saved").display().to_string();
+    let checked = || cluster.coracle_ok(&["query", "random"]);
+    cluster.coracle_ok(&["fsm", "create", "random", &component]);
+    for seed in 0..20 {
+        let order = format!(r#"{{"seed":{seed},"links":1000}}"#);
+        cluster.coracle_ok(&["apply", "random", &order]);
+    }
+    assert_eq!(checked().trim_end(), "[20,20000]");
+
+    cluster.coracle_ok(&["snapshot", "save", "random", &file]);
+    cluster.coracle_ok(&["apply", "random", r#"{"seed":20}"#]);
+    cluster.coracle_ok(&["snapshot", "restore", "random", &file]);
+    assert_eq!(checked().trim_end(), "[20,20000]");
+
+    cluster.coracle_ok(&["upgrade", "random", &component]);
+    assert_eq!(checked().trim_end(), "[20,20000]");
+
+    let typo = cluster.coracle(&["apply", "random", r#"{"seeds":1}"#]);
+    let said = String::from_utf8_lossy(&typo.stderr);
+    assert!(said.contains("malformed: seeds"), "{typo:?}");
+}
+
+#[test]
+fn a_field_is_renamed_dropped_and_retyped() {
+    let (Some(before), Some(after)) = (built("shop_before"), built("shop_after")) else {
+        return;
+    };
+    let [before, after] = [&before, &after].map(|it| it.component().display().to_string());
+    let cluster = Cluster::start(1);
+    cluster.coracle_ok(&["fsm", "create", "shop", &before]);
+    cluster.coracle_ok(&["apply", "shop", "oar"]);
+
+    cluster.coracle_ok(&["upgrade", "shop", &after]);
+    cluster.coracle_ok(&["apply", "shop", r#"{"good":"sail","by":"ann"}"#]);
+    let back = cluster.coracle(&["upgrade", "shop", &before]);
+
+    let said = String::from_utf8_lossy(&back.stderr);
+    assert!(!back.status.success() && said.contains("goods"), "{back:?}");
+    assert_eq!(
+        cluster.coracle_ok(&["query", "shop"]).trim_end(),
+        r#"{"goods":["oar","sail"],"price":250}"#
+    );
+}
