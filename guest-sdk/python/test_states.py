@@ -115,6 +115,11 @@ def shared_queue():
 
 
 class Saving(unittest.TestCase):
+    def test_each_union_has_its_own_order(self):
+        for kind, first in (Job | UrgentJob, Job), (UrgentJob | Job, UrgentJob):
+            self.assertIs(type(read(kind, "{}")), first)
+            self.assertIs(type(read(list[kind], "[{}]")[0]), first)
+
     def test_the_example_of_the_form(self):
         text = '{"~#state":1,"shared":[{"status":"waiting"}]}\n'
         text += '{"by_id":{"a":{"~#ref":0}},"waiting":[{"~#ref":0}],"mean":{"~#float":"NaN"}}\n'

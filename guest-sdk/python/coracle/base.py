@@ -53,6 +53,10 @@ class Ambiguous(Unfit):
     """A command fits several types."""
 
 
+class Inexact(Unfit):
+    """A float would be another whole number."""
+
+
 class Mismatch(Unfit):
     """JSON is not of a type. The text is made only if somebody reads it."""
 

@@ -136,10 +136,10 @@ class Catalog:
             kind = self.bare(kind)
         except UNRESOLVED as wrong:
             return self.fault(str(wrong), unresolved=True)
-        key = kind
+        key = in_its_order(kind)
         try:
-            if kind in self.forms and kind not in CALLABLES:
-                return self.forms[kind]
+            if key in self.forms and key not in CALLABLES:
+                return self.forms[key]
         except TypeError:
             key = None  # `Annotated` may hold anything.
 
@@ -263,6 +263,12 @@ class Catalog:
                 form.required.append(name)
         del self.faults[faults:]
         return form
+
+
+def in_its_order(kind: Any) -> Any:
+    """A key for a type. To Python `A | B` equals `B | A`, but a saved value is of the first that fits."""
+    inner = get_args(kind)
+    return (kind, *map(in_its_order, inner)) if inner else kind
 
 
 def is_required(cls: Any, name: str, kind: Any) -> bool:

@@ -7,7 +7,7 @@ from itertools import accumulate
 from math import isfinite
 from typing import Any
 
-from .base import SCALARS, Ambiguous, Form, Unfit
+from .base import SCALARS, TEXT, Ambiguous, Form, Inexact, Unfit
 from .catalog import catalog
 from .classes import Converted, Derived, Member
 from .layouts import attributes_of, has_fields
@@ -42,13 +42,14 @@ def decoder_of(form: Form) -> Callable[[bytes], Any]:
             if "\\u" in text:
                 with_decimals(value).encode()  # Fails for half a character.
             return take(value)
-        except Ambiguous:
+        except (Ambiguous, Inexact):
             raise
         except ValueError as wrong:
             try:
                 return take(text)
-            except ValueError:
-                raise wrong from None
+            except ValueError as as_text:
+                # What has no quotes was not meant as JSON, if the type has only texts.
+                raise (as_text if form.shapes == TEXT and '"' not in text else wrong) from None
 
     return decode
 

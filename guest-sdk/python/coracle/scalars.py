@@ -10,7 +10,7 @@ from types import NoneType
 from typing import Any
 from uuid import UUID
 
-from .base import NUMBERS, TEXT, Form, Mismatch, Unfit
+from .base import NUMBERS, TEXT, Form, Inexact, Mismatch, Unfit
 from .text import EXACT, base64, decimal
 from .walks import Reader, Writer
 
@@ -37,9 +37,9 @@ def float_of(number: Decimal) -> float:
     """The nearest float, unless that is another whole number."""
     near = float(number)
     if not isfinite(near):
-        raise Unfit(f"{near} is not of type float")
+        raise Inexact(f"{near} is not of type float")
     if abs(near) >= EXACT and number == number.to_integral_value() and number not in (Decimal(near), Decimal(repr(near))):
-        raise Unfit(f"a float cannot hold {number} exactly")
+        raise Inexact(f"a float cannot hold {number} exactly")
     return near
 
 
@@ -92,7 +92,7 @@ class Float(Scalar):
     def take(self, json: Any) -> Any:
         if type(json) is int:
             if float(json) != json:
-                raise Unfit(f"a float cannot hold {json} exactly")
+                raise Inexact(f"a float cannot hold {json} exactly")
             return json
         return float_of(json) if type(json) is Decimal else super().take(json)
 

@@ -72,7 +72,7 @@ class Items(Compound):
         self.mutable = self.hollow = cls not in (tuple, frozenset)
 
     def holds(self, value: Any, depth: int) -> bool:
-        return type(value) is self.cls and (not depth or all(self.item.holds(item, depth - 1) for item in value))
+        return type(value) in self.classes and (not depth or all(self.item.holds(item, depth - 1) for item in value))
 
     def contents(self, value: Any, out: Writer, depth: int) -> Any:
         same = self.item.same
