@@ -2,8 +2,10 @@
 
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { SourceMap } from "node:module";
+import { extname, relative } from "node:path";
 import { componentize } from "componentize-qjs";
 import { build } from "esbuild";
+import { announced, revealed, withoutAsyncCycles } from "./coracle/rewrite.js";
 
 const [contract, output] = process.argv.slice(2);
 
@@ -14,6 +16,9 @@ const ENTRY = `
   export const machine = start(Machine, name, version);
 `;
 
+/** Files that are not the author's. */
+const NOT_AUTHORS = /^coracle(\.js$|[/\\])|node_modules/;
+
 /** Where the author's lines are in the bundle: line, first column, and the place. The last of a line comes first. */
 let places = [];
 
@@ -21,7 +26,8 @@ try {
   writeFileSync(output, await component(await bundle()));
 } catch (error) {
   // esbuild has already said what is wrong.
-  if (!error.errors) console.error(placed(error.message));
+  const declarations = /these declarations cannot be used:[^]*?(?=\s*\(end\))/.exec(error.message)?.[0];
+  if (!error.errors) console.error(declarations ?? placed(error.message));
   process.exitCode = 1;
 }
 
@@ -33,14 +39,21 @@ async function bundle() {
     format: "esm",
     logLevel: "warning",
     outfile: "machine.js",
-    plugins: [{ name: "contract", setup: keepImports }],
+    plugins: [
+      { name: "contract", setup: keepImports },
+      { name: "classes", setup: announce },
+    ],
     sourcemap: "external",
+    // The SDK runs what is `async` by itself. And without templates, no text can pass for a line of code.
+    supported: { "async-await": false, "async-generator": false, "for-await": false, "template-literal": false },
     target: "es2024",
     write: false,
   });
   const [map, code] = outputFiles.map((file) => file.text);
   places = placesOf(code, new SourceMap(JSON.parse(map)));
-  return `${code}\nglobalThis.coraclePlaces = ${JSON.stringify(JSON.stringify(places))};\n`;
+  const lines = new Set(places.map(([line]) => line));
+  const rewritten = withoutAsyncCycles(revealed(code, (line) => lines.has(line)));
+  return `${rewritten}\nglobalThis.coraclePlaces = ${JSON.stringify(JSON.stringify(places))};\n`;
 }
 
 /** What the host gives stays an import, and only if it is used: who imports `caller` gets commands one by one. */
@@ -48,12 +61,21 @@ function keepImports({ onResolve }) {
   onResolve({ filter: /^(coracle|wasi):/ }, ({ path }) => ({ path, external: true, sideEffects: false }));
 }
 
+/** Lets each of the author's files tell the SDK its classes. */
+function announce({ onLoad }) {
+  onLoad({ filter: /\.[cm]?[jt]s$/ }, ({ path }) => {
+    const file = relative(".", path).replaceAll("\\", "/");
+    if (NOT_AUTHORS.test(file)) return undefined;
+    return { contents: announced(readFileSync(path, "utf8"), file), loader: extname(path).endsWith("ts") ? "ts" : "js" };
+  });
+}
+
 function placesOf(code, map) {
   const found = [];
   code.split("\n").forEach((text, index) => {
     for (let column = text.length; column >= 0; ) {
       const entry = map.findEntry(index, column);
-      if (entry.generatedLine !== index || /^coracle.js$|node_modules/.test(entry.originalSource)) return;
+      if (entry.generatedLine !== index || NOT_AUTHORS.test(entry.originalSource)) return;
       found.push([index + 1, entry.generatedColumn + 1, `${entry.originalSource}:${entry.originalLine + 1}`]);
       column = entry.generatedColumn - 1;
     }
@@ -77,8 +99,7 @@ async function component(code) {
   const witPath = `${output}.wit`;
   writeFileSync(witPath, wit);
   try {
-    // The garbage collector would let one command pay for a look at the whole state. Only cycles need it, and they are
-    // gone after the next checkpoint, which begins a new instance.
+    // The engine would collect cycles in whichever command comes, whatever fuel that has. coracle/collector.js chooses.
     const made = await componentize({ witPath, jsSource: code, sync: true, disableGc: true });
     return made.component;
   } finally {

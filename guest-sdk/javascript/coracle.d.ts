@@ -1,10 +1,36 @@
 // A machine is the class that main.js or main.ts exports by `export default`:
 //
-// - Its fields are the state. They go into snapshots as JSON; a field may also be a Map with strings as keys, or a Set.
-// - `apply(command)` may change them, `query(query)` only looks. What they return is the answer. Neither may be async.
-// - `static command` and `static query` say what these two want: String, Number, Boolean, Integer, [String] for a list,
-//   { name: String, "age?": Integer } for an object, Uint8Array for the bytes as they are, or a function that says
-//   whether a value will do. Without them it is whatever the text means in JSON, or else the text.
+// - Its fields are the state: plain data, Date, BigInt, Uint8Array, Map, Set and instances of your classes, at any depth.
+// - `apply(command)` may change them, `query(query)` only looks. What they return is the answer. They may be async, but
+//   cannot wait for anything outside of the call.
+// - `static command` and `static query` say what these two want. Without them it is whatever the text means in JSON, or
+//   else the text.
+//
+//   | type                              | takes                                                          |
+//   |-----------------------------------|----------------------------------------------------------------|
+//   | String, Number, Boolean, Integer  | that                                                           |
+//   | BigInt                            | a whole number of any size, also as a text                     |
+//   | Date                              | a text such as 2026-12-27T08:30:00Z                            |
+//   | Uint8Array                        | base64; as the whole command, its bytes as they are            |
+//   | [T], Set, SetOf(T)                | a list                                                         |
+//   | Map, MapOf(K, T)                  | an object, or a list of [key, value]                           |
+//   | { name: T, "age?": T, "...": T }  | an object; ? marks an optional field, ... stands for all others |
+//   | a class                           | an object with its `static fieldTypes`, or what its hook loads |
+//   | Object                            | anything                                                       |
+//   | a Standard Schema, such as zod's  | what it takes; `apply` gets its output (not in `fieldTypes`)   |
+//   | any other function                | a value for which it says true (not in `fieldTypes`)           |
+//
+// More static fields, all optional:
+//
+// - `allowUnknownFields = true`: a command with a field that its type does not have is not malformed.
+// - `fieldTypes = { due: Date }`: reads the bare forms that another language has saved. In any class.
+// - `formerFields = { old: "new", gone: null, euros: (euros) => ({ cents: euros * 100 }) }`: renames, drops and converts
+//   fields of an older build. In any class.
+// - `addedFields = { rank: (job) => 0 }`: gives saved instances a new field whose first value is no literal.
+// - `stateClasses = { Name: Class, Decimal: { class: Decimal, save, load } }`: classes that the build does not find, former
+//   names of classes, and hooks for somebody else's.
+// - `unsavedFields = ["cache"]`: fields of the machine that its constructor makes anew.
+// - `commandFuel = 1e9`: the fsm's limit `command_fuel` if that is not the default, for the collection of cycles.
 //
 // `Date.now()` is the time of the command, the same on all replicas, and so are random numbers. `console` writes into
 // the node's log. Who wants another form for the state adds `snapshot()`, which yields strings or bytes, and
@@ -18,6 +44,23 @@ export class Refusal extends Error {
 /** Wants a whole number up to 2^53. */
 export function Integer(value: unknown): value is number;
 
+/** Wants a Set of such items. */
+export function SetOf<const T>(item: T): Collection<Set<Wanted<T>>>;
+
+/** Wants a Map with such keys and values. */
+export function MapOf<const K, const T>(key: K, item: T): Collection<Map<Wanted<K>, Wanted<T>>>;
+
+export interface Collection<Value> {
+  readonly "~wanted": Value;
+}
+
+/** A value in a state from another language that JavaScript has no type for, such as a UUID. It is saved as it was read. */
+export class Foreign {
+  private constructor();
+  readonly tag: string;
+  readonly value: unknown;
+}
+
 /** The number of the log entry. It never falls, but commands that came together have the same. */
 export function index(): number;
 
@@ -28,21 +71,22 @@ export function config(name: string): string | undefined;
 export function caller(): string | undefined;
 
 /** What `apply` gets: `apply({ name }: Wanted<typeof Register.command>)`. */
-export type Wanted<T> = T extends StringConstructor
-  ? string
-  : T extends NumberConstructor
-    ? number
-    : T extends BooleanConstructor
-      ? boolean
-      : T extends Uint8ArrayConstructor
-        ? Uint8Array
-        : T extends (value: any) => value is infer Value
-          ? Value
-          : T extends (infer Item)[]
-            ? Wanted<Item>[]
-            : { [Key in keyof T as Key extends `${string}?` ? never : Key]: Wanted<T[Key]> } & {
-                [Key in keyof T as Key extends `${infer Name}?` ? Name : never]?: Wanted<T[Key]>;
-              };
+export type Wanted<T> =
+  T extends StringConstructor ? string
+  : T extends NumberConstructor ? number
+  : T extends BooleanConstructor ? boolean
+  : T extends BigIntConstructor ? bigint
+  : T extends DateConstructor ? Date
+  : T extends Uint8ArrayConstructor ? Uint8Array
+  : T extends ObjectConstructor ? unknown
+  : T extends Collection<infer Value> ? Value
+  : T extends { "~standard": { types?: { output: infer Value } | undefined } } ? Value
+  : T extends (value: any) => value is infer Value ? Value
+  : T extends abstract new (...given: any) => infer Value ? Value
+  : T extends readonly (infer Item)[] ? Wanted<Item>[]
+  : { [Key in keyof T as Key extends `${string}?` | "..." ? never : Key]: Wanted<T[Key]> } & {
+      [Key in keyof T as Key extends `${infer Name}?` ? Name : never]?: Wanted<T[Key]>;
+    } & (T extends { "...": infer Other } ? Record<string, Wanted<Other>> : unknown);
 
 declare global {
   var console: Record<"trace" | "debug" | "log" | "info" | "warn" | "error", (...values: unknown[]) => void>;

@@ -4,9 +4,25 @@ import { client } from "coracle:fsm/caller@0.1.0";
 import * as environment from "coracle:fsm/environment@0.1.0";
 import { write } from "coracle:fsm/log@0.1.0";
 import { exit } from "wasi:cli/exit@0.2.12";
+import { answerWriter } from "./coracle/answers.js";
+import { Misfit } from "./coracle/bare.js";
+import { Classes, Root } from "./coracle/classes.js";
+import { COMMAND_FUEL, Collector } from "./coracle/collector.js";
+import { textReader } from "./coracle/commands.js";
+import { load } from "./coracle/load.js";
+import { StateError } from "./coracle/places.js";
+import { Eventual, drain, enqueue, isAsync, settled, takeOver } from "./coracle/promise.js";
+import { save } from "./coracle/save.js";
+
+export { Foreign } from "./coracle/bare.js";
+export { Integer, MapOf, SetOf } from "./coracle/types.js";
 
 /** Most bytes or letters that cross to the host at a time. */
 const CHUNK = 65_536;
+
+const TOO_LARGE =
+  "the state is too large to collect cycles of garbage in one command. If the machine makes any and its memory grows, " +
+  "raise the limit command_fuel, and declare it in `static commandFuel`";
 
 export class Refusal extends Error {
   constructor(message) {
@@ -16,10 +32,6 @@ export class Refusal extends Error {
     super(message);
     Error.stackTraceLimit = limit;
   }
-}
-
-export function Integer(value) {
-  return Number.isSafeInteger(value);
 }
 
 export const index = () => Number(environment.index());
@@ -32,21 +44,32 @@ const optionalText = (bytes) => (bytes === null ? undefined : toText(bytes));
 
 /** Makes what the host calls out of an author's class. */
 export function start(Machine, name, version) {
-  const [field] = /^\s*#\w+(?= =|;)/m.exec(Machine) ?? [];
-  if (field) throw new TypeError(`the field ${field.trim()} would be missing in snapshots: give it a name without #`);
-  const readCommand = reader(Machine.command);
-  const readQuery = reader(Machine.query);
+  const faults = [];
+  const classes = new Classes(Machine, faults);
+  const readCommand = reader(Machine, "command", classes);
+  const readQuery = reader(Machine, "query", classes);
+  if (faults.length > 0) throw new TypeError(["these declarations cannot be used:", ...faults, "(end)"].join("\n  "));
+  const toAnswer = answerer(answerWriter(classes));
+  const collector = new Collector(__cqjs, Machine.commandFuel ?? COMMAND_FUEL, () => console.warn(TOO_LARGE));
   let machine;
+  let root;
 
   const begin = () => {
     wake();
     machine = new Machine();
+    settled();
+    root = new Root(machine, classes);
   };
 
   return {
     describe: () => ({ name: toBytes(name), version: toBytes(version) }),
 
-    init: guarded(begin),
+    init: guarded(() => {
+      begin();
+      // Now the author can still change what would keep every backup and upgrade from working.
+      if (!machine.snapshot) save(root);
+      collector.look();
+    }),
 
     apply: guarded((frame) => {
       const lengths = new DataView(frame.buffer);
@@ -60,30 +83,34 @@ export function start(Machine, name, version) {
         try {
           const answer = toAnswer(machine.apply(readCommand(text?.slice(from, at) ?? frame.slice(from, at))));
           if (typeof answer !== "string") isText = false;
-          reply.push("\0", number(answer.length), answer);
+          reply.push("\0", SHORT[answer.length] ?? number(answer.length), answer);
         } catch (error) {
           if (!(error instanceof Refusal)) throw error;
+          drain();
           reply.push("\x01", number(error.message.length), error.message);
         }
       }
+      collector.after(lengths.getUint32(0, true), frame.length, Number(environment.index()));
       return (isText && asciiBytes(reply.join(""))) || encoded(reply);
     }),
 
     query: guarded((query) => {
+      collector.query();
       const answer = toAnswer(machine.query(readQuery(query)));
       return typeof answer === "string" ? toBytes(answer) : answer;
     }),
 
     snapshot: guarded((sink) => {
-      for (const piece of machine.snapshot?.() ?? pieces(save(machine, new Machine()))) {
+      for (const piece of settled(machine.snapshot?.()) ?? pieces(save(root))) {
         sink.write(typeof piece === "string" ? toBytes(piece) : piece);
       }
     }),
 
     restore: guarded((source) => {
       begin();
-      if (machine.restore) machine.restore(chunks(source));
-      else load(machine, allText(source));
+      if (machine.restore) settled(machine.restore(chunks(source)));
+      else load(root, allText(source));
+      collector.look();
     }),
   };
 }
@@ -93,7 +120,7 @@ const guarded = (call) => (argument) => {
   try {
     return call(argument);
   } catch (error) {
-    if (error instanceof Refusal) throw toBytes(error.message);
+    if (error instanceof Refusal || error instanceof StateError) throw toBytes(error.message);
     console.error(error);
     exit({ tag: "err" });
   }
@@ -102,18 +129,19 @@ const guarded = (call) => (argument) => {
 // ---- Commands and answers
 
 /** Makes a function that reads a value of the type from bytes, or from their text if that is known already. */
-function reader(type) {
+function reader(Machine, which, classes) {
+  const type = Machine[which];
   if (type === Uint8Array) return (bytes) => bytes;
-  const misfit = checker(type);
+  const read = textReader(Machine, which, classes);
   return (command) => {
     const text = typeof command === "string" ? command : commandText(command);
     // A string in JSON begins with a quote or white space, and those come before this.
     if (type === String && text >= "#") return text;
-    const value = parsed(text);
-    const reason = misfit(value);
-    if (reason === undefined) return value;
-    if (misfit(text) === undefined) return text;
-    throw new Refusal(`malformed: ${reason}`);
+    try {
+      return read(text);
+    } catch (error) {
+      throw error instanceof Misfit ? new Refusal(`malformed: ${error.reason}`) : error;
+    }
   };
 }
 
@@ -125,55 +153,22 @@ function commandText(bytes) {
   }
 }
 
-/** What the text means in JSON, or the text itself. */
-function parsed(text) {
-  try {
-    // Queries are often empty, and an exception is dear.
-    return text && JSON.parse(text);
-  } catch {
-    return text;
-  }
-}
-
-/** Makes a function that says what is wanted instead of a value, or nothing if the value is of the type. */
-function checker(type) {
-  if (type === undefined) return () => undefined;
-  if (type === String || type === Number || type === Boolean) {
-    const name = type.name.toLowerCase();
-    return (value) => (typeof value === name ? undefined : `want a ${name}`);
-  }
-  if (typeof type === "function") return (value) => (type(value) ? undefined : `want ${type.name}`);
-  if (Array.isArray(type)) {
-    const misfit = checker(type[0]);
-    return (value) => (Array.isArray(value) ? value.map(misfit).find(Boolean) : "want a list");
-  }
-  const keys = Object.keys(type);
-  const names = keys.map((key) => key.replace(/\?$/, ""));
-  const misfits = keys.map((key) => {
-    const misfit = checker(type[key]);
-    return key.endsWith("?") ? (value) => (value === undefined ? undefined : misfit(value)) : misfit;
-  });
-  return (value) => {
-    if (typeof value !== "object" || value === null) return `want {${names.join(", ")}}`;
-    for (let i = 0; i < names.length; i++) {
-      const reason = misfits[i](value[names[i]]);
-      if (reason !== undefined) return `${names[i]}: ${reason}`;
-    }
-  };
-}
-
-/** An answer as text or bytes. */
-function toAnswer(value) {
+/** Makes a function that gives an answer as text or bytes. */
+const answerer = (toJson) => (outcome) => {
+  const value = isAsync ? settled(outcome) : outcome;
   if (typeof value === "string") return value;
-  if (value === undefined) return "null";
-  if (value instanceof Uint8Array) return value;
-  if (value instanceof Promise) throw new TypeError("a machine cannot wait, so its methods cannot be async");
-  if (typeof value === "number" && !isExact(value)) throw new RangeError(`the answer ${value} is not exact`);
-  return JSON.stringify(value);
-}
+  if (value === undefined || value === null) return "null";
+  if (typeof value === "number") {
+    if (Number.isSafeInteger(value)) return `${value}`;
+    if (Number.isInteger(value)) throw new RangeError(`the answer ${value} is not exact: use a BigInt`);
+  }
+  return value instanceof Uint8Array ? value : toJson(value);
+};
 
 /** A number as it stands in the host's frames. */
 const number = (n) => String.fromCharCode(n & 255, (n >> 8) & 255, (n >> 16) & 255, n >>> 24);
+
+const SHORT = Array.from({ length: 128 }, (_, n) => number(n));
 
 /** A reply that is not all ASCII. The length of an answer may be the reason. */
 function encoded(reply) {
@@ -188,97 +183,6 @@ function encoded(reply) {
 
 // ---- State
 
-/** The fields of a machine in JSON. */
-function save(machine, fresh) {
-  const fields = [];
-  for (const name of Object.keys({ ...fresh, ...machine })) {
-    const value = machine[name];
-    // The constructor brings these back.
-    if (typeof value === "function" || (value === undefined && fresh[name] === undefined)) continue;
-    const faithful = onlyFaithful(name);
-    let text;
-    if (value instanceof Map && fresh[name] instanceof Map) text = mapText(value, name, faithful);
-    else if (value instanceof Set && fresh[name] instanceof Set) text = JSON.stringify([...value], faithful);
-    else text = JSON.stringify(value, faithful);
-    fields.push(`${JSON.stringify(name)}:${text}`);
-  }
-  return `{${fields.join()}}`;
-}
-
-/** Makes a replacer for JSON.stringify that lets only pass what comes back as it was. */
-function onlyFaithful(field) {
-  return function (key, value) {
-    const original = this[key];
-    // A Date, for instance, is a string by now.
-    if (value === original) {
-      if (typeof value === "string" || typeof value === "boolean" || value === null) return value;
-      if (typeof value === "number" ? isExact(value) : Array.isArray(value) || isPlain(value)) return value;
-      // An object may as well be without such a field.
-      if (value === undefined && isPlain(this) && key !== "") return value;
-    }
-    const what = original instanceof Object ? original.constructor.name : `${original} (${typeof original})`;
-    throw new Refusal(
-      `a snapshot cannot hold what this.${field} has in it: ${what}. Use plain objects, lists, texts, numbers and booleans`,
-    );
-  };
-}
-
-const isPlain = (value) => typeof value === "object" && Object.getPrototypeOf(value) === Object.prototype;
-
-/** Whether a number is surely the one that was meant. */
-const isExact = (n) => Number.isSafeInteger(n) || (Number.isFinite(n) && !Number.isInteger(n));
-
-function mapText(map, field, faithful) {
-  const keys = [...map.keys()];
-  if (!keys.every((key) => typeof key === "string" && map.get(key) !== undefined)) {
-    throw new Refusal(`a snapshot cannot hold this.${field}: keys of a Map must be strings, and values not undefined`);
-  }
-  const object = Object.fromEntries(map);
-  if (!isReordered(object)) return JSON.stringify(object, faithful);
-  return `{${keys.map((key) => `${JSON.stringify(key)}:${JSON.stringify(map.get(key), faithful)}`).join()}}`;
-}
-
-/** Whether an object has keys that are whole numbers: it moves them to the front, which a Map does not. */
-const isReordered = (object) => /^\d/.test(Object.keys(object)[0]);
-
-function load(machine, text) {
-  let fields;
-  try {
-    fields = JSON.parse(text);
-  } catch (error) {
-    throw new Refusal(`the snapshot is another one: ${error.message}`);
-  }
-  if (!isPlain(fields)) throw new Refusal("the snapshot is another one: it has no fields");
-  if (hasInexact(fields)) throw new Refusal("the snapshot has a whole number beyond 2^53: JavaScript has none");
-  for (const name of Object.keys(fields)) {
-    const value = fields[name];
-    const initial = machine[name];
-    if (initial instanceof Map && isPlain(value)) machine[name] = toMap(value, name, text);
-    else if (initial instanceof Set && Array.isArray(value)) machine[name] = new Set(value);
-    else machine[name] = value;
-  }
-}
-
-function hasInexact(value) {
-  for (const key in value) {
-    const item = value[key];
-    if (typeof item === "number" ? !isExact(item) : typeof item === "object" && hasInexact(item)) return true;
-  }
-  return false;
-}
-
-function toMap(object, name, text) {
-  let keys = Object.keys(object);
-  if (isReordered(object)) {
-    // With a backslash at its end no key is a number. Texts with these two letters get one too, but only keys count.
-    const marked = JSON.parse(text.replaceAll('":', '\\\\":'));
-    keys = Object.keys(marked[`${name}\\`]).map((key) => key.slice(0, -1).replaceAll('\\":', '":'));
-  }
-  const map = new Map();
-  for (const key of keys) map.set(key, object[key]);
-  return map;
-}
-
 function* chunks(source) {
   for (let chunk = source.read(CHUNK); chunk.length > 0; chunk = source.read(CHUNK)) yield chunk;
 }
@@ -290,13 +194,14 @@ function allText(source) {
   return text;
 }
 
-function* pieces(text) {
-  for (let at = 0; at < text.length; ) {
-    const piece = text.slice(at, at + CHUNK);
-    // A letter of two halves stays whole.
-    const whole = piece.isWellFormed() ? piece : piece.slice(0, -1);
-    yield whole;
-    at += whole.length;
+function* pieces(parts) {
+  for (const text of parts) {
+    for (let at = 0; at < text.length; ) {
+      // A letter of two halves stays whole.
+      const end = at + CHUNK + Number(text.codePointAt(at + CHUNK - 1) > 0xffff);
+      yield text.slice(at, end);
+      at = end;
+    }
   }
 }
 
@@ -406,13 +311,8 @@ globalThis.crypto = {
   },
 };
 
-Map.prototype.toJSON = function () {
-  return Object.fromEntries(this);
-};
-
-Set.prototype.toJSON = function () {
-  return [...this];
-};
+globalThis.Promise = Eventual;
+globalThis.queueMicrotask = enqueue;
 
 /** What is printed while the component is made waits here for the log of an instance. */
 let early = [];
@@ -451,6 +351,7 @@ function places({ stack = "" }) {
 function wake() {
   for (const [level, line] of early) write(level, toBytes(line));
   early = undefined;
+  takeOver();
   // The generator that QuickJS has keeps a state of its own, which no snapshot holds.
   Math.random = () => {
     const [high, low] = new Uint32Array(environment.random(8).buffer);

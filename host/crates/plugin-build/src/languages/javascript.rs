@@ -50,6 +50,21 @@ pub(crate) const JAVASCRIPT: Language = Language {
         ".gitignore" = "gitignore" "package.json" = "javascript/package.json"
         "tsconfig.json" = "javascript/tsconfig.json" "build.js" = "javascript/build.js"
         "coracle.js" = "javascript/coracle.js" "coracle.d.ts" = "javascript/coracle.d.ts"
+        "coracle/answers.js" = "javascript/coracle/answers.js"
+        "coracle/bare.js" = "javascript/coracle/bare.js"
+        "coracle/classes.js" = "javascript/coracle/classes.js"
+        "coracle/collector.js" = "javascript/coracle/collector.js"
+        "coracle/commands.js" = "javascript/coracle/commands.js"
+        "coracle/load.js" = "javascript/coracle/load.js"
+        "coracle/narrow.js" = "javascript/coracle/narrow.js"
+        "coracle/order.js" = "javascript/coracle/order.js"
+        "coracle/places.js" = "javascript/coracle/places.js"
+        "coracle/promise.js" = "javascript/coracle/promise.js"
+        "coracle/rewrite.js" = "javascript/coracle/rewrite.js"
+        "coracle/save.js" = "javascript/coracle/save.js"
+        "coracle/schema.js" = "javascript/coracle/schema.js"
+        "coracle/survey.js" = "javascript/coracle/survey.js"
+        "coracle/types.js" = "javascript/coracle/types.js"
     ),
     tools: &[&NODE, &NPM],
     build,

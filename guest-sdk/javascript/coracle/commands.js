@@ -1,0 +1,210 @@
+// Makes the value that `apply` or `query` wants out of a text.
+
+import { Misfit, define, hasUnsafe, isPlain, parseExact, tooLarge } from "./bare.js";
+import { validated } from "./schema.js";
+import { Integer, OTHERS, bareKey, typeOf, valueOf } from "./types.js";
+
+/** @import { Classes } from "./classes.js" */
+/** @import { Type } from "./types.js" */
+/** @typedef {(bare: any) => unknown} Read Throws a Misfit. */
+
+/** Types that refuse a large whole number whether it was rounded or not. */
+const NO_LARGE = [String, Boolean, Integer, Date, Uint8Array];
+
+/**
+ * @param {any} Machine
+ * @param {"command" | "query"} which
+ * @param {Classes} classes
+ * @returns {(text: string) => unknown} Throws a Misfit.
+ */
+export function textReader(Machine, which, classes) {
+  const where = `${Machine.name}.${which}`;
+  const type = typeOf(Machine[which], where, { faults: classes.faults, isHooked: classes.isHooked.bind(classes) });
+  const isOpen = Machine.allowUnknownFields === true;
+  const usual = new Compiler(classes, where, isOpen, false);
+  const read = usual.reader(type);
+  const readExact = new Compiler(classes, where, isOpen, true).reader(type);
+  const { takesLarge } = usual;
+  const holds = type?.kind === "value" && !takesLarge ? type.holds : undefined;
+
+  return (text) => {
+    let value = text;
+    try {
+      // Queries are often empty, and an exception is dear.
+      if (text) value = JSON.parse(text);
+    } catch {
+      // What is no JSON is a text.
+    }
+    if (holds?.(value)) return value;
+    try {
+      return takesLarge && hasUnsafe(value) ? readExact(parseExact(text)) : read(value);
+    } catch (error) {
+      if (!(error instanceof Misfit) || error.isFinal || value === text) throw error;
+      try {
+        return read(text);
+      } catch (other) {
+        throw other instanceof Misfit ? error : other;
+      }
+    }
+  };
+}
+
+/** @type {(step: string, read: Read, bare: unknown) => unknown} */
+function within(step, read, bare) {
+  try {
+    return read(bare);
+  } catch (error) {
+    throw error instanceof Misfit ? new Misfit(`${step}: ${error.reason}`, error.isFinal) : error;
+  }
+}
+
+/** @type {Read} */
+function withoutLarge(bare) {
+  if (typeof bare === "bigint") throw tooLarge(bare);
+  if (typeof bare === "object" && bare) for (const key of Object.keys(bare)) within(key, withoutLarge, bare[key]);
+  return bare;
+}
+
+class Compiler {
+  /** One of the types would not notice that a whole number was rounded. */
+  takesLarge = false;
+  /** @type {Map<Function, Read>} */
+  #classes = new Map();
+
+  /**
+   * @param {Classes} classes
+   * @param {string} where
+   * @param {boolean} isOpen The author allows unknown fields.
+   * @param {boolean} isExact Its readers get what `parseExact` has made.
+   */
+  constructor(classes, where, isOpen, isExact) {
+    this.classes = classes;
+    this.where = where;
+    this.isOpen = isOpen;
+    this.isExact = isExact;
+  }
+
+  /** @type {(type: Type | undefined) => Read} */
+  reader(type) {
+    if (type?.kind === "list" || type?.kind === "set") return this.#list(type);
+    if (type?.kind === "map") return this.#map(type);
+    if (type?.kind === "shape") return this.#shape(type);
+    if (type?.kind === "class") return this.#class(type.declared);
+    this.takesLarge ||= !NO_LARGE.includes(type?.declared);
+    const { isOpen } = this;
+    if (type?.kind === "schema") return (bare) => validated(type.declared, bare, isOpen);
+    if (type?.kind === "value") return (bare) => valueOf(type, bare);
+    const any = this.isExact ? withoutLarge : /** @type {Read} */ (bare) => bare;
+    return type ? (bare) => valueOf(type, any(bare)) : any;
+  }
+
+  /** @type {(type: Type) => Read} */
+  #list(type) {
+    const read = this.reader(type.item);
+    const holds = type.item?.kind === "value" ? type.item.holds : undefined;
+    return (bare) => {
+      if (!Array.isArray(bare)) throw new Misfit("want a list");
+      const items = holds && bare.every(holds) ? bare : bare.map(read);
+      return type.kind === "set" ? new Set(items) : items;
+    };
+  }
+
+  /** @type {(type: Type) => Read} */
+  #map(type) {
+    const [readKey, readItem] = [this.reader(type.key), this.reader(type.item)];
+    return (bare) => {
+      const pairs = isPlain(bare) ? Object.entries(bare).map(([key, item]) => [bareKey(key, type.key), item]) : bare;
+      if (!Array.isArray(pairs) || !pairs.every((pair) => Array.isArray(pair) && pair.length === 2)) {
+        throw new Misfit(`want ${type.want}`);
+      }
+      return new Map(pairs.map(([key, item]) => [readKey(key), readItem(item)]));
+    };
+  }
+
+  /** @type {(type: Pick<Type, "want" | "fields" | "isOpen" | "item">) => Read} */
+  #shape({ want, fields = new Map(), isOpen, item }) {
+    const names = [...fields.keys()];
+    const parts = [...fields.values()];
+    const readers = parts.map(({ type }) => this.reader(type));
+    const holders = parts.map(({ type }) => (type?.kind === "value" ? type.holds : () => false));
+    const readOther = isOpen || this.isOpen ? this.reader(item) : undefined;
+    return (bare) => {
+      if (typeof bare !== "object" || bare === null || Array.isArray(bare)) throw new Misfit(`want ${want}`);
+      let others = Object.keys(bare).length;
+      for (let at = 0; at < names.length; at++) {
+        const name = names[at];
+        if (holders[at](bare[name])) others--;
+        else if (Object.hasOwn(bare, name)) {
+          bare[name] = within(name, readers[at], bare[name]);
+          others--;
+        } else if (!parts[at].isOptional) {
+          // A schema may have a default.
+          const value = within(name, readers[at], undefined);
+          if (value !== undefined) define(bare, name, value);
+        }
+      }
+      if (others === 0) return bare;
+      for (const name of Object.keys(bare).filter((name) => !fields.has(name))) {
+        if (!readOther) throw new Misfit(`${name}: unknown field, want ${want}`, true);
+        bare[name] = within(name, readOther, bare[name]);
+      }
+      return bare;
+    };
+  }
+
+  /** @type {(Class: Function) => Read} */
+  #class(Class) {
+    const known = this.#classes;
+    if (!known.has(Class)) {
+      // It may contain itself.
+      known.set(Class, (bare) => known.get(Class)?.(bare));
+      known.set(Class, this.classes.isHooked(Class) ? this.#hooked(Class) : this.#instance(Class));
+    }
+    return /** @type {Read} */ (known.get(Class));
+  }
+
+  /** @type {(Class: Function) => Read} */
+  #hooked(Class) {
+    const hook = this.classes.hooks.get(Class.prototype);
+    const read = this.reader(undefined);
+    return (bare) => {
+      if (bare === undefined) throw new Misfit(`want a ${Class.name}`);
+      read(bare);
+      try {
+        return hook?.load(bare);
+      } catch (error) {
+        throw new Misfit(`want a ${Class.name}: ${/** @type {Error} */ (error)?.message}`);
+      }
+    };
+  }
+
+  /**
+   * A client gives only the fields that `fieldTypes` names, and no constructor runs.
+   * @type {(Class: Function) => Read}
+   */
+  #instance(Class) {
+    const layout = this.classes.layout(Class);
+    const { types, expected, privates } = layout;
+    const left = expected.filter((name) => !layout.methods.has(name));
+    const untyped = left.filter((name) => !types.has(name) && !layout.firstValue(name));
+    const obstacle = layout.obstacle ?? (untyped.length > 0 && `\`static fieldTypes\` lacks ${untyped.join(", ")}`);
+    if (obstacle && !this.isExact) this.classes.faults.push(`${this.where} cannot make a ${layout.name}: ${obstacle}`);
+
+    const names = [...types.keys()].filter((name) => name !== OTHERS);
+    /** @type {(name: string) => boolean} */
+    const isOptional = (name) => layout.optional.has(name) || (!!layout.fields.get(name) && !!layout.firstValue(name));
+    const fields = new Map(names.map((name) => [name, { type: types.get(name), isOptional: isOptional(name) }]));
+    const read = this.#shape({ want: `{${names.join(", ")}}`, fields });
+    const all = [...new Set([...left, ...names])];
+    return (bare) => {
+      const given = /** @type {any} */ (read(bare));
+      const object = layout.blank();
+      for (const name of all) {
+        const value = fields.has(name) && Object.hasOwn(given, name) ? given[name] : layout.firstValue(name)?.(object);
+        if (privates.has(name)) privates.get(name)?.set(object, value);
+        else define(object, name, value);
+      }
+      return object;
+    };
+  }
+}

@@ -1,0 +1,526 @@
+// Reads the form that all SDKs share into a new machine.
+
+import { Foreign, Misfit, define, fromBase64, hasUnsafe, isPlain, parseExact, toBigInt, toDate, tooLarge } from "./bare.js";
+import { LOCKS, NARROW_BY_NAME, VIEWS, keepTuple } from "./narrow.js";
+import { Order } from "./order.js";
+import { Faults, StateError } from "./places.js";
+import { MAP, SET, bareKey, valueOf } from "./types.js";
+
+/** @import { Layout, Root } from "./classes.js" */
+/** @import { Place } from "./places.js" */
+/** @import { Type } from "./types.js" */
+
+const MARK = '{"~#state":';
+const ESCAPE = "~#:";
+
+/** A field that was deleted. */
+const ABSENT = Symbol("absent");
+
+/** A shared object that a hook is about to make. */
+const UNFINISHED = Symbol("unfinished");
+
+/** Tags whose bare form is a text that a declared type may read. */
+const TEXTS = ["time", "decimal", "date", "duration", "uuid"];
+
+/**
+ * Gives a new machine its state. Throws a StateError with all that does not fit.
+ * @param {Root} root
+ * @param {string} text
+ */
+export function load(root, text) {
+  const { json, values } = parse(text);
+  const isExact = hasUnsafe(values);
+  const [state, mark] = isExact ? parsed(parseExact, json()) : values;
+  if (mark && mark["~#state"] !== 1) throw new StateError(`the state has the form ${mark["~#state"]}, and this SDK reads 1`);
+  if (!isPlain(state)) throw new StateError("the snapshot is another one: it has no fields");
+  new Reader(root, mark, isExact, new Order(json)).machine(state);
+}
+
+/**
+ * The state and its mark, if it has one, and both as one JSON list.
+ * @param {string} text
+ */
+function parse(text) {
+  try {
+    return { json: () => `[${text}]`, values: [JSON.parse(text)] };
+  } catch (error) {
+    const lines = text.trim();
+    const isFirst = lines.startsWith(MARK);
+    const end = isFirst ? lines.indexOf("\n") : lines.lastIndexOf(`\n${MARK}`);
+    if (end < 0) throw another(error);
+    const halves = [lines.slice(0, end), lines.slice(end + 1)];
+    if (isFirst) halves.reverse();
+    return { json: () => `[${halves}]`, values: halves.map((half) => parsed(JSON.parse, half)) };
+  }
+}
+
+/** @type {(error: any) => StateError} */
+const another = (error) => new StateError(`the snapshot is another one: ${error.message ?? error.reason}`);
+
+/** @type {(parse: (text: string) => any, text: string) => any} */
+function parsed(parse, text) {
+  try {
+    return parse(text);
+  } catch (error) {
+    throw another(error);
+  }
+}
+
+/** @type {(up: Place, key: string | number) => Place} */
+const hidden = (up, key) => ({ up, key, isHidden: true });
+
+/** @type {(bare: unknown) => [string, any]} */
+function named(bare) {
+  if (!Array.isArray(bare) || bare.length !== 2 || typeof bare[0] !== "string") throw new Misfit("want [name, value]", true);
+  return [bare[0], bare[1]];
+}
+
+/** @type {(bare: unknown) => number} */
+function toFloat(bare) {
+  if (typeof bare === "string" && /^(NaN|-?Infinity|-?\d+(\.\d*)?(e[-+]?\d+)?)$/i.test(bare)) return Number(bare);
+  throw new Misfit("want a float as text", true);
+}
+
+/**
+ * A text with lone surrogates, if that is all that keeps its bytes from being UTF-8.
+ * @param {string} bare
+ */
+function toText(bare) {
+  const parts = Array.from(fromBase64(bare), (byte) => `%${byte.toString(16).padStart(2, "0")}`).join("");
+  /** @type {(all: string, high: string, low: string) => string} */
+  const surrogate = (_, high, low) => String.fromCharCode(0xd000 | ((parseInt(high, 16) & 63) << 6) | (parseInt(low, 16) & 63));
+  try {
+    // Two halves side by side would become one letter.
+    if (!/%ed%a.%..%ed%b/.test(parts)) return decodeURIComponent(parts.replace(/%ed%([ab].)%([89ab].)/g, surrogate));
+  } catch {
+    // It stays what it is.
+  }
+  return new Foreign("text", bare);
+}
+
+/**
+ * Makes each object empty, and fills it later. So cycles close, and the stack does not grow with the state.
+ */
+class Reader {
+  faults = new Faults();
+  /** @type {(() => void)[]} */
+  #fills = [];
+  /** @type {(() => void)[]} What needs filled objects. The last comes first, so parts come before the whole. */
+  #finishes = [];
+  /** @type {Map<number, unknown>} */
+  #shared = new Map();
+  /** While it is set, a value that is not of its type stays as it is. */
+  #isLenient = false;
+
+  /** @param {Root} root @param {any} mark @param {boolean} isExact It has large whole numbers. @param {Order} order */
+  constructor(root, mark, isExact, order) {
+    this.root = root;
+    this.classes = root.classes;
+    this.mark = mark;
+    this.isPlain = !mark && !isExact;
+    this.order = order;
+  }
+
+  /** @param {any} state */
+  machine(state) {
+    const { root } = this;
+    const place = { key: 0, isHidden: true };
+    const saved = [...root.first].filter(([name, first]) => !first.code && !first.isUndefined && !root.unsaved.has(name));
+    this.#fields(root.machine, state, root, root.layout, place, () => saved.map(([name]) => name));
+    this.#settle(0, 0);
+    this.faults.throwIfAny("the state does not fit this build:");
+  }
+
+  /** Does all that was put off since the two lists had these lengths. @param {number} fills @param {number} finishes */
+  #settle(fills, finishes) {
+    while (this.#fills.length > fills) this.#fills.pop()?.();
+    while (this.#finishes.length > finishes) this.#finishes.pop()?.();
+  }
+
+  /**
+   * @template T
+   * @param {T} object
+   * @param {Place} place
+   * @param {() => void} fill
+   */
+  #later(object, place, fill) {
+    const isLenient = this.#isLenient;
+    this.#fills.push(() => {
+      this.#isLenient = isLenient;
+      this.#guarded(place, fill);
+    });
+    return object;
+  }
+
+  /** @param {Place} place @param {() => unknown} work It may call the author's code. */
+  #guarded(place, work) {
+    try {
+      return work();
+    } catch (error) {
+      return this.faults.add(place, error instanceof Misfit ? error.reason : String(error));
+    }
+  }
+
+  /** A value with all its parts. @param {unknown} raw @param {Place} place */
+  #whole(raw, place) {
+    const [fills, finishes, isLenient] = [this.#fills.length, this.#finishes.length, this.#isLenient];
+    const value = this.#at(raw, undefined, place);
+    this.#settle(fills, finishes);
+    this.#isLenient = isLenient;
+    return value;
+  }
+
+  /** @type {(raw: any, type: Type | undefined, up: Place, key: string | number) => any} */
+  #read(raw, type, up, key) {
+    if (!type && (this.isPlain || (typeof raw !== "object" && typeof raw !== "bigint"))) return raw;
+    return this.#at(raw, type, { up, key });
+  }
+
+  /** @type {(raw: any, type: Type | undefined, place: Place) => any} */
+  #at(raw, type, place) {
+    if (raw === null) return null;
+    try {
+      if (this.mark && isPlain(raw)) {
+        for (const key in raw) {
+          if (!key.startsWith("~#") || key.startsWith(ESCAPE)) break;
+          if (Object.keys(raw).length > 1) throw new Misfit(`the tag ${key} has other members beside it`);
+          return this.#tagged(key.slice(2), raw[key], type, hidden(place, key));
+        }
+      }
+      return this.#bare(raw, type, place);
+    } catch (error) {
+      return this.faults.add(place, error instanceof Misfit ? error.reason : String(error));
+    }
+  }
+
+  /** @type {(raw: any, type: Type | undefined, place: Place) => any} */
+  #bare(raw, type, place) {
+    if (type) {
+      try {
+        return this.#typed(raw, type, place);
+      } catch (error) {
+        const isSoft = this.#isLenient || (type.isGuess && !(/** @type {Misfit} */ (error).isFinal));
+        if (!(error instanceof Misfit && isSoft)) throw error;
+      }
+    }
+    if (typeof raw === "bigint") throw new Misfit(`${tooLarge(raw).reason} in \`static fieldTypes\``);
+    if (typeof raw !== "object" || raw === null || this.isPlain) return raw;
+    return Array.isArray(raw) ? this.#list(raw, undefined, place) : this.#record(raw, undefined, place);
+  }
+
+  /** @type {(raw: any, type: Type, place: Place) => any} */
+  #typed(raw, type, place) {
+    if (type.kind === "value") return valueOf(type, raw);
+    if (type.kind === "class") return this.#instance(raw, type.declared, place);
+    if (Array.isArray(raw)) {
+      if (type.kind === "list") return this.#list(raw, type.item, place);
+      if (type.kind === "set") return this.#set(raw, type.item, place);
+      if (type.kind === "map" && !type.isGuess) return this.#pairs(raw, type, place);
+    } else if (isPlain(raw)) {
+      if (type.kind === "map") return this.#map(raw, type, place);
+      if (type.kind === "shape") return this.#record(raw, type, place);
+    }
+    throw new Misfit(`want ${type.want}. \`static formerFields\` can convert it`);
+  }
+
+  /** @type {(word: string, bare: any, type: Type | undefined, place: Place) => any} */
+  #tagged(word, bare, type, place) {
+    const declared = type?.isGuess ? undefined : type;
+    if (TEXTS.includes(word) && (declared?.declared === String || this.classes.isHooked(declared?.declared))) {
+      return this.#bare(bare, declared, place);
+    }
+    switch (word) {
+      case "undefined":
+        return undefined;
+      case "as":
+        return this.#narrow(...named(bare), type, hidden(place, 1));
+      case "class":
+        return this.#class(...named(bare), type, hidden(place, 1));
+      case "ref":
+        return this.#fitted(this.#reference(bare, type, place), declared);
+      case "set":
+      case "tuple":
+      case "map": {
+        if (!Array.isArray(bare)) throw new Misfit("want a list");
+        const kinds = word === "map" ? ["map"] : ["list", "set"];
+        if (word === "tuple" && declared?.kind !== "set") keepTuple(bare);
+        if (declared && kinds.includes(declared.kind)) return this.#typed(bare, declared, place);
+        return this.#fitted(this.#bare(bare, { map: MAP, set: SET, tuple: undefined }[word], place), declared);
+      }
+      case "float":
+        return this.#fitted(toFloat(bare), declared);
+      case "int":
+        return this.#fitted(toBigInt(bare), declared);
+      case "bytes":
+        return this.#fitted(fromBase64(bare), declared);
+      case "text":
+        return this.#fitted(toText(bare), declared);
+      case "time":
+        // A Date has neither a zone nor a local time.
+        return this.#fitted(declared || /(Z|[+-]\d\d:\d\d)$/i.test(bare) ? toDate(bare) : new Foreign(word, bare), declared);
+      default:
+        if (word !== "some" && !TEXTS.includes(word)) throw new Misfit(`this SDK does not know the tag ~#${word}`);
+        return this.#fitted(new Foreign(word, bare), declared);
+    }
+  }
+
+  /** @type {(value: unknown, type: Type | undefined) => unknown} */
+  #fitted(value, type) {
+    // The fields of a shape are not there yet.
+    if (!type || type.isGuess || this.#isLenient || (type.kind === "shape" ? isPlain(value) : type.holds(value))) return value;
+    if (type.kind === "value" && typeof value !== "object") return valueOf(type, value);
+    throw new Misfit(`want ${type.want}. \`static formerFields\` can convert it`);
+  }
+
+  /** @type {(index: any, type: Type | undefined, via: Place) => unknown} */
+  #reference(index, type, via) {
+    if (index === "root") return this.root.machine;
+    if (!Number.isInteger(index) || !(index in (this.mark.shared ?? []))) throw new Misfit(`there is no shared object ${index}`);
+    if (!this.#shared.has(index)) {
+      this.#shared.set(index, UNFINISHED);
+      const place = { ...hidden(hidden({ key: 1 }, "shared"), index), via };
+      const fills = this.#fills.length;
+      this.#shared.set(index, this.#at(this.mark.shared[index], type, place));
+      this.#once(index, fills);
+    } else if (this.#waiting.has(index)) this.#fills.push(...(this.#waiting.get(index) ?? []));
+    if (this.#shared.get(index) === UNFINISHED) throw new Misfit("what a hook has saved contains the object itself");
+    return this.#shared.get(index);
+  }
+
+  /** @type {Map<number, (() => void)[]>} What fills a shared object. A hook that holds it may need it before its turn. */
+  #waiting = new Map();
+
+  /** @param {number} index @param {number} from */
+  #once(index, from) {
+    const fills = this.#fills.splice(from);
+    const fill = () => this.#waiting.delete(index) && fills.forEach((it) => it());
+    this.#waiting.set(index, [fill]);
+    this.#fills.push(fill);
+  }
+
+  /** @type {(name: string, raw: any, type: Type | undefined, place: Place) => any} */
+  #narrow(name, raw, type, place) {
+    const narrow = NARROW_BY_NAME.get(name);
+    if (narrow) return this.#fitted(narrow.load(this.#whole(raw, place)), type);
+    const lock = LOCKS.find(([it]) => it === name)?.[2];
+    if (lock) {
+      /** @type {any} */
+      let object = undefined;
+      this.#finishes.push(() => object && lock(object));
+      return (object = this.#at(raw, type, place));
+    }
+    switch (name) {
+      case "absent":
+        return ABSENT;
+      case "any":
+        return this.#at(raw, undefined, place);
+      case "symbol":
+        return Symbol.for(raw);
+      case "constant":
+        return this.#constant(raw);
+      case "static": {
+        const [constant, { "~#class": saved }] = named(raw);
+        const object = this.#constant(constant);
+        const layout = this.classes.layout(object.constructor);
+        const inside = hidden(hidden(hidden(place, 1), "~#class"), 1);
+        return this.#later(object, place, () => this.#fill(object, saved[1], layout, inside));
+      }
+      case "view": {
+        const [view, ...range] = this.#whole(raw, place);
+        return new (VIEWS.get(view))(...range);
+      }
+      case "null-prototype":
+      case "sparse": {
+        const object = name === "sparse" ? [] : Object.create(null);
+        return this.#later(object, place, () => {
+          for (const key of Object.keys(raw)) {
+            const item = this.#read(raw[key], undefined, place, key);
+            if (name === "sparse" && key === "length") object.length = item;
+            else define(object, this.#key(key), item);
+          }
+        });
+      }
+      default:
+        return this.#at(raw, type, place);
+    }
+  }
+
+  /** @param {string} name */
+  #constant(name) {
+    if (!this.classes.byName.has(name)) throw new Misfit(`this build does not declare ${name}`);
+    return this.classes.byName.get(name);
+  }
+
+  /** @type {(name: string, raw: any, type: Type | undefined, place: Place) => any} */
+  #class(name, raw, type, place) {
+    const Class = this.classes.byName.get(name);
+    if (typeof Class === "function" && (!type || type.isGuess || type.kind === "class")) {
+      return this.#fitted(this.#instance(raw, Class, place), type);
+    }
+    if (type && (!type.isGuess || type.kind === "class")) return this.#at(raw, { ...type, isGuess: false }, place);
+    throw new Misfit(`this build has no class ${name}. If it has another name now, add \`static stateClasses = { ${name}: NewName }\``);
+  }
+
+  /** @type {(raw: any, Class: any, place: Place) => any} */
+  #instance(raw, Class, place) {
+    const hook = this.classes.hooks.get(Class.prototype);
+    if (hook) return hook.load(this.#whole(raw, place));
+    const layout = this.classes.layout(Class);
+    if (!isPlain(raw)) throw new Misfit(`want the fields of a ${layout.name}`);
+    if (layout.obstacle) throw new Misfit(`a ${layout.name} cannot be made: ${layout.obstacle}`, true);
+    const object = layout.blank();
+    return this.#later(object, place, () => this.#fill(object, raw, layout, place));
+  }
+
+  /** @type {(object: any, raw: any, layout: Layout, place: Place) => void} */
+  #fill(object, raw, layout, place) {
+    const expected = () => layout.expected.filter((name) => !layout.methods.has(name));
+    /** @type {Set<string>} */
+    const given = new Set();
+    // It runs behind the functions of `formerFields`, which may give what is missing.
+    const complete = () => {
+      for (const name of layout.expected) {
+        if (given.has(name) || layout.methods.has(name)) continue;
+        const make = layout.firstValue(name);
+        if (make) this.#guarded({ up: place, key: name }, () => assign(object, layout, name, make(object)));
+        else this.faults.add({ up: place, key: name }, `saved instances lack it. Add \`static addedFields = { ${name}: () => VALUE }\` to ${layout.name}`);
+      }
+    };
+    const at = this.#finishes.push(complete);
+    this.#fields(object, raw, layout, layout, place, expected, given);
+    if (this.#finishes.length === at && layout.expected.every((name) => given.has(name))) this.#finishes.pop();
+  }
+
+  /**
+   * Sets the fields of the machine, or of an instance.
+   * @param {any} object
+   * @param {any} raw
+   * @param {Root | Layout} owner
+   * @param {Layout} layout
+   * @param {Place} place
+   * @param {() => string[]} expected The fields that a state of this build has.
+   * @param {Set<string>} given Gets those that were set.
+   */
+  #fields(object, raw, owner, layout, place, expected, given = new Set()) {
+    const unknown = [];
+    for (const key of Object.keys(raw)) {
+      const old = this.#key(key);
+      const name = layout.former.has(old) ? layout.former.get(old) : old;
+      const here = { up: place, key };
+      if (typeof name === "function") {
+        this.#converted(raw[key], owner.typeOf(old), here, (value) => {
+          for (const [field, item] of Object.entries(name(value, object) ?? {})) {
+            if (!owner.takes(field) && !owner.isOpen) throw new Misfit(`\`formerFields\` gives ${field}, which is no field`);
+            assign(object, layout, field, item);
+            given.add(field);
+          }
+        });
+      } else if (typeof name === "string" && !(owner === this.root && this.root.unsaved.has(name))) {
+        if (given.has(name)) this.faults.add(here, `the state has two fields that would become ${name}`);
+        given.add(name);
+        const value = this.#read(raw[key], owner.typeOf(name), place, key);
+        if (owner.takes(name) || key !== old || layout.former.get(old) === old) assign(object, layout, name, value);
+        else if (object.__lookupSetter__(name) && name !== "__proto__") this.#finishes.push(() => (object[name] = value));
+        else if (value !== ABSENT) unknown.push({ name, value, here });
+      }
+    }
+    // Where fields come and go, only one that is missing shows that another has been renamed.
+    const isOpen = unknown.length > 0 && owner.isOpen && expected().every((name) => given.has(name));
+    for (const { name, value, here } of unknown) {
+      const key = /^[\w$]+$/.test(name) ? name : JSON.stringify(name);
+      const remedy = `To rename it, add \`static formerFields = { ${key}: "newName" }\`; null in place of the name drops it`;
+      if (isOpen && !(name in Object.getPrototypeOf(object))) assign(object, layout, name, value);
+      else if (value !== undefined) this.faults.add(here, `${layout.name} has no such field. ${remedy}`);
+    }
+  }
+
+  /** @type {(raw: unknown, type: Type | undefined, place: Place, convert: (value: unknown) => void) => void} */
+  #converted(raw, type, place, convert) {
+    /** @type {unknown} */
+    let value = undefined;
+    this.#finishes.push(() => value === ABSENT || this.#guarded(place, () => convert(value)));
+    const isLenient = this.#isLenient;
+    this.#isLenient = true;
+    value = this.#at(raw, type, place);
+    this.#isLenient = isLenient;
+  }
+
+  /** The bare form of a key, which is a text unless it is escaped. @param {string} key */
+  #key(key) {
+    return this.mark && key.startsWith(ESCAPE) ? parseExact(key.slice(ESCAPE.length)) : key;
+  }
+
+  /** @type {(raw: any[], type: Type | undefined, place: Place) => unknown[]} */
+  #list(raw, type, place) {
+    return this.#later(raw, place, () => {
+      for (let at = 0; at < raw.length; at++) raw[at] = this.#read(raw[at], type, place, at);
+    });
+  }
+
+  /** @type {(raw: any[], type: Type | undefined, place: Place) => Set<unknown>} */
+  #set(raw, type, place) {
+    const set = new Set();
+    return this.#later(set, place, () => {
+      for (let at = 0; at < raw.length; at++) set.add(this.#read(raw[at], type, place, at));
+      if (set.size < raw.length) throw new Misfit("it has an item twice, which a Set cannot hold");
+    });
+  }
+
+  /** @type {(raw: any[], type: Type, place: Place) => Map<unknown, unknown>} */
+  #pairs(raw, type, place) {
+    if (!raw.every((pair) => Array.isArray(pair) && pair.length === 2)) throw new Misfit(`want ${type.want}`);
+    const map = new Map();
+    return this.#later(map, place, () => {
+      for (let at = 0; at < raw.length; at++) {
+        const pair = { up: place, key: at };
+        map.set(this.#at(raw[at][0], type.key, hidden(pair, 0)), this.#at(raw[at][1], type.item, hidden(pair, 1)));
+      }
+      if (map.size < raw.length) throw new Misfit("it has a key twice, which a Map cannot hold");
+    });
+  }
+
+  /** @type {(raw: any, type: Type, place: Place) => Map<unknown, unknown>} */
+  #map(raw, type, place) {
+    const map = new Map();
+    return this.#later(map, place, () => {
+      const keys = this.order.keys(raw, place);
+      if (this.isPlain && !type.key && !type.item) for (const key of keys) map.set(key, raw[key]);
+      else {
+        for (const key of keys) {
+          const bare = this.mark && key.startsWith(ESCAPE) ? this.#key(key) : bareKey(key, type.key);
+          map.set(this.#read(bare, type.key, place, key), this.#read(raw[key], type.item, place, key));
+        }
+      }
+      if (map.size < keys.length) throw new Misfit("it has a key twice, which a Map cannot hold");
+    });
+  }
+
+  /** @type {(raw: any, type: Type | undefined, place: Place) => object} */
+  #record(raw, type, place) {
+    const keys = Object.keys(raw);
+    const hasEscapes = this.mark && keys.some((key) => key.startsWith(ESCAPE));
+    if (hasEscapes && keys.some((key) => typeof this.#key(key) !== "string")) return this.#map(raw, MAP, place);
+    const object = hasEscapes ? {} : raw;
+    return this.#later(object, place, () => {
+      for (const key of keys) {
+        const name = hasEscapes ? this.#key(key) : key;
+        const field = type?.fields?.get(name);
+        const value = this.#read(raw[key], field ? field.type : type?.item, place, key);
+        if (hasEscapes) define(object, name, value);
+        else object[name] = value;
+      }
+      if (type && !this.#isLenient && !type.holds(object)) {
+        throw new Misfit(`want ${type.want}, not {${Object.keys(object).join(", ")}}. \`static formerFields\` can convert it`);
+      }
+    });
+  }
+}
+
+/** @type {(object: any, layout: Layout, name: string, value: unknown) => void} */
+function assign(object, layout, name, value) {
+  const accessor = layout.privates.get(name);
+  if (accessor) accessor.set(object, value === ABSENT ? undefined : value);
+  else if (value === ABSENT) delete object[name];
+  else if (Object.hasOwn(object, name) || !(name in object)) object[name] = value;
+  else define(object, name, value);
+}

@@ -1,0 +1,70 @@
+// Types that only JavaScript has. In a state they stand as `{"~#as":[name, value]}`.
+
+import { fromBase64, toBase64 } from "./bare.js";
+
+/** @typedef {{ name: string, save(value: any): unknown, load(saved: any): unknown }} Narrow */
+
+/** @type {WeakSet<object> | undefined} Lists that were tuples in another language, and are again when they are saved. */
+export let tuples;
+
+/** @type {(list: unknown[]) => unknown} */
+export const keepTuple = (list) => (tuples ??= new WeakSet()).add(list);
+
+/** @type {any[]} */
+const NUMBERS = [Int8Array, Uint8ClampedArray, Int16Array, Uint16Array, Int32Array, Uint32Array, Float32Array, Float64Array];
+NUMBERS.push(BigInt64Array, BigUint64Array);
+
+/** @type {Map<string, any>} */
+export const VIEWS = new Map([Uint8Array, DataView, ...NUMBERS].map((View) => [View.name, View]));
+
+/** @type {any[]} */
+const ERRORS = [Error, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError];
+
+/** @type {(Class: any, save: Narrow["save"], load: Narrow["load"]) => [unknown, Narrow]} */
+const narrow = (Class, save, load) => [Class.prototype, { name: Class.name, save, load }];
+
+/** Those whose value is made at once from what is saved, by prototype. */
+export const NARROW = new Map([
+  narrow(
+    RegExp,
+    ({ source, flags, lastIndex }) => ({ source, flags, lastIndex }),
+    ({ source, flags, lastIndex }) => Object.assign(new RegExp(source, flags), { lastIndex }),
+  ),
+  narrow(
+    Date,
+    (date) => date.getTime(),
+    (time) => new Date(time),
+  ),
+  narrow(
+    ArrayBuffer,
+    (buffer) => toBase64(new Uint8Array(buffer)),
+    (text) => fromBase64(text).slice().buffer,
+  ),
+  narrow(
+    DataView,
+    (view) => toBase64(new Uint8Array(view.buffer, view.byteOffset, view.byteLength)),
+    (text) => new DataView(fromBase64(text).slice().buffer),
+  ),
+  ...NUMBERS.map((View) => narrow(View, Array.from, (numbers) => View.from(numbers))),
+  ...ERRORS.map((Class) =>
+    narrow(
+      Class,
+      (error) => ({ message: error.message, stack: error.stack, ...("cause" in error && { cause: error.cause }), ...error }),
+      ({ message, stack, ...others }) => {
+        const error = new Class(message, others);
+        delete others.cause;
+        return Object.assign(Object.defineProperty(error, "stack", { value: stack, writable: true, configurable: true }), others);
+      },
+    ),
+  ),
+]);
+
+/** @type {Map<string, Narrow>} */
+export const NARROW_BY_NAME = new Map([...NARROW.values()].map((it) => [it.name, it]));
+
+/** @type {[name: string, is: (object: object) => boolean, make: (object: object) => unknown][]} The strictest first. */
+export const LOCKS = [
+  ["frozen", Object.isFrozen, Object.freeze],
+  ["sealed", Object.isSealed, Object.seal],
+  ["inextensible", () => true, Object.preventExtensions],
+];

@@ -1,0 +1,47 @@
+// Where in a state something is, and what is wrong there.
+
+/**
+ * @typedef {object} Place
+ * @property {Place} [up]
+ * @property {string | number} [key]
+ * @property {boolean} [isHidden] A step in the JSON that is none in the value.
+ * @property {Place} [via] For a shared object: the first place that holds it.
+ */
+
+/** Most faults in one message. */
+const MAX_FAULTS = 20;
+
+/** Most steps of a path in a message. */
+const MAX_STEPS = 12;
+
+/** A state that cannot be saved or loaded. */
+export class StateError extends Error {}
+
+/** @param {Place | undefined} place */
+function steps(place) {
+  const keys = [];
+  for (; place; place = place.via ?? place.up) if (place.key !== undefined && !place.isHidden) keys.push(place.key);
+  const all = keys.reverse().map((key) => (/^#?[A-Za-z_$][\w$]*$/.test(String(key)) ? `.${key}` : `[${JSON.stringify(key)}]`));
+  return all.length > MAX_STEPS ? [...all.slice(0, MAX_STEPS / 2), " ... ", ...all.slice(-MAX_STEPS / 2)] : all;
+}
+
+/** Gathers faults, so that the author learns of all at once. */
+export class Faults {
+  /** @type {Map<string, string>} */
+  #lines = new Map();
+
+  /** @param {Place} place @param {string} reason */
+  add(place, reason) {
+    if (this.#lines.size >= MAX_FAULTS) return undefined;
+    const path = steps(place);
+    // One of a thousand items with the same fault is enough.
+    const kind = path[0] + reason;
+    if (!this.#lines.has(kind)) this.#lines.set(kind, `this${path.join("")}: ${reason}`);
+    return undefined;
+  }
+
+  /** @param {string} heading */
+  throwIfAny(heading) {
+    if (this.#lines.size > 0) throw new StateError([heading, ...this.#lines.values()].join("\n  "));
+  }
+}

@@ -1,0 +1,183 @@
+// Promises that are settled before a call returns. Nothing runs the queue of the engine's own, so the build turns
+// `async` into calls of these.
+
+/** @type {(() => void)[]} */
+let queue = [];
+
+/** @type {((work: () => void) => void) | undefined} While the component is made, the engine does run its queue. */
+let engine = globalThis.queueMicrotask;
+
+/** Whether there has ever been something to wait for. */
+export let isAsync = false;
+
+/** @param {() => void} work */
+export function enqueue(work) {
+  isAsync = true;
+  if (queue.push(work) === 1) engine?.(drain);
+}
+
+/** From here on, only `drain` runs what waits. */
+export function takeOver() {
+  engine = undefined;
+}
+
+/** Runs all that waits, and all that this brings about. */
+export function drain() {
+  while (queue.length > 0) {
+    const works = queue;
+    queue = [];
+    for (const work of works) work();
+  }
+}
+
+const PENDING = 0;
+const FULFILLED = 1;
+const REJECTED = 2;
+
+/** @typedef {(value?: any) => any} Callback */
+
+/** @type {Set<Eventual>} Rejected, and nobody has asked. */
+const unhandled = new Set();
+
+export class Eventual {
+  #state = PENDING;
+  /** @type {any} */
+  #value;
+  /** @type {(() => void)[] | undefined} */
+  #waiting;
+
+  /** @param {(resolve: Callback, reject: Callback) => void} [executor] */
+  constructor(executor) {
+    isAsync = true;
+    if (executor) this.#follow(executor);
+  }
+
+  /** @param {(resolve: Callback, reject: Callback) => void} executor */
+  #follow(executor) {
+    let isDone = false;
+    /** @type {Callback} */
+    const reject = (error) => void (isDone || ((isDone = true), this.#settle(REJECTED, error)));
+    try {
+      executor((value) => void (isDone || ((isDone = true), this.#resolve(value))), reject);
+    } catch (error) {
+      reject(error);
+    }
+  }
+
+  /** @param {any} value */
+  #resolve(value) {
+    if (value === this) return this.#settle(REJECTED, new TypeError("a promise cannot wait for itself"));
+    const then = Object(value) === value ? value.then : undefined;
+    if (typeof then !== "function") return this.#settle(FULFILLED, value);
+    enqueue(() => this.#follow((resolve, reject) => then.call(value, resolve, reject)));
+  }
+
+  /** @param {number} state @param {unknown} value */
+  #settle(state, value) {
+    this.#state = state;
+    this.#value = value;
+    if (this.#waiting) this.#waiting.forEach(enqueue);
+    else if (state === REJECTED) unhandled.add(this);
+    this.#waiting = undefined;
+  }
+
+  /** @param {Callback | null} [fulfilled] @param {Callback | null} [rejected] */
+  then(fulfilled, rejected) {
+    const next = new Eventual();
+    const react = () => {
+      const callback = this.#state === FULFILLED ? fulfilled : rejected;
+      if (typeof callback !== "function") return next.#settle(this.#state, this.#value);
+      try {
+        next.#resolve(callback(this.#value));
+      } catch (error) {
+        next.#settle(REJECTED, error);
+      }
+    };
+    unhandled.delete(this);
+    if (this.#state === PENDING) (this.#waiting ??= []).push(react);
+    else enqueue(react);
+    return next;
+  }
+
+  /** @param {Callback} rejected */
+  catch(rejected) {
+    return this.then(null, rejected);
+  }
+
+  /** @param {Callback} last */
+  finally(last) {
+    /** @type {(outcome: () => unknown) => Eventual} */
+    const after = (outcome) => Eventual.resolve(last?.()).then(outcome);
+    return this.then(
+      (value) => after(() => value),
+      (error) => after(() => Eventual.reject(error)),
+    );
+  }
+
+  get [Symbol.toStringTag]() {
+    return "Promise";
+  }
+
+  /** @type {(value?: unknown) => Eventual} */
+  static resolve = (value) => (value instanceof Eventual ? value : new Eventual((resolve) => resolve(value)));
+
+  /** @type {(error: unknown) => Eventual} */
+  static reject = (error) => new Eventual((_, reject) => reject(error));
+
+  // The engine's own work with any constructor of promises.
+  static {
+    for (const name of ["all", "allSettled", "any", "race", "try", "withResolvers"]) {
+      Reflect.set(this, name, Reflect.get(Promise, name));
+    }
+  }
+
+  /**
+   * Runs an `async` function that has become a generator. esbuild's own way leaves a cycle behind with each call.
+   * @param {unknown} self
+   * @param {unknown[] | null} given
+   * @param {(...given: any[]) => Generator} body
+   */
+  static run(self, given, body) {
+    const result = new Eventual();
+    try {
+      result.#step(body.apply(self, given ?? []), "next", undefined);
+    } catch (error) {
+      result.#settle(REJECTED, error);
+    }
+    return result;
+  }
+
+  /** @param {Generator} generator @param {"next" | "throw"} how @param {unknown} given */
+  #step(generator, how, given) {
+    try {
+      const { done, value } = generator[how](given);
+      if (done) return this.#resolve(value);
+      Eventual.resolve(value).then(
+        (value) => this.#step(generator, "next", value),
+        (error) => this.#step(generator, "throw", error),
+      );
+    } catch (error) {
+      this.#settle(REJECTED, error);
+    }
+  }
+
+  /**
+   * What a call has come to once all has run that it has begun. A rejection that nobody has handled is thrown, too.
+   * @param {unknown} outcome
+   */
+  static settled(outcome) {
+    drain();
+    const promise = outcome instanceof Eventual ? outcome : undefined;
+    const [rejected] = promise && promise.#state === REJECTED ? [promise] : unhandled;
+    unhandled.clear();
+    if (rejected) throw rejected.#value;
+    if (promise && promise.#state === PENDING) {
+      throw new TypeError("a machine cannot wait for something outside of the call");
+    }
+    return promise ? promise.#value : outcome;
+  }
+}
+
+/** @type {(outcome: unknown) => any} The same as `Eventual.settled`, and quick where nothing is `async`. */
+export const settled = (outcome) =>
+  queue.length > 0 || unhandled.size > 0 || outcome instanceof Eventual ? Eventual.settled(outcome) : outcome;

@@ -1,0 +1,70 @@
+// What the build adds to the author's code, so that a state can name its classes and reach their private fields.
+// No line moves, so errors keep their places.
+
+const DECLARATION =
+  /(?:^|[;}])[ \t]*(?:export\s+)?(?:default\s+)?(?:abstract\s+|async\s+)?(?:class|function\*?|const|let|var)\s+([\p{ID_Start}_$][\p{ID_Continue}$]*)/gmu;
+
+/** @param {string} name */
+function isVariable(name) {
+  try {
+    new Function(`"use strict"; async () => { let ${name}; }`);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * A file that tells the SDK what it declares. A name that is not one of its top level does no harm.
+ * @param {string} source
+ * @param {string} file
+ */
+export function announced(source, file) {
+  const names = [...new Set(Array.from(source.matchAll(DECLARATION), ([, name]) => name))].filter(isVariable);
+  const values = names.map((name) => `[${JSON.stringify(name)}]: typeof ${name} === "undefined" ? void 0 : ${name}`);
+  return names.length > 0 ? `${source}\n;coracleBuild.found(${JSON.stringify(file)}, { ${values.join(", ")} });\n` : source;
+}
+
+/** A class at the top level, as esbuild prints it. */
+const CLASS = /^((?:var \S+ = )?class\b.*\{)\n((?:(?: .*)?\n)*?)(?=\})/gm;
+const PRIVATE = /^ {2}(?:async |get |set |\*)*#/m;
+const FIELD = /^( {2}(?!static )(?:[^\s(=]+|"[^"]*"|\[.*?\]) = )(.*)/gm;
+const ARROW = /^(?:async )?\([^()]*\) =>|^function\b/;
+const CONSTRUCTOR = /^ {2}constructor\(((?:.*\n)*?.*?)\) \{\n((?:.*\n)*?) {2}\}$/m;
+
+/**
+ * Only code within a class can reach its private fields, and only its constructor can make them, or the fields that are
+ * arrow functions. So such a class gets accessors, and a way through its constructor that does nothing else.
+ * @param {string} bundle
+ * @param {(line: number) => boolean} isAuthors
+ */
+export function revealed(bundle, isAuthors) {
+  let [line, counted] = [1, 0];
+  return bundle.replace(CLASS, (whole, /** @type {string} */ head, /** @type {string} */ body, at) => {
+    line += bundle.slice(counted, at).split("\n").length - 1;
+    counted = at;
+    const hasArrow = [...body.matchAll(FIELD)].some(([, , first]) => ARROW.test(first));
+    if (!isAuthors(line) || !(hasArrow || PRIVATE.test(body))) return whole;
+
+    const privates = Array.from(body.matchAll(/^ {2}(#[^\s(;]+)(?:;| = )/gm), ([, name]) => {
+      return `"${name}": { get: (it) => it.${name}, set: (it, value) => { it.${name} = value; } }`;
+    });
+    const leave = `if (coracleBuild.isBlank) { ${/ extends /.test(head) ? "super(); " : ""}return; }`;
+    const blank = body
+      .replace(FIELD, (all, name, first) => (ARROW.test(first) ? all : `${name}coracleBuild.isBlank ? void 0 : ${first}`))
+      // Parameters have code, too, so they move into a function.
+      .replace(CONSTRUCTOR, (_, parameters, code) => {
+        return `  constructor(...coracleGiven) { ${leave} return ((${parameters}) => {\n${code}  })(...coracleGiven); }`;
+      });
+    return `${head} static { coracleBuild.reveal(this, { ${privates.join(", ")} }); }\n${blank}`;
+  });
+}
+
+/**
+ * A bundle whose `async` functions leave no cycles behind.
+ * @param {string} bundle
+ */
+export function withoutAsyncCycles(bundle) {
+  const header = "var __async = (__this, __arguments, generator) => {";
+  return bundle.replace(header, `${header} return Promise.run(__this, __arguments, generator);`);
+}

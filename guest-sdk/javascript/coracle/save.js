@@ -1,0 +1,372 @@
+// Writes the fields of a machine in the form that all SDKs share.
+
+import { Foreign, isPlain, toBase64 } from "./bare.js";
+import { LOCKS, NARROW, VIEWS, tuples } from "./narrow.js";
+import { Faults } from "./places.js";
+import { Survey, isIrregularArray, isIrregularView, isJsonNumber } from "./survey.js";
+import { Integer } from "./types.js";
+
+/** @import { Layout, Root } from "./classes.js" */
+/** @import { Place } from "./places.js" */
+/** @import { Type } from "./types.js" */
+
+/** What lies deeper goes into `shared`, so that no stack has to be as deep as the state. */
+const MAX_DEPTH = 100;
+
+const UNSAVED = "If the constructor can make it anew, name the field in `static unsavedFields`";
+const HOOK = "Add { class, save, load } for it to `static stateClasses`";
+
+const quoted = JSON.stringify;
+
+/**
+ * The state of a machine, in parts. Throws a StateError with all that would not come back.
+ * @param {Root} root
+ * @returns {string[]}
+ */
+export function save(root) {
+  const faults = new Faults();
+  const fields = fieldsOf(root, faults);
+  const survey = new Survey(root);
+  const plain = fields.map(({ name, value, type }) => {
+    const isBare = type !== undefined && isBareCollection(value, type);
+    survey.add(name, value, isBare);
+    return !type || isBare;
+  });
+  survey.finish();
+  const texts = fields.map(({ name, value }, at) => (plain[at] && !survey.special.has(name) ? plainText(value) : undefined));
+
+  // Whether keys have to be escaped is only known when the first tag is written.
+  for (let escapes = false; ; escapes = true) {
+    const writer = new Writer(root, survey, faults, escapes);
+    const parts = fields.flatMap(({ name, value, type, isAbsent }, at) => {
+      const key = writer.key(name, !root.isOpen && !root.takes(name));
+      const text = escapes && texts[at]?.includes('"~#') ? undefined : texts[at];
+      return [`${at > 0 ? "," : ""}${key}:`, isAbsent ? writer.absent() : (text ?? writer.value(value, type, undefined, name, 0))];
+    });
+    const shared = writer.shared();
+    faults.throwIfAny("the state cannot be saved:");
+    if (!writer.isMarked) return ["{", ...parts, "}"];
+    if (escapes || !(writer.hasOddKey || texts.some((text) => text?.includes('"~#')))) {
+      return [shared.length > 0 ? `{"~#state":1,"shared":[${shared.join()}]}\n{` : '{"~#state":1}\n{', ...parts, "}"];
+    }
+  }
+}
+
+/** @param {Root} root @param {Faults} faults */
+function fieldsOf(root, faults) {
+  const fields = [];
+  const names = new Set([...Object.keys(Object.fromEntries(root.first)), ...Reflect.ownKeys(root.machine)]);
+  for (const key of names) {
+    const name = String(key);
+    if (root.unsaved.has(name)) continue;
+    const first = root.first.get(name);
+    const found = root.describe(/** @type {string} */ (key));
+    const code = found?.get ?? found?.value;
+    // The constructor brings these back.
+    if (first?.code ? code === first.code : first?.isUndefined && found && code === undefined) {
+      const variable = first?.code && capturedVariable(first.code);
+      if (variable) faults.add({ key: name }, `this function keeps state in the variable \`${variable}\`. Make that a field`);
+      continue;
+    }
+    const obstacle = found && propertyObstacle(key, found);
+    if (obstacle) faults.add({ key: name }, `${obstacle}. ${UNSAVED}`);
+    else fields.push({ name, value: found?.value, type: root.typeOf(name), isAbsent: !found });
+  }
+  return fields;
+}
+
+/**
+ * A variable that a function counts in, and has not declared itself.
+ * @param {Function} code
+ */
+function capturedVariable(code) {
+  const source = String(code).replace(/"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|\/\*[^]*?\*\/|\/(?! )(?:[^/\\\n]|\\.)+\//g, "");
+  const changes = /(?:\+\+|--)([A-Za-z_]\w*)(?![\w.[$])|(?<![\w.#$])([A-Za-z_]\w*)(?:\+\+|--| [-+*]= )/g;
+  const changed = [...source.matchAll(changes)].map(([, before, after]) => before ?? after);
+  /** @type {(name: string) => RegExp} */
+  const declares = (name) => new RegExp(`\\b(?:let|var|function)\\b[^;]*\\b${name}\\b|\\b${name}\\b[^()]*\\) (?:=>|\\{)`);
+  return changed.find((name) => !declares(name).test(source));
+}
+
+/** @type {(key: string | symbol, found: PropertyDescriptor) => string | undefined} */
+function propertyObstacle(key, found) {
+  if (typeof key === "symbol") return "a key that is a symbol cannot be saved";
+  if (!("value" in found)) return "a getter or setter can only be saved as part of a class";
+  return found.enumerable ? undefined : "a property that is not enumerable cannot be saved";
+}
+
+/** @type {(value: any, type: Type) => boolean} */
+function isBareCollection(value, type) {
+  if (type.isTagged || type.item || !type.holds(value)) return false;
+  return type.kind === "set" || (type.kind === "map" && !type.key && hasPlainKeys(value, type));
+}
+
+/** @type {(map: Map<unknown, unknown>, type: Type) => boolean} */
+function hasPlainKeys(map, { key }) {
+  if (key && key.declared !== String) return [Integer, BigInt].includes(key.declared) && [...map.keys()].every(isWholeKey(key));
+  for (const key of map.keys()) if (typeof key !== "string") return false;
+  return true;
+}
+
+/** @type {(type: Type) => (key: unknown) => boolean} */
+const isWholeKey = (type) => (key) => type.holds(key) && !Object.is(key, -0);
+
+/** @param {any} value */
+function plainText(value) {
+  if (value instanceof Set) return quoted([...value]);
+  if (!(value instanceof Map)) return quoted(value);
+  const object = Object.fromEntries(value);
+  // An object moves keys that are whole numbers to the front, which a Map does not.
+  if (!/^\d/.test(Object.keys(object)[0])) return quoted(object);
+  return `{${Array.from(value, ([key, item]) => `${quoted(key)}:${quoted(item)}`).join()}}`;
+}
+
+class Writer {
+  isMarked = false;
+  /** A key looks like a tag. */
+  hasOddKey = false;
+  /** @type {Map<object, { index: number, place: Place }>} */
+  #hoisted = new Map();
+
+  /** @param {Root} root @param {Survey} survey @param {Faults} faults @param {boolean} escapes */
+  constructor(root, survey, faults, escapes) {
+    this.root = root;
+    this.classes = root.classes;
+    this.survey = survey;
+    this.faults = faults;
+    this.escapes = escapes;
+  }
+
+  /** @param {string} word @param {string} bare */
+  tag(word, bare) {
+    this.isMarked = true;
+    return `{"~#${word}":${bare}}`;
+  }
+
+  /** @param {string} name @param {string} text */
+  as(name, text) {
+    return this.tag("as", `["${name}",${text}]`);
+  }
+
+  /** A field that was deleted, and must not get its first value again. */
+  absent() {
+    return this.as("absent", "null");
+  }
+
+  /**
+   * @param {string} key
+   * @param {boolean} isStray Its class does not know it. The escape tells a reader that it is no field of an older build.
+   */
+  key(key, isStray = false) {
+    const isOdd = key.startsWith("~#");
+    this.hasOddKey ||= isOdd;
+    this.isMarked ||= isStray;
+    return quoted(isStray || (isOdd && this.escapes) ? `~#:${quoted(key)}` : key);
+  }
+
+  /** @param {Place} place @param {string} reason */
+  refuse(place, reason) {
+    this.faults.add(place, reason);
+    return "null";
+  }
+
+  /** The objects that `~#ref` has named so far, and those that these name. */
+  shared() {
+    return Array.from(this.#hoisted, ([object, { place }]) => this.#locked(object, undefined, place, 0));
+  }
+
+  /**
+   * @param {any} value
+   * @param {Type | undefined} type
+   * @param {Place | undefined} up
+   * @param {string | number | undefined} key
+   * @param {number} depth
+   * @returns {string}
+   */
+  value(value, type, up, key, depth) {
+    if (value === null) return "null";
+    if (value === undefined) return this.tag("undefined", "null");
+    if (type && !type.holds(value)) {
+      const text = this.value(value, undefined, up, key, depth);
+      return this.#isMistaken(value, type) ? this.as("any", text) : text;
+    }
+    switch (typeof value) {
+      case "string":
+      case "boolean":
+        return quoted(value);
+      case "number":
+        return isJsonNumber(value) ? quoted(value) : this.tag("float", value === 0 ? '"-0.0"' : `"${value.toExponential()}"`);
+      case "bigint":
+        return this.tag("int", `"${value}"`);
+      case "object":
+        break;
+      default:
+        return this.#named(value, { up, key });
+    }
+    if (value === this.root.machine) return this.tag("ref", '"root"');
+    const place = { up, key };
+    if (!this.survey.shared.has(value) && (depth < MAX_DEPTH || value instanceof Foreign)) {
+      return this.#locked(value, type, place, depth + 1);
+    }
+    const entry = this.#hoisted.get(value) ?? { index: this.#hoisted.size, place };
+    this.#hoisted.set(value, entry);
+    const reference = this.tag("ref", String(entry.index));
+    // It is written without the types of its parts, so it must be read without them.
+    return type?.item || type?.key || type?.fields ? this.as("any", reference) : reference;
+  }
+
+  /**
+   * Whether a reader would convert or refuse a value that is not of the type of its place.
+   * @param {unknown} value
+   * @param {Type} type
+   */
+  #isMistaken(value, type) {
+    if (!type.isGuess || type.kind === "value" || this.classes.isHooked(type.declared)) return true;
+    return typeof value === "object" && !(type.kind === "set" ? isPlain(value) : Array.isArray(value));
+  }
+
+  /** @param {Function | symbol} value @param {Place} place */
+  #named(value, place) {
+    const name = this.classes.names.get(value);
+    if (name !== undefined) return this.as("constant", quoted(name));
+    const key = typeof value === "symbol" ? Symbol.keyFor(value) : undefined;
+    if (key !== undefined) return this.as("symbol", quoted(key));
+    return this.refuse(place, `a ${typeof value} can only be saved if it is declared at the top level of one of your files`);
+  }
+
+  /** @type {(object: any, type: Type | undefined, place: Place, depth: number) => string} */
+  #locked(object, type, place, depth) {
+    if (object instanceof Foreign) return this.tag(object.tag, quoted(object.value));
+    const constant = this.classes.names.get(object);
+    if (constant !== undefined && Object.isFrozen(object)) return this.as("constant", quoted(constant));
+    const text = this.#object(object, constant === undefined && !type?.isTagged ? type : undefined, place, depth);
+    if (constant !== undefined) return this.as("static", `[${quoted(constant)},${text}]`);
+    if (Object.isExtensible(object) || this.survey.saved.has(object)) return text;
+    return this.as(LOCKS.find(([, is]) => is(object))?.[0] ?? "", text);
+  }
+
+  /** @type {(object: any, type: Type | undefined, place: Place, depth: number) => string} */
+  #object(object, type, place, depth) {
+    const prototype = Object.getPrototypeOf(object);
+    if (prototype === Object.prototype) return this.#members(object, type, place, depth);
+    if (prototype === null) return this.as("null-prototype", this.#members(object, undefined, place, depth));
+    if (prototype === Array.prototype) {
+      if (isIrregularArray(object)) return this.as("sparse", this.#members(object, undefined, place, depth));
+      const text = this.#list(object, type?.item, place, depth);
+      return tuples?.has(object) ? this.tag("tuple", text) : text;
+    }
+
+    const hook = this.classes.hooks.get(prototype);
+    const layout = hook ? undefined : this.classes.layoutOf(prototype);
+    if (hook || layout) {
+      if (layout?.obstacle) return this.refuse(place, `a ${layout.name} cannot be saved: ${layout.obstacle}. ${HOOK}`);
+      const Class = hook?.class ?? layout?.Class;
+      const text = layout
+        ? this.#instance(object, layout, place, depth)
+        : this.value(this.survey.saved.get(object), undefined, place, undefined, depth);
+      // A bare null or tag would not reach the hook.
+      if (type?.declared === Class && (layout || !/^(null|\{"~#)/.test(text))) return text;
+      const name = this.classes.names.get(Class);
+      if (name !== undefined) return this.tag("class", `[${quoted(name)},${text}]`);
+    }
+    return this.#builtIn(object, prototype, type, place, depth);
+  }
+
+  /** @type {(object: any, prototype: any, type: Type | undefined, place: Place, depth: number) => string} */
+  #builtIn(object, prototype, type, place, depth) {
+    const name = prototype.constructor?.name || "nameless class";
+    const narrow = NARROW.get(prototype);
+    const isView = VIEWS.get(name)?.prototype === prototype;
+    if (!narrow && !isView && prototype !== Map.prototype && prototype !== Set.prototype) {
+      if (prototype.constructor?.prototype !== prototype) return this.refuse(place, "its prototype belongs to no class");
+      return this.refuse(place, `a ${name} cannot be saved. ${HOOK}. ${UNSAVED}`);
+    }
+    const own = object instanceof Error ? 0 : object instanceof RegExp ? Reflect.ownKeys(object).length - 1 : undefined;
+    if (own ?? (isView && "length" in object ? isIrregularView(object) : Reflect.ownKeys(object).length)) {
+      return this.refuse(place, `properties that were added to a ${name} cannot be saved`);
+    }
+
+    if (prototype === Map.prototype) return this.#map(object, type, place, depth);
+    if (prototype === Set.prototype) {
+      const text = this.#list([...object], type?.item, place, depth);
+      return type ? text : this.tag("set", text);
+    }
+    if (isView && this.survey.shared.has(object.buffer)) {
+      const view = [name, object.buffer, object.byteOffset, object.length ?? object.byteLength];
+      return this.as("view", this.#list(view, undefined, place, depth));
+    }
+    if (!narrow) return type ? `"${toBase64(object)}"` : this.tag("bytes", `"${toBase64(object)}"`);
+    // RFC 3339 has the years from 1 to 9999.
+    if (prototype === Date.prototype && /^(?!0000)\d/.test(object.toJSON())) return this.tag("time", quoted(object));
+    return this.as(name, this.value(this.survey.saved.get(object) ?? narrow.save(object), undefined, place, undefined, 0));
+  }
+
+  /** @type {(items: unknown[], type: Type | undefined, place: Place, depth: number) => string} */
+  #list(items, type, place, depth) {
+    const texts = [];
+    for (let at = 0; at < items.length; at++) texts.push(this.value(items[at], type, place, at, depth));
+    return `[${texts.join()}]`;
+  }
+
+  /** @type {(map: Map<any, unknown>, type: Type | undefined, place: Place, depth: number) => string} */
+  #map(map, type, place, depth) {
+    const isObject = type !== undefined && hasPlainKeys(map, type);
+    const texts = [];
+    for (const [key, item] of map) {
+      /** @type {string | number} */
+      const step = Object(key) === key || typeof key === "symbol" ? texts.length : String(key);
+      /** @type {string} */
+      const keyText = isObject ? this.key(String(key)) : this.value(key, type?.key, place, step, depth);
+      const text = this.value(item, type?.item, place, step, depth);
+      texts.push(isObject ? `${keyText}:${text}` : `[${keyText},${text}]`);
+    }
+    return isObject ? `{${texts.join()}}` : this.tag("map", `[${texts.join()}]`);
+  }
+
+  /**
+   * The own properties of an object. Those that cannot be saved become faults.
+   * @param {any} object
+   * @param {Place} place
+   * @returns {[string, unknown][]}
+   */
+  #properties(object, place) {
+    /** @type {[string, unknown][]} */
+    const properties = [];
+    for (const key of Reflect.ownKeys(object)) {
+      const found = /** @type {PropertyDescriptor} */ (Object.getOwnPropertyDescriptor(object, key));
+      const obstacle = key === "length" && Array.isArray(object) ? undefined : propertyObstacle(key, found);
+      if (obstacle) this.refuse({ up: place, key: String(key) }, obstacle);
+      else properties.push([String(key), found.value]);
+    }
+    return properties;
+  }
+
+  /** @type {(object: any, type: Type | undefined, place: Place, depth: number) => string} */
+  #members(object, type, place, depth) {
+    const texts = [];
+    for (const [key, item] of this.#properties(object, place)) {
+      const field = type?.fields?.get(key);
+      texts.push(`${this.key(key)}:${this.value(item, field ? field.type : type?.item, place, key, depth)}`);
+    }
+    return `{${texts.join()}}`;
+  }
+
+  /** @type {(object: any, layout: Layout, place: Place, depth: number) => string} */
+  #instance(object, layout, place, depth) {
+    const properties = this.#properties(object, place);
+    for (const [name, { get }] of layout.privates) {
+      if (Object.hasOwn(object, name)) this.refuse({ up: place, key: name }, "a public field has the name of a private one");
+      properties.push([name, get(object)]);
+    }
+    const texts = [];
+    for (const [name, item] of properties) {
+      if (typeof item === "function" && layout.methods.get(name) === String(item)) continue;
+      const key = this.key(name, !layout.isOpen && !layout.takes(name));
+      texts.push(`${key}:${this.value(item, layout.typeOf(name), place, name, depth)}`);
+    }
+    for (const name of layout.expected) {
+      if (!layout.privates.has(name) && !Object.hasOwn(object, name)) texts.push(`${this.key(name)}:${this.absent()}`);
+    }
+    return `{${texts.join()}}`;
+  }
+}

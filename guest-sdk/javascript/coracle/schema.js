@@ -1,0 +1,88 @@
+// A Standard Schema (https://standardschema.dev) as the type of a command.
+
+import { Misfit, define, isPlain, tooLarge } from "./bare.js";
+import { Eventual } from "./promise.js";
+
+/** Most times that a schema is asked about the fields of one command. */
+const MAX_PROBES = 64;
+
+/** No schema for JSON takes this, unless it takes anything. */
+const PROBE = Object.freeze(Object.create(null, { probe: { value: Symbol("probe"), enumerable: true } }));
+
+/** @type {(schema: any, input: unknown) => any} */
+function validate(schema, input) {
+  const result = schema["~standard"].validate(input);
+  return result instanceof Eventual ? Eventual.settled(result) : result;
+}
+
+/**
+ * What a schema makes of a value. Throws a Misfit if it objects, rounds, or leaves a field out without looking at it.
+ * @param {any} schema
+ * @param {unknown} input
+ * @param {boolean} isOpen The author allows unknown fields.
+ */
+export function validated(schema, input, isOpen) {
+  const { issues, value } = validate(schema, input);
+  if (issues) {
+    /** @type {(issue: { message: string, path?: any[] }) => string} */
+    const said = ({ message, path = [] }) => [...path.map((step) => String(step?.key ?? step)), message].join(": ");
+    throw new Misfit(issues.map(said).join("; "));
+  }
+  /** @type {Suspect[]} */
+  const lost = [];
+  compare(input, value, "", lost);
+  if (lost.length === 0) return value;
+  const asked = new Set();
+  for (const suspect of lost) {
+    const kind = suspect.path.replace(/\b\d+: /g, "");
+    if (isOpen || asked.has(kind) || asked.size >= MAX_PROBES) continue;
+    asked.add(kind);
+    if (isIgnored(schema, input, suspect)) throw new Misfit(`${suspect.path}unknown field`, true);
+  }
+  return value;
+}
+
+/** @typedef {{ holder: any, key: string, path: string }} Suspect A field that is not in the output. */
+
+/** @type {(input: any, output: any, path: string, lost: Suspect[]) => void} */
+function compare(input, output, path, lost) {
+  if (typeof input === "bigint" && typeof output === "number") throw new Misfit(path + tooLarge(input).reason, true);
+  if (input === output || typeof input !== "object" || input === null) return;
+  const kept = output instanceof Map ? Object.fromEntries(output) : output instanceof Set ? [...output] : Object(output);
+  for (const key of Object.keys(input)) {
+    const item = input[key];
+    if (item === kept[key]) continue;
+    const isKept = Object.hasOwn(kept, key);
+    if (!isKept && isPlain(input)) lost.push({ holder: input, key, path: `${path}${key}: ` });
+    compare(item, isKept ? kept[key] : undefined, `${path}${key}: `, lost);
+  }
+}
+
+/**
+ * A transformation may have used a field under another name. Then another value in its place makes a difference.
+ * @param {any} schema
+ * @param {unknown} input
+ * @param {Suspect} suspect
+ */
+function isIgnored(schema, input, { holder, key }) {
+  const original = holder[key];
+  define(holder, key, PROBE);
+  try {
+    const { issues, value } = validate(schema, input);
+    return !issues && !hasProbe(value);
+  } catch {
+    return false;
+  } finally {
+    define(holder, key, original);
+  }
+}
+
+/** @param {unknown} root */
+function hasProbe(root) {
+  const all = new Set([root]);
+  for (const value of all) {
+    if (typeof value !== "object" || value === null) continue;
+    for (const part of value instanceof Map || value instanceof Set ? value : Object.values(value)) all.add(part);
+  }
+  return all.has(PROBE.probe);
+}

@@ -1,0 +1,172 @@
+// The first of two looks at a state: which objects are reached twice, and which fields `JSON.stringify` can write.
+
+import { Foreign, MAX_SAFE } from "./bare.js";
+import { NARROW, tuples } from "./narrow.js";
+
+/** @import { Root } from "./classes.js" */
+
+/** How deep `JSON.stringify` is trusted with the stack. */
+const MAX_PLAIN_DEPTH = 3_800;
+
+/** Up to this length it is cheaper to list the keys of an array than to count them. */
+const MAX_LISTED = 4_096;
+
+const { getPrototypeOf, isExtensible, keys, values } = Object;
+const { ownKeys } = Reflect;
+const PLAIN = Object.prototype;
+const LIST = Array.prototype;
+
+/**
+ * Whether an array has holes, or properties beside its items.
+ * @param {unknown[]} list
+ */
+export function isIrregularArray(list) {
+  const { length } = list;
+  if (length <= MAX_LISTED) {
+    const own = ownKeys(list);
+    return own.length !== length + 1 || own[length] !== "length";
+  }
+  let count = 0;
+  let last;
+  for (last in list) count++;
+  return count !== length || last !== String(count - 1) || Object.getOwnPropertySymbols(list).length > 0;
+}
+
+/**
+ * Whether a typed array has properties beside its items. To list the keys of millions of bytes would take too long.
+ * @param {any} view
+ */
+export const isIrregularView = (view) => view.length <= MAX_LISTED && ownKeys(view).length !== view.length;
+
+export class Survey {
+  /** @type {Set<object>} */
+  seen = new Set();
+  /** @type {[string, number][]} Each field, and how many objects had been seen behind it. */
+  #ends = [];
+  /** @type {Set<object>} */
+  shared = new Set();
+  /** @type {Set<string>} The fields that have more than plain data. */
+  special = new Set();
+  /** @type {Map<object, unknown>} What hooks have made. */
+  saved = new Map();
+  /** @type {Map<ArrayBufferLike, ArrayBufferView[]>} */
+  views = new Map();
+
+  /** @param {Root} root */
+  constructor(root) {
+    this.classes = root.classes;
+    this.seen.add(root.machine);
+  }
+
+  /**
+   * Looks through a field, level by level. Each step here is paid for each value of the state.
+   * @param {string} field
+   * @param {any} value
+   * @param {boolean} isBare It is a Map or a Set that can be written as an object or a list.
+   */
+  add(field, value, isBare) {
+    const { seen } = this;
+    const { names: constants } = this.classes;
+    const max = MAX_SAFE;
+    const min = -max;
+    let isPlain = true;
+    let count = seen.size;
+    /** @type {any[][]} */
+    let level = [[value]];
+    for (let depth = 0; level.length > 0; depth++) {
+      if (depth > MAX_PLAIN_DEPTH) isPlain = false;
+      const next = [];
+      for (let items = level.pop(); items; items = level.pop()) {
+        for (let at = items.length; at > 0; ) {
+          const item = items[--at];
+          const kind = typeof item;
+          if (kind === "number") {
+            if (!(item ? item <= max && item >= min : 1 / item > 0) && !isJsonNumber(item)) isPlain = false;
+          } else if (kind === "string" || kind === "boolean" || item === null) continue;
+          else if (kind !== "object") isPlain = false;
+          else if (seen.add(item).size === count) {
+            this.shared.add(item);
+            isPlain = false;
+          } else {
+            count++;
+            const prototype = getPrototypeOf(item);
+            if (prototype === PLAIN) {
+              const parts = values(item);
+              const own = ownKeys(item);
+              if (own.length !== parts.length || own.some(getterOf, item) || !isExtensible(item)) isPlain = false;
+              next.push(parts);
+            } else if (prototype === LIST && !isIrregularArray(item)) {
+              if (!isExtensible(item) || tuples?.has(item)) isPlain = false;
+              next.push(item);
+            } else {
+              if (depth > 0 || !isBare || ownKeys(item).length > 0 || !isExtensible(item)) isPlain = false;
+              // Those that have a name, or cannot change, may be written twice.
+              if (item instanceof Foreign || (constants.has(item) && Object.isFrozen(item))) count -= Number(seen.delete(item));
+              else next.push(...this.#parts(item, prototype));
+            }
+          }
+        }
+      }
+      level = next;
+    }
+    if (!isPlain) this.special.add(field);
+    this.#ends.push([field, count]);
+  }
+
+  /**
+   * What an object holds that is not plain.
+   * @param {any} object
+   * @param {any} prototype
+   * @returns {any[][]}
+   */
+  #parts(object, prototype) {
+    const hook = this.classes.hooks.get(prototype);
+    if (ArrayBuffer.isView(object) && !hook) {
+      const views = this.views.get(object.buffer);
+      if (views) views.push(object);
+      else this.views.set(object.buffer, [object]);
+      return [];
+    }
+    const maker = hook ?? (object instanceof Error ? NARROW.get(prototype) : undefined);
+    if (maker) {
+      this.saved.set(object, maker.save(object));
+      return [[this.saved.get(object)]];
+    }
+    if (prototype === Map.prototype) return [[...object.keys()], [...object.values()]];
+    if (prototype === Set.prototype) return [[...object]];
+    const layout = this.classes.layoutOf(prototype);
+    const own = keys(object).map((key) => Object.getOwnPropertyDescriptor(object, key)?.value);
+    if (layout?.privates.size) for (const { get } of layout.privates.values()) own.push(get(object));
+    return prototype === null || prototype === LIST || layout ? [own] : [];
+  }
+
+  /** Call it behind the last field. Finds bytes that are reached in two ways, and the first field of each shared object. */
+  finish() {
+    for (const [buffer, views] of this.views) {
+      views.sort((a, b) => a.byteOffset - b.byteOffset);
+      const overlap = views.some((view, at) => at > 0 && view.byteOffset < views[at - 1].byteOffset + views[at - 1].byteLength);
+      if (overlap || this.seen.has(buffer)) this.shared.add(buffer);
+    }
+    if (this.shared.size > 0) {
+      const objects = this.seen.values();
+      let count = 0;
+      for (const [field, end] of this.#ends) {
+        for (; count < end; count++) if (this.shared.has(/** @type {object} */ (objects.next().value))) this.special.add(field);
+      }
+    }
+    this.seen.clear();
+  }
+}
+
+/** @type {(this: object, key: PropertyKey) => unknown} */
+const getterOf = /** @type {any} */ (PLAIN).__lookupGetter__;
+
+/**
+ * Whether `JSON.stringify` writes a number so that every reader gets it back.
+ * @param {number} number
+ */
+export function isJsonNumber(number) {
+  const size = Math.abs(number);
+  // From 1e21 on it has an exponent, and is not taken for a whole number.
+  return size <= MAX_SAFE ? !Object.is(number, -0) : size >= 1e21 && size < Infinity;
+}

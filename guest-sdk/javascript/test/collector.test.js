@@ -1,0 +1,115 @@
+// The collector against a model of the engine and of the host, with the costs that were measured in QuickJS.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { COMMAND_FUEL, Collector } from "../coracle/collector.js";
+
+/** An fsm whose commands make objects that stay, and cycles. A call that runs out of fuel is undone. */
+class Fsm {
+  heap = { objects: 1000, cycles: 0 };
+  fuel = 0;
+  index = 0;
+  /** Commands that have failed, the most cycles at any time, and all fuel of the collector. */
+  failed = 0;
+  peak = 0;
+  spent = 0;
+  rebuilds = 0;
+
+  constructor(limit = COMMAND_FUEL, declared = COMMAND_FUEL) {
+    this.limit = limit;
+    this.declared = declared;
+    this.history = [];
+    this.#rebuild();
+  }
+
+  #rebuild() {
+    const heap = { objects: 1000, cycles: 0 };
+    const getMemoryUsage = () => {
+      this.fuel += (heap.objects + heap.cycles) * 340;
+      const { objects, cycles } = heap;
+      return { mallocSize: objects * 124 + cycles * 131, mallocCount: objects * 3 + cycles * 4, memoryUsedSize: objects * 96 + cycles * 56 };
+    };
+    const runGc = () => {
+      this.fuel += heap.objects * 590 + heap.cycles * 1900;
+      heap.cycles = 0;
+    };
+    this.heap = heap;
+    this.collector = new Collector({ getMemoryUsage, runGc }, this.declared, () => {});
+    this.collector.look();
+    assert.ok(++this.rebuilds < 12, `calls keep failing, at ${this.index}`);
+    for (const call of this.history) this.#run(call);
+  }
+
+  #run({ commands, objects, cycles, index }) {
+    this.fuel = commands * (20_000 + (objects + cycles) * 3_500);
+    const own = this.fuel;
+    this.heap.objects += commands * objects;
+    this.heap.cycles += commands * cycles;
+    this.collector.after(commands, commands * 8, index);
+    return this.fuel - own;
+  }
+
+  #call(call) {
+    const isHeavy = call.commands * (call.objects + call.cycles) * 3_500 > this.limit * 4;
+    if (isHeavy) return false;
+    this.spent += this.#run(call);
+    if (this.fuel > this.limit * Math.min(call.commands, 4)) return void this.#rebuild();
+    this.history.push(call);
+    this.peak = Math.max(this.peak, this.heap.cycles);
+    return true;
+  }
+
+  apply(entries, commands, { objects = 0, cycles = 0 }) {
+    for (; entries > 0; entries--) {
+      const call = { commands, objects, cycles, index: ++this.index };
+      if (this.#call(call)) continue;
+      for (let left = commands; left > 0; left--) this.failed += Number(commands === 1 || !this.#call({ ...call, commands: 1 }));
+    }
+    return this;
+  }
+}
+
+test("cycles are collected, however commands come", () => {
+  for (const [entries, commands, cycles] of [[20_000, 1, 1], [20_000, 2, 1], [4000, 256, 1], [300, 1, 3000], [100, 256, 300]]) {
+    const fsm = new Fsm().apply(entries, commands, { cycles });
+    assert.deepEqual([fsm.failed, fsm.peak < 15_000], [0, true], `${commands} with ${cycles} cycles each: ${fsm.peak}`);
+  }
+});
+
+test("a state of 35,000 objects is collected by single commands, and one of 150,000 by groups", () => {
+  for (const [objects, entries, commands] of [[35_000, 100_000, 1], [150_000, 4000, 256]]) {
+    const fsm = new Fsm().apply(objects / 1000, 1, { objects: 1000 }).apply(entries, commands, { cycles: 1 });
+    assert.deepEqual([fsm.failed, fsm.peak < objects / 2], [0, true], `${objects}: ${fsm.peak}`);
+  }
+});
+
+test("no command fails for a look at a large state", () => {
+  for (const commands of [1, 3, 256]) {
+    for (const objects of [1, 50, 4000]) {
+      const fsm = new Fsm().apply(200, commands, {});
+      fsm.apply(Math.min(Math.ceil(1e6 / objects / commands), 150_000), commands, { objects });
+      fsm.apply(2000, 256, { cycles: 1 }).apply(2000, 1, { cycles: 1 });
+      assert.equal(fsm.failed, 0, `${commands} with ${objects} objects each`);
+    }
+  }
+});
+
+test("a raised limit is used, by single commands if it is declared", () => {
+  const grown = (fsm) => fsm.apply(600, 1, { objects: 1000 });
+  for (const fsm of [grown(new Fsm(1e9)).apply(12_000, 256, { cycles: 1 }), grown(new Fsm(1e9, 1e9)).apply(100_000, 1, { cycles: 10 })]) {
+    assert.deepEqual([fsm.failed, fsm.peak < 500_000], [0, true], `${fsm.peak}`);
+  }
+});
+
+test("a lowered limit does not make all commands fail", () => {
+  const fsm = new Fsm(3e6).apply(20_000, 1, { objects: 1 });
+  assert.ok(fsm.failed <= 2, `${fsm.failed}`);
+});
+
+test("a machine without cycles pays little", () => {
+  for (const objects of [0, 30_000, 150_000, 1e6]) {
+    const fsm = new Fsm().apply(objects / 1000, 1, { objects: 1000 });
+    fsm.spent = 0;
+    assert.ok(fsm.apply(10_000, 256, {}).spent / 2_560_000 < 2000, `${objects}: ${fsm.spent}`);
+  }
+});
