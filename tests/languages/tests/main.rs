@@ -8,5 +8,6 @@ mod pages;
 mod quickjs;
 mod relay;
 mod state_go;
+mod state_javascript;
 mod state_python;
 mod templates;
