@@ -35,6 +35,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 // For people. The name ends at a point.
 #ifndef CORACLE_NAME
@@ -74,6 +75,9 @@ json *json_put(json *object, const char *key, int kind); // new, or what was the
 json *json_push(json *list, int kind);                   // new, at the end
 json *json_set(json *value, int kind);                   // emptied
 void json_remove(json *parent, json *item);
+
+// Define this to change a saved state before its members go into the variables of their names.
+__attribute__((weak)) answer coracle_migrate(json *saved);
 
 // The log index of the command. It never falls, but commands that came together have the same.
 uint64_t coracle_index(void);
@@ -324,7 +328,7 @@ static void coracle_print_text(FILE *file, const char *text) {
 // The fewest digits that are read as the same number, and a point by which it stays a real one.
 static void coracle_print_real(FILE *file, double real) {
     char digits[32];
-    if (!isfinite(real)) coracle_panic(__FILE_NAME__, __LINE__, "JSON has no infinite numbers");
+    if (!isfinite(real)) return coracle_print_text(file, isnan(real) ? "NaN" : real > 0 ? "Infinity" : "-Infinity");
     for (int precision = 15; precision <= 17; precision++) {
         sprintf(digits, "%.*g", precision, real);
         if (strtod(digits, NULL) == real) break;
@@ -348,8 +352,30 @@ static void coracle_print(FILE *file, const json *value) {
     fputc(value->kind == JSON_LIST ? ']' : '}', file);
 }
 
+// What part of a value would not come back from JSON, or NULL. `coracle_path` is then the way to it, or its beginning.
+static char coracle_path[256];
+static const char *coracle_flaw(const json *value) {
+    coracle_path[0] = 0;
+    if (value->kind == JSON_REAL && !isfinite(value->real)) return "a number that a `json` cannot keep exactly";
+    if (value->kind == JSON_TEXT && !value->text) return "a text that is NULL";
+    if (value->kind != JSON_LIST && value->kind != JSON_OBJECT) return NULL;
+    int index = 0;
+    for (const json *item = value->first; item; item = item->next, index++) {
+        const char *flaw = coracle_flaw(item);
+        if (!flaw) continue;
+        char *rest = coracle_there(strdup(coracle_path));
+        if (value->kind == JSON_LIST) snprintf(coracle_path, sizeof coracle_path, "[%d]%s", index, rest);
+        else snprintf(coracle_path, sizeof coracle_path, ".%s%s", item->key, rest);
+        free(rest);
+        return flaw;
+    }
+    return NULL;
+}
+
 // The rest of the JSON that is being read.
 static const char *coracle_at;
+// It had a number that is too large. That is an infinity in what was read, so that `coracle_flaw` finds it.
+static bool coracle_too_large;
 
 // Takes this if it comes next, after any space.
 static bool coracle_take(const char *token) {
@@ -416,12 +442,14 @@ static bool coracle_parse_number(json *value) {
     if (*after && strchr(".eE", *after)) {
         json_set(value, JSON_REAL)->real = strtod(coracle_at, &end);
         coracle_at = end;
-        return isfinite(value->real);
+        coracle_too_large |= !isfinite(value->real);
+        return true;
     }
     errno = 0;
-    json_set(value, JSON_INTEGER)->integer = strtoll(coracle_at, &end, 10);
-    coracle_at = end;
-    return !errno;
+    json_set(value, JSON_INTEGER)->integer = strtoll(coracle_at, NULL, 10);
+    coracle_at = after;
+    if (errno) json_set(value, JSON_REAL)->real = INFINITY, coracle_too_large = true;
+    return true;
 }
 
 static bool coracle_parse(json *value, int depth) {
@@ -448,6 +476,7 @@ static bool coracle_parse(json *value, int depth) {
 // Whole JSON, with so many values in each other.
 static bool coracle_parse_all(json *value, const char *text, int depth) {
     coracle_at = text;
+    coracle_too_large = false;
     return coracle_parse(value, depth) && coracle_take("") && !*coracle_at;
 }
 
@@ -495,9 +524,12 @@ answer reply_json(const json *value) {
     return ACCEPTED;
 }
 
-static void coracle_widen(json *value, int kind) {
+// Makes a double of a whole number, if one is wanted. False if that would round it.
+static bool coracle_widen(json *value, int kind) {
+    if (kind != JSON_REAL || value->kind != JSON_INTEGER) return true;
     int64_t integer = value->integer;
-    if (kind == JSON_REAL && value->kind == JSON_INTEGER) json_set(value, JSON_REAL)->real = integer;
+    double real = json_set(value, JSON_REAL)->real = integer;
+    return real < 0x1p63 && (int64_t)real == integer;
 }
 
 #define CORACLE_CALL(...) ((answer (*)(__VA_ARGS__))function->call)
@@ -508,10 +540,12 @@ static answer coracle_call(const struct coracle_function *function, char *text, 
     if (strlen(text) < size || mbstowcs(NULL, text, 0) == (size_t)-1) return refuse("malformed: not UTF-8 text");
 
     json value = {0};
-    if (!coracle_parse_all(&value, text, 128)) json_set(&value, JSON_TEXT)->text = coracle_there(strdup(text));
-    coracle_widen(&value, function->input);
+    bool is_json = coracle_parse_all(&value, text, 128);
+    if (!is_json) json_set(&value, JSON_TEXT)->text = coracle_there(strdup(text));
     answer result;
-    if (function->input == CORACLE_ANY) {
+    if (function->input != JSON_TEXT && is_json && (coracle_too_large || !coracle_widen(&value, function->input))) {
+        result = refuse("malformed: a number that cannot be held exactly");
+    } else if (function->input == CORACLE_ANY) {
         result = CORACLE_CALL(json *)(&value);
     } else if (function->input == JSON_TEXT) {
         result = CORACLE_CALL(char *)(value.kind == JSON_TEXT ? value.text : text);
@@ -534,6 +568,9 @@ answer coracle_save(FILE *file) {
         json value = {variable->kind};
         if (variable->kind == CORACLE_ANY) value = *(json *)variable->at;
         else memcpy(&value.truth, variable->at, variable->size);
+        // A variable of the type double says what "NaN" is, and one of the type char * what null is.
+        const char *flaw = variable->kind == CORACLE_ANY ? coracle_flaw(&value) : NULL;
+        if (flaw) return refuse("`%s%s` is %s", variable->name, coracle_path, flaw);
         if (value.kind == JSON_TEXT && !value.text) value.kind = JSON_NULL;
         fprintf(file, "%s\"%s\":", before, variable->name);
         coracle_print(file, &value);
@@ -545,7 +582,12 @@ answer coracle_save(FILE *file) {
 
 static bool coracle_assign(const struct coracle_variable *variable, json *value) {
     json *now = variable->at;
-    coracle_widen(value, variable->kind);
+    if (!coracle_widen(value, variable->kind)) return false;
+    if (variable->kind == JSON_REAL && value->kind == JSON_TEXT) {
+        bool is_nan = !strcasecmp(value->text, "NaN"), is_negative = *value->text == '-';
+        if (!is_nan && strcmp(value->text + is_negative, "Infinity")) return false;
+        json_set(value, JSON_REAL)->real = is_nan ? NAN : is_negative ? -INFINITY : INFINITY;
+    }
     if (variable->kind == CORACLE_ANY) {
         // A list stays a list.
         if (now->kind != JSON_NULL && now->kind != value->kind) return false;
@@ -561,8 +603,16 @@ answer coracle_load(FILE *file) {
     char *text = NULL;
     size_t room = 0;
     getdelim(&text, &room, 0, file);
-    if (!text || !coracle_parse_all(&state, text, -1)) return refuse("the snapshot is not JSON");
+    if (!text || !coracle_parse_all(&state, text, -1)) {
+        bool is_marked = text && (strstr(text, "{\"~#state\":") == text || strstr(text, "\n{\"~#state\":"));
+        return refuse(is_marked ? "the snapshot is a marked state, with values that plain JSON does not have: C reads only plain states"
+                                : "the snapshot is not JSON, or has a text with a zero or half a character in it");
+    }
     free(text);
+    if (state.kind != JSON_OBJECT) return refuse("the snapshot is not an object");
+    const char *flaw = coracle_too_large ? coracle_flaw(&state) : NULL;
+    if (flaw) return refuse("in the snapshot, `%s` is %s", coracle_path + 1, flaw);
+    if (coracle_migrate && coracle_migrate(&state) == REFUSED) return REFUSED;
     for (json *value = state.first; value; value = value->next) {
         const struct coracle_variable *variable = coracle_variables;
         while (variable->name && strcmp(variable->name, value->key)) variable++;

@@ -8,7 +8,8 @@
 // which refuses the command; what has changed stays changed.
 //
 // The fields of the machine are its state. They go into snapshots as JSON, by their names, unless it has the functions
-// `void snapshot(std::ostream&)` and `void restore(std::istream&)`. `static constexpr auto version = "1.0.0";` is for
+// `void snapshot(std::ostream&)` and `void restore(std::istream&)`. A saved state that does not fit them is read into the
+// struct `Former`, if the machine has that and `void migrate(Former)`. `static constexpr auto version = "1.0.0";` is for
 // people.
 //
 // Output goes to the log of the node. std::chrono::system_clock, std::random_device and std::rand are the same on all
@@ -41,6 +42,7 @@ extern "C" [[noreturn]] void abort() __asm__("coracle_abort");
 #include <cstdlib>
 #include <cstring>
 #include <expected>
+#include <limits>
 #include <map>
 #include <optional>
 #include <ranges>
@@ -224,12 +226,34 @@ inline bool is_plain(char c) {
     return static_cast<unsigned char>(c) >= ' ' && c != '"' && c != '\\';
 }
 
-template <class T> void write(std::string& json, const T& value) {
+// The way to what could not be written or read, such as `.jobs[3]`. Each level puts its step before it.
+inline std::string path;
+
+inline bool within(std::string_view name) {
+    path = "." + std::string(name) + path;
+    return false;
+}
+
+inline bool within(std::size_t index) {
+    path = "[" + std::to_string(index) + "]" + path;
+    return false;
+}
+
+// Says where something is, and forgets the way.
+inline std::string place() {
+    std::string way = std::exchange(path, "");
+    return way.empty() ? "" : " at `" + way.substr(way[0] == '.') + "`";
+}
+
+// False if a snapshot would not give the value back.
+template <class T> bool write(std::string& json, const T& value) {
     if constexpr (std::same_as<T, bool>) {
         json += value ? "true" : "false";
     } else if constexpr (std::is_arithmetic_v<T>) {
-        assert(std::isfinite(value));
-        char digits[32];
+        if constexpr (std::floating_point<T>) {
+            if (!std::isfinite(value)) return write(json, std::isnan(value) ? "NaN" : value > 0 ? "Infinity" : "-Infinity");
+        }
+        char digits[64];
         json.append(digits, std::to_chars(digits, std::end(digits), value).ptr);
     } else if constexpr (Text<T>) {
         json += '"';
@@ -247,13 +271,18 @@ template <class T> void write(std::string& json, const T& value) {
         }
         json += '"';
     } else if constexpr (Optional<T>) {
-        if (value) write(json, *value);
-        else json += "null";
+        if constexpr (Optional<decltype(*value)>) {
+            if (sink && value && !*value) return false;
+        }
+        if (value) return write(json, *value);
+        json += "null";
     } else if constexpr (List<T>) {
         char before = '[';
+        std::size_t index = 0;
         for (auto& item : value) {
             json += std::exchange(before, ',');
-            write(json, item);
+            if (!write(json, item)) return within(index);
+            index++;
             flush(json);
         }
         json += before == '[' ? "[]" : "]";
@@ -264,18 +293,20 @@ template <class T> void write(std::string& json, const T& value) {
             json += std::exchange(before, ',');
             write(json, name);
             json += ':';
-            write(json, item);
+            if (!write(json, item)) return within(name);
             flush(json);
+            return true;
         };
         if constexpr (Map<T>) {
-            for (auto& [key, item] : value) member(key, item);
+            for (auto& [key, item] : value) if (!member(key, item)) return false;
         } else {
             auto& [... field] = value;
             auto name = names<T>.begin();
-            (member(*name++, field), ...);
+            if (!(member(*name++, field) && ...)) return false;
         }
         json += before == '{' ? "{}" : "}";
     }
+    return true;
 }
 
 template <class T> Answer::Answer(const T& value) {
@@ -289,11 +320,35 @@ template <class T> Answer::Answer(const T& value) {
     } else {
         text.clear();
         write(text, value);
+        // The name of a number that is not finite is a text.
+        if (text.starts_with('"')) text = text.substr(1, text.size() - 2);
     }
+}
+
+// Whether a float is what these digits say. A fraction may be rounded, but in a state not that of a double to a float.
+template <std::floating_point T> bool is_exact(T value, std::string_view digits, bool is_state) {
+    if (digits.size() <= std::numeric_limits<T>::digits10) return true;
+    char own[320];
+    auto spelled = [&](auto... how) { return std::string_view(own, std::to_chars(own, std::end(own), value, how...).ptr); };
+    auto widened = [](std::string_view text) {
+        double wide = 0;
+        std::from_chars(text.begin(), text.end(), wide);
+        return wide;
+    };
+    if (digits.find_first_of(".eE") != digits.npos) {
+        return !is_state || !std::same_as<T, float> || spelled() == digits || widened(digits) == value ||
+               widened(digits) == widened(spelled());
+    }
+    if (spelled(std::chars_format::fixed, 0) == digits) return true;
+    // Other languages write the fewest digits, and zeros behind them.
+    std::string fewest(spelled(std::chars_format::scientific));
+    std::erase(fewest, '.');
+    return is_state && fewest.substr(0, fewest.find('e')) == digits.substr(0, digits.find_last_not_of('0') + 1);
 }
 
 struct Reader {
     std::string_view rest;
+    bool is_state = false;
     std::string wanted = ""; // where it went wrong
 
     bool fail(std::string what) {
@@ -319,11 +374,18 @@ struct Reader {
             return value || take("false") || fail("true or false");
         } else if constexpr (std::is_arithmetic_v<T>) {
             take("");
+            if constexpr (std::floating_point<T>) {
+                if (rest.starts_with('"')) return read_infinite(value) || fail("a number");
+            }
             // JSON has no 007, and no .5 or inf.
             auto digits = rest.substr(rest.starts_with('-'), 2);
             bool octal = digits.size() == 2 && digits[0] == '0' && std::isdigit(digits[1]);
             bool json = !digits.empty() && std::isdigit(digits[0]) && !octal;
             auto [end, error] = std::from_chars(rest.begin(), rest.end(), value);
+            if constexpr (std::floating_point<T>) {
+                bool is_read = json && error == std::errc();
+                if (is_read && !is_exact(value, {rest.begin(), end}, is_state)) return fail("a number that its type holds exactly");
+            }
             rest = {end, rest.end()};
             bool cut = std::integral<T> && (rest.starts_with('.') || rest.starts_with('e') || rest.starts_with('E'));
             return (json && !cut && error == std::errc()) || fail(std::integral<T> ? "a whole number" : "a number");
@@ -338,7 +400,7 @@ struct Reader {
             if (take("]")) return true;
             do {
                 typename T::value_type item{};
-                if (!read(item)) return false;
+                if (!read(item)) return within(value.size());
                 value.insert(value.end(), std::move(item));
             } while (take(","));
             return take("]") || fail("the end of a list");
@@ -357,14 +419,20 @@ struct Reader {
 
     template <class T> bool read_member(T& value, const std::string& name) {
         if constexpr (Map<T>) {
-            return read(value[name]);
+            return read(value[name]) || within(name);
         } else {
             auto& [... field] = value;
             auto field_name = names<T>.begin();
             bool found = false, fits = false;
             ((*field_name++ == name && (found = true, fits = read(field))), ...);
-            return fits || (!found && fail("another name than `" + name + "`"));
+            return fits || (found ? within(name) : fail("another name than `" + name + "`"));
         }
+    }
+
+    template <class T> bool read_infinite(T& value) {
+        bool is_nan = take("\"NaN\"") || take("\"nan\""), is_negative = !is_nan && take("\"-Infinity\"");
+        value = is_nan ? NAN : is_negative ? -INFINITY : INFINITY;
+        return is_nan || is_negative || take("\"Infinity\"");
     }
 
     bool read_text(std::string& text) {
@@ -378,7 +446,7 @@ struct Reader {
             rest.remove_prefix(1);
             if (!read_escape(text)) return false;
         }
-        return take("\"");
+        return rest.starts_with('"') && take("\"");
     }
 
     bool read_escape(std::string& text) {
@@ -421,7 +489,7 @@ template <class T> std::string read(std::string_view input, T& value) {
     Reader reader{input};
     if (reader.read_all(value)) return "";
     if constexpr (std::same_as<T, std::string>) return value = input, "";
-    return reader.wanted;
+    return reader.wanted + place();
 }
 
 inline std::string read(std::string_view input, std::span<const std::byte>& value) {
@@ -447,28 +515,42 @@ template <class M, auto function> Result call(std::string_view input) {
     else return run();
 }
 
-template <class M> void snapshot() {
+template <class M> Result snapshot() {
     std::string text;
     if constexpr (requires(std::ostream& stream) { machine<M>->snapshot(stream); }) {
         std::ostringstream stream;
         machine<M>->snapshot(stream);
         text = std::move(stream).str();
-    } else {
-        write(text, *machine<M>);
+    } else if (!write(text, *machine<M>)) {
+        return std::unexpected("an optional that holds an empty one would come back empty" + place() + ": put a struct between them");
     }
     flush(text, 0);
+    return {};
 }
 
-template <class M> std::string restore(std::string text) {
+template <class M> Result restore(std::string text) {
     machine<M>.emplace();
     if constexpr (requires(std::istream& stream) { machine<M>->restore(stream); }) {
         std::istringstream stream(std::move(text));
         machine<M>->restore(stream);
-        return "";
+        return {};
     } else {
-        Reader reader{text};
-        reader.read_all(*machine<M>);
-        return reader.wanted;
+        Reader reader{text, true};
+        if (reader.read_all(*machine<M>)) return {};
+        if (text.starts_with("{\"~#state\":") || text.contains("\n{\"~#state\":")) {
+            return std::unexpected("the snapshot is a marked state, with values that plain JSON does not have: C++ reads only plain states");
+        }
+        std::string wanted = reader.wanted + place();
+        if constexpr (requires(typename M::Former former) { machine<M>->migrate(std::move(former)); }) {
+            typename M::Former former{};
+            Reader again{text, true};
+            if (again.read_all(former)) {
+                machine<M>.emplace().migrate(std::move(former));
+                return {};
+            }
+            wanted += "; or, as its `Former`, " + again.wanted + place();
+        }
+        return std::unexpected("the snapshot is another one: want " + wanted);
     }
 }
 
@@ -477,8 +559,8 @@ struct Functions {
     void (*init)();
     Result (*apply)(std::string_view);
     Result (*query)(std::string_view);
-    void (*snapshot)();
-    std::string (*restore)(std::string);
+    Result (*snapshot)();
+    Result (*restore)(std::string);
 };
 extern const Functions functions;
 
@@ -552,9 +634,9 @@ CORACLE_EXPORT("query") Option* query(char* request, std::size_t size) {
 
 CORACLE_EXPORT("snapshot") Option* snapshot(std::uint32_t handle) {
     sink = handle;
-    functions.snapshot();
+    Result result = functions.snapshot();
     sink = 0;
-    return finish({});
+    return finish(result);
 }
 
 CORACLE_EXPORT("restore") Option* restore(std::uint32_t source) {
@@ -564,8 +646,7 @@ CORACLE_EXPORT("restore") Option* restore(std::uint32_t source) {
         host_read(source, 1 << 20, &bytes);
         text += chunk = bytes.take();
     } while (!chunk.empty());
-    std::string wanted = functions.restore(std::move(text));
-    return finish(wanted.empty() ? Result() : std::unexpected("the snapshot is another one: want " + wanted));
+    return finish(functions.restore(std::move(text)));
 }
 
 } // namespace coracle

@@ -7,6 +7,7 @@
 //! `pub const version = "1.0.0";`.
 
 const std = @import("std");
+const json = @import("coracle_json.zig");
 const main = @import("main.zig");
 
 const machine_name = for (std.meta.declarations(main)) |name| {
@@ -25,19 +26,7 @@ var call_arena: std.heap.ArenaAllocator = .init(gpa);
 pub const Bytes = struct { bytes: []const u8 };
 
 /// A list in the state, as std.json.ArrayHashMap is a map. A std.ArrayList would write its capacity into the snapshot.
-pub fn List(comptime T: type) type {
-    return struct {
-        list: std.ArrayList(T) = .empty,
-
-        pub fn jsonStringify(self: @This(), json: anytype) !void {
-            try json.write(self.list.items);
-        }
-
-        pub fn jsonParse(allocator: std.mem.Allocator, source: anytype, options: std.json.ParseOptions) !@This() {
-            return .{ .list = .fromOwnedSlice(try std.json.innerParse([]T, allocator, source, options)) };
-        }
-    };
-}
+pub const List = json.List;
 
 /// An error that says more than its name. What `apply` has changed before stays changed.
 pub fn refuse(comptime format: []const u8, arguments: anytype) error{Refused} {
@@ -301,25 +290,28 @@ fn decode(comptime T: type, input: []const u8) !T {
     if (!std.unicode.utf8ValidateSlice(input)) return refuse("malformed: not UTF-8", .{});
     // A list of numbers would fit as well.
     if (T == []const u8 and !std.mem.startsWith(u8, input, "\"")) return input;
-    return parse(T, input) catch |why| switch (@typeInfo(T)) {
+    return parse(T, input) catch |why| {
         // The standard library would read 1_000 from a text.
-        .int, .float => malformed(T, why),
-        else => std.json.parseFromValueLeaky(T, arena, .{ .string = input }, .{}) catch malformed(T, why),
+        if (@typeInfo(T) == .int or @typeInfo(T) == .float or why == error.InexactNumber) return malformed(T, why);
+        return std.json.parseFromValueLeaky(T, arena, .{ .string = input }, .{}) catch malformed(T, why);
     };
 }
 
 fn malformed(comptime T: type, why: anyerror) error{Refused} {
-    return refuse("malformed: {t} where {s} is wanted", .{ why, @typeName(T) });
+    return refuse("malformed: {t}{f} where {s} is wanted", .{ why, json.path, @typeName(T) });
 }
 
 /// The standard library reads what is too deep for it to write, and then there could be no snapshot any more.
 fn parse(comptime T: type, input: []const u8) !T {
     const max_depth = 128;
+    json.path = .{};
     if (std.mem.countScalar(u8, input, '[') + std.mem.countScalar(u8, input, '{') > max_depth) {
         var scanner: std.json.Scanner = .initCompleteInput(arena, input);
         while (try scanner.next() != .end_of_document) if (scanner.stackHeight() > max_depth) return error.TooDeep;
     }
-    return std.json.parseFromSliceLeaky(T, arena, input, .{});
+    var scanner: std.json.Scanner = .initCompleteInput(arena, input);
+    defer scanner.deinit();
+    return json.readAll(T, .command, arena, &scanner);
 }
 
 fn encode(value: anytype) !void {
@@ -327,9 +319,11 @@ fn encode(value: anytype) !void {
     if (@typeInfo(T) == .optional) return if (value) |some| encode(some) else encode({});
     if (T == void) return out.writer.writeAll("null");
     if (T == []const u8 or T == []u8) return out.writer.writeAll(value);
-    const json = try std.json.Stringify.valueAlloc(arena, value, .{});
-    const is_text = std.mem.startsWith(u8, json, "\"");
-    try out.writer.writeAll(if (is_text) try std.json.parseFromSliceLeaky([]const u8, arena, json, .{}) else json);
+    var answer: std.Io.Writer.Allocating = .init(arena);
+    try json.writeAnswer(&answer.writer, value);
+    const text = answer.written();
+    const is_text = std.mem.startsWith(u8, text, "\"");
+    try out.writer.writeAll(if (is_text) try std.json.parseFromSliceLeaky([]const u8, arena, text, .{}) else text);
 }
 
 // Snapshots. There is one at a time.
@@ -340,10 +334,11 @@ var chunk_buffer: [65536]u8 = undefined;
 fn save(sink: u32) !void {
     handle = sink;
     var writer: std.Io.Writer = .{ .vtable = &.{ .drain = drain }, .buffer = &chunk_buffer };
-    try if (@hasDecl(Machine, "snapshot"))
-        machine.snapshot(&writer)
-    else
-        std.json.Stringify.value(machine, .{}, &writer);
+    if (@hasDecl(Machine, "snapshot")) {
+        try machine.snapshot(&writer);
+    } else if (try json.writeState(gpa, &writer, &machine)) |flaw| {
+        return refuse("the state cannot be saved{f}: {s}", .{ json.path, flaw });
+    }
     try writer.flush();
 }
 
@@ -354,10 +349,26 @@ fn load(source: u32) !void {
         machine = try Machine.restore(&reader);
         return;
     }
-    var json: std.json.Reader = .init(arena, &reader);
-    const options: std.json.ParseOptions = .{ .max_value_len = std.math.maxInt(usize) };
-    machine = std.json.parseFromTokenSourceLeaky(Machine, gpa, &json, options) catch |why|
-        return refuse("the snapshot is another one: {t}", .{why});
+    var tokens: std.json.Reader = .init(arena, &reader);
+    machine = json.readAll(Machine, .state, gpa, &tokens) catch |why| {
+        _ = reader.discardRemaining() catch {};
+        if (mark_seen == mark.len) {
+            return refuse("the snapshot is a marked state, with values that plain JSON does not have: Zig reads only plain states", .{});
+        }
+        return refuse("the snapshot is another one: {t}{f}", .{ why, json.path });
+    };
+}
+
+/// What says of a state that it has tags, before or behind it; and how much of that has just been read.
+const mark = "\n{\"~#state\":";
+var mark_seen: usize = 1;
+
+fn lookForMark(chunk: []const u8) void {
+    var at: usize = 0;
+    while (at < chunk.len and mark_seen < mark.len) : (at += 1) {
+        if (mark_seen == 0) at = std.mem.findScalarPos(u8, chunk, at, '\n') orelse return;
+        mark_seen = if (chunk[at] == mark[mark_seen]) mark_seen + 1 else @intFromBool(chunk[at] == '\n');
+    }
 }
 
 fn drain(writer: *std.Io.Writer, data: []const []const u8, splat: usize) std.Io.Writer.Error!usize {
@@ -376,6 +387,7 @@ fn stream(_: *std.Io.Reader, writer: *std.Io.Writer, limit: std.Io.Limit) std.Io
     state.@"[method]source.read"(handle, limit.minInt(chunk_buffer.len), &chunk);
     defer arena.free(chunk.get());
     if (chunk.len == 0) return error.EndOfStream;
+    lookForMark(chunk.get());
     try writer.writeAll(chunk.get());
     return chunk.len;
 }

@@ -5,6 +5,8 @@ use std::{fmt, str::FromStr};
 use serde::de::value::BorrowedStrDeserializer;
 use serde::{Deserialize, Serialize};
 
+use crate::json::{Dialect, Reader, Scanner, Writer};
+
 /// Reads a `T` from the bytes of a command or query.
 pub trait Decode<'a, T> {
     /// Decodes a value that takes up all of these bytes.
@@ -89,27 +91,37 @@ impl<T: Serialize> Encode<T> for Postcard {
 
 /// JSON, and text as it is. `5` and `{"put":["a",1]}` are JSON; `open` is none, so it is the string "open". Answers that
 /// are strings have no quotes either.
+///
+/// A field that the type does not have is malformed, and so is a whole number that it cannot hold exactly. In an answer, a float
+/// that is not finite is `"NaN"`, `"Infinity"` or `"-Infinity"`.
 #[derive(Debug, Clone, Copy)]
 pub struct Json;
 
 impl<'a, T: Deserialize<'a>> Decode<'a, T> for Json {
     fn decode(bytes: &'a [u8]) -> Result<T, Malformed> {
-        let wrong = match serde_json::from_slice(bytes) {
+        let text = std::str::from_utf8(bytes).map_err(Malformed::new)?;
+        let wrong = match Reader::new(text, Dialect::Command).all() {
             Ok(value) => return Ok(value),
             Err(wrong) => wrong,
         };
-        let text = std::str::from_utf8(bytes).map_err(Malformed::new)?;
-        let text = BorrowedStrDeserializer::<serde_json::Error>::new(text);
-        T::deserialize(text).map_err(|_| Malformed::new(wrong))
+        // JSON that nearly fits is not meant as a text.
+        let mut json = Scanner::new(text, 0);
+        let is_meant = wrong.is_loss() && json.value().is_ok() && json.is_at_end();
+        let as_text = || T::deserialize(BorrowedStrDeserializer::<serde_json::Error>::new(text));
+        let value = (!is_meant).then(as_text).and_then(Result::ok);
+        value.ok_or_else(|| Malformed::new(wrong.within(text)))
     }
 }
 
 impl<T: Serialize> Encode<T> for Json {
     fn encode(value: &T, out: &mut Vec<u8>) {
-        let json = serde_json::to_vec(value).expect("an answer's Serialize does not fail");
-        match serde_json::from_slice::<String>(&json) {
-            Ok(text) => out.extend_from_slice(text.as_bytes()),
-            Err(_) => out.extend_from_slice(&json),
+        let start = out.len();
+        Writer::answer(value, out).expect("an answer's Serialize does not fail");
+        if out.get(start) == Some(&b'"')
+            && let Ok(text) = serde_json::from_slice::<String>(&out[start..])
+        {
+            out.truncate(start);
+            out.extend_from_slice(text.as_bytes());
         }
     }
 }

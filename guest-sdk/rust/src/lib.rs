@@ -97,9 +97,11 @@ mod error; // why it cannot begin or end
 mod export; // the macro
 mod format; // commands and replies to bytes and back
 mod frame; // a group of commands to a group of outcomes
+mod json; // JSON that gives back what it was given
 mod machine; // the trait
 mod short; // the macro for a state and two functions
 pub mod state;
+mod value; // a value of any type
 
 #[cfg(target_family = "wasm")]
 pub mod guest;
@@ -113,3 +115,4 @@ pub use frame::{BadFrame, apply_frame, commands, query};
 pub use machine::StateMachine;
 #[cfg(not(target_family = "wasm"))]
 pub use test_host::{Outcome, TestHost, check_restore};
+pub use value::{Tag, Value};

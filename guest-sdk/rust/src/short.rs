@@ -38,7 +38,7 @@
 macro_rules! machine {
     ($(#[$about:meta])* $visibility:vis struct $machine:ident { $($fields:tt)* } $($functions:tt)+) => {
         #[derive(Debug, Default, ::serde::Serialize, ::serde::Deserialize)]
-        #[serde(default, deny_unknown_fields)]
+        #[serde(default)]
         $(#[$about])*
         $visibility struct $machine { $($fields)* }
 
@@ -125,7 +125,9 @@ macro_rules! machine {
                 _: &$crate::Environment,
                 sink: &mut impl ::std::io::Write,
             ) -> Result<(), $crate::Error> {
-                $crate::state::save(self, sink)
+                #[allow(unused_imports, reason = "the state has `Debug`, or it has not")]
+                use $crate::state::check::{Shown, WithDebug as _, WithoutDebug as _};
+                $crate::state::check::save(self, |state| (&Shown(state)).debug(), sink)
             }
 
             fn restore(

@@ -1,13 +1,18 @@
 //! The usual forms of a snapshot: the state as JSON, which a plugin in any language can read; or a header, and then
 //! fields written one by one, so that a large state is never in memory twice.
 
-mod tagged;
+#[doc(hidden)]
+pub mod check; // reads a state back
+mod mark; // says that a state has tags
+mod tagged; // the binary form of one release
 
+use std::fmt::Debug;
 use std::io::{BufRead, Read, Write};
 
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::Error;
+use crate::json::Writer;
 
 /// Bytes that cross to the host at a time.
 pub const CHUNK_BYTES: usize = 64 << 10;
@@ -17,29 +22,46 @@ const TAGGED: &[u8; 8] = b"sdkstate";
 const POSTCARD: &[u8; 8] = b"postcard";
 const FORMAT: u32 = 1;
 
-/// Writes the whole state as JSON, and needs no memory for that.
-///
-/// A state that JSON cannot hold gets a form that only [`load`] reads: one with a key that is no text or number, with a
-/// floating-point number that is not finite, or with `Some(None)` or `Some(())`. To find that out, `Serialize` is called
-/// more than once.
+/// Why a state with `shared` or `~#ref` is refused.
+pub(crate) const SHARING: &str = "the state has an object that is reached in two ways, which Rust cannot keep: let the old build \
+     hold it in one place, and its key in the others";
+
+/// What to do about a field that is gone.
+pub(crate) const REMEDY: &str = "Take it over with `#[serde(alias)]`, or drop it with a field \
+     `#[serde(default, skip_serializing)]` of the type `IgnoredAny`";
+
+/// Writes the whole state as JSON, with one call of `Serialize` and little memory. What JSON has no value for gets a tag that
+/// the other SDKs read too: any key, any float, `Some(None)`.
 ///
 /// # Errors
-/// The sink fails, or the value's own `Serialize`, or that gives something else each time.
+/// The sink fails, or the value's own `Serialize`. Two fields have one name. An object that can change is reached through two
+/// `Rc`s or `Arc`s.
 pub fn save<T: Serialize>(state: &T, sink: &mut impl Write) -> Result<(), Error> {
-    let survey = tagged::survey(state)?;
-    if survey.beyond_json {
-        write_header(sink, TAGGED, FORMAT)?;
-        tagged::write(state, sink)?;
-    } else {
-        serde_json::to_writer(sink, state)?;
+    write(state, sink).map(drop)
+}
+
+/// As [`save`], and then reads a state of up to 1 MiB back and compares. [`machine!`](crate::machine) saves in this way.
+///
+/// # Errors
+/// Also if a field that `skip_serializing_if` leaves out, or a variant of an untagged enum, would come back as another.
+pub fn save_checked<T>(state: &T, sink: &mut impl Write) -> Result<(), Error>
+where
+    T: Serialize + DeserializeOwned + Debug,
+{
+    check::save(state, |state| Some(state), sink)
+}
+
+/// Answers whether a field was left out.
+fn write<T: Serialize>(state: &T, sink: &mut dyn Write) -> Result<bool, Error> {
+    let Writer {
+        needs_mark,
+        has_skipped,
+        ..
+    } = Writer::state(state, sink)?;
+    if needs_mark {
+        sink.write_all(mark::BEHIND)?;
     }
-    // One that drains an iterator has been written as empty.
-    if tagged::survey(state)? != survey {
-        return Err(Error::new(
-            "the state changes when it is serialized: write it with `serde_json::to_writer`",
-        ));
-    }
-    Ok(())
+    Ok(has_skipped)
 }
 
 /// Reads what [`save`] wrote, in this language or another one, and in any release. Needs its size in memory once more.
@@ -48,7 +70,7 @@ pub fn save<T: Serialize>(state: &T, sink: &mut impl Write) -> Result<(), Error>
 /// saved with.
 ///
 /// # Errors
-/// The source fails or holds something else.
+/// The source fails or holds something else, such as a field that `T` does not have or a number that it cannot hold.
 pub fn load<T: DeserializeOwned>(source: &mut impl BufRead) -> Result<T, Error> {
     let mut bytes = Vec::new();
     source.read_to_end(&mut bytes)?;
@@ -57,7 +79,7 @@ pub fn load<T: DeserializeOwned>(source: &mut impl BufRead) -> Result<T, Error> 
     } else if let Some(body) = behind_header(&bytes, TAGGED)? {
         tagged::read(body).map_err(another)?
     } else {
-        return from_json(&bytes).map_err(another);
+        return parse(&bytes).map_err(another);
     };
     match rest.len() {
         0 => Ok(state),
@@ -76,12 +98,9 @@ fn behind_header<'a>(mut bytes: &'a [u8], magic: &[u8; 8]) -> Result<Option<&'a 
     }
 }
 
-fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> serde_json::Result<T> {
-    let mut json = serde_json::Deserializer::from_slice(bytes);
-    // What a client has nested as deep as he may stands deeper in a state.
-    json.disable_recursion_limit();
-    let state = T::deserialize(&mut json)?;
-    json.end().map(|()| state)
+fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+    let (mut reader, state) = mark::reader(str::from_utf8(bytes)?)?;
+    Ok(reader.all().map_err(|error| error.within(state))?)
 }
 
 fn another(error: impl std::fmt::Display) -> Error {
@@ -196,26 +215,6 @@ mod tests {
 
     use super::*;
 
-    fn saved(state: &impl Serialize) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        save(state, &mut bytes).unwrap();
-        bytes
-    }
-
-    /// Answers what was saved. `Debug` compares, because NaN is not equal to itself.
-    fn comes_back<T: Serialize + DeserializeOwned + std::fmt::Debug>(state: T) -> Vec<u8> {
-        let mut bytes = saved(&state);
-        let loaded: T = load(&mut &bytes[..]).unwrap();
-        assert_eq!(format!("{loaded:?}"), format!("{state:?}"));
-        for end in 0..bytes.len() {
-            assert!(load::<T>(&mut &bytes[..end]).is_err(), "cut at {end}");
-        }
-        bytes.push(0);
-        assert!(load::<T>(&mut &bytes[..]).is_err(), "a byte too many");
-        bytes.pop();
-        bytes
-    }
-
     #[test]
     fn postcard_is_read_also_where_its_bytes_are_json() {
         let old = |bytes: &[u8]| [b"postcard\x01\0\0\0", bytes].concat();
@@ -228,111 +227,6 @@ mod tests {
         let newer = "snapshot format 9 is unknown to this version of the plugin";
         assert_eq!(error(b"postcard\x09\0\0\x001"), newer);
         assert_eq!(error(b"sdkstate\x09\0\0\x001"), newer);
-    }
-
-    #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, serde::Deserialize)]
-    enum Shape {
-        Unit,
-        New(i128),
-        Tuple(u128, char),
-        Struct { on: bool, small: i8 },
-    }
-
-    #[test]
-    fn what_json_cannot_hold_comes_back() {
-        comes_back(BTreeMap::from([((1_u8, "a".to_owned()), -2_i64)]));
-        comes_back(BTreeMap::from([(vec![0xff_u8], ())]));
-        comes_back(BTreeMap::from([(None, 1), (Some(2), 2)]));
-        comes_back(BTreeMap::from([(Some([1, 2]), 1)]));
-        comes_back(BTreeMap::from([(c"bytes".to_owned(), 1)]));
-        let (on, small) = (true, i8::MIN);
-        comes_back(BTreeMap::from([
-            (Shape::Unit, 1),
-            (Shape::New(i128::MIN), 2),
-            (Shape::Tuple(u128::MAX, '\u{e4}'), 3),
-            (Shape::Struct { on, small }, 4),
-        ]));
-        comes_back((f64::INFINITY, -0.0_f64, 0.1_f32));
-        comes_back([Some(f32::NEG_INFINITY), None]);
-        comes_back([Some(f64::NAN)]);
-        comes_back([None, Some(None), Some(Some(1))]);
-        comes_back([Some(())]);
-    }
-
-    #[test]
-    fn what_json_can_hold_stays_json() {
-        let keys = (
-            BTreeMap::from([(-1, Shape::New(2))]),
-            BTreeMap::from([(Shape::Unit, [None, Some(1.5)])]),
-            BTreeMap::from([(Some(true), ())]),
-        );
-        let json = br#"[{"-1":{"New":2}},{"Unit":[null,1.5]},{"true":null}]"#;
-        assert_eq!(comes_back(keys), json);
-    }
-
-    #[test]
-    fn the_tagged_form_keeps_its_bytes() {
-        let key = (
-            Shape::Struct {
-                on: true,
-                small: -2,
-            },
-            Some(300_u16),
-        );
-        let state = BTreeMap::from([(
-            key,
-            (f32::INFINITY, 0.0, c"b".to_owned(), false, (), None::<u8>),
-        )]);
-        let bytes = b"sdkstate\x01\0\0\0\x0c\x0b\x0c\x09\x06Struct\x0c\x09\x02on\x04\x09\x05small\x06\x03\x0d\x0d\
-            \x02\x05\xac\x02\x0d\x0b\x07\x80\x80\x80\xfc\x07\x08\0\x0a\x01b\x03\0\x01\x0d\x0d";
-        assert_eq!(comes_back(state), bytes);
-    }
-
-    #[test]
-    fn fields_go_by_their_names_in_the_tagged_form_too() {
-        #[derive(Serialize)]
-        struct Before {
-            best: f64,
-            count: u8,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            note: Option<u8>,
-            any: Option<serde_json::Value>,
-        }
-        #[derive(Debug, Default, serde::Deserialize)]
-        #[serde(default)]
-        struct After {
-            new: u8,
-            count: Option<u64>,
-            best: f64,
-            #[serde(flatten)]
-            rest: BTreeMap<String, serde_json::Value>,
-        }
-        let before = Before {
-            best: f64::INFINITY,
-            count: 7,
-            note: None,
-            any: Some(serde_json::json!({"a": [null]})),
-        };
-        let after: After = load(&mut &saved(&before)[..]).unwrap();
-        assert_eq!(
-            (after.new, after.count, after.best),
-            (0, Some(7), f64::INFINITY)
-        );
-        assert_eq!(
-            after.rest,
-            BTreeMap::from([("any".into(), before.any.unwrap())])
-        );
-    }
-
-    #[test]
-    fn a_state_that_is_used_up_by_a_look_at_it_is_not_saved_as_empty() {
-        struct Once(std::cell::Cell<Vec<u8>>);
-        impl Serialize for Once {
-            fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-                to.collect_seq(self.0.take())
-            }
-        }
-        assert!(save(&Once(vec![1].into()), &mut Vec::new()).is_err());
     }
 
     #[test]

@@ -9,5 +9,7 @@ mod quickjs;
 mod relay;
 mod state_go;
 mod state_javascript;
+mod state_plain;
 mod state_python;
+mod state_rust;
 mod templates;

@@ -1,14 +1,12 @@
-//! The form of a state that JSON cannot hold. It has JSON's shape and the names of the fields, so that a new field or one
-//! of serde's attributes means the same in both; but any value can be a key, and every number and option comes back.
+//! The binary form that release db49383 wrote for a state that JSON cannot hold. It has JSON's shape and the names of the
+//! fields, and is only read.
 //!
 //! A value is a tag, and what the tag says. Numbers and lengths are LEB128, signed ones zigzag. A struct is a map from
 //! names, and a variant is its name, or a map from its name to its content.
 
 mod read;
-mod write;
 
 pub(super) use read::read;
-pub(super) use write::{survey, write};
 
 use serde::de::value::Error;
 

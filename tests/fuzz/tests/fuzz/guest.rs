@@ -96,6 +96,7 @@ fn formats() {
         command(&[1, 300]),
         b"-17".to_vec(),
         Postcard::bytes(&"text"),
+        br#"{"a\n":[1.5e3,-7,null,{"b":"\ud83d\ude00"}]}"#.to_vec(),
     ];
     let host = TestHost::<Notes>::new().expect("begins");
     fuzz!(20_000, 200, |tape: &[u8]| {
@@ -114,6 +115,7 @@ fn formats() {
             Text::encode(&number, &mut written);
             assert_eq!(Text::decode(&written), Ok(number), "it comes back");
         }
+        let _: Result<coracle_guest::Value, _> = coracle_guest::Json::decode(&bytes);
         assert_eq!(Raw::decode(&bytes), Ok(&bytes[..]));
         let _ = host.query(&bytes);
     });
@@ -126,6 +128,7 @@ fn states() {
     state::write_header(&mut seeds[1], b"coraclkv", 2).expect("writes");
     state::write_u64(&mut seeds[1], 7).expect("writes");
     state::write_bytes(&mut seeds[1], b"bytes").expect("writes");
+    seeds.push(b"{\"~#state\":1}\n{\"~#set\":[[\"a\",{\"~#bytes\":\"AP8=\"}]]}".to_vec());
     seeds.push(b"postcard\x01\0\0\0\x01\x01a\x02\x01\xac\x02".to_vec());
     seeds.push(b"sdkstate\x01\0\0\0\x0b\x0b\x09\x01a\x0b\x05\x01\x05\xac\x02\x0d\x0d\x0d".to_vec());
     fuzz!(20_000, 200, |tape: &[u8]| {

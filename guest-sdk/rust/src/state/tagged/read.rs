@@ -1,6 +1,6 @@
 //! Reads the tagged form.
 
-use serde::de::value::{MapAccessDeserializer, StrDeserializer};
+use serde::de::value::StrDeserializer;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Error as _, Visitor};
 
 use super::{
@@ -125,16 +125,30 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
         match self.take(1)? {
             [TEXT] => visitor.visit_enum(StrDeserializer::new(self.text()?)),
             [MAP] => {
-                let value = visitor.visit_enum(MapAccessDeserializer::new(&mut *self))?;
+                let value = visitor.visit_enum(&mut *self)?;
                 self.close(value)
             }
             _ => Err(Error::custom("a variant is expected")),
         }
     }
 
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        name: &str,
+        fields: &[&str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        if !self.is_at(MAP) {
+            return self.deserialize_any(visitor);
+        }
+        self.take(1)?;
+        let value = visitor.visit_map(Fields(self, name, fields))?;
+        self.close(value)
+    }
+
     serde::forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct seq tuple
-        tuple_struct map struct identifier ignored_any
+        tuple_struct map identifier ignored_any
     }
 }
 
@@ -161,5 +175,69 @@ impl<'de> de::MapAccess<'de> for Reader<'de> {
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
         seed.deserialize(self)
+    }
+}
+
+impl<'de> de::EnumAccess<'de> for &mut Reader<'de> {
+    type Error = Error;
+    type Variant = Self;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self), Error> {
+        Ok((seed.deserialize(&mut *self)?, self))
+    }
+}
+
+impl<'de> de::VariantAccess<'de> for &mut Reader<'de> {
+    type Error = Error;
+
+    fn unit_variant(self) -> Result<(), Error> {
+        de::Deserialize::deserialize(self)
+    }
+
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Error> {
+        seed.deserialize(self)
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Error> {
+        de::Deserializer::deserialize_any(self, visitor)
+    }
+
+    fn struct_variant<V: Visitor<'de>>(
+        self,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        de::Deserializer::deserialize_struct(self, "a variant", fields, visitor)
+    }
+}
+
+/// The members of a struct with this name and these fields.
+struct Fields<'a, 'de>(&'a mut Reader<'de>, &'a str, &'a [&'a str]);
+
+impl<'de> de::MapAccess<'de> for Fields<'_, 'de> {
+    type Error = Error;
+
+    fn next_key_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, Error> {
+        let Self(reader, owner, fields) = self;
+        let mut ahead = Reader(reader.0);
+        let mut text = || <&str as de::Deserialize>::deserialize(&mut ahead).ok();
+        // A struct with `#[serde(tag)]` writes its name, and does not read it.
+        if reader.is_at(TEXT)
+            && let Some(name) = text().filter(|name| !fields.contains(name))
+            && text() != Some(owner)
+        {
+            let remedy = crate::state::REMEDY;
+            return Err(Error::custom(format!(
+                "this build has no field `{name}` in {owner}. {remedy}"
+            )));
+        }
+        reader.next(seed)
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
+        seed.deserialize(&mut *self.0)
     }
 }

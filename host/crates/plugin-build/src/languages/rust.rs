@@ -52,8 +52,10 @@ pub(crate) const RUST: Language = Language {
     main: "src/lib.rs",
     templates: templates!("rust" "rs" "counter" "kv" "lock" "queue" "ledger"),
     files: sdk!(
-        "environment.rs" "error.rs" "export.rs" "format.rs" "frame.rs" "guest.rs" "lib.rs" "machine.rs" "short.rs"
-        "state.rs" "state/tagged.rs" "state/tagged/read.rs" "state/tagged/write.rs" "test_host.rs"
+        "environment.rs" "error.rs" "export.rs" "format.rs" "frame.rs" "guest.rs" "json.rs" "json/error.rs"
+        "json/foreign.rs" "json/members.rs" "json/number.rs" "json/probe.rs" "json/read.rs" "json/sample.rs"
+        "json/scan.rs" "json/sharing.rs" "json/token.rs" "json/write.rs" "lib.rs" "machine.rs" "short.rs" "state.rs"
+        "state/check.rs" "state/mark.rs" "state/tagged.rs" "state/tagged/read.rs" "test_host.rs" "value.rs"
     ),
     tools: &[&CARGO, &WASM],
     build,

@@ -27,7 +27,9 @@ pub(crate) const ZIG: Language = Language {
     name: "zig",
     main: "main.zig",
     templates: templates!("zig" "zig" "counter" "kv"),
-    files: files!("coracle.zig" = "zig/coracle.zig" ".gitignore" = "gitignore"),
+    files: files!(
+        "coracle.zig" = "zig/coracle.zig" "coracle_json.zig" = "zig/coracle_json.zig" ".gitignore" = "gitignore"
+    ),
     tools: &[&COMPILER],
     build,
 };

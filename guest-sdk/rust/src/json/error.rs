@@ -1,0 +1,144 @@
+//! What went wrong while JSON was read or written, and where.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::fmt;
+
+use serde::de::{self, Expected, Unexpected};
+
+pub(crate) type Result<T> = std::result::Result<T, Error>;
+
+/// One word, because every frame of a deep state has room for some.
+#[derive(Debug)]
+pub(crate) struct Error(Box<Details>);
+
+#[derive(Debug)]
+struct Details {
+    message: Cow<'static, str>,
+    /// Where the value begins that could not be read.
+    offset: Option<usize>,
+    path: String,
+    loses: bool,
+}
+
+/// The errors that were made during a probe, also those that serde has swallowed to try another variant.
+#[derive(Default)]
+pub(super) struct Trace {
+    pub(super) errors: usize,
+    /// What was expected where a value of the wrong type stood.
+    pub(super) expected: Vec<String>,
+}
+
+thread_local! {
+    /// serde makes errors by functions without `self`.
+    static TRACE: RefCell<Option<Trace>> = const { RefCell::new(None) };
+}
+
+pub(super) fn traced<T>(run: impl FnOnce() -> T) -> (T, Trace) {
+    let outer = TRACE.replace(Some(Trace::default()));
+    let result = run();
+    (result, TRACE.replace(outer).unwrap_or_default())
+}
+
+impl Error {
+    #[cold]
+    pub(super) fn new(message: impl Into<Cow<'static, str>>) -> Self {
+        Self(Box::new(Details {
+            message: message.into(),
+            offset: None,
+            path: String::new(),
+            loses: false,
+        }))
+    }
+
+    /// The value fits its type, but a part of it would be lost.
+    pub(super) fn loss(message: String) -> Self {
+        let mut error = Self::new(message);
+        error.0.loses = true;
+        error
+    }
+
+    pub(crate) fn is_loss(&self) -> bool {
+        self.0.loses
+    }
+
+    /// Says where the value begins, unless one within it has said so.
+    #[cold]
+    pub(super) fn at(mut self, offset: usize) -> Self {
+        self.place(offset);
+        self
+    }
+
+    pub(super) fn place(&mut self, offset: usize) {
+        self.0.offset.get_or_insert(offset);
+    }
+
+    /// For an error in a text that was made for the occasion.
+    pub(super) fn unplaced(mut self) -> Self {
+        self.0.offset = None;
+        self
+    }
+
+    /// Finds the path in the text that was read.
+    pub(crate) fn within(mut self, text: &str) -> Self {
+        if let Some(offset) = self.0.offset {
+            self.0.path = super::scan::path(text, offset);
+        }
+        self
+    }
+
+    /// Puts the name of a member before the path.
+    #[cold]
+    pub(super) fn in_member(mut self, name: &str) -> Self {
+        self.0.path.insert_str(0, &super::step(name));
+        self
+    }
+
+    #[cold]
+    pub(super) fn in_item(mut self, index: usize) -> Self {
+        self.0.path.insert_str(0, &format!("[{index}]"));
+        self
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0.path.trim_start_matches('.') {
+            "" => f.write_str(&self.0.message),
+            path => write!(f, "`{path}`: {}", self.0.message),
+        }
+    }
+}
+
+impl std::error::Error for Error {}
+
+impl serde::ser::Error for Error {
+    fn custom<T: fmt::Display>(message: T) -> Self {
+        Self::new(message.to_string())
+    }
+}
+
+impl de::Error for Error {
+    #[cold]
+    fn custom<T: fmt::Display>(message: T) -> Self {
+        let count = |trace: &mut Option<Trace>| trace.as_mut().map(|it| it.errors += 1);
+        match TRACE.with_borrow_mut(count) {
+            Some(()) => Self::new("nobody reads the error of a probe"),
+            None => Self::new(message.to_string()),
+        }
+    }
+
+    #[cold]
+    fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        TRACE.with_borrow_mut(|trace| {
+            if let (Some(trace), Unexpected::NewtypeStruct) = (trace, found) {
+                trace.expected.push(expected.to_string());
+            }
+        });
+        let found = match found {
+            Unexpected::Unit => Unexpected::Other("null"),
+            found => found,
+        };
+        Self::custom(format_args!("invalid type: {found}, expected {expected}"))
+    }
+}

@@ -1,0 +1,130 @@
+//! The bare forms that other languages write, as the types of `std` and of well-known crates want to read them.
+//!
+//! The SDK depends on none of these crates, so it knows their types by name. Each function answers JSON, or `None` if the
+//! type is not one of its own.
+
+use data_encoding::BASE64;
+
+use super::{Error, Result};
+
+const NANOS: i128 = 1_000_000_000;
+
+/// The digits that a `rust_decimal::Decimal` always holds. It rounds what it cannot hold.
+const DECIMAL_DIGITS: usize = 28;
+
+/// Whether [`from_text`] has to see a text for a type that takes texts.
+#[inline]
+pub(super) fn misreads_text(target: &str) -> bool {
+    target.starts_with("time::") || target.starts_with("rust_decimal::")
+}
+
+pub(super) fn from_text(text: &str, target: &str) -> Result<Option<String>> {
+    let unfit = |what: &str| Error::new(format!("{text:.60?} is not {what}"));
+    let length = || nanoseconds(text).ok_or_else(|| unfit("seconds with at most nine decimals"));
+    let split = |nanos: i128| format!("[{},{}]", nanos.div_euclid(NANOS), nanos.rem_euclid(NANOS));
+    Ok(Some(match target {
+        // The pair is what chrono's `TimeDelta` asks for.
+        "core::time::Duration" | "(i64, i32)" => split(length()?),
+        "SystemTime" => {
+            split(instant(text).ok_or_else(|| unfit("a time with an offset and no zone"))?)
+        }
+        // It would take the 5 of "1.5" for nanoseconds.
+        _ if target.starts_with("time::") && target.ends_with("Duration") => {
+            let nanos = length()?;
+            format!("[{},{}]", nanos / NANOS, nanos % NANOS)
+        }
+        _ if target.starts_with("rust_decimal::") && !fits_decimal(text) => {
+            return Err(super::number::inexact(text, "a Decimal"));
+        }
+        _ if is_bytes(target) => list(&base64(text)?),
+        _ => return Ok(None),
+    }))
+}
+
+fn is_bytes(target: &str) -> bool {
+    let names = ["Vec<u8>", "VecDeque<u8>", "::ByteBuf", "::Bytes"];
+    target.starts_with("[u8;") || names.iter().any(|name| target.ends_with(name))
+}
+
+pub(super) fn base64(text: &str) -> Result<Vec<u8>> {
+    let bytes = BASE64.decode(text.as_bytes());
+    bytes.map_err(|_| Error::new("expected bytes, as a list or in base64"))
+}
+
+pub(super) fn list(numbers: &[impl serde::Serialize]) -> String {
+    serde_json::to_string(numbers).unwrap_or_default()
+}
+
+fn fits_decimal(text: &str) -> bool {
+    let digits = text.split(['e', 'E']).next().unwrap_or(text);
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let mantissa = format!("{whole}{fraction}").parse::<i128>();
+    fraction.len() <= DECIMAL_DIGITS && mantissa.is_ok_and(|it| it.unsigned_abs() >> 96 == 0)
+}
+
+/// A whole number as num-bigint has it: digits of 32 bits, the lowest first, perhaps behind a sign.
+pub(super) fn from_whole(spelling: &str, target: &str) -> Option<String> {
+    let is_signed = target.starts_with("(num_bigint::");
+    let is_negative = spelling.starts_with('-');
+    if !is_signed && (is_negative || !target.starts_with("num_bigint::")) {
+        return None;
+    }
+    let mut limbs: Vec<u32> = Vec::new();
+    for digit in spelling.bytes().filter(u8::is_ascii_digit) {
+        let mut carry = u64::from(digit - b'0');
+        for limb in &mut limbs {
+            carry += u64::from(*limb) * 10;
+            (*limb, carry) = (carry as u32, carry >> 32);
+        }
+        limbs.extend((carry > 0).then_some(carry as u32));
+    }
+    let sign = i8::from(!limbs.is_empty()) * if is_negative { -1 } else { 1 };
+    Some(match is_signed {
+        true => format!("[{sign},{}]", list(&limbs)),
+        false => list(&limbs),
+    })
+}
+
+fn natural(digits: &str) -> Option<i128> {
+    let is_plain = digits.bytes().all(|it| it.is_ascii_digit());
+    Some(digits.parse::<u64>().ok().filter(|_| is_plain)?.into())
+}
+
+/// Of seconds such as `-1.5`.
+fn nanoseconds(text: &str) -> Option<i128> {
+    let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
+    let scale = 10_i128.pow(9_usize.checked_sub(fraction.len())? as u32);
+    Some(sign * (natural(whole)? * NANOS + natural(fraction)? * scale))
+}
+
+/// Nanoseconds since 1970, of a time such as `2026-12-27T10:00:00.5+01:00`.
+fn instant(text: &str) -> Option<i128> {
+    let (date, time) = text.split_once('T')?;
+    let (time, offset) = time.split_at(time.find(['Z', '+', '-'])?);
+    let part =
+        |text: &str, at: usize, most| natural(text.get(at..at + 2)?).filter(|it| *it <= most);
+    let minutes = |text| Some(part(text, 0, 23)? * 60 + part(text, 3, 59)?);
+    let offset = match offset.split_at(1) {
+        ("Z", "") => 0,
+        ("+", offset) if offset.len() == 5 => minutes(offset)?,
+        ("-", offset) if offset.len() == 5 => -minutes(offset)?,
+        _ => return None,
+    };
+    let (year, month, day) = (
+        natural(date.get(..4)?)?,
+        part(date, 5, 12)?,
+        part(date, 8, 31)?,
+    );
+    // With years that begin in March, a leap day is the last of its year.
+    let days = |year: i128, month: i128| {
+        let (year, month) = (year - i128::from(month < 3), (month + 9) % 12);
+        year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5
+    };
+    let first = days(year, month);
+    let length = days(year + month / 12, month % 12 + 1) - first;
+    let seconds = nanoseconds(time.get(6..)?).filter(|it| (0..60 * NANOS).contains(it))?;
+    let minutes = (first + day - 1 - days(1970, 1)) * 24 * 60 + minutes(time)? - offset;
+    let is_day = date.len() == 10 && month > 0 && (1..=length).contains(&day);
+    is_day.then_some(minutes * 60 * NANOS + seconds)
+}

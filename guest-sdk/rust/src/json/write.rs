@@ -1,0 +1,590 @@
+//! The serializer. Plain data gets the bytes that `serde_json` gives it, and the rest a tag, in one pass.
+
+use std::io::Write;
+
+use serde::Serialize;
+use serde::ser::{self, Error as _};
+
+use super::sharing::Sharing;
+use super::{ESCAPE, Error, KEEPS_TAGS, NAN_BITS, RAW_NUMBER, RAW_VALUE, Result, Scanner, TAG};
+use crate::state::CHUNK_BYTES;
+
+/// The one `f32` whose fewest digits give its neighbour if they are read as an `f64` first, as in a buffer of serde.
+const ROUNDED_TWICE: f32 = 7.038531e-26;
+
+pub(crate) struct Writer<'s> {
+    out: Vec<u8>,
+    /// Where a state goes. An answer stays in `out`, and has no tags.
+    sink: Option<&'s mut dyn Write>,
+    /// At this length `out` goes to the sink.
+    limit: usize,
+    /// The place in `out` at which so many options have begun, and have written nothing yet.
+    somes: (usize, usize),
+    /// The next text is JSON already.
+    is_raw: bool,
+    /// The fields of the open structs; and a line for each key of the open maps that may be flattened structs.
+    fields: Vec<&'static str>,
+    keys: Vec<u8>,
+    sharing: Sharing,
+    pub(crate) needs_mark: bool,
+    pub(crate) has_skipped: bool,
+}
+
+impl<'s> Writer<'s> {
+    #[inline]
+    fn new(out: Vec<u8>, sink: Option<&'s mut dyn Write>) -> Self {
+        Self {
+            out,
+            limit: if sink.is_some() {
+                CHUNK_BYTES
+            } else {
+                usize::MAX
+            },
+            sink,
+            somes: (0, 0),
+            is_raw: false,
+            fields: Vec::new(),
+            keys: Vec::new(),
+            sharing: Sharing::default(),
+            needs_mark: false,
+            has_skipped: false,
+        }
+    }
+
+    /// Writes a state without its mark, and answers what it has met.
+    pub(crate) fn state<T: Serialize>(state: &T, sink: &'s mut dyn Write) -> Result<Self> {
+        let mut writer = Self::new(Vec::new(), Some(sink));
+        writer.value(state)?;
+        writer.flush().map(|()| writer)
+    }
+
+    /// Appends the bare form of a value.
+    #[inline]
+    pub(crate) fn answer<T: Serialize>(value: &T, out: &mut Vec<u8>) -> Result<()> {
+        let mut writer = Self::new(std::mem::take(out), None);
+        let written = value.serialize(&mut writer);
+        *out = writer.out;
+        written
+    }
+
+    #[inline]
+    fn is_state(&self) -> bool {
+        self.sink.is_some()
+    }
+
+    #[cold]
+    fn flush(&mut self) -> Result<()> {
+        if let Some(sink) = &mut self.sink {
+            sink.write_all(&self.out).map_err(Error::custom)?;
+            self.out.clear();
+            self.somes = (0, 0);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn put(&mut self, text: &str) {
+        self.out.extend_from_slice(text.as_bytes());
+    }
+
+    #[inline]
+    fn spell<T: Serialize + ?Sized>(&mut self, scalar: &T) -> Result<()> {
+        serde_json::to_writer(&mut self.out, scalar).map_err(Error::custom)
+    }
+
+    #[inline]
+    fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+        if self.sharing.is_pointer::<T>() && self.is_state() {
+            let entered = self.sharing.enter(value)?;
+            value.serialize(&mut *self)?;
+            self.sharing.leave(entered);
+            return Ok(());
+        }
+        value.serialize(self)
+    }
+
+    /// Writes what `bare` writes, in a state with this tag.
+    fn tagged(&mut self, tag: &str, bare: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        if !self.is_state() {
+            return bare(self);
+        }
+        self.needs_mark = true;
+        self.put(&format!("{{\"{tag}\":"));
+        bare(self).map(|()| self.put("}"))
+    }
+
+    /// Writes what an option would take for its own `None`, behind a tag for each option that holds it.
+    #[inline]
+    fn nothing(&mut self, write: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let somes = match self.somes {
+            (at, count) if at == self.out.len() && self.is_state() => count,
+            _ => 0,
+        };
+        self.needs_mark |= somes > 0;
+        (0..somes).for_each(|_| self.put("{\"~#some\":"));
+        write(self)?;
+        (0..somes).for_each(|_| self.put("}"));
+        Ok(())
+    }
+
+    /// `bits` are those of a NaN that is not the usual one.
+    #[cold]
+    fn infinite(&mut self, number: f64, bits: Option<String>) -> Result<()> {
+        if let Some(bits) = bits.filter(|_| self.is_state()) {
+            return self.tagged("~#as", |writer| {
+                writer.put(&format!("[\"{NAN_BITS}{bits}\","));
+                writer.infinite(number, None).map(|()| writer.put("]"))
+            });
+        }
+        let name = match number {
+            f64::INFINITY => "Infinity",
+            f64::NEG_INFINITY => "-Infinity",
+            _ => "NaN",
+        };
+        self.tagged("~#float", |writer| writer.spell(name))
+    }
+
+    /// A tag that a `Value` has kept.
+    #[cold]
+    fn kept<T: Serialize + ?Sized>(&mut self, tag: &str, bare: &T) -> Result<()> {
+        let write = |writer: &mut Self| writer.tagged(tag, |writer| bare.serialize(writer));
+        let start = self.out.len();
+        match tag {
+            "~#some" | "~#undefined" => self.nothing(write)?,
+            _ => write(self)?,
+        }
+        if !self.is_state() && matches!(tag, "~#int" | "~#class" | "~#as") {
+            let written = self.take_back(start);
+            let mut parts = Scanner::new(&written, 0);
+            match parts.take(b'[') && parts.value().is_ok() && parts.take(b',') {
+                true => self.put(parts.value()?),
+                false => self.put(written.trim_matches('"')),
+            }
+        }
+        Ok(())
+    }
+
+    fn take_back(&mut self, start: usize) -> String {
+        self.somes = (0, 0);
+        String::from_utf8(self.out.split_off(start)).unwrap_or_default()
+    }
+
+    /// Writes a key as a value, and then makes a string of that if it is none. Answers where it begins.
+    #[inline]
+    fn key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<usize> {
+        let (start, limit) = (
+            self.out.len(),
+            std::mem::replace(&mut self.limit, usize::MAX),
+        );
+        self.value(key)?;
+        self.limit = limit;
+        match self.out[start..] {
+            [b'"', b'~', b'#', ..] | [b'[' | b'{' | b'n', ..] => self.escape(start)?,
+            [b'"', ..] => {}
+            _ => {
+                self.out.insert(start, b'"');
+                self.out.push(b'"');
+            }
+        }
+        self.out.push(b':');
+        Ok(start)
+    }
+
+    #[cold]
+    fn escape(&mut self, start: usize) -> Result<()> {
+        let json = self.take_back(start);
+        self.needs_mark = true;
+        match self.is_state() {
+            true => self.spell(&format!("{ESCAPE}{json}")),
+            false if json.starts_with(TAG) => Ok(self.put(&json)),
+            false => self.spell(&json),
+        }
+    }
+
+    #[inline]
+    fn open(&mut self, first: u8, variant: Option<&'static str>) -> Result<Parts<'_, 's>> {
+        if let Some(name) = variant {
+            self.out.push(b'{');
+            self.key(name)?;
+        }
+        self.out.push(first);
+        Ok(Parts {
+            writer: self,
+            count: 0,
+            names: 0,
+            hashes: 0,
+            is_variant: variant.is_some(),
+            is_loose: false,
+        })
+    }
+
+    /// Refuses a name that is twice among the keys from `start` on, and forgets them.
+    #[inline(never)]
+    fn end_keys(&mut self, start: usize) -> Result<()> {
+        let mut keys: Vec<_> = self.keys[start..].split(|it| *it == b'\n').collect();
+        keys.sort_unstable_by_key(|key| (key.len(), *key));
+        if let Some(pair) = keys.windows(2).find(|pair| pair[0] == pair[1]) {
+            return Err(twice(&name_in(pair[0])));
+        }
+        self.keys.truncate(start);
+        Ok(())
+    }
+}
+
+/// The name that a key spells, for an error.
+fn name_in(json: &[u8]) -> String {
+    let json = String::from_utf8_lossy(json);
+    Scanner::new(&json, 0)
+        .string()
+        .map_or_else(|_| json.to_string(), Into::into)
+}
+
+#[cold]
+fn twice(name: &str) -> Error {
+    let message =
+        "two fields have this name, by `flatten`, `rename` or `tag`: give one of them another";
+    Error::new(message).in_member(name)
+}
+
+macro_rules! spelled {
+    ($($method:ident $Scalar:ty),+) => {
+        $(#[inline]
+        fn $method(self, scalar: $Scalar) -> Result<()> {
+            self.spell(&scalar)
+        })+
+    };
+}
+
+impl<'w, 's> ser::Serializer for &'w mut Writer<'s> {
+    type Ok = ();
+    type Error = Error;
+    type SerializeSeq = Parts<'w, 's>;
+    type SerializeTuple = Parts<'w, 's>;
+    type SerializeTupleStruct = Parts<'w, 's>;
+    type SerializeTupleVariant = Parts<'w, 's>;
+    type SerializeMap = Parts<'w, 's>;
+    type SerializeStruct = Parts<'w, 's>;
+    type SerializeStructVariant = Parts<'w, 's>;
+
+    spelled!(serialize_u8 u8, serialize_u16 u16, serialize_u32 u32, serialize_u64 u64, serialize_u128 u128);
+    spelled!(serialize_i8 i8, serialize_i16 i16, serialize_i32 i32, serialize_i64 i64, serialize_i128 i128);
+    spelled!(serialize_bool bool, serialize_char char);
+
+    #[inline]
+    fn serialize_f32(self, number: f32) -> Result<()> {
+        if number.abs() == ROUNDED_TWICE {
+            return self.spell(&f64::from(number));
+        }
+        if number.is_finite() {
+            return self.spell(&number);
+        }
+        let is_unusual = number.is_nan() && number.to_bits() != f32::NAN.to_bits();
+        self.infinite(
+            number.into(),
+            is_unusual.then(|| format!("{:x}", number.to_bits())),
+        )
+    }
+
+    #[inline]
+    fn serialize_f64(self, number: f64) -> Result<()> {
+        if number.is_finite() {
+            return self.spell(&number);
+        }
+        let is_unusual = number.is_nan() && number.to_bits() != f64::NAN.to_bits();
+        self.infinite(
+            number,
+            is_unusual.then(|| format!("{:x}", number.to_bits())),
+        )
+    }
+
+    fn serialize_str(self, text: &str) -> Result<()> {
+        if self.is_raw {
+            self.is_raw = false;
+            return Ok(self.put(text));
+        }
+        if text.len() > self.limit {
+            self.flush()?;
+            if let Some(sink) = &mut self.sink {
+                return serde_json::to_writer(sink, text).map_err(Error::custom);
+            }
+        }
+        self.spell(text)
+    }
+
+    fn serialize_bytes(self, bytes: &[u8]) -> Result<()> {
+        self.collect_seq(bytes)
+    }
+
+    #[inline]
+    fn serialize_none(self) -> Result<()> {
+        self.nothing(|writer| Ok(writer.put("null")))
+    }
+
+    #[inline]
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
+        let (at, count) = self.somes;
+        let here = self.out.len();
+        self.somes = (here, if at == here { count + 1 } else { 1 });
+        self.value(value)
+    }
+
+    fn serialize_unit(self) -> Result<()> {
+        self.serialize_none()
+    }
+
+    fn serialize_unit_struct(self, _: &str) -> Result<()> {
+        self.serialize_none()
+    }
+
+    fn serialize_unit_variant(self, _: &str, _: u32, name: &str) -> Result<()> {
+        self.serialize_str(name)
+    }
+
+    #[inline]
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Result<()> {
+        self.value(value)
+    }
+
+    #[inline]
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        owner: &str,
+        _: u32,
+        name: &str,
+        value: &T,
+    ) -> Result<()> {
+        if owner == KEEPS_TAGS {
+            return self.kept(name, value);
+        }
+        self.out.push(b'{');
+        self.key(name)?;
+        self.value(value).map_err(|error| error.in_member(name))?;
+        self.out.push(b'}');
+        Ok(())
+    }
+
+    #[inline]
+    fn serialize_seq(self, _: Option<usize>) -> Result<Parts<'w, 's>> {
+        self.open(b'[', None)
+    }
+
+    #[inline]
+    fn serialize_tuple(self, _: usize) -> Result<Parts<'w, 's>> {
+        self.open(b'[', None)
+    }
+
+    #[inline]
+    fn serialize_tuple_struct(self, _: &str, _: usize) -> Result<Parts<'w, 's>> {
+        self.open(b'[', None)
+    }
+
+    #[inline]
+    fn serialize_tuple_variant(
+        self,
+        _: &str,
+        _: u32,
+        name: &'static str,
+        _: usize,
+    ) -> Result<Parts<'w, 's>> {
+        self.open(b'[', Some(name))
+    }
+
+    #[inline]
+    fn serialize_map(self, length: Option<usize>) -> Result<Parts<'w, 's>> {
+        let mut parts = self.open(b'{', None)?;
+        parts.is_loose = length.is_none() && parts.writer.is_state();
+        parts.names = parts.writer.keys.len();
+        Ok(parts)
+    }
+
+    #[inline]
+    fn serialize_struct(self, name: &str, _: usize) -> Result<Parts<'w, 's>> {
+        let mut parts = self.open(b'{', None)?;
+        parts.names = parts.writer.fields.len();
+        if name == RAW_VALUE || name == RAW_NUMBER {
+            parts.writer.out.pop();
+            parts.is_loose = true;
+        }
+        Ok(parts)
+    }
+
+    #[inline]
+    fn serialize_struct_variant(
+        self,
+        _: &str,
+        _: u32,
+        name: &'static str,
+        _: usize,
+    ) -> Result<Parts<'w, 's>> {
+        let mut parts = self.open(b'{', Some(name))?;
+        parts.names = parts.writer.fields.len();
+        Ok(parts)
+    }
+}
+
+/// An open list or object.
+pub(crate) struct Parts<'w, 's> {
+    writer: &'w mut Writer<'s>,
+    count: usize,
+    /// Where its own begin in the writer's `fields` or `keys`.
+    names: usize,
+    /// A bit for each field so far, so that most need not be compared with the others.
+    hashes: u32,
+    is_variant: bool,
+    /// A map whose keys may come from several places, or a struct that only wraps JSON.
+    is_loose: bool,
+}
+
+impl Parts<'_, '_> {
+    #[inline]
+    fn next(&mut self) -> Result<()> {
+        if self.writer.out.len() > self.writer.limit {
+            self.writer.flush()?;
+        }
+        if self.count > 0 {
+            self.writer.out.push(b',');
+        }
+        self.count += 1;
+        Ok(())
+    }
+
+    #[inline]
+    fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+        self.next()?;
+        let written = self.writer.value(value);
+        written.map_err(|error| error.in_item(self.count - 1))
+    }
+
+    #[inline]
+    fn field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<()> {
+        match self.is_loose {
+            true => self.writer.is_raw = true,
+            false => self.name(name)?,
+        }
+        let written = self.writer.value(value);
+        written.map_err(|error| error.in_member(name))
+    }
+
+    #[inline(never)]
+    fn name(&mut self, name: &'static str) -> Result<()> {
+        self.next()?;
+        if self.writer.is_state() {
+            let bit = 1 << ((name.len() + usize::from(name.bytes().next().unwrap_or(0))) % 32);
+            if self.hashes & bit != 0 && self.writer.fields[self.names..].contains(&name) {
+                return Err(twice(name));
+            }
+            self.hashes |= bit;
+            self.writer.fields.push(name);
+        }
+        self.writer.key(name).map(drop)
+    }
+
+    #[inline]
+    fn close(self, last: u8) -> Result<()> {
+        self.writer.out.push(last);
+        if self.is_variant {
+            self.writer.out.push(b'}');
+        }
+        Ok(())
+    }
+}
+
+macro_rules! items {
+    ($($Trait:ident $method:ident),+) => {
+        $(impl ser::$Trait for Parts<'_, '_> {
+            type Ok = ();
+            type Error = Error;
+
+            #[inline]
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+                self.item(value)
+            }
+
+            #[inline]
+            fn end(self) -> Result<()> {
+                self.close(b']')
+            }
+        })+
+    };
+}
+
+items!(SerializeSeq serialize_element, SerializeTuple serialize_element);
+items!(SerializeTupleStruct serialize_field, SerializeTupleVariant serialize_field);
+
+macro_rules! fields {
+    ($($Trait:ident),+) => {
+        $(impl ser::$Trait for Parts<'_, '_> {
+            type Ok = ();
+            type Error = Error;
+
+            #[inline]
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<()> {
+                self.field(name, value)
+            }
+
+            fn skip_field(&mut self, _: &'static str) -> Result<()> {
+                self.writer.has_skipped = true;
+                Ok(())
+            }
+
+            #[inline]
+            fn end(self) -> Result<()> {
+                self.writer.fields.truncate(self.names);
+                if self.is_loose { Ok(()) } else { self.close(b'}') }
+            }
+        })+
+    };
+}
+
+fields!(SerializeStruct, SerializeStructVariant);
+
+impl ser::SerializeMap for Parts<'_, '_> {
+    type Ok = ();
+    type Error = Error;
+
+    #[inline]
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
+        self.next()?;
+        let start = self.writer.key(key)?;
+        if self.is_loose {
+            let Writer { keys, out, .. } = self.writer;
+            keys.extend_from_slice(&out[start..]);
+            keys.push(b'\n');
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+        self.writer.value(value)
+    }
+
+    #[inline]
+    fn serialize_entry<K: Serialize + ?Sized, T: Serialize + ?Sized>(
+        &mut self,
+        key: &K,
+        value: &T,
+    ) -> Result<()> {
+        self.serialize_key(key)?;
+        self.serialize_value(value)
+            .map_err(|error| in_entry(error, key))
+    }
+
+    #[inline]
+    fn end(self) -> Result<()> {
+        if self.is_loose {
+            self.writer.end_keys(self.names)?;
+        }
+        self.close(b'}')
+    }
+}
+
+#[cold]
+#[inline(never)]
+fn in_entry<K: Serialize + ?Sized>(error: Error, key: &K) -> Error {
+    let mut json = Vec::new();
+    match Writer::answer(&key, &mut json) {
+        Ok(()) => error.in_member(&name_in(&json)),
+        Err(_) => error,
+    }
+}

@@ -1,0 +1,205 @@
+//! Reads a state back that has just been written, for the faults that neither a serializer nor a deserializer sees alone:
+//! a field that is left out and comes back as something else, and a variant that comes back as another.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::{self, Write};
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::mark;
+use crate::json::step;
+use crate::{Error, Value};
+
+/// A larger state is not read back, for it would be in memory three times.
+const MAX_CHECKED_BYTES: usize = 1 << 20;
+
+/// For [`machine!`](crate::machine): `(&Shown(state)).debug()` is the state's `Debug`, if it has one.
+#[derive(Debug)]
+pub struct Shown<'a, T>(pub &'a T);
+
+/// See [`Shown`].
+pub trait WithDebug<'a> {
+    /// The value.
+    fn debug(&self) -> Option<&'a dyn Debug>;
+}
+
+impl<'a, T: Debug> WithDebug<'a> for Shown<'a, T> {
+    fn debug(&self) -> Option<&'a dyn Debug> {
+        Some(self.0)
+    }
+}
+
+/// See [`Shown`].
+pub trait WithoutDebug {
+    /// Nothing.
+    fn debug(&self) -> Option<&'static dyn Debug> {
+        None
+    }
+}
+
+impl<T> WithoutDebug for &Shown<'_, T> {}
+
+/// [`save_checked`](super::save_checked) for a type that may have no `Debug`.
+///
+/// # Errors
+/// As there.
+pub fn save<T: Serialize + DeserializeOwned>(
+    state: &T,
+    debug: fn(&T) -> Option<&dyn Debug>,
+    sink: &mut dyn Write,
+) -> Result<(), Error> {
+    let copy = Some(Vec::new());
+    let mut tee = Tee { sink, copy };
+    let has_skipped = super::write(state, &mut tee)?;
+    let Some(saved) = tee.copy.and_then(|it| String::from_utf8(it).ok()) else {
+        return Ok(());
+    };
+    // What this build cannot read, a mended one may. The host says that it cannot be restored.
+    let mut reader = mark::reader(&saved)?.0.shallow();
+    let back = reader.all::<T>().ok();
+    let Some(back) = back.filter(|_| has_skipped || reader.has_buffered()) else {
+        return Ok(());
+    };
+    let mut again = Vec::new();
+    super::write(&back, &mut again)?;
+    if again != saved.as_bytes()
+        && let (Ok(before), Ok(after)) = (super::parse(saved.as_bytes()), super::parse(&again))
+        && let Some(path) = difference(&before, &after)
+    {
+        return Err(Error::new(format!(
+            "`{}` would come back as another value: let `default` give what `skip_serializing_if` leaves out, and give \
+             an untagged enum a tag",
+            path.trim_start_matches('.')
+        )));
+    }
+    match (debug(state), debug(&back)) {
+        (Some(before), Some(after)) if reader.has_buffered() => {
+            same_variants(before, after, &saved)
+        }
+        _ => Ok(()),
+    }
+}
+
+struct Tee<'s> {
+    sink: &'s mut dyn Write,
+    copy: Option<Vec<u8>>,
+}
+
+impl Write for Tee<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.sink.write_all(bytes)?;
+        self.copy
+            .take_if(|it| it.len() + bytes.len() > MAX_CHECKED_BYTES);
+        if let Some(copy) = &mut self.copy {
+            copy.extend_from_slice(bytes);
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.sink.flush()
+    }
+}
+
+/// The path of a difference other than in order, which a `HashMap` or a `HashSet` does not keep.
+fn difference(before: &Value, after: &Value) -> Option<String> {
+    if digest(before) == digest(after) {
+        return None;
+    }
+    let deeper = match (before, after) {
+        (Value::Object(old), Value::Object(new)) => {
+            let old: BTreeMap<_, _> = old.iter().map(|it| (&it.0, &it.1)).collect();
+            let new: BTreeMap<_, _> = new.iter().map(|it| (&it.0, &it.1)).collect();
+            old.keys()
+                .chain(new.keys())
+                .find_map(|name| match (old.get(name), new.get(name)) {
+                    (Some(old), Some(new)) => Some(step(name) + &difference(old, new)?),
+                    _ => Some(step(name)),
+                })
+        }
+        (Value::List(old), Value::List(new)) => (old.iter().zip(new).enumerate())
+            .find_map(|(at, (old, new))| Some(format!("[{at}]{}", difference(old, new)?))),
+        _ => None,
+    };
+    Some(deeper.unwrap_or_default())
+}
+
+fn digest(value: &Value) -> u64 {
+    fn hash(value: impl Hash) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        value.hash(&mut hasher);
+        hasher.finish()
+    }
+    hash(match value {
+        Value::List(items) => items.iter().map(digest).fold(1, u64::wrapping_add),
+        Value::Object(members) => {
+            (members.iter().map(|it| hash((&it.0, digest(&it.1))))).fold(2, u64::wrapping_add)
+        }
+        scalar => hash(format!("{scalar:?}")),
+    })
+}
+
+/// Refuses if a field has one variant less often than before, and another more often.
+fn same_variants(before: &dyn Debug, after: &dyn Debug, saved: &str) -> Result<(), Error> {
+    let mut counts = BTreeMap::new();
+    count_variants(&format!("{before:?}"), 1, &mut counts);
+    count_variants(&format!("{after:?}"), -1, &mut counts);
+    let plain = |text: &str| text.to_lowercase().replace(['_', '-'], "");
+    for (path, counts) in counts {
+        let find = |sign| counts.iter().find(|it| it.1.signum() == sign);
+        // A field with `#[serde(skip)]` may differ.
+        let is_saved = |field: &String| plain(saved).contains(&format!("\"{}\":", plain(field)));
+        if let (Some((old, _)), Some((new, _))) = (find(1), find(-1))
+            && path.iter().all(is_saved)
+        {
+            return Err(Error::new(format!(
+                "`{}`: the variant `{old}` would come back as `{new}`: give the untagged enum a tag",
+                path.join(".")
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// For each path of fields, how often a name stands there.
+type Counts = BTreeMap<Vec<String>, BTreeMap<String, i64>>;
+
+/// Counts the capitalised words of a derived `Debug`.
+fn count_variants(mut debug: &str, weight: i64, counts: &mut Counts) {
+    // For each open bracket, the field that is being shown.
+    let mut open: Vec<Option<&str>> = Vec::new();
+    while let Some(first) = debug.chars().next() {
+        let word = debug.find(|it: char| !it.is_alphanumeric() && it != '_');
+        let (word, mut rest) = debug.split_at(word.unwrap_or(debug.len()).max(first.len_utf8()));
+        match (first, open.last_mut()) {
+            ('"' | '\'', _) => {
+                let mut is_escaped = false;
+                let end = rest.find(|it| {
+                    let was_escaped = is_escaped;
+                    is_escaped = !was_escaped && it == '\\';
+                    it == first && !was_escaped
+                });
+                rest = end.map_or("", |end| &rest[end + 1..]);
+            }
+            ('(' | '[' | '{', _) => open.push(None),
+            (')' | ']' | '}', _) => drop(open.pop()),
+            ('a'..='z' | '_', Some(field))
+                if rest.starts_with(':') && word != "true" && word != "false" =>
+            {
+                *field = Some(word);
+            }
+            ('A'..='Z', _) if word != "Some" && word != "None" => {
+                let path = open.iter().flatten().map(|it| it.to_string()).collect();
+                *counts
+                    .entry(path)
+                    .or_default()
+                    .entry(word.into())
+                    .or_default() += weight;
+            }
+            _ => {}
+        }
+        debug = rest;
+    }
+}

@@ -1,0 +1,55 @@
+//! The line that says of a state that it has tags. It stands before the state or behind it.
+
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use crate::Error;
+use crate::json::{Dialect, Reader, Scanner};
+
+const BEGINNING: &str = "{\"~#state\":";
+
+/// What follows a state that this SDK has written with tags.
+pub(super) const BEHIND: &[u8] = b"\n{\"~#state\":1}";
+
+#[derive(Deserialize)]
+struct Mark {
+    #[serde(rename = "~#state")]
+    _version: IgnoredAny,
+    #[serde(default)]
+    shared: Vec<IgnoredAny>,
+}
+
+/// A reader of the state in this text.
+pub(super) fn reader(text: &str) -> Result<(Reader<'_, '_>, &str), Error> {
+    let Some((mark, state)) = split(text.trim_ascii()) else {
+        return Ok((Reader::new(text, Dialect::Plain), text));
+    };
+    let version = Scanner::new(mark, BEGINNING.len()).value()?;
+    if version != "1" {
+        return Err(Error::new(format!(
+            "its form has version {version:.20}, and this SDK knows only 1: take a newer SDK"
+        )));
+    }
+    let mark: Mark = Reader::new(mark, Dialect::Plain).all()?;
+    if !mark.shared.is_empty() {
+        let place = state
+            .find("{\"~#ref\":")
+            .map(|at| crate::json::path(state, at));
+        let place = place.map(|path| format!("`{}`: ", path.trim_start_matches('.')));
+        return Err(Error::new(place.unwrap_or_default() + super::SHARING));
+    }
+    Ok((Reader::new(state, Dialect::Marked), state))
+}
+
+/// The mark and the state, if there are two values.
+fn split(text: &str) -> Option<(&str, &str)> {
+    fn mark(text: &str) -> Option<&str> {
+        let mut scanner = Scanner::new(text, 0);
+        text.starts_with(BEGINNING).then(|| scanner.value().ok())?
+    }
+    if let Some(mark) = mark(text) {
+        return Some((mark, &text[mark.len()..])).filter(|it| !it.1.is_empty());
+    }
+    let (state, last) = text.rsplit_once('\n')?;
+    Some((mark(last).filter(|mark| mark.len() == last.len())?, state))
+}

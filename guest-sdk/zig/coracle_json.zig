@@ -1,0 +1,376 @@
+//! JSON as `std.json` has it, but what is written comes back equal or is refused, no whole number is rounded, and an error
+//! has a path. A type with `jsonStringify` or `jsonParse` of its own is left to these.
+
+const std = @import("std");
+const Allocator = std.mem.Allocator;
+const Writer = std.Io.Writer;
+
+pub fn List(comptime T: type) type {
+    return struct {
+        list: std.ArrayList(T) = .empty,
+
+        pub fn jsonStringify(self: @This(), json: anytype) !void {
+            try json.write(self.list.items);
+        }
+
+        pub fn jsonParse(allocator: std.mem.Allocator, source: anytype, options: std.json.ParseOptions) !@This() {
+            return .{ .list = .fromOwnedSlice(try std.json.innerParse([]T, allocator, source, options)) };
+        }
+    };
+}
+
+fn isList(comptime T: type) bool {
+    if (!@hasField(T, "list")) return false;
+    const Inner = @FieldType(T, "list");
+    return @typeInfo(Inner) == .@"struct" and @hasDecl(Inner, "Slice") and T == List(std.meta.Elem(Inner.Slice));
+}
+
+fn isMap(comptime T: type) bool {
+    if (!@hasField(T, "map")) return false;
+    const Inner = @FieldType(T, "map");
+    return @typeInfo(Inner) == .@"struct" and @hasDecl(Inner, "KV") and T == std.json.ArrayHashMap(@FieldType(Inner.KV, "value"));
+}
+
+/// The way to the last error, or its end. Each level puts its step before it.
+pub var path: struct {
+    bytes: [256]u8 = undefined,
+    start: usize = 256,
+
+    fn within(self: *@This(), comptime step: []const u8, argument: anytype) void {
+        const len = std.fmt.count(step, .{argument});
+        if (len > self.start) return;
+        self.start -= len;
+        _ = std.fmt.bufPrint(self.bytes[self.start..][0..len], step, .{argument}) catch unreachable;
+    }
+
+    pub fn format(self: @This(), writer: *Writer) Writer.Error!void {
+        const way = std.mem.trimStart(u8, self.bytes[self.start..], ".");
+        if (way.len > 0) try writer.print(" at `{s}`", .{way});
+    }
+} = .{};
+
+pub fn writeAnswer(writer: *Writer, value: anytype) !void {
+    var saver: Saver = .{ .writer = writer, .allocator = null };
+    try saver.write(value);
+}
+
+/// Answers what would not come back, if anything.
+pub fn writeState(allocator: Allocator, writer: *Writer, state: anytype) !?[]const u8 {
+    path = .{};
+    var saver: Saver = .{ .writer = writer, .allocator = allocator };
+    defer saver.seen.deinit(allocator);
+    saver.write(state) catch |why| return if (why == error.Unfaithful) saver.flaw else why;
+    return null;
+}
+
+const Saver = struct {
+    writer: *Writer,
+    /// Only for a state: an answer is never refused.
+    allocator: ?Allocator,
+    /// The addresses and sizes of what can change, and has been reached through a pointer.
+    seen: std.AutoHashMapUnmanaged([2]usize, void) = .empty,
+    flaw: []const u8 = "",
+
+    const Error = error{ Unfaithful, OutOfMemory, WriteFailed };
+
+    fn refuse(saver: *Saver, flaw: []const u8) Error!void {
+        saver.flaw = flaw;
+        if (saver.allocator != null) return error.Unfaithful;
+    }
+
+    fn write(saver: *Saver, value: anytype) Error!void {
+        const T = @TypeOf(value);
+        if (T == std.json.Value) return saver.untyped(value);
+        switch (@typeInfo(T)) {
+            .float => if (std.math.isInf(value)) return saver.write(if (value > 0) "Infinity" else "-Infinity"),
+            .optional => {
+                const some = value orelse return saver.writer.writeAll("null");
+                if (isNull(some)) try saver.refuse("an optional that holds null would come back as null");
+                return saver.write(some);
+            },
+            .array => |info| if (info.child != u8) return saver.items(&value),
+            .vector => |info| return saver.write(@as([info.len]info.child, value)),
+            .pointer => |info| if (info.size == .one) {
+                if (!info.attrs.@"const") try saver.reach(@intFromPtr(value), @sizeOf(info.child));
+                if (@typeInfo(info.child) != .array) return saver.write(value.*);
+                if (std.meta.Elem(info.child) != u8) return saver.items(value);
+            } else if (info.size == .slice and info.child != u8) {
+                if (!info.attrs.@"const") try saver.reach(@intFromPtr(value.ptr), @sizeOf(info.child) * value.len);
+                return saver.items(value);
+            },
+            .@"union" => if (comptime !std.meta.hasFn(T, "jsonStringify")) switch (value) {
+                inline else => |content, tag| {
+                    try saver.member(true, @tagName(tag), if (@TypeOf(content) == void) struct {}{} else content);
+                    return saver.writer.writeByte('}');
+                },
+            },
+            .@"struct" => |info| {
+                if (comptime isList(T)) return saver.items(value.list.items);
+                if (comptime isMap(T)) return saver.members(value.map);
+                if (comptime !std.meta.hasFn(T, "jsonStringify")) {
+                    comptime var count = 0;
+                    inline for (info.field_names, info.field_types) |name, Field| {
+                        if (Field == void) continue;
+                        const field = @field(value, name);
+                        try if (info.is_tuple) saver.item(count, field) else saver.member(count == 0, name, field);
+                        count += 1;
+                    }
+                    return saver.writer.writeAll((if (info.is_tuple) "[]" else "{}")[@intFromBool(count > 0)..]);
+                }
+            },
+            else => {},
+        }
+        return std.json.Stringify.value(value, .{}, saver.writer);
+    }
+
+    fn isNull(value: anytype) bool {
+        return switch (@typeInfo(@TypeOf(value))) {
+            .optional => value == null,
+            .pointer => |info| info.size == .one and isNull(value.*),
+            else => @TypeOf(value) == std.json.Value and value == .null,
+        };
+    }
+
+    fn reach(saver: *Saver, address: usize, size: usize) Error!void {
+        const allocator = saver.allocator orelse return;
+        if (size > 0 and try saver.seen.fetchPut(allocator, .{ address, size }, {}) != null) {
+            try saver.refuse("it is reached in two ways, and would come back as two. Keep it in one place, and its key in the others");
+        }
+    }
+
+    fn untyped(saver: *Saver, value: std.json.Value) Error!void {
+        switch (value) {
+            .array => |array| return saver.items(array.items),
+            .object => |object| return saver.members(object),
+            .string => |text| if (!std.unicode.utf8ValidateSlice(text)) try saver.refuse("a std.json.Value keeps only UTF-8"),
+            .float => |number| if (!std.math.isFinite(number)) {
+                try saver.refuse("a std.json.Value keeps only finite numbers");
+                return saver.write(number);
+            } else if (saver.allocator != null and @floor(number) == number) {
+                // Without a point it would come back as an integer.
+                return saver.writer.print("{d}.0", .{number});
+            },
+            else => {},
+        }
+        return std.json.Stringify.value(value, .{}, saver.writer);
+    }
+
+    fn items(saver: *Saver, list: anytype) Error!void {
+        for (list, 0..) |value, index| try saver.item(index, value);
+        try saver.writer.writeAll(if (list.len == 0) "[]" else "]");
+    }
+
+    fn item(saver: *Saver, index: usize, value: anytype) Error!void {
+        errdefer path.within("[{d}]", index);
+        try saver.writer.writeByte(if (index == 0) '[' else ',');
+        try saver.write(value);
+    }
+
+    fn members(saver: *Saver, map: anytype) Error!void {
+        for (map.keys(), map.values(), 0..) |key, value, index| {
+            if (!std.unicode.utf8ValidateSlice(key)) try saver.refuse("a key is not UTF-8");
+            try saver.member(index == 0, key, value);
+        }
+        try saver.writer.writeAll(if (map.count() == 0) "{}" else "}");
+    }
+
+    fn member(saver: *Saver, is_first: bool, name: []const u8, value: anytype) Error!void {
+        errdefer path.within(".{s}", name);
+        try saver.writer.writeByte(if (is_first) '{' else ',');
+        try std.json.Stringify.encodeJsonString(name, .{}, saver.writer);
+        try saver.writer.writeByte(':');
+        try saver.write(value);
+    }
+};
+
+pub const Kind = enum { command, state };
+
+/// Reads all that a `std.json.Scanner` or a `std.json.Reader` has.
+pub fn readAll(comptime T: type, comptime kind: Kind, allocator: Allocator, source: anytype) !T {
+    path = .{};
+    const loader: Loader(kind, @TypeOf(source)) = .{ .allocator = allocator, .source = source };
+    const value = try loader.read(T);
+    try loader.expect(.end_of_document);
+    return value;
+}
+
+fn Loader(comptime kind: Kind, comptime Source: type) type {
+    return struct {
+        allocator: Allocator,
+        source: Source,
+
+        const Self = @This();
+        const Error = std.json.ParseError(std.meta.Child(Source)) || error{InexactNumber};
+        const options: std.json.ParseOptions = .{
+            .max_value_len = std.math.maxInt(usize),
+            .allocate = if (kind == .state) .alloc_always else .alloc_if_needed,
+        };
+
+        fn read(self: Self, comptime T: type) Error!T {
+            switch (@typeInfo(T)) {
+                .float => return self.float(T),
+                .optional => |info| return if (try self.take(.null)) null else try self.read(info.child),
+                .array => |info| if (info.child != u8) return self.fixed(T),
+                .vector => |info| return try self.fixed([info.len]info.child),
+                .pointer => |info| if (info.size == .one) {
+                    const object = try self.allocator.create(info.child);
+                    object.* = try self.read(info.child);
+                    return object;
+                } else if (info.size == .slice and info.child != u8 and comptime info.sentinel() == null) {
+                    return self.slice(info.child);
+                },
+                .@"union" => if (comptime !std.meta.hasFn(T, "jsonParse")) return self.variant(T),
+                .@"struct" => |info| {
+                    if (info.is_tuple) return self.fixed(T);
+                    if (comptime isList(T)) return .{ .list = .fromOwnedSlice(try self.slice(std.meta.Elem(@FieldType(T, "list").Slice))) };
+                    if (comptime isMap(T)) return self.map(T);
+                    if (comptime !std.meta.hasFn(T, "jsonParse")) return self.fields(T);
+                },
+                else => {},
+            }
+            return std.json.innerParse(T, self.allocator, self.source, options);
+        }
+
+        fn take(self: Self, token: std.json.TokenType) Error!bool {
+            if (try self.source.peekNextTokenType() != token) return false;
+            _ = try self.source.next();
+            return true;
+        }
+
+        fn expect(self: Self, token: std.json.TokenType) Error!void {
+            if (!try self.take(token)) return error.UnexpectedToken;
+        }
+
+        /// A string or a number. It lasts until the next token or `free`, unless it is always allocated.
+        fn text(self: Self, when: std.json.AllocWhen) Error!struct { bytes: []const u8, is_own: bool } {
+            return switch (try self.source.nextAllocMax(self.allocator, when, options.max_value_len.?)) {
+                .string, .number => |bytes| .{ .bytes = bytes, .is_own = false },
+                .allocated_string, .allocated_number => |bytes| .{ .bytes = bytes, .is_own = true },
+                else => error.UnexpectedToken,
+            };
+        }
+
+        fn free(self: Self, found: anytype) void {
+            if (found.is_own) self.allocator.free(found.bytes);
+        }
+
+        fn float(self: Self, comptime T: type) Error!T {
+            const digits = try self.text(.alloc_if_needed);
+            defer self.free(digits);
+            const number = try std.fmt.parseFloat(T, digits.bytes);
+            return if (isExact(number, digits.bytes, kind)) number else error.InexactNumber;
+        }
+
+        /// An array or a tuple.
+        fn fixed(self: Self, comptime T: type) Error!T {
+            var all: T = undefined;
+            try self.expect(.array_begin);
+            switch (@typeInfo(T)) {
+                .array => |info| for (&all, 0..) |*one, index| {
+                    one.* = try self.item(info.child, index);
+                },
+                else => |info| inline for (info.@"struct".field_types, 0..) |Field, index| {
+                    all[index] = try self.item(Field, index);
+                },
+            }
+            try self.expect(.array_end);
+            return all;
+        }
+
+        fn slice(self: Self, comptime T: type) Error![]T {
+            // Bytes may be a text.
+            if (T == u8) return std.json.innerParse([]u8, self.allocator, self.source, options);
+            var list: std.ArrayList(T) = .empty;
+            try self.expect(.array_begin);
+            while (!try self.take(.array_end)) try list.append(self.allocator, try self.item(T, list.items.len));
+            return list.toOwnedSlice(self.allocator);
+        }
+
+        fn item(self: Self, comptime T: type, index: usize) Error!T {
+            errdefer path.within("[{d}]", index);
+            return try self.read(T);
+        }
+
+        fn member(self: Self, comptime T: type, name: []const u8) Error!T {
+            errdefer path.within(".{s}", name);
+            if (T != void) return try self.read(T);
+            _ = try self.read(struct {});
+        }
+
+        fn map(self: Self, comptime T: type) Error!T {
+            var all: T = .{};
+            try self.expect(.object_begin);
+            while (!try self.take(.object_end)) {
+                const key = (try self.text(options.allocate.?)).bytes;
+                const entry = try all.map.getOrPut(self.allocator, key);
+                if (entry.found_existing) return error.DuplicateField;
+                entry.value_ptr.* = try self.member(@TypeOf(entry.value_ptr.*), key);
+            }
+            return all;
+        }
+
+        /// Which of these names is next.
+        fn known(self: Self, comptime names: []const [:0]const u8) Error!usize {
+            const name = try self.text(.alloc_if_needed);
+            defer self.free(name);
+            inline for (names, 0..) |field, index| if (std.mem.eql(u8, field, name.bytes)) return index;
+            path.within(".{s}", name.bytes);
+            return error.UnknownField;
+        }
+
+        fn variant(self: Self, comptime T: type) Error!T {
+            const info = @typeInfo(T).@"union";
+            if (info.tag_type == null) @compileError("a union needs a tag: " ++ @typeName(T));
+            try self.expect(.object_begin);
+            const found = try self.known(info.field_names);
+            inline for (info.field_names, info.field_types, 0..) |name, Field, index| if (index == found) {
+                const value = @unionInit(T, name, try self.member(Field, name));
+                try self.expect(.object_end);
+                return value;
+            };
+            unreachable;
+        }
+
+        fn fields(self: Self, comptime T: type) Error!T {
+            const info = @typeInfo(T).@"struct";
+            var all: T = undefined;
+            var seen: [info.field_names.len]bool = @splat(false);
+            try self.expect(.object_begin);
+            while (!try self.take(.object_end)) {
+                const found = try self.known(info.field_names);
+                inline for (info.field_names, info.field_types, 0..) |name, Field, index| if (index == found) {
+                    if (seen[index]) return error.DuplicateField;
+                    @field(all, name) = try self.member(Field, name);
+                    seen[index] = true;
+                };
+            }
+            inline for (info.field_names, info.field_types, info.field_attrs, 0..) |name, Field, attributes, index| if (!seen[index]) {
+                errdefer path.within(".{s}", name);
+                @field(all, name) = attributes.defaultValue(Field) orelse return error.MissingField;
+            };
+            return all;
+        }
+    };
+}
+
+/// Whether a float is what these digits say. A fraction may be rounded, but in a state not that of an f64 to a narrower type.
+fn isExact(number: anytype, digits: []const u8, kind: Kind) bool {
+    const T = @TypeOf(number);
+    const natural = std.mem.trimStart(u8, digits, "-+");
+    if (!std.ascii.isDigit(natural[0])) return true;
+    if (!std.math.isFinite(number)) return false;
+    const is_whole = std.mem.findAny(u8, natural, ".eE") == null;
+    if (is_whole and @abs(number) < 1 << std.math.floatFractionalBits(T) + 1) return true;
+    if (is_whole and @abs(@as(f128, number)) < 0x1p127) {
+        if (@as(u128, @intFromFloat(@abs(number))) == std.fmt.parseInt(u128, natural, 10) catch 0) return true;
+    }
+    if (kind == .command) return !is_whole;
+    if (!is_whole and @bitSizeOf(T) >= 64) return true;
+    // A state has the fewest digits that name the float, or its f64, and perhaps zeros behind them.
+    var buffer: [std.fmt.float.bufferSize(.decimal, f64)]u8 = undefined;
+    const wide: f64 = @floatCast(number);
+    if (!is_whole and wide == std.fmt.parseFloat(f64, digits) catch 0) return true;
+    if (std.mem.eql(u8, digits, std.fmt.bufPrint(&buffer, "{d}", .{wide}) catch "")) return true;
+    const own = std.fmt.bufPrint(&buffer, "{d}", .{number}) catch return false;
+    return if (is_whole) std.mem.eql(u8, digits, own) else (std.fmt.parseFloat(f64, own) catch 0) == std.fmt.parseFloat(f64, digits) catch 0;
+}
