@@ -44,6 +44,10 @@ class RandomStates(unittest.TestCase):
                 saved = migrated(parse_state(dump(form, state).decode()), lambda state: None)
                 self.assertIsNone(chance.difference(state, load(form, saved)))
 
+    def test_all_calls_of_the_host_reach_one_state(self):
+        main.Machine().init()
+        self.assertEqual(main.Machine().query(b""), b"0 states, 0 links")
+
     def test_a_whole_machine_with_a_long_chain(self):
         rich, file = main.Rich(), BytesIO()
         for command in main.Seed(1), main.Grow(20_000), import_module("orders").Buy("buy", 1):

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import MISSING, Field, dataclass, field, fields
-from functools import partial
+from functools import cache, partial
 from typing import Any, BinaryIO, TypeVar, dataclass_transform, overload
 
 from . import functions, host, layouts, names
@@ -43,8 +43,8 @@ def machine(cls: Any = None, *, migrate: Migrate | None = None) -> Any:
     names.adopt(module)
     definition = Definition(cls, migrate)
     host.prepare(module)
-    # The tool that builds calls this once the module has run, when each name in an annotation has a meaning.
-    vars(module)["Machine"] = definition.plugin
+    # The tool that builds calls this for each export, once the module has run and each name in an annotation has a meaning.
+    vars(module)["Machine"] = cache(definition.plugin)
     if host.environment is None:
         faults = [fault for fault in definition.examine() if not fault.unresolved]
         if faults:
