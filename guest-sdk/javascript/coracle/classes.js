@@ -1,5 +1,6 @@
 // The author's classes: their names in a state, their fields, and instances that no constructor has run for.
 
+import { BASES, CONTENTS } from "./bases.js";
 import { OTHERS, guessed, isClass, typeOf } from "./types.js";
 
 /** @import { Type } from "./types.js" */
@@ -158,7 +159,12 @@ export class Layout {
     this.name = classes.names.get(Class) ?? Class.name;
     for (let at = Class.prototype; at && at !== Object.prototype; at = Object.getPrototypeOf(at)) this.chain.unshift(at.constructor);
     const context = { faults: classes.faults, isHooked: classes.isHooked.bind(classes), isState: true };
+    /** The nearest ancestor that is built in. */
+    this.Base = this.chain.findLast((Part) => Part !== Class && BASES.has(Part));
+    this.base = BASES.get(this.Base);
+    if (this.base) this.privates.set(CONTENTS, this.base);
     for (const [depth, Part] of this.chain.entries()) {
+      if (this.base && BASES.has(Part)) continue;
       this.#read(Part);
       for (const [name, accessor] of Object.entries(revealed.get(Part) ?? {})) {
         const isHidden = this.chain.slice(depth + 1).some((Heir) => revealed.get(Heir)?.[name]);
@@ -252,7 +258,7 @@ export class Layout {
 
   /** An instance without data. */
   blank() {
-    let object = Object.create(this.Class.prototype);
+    let object = this.Base ? Reflect.construct(this.Base, [], this.Class) : Object.create(this.Class.prototype);
     if (!this.chain.some((Part) => revealed.has(Part))) return object;
     build.isBlank = true;
     for (const Part of this.chain.filter((Part) => revealed.has(Part))) {

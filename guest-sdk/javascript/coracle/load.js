@@ -1,6 +1,7 @@
 // Reads the form that all SDKs share into a new machine.
 
 import { Foreign, Misfit, define, fromBase64, hasUnsafe, isPlain, parseExact, toBigInt, toDate, tooLarge } from "./bare.js";
+import { CONTENTS } from "./bases.js";
 import { LOCKS, NARROW_BY_NAME, VIEWS, keepTuple } from "./narrow.js";
 import { Order } from "./order.js";
 import { Faults, StateError } from "./places.js";
@@ -419,7 +420,9 @@ class Reader {
         if (given.has(name)) this.faults.add(here, `the state has two fields that would become ${name}`);
         given.add(name);
         const value = this.#read(raw[key], owner.typeOf(name), place, key);
-        if (owner.takes(name) || key !== old || layout.former.get(old) === old) assign(object, layout, name, value);
+        // They are copied, so they must be there.
+        if (name === CONTENTS && layout.base) this.#finishes.push(() => this.#guarded(here, () => assign(object, layout, name, value)));
+        else if (owner.takes(name) || key !== old || layout.former.get(old) === old) assign(object, layout, name, value);
         else if (object.__lookupSetter__(name) && name !== "__proto__") this.#finishes.push(() => (object[name] = value));
         else if (value !== ABSENT) unknown.push({ name, value, here });
       }

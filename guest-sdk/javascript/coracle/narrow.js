@@ -18,7 +18,7 @@ NUMBERS.push(BigInt64Array, BigUint64Array);
 export const VIEWS = new Map([Uint8Array, DataView, ...NUMBERS].map((View) => [View.name, View]));
 
 /** @type {any[]} */
-const ERRORS = [Error, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError];
+export const ERRORS = [Error, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError];
 
 /** @type {(Class: any, save: Narrow["save"], load: Narrow["load"]) => [unknown, Narrow]} */
 const narrow = (Class, save, load) => [Class.prototype, { name: Class.name, save, load }];

@@ -4,7 +4,7 @@ import { Foreign, isPlain, toBase64 } from "./bare.js";
 import { LOCKS, NARROW, VIEWS, tuples } from "./narrow.js";
 import { Faults } from "./places.js";
 import { Survey, isIrregularArray, isIrregularView, isJsonNumber } from "./survey.js";
-import { Integer } from "./types.js";
+import { Integer, isClass } from "./types.js";
 
 /** @import { Layout, Root } from "./classes.js" */
 /** @import { Place } from "./places.js" */
@@ -279,7 +279,8 @@ class Writer {
     const isView = VIEWS.get(name)?.prototype === prototype;
     if (!narrow && !isView && prototype !== Map.prototype && prototype !== Set.prototype) {
       if (prototype.constructor?.prototype !== prototype) return this.refuse(place, "its prototype belongs to no class");
-      return this.refuse(place, `a ${name} cannot be saved. ${HOOK}. ${UNSAVED}`);
+      const own = `If it is yours, declare it at the top level, or add \`static stateClasses = { ${name} }\``;
+      return this.refuse(place, `a ${name} cannot be saved. ${HOOK}. ${isClass(prototype.constructor) ? own : UNSAVED}`);
     }
     const own = object instanceof Error ? 0 : object instanceof RegExp ? Reflect.ownKeys(object).length - 1 : undefined;
     if (own ?? (isView && "length" in object ? isIrregularView(object) : Reflect.ownKeys(object).length)) {
@@ -327,12 +328,14 @@ class Writer {
    * The own properties of an object. Those that cannot be saved become faults.
    * @param {any} object
    * @param {Place} place
+   * @param {Layout} [layout]
    * @returns {[string, unknown][]}
    */
-  #properties(object, place) {
+  #properties(object, place, layout) {
     /** @type {[string, unknown][]} */
     const properties = [];
     for (const key of Reflect.ownKeys(object)) {
+      if (typeof key === "string" && layout?.base?.holds?.(object, key)) continue;
       const found = /** @type {PropertyDescriptor} */ (Object.getOwnPropertyDescriptor(object, key));
       const obstacle = key === "length" && Array.isArray(object) ? undefined : propertyObstacle(key, found);
       if (obstacle) this.refuse({ up: place, key: String(key) }, obstacle);
@@ -353,7 +356,7 @@ class Writer {
 
   /** @type {(object: any, layout: Layout, place: Place, depth: number) => string} */
   #instance(object, layout, place, depth) {
-    const properties = this.#properties(object, place);
+    const properties = this.#properties(object, place, layout);
     for (const [name, { get }] of layout.privates) {
       if (Object.hasOwn(object, name)) this.refuse({ up: place, key: name }, "a public field has the name of a private one");
       properties.push([name, get(object)]);

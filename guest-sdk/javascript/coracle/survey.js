@@ -135,7 +135,8 @@ export class Survey {
     if (prototype === Map.prototype) return [[...object.keys()], [...object.values()]];
     if (prototype === Set.prototype) return [[...object]];
     const layout = this.classes.layoutOf(prototype);
-    const own = keys(object).map((key) => Object.getOwnPropertyDescriptor(object, key)?.value);
+    const names = keys(object).filter((key) => !layout?.base?.holds?.(object, key));
+    const own = names.map((key) => Object.getOwnPropertyDescriptor(object, key)?.value);
     if (layout?.privates.size) for (const { get } of layout.privates.values()) own.push(get(object));
     return prototype === null || prototype === LIST || layout ? [own] : [];
   }

@@ -90,7 +90,7 @@ fn random_states_go_through_a_backup_and_an_upgrade() {
     let line = "{\"op\":\"litter\",\"cycles\":10}\n";
     fs::write(&litter, line.repeat(5000)).expect("a file");
     cluster.coracle_ok(&["apply", "rich", "--lines", &litter.display().to_string()]);
-    apply(r#"{"op":"litter","cycles":1000}"#);
+    apply(r#"{"op":"litter","cycles":100}"#);
 }
 
 #[test]

@@ -52,6 +52,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle.js" = "javascript/coracle.js" "coracle.d.ts" = "javascript/coracle.d.ts"
         "coracle/answers.js" = "javascript/coracle/answers.js"
         "coracle/bare.js" = "javascript/coracle/bare.js"
+        "coracle/bases.js" = "javascript/coracle/bases.js"
         "coracle/classes.js" = "javascript/coracle/classes.js"
         "coracle/collector.js" = "javascript/coracle/collector.js"
         "coracle/commands.js" = "javascript/coracle/commands.js"

@@ -34,6 +34,27 @@ class Job {
   }
 }
 
+class Tally extends Map {
+  writes = 0;
+  set(key, item) {
+    this.writes++;
+    return super.set(key, item);
+  }
+}
+
+class Group extends Set {
+}
+
+class Stack extends Array {
+}
+
+class Failure extends TypeError {
+  constructor(code, cause) {
+    super("failed", { cause });
+    this.code = code;
+  }
+}
+
 class Colour {
   static RED = new Colour("red");
   static BLUE = Object.freeze(new Colour("blue"));
@@ -100,6 +121,10 @@ function values(seed, root) {
       () => filled(new Map(), (map) => map.set(one(TEXTS), part())),
       () => filled(new Map(), (map) => map.set(part(), part())),
       () => filled(new Set(), (set) => set.add(part())),
+      () => filled(new Tally(), (tally) => tally.set(part(), part())),
+      () => filled(new Group(), (group) => group.add(part())),
+      () => filled(new Stack(), (stack) => (stack[one([0, 3, "name"])] = part())),
+      () => kept(new Failure(part(), part())),
       () => filled(Object.create(null), (object) => put(object, one(TEXTS), part())),
       () => filled([], (list) => (list[one([0, 3, "name"])] = part())),
       () => filled(new Shape(part()), (shape) => (below(3) ? (shape[one(["note", "tags", "stray"])] = part()) : delete shape.tags)),
@@ -132,7 +157,7 @@ function described(root) {
     if (object instanceof Map || object instanceof Set) parts.push(...[...object.entries()].flat());
     if (object instanceof Date) parts.push(object.getTime());
     if (object instanceof RegExp) parts.push(String(object), object.lastIndex);
-    if (object instanceof Error) parts.push(object.message, object.stack);
+    if (object instanceof Error) parts.push(object.message, object.stack, object.cause);
     if (object instanceof ArrayBuffer || object instanceof DataView) parts.push(...new Uint8Array(object.buffer ?? object));
     if (object instanceof Shape) parts.push(object.tell(), object.inner);
     if (object instanceof Sealed) parts.push(object.open());
