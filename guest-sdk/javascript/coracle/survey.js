@@ -38,11 +38,36 @@ export function isIrregularArray(list) {
  */
 export const isIrregularView = (view) => view.length <= MAX_LISTED && ownKeys(view).length !== view.length;
 
+/** The number of the field that is looked through. It counts on from one survey to the next. */
+let current = 0;
+
+/** A constructor that gives an object back, so that a derived class puts its private field on that. @param {object} object */
+function Given(object) {
+  return object;
+}
+
+/** Notes in an object, where no other code sees it, in which field it was met. A large Set of objects is slow in QuickJS. */
+class Stamped extends /** @type {new (object: object) => object} */ (/** @type {unknown} */ (Given)) {
+  #field = current;
+
+  /** @param {object} object @returns {number} The field in which it was met before, or 0. */
+  static met(object) {
+    if (!(#field in object)) {
+      new Stamped(object);
+      return 0;
+    }
+    const field = object.#field;
+    object.#field = current;
+    return field;
+  }
+}
+
 export class Survey {
-  /** @type {Set<object>} */
-  seen = new Set();
-  /** @type {[string, number][]} Each field, and how many objects had been seen behind it. */
-  #ends = [];
+  /** @type {Map<object, number>} Objects that get no stamp, and their fields. */
+  #seen = new Map();
+  /** @type {Map<number, string>} */
+  #fields = new Map();
+  #first = current + 1;
   /** @type {Set<object>} */
   shared = new Set();
   /** @type {Set<string>} The fields that have more than plain data. */
@@ -55,7 +80,7 @@ export class Survey {
   /** @param {Root} root */
   constructor(root) {
     this.classes = root.classes;
-    this.seen.add(root.machine);
+    this.#seen.set(root.machine, Infinity);
   }
 
   /**
@@ -65,12 +90,14 @@ export class Survey {
    * @param {boolean} isBare It is a Map or a Set that can be written as an object or a list.
    */
   add(field, value, isBare) {
-    const { seen } = this;
+    const seen = this.#seen;
+    const first = this.#first;
+    const { met } = Stamped;
     const { names: constants } = this.classes;
     const max = MAX_SAFE;
     const min = -max;
     let isPlain = true;
-    let count = seen.size;
+    this.#fields.set(++current, field);
     /** @type {any[][]} */
     let level = [[value]];
     for (let depth = 0; level.length > 0; depth++) {
@@ -84,25 +111,28 @@ export class Survey {
             if (!(item ? item <= max && item >= min : 1 / item > 0) && !isJsonNumber(item)) isPlain = false;
           } else if (kind === "string" || kind === "boolean" || item === null) continue;
           else if (kind !== "object") isPlain = false;
-          else if (seen.add(item).size === count) {
-            this.shared.add(item);
-            isPlain = false;
-          } else {
-            count++;
+          else {
             const prototype = getPrototypeOf(item);
-            if (prototype === PLAIN) {
+            const isUsual = (prototype === PLAIN || prototype === LIST) && isExtensible(item);
+            const earlier = isUsual ? met(item) : (seen.get(item) ?? 0);
+            if (earlier >= first) {
+              this.shared.add(item);
+              this.special.add(this.#fields.get(earlier) ?? field);
+              isPlain = false;
+            } else if (isUsual && prototype === PLAIN) {
               const parts = values(item);
               const own = ownKeys(item);
-              if (own.length !== parts.length || own.some(getterOf, item) || !isExtensible(item)) isPlain = false;
+              if (own.length !== parts.length || own.some(getterOf, item)) isPlain = false;
               next.push(parts);
-            } else if (prototype === LIST && !isIrregularArray(item)) {
-              if (!isExtensible(item) || tuples?.has(item)) isPlain = false;
+            } else if (isUsual && !isIrregularArray(item)) {
+              if (tuples?.has(item)) isPlain = false;
               next.push(item);
             } else {
               if (depth > 0 || !isBare || ownKeys(item).length > 0 || !isExtensible(item)) isPlain = false;
               // Those that have a name, or cannot change, may be written twice.
-              if (item instanceof Foreign || (constants.has(item) && Object.isFrozen(item))) count -= Number(seen.delete(item));
-              else next.push(...this.#parts(item, prototype));
+              if (item instanceof Foreign || (constants.has(item) && Object.isFrozen(item))) continue;
+              seen.set(item, current);
+              next.push(...this.#parts(item, prototype));
             }
           }
         }
@@ -110,7 +140,6 @@ export class Survey {
       level = next;
     }
     if (!isPlain) this.special.add(field);
-    this.#ends.push([field, count]);
   }
 
   /**
@@ -138,24 +167,17 @@ export class Survey {
     const names = keys(object).filter((key) => !layout?.base?.holds?.(object, key));
     const own = names.map((key) => Object.getOwnPropertyDescriptor(object, key)?.value);
     if (layout?.privates.size) for (const { get } of layout.privates.values()) own.push(get(object));
-    return prototype === null || prototype === LIST || layout ? [own] : [];
+    return prototype === null || prototype === PLAIN || prototype === LIST || layout ? [own] : [];
   }
 
-  /** Call it behind the last field. Finds bytes that are reached in two ways, and the first field of each shared object. */
+  /** Call it behind the last field. Finds bytes that are reached in two ways. */
   finish() {
     for (const [buffer, views] of this.views) {
       views.sort((a, b) => a.byteOffset - b.byteOffset);
       const overlap = views.some((view, at) => at > 0 && view.byteOffset < views[at - 1].byteOffset + views[at - 1].byteLength);
-      if (overlap || this.seen.has(buffer)) this.shared.add(buffer);
+      if (overlap || this.#seen.has(buffer)) this.shared.add(buffer);
     }
-    if (this.shared.size > 0) {
-      const objects = this.seen.values();
-      let count = 0;
-      for (const [field, end] of this.#ends) {
-        for (; count < end; count++) if (this.shared.has(/** @type {object} */ (objects.next().value))) this.special.add(field);
-      }
-    }
-    this.seen.clear();
+    this.#seen.clear();
   }
 }
 
