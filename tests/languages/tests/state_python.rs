@@ -35,7 +35,8 @@ fn random_states_go_through_a_backup_and_an_upgrade() {
     copy("rich", &project.folder());
     copy("rich/packages", &project.folder().join(PACKAGES));
     let component = built(&project);
-    let cluster = Cluster::start(1);
+    let ceilings = "[ceilings]\ncommand_fuel = 5000000000\nquery_fuel = 50000000000\n";
+    let cluster = Cluster::start_with(1, ceilings);
     let fuel = ["command_fuel=5000000000", "query_fuel=50000000000"];
     cluster.coracle_ok(&[
         "fsm", "create", "rich", &component, "--limit", fuel[0], "--limit", fuel[1],
