@@ -48,6 +48,13 @@ class Mapping(Compound):
             return False
         return not depth or all(self.key.holds(k, depth - 1) and self.item.holds(v, depth - 1) for k, v in value.items())
 
+    def write(self, value: Any, out: Writer, depth: int) -> Any:
+        if type(value) is dict is self.cls and depth < out.max_depth and id(value) not in out.seen:
+            # For a small dictionary the call of `contents` counts.
+            out.note(id(value))
+            return self.members(value, out, depth + 1)
+        return super().write(value, out, depth)
+
     def contents(self, value: Any, out: Writer, depth: int) -> Any:
         cls = type(value)
         if cls is self.cls and cls is not defaultdict:

@@ -153,6 +153,9 @@ class Sets(Items):
         if type(json) is not list:
             return self.read_other(json, source)
         if self.hollow:
+            # Most sets are not shared, and have scalars that differ. This spares them five calls.
+            if source.opening is None and self.item.same.issuperset(map(type, json)) and len(plain := set(json)) == len(json):
+                return plain
             return source.build(self, set(), json)
         source.opening = None
         unfilled = len(source.unfilled)
