@@ -7,8 +7,9 @@ use coracle_proto::{Configuration, GroupId, LogId, NodeId};
 use super::chain::Chain;
 use super::header::{SessionSummary, SnapshotHeader};
 use super::keys::{Keyed, body_digest};
+use super::label::Label;
 use super::sessions::Sessions;
-use super::state_file::{read_sessions, write_sessions};
+use super::state_file::{read_label, read_sessions, write_sessions};
 use super::verdict::Verdict;
 use crate::task::Outcome;
 use crate::{Section, Sequence, SnapshotError, SnapshotReader, SnapshotWriter};
@@ -114,24 +115,28 @@ pub fn sessions(replies: &[Vec<u8>]) -> Vec<u8> {
             outcome: Outcome::Ok(reply.clone()),
         });
     }
-    written(&table)
+    let label = Label {
+        fsm: "shop/stock".into(),
+        cluster: "blue".into(),
+        plugin: Some(("kv".into(), "1.2.3".into())),
+    };
+    written(&table, Some(label))
 }
 
 /// Reads such a section; what it would be written as again.
 pub fn read(section: Bytes) -> Option<Vec<u8>> {
-    let mut reader = Memory {
-        bytes: section,
+    let reader = || Memory {
+        bytes: section.clone(),
         written: Vec::new(),
     };
-    read_sessions(&mut reader)
-        .ok()?
-        .ok()
-        .map(|table| written(&table))
+    let label = read_label(&mut reader()).ok()?;
+    let table = read_sessions(&mut reader()).ok()?.ok()?;
+    Some(written(&table, label))
 }
 
-fn written(table: &Sessions) -> Vec<u8> {
+fn written(table: &Sessions, label: Option<Label>) -> Vec<u8> {
     let mut writer = Memory::default();
-    match write_sessions(&mut writer, table, None) {
+    match write_sessions(&mut writer, table, label) {
         Ok(()) => writer.written,
         Err(_) => Vec::new(),
     }

@@ -76,7 +76,8 @@ impl Access {
         before: &DirectoryState,
         after: &DirectoryState,
     ) -> Check {
-        if !after.access.is_empty() {
+        // Only a cluster that never had a token may have none.
+        if !(before.access.is_empty() && after.access.is_empty()) {
             look_around(after)?;
         }
         self.look_back(time, command, before, after)

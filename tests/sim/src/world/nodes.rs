@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use coracle_driver::fsm::WorkerState;
 use coracle_driver::task::{Answer, Progress, Report, Task, WaiterId};
 use coracle_driver::{Event, Outbox, SnapshotRef, SnapshotStore, Write, WriteKind};
-use coracle_proto::{Configuration, Envelope, GroupId, Instant, LogId, NodeId};
+use coracle_proto::{Configuration, Envelope, GroupId, Instant, NodeId};
 
 use super::transfer::Transfer;
 use super::{Action, World};
