@@ -13,3 +13,4 @@ mod state_plain;
 mod state_python;
 mod state_rust;
 mod templates;
+mod voyage;
