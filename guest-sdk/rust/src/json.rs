@@ -33,3 +33,8 @@ const ESCAPE: &str = "~#:";
 
 /// In `~#as`, this and hexadecimal bits name a NaN that is not the usual one.
 const NAN_BITS: &str = "nan:";
+
+/// What is left of a name in each of serde's cases.
+pub(crate) fn letters(name: &str) -> String {
+    name.to_lowercase().replace(['_', '-'], "")
+}

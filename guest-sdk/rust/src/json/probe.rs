@@ -14,7 +14,7 @@ use std::ops::Range;
 
 use super::error::{Trace, traced};
 use super::sample::{Node, Patched, Sample, is_whole, mix, shape};
-use super::{Dialect, Error, Reader, Result, Scanner, number, scan, token};
+use super::{Dialect, Error, Reader, Result, Scanner, letters, number, scan, token};
 
 /// In a probe: as a key a number that no field has, and before a value a newtype.
 pub(super) const POISON: u8 = b'?';
@@ -160,9 +160,9 @@ impl Probe<'_, '_, '_> {
             if self.is_as_before(node.value.clone(), BAD_VALUE, 0..0) {
                 return;
             }
-            // A struct with `#[serde(tag)]` writes its name, and does not read it.
-            let own_name = format!("struct {}", text(part.value.start));
-            if !self.expected(node).contains(&own_name) {
+            // A struct with `#[serde(tag)]` writes its name, and does not read it. It may be renamed to another case.
+            let own_name = letters(&format!("struct {}", text(part.value.start)));
+            if !self.expected(node).iter().any(|it| letters(it) == own_name) {
                 let findings = &mut self.reader.findings;
                 findings.unknown(self.target, &text(part.start), part.value.start);
             }

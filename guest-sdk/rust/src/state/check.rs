@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::mark;
-use crate::json::step;
+use crate::json::{letters, step};
 use crate::{Error, Value};
 
 /// A larger state is not read back, for it would be in memory three times.
@@ -146,11 +146,11 @@ fn same_variants(before: &dyn Debug, after: &dyn Debug, saved: &str) -> Result<(
     let mut counts = BTreeMap::new();
     count_variants(&format!("{before:?}"), 1, &mut counts);
     count_variants(&format!("{after:?}"), -1, &mut counts);
-    let plain = |text: &str| text.to_lowercase().replace(['_', '-'], "");
     for (path, counts) in counts {
         let find = |sign| counts.iter().find(|it| it.1.signum() == sign);
         // A field with `#[serde(skip)]` may differ.
-        let is_saved = |field: &String| plain(saved).contains(&format!("\"{}\":", plain(field)));
+        let is_saved =
+            |field: &String| letters(saved).contains(&format!("\"{}\":", letters(field)));
         if let (Some((old, _)), Some((new, _))) = (find(1), find(-1))
             && path.iter().all(is_saved)
         {

@@ -87,6 +87,23 @@ fn an_untagged_union_does_not_take_a_variant_that_fits_a_part() {
 }
 
 #[test]
+fn a_struct_with_a_tag_takes_only_its_own_name() {
+    #[derive(Deserialize)]
+    #[serde(tag = "op", rename = "confirm_order")]
+    struct ConfirmOrder {
+        id: u8,
+    }
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Union {
+        Confirm(ConfirmOrder),
+    }
+    assert!(command::<Union>(r#"{"op":"confirm_order","id":1}"#).is_ok());
+    let other = command::<Union>(r#"{"op":"cancel","id":1}"#);
+    refused(other, "malformed: unknown field `op`");
+}
+
+#[test]
 fn a_whole_number_is_never_rounded() {
     assert_eq!(command("9007199254740992"), Ok(9_007_199_254_740_992.0));
     assert_eq!(command("0.123456789012"), Ok(0.123_456_79_f32));
