@@ -130,6 +130,16 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
+        name: "states",
+        about: "states of all types through backups, upgrades and migrations, in each language",
+        minutes: 8,
+        rules: &[
+            ("tests/languages", "state_"),
+            ("tests/languages", "voyage::"),
+        ],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "model",
         about: "every state of small clusters, and the core beside the raft crate",
         minutes: 5,
