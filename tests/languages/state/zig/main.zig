@@ -17,7 +17,7 @@ pub const Edges = struct {
     next: ?*u32 = null,
 
     pub fn apply(edges: *Edges, command: []const u8) !void {
-        if (std.mem.eql(u8, command, "edges")) {
+        if (!std.mem.eql(u8, command, "unsavable")) {
             edges.* = .{ .ratio = -std.math.inf(f64), .name = "\xc3", .shapes = shapes, .any = .{ .float = 1 } };
             const job = try coracle.gpa.create(u32);
             job.* = 7;
