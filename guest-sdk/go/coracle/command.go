@@ -13,6 +13,9 @@ import (
 // maxCommandDepth leaves room for the brackets that a state has around a command.
 const maxCommandDepth = maxDepth - 100
 
+// longCommand is the number of brackets above which a command is checked before it is read.
+const longCommand = 1000
+
 // Unmarshal reads JSON as a command is read: unknown and repeated fields and rounded numbers are errors. It is for the
 // UnmarshalJSON of a command, which else decides that by itself.
 func Unmarshal[T any](text []byte, into *T) error {
@@ -21,6 +24,13 @@ func Unmarshal[T any](text []byte, into *T) error {
 
 func readCommand(p *plan, at unsafe.Pointer, text []byte) *fault {
 	r := reader{scanner: scanner{text: text, limit: maxCommandDepth}}
+	// To find a fault far inside by reading would use up the fuel.
+	if len(text) > longCommand && bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > longCommand {
+		if r.skip(); r.err != nil {
+			return r.err
+		}
+		r.pos = 0
+	}
 	r.value(p, at)
 	if r.end(); r.halves {
 		r.fail("a text has half of a surrogate pair")
@@ -36,8 +46,8 @@ func parse[C any](text []byte) (command C, err error) {
 	if !utf8.Valid(text) {
 		return command, errors.New("not UTF-8")
 	}
-	// A string in JSON has quotes. Most text has none, and to try JSON takes long.
-	if plain, ok := any(&command).(*string); ok && bytes.IndexByte(text, '"') < 0 {
+	// A string in JSON begins with a quote. Most text does not, and to try JSON takes long.
+	if plain, ok := any(&command).(*string); ok && (&scanner{text: text}).peek() != '"' {
 		*plain = string(text)
 		return
 	}
@@ -54,15 +64,19 @@ func parse[C any](text []byte) (command C, err error) {
 // mayBeText tells whether a command that does not fit as JSON is tried as a text. JSON is not, for a type that takes both.
 func mayBeText(p *plan, text []byte) bool {
 	s := scanner{text: text, limit: maxCommandDepth}
-	isQuoted := s.peek() == '"'
-	s.skip()
-	if s.end(); s.err != nil {
-		return s.depth <= s.limit || p.kind != kindInterface
-	}
+	first, isAny := s.peek(), p.kind == kindInterface
 	for hops := 0; (p.kind == kindPointer || p.kind == kindHook) && hops < maxDepth; hops++ {
 		p = p.elem
 	}
-	return !isQuoted && (p.kind == kindString || p.isBytes || p.readsJSON || p.readsText || p.heir != nil)
+	takesText := p.kind == kindString || p.isBytes || p.readsJSON || p.readsText || p.heir != nil
+	if !takesText && p.kind != kindInterface && (first == '{' || first == '[') {
+		return false
+	}
+	s.skip()
+	if s.end(); s.err != nil {
+		return s.depth <= s.limit || !isAny
+	}
+	return first != '"' && takesText
 }
 
 func write(answer any) {

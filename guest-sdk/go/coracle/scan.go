@@ -226,33 +226,38 @@ func afterDigits(text []byte, at int) int {
 	return at
 }
 
-// skip reads any value, and returns it as it is written, or nil after a fault.
+// skip reads any value, and returns it as it is written, or nil after a fault. It does not call itself: a stack that
+// grows costs much fuel.
 func (s *scanner) skip() []byte {
-	c := s.peek()
-	begin := s.pos
-	switch {
-	case c == '"':
-		s.quoted()
-	case c == '[' || c == '{':
-		s.enter(c)
-		// Each closing bracket is the second letter after its opening one.
-		for n := 0; s.more(c+2, n); n++ {
-			if c == '{' {
-				s.name()
+	s.peek()
+	begin, closing := s.pos, make([]byte, 0, 32)
+	for s.err == nil {
+		read := 1
+		switch c := s.peek(); {
+		case c == '"':
+			s.quoted()
+		case c == '[' || c == '{':
+			s.enter(c)
+			// Each closing bracket is the second letter after its opening one.
+			closing, read = append(closing, c+2), 0
+		case s.word("null") || s.word("true") || s.word("false"):
+		default:
+			size := numberSize(s.text[s.pos:])
+			if s.pos += size; size == 0 {
+				s.fail("no JSON: %.*q", maxShown, s.text[s.pos:min(len(s.text), s.pos+maxShown)])
 			}
-			s.skip()
 		}
-	case s.word("null") || s.word("true") || s.word("false"):
-	default:
-		size := numberSize(s.text[s.pos:])
-		if s.pos += size; size == 0 {
-			s.fail("no JSON: %.*q", maxShown, s.text[s.pos:min(len(s.text), s.pos+maxShown)])
+		for ; s.err == nil && len(closing) > 0 && !s.more(closing[len(closing)-1], read); read = 1 {
+			closing = closing[:len(closing)-1]
+		}
+		if s.err == nil && len(closing) == 0 {
+			return s.text[begin:s.pos]
+		}
+		if s.err == nil && closing[len(closing)-1] == '}' {
+			s.name()
 		}
 	}
-	if s.err != nil {
-		return nil
-	}
-	return s.text[begin:s.pos]
+	return nil
 }
 
 // isJSON tells whether a text is one value, with at most so many open brackets.
