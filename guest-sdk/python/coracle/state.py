@@ -67,8 +67,12 @@ def dump(form: Form, state: Any) -> bytes:
     if out.fragile and out.refers:
         # Only an attempt shows whether each hook and each hash finds ready what it needs.
         ranks = sequences.ranks.copy()
+        saved = parse_state(data.decode())
+        # It outlives the copy and holds its pieces, so that they are freed one by one.
+        source = reader_of(saved)
         try:
-            load(form, parse_state(data.decode()))
+            with unlimited(form.name):
+                source.walk(form, saved.json)
         finally:
             sequences.ranks.clear()
             sequences.ranks.update(ranks)
@@ -102,10 +106,14 @@ def parse_state(text: str, parser: JSONDecoder | None = None) -> Saved:
         return Saved(json, shared)
 
 
-def load(form: Form, saved: Saved, converts: bool = False) -> Any:
+def reader_of(saved: Saved, converts: bool = False) -> Reader:
     source = Reader(catalog.any, saved.shared is not None, saved.shared)
     source.converts = converts
     source.verbatim = not (source.marked or converts or catalog.has_decimals)
     sequences.ranks.clear()
+    return source
+
+
+def load(form: Form, saved: Saved, converts: bool = False) -> Any:
     with unlimited(form.name):
-        return source.walk(form, saved.json)
+        return reader_of(saved, converts).walk(form, saved.json)

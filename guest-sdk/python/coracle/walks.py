@@ -12,7 +12,8 @@ if TYPE_CHECKING:
     from .anything import Anything
 
 # A state that is nested deeper than this is cut into pieces of the second depth, which stand in `shared`.
-MAX_DEPTH = 1000
+# Python frees what is nested by a recursion, for which the stack of a plugin has room about 700 times.
+MAX_DEPTH = 500
 PIECE_DEPTH = 40
 # How many references a reader follows, one within the other, before it leaves the next for later.
 MAX_OPEN = 100
