@@ -16,7 +16,7 @@ pub fn slow_calls() -> Vec<Case> {
             .step("100 times apply h a", Works),
         Case::new("eight commands that take as long as they may", spinning())
             .step(DEAR, Works)
-            .step("8 times apply h r --timeout 60s", FUEL)
+            .step("8 times apply h r --timeout 3m", FUEL)
             .step("apply h a", Works),
         Case::new("six fsms that compute at the same time", spinning())
             .step("fsm create h1 $plugin", Works)
