@@ -11,6 +11,15 @@ import { Integer, OTHERS, bareKey, typeOf, valueOf } from "./types.js";
 /** Types that refuse a large whole number whether it was rounded or not. */
 const NO_LARGE = [String, Boolean, Integer, Date, Uint8Array];
 
+/** From this length on, a parse that fails at the end of a text costs much of a command's fuel. */
+const LONG = 4096;
+
+/** @type {(text: string) => boolean} */
+function isCutOff(text) {
+  const closing = { "{": "}", "[": "]" }[text[0]];
+  return closing !== undefined && !text.trimEnd().endsWith(closing);
+}
+
 /**
  * @param {any} Machine
  * @param {"command" | "query"} which
@@ -31,7 +40,7 @@ export function textReader(Machine, which, classes) {
     let value = text;
     try {
       // Queries are often empty, and an exception is dear.
-      if (text) value = JSON.parse(text);
+      if (text && (text.length < LONG || !isCutOff(text))) value = JSON.parse(text);
     } catch {
       // What is no JSON is a text.
     }
