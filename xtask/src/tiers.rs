@@ -148,12 +148,16 @@ pub(crate) const SLICES: &[Tier] = &[
     },
     Tier {
         name: "templates",
-        about: "every template, and the flaws that `coracle test` has to name",
+        about: "every template passes its own test",
         minutes: 8,
-        rules: &[
-            ("tests/languages", "flawed::"),
-            ("tests/languages", "templates::"),
-        ],
+        rules: &[("tests/languages", "templates::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "flaws",
+        about: "the flaws of plugins that `coracle test` has to name",
+        minutes: 6,
+        rules: &[("tests/languages", "flawed::")],
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {

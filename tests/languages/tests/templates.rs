@@ -6,17 +6,25 @@ use std::process::Command;
 
 use coracle_languages::{Project, succeed};
 
-#[test]
-fn templates_pass_their_tests_as_they_stand() {
-    for language in ["rust", "go", "javascript", "typescript", "python"] {
-        for template in ["lock", "ledger", "queue"] {
-            if let Some(project) = Project::new(template, language, template) {
-                println!("{language} {template}");
-                succeed(project.coracle(&["test"]));
-            }
+fn pass_their_tests_as_they_stand(language: &str) {
+    for template in ["lock", "ledger", "queue"] {
+        if let Some(project) = Project::new(template, language, template) {
+            println!("{template}");
+            succeed(project.coracle(&["test"]));
         }
     }
 }
+
+macro_rules! for_each {
+    ($($language:ident)+) => {$(
+        #[test]
+        fn $language() {
+            pass_their_tests_as_they_stand(stringify!($language));
+        }
+    )+};
+}
+
+for_each!(rust go javascript typescript python);
 
 #[test]
 fn the_sdk_for_python_passes_its_own_tests() {
