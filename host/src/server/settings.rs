@@ -1,7 +1,7 @@
 //! Settings that change while the node runs. What was changed is kept in the data folder and goes
 //! before the configuration file at the next start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use coracle_contract::Limits;
+use coracle_driver::features::Feature;
 use coracle_driver::fsm::WorkerOptions;
 use coracle_driver::{Disk, NodeConfig};
 use coracle_proto::NodeId;
@@ -21,6 +22,10 @@ use crate::config::{Config, Peer, SettingError};
 
 /// The file in the data folder.
 const FILE: &str = "settings.toml";
+
+/// With the name of a feature that is in use, this is a key of the file. Every release refuses a key that it does not know
+/// before it applies an entry, and shows it. Nothing else keeps 944e5cb from a folder without its being called damaged.
+const NEEDS: &str = "keep this line and start the newer release, this folder needs the feature ";
 
 /// Changes what the log of this process shows.
 #[derive(Clone)]
@@ -81,6 +86,12 @@ impl Settings {
     /// The file's settings with those on top that were changed in an earlier run.
     pub(super) fn open(file: Config, disk: Arc<dyn Disk>, log: LogControl) -> anyhow::Result<Self> {
         let changes = read(&*disk)?;
+        let mut needed = changes.keys().filter_map(|key| key.strip_prefix(NEEDS));
+        if let Some(feature) = needed.find(|name| !Feature::names().contains(*name)) {
+            anyhow::bail!(
+                "the data folder needs the feature {feature:?}, which this release lacks: start the newer release again"
+            );
+        }
         let current = merge(&file, &changes)
             .with_context(|| format!("{FILE} in the data folder: correct or remove it"))?;
         if current.log.level != file.log.level {
@@ -141,7 +152,24 @@ impl Settings {
 
     /// Which settings were changed at run time.
     pub(super) fn changed(&self) -> BTreeMap<String, Value> {
-        self.changes().clone()
+        let mut changes = self.changes().clone();
+        changes.retain(|key, _| !key.starts_with(NEEDS));
+        changes
+    }
+
+    /// Keeps releases that lack one of these features from starting with this folder. They would misread the directory, and
+    /// delete replicas that they do not find in it.
+    pub(super) fn require(&self, features: &BTreeSet<String>) -> io::Result<()> {
+        let mut changes = self.changes();
+        let keys = features.iter().map(|name| format!("{NEEDS}{name}"));
+        let new: Vec<_> = keys.filter(|key| !changes.contains_key(key)).collect();
+        if !new.is_empty() {
+            let mut next = changes.clone();
+            next.extend(new.into_iter().map(|key| (key, Value::Boolean(true))));
+            kept_file::replace(&*self.disk, FILE, &encode(&next))?;
+            *changes = next;
+        }
+        Ok(())
     }
 
     /// Sets some and takes the changes of others (`None`) back, all or none; kept before they are in
@@ -211,6 +239,7 @@ pub(super) fn node_config(config: &Config) -> NodeConfig {
 fn merge(file: &Config, changes: &BTreeMap<String, Value>) -> Result<Config, SettingError> {
     // Two that depend on one another may each be wrong alone: the order must not matter.
     let mut left: Vec<_> = changes.iter().collect();
+    left.retain(|(key, _)| !key.starts_with(NEEDS));
     let mut config = file.clone();
     loop {
         let before = left.len();
@@ -311,6 +340,21 @@ peers = [{ id = 1, quic = "127.0.0.1:7400", http = "127.0.0.1:7401" }]
             .change(&change(&[("snapshot.entries", None)]))
             .unwrap();
         assert_eq!(open(&disk).get().snapshot.entries, 100_000);
+    }
+
+    #[test]
+    fn a_folder_opens_only_with_a_release_that_has_its_features() {
+        let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
+        open(&disk).require(&Feature::names()).unwrap();
+        let settings = open(&disk);
+        assert!(settings.changed().is_empty());
+
+        settings.require(&["timers".to_owned()].into()).unwrap();
+        let wanted = change(&[("snapshot.entries", Some("5"))]);
+        settings.change(&wanted).unwrap();
+
+        let error = Settings::open(config(), disk, LogControl::none()).unwrap_err();
+        assert!(error.to_string().contains("\"timers\""), "{error}");
     }
 
     #[test]

@@ -44,9 +44,15 @@ pub(super) async fn run(
     let mut changes = calls.known.changes();
     let mut errands = Errands::default();
     let mut view = View::default();
+    let mut is_unmarked = false;
     while !calls.alarm.is_stopping() {
         let (directory, changed) = (calls.known.directory(), calls.known.take_changed());
         calls.peers.transport.require(&directory.features);
+        let marked = calls.settings.require(&directory.features);
+        if let (Err(error), false) = (&marked, is_unmarked) {
+            tracing::warn!(%error, "the data folder cannot be closed to older releases yet");
+        }
+        is_unmarked = marked.is_err();
         view.only = steward.focus(clock.now(), directory, changed, &view.ended);
         if look(&calls, &mut view).await {
             if steward.trusts(&view) {

@@ -51,7 +51,10 @@ fn the_shared_forms_go_through_all_four_and_come_back_equal() {
 
     let refused = cluster.coracle(&["upgrade", "voyage", &rust.1]);
     let told = String::from_utf8_lossy(&refused.stderr);
-    assert!(!refused.status.success() && told.contains("`jobs.a`"), "{told}");
+    assert!(
+        !refused.status.success() && told.contains("`jobs.a`"),
+        "{told}"
+    );
     is_whole("javascript python go");
 
     apply("part");

@@ -354,3 +354,21 @@ fn a_cluster_is_upgraded_and_goes_back_without_a_failed_command() {
         .run(tenant.apply("shop/by-session", "1".into()))
         .unwrap();
 }
+
+#[test]
+fn the_previous_release_leaves_a_folder_alone_once_a_feature_is_in_use() {
+    let mut cluster = Cluster::start(1);
+    let plugin = counter().display().to_string();
+    cluster.coracle_ok(&["fsm", "create", "high", &plugin, "--index-above", "1000"]);
+    cluster.coracle_ok(&["apply", "high", "5"]);
+    cluster.kill(1);
+
+    cluster.start_node_from(1, &previous(), &[]);
+
+    assert!(!cluster.wait_for_exit(1).success());
+    let log = cluster.log(1);
+    assert!(log.contains("needs the feature index-above"), "{log}");
+    cluster.start_node(1);
+    wait_until_ready(&cluster, 1);
+    assert_eq!(cluster.coracle_ok(&["query", "high"]).trim_end(), "5");
+}
