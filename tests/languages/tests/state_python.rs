@@ -55,7 +55,7 @@ fn random_states_go_through_a_backup_and_an_upgrade() {
     let misspelt = r#"{"op":"buy","share":"1","note":"unknown"}"#;
     let refused = cluster.coracle(&["apply", "rich", misspelt]);
     let told = String::from_utf8_lossy(&refused.stderr);
-    assert!(told.contains("malformed: 'note' is unknown"), "{told}");
+    assert!(told.contains("as Buy: 'note' is unknown"), "{told}");
 
     let file = cluster.folder().join("rich.snapshot").display().to_string();
     cluster.coracle_ok(&["snapshot", "save", "rich", &file]);

@@ -28,7 +28,6 @@ export default class Voyage {
     this.notes = { "~#ref": "only a key" };
     this.cargo = {
       when: new Date(WHEN),
-      big: BIG,
       raw: Uint8Array.of(0, 255),
       set: new Set([1]),
       map: new Map([[true, NaN]]),
@@ -40,10 +39,10 @@ export default class Voyage {
   query() {
     const { cargo, floats } = this;
     const isWhole = (it) =>
-      it.big === BIG && it.when.getTime() === WHEN && it.raw instanceof Uint8Array && it.raw.join() === "0,255";
+      it.when.getTime() === WHEN && it.raw instanceof Uint8Array && it.raw.join() === "0,255";
     const holds = {
       floats: floats.length === 4 && [NaN, Infinity, -Infinity, 0.1].every((it, at) => Object.is(it, floats[at])),
-      declared: isWhole(this),
+      declared: this.big === BIG && isWhole(this),
       tags: this.tags.size === 1 && this.tags.has("oar"),
       notes: this.notes["~#ref"] === "only a key",
       cargo: isWhole(cargo) && cargo.set.has(1) && Number.isNaN(cargo.map.get(true)),

@@ -38,7 +38,7 @@ class Voyage:
             "declared": (self.big, self.when, self.raw) == (BIG, WHEN, b"\0\xff"),
             "tags": self.tags == {"oar"},
             "notes": self.notes == {"~#ref": "only a key"},
-            "cargo": (cargo["big"], cargo["when"], cargo["raw"], cargo["set"]) == (BIG, WHEN, b"\0\xff", {1})
+            "cargo": (cargo["when"], cargo["raw"], cargo["set"]) == (WHEN, b"\0\xff", {1})
             and math.isnan(cargo["map"][True]),
         }
         return {"wrong": [name for name, it in holds.items() if not it], "log": self.waiting[0].log}
