@@ -125,7 +125,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "languages",
         about: "the SDKs: their pages, one state through all of them, `coracle dev`",
-        minutes: 8,
+        minutes: 11,
         rules: &[("tests/languages", ""), ("xtask", "lint::planted::")],
         run: |suite, tests| suite.run(tests, &[]),
     },
@@ -149,7 +149,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "templates",
         about: "every template passes its own test",
-        minutes: 8,
+        minutes: 5,
         rules: &[("tests/languages", "templates::")],
         run: |suite, tests| suite.run(tests, &[]),
     },
@@ -163,7 +163,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "endurance",
         about: "ten million commands for each language, in flat memory",
-        minutes: 7,
+        minutes: 9,
         rules: &[("tests/languages", "endurance::")],
         run: |suite, tests| suite.run(tests, &[]),
     },
@@ -177,7 +177,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "rolling",
         about: "a rolling upgrade from the previous release, which is built from git",
-        minutes: 10,
+        minutes: 13,
         rules: &[("tests/releases", "rolling::")],
         run: |suite, tests| {
             // Each test has nodes compile, and judges by whether any command fails meanwhile.

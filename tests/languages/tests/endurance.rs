@@ -68,7 +68,6 @@ fn keeps_its_memory_flat(language: &str) {
     let seen = format!(
         "{language}: {early} bytes after a quarter of {commands} commands, {last} after all"
     );
-    println!("{seen}");
     assert!(early > 0 && last <= early + SLACK_BYTES, "{seen}");
 }
 

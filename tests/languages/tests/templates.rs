@@ -9,8 +9,8 @@ use coracle_languages::{Project, succeed};
 fn pass_their_tests_as_they_stand(language: &str) {
     for template in ["lock", "ledger", "queue"] {
         if let Some(project) = Project::new(template, language, template) {
-            println!("{template}");
-            succeed(project.coracle(&["test"]));
+            let tested = project.coracle(&["test"]);
+            assert!(tested.status.success(), "{template}: {tested:?}");
         }
     }
 }

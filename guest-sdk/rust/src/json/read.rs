@@ -115,6 +115,7 @@ impl<'de, 't> Reader<'de, 't> {
     }
 
     /// Ends what [`Self::beside`] began.
+    #[allow(clippy::boxed_local, reason = "the box keeps a reader off the stack")]
     pub(super) fn join<T>(
         &mut self,
         mut other: Box<Reader<'de, '_>>,

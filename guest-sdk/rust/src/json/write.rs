@@ -196,7 +196,10 @@ impl<'s> Writer<'s> {
         self.needs_mark = true;
         match self.is_state() {
             true => self.spell(&format!("{ESCAPE}{json}")),
-            false if json.starts_with(TAG) => Ok(self.put(&json)),
+            false if json.starts_with(TAG) => {
+                self.put(&json);
+                Ok(())
+            }
             false => self.spell(&json),
         }
     }
@@ -300,7 +303,8 @@ impl<'w, 's> ser::Serializer for &'w mut Writer<'s> {
     fn serialize_str(self, text: &str) -> Result<()> {
         if self.is_raw {
             self.is_raw = false;
-            return Ok(self.put(text));
+            self.put(text);
+            return Ok(());
         }
         if text.len() > self.limit {
             self.flush()?;
@@ -317,7 +321,10 @@ impl<'w, 's> ser::Serializer for &'w mut Writer<'s> {
 
     #[inline]
     fn serialize_none(self) -> Result<()> {
-        self.nothing(|writer| Ok(writer.put("null")))
+        self.nothing(|writer| {
+            writer.put("null");
+            Ok(())
+        })
     }
 
     #[inline]

@@ -132,10 +132,7 @@ fn a_double_option_with_its_own_function_comes_back() {
 
 #[test]
 fn the_binary_form_is_still_read() {
-    fn load<K: Ord + serde::de::DeserializeOwned>() -> Result<String, String>
-    where
-        K: std::fmt::Debug,
-    {
+    fn load<K: Ord + serde::de::DeserializeOwned + std::fmt::Debug>() -> Result<String, String> {
         let bytes = b"sdkstate\x01\0\0\0\x0c\x0b\x0c\x09\x06Struct\x0c\x09\x02on\x04\x09\x05small\x06\x03\x0d\x0d\
             \x02\x05\xac\x02\x0d\x0b\x07\x80\x80\x80\xfc\x07\x08\0\x0a\x01b\x03\0\x01\x0d\x0d";
         type Values = (f32, f64, std::ffi::CString, bool, (), Option<u8>);

@@ -43,7 +43,8 @@ pub(crate) fn unwrapped(component: &[u8]) -> anyhow::Result<Option<Vec<u8>>> {
 
 /// The component that imports the loader, if all code around it is stubs. Other code is somebody's, and must not be dropped.
 fn program(whole: &[u8]) -> wasmparser::Result<Option<&[u8]>> {
-    let (mut open, mut program) = (vec![0..whole.len()], None);
+    let (mut open, mut program) = (Vec::new(), None);
+    open.push(0..whole.len());
     let mut working = Vec::new();
     for payload in Parser::new(0).parse_all(whole) {
         match payload? {

@@ -176,7 +176,7 @@ random! {
     };
     Duration = |dice| Self::from_nanos(dice.any());
     (A, B) [A, B] = |dice| (dice.any(), dice.any());
-    Option<T> [T] = |dice| (dice.bits() % 3 > 0).then(|| dice.any());
+    Option<T> [T] = |dice| (!dice.bits().is_multiple_of(3)).then(|| dice.any());
     Vec<T> [T] = |dice| dice.many();
     VecDeque<T> [T] = |dice| dice.many();
     BTreeSet<T> [T: Ord] = |dice| dice.many();
