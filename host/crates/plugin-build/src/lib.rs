@@ -9,6 +9,7 @@ mod languages;
 mod module;
 mod project;
 mod quickjs;
+mod replies;
 mod tool;
 
 pub use component::finished;

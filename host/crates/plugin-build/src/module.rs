@@ -39,23 +39,31 @@ fn is_for_debuggers(section: &str) -> bool {
 
 /// The component of a tool that makes one itself, with tidy modules.
 pub(crate) fn tidy_component(component: &[u8]) -> wasmparser::Result<Vec<u8>> {
+    with_modules(component, tidy)
+}
+
+/// The component with what a function makes of each of its own modules.
+pub(crate) fn with_modules(
+    component: &[u8],
+    change: fn(&[u8]) -> wasmparser::Result<Vec<u8>>,
+) -> wasmparser::Result<Vec<u8>> {
     const MODULE: u8 = 1;
     const HEADER: usize = 8;
-    let mut tidied = component[..HEADER.min(component.len())].to_vec();
-    let mut reader = BinaryReader::new(&component[tidied.len()..], tidied.len());
+    let mut changed = component[..HEADER.min(component.len())].to_vec();
+    let mut reader = BinaryReader::new(&component[changed.len()..], changed.len());
     while !reader.eof() {
         let (id, length) = (reader.read_u8()?, reader.read_var_u32()?);
         let data = reader.read_bytes(length as usize)?;
         match id {
             MODULE => RawSection {
                 id,
-                data: &tidy(data)?,
+                data: &change(data)?,
             }
-            .append_to_component(&mut tidied),
-            _ => RawSection { id, data }.append_to_component(&mut tidied),
+            .append_to_component(&mut changed),
+            _ => RawSection { id, data }.append_to_component(&mut changed),
         }
     }
-    Ok(tidied)
+    Ok(changed)
 }
 
 /// All data in as few segments as possible. Go writes 37 000 of them, and the engine makes code for each. None if a segment

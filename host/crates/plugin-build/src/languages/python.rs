@@ -8,7 +8,7 @@ use crate::component::{contract, finished};
 use crate::languages::{files, templates};
 use crate::project::write;
 use crate::tool::{Tool, release};
-use crate::{BuildError, Language};
+use crate::{BuildError, Language, replies};
 
 static COMPONENTIZE: Tool = Tool {
     name: "componentize-py",
@@ -82,7 +82,8 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
     // If nobody listens, the outcome is still that of the build.
     let _ = std::io::stderr().write_all(told.as_bytes());
     match ran.status.success() {
-        true => finished(&output),
+        true => replies::freed(finished(&output)?, &COMPONENTIZE.check(folder)?)
+            .map_err(|error| BuildError::Component(error.to_string())),
         false => Err(failed()),
     }
 }
