@@ -127,7 +127,7 @@ macro_rules! machine {
             ) -> Result<(), $crate::Error> {
                 #[allow(unused_imports, reason = "the state has `Debug`, or it has not")]
                 use $crate::state::check::{Shown, WithDebug as _, WithoutDebug as _};
-                $crate::state::check::save(self, |state| (&Shown(state)).debug(), sink)
+                $crate::state::check::save(self, |state| (&Shown::new(state)).debug(), sink)
             }
 
             fn restore(

@@ -15,9 +15,16 @@ use crate::{Error, Value};
 /// A larger state is not read back, for it would be in memory three times.
 const MAX_CHECKED_BYTES: usize = 1 << 20;
 
-/// For [`machine!`](crate::machine): `(&Shown(state)).debug()` is the state's `Debug`, if it has one.
+/// For [`machine!`](crate::machine!): `(&Shown::new(state)).debug()` is the state's `Debug`, if it has one.
 #[derive(Debug)]
-pub struct Shown<'a, T>(pub &'a T);
+pub struct Shown<'a, T>(&'a T);
+
+impl<'a, T> Shown<'a, T> {
+    /// Of this state.
+    pub fn new(state: &'a T) -> Self {
+        Self(state)
+    }
+}
 
 /// See [`Shown`].
 pub trait WithDebug<'a> {
