@@ -54,6 +54,8 @@ impl Validator {
                 self.judge(event.node, event.group, what)?;
                 self.bases.insert(event.group, *base);
             }
+            // A replica that begins above 1 says so, which commits nothing.
+            What::Commit { index } if self.bases.get(&event.group) == Some(index) => {}
             what => match self.bases.get(&event.group) {
                 Some(base) => self.judge(event.node, event.group, &what.lowered(*base))?,
                 None => self.judge(event.node, event.group, what)?,

@@ -58,6 +58,8 @@ fn a_feature_waits_for_the_old_node_and_then_keeps_it_out() {
     until_feature(&cluster, true, &[]);
 
     cluster.stop(3);
+    // Without this file the old release starts, and only the others can keep it out.
+    let _perhaps_not_yet_there = fs::remove_file(cluster.data(3).join("settings.toml"));
     cluster.start_node_from(3, &old, &[]);
     eventually("the old node to be refused", || {
         let log = cluster.log(1);
