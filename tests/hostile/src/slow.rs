@@ -25,17 +25,17 @@ pub fn slow_calls() -> Vec<Case> {
             .step("fsm create h4 $plugin", Works)
             .step("fsm create h5 $plugin", Works)
             .step("fsm create h6 $plugin", Works)
-            .step("4 times apply h1 r &", FUEL)
-            .step("4 times apply h2 r &", FUEL)
-            .step("4 times apply h3 r &", FUEL)
-            .step("4 times apply h4 r &", FUEL)
-            .step("4 times apply h5 r &", FUEL)
-            .step("4 times apply h6 r", FUEL),
+            .step("4 times apply h1 r --timeout 2m &", FUEL)
+            .step("4 times apply h2 r --timeout 2m &", FUEL)
+            .step("4 times apply h3 r --timeout 2m &", FUEL)
+            .step("4 times apply h4 r --timeout 2m &", FUEL)
+            .step("4 times apply h5 r --timeout 2m &", FUEL)
+            .step("4 times apply h6 r --timeout 2m", FUEL),
         Case::created("queries that take as long as they may", at(QUERY, SPIN))
-            .step("8 times query h g", FUEL)
+            .step("8 times query h g --timeout 2m", FUEL)
             .step("apply h a", Works),
         Case::created("queries that trap, from many clients", counter())
-            .step("24 times query h p", Answered)
+            .step("24 times query h p --timeout 2m", Answered)
             .step("apply h a", Works),
         Case::created("a snapshot that computes", at(SNAPSHOT, SPIN))
             .step("snapshot save h $image", Fails("checkpoint-failed", "fuel"))
@@ -98,7 +98,7 @@ pub fn slow_calls() -> Vec<Case> {
             .step("fsm remove h", Works),
         Case::new("a hundred commands that fail", counter())
             .step("fsm create h $plugin", Works)
-            .step("100 times apply h p", Answered)
+            .step("100 times apply h p --timeout 2m", Answered)
             .step("apply h a", Works),
         Case::new(
             "a plugin that traps in its snapshot, and fails until it is suspended",
@@ -106,7 +106,7 @@ pub fn slow_calls() -> Vec<Case> {
         )
         .logical()
         .step("fsm create h $plugin", Works)
-        .step("100 times apply h p", Answered)
+        .step("100 times apply h p --timeout 2m", Answered)
         .step("apply h a", Fails("suspended", "too many commands failed")),
     ]
 }
