@@ -159,6 +159,10 @@ pub(super) fn text(views: &[View]) -> String {
         text = format!("{text}\n\n{}", console::table(&fsms));
     }
     for report in reports() {
+        for it in &report.unfit {
+            let (node, detail) = (report.node, printable(&it.detail));
+            text = format!("{text}\nwarning: n{node} must not lead: {detail}");
+        }
         for it in &report.unexportable {
             let (fsm, node, index) = (&it.fsm, report.node, it.index);
             let line = format!(

@@ -134,7 +134,8 @@ pub(super) fn assemble(
     #[cfg(feature = "failpoints")]
     let store = super::failpoints::FailingLog(store);
     let (inbox, metrics) = (calls.inbox.clone(), Arc::clone(&calls.metrics));
-    let log = LogWriter::start(store, writes, inbox, metrics, calls.alarm.clone())?;
+    let (fitness, alarm) = (Arc::clone(&calls.fitness), calls.alarm.clone());
+    let log = LogWriter::start(store, writes, inbox, fitness, metrics, alarm)?;
     let consensus = consensus(&calls, &recovered, reader, dispatch)?;
     let tasks = vec![
         tokio::spawn(Arc::clone(&calls.transfers).run(transferred)),
@@ -145,6 +146,7 @@ pub(super) fn assemble(
         tokio::spawn(Arc::clone(&calls).learn_access()),
         tokio::spawn(Arc::clone(&calls).watch_tokenless()),
         tokio::spawn(Arc::clone(&calls).compare_chains()),
+        tokio::spawn(Arc::clone(&calls).look_for_successors()),
         tokio::spawn(identity::keep(Arc::clone(&calls))),
         tokio::spawn(audit::follow(
             Arc::clone(&calls.known),

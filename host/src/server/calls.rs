@@ -30,6 +30,7 @@ mod staging;
 pub(super) mod status;
 pub(super) mod tenants;
 pub(super) mod tokenless;
+mod unfit;
 mod verify;
 
 use std::collections::BTreeMap;
@@ -44,6 +45,7 @@ use self::activate::Turns;
 use self::tokenless::Tokenless;
 use super::alarm::Alarm;
 use super::consensus::Inbox;
+use super::fitness::Fitness;
 use super::fsms::Fsms;
 use super::fsms::checks::Checks;
 use super::known::Known;
@@ -75,6 +77,8 @@ pub(super) struct Calls {
     pub(super) alarm: Alarm,
     /// Whether the node gives its leaderships up.
     pub(super) draining: AtomicBool,
+    /// Whether it must not lead, and why.
+    pub(super) fitness: Arc<Fitness>,
     pub(super) turns: Mutex<Turns>,
     /// Whether programs on this machine get in without a token.
     pub(super) tokenless: Tokenless,
@@ -92,7 +96,7 @@ impl Calls {
         let config = &settings.file;
         let size = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
         let node = NodeId(config.node);
-        let (alarm, inbox) = (Alarm::new(), Inbox::new());
+        let (alarm, inbox) = (Alarm::new(), Inbox::new(node));
         let known = Arc::new(Known::new(config, directory, Arc::clone(&metrics)));
         let tokenless = Tokenless::new(config);
         let handler = Arc::new(PeerHandler {
@@ -138,6 +142,7 @@ impl Calls {
                 offers: Mutex::new(BTreeMap::new()),
             }),
             draining: AtomicBool::new(false),
+            fitness: Arc::new(Fitness::new(inbox.clone())),
             turns: Mutex::default(),
             settings: Arc::new(settings),
             tokenless,

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use coracle_driver::task::{Answer, NotApplied, WaiterId};
 use coracle_driver::{Event, Node, Outbox};
-use coracle_proto::Envelope;
+use coracle_proto::{Envelope, NodeId};
 use coracle_transport::codec;
 
 use super::alarm::Alarm;
@@ -47,6 +47,7 @@ enum Item {
 /// The way to the node: events go in, and answers come back to those who wait for them.
 #[derive(Clone)]
 pub(super) struct Inbox {
+    node: NodeId,
     items: Arc<Queue<Item>>,
     received: Arc<Received>,
     waiters: Arc<Waiters>,
@@ -75,8 +76,9 @@ impl Received {
 }
 
 impl Inbox {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(node: NodeId) -> Self {
         Self {
+            node,
             items: Arc::new(Queue::new()),
             received: Arc::default(),
             waiters: Arc::default(),
@@ -119,6 +121,9 @@ impl Inbox {
         }
         self.ring();
         match tokio::time::timeout_at(deadline, waiter.wait()).await {
+            Ok(Some(Answer::NotApplied(NotApplied::DiskFull))) => {
+                Err(Failure::disk_full(self.node))
+            }
             Ok(Some(answer)) => from_answer(answer),
             Ok(None) => Err(Why::Stopped.into()),
             Err(_) => Err(Why::Late.into()),
@@ -275,7 +280,7 @@ fn run(
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use coracle_proto::{Entry, EntryKind, GroupId, LogId, Message, NodeId, ReplicaId};
+    use coracle_proto::{Entry, EntryKind, GroupId, LogId, Message, ReplicaId};
 
     use super::*;
 
@@ -304,7 +309,7 @@ mod tests {
 
     #[test]
     fn messages_are_refused_by_their_bytes_long_before_their_number_is_too_large() {
-        let inbox = Inbox::new();
+        let inbox = Inbox::new(NodeId(2));
         let batch = || vec![append(MAX_WAITING_BYTES / 4)];
 
         let taken = (0..10).filter(|_| inbox.receive(batch())).count();
@@ -326,7 +331,7 @@ mod tests {
 
     #[test]
     fn one_batch_is_taken_however_large() {
-        let inbox = Inbox::new();
+        let inbox = Inbox::new(NodeId(2));
         assert!(inbox.receive(vec![append(MAX_WAITING_BYTES)]));
         assert!(!inbox.receive(vec![append(1)]));
     }

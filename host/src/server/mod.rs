@@ -5,6 +5,7 @@
 //! | `start`, `assemble`, `settings`, `storage` | how a node starts and stops, and what it is made of |
 //! | `known` | the directory, who leads, how the fsms are; whoever waits for a change waits here |
 //! | `consensus` | the thread that decides, the one that writes the log, and the way between them |
+//! | `fitness` | whether this node must not lead, and why |
 //! | `fsms` | the state machines that run here, and the threads that run them |
 //! | `calls` | what clients, peers and operators ask, and who carries it out |
 //! | `library` | plugins, images and snapshots: how they are kept and how they travel |
@@ -22,6 +23,7 @@ mod clock;
 mod consensus;
 #[cfg(feature = "failpoints")]
 mod failpoints;
+mod fitness;
 mod fsms;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../tests/fuzz/entries/server.rs"]

@@ -62,6 +62,7 @@ mod releases;
 mod session_id;
 mod snapshots;
 mod tenants;
+mod unfit;
 mod verification;
 pub mod wire;
 
@@ -102,4 +103,5 @@ pub use snapshots::{
     SnapshotList, TakeSnapshot,
 };
 pub use tenants::{SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
+pub use unfit::UnfitReason;
 pub use verification::{Checked, StatusReport, Unexportable, Verification};

@@ -43,6 +43,9 @@ pub struct StatusReport {
     /// The fsms of which this node has found that an export would be refused, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unexportable: Vec<Unexportable>,
+    /// Why this node must not lead; empty if it may.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unfit: Vec<crate::UnfitReason>,
 }
 
 /// An fsm whose state cannot be written, or does not come back.
@@ -88,6 +91,7 @@ impl StatusReport {
         Self {
             status,
             unexportable,
+            unfit: Vec::new(),
         }
     }
 }

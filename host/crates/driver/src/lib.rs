@@ -36,7 +36,7 @@ pub use log::{
 };
 pub use node::{
     Entropy, Event, GroupStatus, LeaderChange, Node, NodeConfig, Outbox, ReplicaKind, SendSnapshot,
-    Stranger,
+    Stranger, Unfit,
 };
 pub use run::{Proposal, Run, Sequence};
 pub use snapshot::{

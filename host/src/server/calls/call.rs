@@ -94,7 +94,7 @@ pub(crate) enum Call {
     Transfer { group: u64, to: Option<u64> },
     /// Change settings of the node that is asked. Values are JSON.
     Configure { set: BTreeMap<String, String> },
-    /// Whether the node that is asked is drained.
+    /// Whether the node that is asked wants no leadership: it is drained or unfit.
     Draining,
     /// Skip an entry at which the fsm stands still: at the leader of the group.
     Skip {

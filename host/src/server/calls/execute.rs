@@ -172,7 +172,7 @@ impl Calls {
             Call::Testify { at } => Ok(CallReply::Testimonies(self.testify(&at))),
             Call::Rule { group, ruling } => self.rule_here(group, ruling, deadline).await,
             Call::Draining => Ok(CallReply::Draining {
-                on: self.is_draining(),
+                on: self.is_unwilling(),
             }),
         }
     }

@@ -440,6 +440,15 @@ impl Failure {
         Why::Other { code, words }.into()
     }
 
+    /// The leader refuses for lack of room, and says who it is.
+    pub(crate) fn disk_full(leader: NodeId) -> Self {
+        let words = format!(
+            "the disk of {leader} is nearly full, and no other node can lead: free some space there, take a snapshot or \
+             remove an fsm; commands are taken again then"
+        );
+        Self::not_applied(Code::DiskFull, words)
+    }
+
     /// It may have happened.
     pub(crate) fn unknown(words: impl Into<String>) -> Self {
         Self::not_applied(Code::OutcomeUnknown, words)

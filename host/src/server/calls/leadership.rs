@@ -105,12 +105,16 @@ impl Calls {
             return Ok(CallReply::Leader { node: self.node.0 });
         }
         let to = to.map(NodeId);
+        if to == Some(self.node) {
+            self.check_fit()?;
+        }
         if let Some(to) = to {
             let look = self.inbox.look(move |node| node.status(group)).await;
             let status = look.flatten();
             let leads = |status: &&GroupStatus| status.raft.role == Role::Leader;
             if let Some(status) = status.as_ref().filter(leads) {
                 check_may_lead(Some(&status.raft.configuration), to)?;
+                self.check_fit_at(to, group, deadline).await?;
             }
         }
         self.inbox
@@ -122,6 +126,7 @@ impl Calls {
         let look = self.inbox.look(move |node| node.status(group)).await;
         let configuration = look.flatten().map(|status| status.raft.configuration);
         check_may_lead(configuration.as_ref(), self.node)?;
+        self.check_fit()?;
         // Whoever has not won by then has lost.
         let patience = self.settings.get().raft.election_timeout() * CAMPAIGN_TIMEOUTS;
         let deadline = deadline.min(Instant::now() + patience);

@@ -528,6 +528,7 @@ impl Service for Calls {
             ),
         ];
         checks.extend(self.live());
+        checks.extend(self.fitness.checks());
         let directory = self.known.directory();
         // No tenant decides whether others reach this node.
         let own = directory.fsms.iter();

@@ -64,7 +64,7 @@ impl Calls {
         spread
     }
 
-    /// The nodes that say of themselves that they are drained.
+    /// The nodes that say of themselves that they are drained or unfit.
     async fn drained(self: &Arc<Self>, deadline: Instant) -> BTreeSet<NodeId> {
         let deadline = deadline.min(Instant::now() + DRAINED_PATIENCE);
         let mut asked = JoinSet::new();
@@ -72,7 +72,7 @@ impl Calls {
             let calls = Arc::clone(self);
             asked.spawn(async move {
                 let drained = if node == calls.node {
-                    calls.is_draining()
+                    calls.is_unwilling()
                 } else {
                     let answer = calls.peers.ask(node, &Call::Draining, deadline).await;
                     matches!(answer, Ok(CallReply::Draining { on: true }))

@@ -33,7 +33,9 @@ impl Calls {
             let flaw = self.fsms.flaw(fsm.group)?;
             Some(Unexportable::new(name.to_owned(), flaw.index, flaw.reason))
         });
-        Some(StatusReport::new(status, unexportable.collect()))
+        let mut report = StatusReport::new(status, unexportable.collect());
+        report.unfit = self.fitness.reasons();
+        Some(report)
     }
 
     fn fsm_status(

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use coracle_driver::Event;
-use coracle_driver::{Log, Write};
+use coracle_driver::{Event, Log, Unfit, Write};
 use tracing::error;
 
 use crate::metrics::Metrics;
 use crate::server::alarm::Alarm;
 use crate::server::consensus::Inbox;
+use crate::server::fitness::Fitness;
 use crate::server::queue::Queue;
 
 /// Writes in one transaction; the rest wait for the next.
@@ -34,19 +34,21 @@ pub(crate) struct LogWriter {
 
 impl LogWriter {
     /// Starts it. An error of the log raises the alarm: the node must stop.
-    pub(crate) fn start<S: Store + 'static>(
+    pub(in crate::server) fn start<S: Store + 'static>(
         store: S,
         queue: Arc<Queue<Write>>,
         inbox: Inbox,
+        fitness: Arc<Fitness>,
         metrics: Arc<Metrics>,
         alarm: Alarm,
     ) -> std::io::Result<Self> {
         let writes = Arc::clone(&queue);
+        report_room(&store, &fitness, &metrics);
         let thread = std::thread::Builder::new()
             .name("log".to_owned())
             .spawn(move || {
                 let _guard = alarm.guard();
-                run(store, &writes, &inbox, &metrics, &alarm);
+                run(store, &writes, &inbox, &fitness, &metrics, &alarm);
             })?;
         Ok(Self {
             queue,
@@ -78,11 +80,11 @@ fn run<S: Store>(
     mut store: S,
     queue: &Queue<Write>,
     inbox: &Inbox,
+    fitness: &Fitness,
     metrics: &Metrics,
     alarm: &Alarm,
 ) {
     let mut batch = Vec::new();
-    let mut low = false;
     while queue.take(&mut batch, MAX_BATCH, Some(SPACE_CHECK)) {
         if !batch.is_empty() {
             let began = Instant::now();
@@ -106,13 +108,16 @@ fn run<S: Store>(
                 })
             }));
         }
-        if store.low_on_space() != low {
-            low = !low;
-            metrics.store.low.set(i64::from(low));
-            inbox.push(Event::LowSpace(low));
-        }
+        report_room(&store, fitness, metrics);
     }
     if let Err(error) = store.close() {
         error!(%error, "the log did not close cleanly; the next start repairs it");
     }
+}
+
+fn report_room(store: &impl Store, fitness: &Fitness, metrics: &Metrics) {
+    const LOW: &str = "its disk has less room than storage.low_water_bytes; free some space, take a snapshot or remove an fsm";
+    let low = store.low_on_space();
+    metrics.store.low.set(i64::from(low));
+    fitness.set(Unfit::Disk, low.then(|| LOW.to_owned()));
 }

@@ -7,6 +7,7 @@ mod command_line;
 mod config;
 mod damage;
 mod discards;
+mod disks;
 mod divergence;
 mod epochs;
 mod events;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use coracle_driver::Event;
+use coracle_driver::Unfit;
 use coracle_proto::{GroupId, NodeId, Role};
 
 use super::{Action, World};
@@ -107,8 +108,8 @@ impl World {
             | Attack::Jump { .. } => self.attack_clock(&attack),
             Attack::LowSpace { node, time } => {
                 let node = NodeId(node);
-                self.tell(node, Event::LowSpace(true));
-                let event = Event::LowSpace(false);
+                self.tell(node, Event::Unfit(Unfit::Disk, true));
+                let event = Event::Unfit(Unfit::Disk, false);
                 self.after(time, Action::Tell { node, event });
             }
             Attack::Alarm { node, peer } => self.alarm(NodeId(node), NodeId(peer)),

@@ -121,7 +121,10 @@ impl World {
     pub(super) fn look_for_room(&mut self, node: NodeId) {
         let changed = self.running(node).and_then(|it| it.room_changed());
         if let Some(low) = changed {
-            self.tell(node, coracle_driver::Event::LowSpace(low));
+            self.tell(
+                node,
+                coracle_driver::Event::Unfit(coracle_driver::Unfit::Disk, low),
+            );
         }
     }
 

@@ -1,6 +1,7 @@
 //! After the faults: everything must be well within a bounded time.
 
 use coracle_driver::Event;
+use coracle_driver::Unfit;
 use coracle_driver::fsm::WorkerState;
 use coracle_proto::{GroupId, NodeId};
 
@@ -39,7 +40,7 @@ impl World {
                 process.harms.retain(|harm| !harm.is_passing());
             }
             self.start(node)?;
-            self.tell(node, Event::LowSpace(false));
+            self.tell(node, Event::Unfit(Unfit::Disk, false));
             for peer in self.node_ids() {
                 self.tell(node, Event::PeerUp(peer));
             }

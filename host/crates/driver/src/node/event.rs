@@ -1,5 +1,7 @@
 //! Everything that can happen to a node.
 
+use std::collections::BTreeSet;
+
 use coracle_contract::MachineSpec;
 use coracle_proto::{
     Configuration, ConfigurationChange, Envelope, GroupId, Index, LogId, NodeId, PersistId,
@@ -9,7 +11,7 @@ use coracle_proto::{
 use crate::task::{HostEntry, Progress, WaiterId};
 use crate::{Proposal, SnapshotRef};
 
-use super::NodeConfig;
+use super::{NodeConfig, Unfit};
 
 /// An event for [`Node::turn`](super::Node::turn).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -186,7 +188,9 @@ pub enum Event {
         /// The group.
         group: GroupId,
     },
-    /// Whether the disk is nearly full: then commands are refused, votes and the entries of other
-    /// leaders are not.
-    LowSpace(bool),
+    /// A reason for which this node must not lead begins, or ends. While there is any, it hands its leaderships over
+    /// and stands for election late.
+    Unfit(Unfit, bool),
+    /// The other nodes that would not take over from this one while it is unfit: they are unfit too, drained or silent.
+    Unwilling(BTreeSet<NodeId>),
 }

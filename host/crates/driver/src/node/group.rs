@@ -385,7 +385,9 @@ impl Group {
     /// The worker stands still before a checkpoint for which there is no room.
     pub(super) fn no_room(&mut self, turn: &mut Turn<'_>) {
         self.worsen(Availability::NoRoom, String::new());
-        self.low_space(turn);
+        for waiter in self.queue.drain() {
+            turn.refuse(waiter, NotApplied::DiskFull);
+        }
     }
 
     /// The worker stands still because it has no memory for its instance.
@@ -414,13 +416,6 @@ impl Group {
         for waiter in self.queue.drain() {
             let reason = reason.clone();
             turn.refuse(waiter, NotApplied::Suspended { reason });
-        }
-    }
-
-    /// The disk is nearly full: who waits to be appended is refused.
-    pub(super) fn low_space(&mut self, turn: &mut Turn<'_>) {
-        for waiter in self.queue.drain() {
-            turn.refuse(waiter, NotApplied::DiskFull);
         }
     }
 
@@ -549,7 +544,7 @@ impl Group {
         self.checkpoint.leader_changed();
         let timeout = turn.config.raft.election_timeout;
         self.changes.leader_changed(self.leads(), turn.now, timeout);
-        if self.stands_still() && self.leads() {
+        if self.should_hand_over(turn) {
             self.want_hand_over(turn);
         }
         if !self.leads() {

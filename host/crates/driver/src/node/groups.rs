@@ -12,7 +12,7 @@ use super::group::Group;
 use super::hosting::Hosting;
 use super::timers::Timers;
 use super::turn::Turn;
-use super::{Event, NodeConfig};
+use super::{Event, NodeConfig, Unfit};
 
 /// The groups during one turn.
 pub(super) struct Groups<'a> {
@@ -139,7 +139,8 @@ impl Groups<'_> {
             Event::Campaign { group } => {
                 self.with(turn, group, Group::campaign);
             }
-            Event::LowSpace(low) => self.low_space(turn, low),
+            Event::Unfit(why, on) => self.unfit(turn, why, on),
+            Event::Unwilling(nodes) => turn.shared.fitness.unwilling = nodes,
         }
     }
 
@@ -201,7 +202,9 @@ impl Groups<'_> {
         }
     }
 
-    fn set_priority(&mut self, turn: &mut Turn<'_>, priority: u8) {
+    fn set_priority(&mut self, turn: &mut Turn<'_>, given: u8) {
+        turn.shared.fitness.given_priority = given;
+        let priority = turn.shared.fitness.priority();
         turn.config.raft.priority = priority;
         for id in self.ids() {
             self.step(turn, id, Input::SetPriority(priority));
@@ -311,11 +314,12 @@ impl Groups<'_> {
         self.hosting.end(turn, group, born);
     }
 
-    fn low_space(&mut self, turn: &mut Turn<'_>, low: bool) {
-        turn.shared.low_space = low;
-        if low {
-            for id in self.proposing.clone() {
-                self.with(turn, id, Group::low_space);
+    fn unfit(&mut self, turn: &mut Turn<'_>, why: Unfit, on: bool) {
+        turn.shared.fitness.set(why, on);
+        self.set_priority(turn, turn.shared.fitness.given_priority);
+        if on {
+            for id in self.ids() {
+                self.with(turn, id, Group::became_unfit);
             }
         }
     }

@@ -2,6 +2,7 @@
 
 mod config;
 mod event;
+mod fitness;
 mod group;
 mod groups;
 mod hosting;
@@ -32,6 +33,7 @@ use turn::{Shared, Turn};
 
 pub use config::NodeConfig;
 pub use event::Event;
+pub use fitness::Unfit;
 pub use group::ReplicaKind;
 pub use outbox::{LeaderChange, Outbox, SendSnapshot, Stranger};
 pub use random::Entropy;
@@ -76,9 +78,9 @@ impl Node {
         seed: u64,
     ) -> Self {
         let mut node = Self {
+            shared: Shared::new(entropy, seed, config.raft.priority),
             config,
             log,
-            shared: Shared::new(entropy, seed),
             groups: BTreeMap::new(),
             hosting: Hosting::new(&recovered.removed),
             timers: Timers::default(),

@@ -7,6 +7,7 @@ use coracle_proto::{GroupId, Instant, NodeId, PersistId};
 use crate::LogReader;
 use crate::task::{Answer, NotApplied, Task, WaiterId};
 
+use super::fitness::Fitness;
 use super::random::Jitter;
 use super::strangers::Strangers;
 use super::{Entropy, NodeConfig, Outbox};
@@ -19,18 +20,18 @@ const OWN: u64 = u64::MAX;
 pub(super) struct Shared {
     pub(super) entropy: Box<dyn Entropy>,
     pub(super) jitter: Jitter,
-    pub(super) low_space: bool,
+    pub(super) fitness: Fitness,
     /// Nodes that are reported down.
     pub(super) down: BTreeSet<NodeId>,
     names: u64,
 }
 
 impl Shared {
-    pub(super) fn new(entropy: Box<dyn Entropy>, seed: u64) -> Self {
+    pub(super) fn new(entropy: Box<dyn Entropy>, seed: u64, priority: u8) -> Self {
         Self {
             entropy,
             jitter: Jitter::new(seed),
-            low_space: false,
+            fitness: Fitness::new(priority),
             down: BTreeSet::new(),
             names: 0,
         }

@@ -1,6 +1,6 @@
-//! A leader whose own state machine stands still gives its leadership to somebody who can serve.
+//! A leader whose own state machine stands still, or whose node is unfit, gives its leadership to somebody who can serve.
 //!
-//! It knows nothing of how the others are, so each voter has its turn. If all of them stand still, leadership comes
+//! Of the state machines of the others it knows nothing, so each voter has its turn. If all of them stand still, leadership comes
 //! back soon, and stays for a while: somebody has to lead when an operator has the entry skipped that is to blame.
 //! It stays for longer each time, because every new leader adds an entry to a log that cannot be compacted.
 
@@ -9,6 +9,8 @@ use std::time::Duration;
 use coracle_proto::{Input, Instant, NodeId, TransferId};
 
 use super::{Group, Turn};
+use crate::Unfit;
+use crate::task::NotApplied;
 
 /// Election timeouts within which leadership comes back if nobody can serve, for each voter: a transfer may time out.
 const SOON_TIMEOUTS: u32 = 2;
@@ -43,6 +45,36 @@ impl HandOver {
 }
 
 impl Group {
+    pub(super) fn should_hand_over(&self, turn: &Turn<'_>) -> bool {
+        self.leads() && (self.stands_still() || turn.shared.fitness.is_unfit())
+    }
+
+    /// The node has another reason not to lead.
+    pub(in super::super) fn became_unfit(&mut self, turn: &mut Turn<'_>) {
+        if !self.leads() {
+            return;
+        }
+        self.want_hand_over(turn);
+        if let Some(refusal) = self.short_of_room(turn) {
+            for waiter in self.queue.drain() {
+                turn.refuse(waiter, refusal.clone());
+            }
+        }
+    }
+
+    /// What a client hears while the disk is nearly full. If another node is about to lead, it is to try again.
+    pub(super) fn short_of_room(&self, turn: &Turn<'_>) -> Option<NotApplied> {
+        if !turn.shared.fitness.has(Unfit::Disk) {
+            return None;
+        }
+        let is_due = self.hand_over.due.is_some_and(|at| at <= turn.now);
+        let goes = self.hand_over.under_way.is_some() || is_due;
+        Some(match goes && self.next_to_lead(turn).is_some() {
+            true => NotApplied::Transferring,
+            false => NotApplied::DiskFull,
+        })
+    }
+
     /// To be tried when the timer fires next, or after a rest.
     pub(super) fn want_hand_over(&mut self, turn: &Turn<'_>) {
         if self.hand_over.under_way.is_some() {
@@ -50,6 +82,11 @@ impl Group {
         }
         let timeout = turn.config.raft.election_timeout;
         let done = self.hand_over.done;
+        if turn.shared.fitness.is_unfit() {
+            // Two that are unfit and do not know it of each other yet must not pass it to and fro without a pause.
+            self.hand_over.due = Some(done.map_or(turn.now, |at| turn.now.max(at + timeout)));
+            return;
+        }
         let soon = timeout * SOON_TIMEOUTS * self.raft.configuration().voters.len() as u32;
         let is_back = done.is_some_and(|at| turn.now.since(at) < soon);
         if !is_back {
@@ -83,27 +120,33 @@ impl Group {
             return;
         }
         self.hand_over.due = None;
-        if !self.stands_still() || !self.leads() {
+        if !self.should_hand_over(turn) {
             return;
         }
-        self.hand_over.due = Some(turn.now + turn.config.raft.election_timeout);
+        let timeout = turn.config.raft.election_timeout;
+        self.hand_over.due = Some(turn.now + timeout);
         if self.hand_over.under_way.is_none()
             && let Some(to) = self.next_to_lead(turn)
         {
             let id = TransferId(turn.shared.name());
             self.hand_over.under_way = Some(id);
             self.hand_over.last = Some(to);
+            if turn.shared.fitness.is_unfit() {
+                // A transfer lets nothing into the log. If it fails, what makes room has its turn.
+                self.hand_over.due = Some(turn.now + timeout * 2);
+            }
             self.step(turn, Input::Transfer { id, to: Some(to) });
         }
     }
 
-    /// In a circle, the node behind the one that had the last turn that can lead and is there.
+    /// In a circle, the node behind the one that had the last turn that can lead, is there and is willing.
     fn next_to_lead(&self, turn: &Turn<'_>) -> Option<NodeId> {
         let configuration = self.raft.configuration();
         let able = configuration.voters.difference(&configuration.witnesses);
         let others = able
             .map(|replica| replica.node)
-            .filter(|node| *node != self.replica.node && !turn.shared.down.contains(node));
+            .filter(|node| *node != self.replica.node && !turn.shared.down.contains(node))
+            .filter(|node| !turn.shared.fitness.unwilling.contains(node));
         let last = self.hand_over.last.unwrap_or(self.replica.node);
         others.clone().find(|node| *node > last).or(others.min())
     }

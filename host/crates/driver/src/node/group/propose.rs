@@ -47,10 +47,7 @@ impl Group {
                 leader: self.leader,
             });
         }
-        if turn.shared.low_space {
-            return Err(NotApplied::DiskFull);
-        }
-        if let Some(refusal) = self.refusal() {
+        if let Some(refusal) = self.short_of_room(turn).or_else(|| self.refusal()) {
             return Err(refusal);
         }
         self.gathering.came(turn.now);
@@ -130,7 +127,7 @@ impl Group {
         let full = match self.availability {
             _ if frees => None,
             Availability::NoRoom | Availability::Starved => self.refusal(),
-            _ => turn.shared.low_space.then_some(NotApplied::DiskFull),
+            _ => self.short_of_room(turn),
         };
         // A quarantine ends by a checkpoint of the others or with the fsm, and neither may wait for another leader.
         let cures = frees && (waiter.is_none() || *entry == HostEntry::Retire);

@@ -120,6 +120,45 @@ fn a_leader_whose_state_machine_is_halted_hands_over_to_one_after_the_other() {
 }
 
 #[test]
+fn an_unfit_leader_hands_over_to_one_that_is_willing_and_tells_clients_to_try_again() {
+    let mut bench = of_three();
+    let unfit = Event::Unfit(crate::Unfit::Disk, true);
+    let out = bench.turn([unfit, unwilling(&[2]), propose(1, b"a")]);
+    assert_eq!(handed_to(&out).collect::<Vec<_>>(), [NodeId(3)]);
+    let again = refused(NotApplied::Transferring);
+    assert_eq!(out.answers, [(WaiterId(1), again)]);
+}
+
+#[test]
+fn an_unfit_leader_stays_until_somebody_is_willing() {
+    let mut bench = of_three();
+    let unfit = Event::Unfit(crate::Unfit::Disk, true);
+    bench.turn([unfit, unwilling(&[2, 3])]);
+    for tenth in 1..50 {
+        bench.now = Instant(tenth * SECOND / 10);
+        let out = bench.turn([heard(2), heard(3), propose(1, b"a")]);
+        assert_eq!(handed_to(&out).count(), 0);
+        assert_eq!(out.answers, [(WaiterId(1), refused(NotApplied::DiskFull))]);
+    }
+    bench.turn([unwilling(&[3])]);
+    assert_eq!(rests(&mut bench, 1).0, NodeId(2));
+}
+
+#[test]
+fn an_unfit_node_has_a_low_priority_whatever_it_is_given_meanwhile() {
+    let mut bench = of_three();
+    let unfit = |on| Event::Unfit(crate::Unfit::Disk, on);
+    bench.turn([unfit(true), Event::SetPriority(9)]);
+    assert_eq!(bench.node.config.raft.priority, 2);
+    bench.turn([unfit(false)]);
+    assert_eq!(bench.node.config.raft.priority, 9);
+}
+
+fn unwilling(nodes: &[u64]) -> Event {
+    Event::Unwilling(nodes.iter().copied().map(NodeId).collect())
+}
+
+#[test]
 fn a_leader_without_memory_hands_over_at_once_and_not_whenever_it_says_so() {
     let mut bench = of_three();
     let starved = || worker(Progress::Starved("memory".into()));

@@ -3,6 +3,7 @@
 use coracle_proto::{Configuration, Envelope, LogId, Message, NodeId};
 
 use super::rig::*;
+use crate::Unfit;
 use crate::node::Event;
 use crate::payload::{Body, decode};
 use crate::task::{Answer, HostEntry, NotApplied, Progress, Task, WaiterId};
@@ -176,7 +177,11 @@ fn who_does_not_lead_refuses_at_once_and_names_the_leader() {
 #[test]
 fn a_full_disk_refuses_commands_but_not_what_makes_room() {
     let mut bench = Bench::leading();
-    let out = bench.turn([Event::LowSpace(true), propose(1, b"a"), due(false)]);
+    let out = bench.turn([
+        Event::Unfit(Unfit::Disk, true),
+        propose(1, b"a"),
+        due(false),
+    ]);
     assert_eq!(out.answers, [(WaiterId(1), refused(NotApplied::DiskFull))]);
     assert_eq!(bodies(&out), [Body::Checkpoint]);
     let retire = Event::ProposeHost {
@@ -192,10 +197,10 @@ fn a_full_disk_refuses_commands_but_not_what_makes_room() {
 #[test]
 fn a_disk_with_room_again_takes_commands_again() {
     let mut bench = Bench::leading();
-    bench.turn([Event::LowSpace(true)]);
+    bench.turn([Event::Unfit(Unfit::Disk, true)]);
     assert!(
         bench
-            .turn([Event::LowSpace(false), propose(3, b"c")])
+            .turn([Event::Unfit(Unfit::Disk, false), propose(3, b"c")])
             .answers
             .is_empty()
     );

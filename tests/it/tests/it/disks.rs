@@ -1,0 +1,67 @@
+//! Nodes whose disks are short of room.
+
+use coracle_client::{Code, LeaderOrder};
+use coracle_it::{Cluster, eventually};
+
+/// More than any disk has.
+const NO_ROOM: &str = "\n[storage]\nlow_water_bytes = 1125899906842624\n";
+
+fn restart_with(cluster: &mut Cluster, id: u64, settings: &str) {
+    cluster.stop(id);
+    let text = std::fs::read_to_string(cluster.config(id)).unwrap();
+    std::fs::write(cluster.config(id), text + settings).unwrap();
+    cluster.start_node(id);
+}
+
+#[test]
+fn a_node_that_is_short_of_room_says_so_and_is_given_no_leadership() {
+    let mut cluster = Cluster::start(3);
+    cluster.create_fsm("kv", "kv", &[]);
+    cluster.converged_chain("kv");
+    restart_with(&mut cluster, 3, NO_ROOM);
+    cluster.converged_chain("kv");
+    let (fsm, to) = (Some("kv".into()), Some(3));
+    let (order, full) = (LeaderOrder { fsm, to }, cluster.client_of(&[3]));
+
+    let refused = cluster.run(full.campaign(&order)).unwrap_err();
+    assert_eq!(refused.code(), Some(Code::Conflict), "{refused}");
+    eventually("the leader to refuse a transfer", || {
+        match cluster.run(cluster.client().transfer_leader(&order)) {
+            Err(refused) if refused.to_string().contains("n3 must not lead") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
+
+    cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
+    let status = cluster.coracle_ok(&["status"]);
+    assert!(status.contains("n3 must not lead: its disk"), "{status}");
+    let ready = format!("{:?}", cluster.run(full.ready()));
+    assert!(ready.contains("its disk"), "{ready}");
+    assert!(cluster.log(3).contains("its disk"));
+}
+
+#[test]
+fn where_all_are_short_of_room_the_error_names_the_leader_and_the_first_with_room_takes_over() {
+    let mut cluster = Cluster::start(3);
+    cluster.create_fsm("kv", "kv", &[]);
+    cluster.converged_chain("kv");
+    let with_room = std::fs::read(cluster.config(1)).unwrap();
+    for id in cluster.ids() {
+        restart_with(&mut cluster, id, NO_ROOM);
+    }
+    let client = cluster.client();
+    let put = |cluster: &Cluster| cluster.run(client.apply("kv", "put a 1".into()));
+    eventually("a refusal that names the leader", || {
+        let named = format!("the disk of n{}", cluster.wait_for_fsm_leader("kv"));
+        match put(&cluster) {
+            Err(refused) if refused.to_string().contains(&named) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
+
+    std::fs::write(cluster.config(1), with_room).unwrap();
+    restart_with(&mut cluster, 1, "");
+
+    eventually("a command", || put(&cluster).map_err(|it| it.to_string()));
+    assert_eq!(cluster.wait_for_fsm_leader("kv"), 1);
+}
