@@ -72,6 +72,9 @@ pub struct Config {
     /// What `/metrics` shows.
     #[serde(default)]
     pub metrics: Metrics,
+    /// The file that this was read from.
+    #[serde(skip)]
+    pub path: PathBuf,
     /// Names of the settings that the file sets.
     #[serde(skip)]
     pub named: BTreeSet<String>,

@@ -15,6 +15,28 @@ pub(crate) const PUBLIC_FILE: u32 = 0o644;
 /// The bits of a mode for the group and for all.
 const OTHERS: u32 = 0o077;
 
+/// What file systems put into the root of a volume.
+const OF_FILE_SYSTEMS: [&str; 5] = ["lost+found", ".snap", ".snapshot", ".snapshots", ".zfs"];
+
+/// Whether the file system has put it there.
+pub(crate) fn is_of_the_file_system(entry: &fs::DirEntry) -> bool {
+    OF_FILE_SYSTEMS
+        .iter()
+        .any(|name| entry.file_name() == *name)
+}
+
+/// Whether a folder is missing or holds nobody's files. It may be a fresh volume, or have one mounted in it.
+pub(crate) fn is_unused(folder: &Path) -> bool {
+    holds_only(folder, |entry| {
+        holds_only(&entry.path(), |_| false) && entry.path().is_dir()
+    }) && !folder.is_file()
+}
+
+fn holds_only(folder: &Path, may_stay: impl Fn(&fs::DirEntry) -> bool) -> bool {
+    let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.all(|entry| is_of_the_file_system(&entry) || may_stay(&entry))
+}
+
 /// Creates a folder, and those above it that are missing, for its owner only.
 pub(crate) fn create_private_folder(path: &Path) -> io::Result<()> {
     DirBuilder::new()
@@ -87,6 +109,17 @@ pub(crate) fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fresh_volumes_are_unused() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let at = |name| folder.path().join(name);
+        fs::create_dir_all(at("lost+found/1")).expect("is made");
+        fs::create_dir_all(at("data/lost+found")).expect("is made");
+        assert!(is_unused(folder.path()) && is_unused(&at("missing")));
+        fs::write(at("data/precious"), "").expect("is written");
+        assert!(!is_unused(folder.path()) && !is_unused(&at("data/precious")));
+    }
 
     #[test]
     fn files_that_are_written_at_the_same_time_do_not_meet() {

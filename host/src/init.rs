@@ -156,7 +156,7 @@ pub fn init_for(
     if !access::is_token(&token) {
         return Err(InitError::Token);
     }
-    if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) || dir.is_file() {
+    if !crate::files::is_unused(dir) {
         return Err(InitError::NotEmpty(dir.into()));
     }
     let cluster = match cluster {

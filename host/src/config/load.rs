@@ -89,6 +89,7 @@ impl Config {
             return Err(invalid(path, text, span, wrong.to_string()));
         }
         config.named = names(text);
+        config.path = path.to_owned();
         let folder = path.parent().unwrap_or(Path::new(""));
         for relative in [
             &mut config.data_dir,

@@ -105,6 +105,7 @@ impl Config {
             .try_into()
             .map_err(|error: toml::de::Error| invalid(error.message().to_owned()))?;
         changed.named.clone_from(&self.named);
+        changed.path.clone_from(&self.path);
         check::check(&changed).map_err(|wrong| invalid(wrong.to_string()))?;
         Ok(changed)
     }

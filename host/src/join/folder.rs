@@ -63,8 +63,7 @@ impl NodeFolder {
             });
         }
         let begun = path.join("node.key").exists();
-        let empty = fs::read_dir(path).map_or(true, |mut entries| entries.next().is_none());
-        if !begun && (!empty || path.is_file()) {
+        if !begun && !crate::files::is_unused(path) {
             return Err(FolderError::InUse(path.to_owned()));
         }
         Ok(folder)

@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::error::{RecoverError, io_error};
 use super::folder::Locked;
 use super::plan::Plan;
-use crate::files::create_private_folder;
+use crate::files::{create_private_folder, is_of_the_file_system};
 
 /// Free space that must remain beside a copy, in bytes.
 const SPARE_BYTES: u64 = 16 << 20;
@@ -76,7 +76,7 @@ fn entries(folder: &Path) -> Result<Vec<(PathBuf, bool)>, RecoverError> {
     for entry in fs::read_dir(folder).map_err(failed())? {
         let entry = entry.map_err(failed())?;
         let kind = entry.file_type().map_err(failed())?;
-        if kind.is_dir() || kind.is_file() {
+        if (kind.is_dir() || kind.is_file()) && !is_of_the_file_system(&entry) {
             found.push((entry.path(), kind.is_dir()));
         }
     }

@@ -12,9 +12,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use coracle_driver::payload::{self, Body};
 use coracle_driver::task::{Answer, NotApplied, WaiterId};
 use coracle_driver::{Event, Node, Outbox};
-use coracle_proto::{Envelope, NodeId};
+use coracle_proto::{Entry, Envelope, GroupId, Message, NodeId};
 use coracle_transport::codec;
 
 use super::alarm::Alarm;
@@ -53,6 +54,8 @@ pub(super) struct Inbox {
     waiters: Arc<Waiters>,
     /// A task is about to wake the thread.
     rings: Arc<AtomicBool>,
+    /// The disk has no room for the commands of other leaders.
+    is_full: Arc<AtomicBool>,
 }
 
 /// Bytes of messages from peers that wait.
@@ -83,6 +86,7 @@ impl Inbox {
             received: Arc::default(),
             waiters: Arc::default(),
             rings: Arc::default(),
+            is_full: Arc::default(),
         }
     }
 
@@ -160,8 +164,17 @@ impl Inbox {
         self.waiters.len()
     }
 
+    /// Whether the commands of other leaders are taken. If not, they are lost as in the network, and sent again: a node
+    /// that falls behind still votes and hears what is removed, while one whose log fails stops.
+    pub(super) fn take_commands(&self, has_room: bool) {
+        self.is_full.store(!has_room, Ordering::Relaxed);
+    }
+
     /// Adds messages of a peer; false if too many, or too many bytes of them, wait.
-    pub(super) fn receive(&self, envelopes: Vec<Envelope>) -> bool {
+    pub(super) fn receive(&self, mut envelopes: Vec<Envelope>) -> bool {
+        if self.is_full.load(Ordering::Relaxed) {
+            envelopes.retain(|envelope| !brings_commands(envelope));
+        }
         let bytes = envelopes.iter().map(codec::weight).sum();
         if !self.received.add(bytes) {
             return false;
@@ -187,6 +200,14 @@ impl Inbox {
         self.items.offer(item, MAX_OUTSIDE_EVENTS).ok()?;
         receiver.await.ok()
     }
+}
+
+fn brings_commands(envelope: &Envelope) -> bool {
+    let has_commands = |entry: &Entry| {
+        payload::decode(&entry.payload).is_ok_and(|it| matches!(it.body, Body::Commands(_)))
+    };
+    envelope.group != GroupId::SYSTEM
+        && matches!(&envelope.message, Message::Append { entries, .. } if entries.iter().any(has_commands))
 }
 
 impl fmt::Debug for Inbox {
@@ -280,7 +301,7 @@ fn run(
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use coracle_proto::{Entry, EntryKind, GroupId, LogId, Message, ReplicaId};
+    use coracle_proto::{EntryKind, LogId, ReplicaId};
 
     use super::*;
 

@@ -23,6 +23,7 @@ mod clock;
 mod consensus;
 #[cfg(feature = "failpoints")]
 mod failpoints;
+mod first_start;
 mod fitness;
 mod fsms;
 #[cfg(feature = "fuzzing")]
@@ -44,9 +45,10 @@ mod usage;
 use calls::Calls;
 
 pub(crate) use calls::members::MAX_TOKEN_TTL;
+pub use first_start::FIRST_START;
 pub(crate) use fsms::quarantines::Quarantines;
 pub use settings::LogControl;
 pub use start::{Handle, run, run_with, start};
 pub(crate) use storage::fill_random;
-pub use storage::{CLUSTER, FIRST_START, SNAPSHOTS};
+pub use storage::{CLUSTER, SNAPSHOTS};
 pub(crate) use usage::TenantTotals;

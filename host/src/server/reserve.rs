@@ -16,6 +16,10 @@ use coracle_driver::{Disk, File};
 /// `storage.low_water_bytes`: checkpoints go on below that mark, because they let the log shrink.
 const SHARE: u64 = 2;
 
+/// A small file leaves less: as much as it has itself, and this. So the snapshot of a small state is written however full
+/// the disk is, and no file takes more than half of what was left.
+const LEAST_BYTES: u64 = 4 << 20;
+
 /// So much is written at a time. A sync of the log beside a large file took 112 ms at the 99th percentile when
 /// the file was synced once, 35 ms in steps of this size, and 29 ms with pauses between them.
 const STEP_BYTES: u64 = 1 << 20;
@@ -87,7 +91,8 @@ impl File for ReservingFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let (free, reserve) = (self.disk.free_bytes()?, self.reserve);
+        let reserve = self.reserve.min(offset.saturating_add(LEAST_BYTES));
+        let free = self.disk.free_bytes()?;
         if free.is_some_and(|free| free < reserve.saturating_add(data.len() as u64)) {
             let reason = format!("the last {reserve} bytes of the disk are kept for the log");
             return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
@@ -121,6 +126,16 @@ mod tests {
     use coracle_doubles::disk::MemoryDisk;
 
     use super::*;
+
+    #[test]
+    fn a_small_file_finds_room_far_below_the_mark_and_a_large_one_leaves_half() {
+        let memory = MemoryDisk::new();
+        memory.set_capacity(Some(16 << 20));
+        let others = ReservingDisk::over(Arc::new(memory), 128 << 20);
+        let snapshot = others.open("snapshot".as_ref(), true).unwrap();
+        let fits = |at: &u64| snapshot.write_at(at << 20, &vec![0; 1 << 20]).is_ok();
+        assert_eq!((0..16).take_while(fits).count(), 6);
+    }
 
     #[test]
     fn the_log_finds_room_where_nothing_else_does() {

@@ -2,27 +2,23 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use coracle_driver::{Disk, LogError, Recovered};
-use coracle_log::{Options, Reader, RealDisk, SnapshotFiles, Store};
+use coracle_log::{Level, Options, Reader, RealDisk, SnapshotFiles, Store};
 use coracle_proto::NodeId;
 use tracing::{info, warn};
 
 use super::consensus::log_writer;
 use super::consensus::metered_disk::MeteredDisk;
+use super::first_start::FirstStart;
 use super::reserve::ReservingDisk;
 use crate::config::Config;
 use crate::files::{create_private_folder, make_private, write_private};
 use crate::metrics::Metrics;
 use crate::migration::{self, MigrationError};
-
-/// Lies beside the configuration of a node that was laid out and never started. Without it an
-/// empty data folder means that a node which has voted and acknowledged lost its memory: started
-/// anew under its old name it could vote twice in a term.
-pub const FIRST_START: &str = "first-start";
 
 /// File in a data folder that holds the cluster's name.
 pub const CLUSTER: &str = "cluster";
@@ -41,8 +37,12 @@ pub(super) struct Storage {
 }
 
 impl log_writer::Store for Store {
-    fn low_on_space(&self) -> bool {
-        Self::low_on_space(self)
+    fn room(&self) -> Level {
+        Self::room(self)
+    }
+
+    fn tend(&mut self) -> Result<(), LogError> {
+        Self::tend(self)
     }
 }
 
@@ -64,9 +64,9 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
         MigrationError::Log(error) => advise(error, config.node),
         error => anyhow::anyhow!("{}: {error}", folder.display()),
     })?;
-    let marker = marker(folder);
+    let first_start = FirstStart::find(config);
     let fresh = !Store::has_state(disk.as_ref()).context("cannot look for the log")?;
-    if fresh && !marker.exists() {
+    if fresh && !first_start.is_there() {
         bail!(
             "the data folder {} is empty, but this node has run before: its data is lost. \
              Bring the folder back; if it is gone, this node must not come back under the id {1}, \
@@ -77,11 +77,10 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
         );
     }
     info!(folder = %folder.display(), "opening the log; after a crash it is read in full");
-    let (store, reader, recovered) =
+    let (mut store, reader, recovered) =
         Store::open(Arc::clone(&disk), options).map_err(|error| advise(error, config.node))?;
-    if marker.exists() {
-        fs::remove_file(&marker).with_context(|| format!("cannot remove {}", marker.display()))?;
-    }
+    first_start.use_up(!recovered.groups.is_empty())?;
+    store.shrink().map_err(|error| advise(error, config.node))?;
     close_to_others(folder);
     name_cluster(folder, &config.cluster)?;
     info!(groups = recovered.groups.len(), fresh, "the log is open");
@@ -149,10 +148,6 @@ fn name_cluster(folder: &Path, cluster: &str) -> anyhow::Result<()> {
         .and_then(|()| fs::File::open(&temporary)?.sync_all())
         .and_then(|()| fs::rename(&temporary, &path));
     written.with_context(|| format!("cannot write {}", path.display()))
-}
-
-fn marker(folder: &Path) -> PathBuf {
-    folder.parent().unwrap_or(Path::new(".")).join(FIRST_START)
 }
 
 fn options(config: &Config) -> anyhow::Result<Options> {

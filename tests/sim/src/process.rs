@@ -300,7 +300,10 @@ impl Process {
             ..Options::default()
         };
         let opened = Store::open(Arc::new(self.disk.clone()), options);
-        let (store, reader, recovered) = opened.map_err(|error| Refusal::from(&error))?;
+        let (mut store, reader, recovered) = opened.map_err(|error| Refusal::from(&error))?;
+        if plan.faults.full {
+            store.shrink().map_err(|error| Refusal::from(&error))?;
+        }
         Ok(Opened {
             log: Box::new(store),
             reader: Arc::new(reader.clone()),
@@ -378,9 +381,9 @@ impl Running {
 }
 
 impl Running {
-    /// Whether there is little room on the disk, if that has changed.
-    pub(crate) fn room_changed(&mut self) -> Option<bool> {
-        let low = self.room.as_ref()?.low_on_space();
+    /// Whether there is little room on the disk, or that `is_said`, if that has changed.
+    pub(crate) fn room_changed(&mut self, is_said: bool) -> Option<bool> {
+        let low = is_said || self.room.as_ref().is_some_and(Reader::low_on_space);
         (std::mem::replace(&mut self.low, low) != low).then_some(low)
     }
 }

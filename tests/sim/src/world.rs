@@ -226,6 +226,8 @@ pub(crate) struct World {
     divergence: Divergence,
     /// Until then new leaders are killed.
     hunt_until: u64,
+    /// Until when disks are said to be nearly full.
+    short_until: BTreeMap<NodeId, u64>,
     /// Faults are over.
     healed: bool,
     /// Clients ask for nothing more.
@@ -328,6 +330,7 @@ impl World {
             poisoned: Poisoned::default(),
             divergence: Divergence::default(),
             hunt_until: 0,
+            short_until: BTreeMap::new(),
             healed: false,
             resting: false,
             random,

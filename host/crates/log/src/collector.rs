@@ -7,7 +7,7 @@
 //! All groups wait while rows are deleted, and one snapshot can make gigabytes dead. So they go in
 //! slices, with other commits between them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use coracle_proto::GroupId;
 
@@ -36,6 +36,8 @@ pub(crate) struct Collector {
     /// First key and bytes of every commit in the table.
     commits: VecDeque<(u64, u64)>,
     stored_bytes: u64,
+    /// The most that was stored since the file was last compacted: so much it takes of the disk.
+    peak_bytes: u64,
     garbage_bytes: u64,
     /// All groups are looked at once so many bytes are stored.
     next_check: u64,
@@ -58,10 +60,55 @@ impl Collector {
         Self {
             commits: VecDeque::new(),
             stored_bytes: 0,
+            peak_bytes: 0,
             garbage_bytes,
             next_check: garbage_bytes,
             rest: 0,
         }
+    }
+
+    /// For a file that has this length.
+    pub(crate) fn in_file(self, peak_bytes: u64) -> Self {
+        Self { peak_bytes, ..self }
+    }
+
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.stored_bytes
+    }
+
+    /// The file has no gaps any more.
+    pub(crate) fn compacted(&mut self) {
+        self.peak_bytes = self.stored_bytes;
+    }
+
+    /// The groups to write anew, with at most `room` bytes, so that the file can shrink most. None if it would shrink by
+    /// less than `least`, or by less than a slice.
+    pub(crate) fn salvage(&self, index: &LogIndex, room: u64, least: u64) -> Option<Vec<GroupId>> {
+        let mut oldest: Vec<_> = index.oldest_commits().collect();
+        oldest.sort_unstable();
+        let mut seen = BTreeSet::new();
+        oldest.retain(|(_, group)| seen.insert(*group));
+        let mut commits = self.commits.iter().peekable();
+        let (mut below, mut cost, mut best) = (0_u64, 0, (0, 0));
+        for count in 0..=oldest.len() {
+            let pin = oldest.get(count);
+            let is_below = |(commit, _): &&(u64, u64)| pin.is_none_or(|pin| *commit < pin.0);
+            while let Some((_, bytes)) = commits.next_if(is_below) {
+                below += bytes;
+            }
+            // More groups only if they bring at least half of what they cost.
+            let gain = below.saturating_sub(cost);
+            if gain > best.0 && gain >= cost / 2 {
+                best = (gain, count);
+            }
+            cost += pin.map_or(0, |(_, group)| index.live_bytes(*group));
+            if cost > room {
+                break;
+            }
+        }
+        let gain = best.0 + self.peak_bytes.saturating_sub(self.stored_bytes);
+        let groups = oldest[..best.1].iter().map(|(_, group)| *group);
+        (gain >= least.max(SLICE_FACTOR * self.garbage_bytes)).then(|| groups.collect())
     }
 
     /// A commit is in the table.
@@ -69,6 +116,7 @@ impl Collector {
         let bytes = stream_bytes as u64 + row_count(stream_bytes) as u64 * ROW_OVERHEAD_BYTES;
         self.commits.push_back((commit, bytes));
         self.stored_bytes += bytes;
+        self.peak_bytes = self.peak_bytes.max(self.stored_bytes);
         self.rest = self.rest.saturating_sub(1);
     }
 
@@ -82,6 +130,7 @@ impl Collector {
         {
             self.stored_bytes -= bytes;
         }
+        self.next_check = 0;
     }
 
     /// Lowest key in the table.
@@ -119,8 +168,9 @@ impl Collector {
             self.rest = slice.map_or(0, |_| SLICE_COMMITS);
             plan.delete_below = Some(slice.unwrap_or(cut));
         }
-        // Rows that only wait for their slice are no reason to write a group anew.
-        if self.rest == 0 && garbage > live.max(REBASE_FACTOR * self.garbage_bytes) {
+        // Rows that only wait for their slice are no reason to write a group anew. Where room is short, a group may not
+        // fit a second time: that is left to `salvage`.
+        if self.rest == 0 && garbage > live.max(REBASE_FACTOR * self.garbage_bytes) && !is_short() {
             plan.rebase = self.pinning(index, &oldest, anchored);
         }
         self.next_check = match plan == Plan::default() {

@@ -50,4 +50,5 @@ pub use overlay::Overlay;
 pub use reader::Reader;
 pub use real_disk::{RealDisk, free_bytes};
 pub use snapshot_files::{MAX_PARTIAL_FILES, SnapshotFiles};
+pub use space::Level;
 pub use store::{Replacement, Store};

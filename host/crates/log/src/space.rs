@@ -1,14 +1,31 @@
 //! Free space: a low-water mark, and a ballast file that is given up when the disk is full.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use coracle_driver::{Disk, LogError};
 
 use crate::errors::io_error;
+use crate::options::Options;
 
 /// The ballast is written in blocks of this size.
 const BLOCK_BYTES: u64 = 1024 * 1024;
+
+/// With less than this, or than half of the low-water mark, only what is on its way already still fits.
+const LAST_BYTES: u64 = 32 << 20;
+
+/// How much room a disk has, from much to none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    Ample,
+    /// Less than twice the low-water mark.
+    Tight,
+    /// Less than the mark: no commands should be proposed.
+    Low,
+    /// Next to none: not even the commands of other leaders should be taken.
+    Exhausted,
+}
 
 /// Watches the free space of the data folder.
 #[derive(Debug, Clone)]
@@ -17,60 +34,80 @@ pub(crate) struct Space {
     ballast: PathBuf,
     ballast_bytes: u64,
     low_water_bytes: u64,
+    /// Makes the ballasts of two nodes on one disk differ.
+    seed: u64,
 }
 
 impl Space {
-    pub(crate) fn new(
-        disk: Arc<dyn Disk>,
-        ballast: PathBuf,
-        ballast_bytes: u64,
-        low_water_bytes: u64,
-    ) -> Self {
+    pub(crate) fn new(disk: Arc<dyn Disk>, ballast: PathBuf, options: &Options) -> Self {
         Self {
             disk,
             ballast,
-            ballast_bytes,
-            low_water_bytes,
+            ballast_bytes: options.ballast_bytes,
+            low_water_bytes: options.low_water_bytes,
+            seed: u128::from_le_bytes(options.store) as u64,
         }
     }
 
-    /// Whether proposals should be refused. Not being able to tell counts as yes.
-    pub(crate) fn low(&self) -> bool {
+    /// Not being able to tell counts as low.
+    pub(crate) fn level(&self) -> Level {
+        let mark = self.low_water_bytes;
         match self.disk.free_bytes() {
-            Ok(Some(free)) => free < self.low_water_bytes,
-            Ok(None) => false,
-            Err(_) => true,
+            Ok(Some(free)) if free < LAST_BYTES.min(mark / 2) => Level::Exhausted,
+            Ok(Some(free)) if free < mark => Level::Low,
+            Ok(Some(free)) if free < mark.saturating_mul(2) => Level::Tight,
+            Ok(_) => Level::Ample,
+            Err(_) => Level::Low,
         }
     }
 
-    /// Writes the ballast if there is room for it beside the low-water mark. Real bytes: a sparse
-    /// file keeps no room.
+    /// Whether proposals should be refused.
+    pub(crate) fn low(&self) -> bool {
+        self.level() >= Level::Low
+    }
+
+    /// Free bytes; none if the disk fails to tell.
+    pub(crate) fn free(&self) -> u64 {
+        self.disk
+            .free_bytes()
+            .map_or(0, |free| free.unwrap_or(u64::MAX))
+    }
+
+    /// Writes the ballast if there is room for it beside the low-water mark. Its bytes look random: zeros keep no room on
+    /// a file system that compresses, nor do equal blocks on one that deduplicates.
     pub(crate) fn take_ballast(&self) -> Result<(), LogError> {
         let wanted = self.low_water_bytes.saturating_add(self.ballast_bytes);
-        let free = self
-            .disk
-            .free_bytes()
-            .map_err(io_error("asking for room"))?;
-        if self.ballast_bytes == 0 || free.is_some_and(|free| free < wanted) {
+        if self.ballast_bytes == 0 || self.free() < wanted {
             return Ok(());
         }
-        let context = "writing the ballast";
-        let file = self
-            .disk
-            .open(&self.ballast, true)
-            .map_err(io_error(context))?;
-        let mut at = file.len().map_err(io_error(context))?;
+        self.write_ballast()
+            .map_err(io_error("writing the ballast"))
+    }
+
+    fn write_ballast(&self) -> io::Result<()> {
+        let file = self.disk.open(&self.ballast, true)?;
+        let (mut at, mut first) = (file.len()?, [0; 8]);
+        // Earlier releases wrote zeros.
+        if at >= first.len() as u64 {
+            file.read_at(0, &mut first)?;
+            if first == [0; 8] {
+                file.set_len(0)?;
+                at = 0;
+            }
+        }
         if at >= self.ballast_bytes {
             return Ok(());
         }
-        let block = vec![0; BLOCK_BYTES.min(self.ballast_bytes) as usize];
         while at < self.ballast_bytes {
             let len = BLOCK_BYTES.min(self.ballast_bytes - at);
-            file.write_at(at, &block[..len as usize])
-                .map_err(io_error(context))?;
+            let mut block = Vec::with_capacity(len as usize + 8);
+            for place in (at..at + len).step_by(8) {
+                block.extend_from_slice(&noise(self.seed ^ place).to_le_bytes());
+            }
+            file.write_at(at, &block[..len as usize])?;
             at += len;
         }
-        file.sync().map_err(io_error(context))
+        file.sync()
     }
 
     /// Gives the ballast up if hardly anything else is left. Returns whether it did.
@@ -84,8 +121,16 @@ impl Space {
         }
         match self.disk.remove(&self.ballast) {
             Ok(()) => Ok(true),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             Err(error) => Err(io_error("giving up the ballast")(error)),
         }
     }
+}
+
+/// SplitMix64 (Steele, Lea, Flood 2014).
+fn noise(place: u64) -> u64 {
+    let z = place.wrapping_add(1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    let z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+    let z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+    z ^ (z >> 31)
 }

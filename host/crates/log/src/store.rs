@@ -29,6 +29,8 @@
 //! the node has lost what it acknowledged, and does not start. After an error no step is tried
 //! again ([`Store::guarded`]), because nobody knows what a failed write or sync has left behind.
 
+mod reclaim;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -51,7 +53,7 @@ use crate::reader::{Reader, Shared, read, wanted};
 use crate::recovered::recovered;
 use crate::replay::replay;
 use crate::row::{row_count, rows};
-use crate::space::Space;
+use crate::space::{Level, Space};
 use crate::table::{Change, Table};
 
 const FOLDER: &str = "log";
@@ -119,12 +121,7 @@ impl Store {
         options: Options,
         other: Option<OtherFormat>,
     ) -> Result<(Self, Reader, Recovered), LogError> {
-        let space = Space::new(
-            disk.clone(),
-            BALLAST.into(),
-            options.ballast_bytes,
-            options.low_water_bytes,
-        );
+        let space = Space::new(disk.clone(), BALLAST.into(), &options);
         space.drop_ballast()?;
         prepare(&*disk, &options)?;
         let table = Table::open(
@@ -144,7 +141,7 @@ impl Store {
         let (mut journal, gap) = open_journal(&*disk, &table, &options)?;
         let (mut anchor, unwitnessed) = open_anchor(&*disk, &table, &options)?;
         let index = LogIndex::new(options.recent_bytes);
-        let collector = Collector::new(options.garbage_bytes);
+        let collector = Collector::new(options.garbage_bytes).in_file(table.file_bytes()?);
         let accept = options.accept_loss;
         let claim = anchor.claim();
         let replayed = replay(&table.view()?, claim, index, collector, accept, other)?;
@@ -216,6 +213,11 @@ impl Store {
         self.shared.space.low()
     }
 
+    /// How much room there is.
+    pub fn room(&self) -> Level {
+        self.shared.space.level()
+    }
+
     /// Runs `work` unless something failed before. After its error nothing is written any more.
     fn guarded<T>(
         &mut self,
@@ -235,13 +237,24 @@ impl Store {
         if self.only_hints(writes) {
             return Ok(());
         }
-        let (commit, plan) = self.stage(writes)?;
+        let plan = self.plan();
+        self.commit_as(writes, &plan)
+    }
+
+    fn commit_as(&mut self, writes: &[Write], plan: &Plan) -> Result<(), LogError> {
+        let commit = self.stage(writes, plan)?;
         if commit.stream.is_empty() {
             return Ok(());
         }
         self.shared.space.drop_ballast()?;
-        let synced = self.write_rows(&commit, &plan)?;
+        let synced = self.write_rows(&commit, plan)?;
         self.take_over(commit, synced)
+    }
+
+    fn plan(&mut self) -> Plan {
+        let (anchored, space) = (self.anchor.synced().commit, &self.shared.space);
+        self.collector
+            .plan(&self.shared.index(), anchored, || space.low())
     }
 
     /// Keeps the hints among the writes for the next commit. Returns whether there was nothing
@@ -261,10 +274,8 @@ impl Store {
 
     /// Turns writes into records, together with the hints that wait and the groups that must be
     /// written anew so that old rows can go.
-    fn stage(&mut self, writes: &[Write]) -> Result<(Commit, Plan), LogError> {
+    fn stage(&self, writes: &[Write], plan: &Plan) -> Result<Commit, LogError> {
         let index = self.shared.index();
-        let (anchored, space) = (self.anchor.synced().commit, &self.shared.space);
-        let plan = self.collector.plan(&index, anchored, || space.low());
         let mut batch = Batch::new(&index, self.next);
         for group in &plan.rebase {
             let entries = match index.replicas.get(group) {
@@ -280,7 +291,7 @@ impl Store {
             batch.applied(*group, *index)?;
         }
         writes.iter().try_for_each(|write| batch.push(write))?;
-        Ok((batch.finish(), plan))
+        Ok(batch.finish())
     }
 
     /// Step 1: makes the commit's rows durable, and deletes old ones in the same transaction.
@@ -352,11 +363,8 @@ impl Store {
     /// Writes the hints that still wait, and leaves the file so that it opens fast.
     fn finish(&mut self) -> Result<(), LogError> {
         if !self.hints.is_empty() {
-            let (commit, plan) = self.stage(&[])?;
-            if !commit.stream.is_empty() {
-                let synced = self.write_rows(&commit, &plan)?;
-                self.take_over(commit, synced)?;
-            }
+            let plan = self.plan();
+            self.commit_as(&[], &plan)?;
         }
         self.shared.table.write(Change {
             rows: std::iter::empty(),

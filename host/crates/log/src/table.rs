@@ -1,13 +1,13 @@
 //! The table of rows in redb. Only this file and [`crate::backend`] know redb.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 
 use bytes::Bytes;
 use coracle_driver::{Disk, File, LogError};
 use redb::{
-    Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition,
-    WriteTransaction,
+    CompactionError, Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable,
+    TableDefinition, WriteTransaction,
 };
 
 use crate::backend::{Backend, DiskFailure};
@@ -28,6 +28,7 @@ pub(crate) struct Table {
     database: RwLock<Option<Database>>,
     /// The newest rows, which are durable in the journal only. Its length is their limit.
     unmerged: Mutex<Unmerged>,
+    file: Weak<dyn File>,
     failure: DiskFailure,
     two_phase: bool,
 }
@@ -93,7 +94,7 @@ impl Table {
     fn start(file: Arc<dyn File>, cache_bytes: usize, two_phase: bool) -> Result<Self, LogError> {
         let context = "opening the log";
         let failure = DiskFailure::default();
-        let backend = Backend::new(file, failure.clone());
+        let backend = Backend::new(Arc::clone(&file), failure.clone());
         let database = contained(context, || {
             Database::builder()
                 .set_cache_size(cache_bytes)
@@ -104,6 +105,7 @@ impl Table {
         Ok(Self {
             database: RwLock::new(Some(database)),
             unmerged: Mutex::default(),
+            file: Arc::downgrade(&file),
             failure,
             two_phase,
         })
@@ -243,6 +245,27 @@ impl Table {
                 })
             })
         })
+    }
+
+    /// The length of the file; 0 once it is closed.
+    pub(crate) fn file_bytes(&self) -> Result<u64, LogError> {
+        let len = self.file.upgrade().map_or(Ok(0), |file| file.len());
+        len.map_err(io_error("measuring the log"))
+    }
+
+    /// Gives free pages back to the file system; readers wait meanwhile. False: one had a view, and nothing was done.
+    pub(crate) fn compact(&self) -> Result<bool, LogError> {
+        let context = "compacting the log";
+        let mut database = self
+            .database
+            .write()
+            .unwrap_or_else(PoisonError::into_inner);
+        contained(context, || match database.as_mut().map(Database::compact) {
+            Some(Ok(_)) => Ok(true),
+            Some(Err(CompactionError::TransactionInProgress)) | None => Ok(false),
+            Some(Err(error)) => Err(self.failed(context, error)),
+        })
+        .map_err(|error| self.failure.or(context, || error))
     }
 
     /// Lets go of the file; nothing can be read or written any more.

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use coracle_driver::{Event, Log, Unfit, Write};
+use coracle_driver::{Event, Log, LogError, Unfit, Write};
+use coracle_log::Level;
 use tracing::error;
 
 use crate::metrics::Metrics;
@@ -21,8 +22,10 @@ const SPACE_CHECK: Duration = Duration::from_secs(1);
 
 /// What the log's owner can say besides what the trait says.
 pub(crate) trait Store: Log {
-    /// Whether the disk is nearly full.
-    fn low_on_space(&self) -> bool;
+    /// How much room its disk has.
+    fn room(&self) -> Level;
+    /// Gives room back if it is short.
+    fn tend(&mut self) -> Result<(), LogError>;
 }
 
 /// The running thread.
@@ -43,7 +46,7 @@ impl LogWriter {
         alarm: Alarm,
     ) -> std::io::Result<Self> {
         let writes = Arc::clone(&queue);
-        report_room(&store, &fitness, &metrics);
+        report_room(store.room(), &inbox, &fitness, &metrics);
         let thread = std::thread::Builder::new()
             .name("log".to_owned())
             .spawn(move || {
@@ -84,15 +87,18 @@ fn run<S: Store>(
     metrics: &Metrics,
     alarm: &Alarm,
 ) {
+    let fail = |error: LogError| {
+        error!(%error, "the log failed: the node stops");
+        queue.abandon();
+        alarm.raise(error.to_string());
+    };
     let mut batch = Vec::new();
+    let (mut room, mut tended) = (store.room(), Instant::now());
     while queue.take(&mut batch, MAX_BATCH, Some(SPACE_CHECK)) {
         if !batch.is_empty() {
             let began = Instant::now();
             if let Err(error) = store.commit(&batch) {
-                error!(%error, "the log failed: the node stops");
-                queue.abandon();
-                alarm.raise(error.to_string());
-                return;
+                return fail(error);
             }
             let kept = &metrics.store;
             kept.append.observe(began.elapsed().as_secs_f64());
@@ -108,16 +114,29 @@ fn run<S: Store>(
                 })
             }));
         }
-        report_room(&store, fitness, metrics);
+        // Before anybody hears that there is less room: the log itself may have some to give.
+        let before = std::mem::replace(&mut room, store.room());
+        if room > before || tended.elapsed() >= SPACE_CHECK {
+            if let Err(error) = store.tend() {
+                return fail(error);
+            }
+            (room, tended) = (store.room(), Instant::now());
+        }
+        report_room(room, inbox, fitness, metrics);
     }
     if let Err(error) = store.close() {
         error!(%error, "the log did not close cleanly; the next start repairs it");
     }
 }
 
-fn report_room(store: &impl Store, fitness: &Fitness, metrics: &Metrics) {
-    const LOW: &str = "its disk has less room than storage.low_water_bytes; free some space, take a snapshot or remove an fsm";
-    let low = store.low_on_space();
-    metrics.store.low.set(i64::from(low));
-    fitness.set(Unfit::Disk, low.then(|| LOW.to_owned()));
+fn report_room(room: Level, inbox: &Inbox, fitness: &Fitness, metrics: &Metrics) {
+    let found = match room {
+        Level::Ample | Level::Tight => None,
+        Level::Low => Some("its disk has less room than storage.low_water_bytes"),
+        Level::Exhausted => Some("its disk is full, so that its fsms fall behind"),
+    };
+    metrics.store.low.set(i64::from(found.is_some()));
+    inbox.take_commands(room < Level::Exhausted);
+    let remedy = |found| format!("{found}; free some space, take a snapshot or remove an fsm");
+    fitness.set(Unfit::Disk, found.map(remedy));
 }

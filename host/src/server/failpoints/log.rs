@@ -64,7 +64,11 @@ impl<S: Store> Log for FailingLog<S> {
 }
 
 impl<S: Store> Store for FailingLog<S> {
-    fn low_on_space(&self) -> bool {
-        self.0.low_on_space()
+    fn room(&self) -> coracle_log::Level {
+        self.0.room()
+    }
+
+    fn tend(&mut self) -> Result<(), LogError> {
+        self.0.tend()
     }
 }

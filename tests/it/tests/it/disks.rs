@@ -65,3 +65,68 @@ fn where_all_are_short_of_room_the_error_names_the_leader_and_the_first_with_roo
     eventually("a command", || put(&cluster).map_err(|it| it.to_string()));
     assert_eq!(cluster.wait_for_fsm_leader("kv"), 1);
 }
+
+#[test]
+fn what_makes_room_or_closes_a_door_works_without_room_and_is_audited() {
+    let mut cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "kv", &[]);
+    cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
+    let made = cluster.coracle_ok(&["token", "create", "access", "ann", "--role", "read", "-o", "json"]);
+    let made: serde_json::Value = serde_json::from_str(&made).unwrap();
+    restart_with(&mut cluster, 1, NO_ROOM);
+    cluster.wait_for_fsm_leader("kv");
+    let client = cluster.client();
+    let refused = cluster.run(client.apply("kv", "put a 2".into()));
+    assert_eq!(refused.unwrap_err().code(), Some(Code::DiskFull));
+
+    cluster.run(client.snapshot("kv")).unwrap();
+    eventually("the log to be compacted", || {
+        let status = cluster.fsm_status(1, "kv")?;
+        (status.first_index > status.applied_index).then_some(()).ok_or(format!("{status:?}"))
+    });
+    cluster.run(client.revoke_access(made["id"].as_str().unwrap())).unwrap();
+    cluster.run(client.remove_fsm("kv")).unwrap();
+
+    let trail = format!("{:?}", cluster.run(client.audit_trail()).unwrap());
+    assert!(trail.to_lowercase().contains("revoke"), "{trail}");
+}
+
+#[test]
+fn the_room_of_a_removed_fsm_goes_back_at_the_next_start() {
+    let mut cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "kv", &[]);
+    let put = format!("put a {}", "x".repeat(500_000));
+    for _ in 0..40 {
+        cluster.run(cluster.client().apply("kv", put.clone().into())).unwrap();
+    }
+    cluster.run(cluster.client().remove_fsm("kv")).unwrap();
+    let log = cluster.data(1).join("log/log.redb");
+
+    cluster.kill(1);
+    cluster.start_node(1);
+    cluster.wait_for_leader();
+
+    let bytes = std::fs::metadata(log).unwrap().len();
+    assert!(bytes < 8 << 20, "{bytes}");
+}
+
+#[test]
+fn a_fresh_volume_elsewhere_is_taken_once() {
+    let mut cluster = Cluster::init(1);
+    let volume = cluster.folder().join("mnt/volume");
+    let format = || std::fs::create_dir_all(volume.join("lost+found")).unwrap();
+    format();
+    let text = std::fs::read_to_string(cluster.config(1)).unwrap();
+    let text = text.replace("\"data\"", &format!("\"{}\"", volume.display()));
+    std::fs::write(cluster.config(1), text).unwrap();
+
+    cluster.start_node(1);
+    cluster.wait_for_leader();
+    cluster.stop(1);
+    std::fs::remove_dir_all(&volume).unwrap();
+    format();
+    cluster.start_node(1);
+
+    assert_eq!(cluster.wait_for_exit(1).code(), Some(1));
+    assert!(cluster.log(1).contains("its data is lost"));
+}

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use coracle_driver::Event;
-use coracle_driver::Unfit;
 use coracle_proto::{GroupId, NodeId, Role};
 
 use super::{Action, World};
@@ -107,10 +106,7 @@ impl World {
             | Attack::Drift { .. }
             | Attack::Jump { .. } => self.attack_clock(&attack),
             Attack::LowSpace { node, time } => {
-                let node = NodeId(node);
-                self.tell(node, Event::Unfit(Unfit::Disk, true));
-                let event = Event::Unfit(Unfit::Disk, false);
-                self.after(time, Action::Tell { node, event });
+                self.shorten(NodeId(node), time);
             }
             Attack::Alarm { node, peer } => self.alarm(NodeId(node), NodeId(peer)),
             Attack::Members {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use coracle_doubles::disk::Fault;
 use coracle_driver::directory::NodeRole;
+use coracle_driver::{Event, Unfit};
 use coracle_proto::NodeId;
 
 use super::cluster::LONG;
@@ -117,14 +118,49 @@ impl World {
         self.look_for_room(node);
     }
 
-    /// Tells a node if there has come to be little room, or enough again.
+    /// A disk is said to be nearly full for a while.
+    pub(super) fn shorten(&mut self, node: NodeId, time: u64) {
+        self.short_until.insert(node, self.now + time);
+        self.after(time, Action::MakeRoom { node });
+        self.look_for_room(node);
+    }
+
+    /// Of the disks that were nearly full, the last one stays so. The other nodes have to serve.
+    pub(super) fn leave_one_short(&mut self) {
+        let all = std::mem::take(&mut self.short_until).into_iter();
+        if let Some((node, _)) = all.max_by_key(|(_, until)| *until) {
+            self.short_until.insert(node, u64::MAX);
+            self.count("disk stays full");
+        }
+    }
+
+    /// The operator frees some space where a group has no other node that could lead.
+    pub(super) fn free_who_must_lead(&mut self) {
+        let Some(short) = self.short_until.keys().next().copied() else {
+            return;
+        };
+        let has_another = |group| {
+            let members = self.invariants.configuration(group);
+            let mut able = members.voters.difference(&members.witnesses);
+            able.any(|it| it.node != short && self.processes.get(&it.node).is_some_and(Process::lives_on))
+        };
+        if !self.wanted_groups().all(has_another) {
+            self.short_until.clear();
+            self.look_for_room(short);
+        }
+    }
+
+    /// Tells a node if there has come to be little room, or enough again; and all that have little, who else has.
     pub(super) fn look_for_room(&mut self, node: NodeId) {
-        let changed = self.running(node).and_then(|it| it.room_changed());
-        if let Some(low) = changed {
-            self.tell(
-                node,
-                coracle_driver::Event::Unfit(coracle_driver::Unfit::Disk, low),
-            );
+        let is_short = self.short_until.get(&node).is_some_and(|until| self.now < *until);
+        let Some(low) = self.running(node).and_then(|it| it.room_changed(is_short)) else {
+            return;
+        };
+        self.tell(node, Event::Unfit(Unfit::Disk, low));
+        let mut unfit = self.node_ids();
+        unfit.retain(|node| self.running(*node).is_some_and(|it| it.low));
+        for node in &unfit {
+            self.tell(*node, Event::Unwilling(unfit.iter().copied().collect()));
         }
     }
 

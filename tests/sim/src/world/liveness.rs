@@ -1,7 +1,6 @@
 //! After the faults: everything must be well within a bounded time.
 
 use coracle_driver::Event;
-use coracle_driver::Unfit;
 use coracle_driver::fsm::WorkerState;
 use coracle_proto::{GroupId, NodeId};
 
@@ -20,12 +19,13 @@ const HOPELESS: u64 = 3000 * MS;
 const INTERVAL: u64 = 20 * MS;
 
 impl World {
-    /// Faults are over: everybody is up, the network is reliable.
+    /// Faults are over: everybody is up, the network is reliable. One disk may stay nearly full.
     pub(super) fn heal(&mut self) -> Check {
         self.healed = true;
         self.trace.remark(self.now, || "nemesis: healed".into());
         self.network.heal();
         self.bring_what_is_lost();
+        self.leave_one_short();
         for node in self.node_ids() {
             self.undrain(node);
             if let Some(process) = self.processes.get_mut(&node) {
@@ -40,7 +40,7 @@ impl World {
                 process.harms.retain(|harm| !harm.is_passing());
             }
             self.start(node)?;
-            self.tell(node, Event::Unfit(Unfit::Disk, false));
+            self.look_for_room(node);
             for peer in self.node_ids() {
                 self.tell(node, Event::PeerUp(peer));
             }
@@ -67,6 +67,7 @@ impl World {
         }
         let mut proves = false;
         loop {
+            self.free_who_must_lead();
             if !proves && self.orders.are_done() {
                 proves = true;
                 let groups = self.invariants.fsms();
@@ -140,7 +141,7 @@ impl World {
     }
 
     /// The groups that have to be well.
-    fn wanted_groups(&self) -> impl Iterator<Item = GroupId> + use<> {
+    pub(super) fn wanted_groups(&self) -> impl Iterator<Item = GroupId> + use<> {
         let fsms = self.invariants.fsms().into_iter();
         std::iter::once(GroupId::SYSTEM).chain(fsms)
     }

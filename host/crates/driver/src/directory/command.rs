@@ -174,6 +174,18 @@ impl DirectoryCommand {
         )
     }
 
+    /// Whether these bytes ask for something that takes room on the disks. All else is small, and much of it makes room or
+    /// closes a door: a disk that is nearly full does not hold that up.
+    pub(crate) fn takes_room(bytes: &[u8]) -> bool {
+        Self::creates_a_group(bytes)
+            || matches!(
+                Self::decode(bytes),
+                Ok(Self::RegisterPlugin { .. }
+                    | Self::UploadPlugin { .. }
+                    | Self::PlanUpgrade { .. })
+            )
+    }
+
     /// Reads what `encode` wrote.
     pub fn decode(bytes: &[u8]) -> Result<Self, Refusal> {
         match bytes.split_first() {

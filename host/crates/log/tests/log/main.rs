@@ -10,5 +10,6 @@ mod fixture;
 mod journal;
 mod model;
 mod real_disk;
+mod reclaim;
 mod snapshots;
 mod store;

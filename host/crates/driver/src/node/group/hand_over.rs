@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use coracle_proto::{Input, Instant, NodeId, TransferId};
+use coracle_proto::{GroupId, Input, Instant, NodeId, TransferId};
 
 use super::{Group, Turn};
 use crate::Unfit;
@@ -55,7 +55,9 @@ impl Group {
             return;
         }
         self.want_hand_over(turn);
-        if let Some(refusal) = self.short_of_room(turn) {
+        if let Some(refusal) = self.short_of_room(turn)
+            && self.id != GroupId::SYSTEM
+        {
             for waiter in self.queue.drain() {
                 turn.refuse(waiter, refusal.clone());
             }

@@ -1,9 +1,10 @@
 //! Forming entries out of what waits, and proposing them.
 
 use bytes::Bytes;
-use coracle_proto::{Input, LogId, ProposalId, RefuseReason};
+use coracle_proto::{GroupId, Input, LogId, ProposalId, RefuseReason};
 
 use crate::Proposal;
+use crate::directory::DirectoryCommand;
 use crate::payload::{encode_host, encode_proposals};
 use crate::task::{Answer, Doubt, HostEntry, NotApplied, Task, WaiterId};
 
@@ -47,7 +48,11 @@ impl Group {
                 leader: self.leader,
             });
         }
-        if let Some(refusal) = self.short_of_room(turn).or_else(|| self.refusal()) {
+        let takes_room = |body: &Bytes| DirectoryCommand::takes_room(body);
+        let short = self.short_of_room(turn);
+        let short = short
+            .filter(|_| self.id != GroupId::SYSTEM || proposal.bodies().iter().any(takes_room));
+        if let Some(refusal) = short.or_else(|| self.refusal()) {
             return Err(refusal);
         }
         self.gathering.came(turn.now);

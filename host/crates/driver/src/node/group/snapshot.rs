@@ -270,7 +270,10 @@ impl Group {
 
     fn floor_below(&self, turn: &Turn<'_>, snapshot: SnapshotRef) -> Option<Floor> {
         let covered = snapshot.last.index;
-        let (entries, bytes) = (turn.config.retained_entries, turn.config.retained_bytes);
+        let (entries, bytes) = match turn.shared.fitness.has(crate::Unfit::Disk) {
+            true => (0, 0),
+            false => (turn.config.retained_entries, turn.config.retained_bytes),
+        };
         let index = self.tail.floor(covered, entries, bytes);
         let index = index.clamp(self.snapshots.floor, covered);
         let term = self.raft.term_at(index)?;

@@ -1,0 +1,117 @@
+//! The room of dead rows goes back to the disk.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use coracle_doubles::disk::{Fault, MemoryDisk};
+use coracle_driver::{Disk as _, Log as _, LogReader as _};
+use coracle_log::{Level, Options, Reader, Store};
+use coracle_proto::GroupId;
+
+use crate::fixture::*;
+
+const MIB: u64 = 1 << 20;
+const BALLAST: &str = "log/ballast";
+
+fn open_with(disk: &MemoryDisk, ballast_bytes: u64) -> (Store, Reader) {
+    let options = Options {
+        ballast_bytes,
+        low_water_bytes: MIB,
+        ..options()
+    };
+    let (store, reader, _) = Store::open(Arc::new(disk.clone()), options).unwrap();
+    (store, reader)
+}
+
+/// Group 2 has written 3 MB and is gone. The few entries of group 1 stand before, between and behind its rows.
+fn mostly_dead(disk: &MemoryDisk) -> (Store, Reader) {
+    let (mut store, reader) = open_with(disk, 0);
+    store.commit(&[host(1, 0), host(2, 0), vote(1, 4)]).unwrap();
+    for index in 1..=10 {
+        let (small, large) = (entry(1, index, 100), entry(1, index, 300_000));
+        store
+            .commit(&[append(1, vec![small]), append(2, vec![large])])
+            .unwrap();
+    }
+    store.commit(&[remove(2)]).unwrap();
+    (store, reader)
+}
+
+fn assert_whole(disk: &MemoryDisk) {
+    let (_store, reader, recovered) = open(disk).unwrap();
+    let kept = reader.entries(GroupId(1), 1, 10, usize::MAX).unwrap();
+    assert_eq!(kept, entries(1, 1..=10, 100)[..]);
+    assert_eq!(recovered.groups[&GroupId(1)].initial.hard_state, voted(4));
+    assert_eq!((recovered.groups.len(), recovered.removed.len()), (1, 1));
+}
+
+#[test]
+fn a_disk_that_is_short_of_room_gets_it_back_without_another_commit() {
+    let disk = MemoryDisk::new();
+    let (mut store, reader) = mostly_dead(&disk);
+    let used = disk.used_bytes();
+    store.tend().unwrap();
+    assert_eq!(disk.used_bytes(), used, "nobody waits while there is room");
+    disk.set_capacity(Some(used + MIB - 1));
+    assert_eq!(store.room(), Level::Low);
+
+    store.tend().unwrap();
+
+    assert_eq!(store.room(), Level::Ample);
+    assert_eq!(
+        reader.entries(GroupId(1), 1, 10, usize::MAX).unwrap().len(),
+        10
+    );
+    drop(store);
+    assert_whole(&disk);
+}
+
+#[test]
+fn a_start_gives_the_room_back_and_a_crash_at_any_moment_of_it_loses_nothing() {
+    let started = || {
+        let disk = MemoryDisk::new();
+        drop(mostly_dead(&disk));
+        (open_with(&disk, 0).0, disk)
+    };
+    let (mut store, whole) = started();
+    let before = whole.operations();
+    store.shrink().unwrap();
+    assert!(whole.used_bytes() < MIB, "{}", whole.used_bytes());
+
+    for at in 0..whole.operations() - before {
+        let (mut store, disk) = started();
+        disk.fail_after(at, Fault::Crash);
+        drop(store.shrink());
+        match at % 2 {
+            0 => disk.crash(at),
+            _ => disk.restart(),
+        }
+        drop(store);
+        open_with(&disk, 0).0.shrink().unwrap();
+        assert!(disk.used_bytes() < 2 * MIB, "{at}: {}", disk.used_bytes());
+        assert_whole(&disk);
+    }
+}
+
+#[test]
+fn the_ballast_repeats_nothing_and_comes_back_with_the_room() {
+    let disk = MemoryDisk::new();
+    drop(open_with(&disk, 0));
+    let zeros = disk.open(Path::new(BALLAST), true).unwrap();
+    zeros.set_len(MIB).unwrap();
+    let words = || {
+        let bytes = disk.contents(Path::new(BALLAST)).unwrap_or_default();
+        bytes.chunks(8).collect::<BTreeSet<_>>().len() as u64
+    };
+
+    let (mut store, _reader) = open_with(&disk, MIB);
+    assert_eq!(words(), MIB / 8);
+
+    disk.set_capacity(Some(disk.used_bytes()));
+    store.commit(&[host(1, 0)]).unwrap();
+    assert_eq!(words(), 0);
+    disk.set_capacity(None);
+    store.tend().unwrap();
+    assert_eq!(words(), MIB / 8);
+}
