@@ -12,6 +12,7 @@ pub mod init;
 pub mod join;
 mod metrics;
 pub mod migration;
+mod output;
 pub mod recover;
 pub mod server;
 pub mod signature;
@@ -33,5 +34,7 @@ pub fn main() -> ExitCode {
         return coracle_runtime::serve_compiler();
     }
     allocator::give_large_pieces_back();
-    cli::main()
+    let exit = cli::main();
+    output::finish();
+    exit
 }

@@ -6,6 +6,7 @@ use coracle_contract::printable;
 use data_encoding::BASE64;
 use serde::Serialize;
 use serde_json::{Map, Value};
+use tracing::Level;
 
 use super::Failure;
 
@@ -37,6 +38,14 @@ pub(super) fn json(value: &impl Serialize) -> Result<(), Failure> {
 
 /// A line for people.
 pub(super) fn say(line: &str) {
+    say_as(Level::INFO, line);
+}
+
+/// The same, with the level that it has in the log of a node.
+pub(super) fn say_as(level: Level, line: &str) {
+    if let Some(lines) = crate::output::detached() {
+        return lines.say(level, line);
+    }
     // Whoever closed stderr does not want to know.
     let _ = writeln!(io::stderr().lock(), "{line}");
 }

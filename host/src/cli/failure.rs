@@ -181,7 +181,7 @@ impl Failure {
 
     /// Prints the failure to stderr, because stdout is for data.
     pub(super) fn print(&self, json: bool) {
-        console::say(&if json {
+        console::say_as(tracing::Level::ERROR, &if json {
             self.json().to_string()
         } else {
             self.text()

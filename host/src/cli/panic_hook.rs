@@ -1,5 +1,6 @@
 //! The message for a damaged log on which the engine panics twice.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::panic;
 use std::process;
 
@@ -11,12 +12,26 @@ use super::{Exit, Failure};
 pub(super) fn install(json: bool) {
     let told = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
-        told(panic);
+        match crate::output::detached() {
+            Some(lines) => lines.say(tracing::Level::ERROR, &text(panic)),
+            None => told(panic),
+        }
         if coracle_log::engine_cannot_unwind() {
             engine_failed().print(json);
+            crate::output::finish();
             process::exit(Exit::Other as i32);
         }
     }));
+}
+
+/// What the standard hook says. That one would wait for whoever reads stderr.
+fn text(panic: &panic::PanicHookInfo<'_>) -> String {
+    let (thread, trace) = (std::thread::current(), Backtrace::capture());
+    let name = thread.name().unwrap_or("<unnamed>");
+    match trace.status() {
+        BacktraceStatus::Captured => format!("thread '{name}' {panic}\n{trace}"),
+        _ => format!("thread '{name}' {panic}"),
+    }
 }
 
 fn engine_failed() -> Failure {

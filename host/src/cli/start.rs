@@ -9,11 +9,14 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{EnvFilter, Layer as _, fmt, reload};
 
 use super::{Failure, console, former, given_token};
 use crate::config::{Config, ConfigError};
 use crate::init::CONFIGURATION;
+use crate::output::{self, Json, LogFormat};
 use crate::server::{self, LogControl};
 use crate::text;
 
@@ -23,7 +26,8 @@ const LOG_VARIABLE: &str = "CORACLE_LOG";
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Runs until SIGTERM or SIGINT; the node then hands its work over and stops. Logs go to stderr;
-CORACLE_LOG (e.g. debug) overrides log.level of the configuration.
+CORACLE_LOG (e.g. debug) overrides log.level of the configuration. SIGHUP reads the configuration
+again.
 
 With --join the node first asks the cluster of the ticket to let it in, and writes its folder. Later
 starts need no ticket. The node is a learner, without a vote, until it has caught up.
@@ -57,6 +61,9 @@ pub(super) struct Start {
     /// Append what the node does to this file, for `coracle-trace` to judge (docs/testing.md)
     #[arg(long, value_name = "FILE", env = "CORACLE_TRACE_EVENTS", hide = true)]
     trace_events: Option<PathBuf>,
+    /// How the lines of the log look
+    #[arg(long, value_name = "FORMAT", env = "CORACLE_LOG_FORMAT", default_value = "text")]
+    log_format: LogFormat,
     /// Name of a new node, beside its id
     #[arg(long, value_name = "NAME", requires = "join")]
     name: Option<String>,
@@ -64,6 +71,7 @@ pub(super) struct Start {
 
 impl Start {
     pub(super) async fn run(&self) -> Result<(), Failure> {
+        output::detach(self.log_format).map_err(|e| Failure::other(format!("cannot log: {e}")))?;
         let path = self.node();
         if let Some(ticket) = &self.join {
             return join::run(self, given_token::ticket(ticket)?, path).await;
@@ -101,25 +109,33 @@ pub(super) fn configuration(node: &Path) -> PathBuf {
 
 /// Sends logs to stderr, filtered by `CORACLE_LOG` or else by `level`.
 pub(super) fn log_to_stderr(level: &str) -> Result<LogControl, Failure> {
-    let given = std::env::var_os(LOG_VARIABLE).unwrap_or_else(|| level.into());
+    let variable = std::env::var_os(LOG_VARIABLE);
+    let ignores_file = variable.is_some();
+    let given = variable.unwrap_or_else(|| level.into());
     let directives = text::value(given.as_bytes());
     let directives = directives.map_err(|e| Failure::usage(format!("{LOG_VARIABLE}: {e}")))?;
     let filter = EnvFilter::try_new(directives)
         .map_err(|e| Failure::usage(format!("log level {directives:?}: {e}")))?;
-    let subscriber = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(io::stderr)
-        // Without its `ansi` feature the crate panics if it is told to colour.
-        .with_ansi(false)
-        .with_filter_reloading();
-    let filter = subscriber.reload_handle();
+    let (filter, handle) = reload::Layer::new(filter);
+    // Without its `ansi` feature the crate panics if it is told to colour, and it does so if it cannot tell of an error.
+    let lines = fmt::layer().with_ansi(false).log_internal_errors(false);
+    let lines = match output::detached() {
+        None => lines.with_writer(io::stderr).boxed(),
+        Some(to) => match to.format {
+            LogFormat::Text => lines.with_writer(to.clone()).boxed(),
+            LogFormat::Json => lines.with_writer(to.clone()).event_format(Json).boxed(),
+        },
+    };
+    let subscriber = tracing_subscriber::registry().with(lines).with(filter);
     subscriber
         .try_init()
         .map_err(|e| Failure::other(format!("cannot log: {e}")))?;
-    Ok(LogControl::new(move |directives| {
+    let mut control = LogControl::new(move |directives| {
         let new = EnvFilter::try_new(directives).map_err(|e| format!("{directives:?}: {e}"))?;
-        filter.reload(new).map_err(|e| e.to_string())
-    }))
+        handle.reload(new).map_err(|e| e.to_string())
+    });
+    control.ignores_file = ignores_file;
+    Ok(control)
 }
 
 impl From<ConfigError> for Failure {

@@ -29,6 +29,7 @@ pub(crate) struct Process {
     started: Fraction,
     uptime: Fraction,
     waiting: Gauge,
+    dropped: Counter,
     began: Instant,
 }
 
@@ -46,6 +47,7 @@ impl Process {
             ),
             uptime: c.fraction("process_uptime_seconds", "Time since the node started"),
             waiting: c.gauge("requests_waiting", "Requests that wait for the node's core"),
+            dropped: c.counter("log_lines_dropped", "Lines of the log that stderr did not take"),
             began: Instant::now(),
         }
     }
@@ -62,6 +64,8 @@ impl Process {
         self.threads.set(field(&status, "Threads:").unwrap_or(0));
         let files = fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
         self.files.set(i64::try_from(files).unwrap_or(i64::MAX));
+        let dropped = crate::output::detached().map_or(0, |lines| lines.dropped());
+        self.dropped.inner().store(dropped, Ordering::Relaxed);
         let uptime = self.began.elapsed();
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let started = now.unwrap_or_default().saturating_sub(uptime);

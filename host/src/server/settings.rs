@@ -18,7 +18,7 @@ use toml::{Table, Value};
 
 use super::kept_file::{self, KeptFileError};
 use crate::api::http;
-use crate::config::{Config, Peer, SettingError};
+use crate::config::{Config, HOT, Peer, SettingError};
 
 /// The file in the data folder.
 const FILE: &str = "settings.toml";
@@ -29,14 +29,21 @@ const NEEDS: &str = "keep this line and start the newer release, this folder nee
 
 /// Changes what the log of this process shows.
 #[derive(Clone)]
-pub struct LogControl(Arc<SetLevel>);
+pub struct LogControl {
+    set: Arc<SetLevel>,
+    /// The environment goes before `log.level` of the file.
+    pub(crate) ignores_file: bool,
+}
 
 type SetLevel = dyn Fn(&str) -> Result<(), String> + Send + Sync;
 
 impl LogControl {
     /// `set` takes a level or directives.
     pub fn new(set: impl Fn(&str) -> Result<(), String> + Send + Sync + 'static) -> Self {
-        Self(Arc::new(set))
+        Self {
+            set: Arc::new(set),
+            ignores_file: false,
+        }
     }
 
     /// For a process whose log is not the node's own.
@@ -70,11 +77,23 @@ pub(super) enum ChangeError {
     NotKept(io::Error),
 }
 
+/// What came of reading the file again.
+#[derive(Debug)]
+pub(super) struct Reloaded {
+    pub(super) config: Arc<Config>,
+    /// The settings that have another value now.
+    pub(super) changed: BTreeSet<String>,
+    /// Those that are not as the file says.
+    pub(super) ignored: BTreeSet<String>,
+}
+
 /// The settings in force.
 #[derive(Debug)]
 pub(super) struct Settings {
-    /// As the file says.
+    /// As the file said at the start.
     pub(super) file: Config,
+    /// The same with the hot settings that it had when it was last read.
+    reread: Mutex<Config>,
     current: watch::Sender<Arc<Config>>,
     http: watch::Sender<http::HttpLimits>,
     changes: Mutex<BTreeMap<String, Value>>,
@@ -96,11 +115,12 @@ impl Settings {
             .with_context(|| format!("{FILE} in the data folder: correct or remove it"))?;
         if current.log.level != file.log.level {
             // A process whose log is not the node's own has no level to go back to.
-            let _ = (log.0)(&current.log.level);
+            let _ = (log.set)(&current.log.level);
         }
         Ok(Self {
             http: watch::Sender::new(current.limits.http()),
             current: watch::Sender::new(Arc::new(current)),
+            reread: Mutex::new(file.clone()),
             file,
             changes: Mutex::new(changes),
             disk,
@@ -191,20 +211,52 @@ impl Settings {
                 }
             };
         }
-        let config = merge(&self.file, &next)?;
-        let before = self.get();
-        if config.log.level != before.log.level {
-            (self.log.0)(&config.log.level).map_err(|reason| ChangeError::Refused {
-                key: "log.level".into(),
-                reason,
-            })?;
-        }
+        let config = merge(&self.reread(), &next)?;
+        self.set_level(&config)?;
         kept_file::replace(&*self.disk, FILE, &encode(&next)).map_err(ChangeError::NotKept)?;
         *changes = next;
+        Ok(self.publish(config))
+    }
+
+    /// Takes the hot settings of the file as it is now, all or none. What was changed at run time still goes before them.
+    pub(super) fn reload(&self, new: &Config) -> Result<Reloaded, ChangeError> {
+        let changes = self.changes();
+        let is_hot = |key: &String| HOT.contains(&key.as_str());
+        let mut hot = new.settings();
+        hot.retain(|key, _| is_hot(key) && !(self.log.ignores_file && key == "log.level"));
+        let mut base = merge(&self.file, &hot)?;
+        base.named.retain(|key| !is_hot(key));
+        base.named.extend(new.named.iter().filter(|key| is_hot(key)).cloned());
+        let config = merge(&base, &changes)?;
+        self.set_level(&config)?;
+        let changed = differences(&self.get(), &config);
+        *self.reread() = base;
+        Ok(Reloaded {
+            changed,
+            ignored: differences(&config, new),
+            config: self.publish(config),
+        })
+    }
+
+    fn set_level(&self, config: &Config) -> Result<(), ChangeError> {
+        if config.log.level == self.get().log.level {
+            return Ok(());
+        }
+        (self.log.set)(&config.log.level).map_err(|reason| ChangeError::Refused {
+            key: "log.level".into(),
+            reason,
+        })
+    }
+
+    fn publish(&self, config: Config) -> Arc<Config> {
         let config = Arc::new(config);
         self.http.send_replace(config.limits.http());
         self.current.send_replace(Arc::clone(&config));
-        Ok(config)
+        config
+    }
+
+    fn reread(&self) -> MutexGuard<'_, Config> {
+        self.reread.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn changes(&self) -> MutexGuard<'_, BTreeMap<String, Value>> {
@@ -234,6 +286,12 @@ pub(super) fn node_config(config: &Config) -> NodeConfig {
         retained_bytes: config.snapshot.retained_bytes,
         ..default
     }
+}
+
+fn differences(one: &Config, other: &Config) -> BTreeSet<String> {
+    let (one, other) = (one.settings(), other.settings());
+    let keys = one.keys().chain(other.keys());
+    keys.filter(|key| one.get(*key) != other.get(*key)).cloned().collect()
 }
 
 fn merge(file: &Config, changes: &BTreeMap<String, Value>) -> Result<Config, SettingError> {

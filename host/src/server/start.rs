@@ -10,6 +10,7 @@ use coracle_client::EventFilter;
 use coracle_driver::Disk;
 use coracle_transport::Https;
 use tokio::net::TcpListener;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
@@ -54,7 +55,7 @@ pub struct Handle {
     disk: Weak<dyn Disk>,
 }
 
-/// Runs a node until SIGTERM or SIGINT, or until it fails.
+/// Runs a node until SIGTERM or SIGINT, or until it fails. SIGHUP has it read its configuration again.
 ///
 /// # Errors
 /// What kept it from starting, or what stopped it.
@@ -74,11 +75,13 @@ pub async fn run_with<F>(
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let hangup = signal(SignalKind::hangup())?;
     let node = start_with(config, log).await?;
     let alarm = node.calls.alarm.clone();
     let beside = tokio::spawn(beside(node.service()));
     let failed = tokio::select! {
+        () = reload_at(hangup, &node.calls) => None,
         _ = terminate.recv() => None,
         _ = tokio::signal::ctrl_c() => None,
         reason = alarm.raised() => reason,
@@ -95,6 +98,14 @@ where
             node.kill().await;
             Err(anyhow!(reason))
         }
+    }
+}
+
+async fn reload_at(mut signal: Signal, calls: &Arc<Calls>) {
+    while signal.recv().await.is_some() {
+        let calls = Arc::clone(calls);
+        // A panic in it was reported when it happened.
+        let _ = tokio::task::spawn_blocking(move || calls.reload()).await;
     }
 }
 

@@ -219,15 +219,19 @@ impl Cluster {
             .append(true)
             .open(&log)
             .expect("a log file");
+        let mut command = Command::new(program);
+        self.start_node_by(id, command.envs(environment.iter().copied()).stderr(stderr));
+    }
+
+    /// Starts a node by a command to which `start` and the configuration file are added.
+    pub fn start_node_by(&mut self, id: u64, command: &mut Command) {
         let node = self.node_mut(id);
         assert!(node.process.is_none(), "node {id} runs already");
-        let process = Command::new(program)
+        let process = command
             .arg("start")
             .arg(&node.config)
-            .envs(environment.iter().copied())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(stderr)
             .spawn()
             .expect("coracle start runs");
         node.process = Some(process);
@@ -254,6 +258,11 @@ impl Cluster {
             "STOP",
             self.node(id).process.as_ref().expect("the node runs").id(),
         );
+    }
+
+    /// Has a node read its configuration again: SIGHUP.
+    pub fn hang_up(&self, id: u64) {
+        signal("HUP", self.process_id(id).expect("the node runs"));
     }
 
     /// Lets a paused node go on: SIGCONT.
@@ -483,7 +492,8 @@ impl Cluster {
         (first.applied_index, first.chain.clone())
     }
 
-    pub(crate) fn log_path(&self, id: u64) -> PathBuf {
+    /// The file to which a node logs.
+    pub fn log_path(&self, id: u64) -> PathBuf {
         self.folder.path().join(format!("n{id}.log"))
     }
 

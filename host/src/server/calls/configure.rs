@@ -12,12 +12,13 @@ use coracle_proto::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use toml::Value;
+use tracing::{error, info, warn};
 
-use crate::config::{HOT, SettingError};
+use crate::config::{Config, HOT, SettingError};
 use crate::server::Calls;
 use crate::server::calls::call::{Call, CallReply};
 use crate::server::calls::failure::Failure;
-use crate::server::settings::{ChangeError, node_config};
+use crate::server::settings::{ChangeError, Reloaded, node_config};
 
 /// For a node that is not connected to be so.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(3);
@@ -122,15 +123,37 @@ impl Calls {
         let config = changed
             .map_err(|error| Failure::unknown(error.to_string()))?
             .map_err(refused)?;
-        self.inbox.push(Event::Tune(Box::new(node_config(&config))));
+        self.put_in_force(&config, wanted.into_keys());
+        Ok(CallReply::Done)
+    }
+
+    /// Reads the configuration file again, and says in the log what came of it. Blocks.
+    pub(crate) fn reload(&self) {
+        let read = Config::load(&self.settings.file.path).map_err(|it| it.to_string());
+        let reloaded = read.and_then(|new| self.settings.reload(&new).map_err(|it| it.to_string()));
+        let Reloaded { config, changed, ignored } = match reloaded {
+            Ok(reloaded) => reloaded,
+            Err(error) => return error!(%error, "the configuration stays as it was"),
+        };
+        info!(?changed, "the configuration was read again");
+        for key in ignored {
+            match HOT.contains(&key.as_str()) {
+                true => warn!("{key} is not as in the file: `coracle config set` or the environment goes before it"),
+                false => warn!("{key} is not as in the file: that takes a restart"),
+            }
+        }
+        self.put_in_force(&config, changed);
+    }
+
+    fn put_in_force(&self, config: &Config, changed: impl IntoIterator<Item = String>) {
+        self.inbox.push(Event::Tune(Box::new(node_config(config))));
         let transport = &self.peers.transport;
         transport.set_bulk_rate(config.snapshot.rate_bytes);
-        for key in wanted.into_keys() {
+        for key in changed {
             let value = config.settings().remove(&key);
             let value = value.map_or_else(String::new, |value| value.to_string());
             self.known.tell_all(Happening::ConfigChanged { key, value });
         }
-        Ok(CallReply::Done)
     }
 }
 

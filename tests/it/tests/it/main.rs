@@ -27,6 +27,7 @@ mod metrics;
 mod migrating;
 mod modes;
 mod openapi;
+mod output;
 mod readme;
 mod reads;
 mod recover;
