@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use ceilings::within_ceilings;
 pub use load::ConfigError;
-pub(crate) use memory::half_of_memory;
+pub(crate) use memory::memory_limit;
 pub use settings::{HOT, SettingError, parse_value};
 
 /// One node's settings.
@@ -66,6 +66,9 @@ pub struct Config {
     /// The most that anybody may ask for, where it differs from the built-in ceilings.
     #[serde(default)]
     pub ceilings: BTreeMap<String, u64>,
+    /// The process that compiles plugins.
+    #[serde(default)]
+    pub compiler: Compiler,
     /// What the log of this process shows.
     #[serde(default)]
     pub log: Log,
@@ -216,8 +219,16 @@ pub struct NodeLimits {
     pub queued_commands: u64,
     /// Bytes of commands that wait to be proposed, per fsm.
     pub queued_bytes: u64,
-    /// Memory for all guests together, with their code; 0: half of what the machine has.
+    /// Memory for all guests together, with their code; 0: half of what the machine or the cgroup has.
     pub guest_memory_bytes: u64,
+}
+
+/// The process that compiles plugins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Compiler {
+    /// Where there is no seccomp, it runs with all system calls. Otherwise the node does not start there.
+    pub allow_without_seccomp: bool,
 }
 
 /// What the log of this process shows.

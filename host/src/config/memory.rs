@@ -1,35 +1,108 @@
-//! How much memory this machine has.
+//! How much memory this process may use: what the machine has, or less in a cgroup.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
-/// Half of what this process may use; everything if that is not known.
-pub(crate) fn half_of_memory() -> u64 {
-    let physical = fs::read_to_string("/proc/meminfo")
-        .ok()
-        .and_then(|text| total(&text));
-    // In a container; `max` is no number.
-    let granted = fs::read_to_string("/sys/fs/cgroup/memory.max");
-    let granted = granted.ok().and_then(|text| text.trim().parse().ok());
-    let least = physical.into_iter().chain(granted).min();
-    least.map_or(u64::MAX, |bytes: u64| bytes / 2)
+/// Where cgroups are, whatever the table of mounts says.
+const USUAL_MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/memory"];
+
+/// Of version 2, and of version 1. Above `memory.high` a process is hardly run any more.
+const LIMITS: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+
+/// The least of all limits; none if none is known.
+pub(crate) fn memory_limit() -> Option<u64> {
+    least(&|path| fs::read_to_string(path).unwrap_or_default())
+}
+
+/// `read` gives nothing for a file that is missing.
+fn least(read: &dyn Fn(&Path) -> String) -> Option<u64> {
+    let physical = field(&read("/proc/meminfo".as_ref()), "MemTotal:").and_then(|kib| kib.checked_mul(1024));
+    let limits = folders(read).into_iter().flat_map(|folder| {
+        // `max` is no number.
+        let own = LIMITS.map(|name| read(&folder.join(name)).trim().parse().ok());
+        // Version 1 also tells of the ancestors that a container cannot see.
+        let above = field(&read(&folder.join("memory.stat")), "hierarchical_memory_limit");
+        own.into_iter().chain([above]).flatten()
+    });
+    limits.chain(physical).min()
+}
+
+/// Those of the cgroups of this process and of their ancestors.
+fn folders(read: &dyn Fn(&Path) -> String) -> Vec<PathBuf> {
+    let (table, own) = (read("/proc/self/mountinfo".as_ref()), read("/proc/self/cgroup".as_ref()));
+    let usual = USUAL_MOUNTS.map(|point| ("/", point));
+    let mut folders = USUAL_MOUNTS.map(PathBuf::from).to_vec();
+    for (root, point) in table.lines().filter_map(mount).chain(usual) {
+        for cgroup in own.lines().filter_map(membership) {
+            // A container may have only its own part of the tree mounted.
+            let below = Path::new(cgroup).strip_prefix(root).unwrap_or(Path::new(""));
+            folders.extend(below.ancestors().map(|it| Path::new(point).join(it)));
+        }
+    }
+    folders
+}
+
+/// `40 36 0:36 /part /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory`: which part of the tree is mounted, and where.
+fn mount(line: &str) -> Option<(&str, &str)> {
+    let (place, kind) = line.split_once(" - ")?;
+    let has_memory = kind.starts_with("cgroup2 ") || (kind.starts_with("cgroup ") && kind.contains("memory"));
+    let mut words = place.split(' ').skip(3);
+    words.next().zip(words.next()).filter(|_| has_memory)
+}
+
+/// `0::/system.slice/coracle.service`, or `4:memory:/docker/1f3a`.
+fn membership(line: &str) -> Option<&str> {
+    let (controllers, cgroup) = line.split_once(':')?.1.split_once(':')?;
+    let has_memory = controllers.is_empty() || controllers.split(',').any(|it| it == "memory");
+    has_memory.then_some(cgroup)
 }
 
 /// `MemTotal:       16303428 kB`
-fn total(meminfo: &str) -> Option<u64> {
-    let line = meminfo
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kibibytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    kibibytes.checked_mul(1024)
+fn field(text: &str, name: &str) -> Option<u64> {
+    let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
+    rest.split_whitespace().next()?.parse().ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn limit(cgroup: &str, mounts: &str, files: &[(&str, &str)]) -> Option<u64> {
+        let proc = [
+            ("/proc/meminfo", "MemTotal:   16 kB\nMemFree: 1 kB"),
+            ("/proc/self/cgroup", cgroup),
+            ("/proc/self/mountinfo", mounts),
+        ];
+        least(&|path| {
+            let found = proc.iter().chain(files).find(|(name, _)| path == Path::new(name));
+            found.map_or("", |(_, text)| text).to_owned()
+        })
+    }
+
     #[test]
-    fn the_memory_of_this_machine_is_known() {
-        assert_eq!(total("MemTotal:   16 kB\nMemFree: 1 kB"), Some(16384));
-        assert!(half_of_memory() < u64::MAX);
+    fn without_a_cgroup_it_is_that_of_the_machine() {
+        assert_eq!(limit("0::/", "", &[("/sys/fs/cgroup/memory.max", "max\n")]), Some(16384));
+        assert!(memory_limit().is_some());
+    }
+
+    #[test]
+    fn a_service_has_the_least_limit_of_its_ancestors_and_not_that_of_a_neighbour() {
+        let files = [
+            ("/cg/a.slice/b.service/memory.max", "9000\n"),
+            ("/cg/a.slice/memory.max", "7000\n"),
+            ("/cg/a.slice/c.service/memory.max", "10\n"),
+        ];
+        let mounts = "30 24 0:26 / /cg rw shared:4 - cgroup2 cgroup2 rw";
+        assert_eq!(limit("0::/a.slice/b.service", mounts, &files), Some(7000));
+    }
+
+    #[test]
+    fn a_container_of_version_1_sees_only_its_own_part_of_the_tree() {
+        let cgroup = "5:cpu:/other\n4:memory:/docker/1f3a/inner\n0::/";
+        let mounts = "40 36 0:36 /docker/1f3a /m rw - cgroup cgroup rw,memory";
+        let own = ("/m/inner/memory.limit_in_bytes", "5000\n");
+        assert_eq!(limit(cgroup, mounts, &[own]), Some(5000));
+        let above = ("/m/memory.stat", "rss 1\nhierarchical_memory_limit 4000\n");
+        assert_eq!(limit(cgroup, mounts, &[own, above]), Some(4000));
     }
 }

@@ -11,13 +11,13 @@ use coracle_driver::fsm::WorkerContext;
 use coracle_driver::{Disk, Entropy, Event, Node, Outbox, Recovered, ReplicaKind};
 use coracle_log::Reader;
 use coracle_proto::{Configuration, GroupId, Index, NodeId};
-use coracle_runtime::{Engine, EngineOptions, Paging};
+use coracle_runtime::{Engine, EngineOptions};
 use coracle_transport::Config as TransportConfig;
 use coracle_transport::Introduction;
 use coracle_transport::identity::Credentials;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tracing::{info, warn};
+use tracing::info;
 
 use super::Calls;
 use super::audit;
@@ -37,7 +37,8 @@ use super::settings::{LogControl, Settings, node_config};
 use super::steward;
 use super::steward::address_book::AddressBook;
 use super::storage::{self, Storage, fill_random};
-use crate::config::{Config, half_of_memory};
+use super::surroundings;
+use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::migration::saved;
 
@@ -215,30 +216,22 @@ fn engine(config: &Config, disk: &dyn Disk) -> anyhow::Result<Arc<Engine>> {
         return Ok(Arc::clone(engine));
     }
     let (compiled, secret) = compiled(config)?;
+    let memory = surroundings::memory(config);
     let options = EngineOptions {
         cache: Some(compiled),
         cache_reserve_bytes: config.storage.low_water_bytes,
         node_secret: secret,
         epochs: epochs(),
-        guest_memory_bytes: match config.limits.guest_memory_bytes {
-            0 => half_of_memory(),
-            bytes => bytes,
-        },
+        guest_memory_bytes: memory.guests,
+        memory_bytes: memory.with_compilers,
+        unconfined: config.compiler.allow_without_seccomp,
         // Also if the file was replaced since, by a newer release.
         compiler: (!config.for_author).then(|| "/proc/self/exe".into()),
         remember: config.for_author,
         ..EngineOptions::default()
     };
     let new = Arc::new(Engine::new(options).context("cannot start the WebAssembly engine")?);
-    match new.paging() {
-        Paging::Tracked => {}
-        Paging::Shared => info!(
-            "large fsms pause longer than they need to: the kernel does not track their writes, which takes Linux 6.7 and the system call userfaultfd"
-        ),
-        Paging::Copied => warn!(
-            "large fsms are slow: their images cannot share pages, which takes Linux 5.14, pages of 4 KiB and /proc"
-        ),
-    }
+    surroundings::report(&new);
     new.retain(&plugins::stored(disk)?)?;
     *engine = Some(Arc::clone(&new));
     Ok(new)

@@ -284,6 +284,7 @@ fn plugin_failed(error: PluginError) -> Failure {
             StageError::Engine(_) | StageError::Cache { .. } | StageError::Compiler(_),
         )
         | PluginError::Io { .. } => Code::Internal,
+        PluginError::Invalid(StageError::Lacks(_) | StageError::NoMemory(_)) => Code::Unavailable,
         PluginError::Invalid(_) => Code::InvalidPlugin,
     };
     Failure::not_applied(code, error.to_string())

@@ -40,6 +40,7 @@ mod settings;
 mod start;
 mod steward;
 mod storage;
+mod surroundings;
 mod usage;
 
 use calls::Calls;

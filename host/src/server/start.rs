@@ -119,6 +119,7 @@ pub async fn start(config: Config) -> anyhow::Result<Handle> {
 
 async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
     // Before anything is written: a node started under another's name must leave no trace.
+    super::surroundings::check(&config)?;
     let mut transport = transport_config(&config)?;
     let https = Https::with_reader(config.authority(), config.names(), crate::text::read);
     let listener = TcpListener::bind(config.listen.http)

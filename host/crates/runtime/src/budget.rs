@@ -8,7 +8,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::image::Arena;
+use rustix::process::{Resource, getrlimit};
+
+use crate::image::{Arena, can_reserve};
 
 /// What there is for the guests of this node.
 #[derive(Debug, Clone)]
@@ -21,8 +23,11 @@ pub(crate) struct Budgets {
     pub(crate) arena: Option<Arc<Arena>>,
 }
 
-/// Half of the addresses that a process has on every machine we run on.
+/// Half of the addresses that a process has on most machines.
 const ADDRESSES: u64 = 64 << 40;
+
+/// Of a limited address space, what is left to the node's own threads and heaps.
+const OWN_ADDRESSES: u64 = 3 << 30;
 
 /// How much there is of something, and how much of it is in use.
 #[derive(Debug)]
@@ -56,14 +61,23 @@ impl Budgets {
     pub(crate) fn new(memory_bytes: u64, arena: Option<Arena>) -> Self {
         Self {
             memory: Budget::new("memory (limits.guest_memory_bytes)", memory_bytes),
-            addresses: Budget::new("address space", ADDRESSES),
+            addresses: Budget::new("address space", addresses()),
             arena: arena.map(Arc::new),
         }
     }
 }
 
+/// The addresses that guests can have: fewer under `ulimit -v`, and where the kernel has only 39 bits of them.
+fn addresses() -> u64 {
+    if let Some(limit) = getrlimit(Resource::As).current {
+        return limit.saturating_sub(OWN_ADDRESSES).min(ADDRESSES);
+    }
+    let mut halves = (0..u64::BITS).map(|times| ADDRESSES >> times);
+    halves.find(|bytes| can_reserve(*bytes)).unwrap_or(0)
+}
+
 impl Budget {
-    fn new(of: &'static str, limit: u64) -> Arc<Self> {
+    pub(crate) fn new(of: &'static str, limit: u64) -> Arc<Self> {
         let used = AtomicU64::new(0);
         Arc::new(Self { of, limit, used })
     }
@@ -104,6 +118,17 @@ impl Share {
                 limit: *limit,
             }),
         }
+    }
+
+    /// Takes as much of this as there is, and says how much that was.
+    pub(crate) fn grow_up_to(&mut self, bytes: u64) -> u64 {
+        let Budget { limit, used, .. } = &*self.budget;
+        let there = |used: u64| bytes.min(limit.saturating_sub(used));
+        let take = |used| Some(used + there(used));
+        let before = used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        let taken = before.map_or(0, there);
+        self.bytes += taken;
+        taken
     }
 
     /// Takes exactly so much, whether it is there or not: for what cannot be refused. Whoever wants more

@@ -48,15 +48,16 @@ pub(crate) struct Compiled {
     pub(crate) globals: Result<u32, Obstacle>,
 }
 
-/// Compiles a component on a thread with the stack that it needs. What was compiled of `functions` is not compiled
+/// Compiles a component on a thread with such a stack. What was compiled of `functions` is not compiled
 /// again.
 pub(crate) fn compile(
     order: &Order,
     bytes: &[u8],
     functions: Option<Arc<Functions>>,
+    stack_bytes: usize,
 ) -> Result<Compiled, StageError> {
     thread::scope(|scope| {
-        let compiler = thread::Builder::new().stack_size(STACK_BYTES);
+        let compiler = thread::Builder::new().stack_size(stack_bytes);
         let compiler = compiler.spawn_scoped(scope, || compile_here(order, bytes, functions));
         let failed = |error| StageError::Compiler(format!("cannot start a thread: {error}"));
         let compiled = compiler.map_err(failed)?.join();

@@ -11,15 +11,16 @@ use wasmparser::WasmFeatures;
 use wasmtime::component::Component;
 use wasmtime::{Config, Inlining, OperatorCost, OptLevel, RegallocAlgorithm, Strategy};
 
+use crate::allowance::Compilers;
 use crate::budget::{Budgets, Share};
 use crate::cache::{Cache, CacheKey};
-use crate::compile::{Compiled, Order, compile};
+use crate::compile::{self, Compiled, Order, compile};
 use crate::costs::fair;
 use crate::epoch::{EPOCHS, Epoch};
 use crate::exports::Guest;
 use crate::functions::Functions;
 use crate::image::{Arena, Creator, Paging};
-use crate::process::compile_apart;
+use crate::process::Compiler;
 use crate::stage::{Caps, Plugin, StageError};
 
 /// The versions of the contract `coracle:fsm` that this crate serves, oldest first.
@@ -69,6 +70,8 @@ pub struct EngineOptions {
     /// when it is told [`COMPILE`](crate::COMPILE). None: plugins are compiled in this process, which a hostile
     /// one can end.
     pub compiler: Option<PathBuf>,
+    /// That process also runs where it cannot give up its system calls.
+    pub unconfined: bool,
     /// Remember the code of each function. An author who builds a plugin again and again has most of them each
     /// time, and waits less. Only if plugins are compiled in this process.
     pub remember: bool,
@@ -76,6 +79,8 @@ pub struct EngineOptions {
     pub epochs: &'static [Epoch],
     /// Memory for all guests together, with their code.
     pub guest_memory_bytes: u64,
+    /// Memory for them and the processes that compile, together.
+    pub memory_bytes: u64,
     /// The quickest that it may use. A slower one only to compare: it is what an older kernel has.
     pub paging: Paging,
     /// Off only to compare: outcomes are the same without it.
@@ -93,9 +98,11 @@ impl Default for EngineOptions {
             node_secret: [0; 32],
             caps: Caps::default(),
             compiler: None,
+            unconfined: false,
             remember: false,
             epochs: EPOCHS,
             guest_memory_bytes: u64::MAX,
+            memory_bytes: u64::MAX,
             paging: Paging::Tracked,
             optimiser: true,
             depth_counter: true,
@@ -119,7 +126,7 @@ pub struct Engine {
     epochs: Vec<(Epoch, wasmtime::Engine)>,
     cache: Option<Cache>,
     caps: Caps,
-    compiler: Option<PathBuf>,
+    compiler: Option<Compiler>,
     functions: Option<Arc<Functions>>,
     budgets: Budgets,
     optimiser: bool,
@@ -148,13 +155,19 @@ impl Engine {
         };
         let arena = Arena::new(options.paging);
         let arena = arena.map_err(|error| StageError::Engine(format!("no images: {error}")))?;
+        let budgets = Budgets::new(options.guest_memory_bytes, Some(arena));
+        let compiler = options.compiler.map(|program| Compiler {
+            program,
+            memory: Compilers::new(Arc::clone(&budgets.memory), options.memory_bytes),
+            unconfined: options.unconfined,
+        });
         Ok(Self {
             epochs: epochs.collect::<Result<_, StageError>>()?,
             cache,
             caps: options.caps,
-            compiler: options.compiler,
+            compiler,
             functions: options.remember.then(Arc::default),
-            budgets: Budgets::new(options.guest_memory_bytes, Some(arena)),
+            budgets,
             optimiser: options.optimiser,
             depth_counter: options.depth_counter,
         })
@@ -168,6 +181,11 @@ impl Engine {
     /// How much of that memory is in use, and how much there is.
     pub fn memory(&self) -> (u64, u64) {
         self.budgets.memory.state()
+    }
+
+    /// For how many memories of guests this process has addresses.
+    pub fn memories(&self) -> u64 {
+        self.budgets.addresses.state().1 / MEMORY_RESERVATION
     }
 
     /// The paging that the kernel lets it use.
@@ -240,8 +258,8 @@ impl Engine {
             depth_counter: self.depth_counter,
         };
         let compiled = match &self.compiler {
-            Some(program) => compile_apart(program, &order, bytes)?,
-            None => compile(&order, bytes, self.functions.clone())?,
+            Some(compiler) => compiler.compile(&order, bytes)?,
+            None => compile(&order, bytes, self.functions.clone(), compile::STACK_BYTES)?,
         };
         if let Some(cache) = &self.cache {
             cache.store(&key, &compiled)?;
@@ -295,7 +313,7 @@ fn load(
     // from a file that carries a MAC over these very bytes under a secret of this node.
     #[allow(unsafe_code, reason = "the engine's only way to load compiled code")]
     let component = unsafe { Component::deserialize(engine, &compiled.code) };
-    let component = component.map_err(|error| StageError::Compile(format!("{error:#}")))?;
+    let component = component.map_err(|error| StageError::Compiler(format!("its code cannot be loaded: {error:#}")))?;
     let guest = Guest::link(
         epoch,
         &component,

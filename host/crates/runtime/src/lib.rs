@@ -4,6 +4,7 @@
 //! [`Instance`]s; every call into an instance has a budget and ends in a result or in one of three
 //! kinds of [`Fault`]. No type of wasmtime leaves the crate.
 
+mod allowance;
 mod budget;
 mod cache;
 mod chatter;
@@ -50,7 +51,7 @@ pub use epoch::{EPOCHS, Epoch};
 pub use exchange::time_beside;
 pub use image::{Obstacle, Paging};
 pub use instance::Instance;
-pub use process::{COMPILE, serve_compiler};
+pub use process::{COMPILE, check_seccomp, serve_compiler};
 pub use sole::SolePlugin;
 pub use stage::{Caps, Plugin, StageError};
 pub use urgency::Urgency;

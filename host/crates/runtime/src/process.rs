@@ -9,81 +9,97 @@
 
 use std::io::{self, Read, Write};
 use std::os::unix::process::ExitStatusExt as _;
-use std::path::Path;
-use std::process::{Child, Command, ExitCode, Stdio};
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
 use std::thread;
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, Signal, set_parent_process_death_signal, setrlimit};
 
-use crate::compile::{Compiled, Order, STACK_BYTES, compile};
+use crate::allowance::{
+    Allowance, Compilers, FULL_BYTES, HELPER_STACK_BYTES, MEMORY_BYTES, PROCESSOR_SECONDS, processor_seconds, stack_bytes, within_hard_limit,
+};
+use crate::compile::{Compiled, Order, compile};
 use crate::stage::StageError;
 
 /// The word by which a program is told to be the compiler.
 pub const COMPILE: &str = "compile-plugin";
 
-/// Memory that compiling a plugin may take.
-const MEMORY_BYTES: u64 = 1 << 30;
-/// Processor time that it may take, over all threads.
-const PROCESSOR_SECONDS: u64 = 120;
 /// Time that it may take.
 const TIME: Duration = Duration::from_secs(180);
 /// The exit code of a compiler whose time is over.
 const LATE: u8 = 75;
-/// Threads that compile functions beside it: each needs memory of its own.
-const HELPERS: usize = 4;
-/// The stack of each.
-const HELPER_STACK_BYTES: usize = 16 << 20;
+/// Variables by which it is told its memory, and that it may do without seccomp. It needs them before it reads anything.
+const MEMORY_VARIABLE: &str = "COMPILER_BYTES";
+const UNCONFINED_VARIABLE: &str = "COMPILER_UNCONFINED";
+/// The stack of the thread that watches the time.
+const WATCH_STACK_BYTES: usize = 256 << 10;
 /// Largest order.
 const MAX_ORDER_BYTES: usize = 64 << 10;
 /// Largest machine code that a node takes.
 const MAX_CODE_BYTES: u64 = 256 << 20;
 
-/// Has a plugin compiled by `program`.
-pub(crate) fn compile_apart(
-    program: &Path,
-    order: &Order,
-    bytes: &[u8],
-) -> Result<Compiled, StageError> {
-    let failed = |error: io::Error| StageError::Compiler(format!("cannot run it: {error}"));
-    let mut child = Command::new(program)
-        .arg(COMPILE)
-        .env_clear()
-        .env("RAYON_NUM_THREADS", HELPERS.to_string())
-        .env("RUST_MIN_STACK", HELPER_STACK_BYTES.to_string())
-        .current_dir("/")
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .map_err(failed)?;
-    let answer = talk(&mut child, order, bytes);
-    // It may be in the middle of something if its answer was too long.
-    let _ended = child.kill();
-    let status = child.wait().map_err(failed)?;
-    if let Some(answer) = answer.ok().and_then(|answer| read_answer(&answer)) {
-        return answer;
+/// The program that compiles, and what it is given.
+#[derive(Debug)]
+pub(crate) struct Compiler {
+    pub(crate) program: PathBuf,
+    pub(crate) memory: Compilers,
+    /// It also runs where there is no seccomp.
+    pub(crate) unconfined: bool,
+}
+
+impl Compiler {
+    pub(crate) fn compile(&self, order: &Order, bytes: &[u8]) -> Result<Compiled, StageError> {
+        let allowance = self.memory.allow()?;
+        let failed = |error: io::Error| StageError::Compiler(format!("cannot run it: {error}"));
+        let mut child = Command::new(&self.program)
+            .arg(COMPILE)
+            .env_clear()
+            .env("RAYON_NUM_THREADS", allowance.helpers().to_string())
+            .env("RUST_MIN_STACK", HELPER_STACK_BYTES.to_string())
+            .env(MEMORY_VARIABLE, allowance.bytes.to_string())
+            .envs(self.unconfined.then_some((UNCONFINED_VARIABLE, "1")))
+            .current_dir("/")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .map_err(failed)?;
+        let answer = talk(&mut child, order, bytes);
+        // It may be in the middle of something if its answer was too long.
+        let _ended = child.kill();
+        let status = child.wait().map_err(failed)?;
+        match answer.ok().and_then(|answer| read_answer(&answer)) {
+            Some(Err(error)) if may_lack_memory(&error) => Err(allowance.lack_of_memory().unwrap_or(error)),
+            Some(answer) => answer,
+            None => Err(why_ended(status, &allowance)),
+        }
     }
-    const SIGABRT: i32 = 6;
-    const SIGSEGV: i32 = 11;
-    const SIGXCPU: i32 = 24;
-    let late = status.code() == Some(i32::from(LATE));
-    Err(match status.signal() {
+}
+
+/// Whether this is how a compiler fails that gets no thread or no mapping.
+fn may_lack_memory(error: &StageError) -> bool {
+    matches!(error, StageError::Compile(_) | StageError::Compiler(_) | StageError::NoMemory(_))
+}
+
+/// The plugin is to blame only if it has used up all that a plugin may have.
+fn why_ended(status: ExitStatus, allowance: &Allowance) -> StageError {
+    let too_dear = |what: &str, limit| StageError::TooDear { what: what.into(), limit };
+    match (status.signal(), processor_seconds()) {
         // What a program does that gets no more memory, or no more stack.
-        Some(SIGABRT | SIGSEGV) => StageError::TooDear {
-            what: "memory".into(),
-            limit: format!("{} MiB", MEMORY_BYTES >> 20),
-        },
-        Some(SIGXCPU) => StageError::TooDear {
-            what: "processor time".into(),
-            limit: format!("{PROCESSOR_SECONDS} s"),
-        },
-        _ if late => StageError::TooDear {
-            what: "time".into(),
-            limit: format!("{} s", TIME.as_secs()),
-        },
+        (Some(libc::SIGABRT | libc::SIGSEGV), _) => allowance
+            .lack_of_memory()
+            .unwrap_or_else(|| too_dear("memory", format!("{} MiB", MEMORY_BYTES >> 20))),
+        (Some(libc::SIGXCPU), PROCESSOR_SECONDS) => too_dear("processor time", format!("{PROCESSOR_SECONDS} s")),
+        (Some(libc::SIGXCPU), seconds) => StageError::Lacks(format!(
+            "has {seconds} s of processor time (ulimit -t) for compiling, which is too little"
+        )),
+        _ if status.code() == Some(i32::from(LATE)) => StageError::Lacks(format!(
+            "is too busy: within {} s its compiler did not get the processor time that it may use",
+            TIME.as_secs()
+        )),
         _ => StageError::Compiler(format!("it ended without an answer ({status})")),
-    })
+    }
 }
 
 /// Reads an answer. Whoever wrote it has read a plugin, which may have taken it over.
@@ -111,8 +127,10 @@ fn talk(child: &mut Child, order: &Order, bytes: &[u8]) -> io::Result<Vec<u8>> {
 
 /// What a program does that is told [`COMPILE`]: compiles the component on its standard input.
 pub fn serve_compiler() -> ExitCode {
-    let answer = match restrict() {
-        Ok(()) => answer(),
+    let told = std::env::var(MEMORY_VARIABLE).ok().and_then(|it| it.parse().ok());
+    let memory = told.unwrap_or(FULL_BYTES);
+    let answer = match restrict(memory) {
+        Ok(()) => answer(stack_bytes(memory)),
         // An old kernel, or a container that forbids it.
         Err(error) => encoded(&Err(StageError::Compiler(format!(
             "it cannot give up its rights, and compiles nothing with them: {error}"
@@ -129,7 +147,7 @@ fn encoded(answer: &Result<Compiled, StageError>) -> io::Result<Vec<u8>> {
     postcard::to_stdvec(answer).map_err(io::Error::other)
 }
 
-fn answer() -> io::Result<Vec<u8>> {
+fn answer(stack_bytes: usize) -> io::Result<Vec<u8>> {
     let mut from = io::stdin().lock();
     let mut length = [0; 4];
     from.read_exact(&mut length)?;
@@ -138,31 +156,48 @@ fn answer() -> io::Result<Vec<u8>> {
     let order: Order = postcard::from_bytes(&order).map_err(io::Error::other)?;
     let mut bytes = Vec::new();
     from.read_to_end(&mut bytes)?;
-    thread::spawn(|| {
+    thread::Builder::new().stack_size(WATCH_STACK_BYTES).spawn(|| {
         thread::sleep(TIME);
         std::process::exit(i32::from(LATE));
-    });
-    encoded(&compile(&order, &bytes, None))
+    })?;
+    encoded(&compile(&order, &bytes, None, stack_bytes))
 }
 
 /// Gives up all that compiling does not need.
-fn restrict() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+fn restrict(memory_bytes: u64) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let limit = |resource, most: u64| {
         // At the second one the process is killed without a word.
-        let (current, maximum) = (Some(most), Some(most + most / 8));
+        let [current, maximum] = [most, most + most / 8].map(|it| Some(within_hard_limit(resource, it)));
         setrlimit(resource, Rlimit { current, maximum })
     };
-    // Stacks are address space until they are used, but count as memory.
-    let stacks = (STACK_BYTES + HELPERS * HELPER_STACK_BYTES) as u64;
-    limit(Resource::Data, MEMORY_BYTES + stacks)?;
-    limit(Resource::Cpu, PROCESSOR_SECONDS)?;
+    // If memory runs out nevertheless, the kernel is to end this process and not the node. Neither this nor its
+    // niceness is needed for safety.
+    let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
+    let _ = rustix::process::nice(10);
+    limit(Resource::Data, memory_bytes)?;
+    limit(Resource::Cpu, processor_seconds())?;
     limit(Resource::Fsize, 0)?;
     limit(Resource::Core, 0)?;
-    rustix::process::nice(10)?;
     // Whoever would read the answer is the thread that has started this process.
     set_parent_process_death_signal(Some(Signal::KILL))?;
-    seccompiler::apply_filter(&system_calls()?)?;
-    Ok(())
+    match confine() {
+        Err(error) if std::env::var_os(UNCONFINED_VARIABLE).is_none() => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Whether a compiler can give up its system calls here. It is tried on a thread that ends at once.
+///
+/// # Errors
+/// What the kernel says.
+pub fn check_seccomp() -> io::Result<()> {
+    let trial = thread::Builder::new().spawn(confine)?.join();
+    let confined = trial.map_err(|_| io::Error::other("the trial panicked"))?;
+    confined.map_err(io::Error::other)
+}
+
+fn confine() -> Result<(), seccompiler::Error> {
+    seccompiler::apply_filter(&system_calls()?)
 }
 
 /// Memory, threads, time, and the two streams that are open. Everything else is refused, which whoever

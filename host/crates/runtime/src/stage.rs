@@ -153,6 +153,9 @@ pub enum StageError {
         /// The operating system's answer.
         reason: String,
     },
+    /// This node could not give the compiler what a plugin may take.
+    #[error("this node {0}; the plugin may be sound")]
+    Lacks(String),
 }
 
 impl StageError {
@@ -172,6 +175,7 @@ impl StageError {
             self,
             Self::TooDear { .. }
                 | Self::NoMemory(_)
+                | Self::Lacks(_)
                 | Self::Compiler(_)
                 | Self::Engine(_)
                 | Self::Cache { .. }

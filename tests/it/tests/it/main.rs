@@ -5,6 +5,7 @@ mod access;
 mod browser;
 mod command_line;
 mod config;
+mod containers;
 mod damage;
 mod discards;
 mod disks;

@@ -1,14 +1,16 @@
 //! The arena: one file in memory that holds the pages of all images of an engine, and what the kernel can do with it.
 //!
-//! One file for each fsm would use up the descriptors that the log and the clients need.
+//! One file for each fsm would use up the descriptors that the log and the clients need. Where pages cannot be shared
+//! the file is of no use, and they are kept on the heap.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use coracle_contract::PAGE_BYTES;
+use coracle_contract::{PAGE_BYTES, Page};
 use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
 use rustix::process::{Resource, getrlimit};
 
@@ -58,6 +60,8 @@ pub(crate) struct Arena {
 pub(super) struct Plot {
     arena: Arc<Arena>,
     number: u64,
+    /// Its pages, if the arena shares none.
+    own: Mutex<BTreeMap<u32, Box<Page>>>,
 }
 
 impl Arena {
@@ -93,7 +97,9 @@ impl Arena {
     }
 
     /// Tries all that sharing relies on: Linux has it since 5.14, where pages have 4 KiB and `/proc` is there.
+    /// gVisor punches no holes, so nothing in the file would ever be given back.
     fn passes_trial(&self) -> io::Result<bool> {
+        self.punch(0)?;
         let page = |number: usize| number * PAGE_BYTES..(number + 1) * PAGE_BYTES;
         let mut memory = Memory::alone(4 * PAGE_BYTES)?;
         memory.map(0..4 * PAGE_BYTES, &self.file, 0)?;
@@ -137,6 +143,11 @@ impl Arena {
         };
         let runs = tracker.written(memory, bytes(pages), forget)?;
         Ok(runs.into_iter().flatten().collect())
+    }
+
+    fn punch(&self, at: u64) -> io::Result<()> {
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        Ok(fallocate(&self.file, flags, at, CLEARED_BYTES)?)
     }
 
     pub(crate) fn paging(&self) -> Paging {
@@ -185,7 +196,8 @@ impl Arena {
             None => return Err(io::ErrorKind::OutOfMemory.into()),
         };
         let arena = Arc::clone(self);
-        Ok(Plot { arena, number })
+        let own = Mutex::default();
+        Ok(Plot { arena, number, own })
     }
 }
 
@@ -195,11 +207,27 @@ impl Plot {
     }
 
     pub(super) fn read(&self, page: u32, into: &mut [u8]) -> io::Result<()> {
-        self.arena.file.read_exact_at(into, self.offset(page))
+        let Some(own) = self.own() else {
+            return self.arena.file.read_exact_at(into, self.offset(page));
+        };
+        for (into, page) in into.as_chunks_mut().0.iter_mut().zip(page..) {
+            *into = own.get(&page).map_or([0; PAGE_BYTES], |it| **it);
+        }
+        Ok(())
     }
 
     pub(super) fn write(&self, page: u32, bytes: &[u8]) -> io::Result<()> {
-        self.arena.file.write_all_at(bytes, self.offset(page))
+        let Some(mut own) = self.own() else {
+            return self.arena.file.write_all_at(bytes, self.offset(page));
+        };
+        for (bytes, page) in bytes.as_chunks().0.iter().zip(page..) {
+            own.insert(page, Box::new(*bytes));
+        }
+        Ok(())
+    }
+
+    fn own(&self) -> Option<MutexGuard<'_, BTreeMap<u32, Box<Page>>>> {
+        (!self.arena.shares()).then(|| self.own.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Lets these bytes of a memory be the plot's from this page on.
@@ -214,11 +242,10 @@ impl Plot {
 
     /// Gives it back, if nothing but these pages was ever used. One that cannot be cleared is never given out again.
     pub(super) fn give_back(&self, used: impl Iterator<Item = Range<u32>>) -> io::Result<()> {
-        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        for pages in used {
+        for pages in used.filter(|_| self.arena.shares()) {
             let bytes = self.offset(pages.start)..self.offset(pages.end);
             for at in bytes.step_by(CLEARED_BYTES as usize) {
-                fallocate(&self.arena.file, flags, at, CLEARED_BYTES)?;
+                self.arena.punch(at)?;
             }
         }
         let plots = self.arena.plots.lock();

@@ -1,0 +1,107 @@
+//! Nodes that are granted less than they want.
+
+use std::fs::File;
+use std::process::Command;
+
+use coracle_it::{Cluster, binary, eventually, plugin, skip};
+
+/// A node that is started by this command line; none if that does not work here.
+fn started_by(words: &[&str], settings: &str) -> Option<Cluster> {
+    let works = Command::new(words[0]).args(&words[1..]).arg("true").output();
+    if !works.is_ok_and(|it| it.status.success()) {
+        skip(&format!("{} does not work here", words[0]));
+        return None;
+    }
+    let mut cluster = Cluster::init(1);
+    let text = std::fs::read_to_string(cluster.config(1)).unwrap();
+    std::fs::write(cluster.config(1), text + settings).unwrap();
+    let log = File::create(cluster.log_path(1)).unwrap();
+    cluster.start_node_by(1, Command::new(words[0]).args(&words[1..]).arg(binary()).stderr(log));
+    Some(cluster)
+}
+
+/// One for which a system call fails. With `-D` the node is the process that was started.
+fn without(call: &str, error: &str, settings: &str) -> Option<Cluster> {
+    let (trace, inject) = (format!("trace={call}"), format!("inject={call}:error={error}"));
+    started_by(&["strace", "-D", "-f", "-o", "/dev/null", "-e", &trace, "-e", &inject], settings)
+}
+
+/// One that reads this limit of its cgroup, from a folder that only it sees.
+fn in_cgroup(mib: u64) -> Option<Cluster> {
+    let bytes = mib << 20;
+    let script = format!("mount -t tmpfs none /sys/fs/cgroup && echo {bytes} >/sys/fs/cgroup/memory.max && exec \"$@\"");
+    started_by(&["unshare", "-rm", "sh", "-c", &script, "sh"], "")
+}
+
+fn serves(cluster: &Cluster) {
+    cluster.wait_for_leader();
+    cluster.create_fsm("kv", "kv", &[]);
+    cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
+}
+
+fn assert_named_and_not_blamed(cluster: &Cluster, limit: &str) {
+    cluster.wait_for_leader();
+    let kv = plugin("kv");
+    let output = cluster.coracle(&["plugin", "add", kv.to_str().unwrap(), "-o", "json"]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains(limit) && !said.contains("invalid-plugin"), "{said}");
+}
+
+#[test]
+fn a_small_cgroup_serves_and_a_tiny_one_is_named() {
+    let Some(small) = in_cgroup(512) else { return };
+    serves(&small);
+    assert!(small.log(1).contains(&format!("guests={}", 256 << 20)));
+    assert_named_and_not_blamed(&in_cgroup(64).unwrap(), "cgroup");
+}
+
+#[test]
+fn hard_limits_below_what_a_compiler_wants_are_named_and_plugins_compile() {
+    let Some(cluster) = started_by(&["prlimit", "--cpu=100", "--data=1200000000"], "") else {
+        return;
+    };
+    serves(&cluster);
+    let log = cluster.log(1);
+    assert!(log.contains("ulimit -t") && log.contains("ulimit -d"));
+}
+
+#[test]
+fn too_little_address_space_is_named() {
+    let Some(cluster) = started_by(&["prlimit", "--as=4000000000"], "") else {
+        return;
+    };
+    assert_named_and_not_blamed(&cluster, "address space");
+    assert!(cluster.log(1).contains("little address space"));
+}
+
+#[test]
+fn without_seccomp_a_node_starts_only_for_who_accepts_that() {
+    let Some(mut refused) = without("seccomp", "ENOSYS", "") else {
+        return;
+    };
+    assert_eq!(refused.wait_for_exit(1).code(), Some(1));
+    assert!(refused.log(1).contains("compiler.allow_without_seccomp"));
+    serves(&without("seccomp", "ENOSYS", "\n[compiler]\nallow_without_seccomp = true\n").unwrap());
+}
+
+#[test]
+fn where_no_holes_are_punched_no_image_is_left_behind() {
+    let Some(cluster) = without("fallocate", "EOPNOTSUPP", "") else {
+        return;
+    };
+    serves(&cluster);
+    cluster.coracle_ok(&["snapshot", "take", "kv"]);
+    cluster.run(cluster.client().remove_fsm("kv")).unwrap();
+
+    assert!(cluster.log(1).contains("punches holes"));
+    let files = format!("/proc/{}/fd", cluster.process_id(1).unwrap());
+    let mut files = std::fs::read_dir(files).unwrap().map(|it| it.unwrap().path());
+    let arena = files.find(|it| it.read_link().is_ok_and(|it| it.to_string_lossy().contains("coracle-images")));
+    let arena = arena.unwrap();
+    eventually("an empty arena", || {
+        match std::os::unix::fs::MetadataExt::blocks(&arena.metadata().unwrap()) {
+            0 => Ok(()),
+            blocks => Err(format!("it has {blocks} blocks")),
+        }
+    });
+}
