@@ -27,14 +27,17 @@ pub(crate) fn is_of_the_file_system(entry: &fs::DirEntry) -> bool {
 
 /// Whether a folder is missing or holds nobody's files. It may be a fresh volume, or have one mounted in it.
 pub(crate) fn is_unused(folder: &Path) -> bool {
-    holds_only(folder, |entry| {
-        holds_only(&entry.path(), |_| false) && entry.path().is_dir()
-    }) && !folder.is_file()
+    /// Down to `n1/data`.
+    const DEPTH: u32 = 2;
+    !folder.is_file() && has_no_files(folder, DEPTH)
 }
 
-fn holds_only(folder: &Path, may_stay: impl Fn(&fs::DirEntry) -> bool) -> bool {
+fn has_no_files(folder: &Path, depth: u32) -> bool {
     let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    entries.all(|entry| is_of_the_file_system(&entry) || may_stay(&entry))
+    entries.all(|entry| {
+        let path = entry.path();
+        is_of_the_file_system(&entry) || (depth > 0 && path.is_dir() && has_no_files(&path, depth - 1))
+    })
 }
 
 /// Creates a folder, and those above it that are missing, for its owner only.

@@ -7,6 +7,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Args;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -122,8 +123,8 @@ pub(super) fn log_to_stderr(level: &str) -> Result<LogControl, Failure> {
     let lines = match output::detached() {
         None => lines.with_writer(io::stderr).boxed(),
         Some(to) => match to.format {
-            LogFormat::Text => lines.with_writer(to.clone()).boxed(),
-            LogFormat::Json => lines.with_writer(to.clone()).event_format(Json).boxed(),
+            LogFormat::Text => lines.with_writer(Arc::clone(to)).boxed(),
+            LogFormat::Json => lines.with_writer(Arc::clone(to)).event_format(Json).boxed(),
         },
     };
     let subscriber = tracing_subscriber::registry().with(lines).with(filter);

@@ -76,7 +76,7 @@ impl Allowance {
 
     /// Why it is this node's fault if the compiler gets no more memory; none if the plugin has had all that it may.
     pub(crate) fn lack_of_memory(&self) -> Option<StageError> {
-        let addresses = within_hard_limit(Resource::As, FULL_ADDRESSES);
+        let addresses = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
         let (bytes, of) = if within_hard_limit(Resource::Data, FULL_BYTES) == self.bytes && self.bytes < FULL_BYTES {
             (self.bytes, "memory (ulimit -d)")
         } else if self.bytes < FULL_BYTES {

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustix::process::{Resource, getrlimit};
 
-use crate::image::{Arena, can_reserve};
+use crate::image::Arena;
 
 /// What there is for the guests of this node.
 #[derive(Debug, Clone)]
@@ -59,9 +59,11 @@ pub(crate) struct NoMemory {
 
 impl Budgets {
     pub(crate) fn new(memory_bytes: u64, arena: Option<Arena>) -> Self {
+        // The process that compiles may not ask.
+        let addresses = arena.as_ref().map_or(ADDRESSES, |_| addresses());
         Self {
             memory: Budget::new("memory (limits.guest_memory_bytes)", memory_bytes),
-            addresses: Budget::new("address space", addresses()),
+            addresses: Budget::new("address space", addresses),
             arena: arena.map(Arc::new),
         }
     }
@@ -69,11 +71,18 @@ impl Budgets {
 
 /// The addresses that guests can have: fewer under `ulimit -v`, and where the kernel has only 39 bits of them.
 fn addresses() -> u64 {
-    if let Some(limit) = getrlimit(Resource::As).current {
-        return limit.saturating_sub(OWN_ADDRESSES).min(ADDRESSES);
-    }
-    let mut halves = (0..u64::BITS).map(|times| ADDRESSES >> times);
-    halves.find(|bytes| can_reserve(*bytes)).unwrap_or(0)
+    let limit = getrlimit(Resource::As).current;
+    let granted = limit.map(|limit| limit.saturating_sub(OWN_ADDRESSES));
+    let there = top_of_stack().and_then(u64::checked_next_power_of_two);
+    let limits = granted.into_iter().chain(there.map(|all| all / 2));
+    limits.fold(ADDRESSES, u64::min)
+}
+
+/// The stack of the first thread lies at the end of the address space.
+fn top_of_stack() -> Option<u64> {
+    let maps = std::fs::read_to_string("/proc/self/maps").ok()?;
+    let stack = maps.lines().find(|line| line.ends_with("[stack]"))?;
+    u64::from_str_radix(stack.split_once('-')?.0, 16).ok()
 }
 
 impl Budget {

@@ -79,7 +79,10 @@ impl Compiler {
 
 /// Whether this is how a compiler fails that gets no thread or no mapping.
 fn may_lack_memory(error: &StageError) -> bool {
-    matches!(error, StageError::Compile(_) | StageError::Compiler(_) | StageError::NoMemory(_))
+    match error {
+        StageError::Compile(why) => why.contains(&format!("os error {}", libc::ENOMEM)),
+        error => matches!(error, StageError::Compiler(_) | StageError::NoMemory(_)),
+    }
 }
 
 /// The plugin is to blame only if it has used up all that a plugin may have.
@@ -167,7 +170,7 @@ fn answer(stack_bytes: usize) -> io::Result<Vec<u8>> {
 fn restrict(memory_bytes: u64) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let limit = |resource, most: u64| {
         // At the second one the process is killed without a word.
-        let [current, maximum] = [most, most + most / 8].map(|it| Some(within_hard_limit(resource, it)));
+        let [current, maximum] = [most, most + most.div_ceil(8)].map(|it| Some(within_hard_limit(resource, it)));
         setrlimit(resource, Rlimit { current, maximum })
     };
     // If memory runs out nevertheless, the kernel is to end this process and not the node. Neither this nor its

@@ -150,13 +150,18 @@ impl World {
         }
     }
 
-    /// Tells a node if there has come to be little room, or enough again; and all that have little, who else has.
+    /// Tells a node if there has come to be little room, or enough again.
     pub(super) fn look_for_room(&mut self, node: NodeId) {
         let is_short = self.short_until.get(&node).is_some_and(|until| self.now < *until);
         let Some(low) = self.running(node).and_then(|it| it.room_changed(is_short)) else {
             return;
         };
         self.tell(node, Event::Unfit(Unfit::Disk, low));
+        self.tell_who_is_unfit();
+    }
+
+    /// Tells all nodes that have little room who else has.
+    pub(super) fn tell_who_is_unfit(&mut self) {
         let mut unfit = self.node_ids();
         unfit.retain(|node| self.running(*node).is_some_and(|it| it.low));
         for node in &unfit {

@@ -45,6 +45,7 @@ impl World {
                 self.tell(node, Event::PeerUp(peer));
             }
         }
+        self.tell_who_is_unfit();
         Ok(())
     }
 

@@ -103,11 +103,6 @@ pub(crate) fn page_faults() -> u64 {
     usage.ru_minflt as u64
 }
 
-/// Whether this process has so many addresses in one piece.
-pub(crate) fn can_reserve(bytes: u64) -> bool {
-    usize::try_from(bytes).is_ok_and(|bytes| Mapping::reserve(bytes, 0).is_ok())
-}
-
 impl Mapping {
     fn reserve(capacity: usize, guard: usize) -> rustix::io::Result<Self> {
         let (anywhere, all) = (std::ptr::null_mut(), capacity + 2 * guard);
