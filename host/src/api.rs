@@ -8,6 +8,7 @@ pub mod members;
 pub mod service;
 pub mod snapshots;
 pub mod tenants;
+pub mod time;
 
 pub use access::{AccessService, Caller};
 pub use authority::AuthorityService;
@@ -16,3 +17,4 @@ pub use members::MemberService;
 pub use service::{Applied, Future, LeaderAction, Message, Queried, Service};
 pub use snapshots::{OpenSnapshot, SnapshotService};
 pub use tenants::{Connected, TenantService};
+pub use time::TimeService;

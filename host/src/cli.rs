@@ -36,6 +36,7 @@ mod start;
 mod status;
 mod tenant;
 mod test;
+mod time;
 mod times;
 mod token;
 mod verification;
@@ -217,9 +218,12 @@ enum Command {
     Tenant(tenant::Tenant),
     /// Show who has changed what
     Audit(audit::Audit),
-    /// Show and replace the authority that signs the certificates of nodes
+    /// Show and replace the authority that signs the certificates of nodes, and renew those
     #[command(subcommand)]
     Authority(authority::Authority),
+    /// Accept a jump of the clocks, and bring back a time that has run ahead
+    #[command(subcommand)]
+    Time(time::Time),
     /// Measure commands and queries per second
     #[command(subcommand)]
     Bench(bench::Bench),
@@ -384,6 +388,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Tenant(command) => command.run(global).await,
         Command::Audit(command) => command.run(global).await,
         Command::Authority(command) => command.run(global).await,
+        Command::Time(command) => command.run(global).await,
         Command::Bench(command) => command.run(global).await,
     }
 }

@@ -51,6 +51,9 @@ pub struct Config {
     /// Timing of the consensus.
     #[serde(default)]
     pub raft: Raft,
+    /// When a clock is wrong.
+    #[serde(default)]
+    pub clock: Clock,
     /// The log on disk.
     #[serde(default)]
     pub storage: Storage,
@@ -160,6 +163,29 @@ pub struct Raft {
     /// Heartbeats without anything to do after which the group of an fsm falls silent: no timer, no
     /// message, until something happens. 0: never.
     pub quiesce_after: u32,
+}
+
+/// When a clock is wrong.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Clock {
+    /// How far the clock may be from those of a majority, and how far it may jump.
+    pub max_offset_ms: u64,
+}
+
+impl Default for Clock {
+    fn default() -> Self {
+        Self {
+            max_offset_ms: 5000,
+        }
+    }
+}
+
+impl Clock {
+    /// [`Clock::max_offset_ms`].
+    pub fn max_offset(&self) -> Duration {
+        Duration::from_millis(self.max_offset_ms)
+    }
 }
 
 /// The log on disk.

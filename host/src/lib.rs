@@ -14,6 +14,7 @@ mod metrics;
 pub mod migration;
 mod output;
 pub mod recover;
+mod renewal;
 pub mod server;
 pub mod signature;
 mod text;

@@ -6,6 +6,7 @@
 
 mod api;
 mod catalogue;
+mod clock;
 mod events;
 mod fsm;
 mod labels;
@@ -25,6 +26,7 @@ use prometheus_client::registry::Registry;
 use catalogue::Catalogue;
 
 pub(crate) use api::Api;
+pub(crate) use clock::Clock;
 pub(crate) use events::Events;
 pub(crate) use fsm::Fsms;
 pub(crate) use labels::{Direction, Ended, Joined};
@@ -57,6 +59,8 @@ pub(crate) struct Metrics {
     pub(crate) api: Api,
     /// Events and who follows them.
     pub(crate) events: Events,
+    /// The clock.
+    pub(crate) clock: Clock,
     /// The process.
     pub(crate) process: Process,
 }
@@ -72,6 +76,7 @@ impl Metrics {
             net: Net::new(&mut catalogue),
             api: Api::new(&mut catalogue),
             events: Events::new(&mut catalogue),
+            clock: Clock::new(&mut catalogue),
             process: Process::new(&mut catalogue),
             scraping: Mutex::new(()),
             registry: catalogue.finish(),
@@ -128,6 +133,7 @@ mod tests {
         Net::new(&mut catalogue);
         Api::new(&mut catalogue);
         Events::new(&mut catalogue);
+        Clock::new(&mut catalogue);
         Process::new(&mut catalogue);
         assert_eq!(listed(), *catalogue.names());
     }

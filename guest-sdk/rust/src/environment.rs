@@ -6,7 +6,7 @@
 pub struct Environment(world::World);
 
 impl Environment {
-    /// The time of the log entry, in nanoseconds since the Unix epoch. It never decreases.
+    /// The time of the log entry, in nanoseconds since the Unix epoch. It decreases only by `coracle time rewind`.
     /// In queries: the clock of the node that answers, but never before the last entry.
     pub fn time(&self) -> u64 {
         self.0.time()

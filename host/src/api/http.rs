@@ -31,6 +31,7 @@ mod stream;
 mod tenants;
 #[cfg(test)]
 mod tests;
+mod time;
 
 use std::fmt;
 use std::future::ready;
@@ -167,6 +168,7 @@ fn operations() -> Vec<Operation> {
         access::operations(),
         authority::operations(),
         tenants::operations(),
+        time::operations(),
         leader::operations(),
         node::operations(),
     ];

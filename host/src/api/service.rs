@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::{
     AccessService, ApiError, AuthorityService, Caller, MemberService, SnapshotService,
-    TenantService,
+    TenantService, TimeService,
 };
 use crate::events::Subscriber;
 
@@ -102,6 +102,7 @@ pub trait Service:
     + MemberService
     + SnapshotService
     + TenantService
+    + TimeService
     + fmt::Debug
     + Send
     + Sync

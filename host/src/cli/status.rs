@@ -55,18 +55,24 @@ impl View {
 
 impl Status {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let mut views = ask_all(global).await?;
-        if views.iter().all(|view| view.status.is_err())
-            && let Err(error) = views.swap_remove(0).status
-        {
-            return Err(error.into());
-        }
+        let views = ask_any(global).await?;
         if global.json() {
             console::json(&document(&views)?)
         } else {
             console::data(&text(&views))
         }
     }
+}
+
+/// Asks all endpoints; fails if none answers.
+pub(super) async fn ask_any(global: &Global) -> Result<Vec<View>, Failure> {
+    let mut views = ask_all(global).await?;
+    if views.iter().all(|view| view.status.is_err())
+        && let Err(error) = views.swap_remove(0).status
+    {
+        return Err(error.into());
+    }
+    Ok(views)
 }
 
 /// Asks all endpoints at once; answers in their order.
@@ -162,6 +168,9 @@ pub(super) fn text(views: &[View]) -> String {
         for it in &report.unfit {
             let (node, detail) = (report.node, printable(&it.detail));
             text = format!("{text}\nwarning: n{node} must not lead: {detail}");
+        }
+        for line in super::time::warnings(report) {
+            text = format!("{text}\nwarning: {line}");
         }
         for it in &report.unexportable {
             let (fsm, node, index) = (&it.fsm, report.node, it.index);

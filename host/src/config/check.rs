@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use coracle_contract::Limits;
 use coracle_transport::MIN_BULK_RATE;
@@ -21,6 +22,8 @@ const MAX_PLUGIN_BYTES: u64 = 256 << 20;
 const HEARTBEATS_PER_ELECTION: u64 = 3;
 /// A cluster that waits longer for a leader is down for whoever uses it.
 const MAX_ELECTION_TIMEOUT_MS: u64 = 600_000;
+/// Clocks are compared no finer, and beyond a day certificates are not valid yet.
+const CLOCK_OFFSET_MS: RangeInclusive<u64> = 100..=86_400_000;
 /// Most that may be under way to a peer, in messages or bytes.
 const MAX_FLOW: u64 = 1 << 30;
 /// Largest ballast; it is written in full.
@@ -129,6 +132,12 @@ fn peers(config: &Config) -> Result<(), Wrong> {
 }
 
 fn timing(config: &Config) -> Result<(), Wrong> {
+    let offset = config.clock.max_offset_ms;
+    if !CLOCK_OFFSET_MS.contains(&offset) {
+        let (least, most) = CLOCK_OFFSET_MS.into_inner();
+        let reason = format!("{offset} ms is not between {least} and {most} ms");
+        return wrong("clock.max_offset_ms", reason);
+    }
     let raft = &config.raft;
     if raft.heartbeat_ms == 0 {
         return wrong("raft.heartbeat_ms", "it is zero");

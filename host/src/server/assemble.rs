@@ -126,6 +126,7 @@ pub(super) fn assemble(
             dispatch.start_worker(*group, &recovered.floor);
         }
     }
+    calls.inbox.push(Event::Comparing(true));
     let system = recovered.groups.get(&GroupId::SYSTEM);
     if system.is_none() && !calls.settings.file.joined {
         calls.inbox.push(host_system_group(&calls));
@@ -148,6 +149,7 @@ pub(super) fn assemble(
         tokio::spawn(Arc::clone(&calls).watch_tokenless()),
         tokio::spawn(Arc::clone(&calls).compare_chains()),
         tokio::spawn(Arc::clone(&calls).look_for_successors()),
+        tokio::spawn(Arc::clone(&calls).compare_clocks()),
         tokio::spawn(identity::keep(Arc::clone(&calls))),
         tokio::spawn(audit::follow(
             Arc::clone(&calls.known),
@@ -204,7 +206,8 @@ fn consensus(
     let (inbox, metrics) = (calls.inbox.clone(), Arc::clone(&calls.metrics));
     let dispatch = move |out: &mut Outbox| dispatch.run(out);
     let alarm = calls.alarm.clone();
-    let started = Consensus::start(node, clock, inbox, metrics, alarm, trace, dispatch)?;
+    let clocks = (clock, Arc::clone(&calls.known.time));
+    let started = Consensus::start(node, clocks, inbox, metrics, alarm, trace, dispatch)?;
     Ok(started)
 }
 

@@ -8,6 +8,7 @@ pub(super) mod activate;
 pub(super) mod admit;
 pub(super) mod authority;
 pub(super) mod call;
+mod clocks;
 pub(super) mod configure;
 pub(super) mod create;
 mod divergence;
@@ -20,6 +21,7 @@ pub(super) mod member_list;
 pub(super) mod members;
 pub(super) mod reads;
 mod restore;
+mod rewind;
 pub(super) mod scrape;
 pub(super) mod service;
 mod sessions;
@@ -88,7 +90,7 @@ impl Calls {
     /// Puts the parts together and begins to listen to peers.
     pub(super) fn start(
         settings: Settings,
-        transport: TransportConfig,
+        mut transport: TransportConfig,
         directory: DirectoryHandle,
         shelf: Shelf,
         metrics: Arc<Metrics>,
@@ -98,6 +100,7 @@ impl Calls {
         let node = NodeId(config.node);
         let (alarm, inbox) = (Alarm::new(), Inbox::new(node));
         let known = Arc::new(Known::new(config, directory, Arc::clone(&metrics)));
+        transport.limits.calendar = known.time.calendar();
         let tokenless = Tokenless::new(config);
         let handler = Arc::new(PeerHandler {
             inbox: inbox.clone(),

@@ -25,6 +25,7 @@ use super::clock::Clock;
 use super::consensus::event_trace::EventTrace;
 use super::consensus::waiters::Waiters;
 use super::queue::Queue;
+use super::time::Time;
 use crate::metrics::Metrics;
 
 /// Events from peers and clients that may wait; more are refused (peers repeat, clients are told).
@@ -227,7 +228,7 @@ impl Consensus {
     /// Starts it. `dispatch` does what a turn wants done; it must not block.
     pub(super) fn start(
         node: Node,
-        clock: Clock,
+        (clock, time): (Clock, Arc<Time>),
         inbox: Inbox,
         metrics: Arc<Metrics>,
         alarm: Alarm,
@@ -239,7 +240,7 @@ impl Consensus {
             .name("consensus".to_owned())
             .spawn(move || {
                 let _guard = alarm.guard();
-                run(node, clock, &events, &metrics, trace, dispatch);
+                run(node, clock, &time, &events, &metrics, trace, dispatch);
             })?;
         Ok(Self {
             inbox,
@@ -260,6 +261,7 @@ impl Consensus {
 fn run(
     mut node: Node,
     clock: Clock,
+    time: &Time,
     inbox: &Inbox,
     metrics: &Metrics,
     mut trace: Option<EventTrace>,
@@ -289,7 +291,7 @@ fn run(
         if let Some(trace) = &mut trace {
             trace.takes(&events);
         }
-        node.turn(clock.now(), Clock::wall(), events.drain(..), &mut out);
+        node.turn(clock.now(), time.now(), events.drain(..), &mut out);
         if let Some(trace) = &mut trace {
             trace.turned(&out);
         }

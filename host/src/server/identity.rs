@@ -2,6 +2,7 @@
 //!
 //! A certificate is renewed long before it ends, and when the cluster has got another authority. The node's own key stays
 //! what it is. Connections that are open go on, unless the authority behind them is trusted no more.
+//! With one that is not valid a node reaches no leader, so it signs that one itself if it can.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,9 +10,10 @@ use std::time::Duration;
 
 use coracle_client::Code;
 use coracle_driver::directory::Authorities;
+use coracle_driver::timekeeper::Standing;
 use coracle_proto::{GroupId, NodeId};
 use coracle_transport::identity::{
-    Authority, CertificateRequest, Credentials, IdentityError, authorities, is_fresh,
+    Authority, CertificateRequest, Credentials, IdentityError, Validity, authorities, is_fresh,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -21,6 +23,7 @@ use super::Calls;
 use super::calls::call::{Call, CallReply};
 use super::calls::failure::{Failure, Why};
 use crate::files::{PRIVATE_FILE, PUBLIC_FILE, replace};
+use crate::renewal::Renewal;
 
 /// Between two looks at a certificate that was fresh.
 const LOOK: Duration = Duration::from_secs(3600);
@@ -43,12 +46,18 @@ pub(super) struct Identity {
 
 /// Looks after the certificate for as long as the node runs.
 pub(super) async fn keep(calls: Arc<Calls>) {
+    let (mut shown, mut said) = (None, None);
     loop {
+        let failure = calls.stay_valid(&mut shown).err();
+        if let Some(failure) = failure.as_ref().filter(|_| failure != said) {
+            warn!(reason = %failure, "no other node takes the certificate of this one");
+        }
+        said = failure;
         // A node that is behind would trust those again that were replaced.
         let in_touch = || calls.known.is_in_touch().then_some(());
         if calls
             .known
-            .until(Instant::now() + LOOK, in_touch)
+            .until(Instant::now() + RETRY, in_touch)
             .await
             .is_none()
         {
@@ -62,7 +71,12 @@ pub(super) async fn keep(calls: Arc<Calls>) {
                 RETRY
             }
         };
-        let changed = || (calls.known.directory().authorities != wanted).then_some(());
+        let standing = calls.known.time.read().standing;
+        let changed = || {
+            let is_same = calls.known.directory().authorities == wanted
+                && calls.known.time.read().standing == standing;
+            (!is_same).then_some(())
+        };
         calls.known.until(Instant::now() + pause, changed).await;
     }
 }
@@ -101,7 +115,39 @@ impl Calls {
 
     /// The authority that signs certificates of nodes and clients. Nodes that vote have its key.
     pub(super) fn signing_authority(&self) -> Result<Authority, Failure> {
-        self.authority_of(&self.signer()?)
+        self.check_clock(&[Standing::Comparing, Standing::Wrong])?;
+        let authority = self.authority_of(&self.signer()?)?;
+        Ok(authority.at(self.known.time.date()))
+    }
+
+    /// Whether this authority has signed a certificate that will do for long.
+    pub(super) fn is_fresh(&self, certificate: &str, authority: &str) -> bool {
+        is_fresh(certificate, authority, self.known.time.date())
+    }
+
+    /// Renews a certificate that is not valid now, and takes up one that an operator has. `shown`: the last that was seen.
+    fn stay_valid(&self, shown: &mut Option<String>) -> Result<(), Failure> {
+        let (config, now) = (&self.settings.file, self.known.time.date());
+        let mut certificate = read(&config.tls.cert)?;
+        let before = shown.get_or_insert_with(|| certificate.clone());
+        if !Validity::of(&certificate).map_err(internal)?.covers(now) {
+            self.check_clock(&[Standing::Wrong])?;
+            certificate = Renewal::of(config).run(now).map_err(|error| {
+                internal(format!(
+                    "it is not valid by the clock of this node, and cannot be renewed here ({error}): set the \
+                     clock, or see `coracle authority renew --help`"
+                ))
+            })?;
+            warn!(
+                "the certificate of this node was not valid by its clock: it has signed a new one"
+            );
+        }
+        if *before != certificate {
+            let own = Credentials::from_pem(&certificate, &read(&config.tls.key)?);
+            self.trust(&own.map_err(internal)?, &read(&config.tls.ca)?)?;
+            *before = certificate;
+        }
+        Ok(())
     }
 
     /// The authority with this certificate.
@@ -161,13 +207,13 @@ impl Calls {
             self.trust(&own, &trust)?;
             info!("the cluster's authorities have changed");
         }
-        if is_fresh(own.cert_pem(), &self.signer()?) {
+        if self.is_fresh(own.cert_pem(), &self.signer()?) {
             return Ok(());
         }
         let request = CertificateRequest::from_key_pem(own.key_pem()).map_err(internal)?;
         let certificate = self.ask_for_certificate(request.csr()).await?;
         let own = request.complete(&certificate).map_err(internal)?;
-        if !is_fresh(own.cert_pem(), &self.signer()?) {
+        if !self.is_fresh(own.cert_pem(), &self.signer()?) {
             // The leader has not heard yet which authority signs.
             let detail = "the leader does not know yet which authority signs";
             return Err(Failure::not_applied(Code::Unavailable, detail));

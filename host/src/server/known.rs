@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::calls::failure::Why;
 use super::fsms::freshness::Freshness;
+use super::time::Time;
 use super::usage::{Shared, Usage};
 use crate::config::Config;
 use crate::events::Events;
@@ -28,6 +29,8 @@ pub(super) struct Known {
     pub(super) node: NodeId,
     /// What `coracle recover` did to this node's folder, if it did.
     pub(super) recovered: Option<RecoveredInfo>,
+    /// What time it is.
+    pub(super) time: Arc<Time>,
     /// The read points that leaders have confirmed.
     pub(super) freshness: Freshness,
     /// What has happened here, for those who follow it.
@@ -93,6 +96,7 @@ impl Known {
         Self {
             node: NodeId(config.node),
             recovered,
+            time: Arc::new(Time::new(config)),
             freshness: Freshness::start(),
             events: Events::new(config.node, metrics),
             usage: Usage::default(),
@@ -219,6 +223,14 @@ impl Known {
         let statuses =
             statuses.map(|(group, worker)| (*group, WorkerStatus::clone(&worker.borrow())));
         statuses.collect()
+    }
+
+    /// The groups here whose last entry has a later time, with that.
+    pub(super) fn later_than(&self, time: u64) -> Vec<(GroupId, u64)> {
+        let workers = self.workers();
+        let times = workers.iter();
+        let times = times.map(|(group, worker)| (*group, worker.borrow().totals.time));
+        times.filter(|(_, logged)| *logged > time).collect()
     }
 
     /// What the workers of the groups that this node leads last said of themselves.

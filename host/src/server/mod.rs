@@ -12,6 +12,7 @@
 //! | `peers` | what this node asks of others, and what they ask of it |
 //! | `audit` | who has changed what, as events and in a file |
 //! | `identity` | the certificate of this node, and whom it trusts |
+//! | `clock`, `time` | the clocks of the machine, and the time that the node goes by |
 //! | `usage` | what tenants use by the second |
 //! | `steward` | carries out what the driver's steward wants |
 
@@ -41,6 +42,7 @@ mod start;
 mod steward;
 mod storage;
 mod surroundings;
+mod time;
 mod usage;
 
 use calls::Calls;

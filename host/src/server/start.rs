@@ -121,7 +121,6 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
     // Before anything is written: a node started under another's name must leave no trace.
     super::surroundings::check(&config)?;
     let mut transport = transport_config(&config)?;
-    let https = Https::with_reader(config.authority(), config.names(), crate::text::read);
     let listener = TcpListener::bind(config.listen.http)
         .await
         .with_context(|| format!("cannot listen on {} for HTTP", config.listen.http))?;
@@ -142,6 +141,9 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
         consensus,
         tasks,
     } = assemble(config, transport, opened, book, metrics, log)?;
+    let (config, calendar) = (&calls.settings.file, calls.known.time.calendar());
+    let (authority, names) = (config.authority(), config.names());
+    let https = Https::with_reader(authority, names, crate::text::read, calendar);
     let (stop_http, mut stopped) = watch::channel(false);
     let service = Arc::<Calls>::clone(&calls);
     let limits = calls.settings.http();

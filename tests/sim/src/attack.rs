@@ -169,6 +169,11 @@ pub enum Attack {
         /// To so many nanoseconds ahead (or behind).
         skew: i64,
     },
+    /// All calendars jump.
+    Calendars {
+        /// To so many nanoseconds ahead (or behind).
+        skew: i64,
+    },
     /// A clock runs at another rate from now on.
     Drift {
         /// Whose.
@@ -474,6 +479,7 @@ impl Attack {
             Self::Pause { .. } => "pause",
             Self::LowSpace { .. } => "low space",
             Self::Clock { .. } => "calendar jump",
+            Self::Calendars { .. } => "jump of all calendars",
             Self::Drift { .. } => "clock drift",
             Self::Jump { .. } => "clock jump",
             Self::Alarm { .. } => "false alarm",

@@ -29,6 +29,8 @@ pub(crate) struct Nemesis {
     sequel: Option<(u64, Attack)>,
     /// Clocks may jump: nobody trusts them.
     jumps: bool,
+    /// Only the calendar of node 1 is ever far wrong.
+    one_calendar: bool,
     seed: u64,
 }
 
@@ -51,6 +53,7 @@ enum Kind {
     Pause,
     LowSpace,
     Clock,
+    Calendars,
     Alarm,
     Hunt,
     Members,
@@ -77,6 +80,7 @@ impl Nemesis {
             latency: plan.network_latency,
             sequel: None,
             jumps: plan.leases == 0,
+            one_calendar: plan.seed & 64 == 0,
             seed: plan.seed & 1,
         }
     }
@@ -157,6 +161,7 @@ impl Nemesis {
             Kind::Pause => Attack::Pause { node, time },
             Kind::LowSpace => Attack::LowSpace { node, time },
             Kind::Clock => self.clock(node, time),
+            Kind::Calendars => self.calendars(node),
             Kind::Hunt => Attack::Hunt {
                 time: self.random.between(self.election * 10, self.election * 60),
             },
@@ -204,6 +209,7 @@ impl Nemesis {
             (Kind::Pause, faults.pause),
             (Kind::LowSpace, faults.low_space),
             (Kind::Clock, faults.clock),
+            (Kind::Calendars, faults.calendars),
             (Kind::Alarm, faults.alarm),
             (Kind::Hunt, faults.hunt),
             // Most changes are refused or change nothing.
@@ -355,6 +361,16 @@ impl Nemesis {
                 node,
                 skew: self.random.between(0, 20_000) as i64 * MS as i64 - 10_000 * MS as i64,
             },
+        }
+    }
+
+    fn calendars(&mut self, node: u64) -> Attack {
+        let days = *self.random.pick(&[0, 0, 0, 2, 30, 365, 3650, -2, -3650]);
+        let skew = days * 24 * 3600 * 1000 * MS as i64;
+        match self.random.below(3) {
+            _ if self.one_calendar => Attack::Clock { node: 1, skew },
+            0 => Attack::Calendars { skew },
+            _ => Attack::Clock { node, skew },
         }
     }
 

@@ -77,6 +77,8 @@ pub struct Faults {
     pub low_space: bool,
     /// Calendars that jump, clocks that run too fast or too slow.
     pub clock: bool,
+    /// Calendars that are days and years wrong, and nodes that compare them.
+    pub calendars: bool,
     /// Connections reported lost, elections without need.
     pub alarm: bool,
     /// Members added, promoted, demoted, removed, alone or several at once, and witnesses.
@@ -157,6 +159,7 @@ impl Plan {
             7 => plan.duel(),
             1 if seed % RARE_EVERY == 1 => plan.relapse(),
             2 if seed % RARE_EVERY == 2 => plan.plague(),
+            0 if seed % RARE_EVERY == SPECIAL_EVERY => plan.anachronism(),
             _ => plan,
         }
     }
@@ -249,6 +252,26 @@ impl Plan {
                 clock_drift: 18,
                 ..self.settings
             },
+            ..self
+        }
+    }
+
+    /// Calendars that are days and years wrong, in a cluster whose nodes restart and lose each other now and then.
+    #[must_use]
+    pub fn anachronism(self) -> Self {
+        Self {
+            spares: 0,
+            storage: Storage::Memory,
+            safety: 10_000 * MS,
+            faults: Faults {
+                calendars: true,
+                kill: self.seed & 384 != 0,
+                partition: self.seed & 32 == 0,
+                leadership: true,
+                ..Faults::default()
+            },
+            atlas: Atlas::default(),
+            fault_interval: 400 * MS,
             ..self
         }
     }
@@ -456,6 +479,7 @@ fn faults(random: &mut Random) -> Faults {
         leadership: rate(&[0, 1]) == 1,
         upgrade: rate(&[0, 0, 1]) == 1,
         import: rate(&[0, 0, 1]) == 1,
+        calendars: false,
         sequels: false,
         cluster: false,
         fsms: false,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::Discriminant;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use coracle_contract::{Digest, Machines};
 use coracle_doubles::disk::MemoryDisk;
@@ -11,9 +12,11 @@ use coracle_doubles::kv::NativeKvs;
 use coracle_driver::directory::{DirectoryHandle, NativeMachines};
 use coracle_driver::divergence::{Comparisons, Quarantine};
 use coracle_driver::fsm::{
-    Freshness, Reader as Queries, ReaderOptions, Worker, WorkerContext, WorkerOptions, WorkerState,
+    Clocks, Freshness, Reader as Queries, ReaderOptions, Worker, WorkerContext, WorkerOptions,
+    WorkerState,
 };
 use coracle_driver::payload::Attachment;
+use coracle_driver::timekeeper::{Standing, Timekeeper};
 use coracle_driver::{
     Entropy, Event, Floor, Log, LogReader, Node, Recovered, ReplicaKind, SnapshotStore, Write,
 };
@@ -23,7 +26,7 @@ use coracle_proto::{GroupId, Instant, NodeId, Term};
 use crate::clock::Clock;
 use crate::invariants::{Harm, Refusal};
 use crate::memory_log::MemoryLog;
-use crate::plan::{Plan, Storage};
+use crate::plan::{MS, Plan, Storage};
 use crate::random::Random;
 use crate::watch::Watch;
 
@@ -32,6 +35,9 @@ const ORDERLY_PER_MILLE: u64 = 300;
 
 /// Wall-clock time at the beginning of a run, nanoseconds since the Unix epoch.
 pub(crate) const EPOCH: u64 = 1_800_000_000_000_000_000;
+
+/// Calendars that differ by more nanoseconds are far from each other.
+pub(crate) const MAX_OFFSET: u64 = 5000 * MS;
 
 /// A node of the cluster: what outlives its process, and the process if it runs.
 #[derive(Debug)]
@@ -108,6 +114,10 @@ pub(crate) struct Running {
     pub(crate) directory: DirectoryHandle,
     /// Of the groups that it leads.
     pub(crate) comparisons: Comparisons,
+    /// Decides its time, in runs whose calendars may be far wrong.
+    pub(crate) keeper: Option<Timekeeper>,
+    /// What consensus was last told of that.
+    pub(crate) standing: Standing,
     /// Its steward.
     pub(crate) watch: Watch,
     /// The peers that it has a connection with, and their lives.
@@ -204,9 +214,19 @@ impl Process {
         self.plugins.set_immune(!weak);
     }
 
-    /// Its calendar.
-    pub(crate) fn wall(&self, now: u64) -> u64 {
-        (EPOCH + now).saturating_add_signed(self.skew)
+    /// Its monotonic clock and its calendar.
+    pub(crate) fn clocks(&self, now: u64) -> Clocks {
+        Clocks {
+            monotonic: self.clock.at(now),
+            wall: (EPOCH + now).saturating_add_signed(self.skew),
+        }
+    }
+
+    /// The time that it goes by.
+    pub(crate) fn wall(&mut self, now: u64) -> u64 {
+        let clocks = self.clocks(now);
+        let keeper = self.running.as_mut().and_then(|it| it.keeper.as_mut());
+        keeper.map_or(clocks.wall, |keeper| keeper.time(clocks))
     }
 
     /// Starts it; what it found.
@@ -233,6 +253,8 @@ impl Process {
         let mark = system.map_or(0, |system| system.applied);
         let directory = DirectoryHandle::default();
         let plugins = Arc::clone(&self.plugins) as Arc<dyn Machines>;
+        let keeper = || Timekeeper::new(self.id, Duration::from_nanos(MAX_OFFSET));
+        let compares = plan.faults.calendars;
         let mut running = Running {
             id: self.id,
             node,
@@ -241,6 +263,8 @@ impl Process {
             machines: Arc::new(NativeMachines::new(directory.clone(), plugins)),
             directory,
             comparisons: Comparisons::default(),
+            keeper: compares.then(keeper),
+            standing: Standing::Comparing,
             watch: Watch::new(self.id, mark, plan.nodes),
             accepted: BTreeMap::new(),
             states: BTreeMap::new(),
@@ -250,7 +274,7 @@ impl Process {
             room,
             low: false,
             snapshots,
-            inbox: Vec::new(),
+            inbox: Vec::from_iter(compares.then_some(Event::Comparing(true))),
             turn_at: None,
             writing: Vec::new(),
             waiting: Vec::new(),

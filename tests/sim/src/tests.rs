@@ -47,6 +47,24 @@ fn seeds_differ_and_both_logs_are_used() {
     assert_ne!(attempt(2000).digest, attempt(2001).digest);
 }
 
+#[test]
+fn calendars_that_are_years_wrong_are_outvoted_held_or_mended() {
+    let mut seen = BTreeSet::new();
+    for seed in (0..16).map(|number| number * 33) {
+        let summary = run(Plan::of(seed).anachronism(), false);
+        let summary = summary.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        seen.extend(summary.counts.into_keys());
+    }
+    for what in [
+        "calendars accepted",
+        "calendars held",
+        "calendars outvoted",
+        "times brought back",
+    ] {
+        assert!(seen.contains(what), "no {what}");
+    }
+}
+
 /// Runs these seeds, and makes sure that they reach what they are for.
 fn sweep(seeds: Range<u64>) {
     let mut counts: BTreeMap<_, u64> = BTreeMap::new();

@@ -1,6 +1,7 @@
 //! The event loop: one thread, one clock, one queue.
 
 mod attacks;
+mod calendars;
 mod cluster;
 mod disks;
 mod divergence;
@@ -168,6 +169,8 @@ enum Action {
     Inspect,
     /// Leaders compare the chains of their replicas.
     Compare,
+    /// Nodes compare their calendars.
+    CompareCalendars,
     /// A replica hears what follows from that.
     Rule {
         node: NodeId,
@@ -224,6 +227,7 @@ pub(crate) struct World {
     imports: Imports,
     poisoned: Poisoned,
     divergence: Divergence,
+    calendars: calendars::Calendars,
     /// Until then new leaders are killed.
     hunt_until: u64,
     /// Until when disks are said to be nearly full.
@@ -329,6 +333,7 @@ impl World {
             imports: Imports::default(),
             poisoned: Poisoned::default(),
             divergence: Divergence::default(),
+            calendars: calendars::Calendars::default(),
             hunt_until: 0,
             short_until: BTreeMap::new(),
             healed: false,
@@ -374,6 +379,9 @@ impl World {
             self.after(0, Action::Pipe { pipeline });
         }
         self.after(divergence::INTERVAL, Action::Compare);
+        if self.plan.faults.calendars {
+            self.after(0, Action::CompareCalendars);
+        }
         self.strike_later();
         self.run_until(self.plan.safety)?;
         self.heal()?;
@@ -451,6 +459,7 @@ impl World {
             Action::Order { number, unanswered } => self.go_on_ordering(number, unanswered),
             Action::Inspect => self.inspect(),
             Action::Compare => self.compare()?,
+            Action::CompareCalendars => self.compare_calendars()?,
             Action::Rule {
                 node,
                 group,

@@ -15,6 +15,7 @@ pub(crate) mod send;
 mod session;
 mod snapshots;
 mod tenants;
+mod time;
 mod tries;
 mod verification;
 

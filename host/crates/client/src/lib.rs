@@ -62,6 +62,7 @@ mod releases;
 mod session_id;
 mod snapshots;
 mod tenants;
+mod time;
 mod unfit;
 mod verification;
 pub mod wire;
@@ -103,5 +104,6 @@ pub use snapshots::{
     SnapshotList, TakeSnapshot,
 };
 pub use tenants::{SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
+pub use time::{ClockInfo, ClocksAccepted, Rewound, TimeAhead};
 pub use unfit::UnfitReason;
 pub use verification::{Checked, StatusReport, Unexportable, Verification};

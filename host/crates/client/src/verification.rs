@@ -46,6 +46,9 @@ pub struct StatusReport {
     /// Why this node must not lead; empty if it may.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unfit: Vec<crate::UnfitReason>,
+    /// What is amiss with its clock or the time of its groups, if anything is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<crate::ClockInfo>,
 }
 
 /// An fsm whose state cannot be written, or does not come back.
@@ -92,6 +95,7 @@ impl StatusReport {
             status,
             unexportable,
             unfit: Vec::new(),
+            clock: None,
         }
     }
 }

@@ -38,6 +38,8 @@ features! {
     Tokenless = "tokenless",
     /// The log of an fsm may begin above 1: see [`DirectoryCommand::CreateFsmAbove`].
     IndexAbove = "index-above",
+    /// Entries that bring time back. Nodes that name it also compare their clocks, which writes nothing and so waits for nobody.
+    Clocks = "clocks",
 }
 
 impl Feature {

@@ -20,6 +20,7 @@ mod run;
 mod snapshot;
 pub mod steward;
 pub mod task;
+pub mod timekeeper;
 pub mod tokenless;
 mod trace;
 

@@ -7,7 +7,7 @@
 //! run:               commands u32 | session [16] | since u64 | first u64 | acknowledged u64 | strict u8
 //! frame:             see `coracle_contract::write_commands`
 //! Create, Activate:  a MachineSpec in postcard
-//! Checkpoint, Export, Retire: nothing
+//! Checkpoint, Export, Retire, Rewind: nothing
 //! Epoch:             epoch u32
 //! Restore:           digest of the image [32] | fresh u8
 //! Skip:              index u64
@@ -50,6 +50,7 @@ const RESTORE: u8 = 6;
 const EPOCH: u8 = 7;
 const SKIP: u8 = 8;
 const EXPORT: u8 = 9;
+const REWIND: u8 = 10;
 
 const HAS_KEY: u8 = 1;
 const HAS_CALLER: u8 = 2;
@@ -114,6 +115,8 @@ pub enum Body {
     },
     /// Take a checkpoint at this index that has the logical form, also if the fsm is imaged.
     Export,
+    /// The time of the group is that of this entry, also if it was later before.
+    Rewind,
 }
 
 /// A batch of commands: the host's section and the frame of the guest.
@@ -324,6 +327,7 @@ pub fn encode_host(time: u64, seed: [u8; 32], entry: &HostEntry) -> Bytes {
         HostEntry::Restore { .. } => (RESTORE, None),
         HostEntry::Skip { .. } => (SKIP, None),
         HostEntry::Export => (EXPORT, None),
+        HostEntry::Rewind => (REWIND, None),
     };
     put_head(&mut out, kind, time, seed);
     if let Some(spec) = spec {
@@ -373,6 +377,11 @@ pub fn retires(payload: &[u8]) -> bool {
     matches!(reader.head(), Ok((RETIRE, ..)))
 }
 
+/// Whether a payload brings the time of its group back; without decoding any other.
+pub fn rewinds(payload: &[u8]) -> bool {
+    payload.first() == Some(&REWIND)
+}
+
 /// What a payload names, without decoding commands. Of one that is malformed, nothing.
 pub fn attachment_of(payload: &[u8]) -> Option<Attachment> {
     let mut reader = Reader {
@@ -405,6 +414,7 @@ pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
         ACTIVATE => Body::Activate(reader.spec()?),
         CHECKPOINT => Body::Checkpoint,
         EXPORT => Body::Export,
+        REWIND => Body::Rewind,
         EPOCH => Body::Epoch(reader.u32()?),
         RETIRE => Body::Retire,
         RESTORE => reader.restore()?,

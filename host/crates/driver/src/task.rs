@@ -53,6 +53,8 @@ pub enum HostEntry {
     },
     /// Take a checkpoint at this index that has the logical form, also if the fsm is imaged. From engine epoch 4 on.
     Export,
+    /// Bring the time of the group back to that of its leader. Only with the feature `clocks`.
+    Rewind,
 }
 
 /// What became of a command, a host entry or a read.

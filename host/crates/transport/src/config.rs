@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use coracle_proto::NodeId;
 
+use crate::Calendar;
 use crate::hello::Hello;
 use crate::identity::{ClusterName, Credentials, IdentityError, Name};
 use crate::limits::{MAX_EPOCHS, MAX_HELLO_BYTES, MIN_DETECTION};
@@ -78,6 +79,8 @@ pub struct TransportOptions {
     pub bulk_stall_timeout: Duration,
     /// How long the receiver of a bulk transfer may take to answer once it has all of it.
     pub bulk_reply_timeout: Duration,
+    /// By which the certificates of peers are judged.
+    pub calendar: Calendar,
 }
 
 impl TransportOptions {
@@ -109,6 +112,7 @@ impl Default for TransportOptions {
             bulk_rate: 0,
             bulk_stall_timeout: Duration::from_secs(30),
             bulk_reply_timeout: Duration::from_secs(120),
+            calendar: Calendar::default(),
         }
     }
 }

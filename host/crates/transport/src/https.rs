@@ -15,9 +15,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use crate::TransportError;
 use crate::identity::{self, Authority, IdentityError, SERVER_VALIDITY, authorities};
 use crate::tls::tls_error;
+use crate::{Calendar, TransportError};
 
 /// A certificate of this age is replaced.
 const RENEWAL: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -69,19 +69,22 @@ pub struct Encrypted<S> {
 impl Https {
     /// For a node that clients reach under these names and addresses.
     pub fn new(files: AuthorityFiles, names: Vec<String>) -> Self {
-        Self::with_reader(files, names, |path| fs::read_to_string(path))
+        let reader = |path: &Path| fs::read_to_string(path);
+        Self::with_reader(files, names, reader, Calendar::default())
     }
 
-    /// The same for files that need not be plain UTF-8.
+    /// The same for files that need not be plain UTF-8, and a clock that need not be right.
     pub fn with_reader(
         files: AuthorityFiles,
         names: Vec<String>,
         reader: fn(&Path) -> io::Result<String>,
+        calendar: Calendar,
     ) -> Self {
         let certificates = Certificates {
             files,
             reader,
             names,
+            calendar,
             current: Mutex::default(),
         };
         Self {
@@ -108,7 +111,8 @@ impl Https {
                 .allow_unauthenticated()
                 .build()
                 .map_err(tls_error)?;
-        let mut config = ServerConfig::builder_with_provider(provider)
+        let calendar = Arc::new(self.certificates.calendar.clone());
+        let mut config = ServerConfig::builder_with_details(provider, calendar)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(tls_error)?
             .with_client_cert_verifier(clients)
@@ -160,6 +164,7 @@ struct Certificates {
     files: AuthorityFiles,
     reader: fn(&Path) -> io::Result<String>,
     names: Vec<String>,
+    calendar: Calendar,
     current: Mutex<Option<Shown>>,
 }
 
@@ -173,8 +178,8 @@ struct Shown {
 
 impl Shown {
     /// Clocks may be set back.
-    fn is_younger(&self, than: Duration) -> bool {
-        self.made.elapsed().is_ok_and(|age| age < than)
+    fn is_younger(&self, than: Duration, now: SystemTime) -> bool {
+        now.duration_since(self.made).is_ok_and(|age| age < than)
     }
 }
 
@@ -185,9 +190,9 @@ impl Certificates {
         authorities(&self.read(&self.files.cert)?)
     }
 
-    fn make(&self, authority: &str) -> Result<CertifiedKey, IdentityError> {
+    fn make(&self, authority: &str, now: SystemTime) -> Result<CertifiedKey, IdentityError> {
         let authority = Authority::find(authority, &self.read(&self.files.key)?)?;
-        let (certificate, key) = authority.issue_server(&self.names)?;
+        let (certificate, key) = authority.at(now).issue_server(&self.names)?;
         let provider = crate::tls::provider();
         CertifiedKey::from_der(vec![certificate], key, &provider).map_err(|error| invalid(&error))
     }
@@ -196,22 +201,23 @@ impl Certificates {
         let authorities = self.authorities()?;
         let by = authorities.first().map_or("", String::as_str);
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = self.calendar.now();
         let last = current.as_ref().filter(|last| last.by == by);
-        if let Some(last) = last.filter(|last| last.is_younger(RENEWAL)) {
+        if let Some(last) = last.filter(|last| last.is_younger(RENEWAL, now)) {
             return Ok(Arc::clone(&last.key));
         }
-        match self.make(by) {
+        match self.make(by, now) {
             Ok(key) => {
                 let key = Arc::new(key);
                 *current = Some(Shown {
-                    made: SystemTime::now(),
+                    made: now,
                     by: by.to_owned(),
                     key: Arc::clone(&key),
                 });
                 Ok(key)
             }
             Err(error) => {
-                let last = last.filter(|last| last.is_younger(SERVER_VALIDITY));
+                let last = last.filter(|last| last.is_younger(SERVER_VALIDITY, now));
                 last.map(|last| Arc::clone(&last.key)).ok_or(error)
             }
         }

@@ -7,6 +7,7 @@
 //! which Raft is built to bear.
 
 mod bulk;
+mod calendar;
 pub mod codec;
 mod config;
 mod dial;
@@ -39,6 +40,7 @@ mod versions;
 mod writer;
 
 pub use bulk::{BulkError, BulkReader, BulkSource, BytesSource, Progress};
+pub use calendar::Calendar;
 pub use config::{Config, TransportError, TransportOptions};
 pub use failure::{FailureKind, PeerFailure};
 pub use handler::{BoxFuture, Handler, Refusal};

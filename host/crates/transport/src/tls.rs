@@ -15,6 +15,7 @@ use rustls::{
     ServerConfig, SignatureScheme,
 };
 
+use crate::Calendar;
 use crate::config::{Config, TransportError};
 use crate::identity::{self, ClusterName, Credentials, IdentityError, Name, Subject};
 use crate::listener_check::{Checked, ListenerCheck};
@@ -62,13 +63,21 @@ pub(crate) struct Tls {
     key: PrivateKeyDer<'static>,
     roots: Arc<RootCertStore>,
     provider: Arc<CryptoProvider>,
+    calendar: Arc<Calendar>,
 }
 
 impl Tls {
     /// Checks that certificate, authority and settings speak of the same node and cluster.
     pub(crate) fn new(config: &Config) -> Result<Self, TransportError> {
         let cluster = ClusterName::new(&config.cluster)?;
-        Self::checked(cluster, config.node, &config.identity, &config.trust)
+        let tls = Self::checked(cluster, config.node, &config.identity, &config.trust)?;
+        Ok(tls.by(&config.limits.calendar))
+    }
+
+    /// Judges certificates by this calendar.
+    pub(crate) fn by(self, calendar: &Calendar) -> Self {
+        let calendar = Arc::new(calendar.clone());
+        Self { calendar, ..self }
     }
 
     /// As `new`, for the certificate that replaces another.
@@ -121,6 +130,7 @@ impl Tls {
             key: identity.private_key()?,
             roots: Arc::new(roots),
             provider: Arc::new(provider()),
+            calendar: Arc::default(),
         })
     }
 
@@ -131,7 +141,7 @@ impl Tls {
     /// Whether an authority that is trusted now has signed a certificate.
     pub(crate) fn trusts(&self, certificate: &CertificateDer<'_>) -> bool {
         let algorithms = self.provider.signature_verification_algorithms.all;
-        let (roots, now) = (&self.roots, UnixTime::now());
+        let (roots, now) = (&self.roots, self.calendar.unix());
         ParsedCertificate::try_from(certificate).is_ok_and(|parsed| {
             verify_server_cert_signed_by_trust_anchor(&parsed, roots, &[], now, algorithms).is_ok()
         })
@@ -156,7 +166,8 @@ impl Tls {
             cluster: self.cluster.clone(),
             chain,
         };
-        let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
+        let calendar = Arc::<Calendar>::clone(&self.calendar);
+        let mut config = ServerConfig::builder_with_details(Arc::clone(&self.provider), calendar)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(tls_error)?
             .with_client_cert_verifier(Arc::new(verifier))
@@ -180,7 +191,8 @@ impl Tls {
             roots: Arc::clone(&self.roots),
             provider: Arc::clone(&self.provider),
         };
-        let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
+        let calendar = Arc::<Calendar>::clone(&self.calendar);
+        let mut config = ClientConfig::builder_with_details(Arc::clone(&self.provider), calendar)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(tls_error)?
             .dangerous()

@@ -198,6 +198,7 @@ impl Transport {
     ) -> Result<(), TransportError> {
         let cluster = self.shared.tls().cluster().clone();
         let tls = Tls::checked(cluster, self.node, identity, trust)?;
+        let tls = tls.by(&self.shared.limits.calendar);
         let server = quic::server(&tls, &self.shared.limits)?;
         self.shared.set_tls(tls);
         if let Some(endpoint) = self.shared.endpoint() {

@@ -1,7 +1,7 @@
 //! Who may do what: looks callers up, and makes and revokes their tokens.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use coracle_client::{
     AccessCreated, AccessInfo, AccessList, AccessRevoked, AuditTrail, Code, CreateAccess,
@@ -9,6 +9,7 @@ use coracle_client::{
 };
 use coracle_contract::Digest;
 use coracle_driver::directory::{AccessToken, Deed, DirectoryCommand, Refusal, Role, Scope};
+use coracle_driver::timekeeper::Standing;
 use coracle_proto::GroupId;
 use coracle_transport::identity::{IdentityError, request_from_pem, request_key, spki_pin};
 use sha2::{Digest as _, Sha256};
@@ -51,7 +52,7 @@ impl AccessService for Calls {
                     "the access token {id} is unknown here, or was revoked"
                 ))
             })?;
-            match access.has_ended(now()) {
+            match access.has_ended(self.known.time.now()) {
                 true => Err(unauthorized("the access token has ended")),
                 false => Ok(Caller {
                     token,
@@ -142,7 +143,7 @@ impl AccessService for Calls {
                     principal: wanted.principal,
                     role: role(wanted.role),
                     scope: scope(wanted.fsm, wanted.tenant)?,
-                    expires: ttl.map(|ttl| now().saturating_add(ttl)),
+                    expires: ttl.map(|ttl| self.known.time.now().saturating_add(ttl)),
                     parent: None,
                 },
             };
@@ -215,10 +216,12 @@ impl Calls {
         Ok(CallReply::Certificate { pem })
     }
 
-    /// After the start, learns from a majority what was revoked while the node was down. Until then it
-    /// lets nobody in.
+    /// After the start, learns from a majority what was revoked while the node was down, and what time it is.
+    /// Until then it lets nobody in.
     pub(in super::super) async fn learn_access(self: Arc<Self>) {
-        while self.catch_up(Instant::now() + CATCH_UP.0).await.is_err() {
+        while self.catch_up(Instant::now() + CATCH_UP.0).await.is_err()
+            || self.known.time.read().standing == Standing::Comparing
+        {
             sleep(CATCH_UP.1).await;
         }
         self.known.set_current();
@@ -317,10 +320,4 @@ fn role(role: coracle_client::Role) -> Role {
         coracle_client::Role::Deploy => Role::Deploy,
         coracle_client::Role::Admin => Role::Admin,
     }
-}
-
-/// Nanoseconds since the Unix epoch.
-fn now() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    u64::try_from(now.unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
 }

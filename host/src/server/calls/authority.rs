@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use coracle_client::{AuthorityInfo, Code, FinishAuthority};
 use coracle_driver::directory::{AuthorityStep, DirectoryCommand};
+use coracle_driver::timekeeper::Standing;
 use coracle_proto::{GroupId, NodeId, ReadMode};
-use coracle_transport::identity::{Authority, IdentityError, is_fresh};
+use coracle_transport::identity::{Authority, IdentityError};
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
@@ -101,7 +102,7 @@ impl Calls {
         let step = AuthorityStep::Sign { new: new.clone() };
         self.step(step, deadline).await?;
         self.await_all(deadline, |_, identity| {
-            is_fresh(&identity.certificate, &new)
+            self.is_fresh(&identity.certificate, &new)
         })
         .await?;
         Ok(CallReply::Done)
@@ -118,7 +119,7 @@ impl Calls {
         if !force {
             let soon = deadline.min(Instant::now() + 2 * ANSWER);
             self.await_all(soon, |votes, identity| {
-                is_ready(votes, identity, &signer) && is_fresh(&identity.certificate, &signer)
+                is_ready(votes, identity, &signer) && self.is_fresh(&identity.certificate, &signer)
             })
             .await?;
         }
@@ -137,6 +138,8 @@ impl Calls {
     async fn make_authority(&self, deadline: Instant) -> Result<String, Failure> {
         let internal =
             |error: IdentityError| Failure::not_applied(Code::Internal, error.to_string());
+        // It is dated by the clock.
+        self.check_clock(&[Standing::Comparing, Standing::Wrong, Standing::Held])?;
         let new = Authority::generate(&self.settings.file.cluster).map_err(internal)?;
         let (old, certificate) = (self.signer()?, new.cert_pem().to_owned());
         self.keep_authority_keys(&[old.clone(), certificate.clone()], new.key_pem())?;

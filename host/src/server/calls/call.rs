@@ -11,6 +11,7 @@ use coracle_driver::Sequence;
 use coracle_driver::divergence::{Ruling, Testimony};
 use coracle_driver::payload::MAX_GROUP_COMMANDS;
 use coracle_driver::task::{Answer, NotApplied, Outcome};
+use coracle_driver::timekeeper::Told;
 use coracle_proto::{GroupId, Index, LogId};
 use serde::{Deserialize, Serialize};
 
@@ -148,6 +149,12 @@ pub(crate) enum Call {
         limits: Limits,
         base: Index,
     },
+    /// What the clock of the node that is asked shows. Only to one that names the feature `clocks`, like the next.
+    Clock,
+    /// The node that is asked is to go by its clock if it holds a jump back, or only if that was a jump back.
+    AcceptClock { back_only: bool },
+    /// Whether the group's time is far ahead, and with `write` bring it back: at its leader. Only with the feature `clocks`.
+    Rewind { group: u64, write: bool },
 }
 
 /// The answer to a [`Call`].
@@ -197,6 +204,12 @@ pub(crate) enum CallReply {
     Run { each: Vec<RunReply>, withheld: bool },
     /// What replicas say of their chains.
     Testimonies(Vec<(GroupId, Testimony)>),
+    /// What a node says of its time.
+    Clock(Told),
+    /// A node was told to go by its clock.
+    Accepted { was_held: bool },
+    /// The time of a group, if it was far ahead.
+    Ahead { time: Option<u64> },
 }
 
 /// What became of one command of a run.
@@ -381,6 +394,7 @@ impl Call {
             | Self::Restore { group, .. }
             | Self::Skip { group, .. }
             | Self::IsStuck { group, .. }
+            | Self::Rewind { group, .. }
             | Self::Export { group }
             | Self::Checkpoint { group } => Some(GroupId(*group)),
             Self::Directory { .. }
@@ -396,6 +410,8 @@ impl Call {
             | Self::ReplaceAuthority
             | Self::FinishAuthority { .. }
             | Self::Draining
+            | Self::Clock
+            | Self::AcceptClock { .. }
             | Self::Testify { .. }
             | Self::Rule { .. }
             | Self::Staging { .. }
@@ -429,10 +445,13 @@ impl Call {
             | Self::ReplaceAuthority
             | Self::FinishAuthority { .. }
             | Self::Draining
+            | Self::Clock
+            | Self::AcceptClock { .. }
             | Self::Testify { .. }
             | Self::Rule { .. }
             | Self::Staging { .. }
             | Self::IsStuck { .. }
+            | Self::Rewind { .. }
             | Self::Named { .. }
             | Self::Moved { .. }
             // Those that are sent on their own: registering, reporting, dropping.

@@ -9,6 +9,7 @@ use coracle_contract::Digest;
 use coracle_driver::directory::{DirectoryCommand, Refusal};
 use coracle_driver::fsm::{Mode, WorkerState, WorkerStatus};
 use coracle_driver::task::{Command, HostEntry, Task};
+use coracle_driver::timekeeper::Timekeeper;
 use coracle_driver::{Event, Proposal, Run};
 use coracle_proto::{GroupId, Index, NodeId, ReadMode};
 use coracle_transport::BoxFuture;
@@ -171,6 +172,11 @@ impl Calls {
             Call::IsStuck { group, index } => self.check_stuck(GroupId(group), index).await,
             Call::Testify { at } => Ok(CallReply::Testimonies(self.testify(&at))),
             Call::Rule { group, ruling } => self.rule_here(group, ruling, deadline).await,
+            Call::Clock => Ok(CallReply::Clock(self.known.time.with(Timekeeper::tell))),
+            Call::AcceptClock { back_only } => Ok(self.accept_here(back_only)),
+            Call::Rewind { group, write } => {
+                self.rewind_here(GroupId(group), write, deadline).await
+            }
             Call::Draining => Ok(CallReply::Draining {
                 on: self.is_unwilling(),
             }),

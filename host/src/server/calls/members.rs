@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use coracle_client::{
     ChangeMember, Code, CreateToken, MemberChange, MemberChanged, MemberList, PlaceFsm, Placed,
@@ -321,8 +321,13 @@ async fn make_token(
     let (secret, id) = random.split_at(16);
     let secret = Secret(secret.try_into().expect("invariant: 16 of 24 bytes"));
     let id = u64::from_le_bytes(id.try_into().expect("invariant: 8 of 24 bytes"));
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let expires = now.map_err(internal)? + ttl;
+    let expires = Duration::from_nanos(calls.known.time.now()) + ttl;
+    let directory = calls.known.worker(GroupId::SYSTEM);
+    if directory.is_some_and(|it| Duration::from_nanos(it.totals.time) >= expires) {
+        let words = "the ticket would have expired already: the time of the directory is ahead of the clocks; see \
+                     `coracle time rewind`";
+        return Err(Failure::not_applied(Code::Conflict, words));
+    }
     let command = DirectoryCommand::CreateToken {
         id,
         token: JoinToken {

@@ -529,6 +529,7 @@ impl Service for Calls {
         ];
         checks.extend(self.live());
         checks.extend(self.fitness.checks());
+        checks.extend(self.clock_check());
         let directory = self.known.directory();
         // No tenant decides whether others reach this node.
         let own = directory.fsms.iter();

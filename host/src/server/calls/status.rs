@@ -35,6 +35,7 @@ impl Calls {
         });
         let mut report = StatusReport::new(status, unexportable.collect());
         report.unfit = self.fitness.reasons();
+        report.clock = self.clock_info();
         Some(report)
     }
 

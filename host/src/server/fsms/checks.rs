@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant as StdInstant, SystemTime};
+use std::time::{Duration, Instant as StdInstant};
 
 use coracle_contract::Digest;
 use coracle_driver::SnapshotReader;
@@ -199,8 +199,7 @@ impl Checks {
             Subject::Running(successor) => successor,
         };
         let status = self.known.worker(group).ok_or(Unverified::NotRunning)?;
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let now = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
+        let now = self.known.time.now();
         let trip = RoundTrip::new(machines, successor, &mut allowance);
         let finding = trip.of_running(&self.context, (group, published), now);
         // What another plugin makes of the state says nothing of exports.

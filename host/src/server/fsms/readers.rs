@@ -114,7 +114,7 @@ impl ReaderActor {
         for body in bodies.iter() {
             let now = Clocks {
                 monotonic: self.clock.now(),
-                wall: Clock::wall(),
+                wall: self.known.time.now(),
             };
             let result = match results.last() {
                 None => self.reader.query(now, query.min_index, body, caller),

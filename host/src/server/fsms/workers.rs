@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use coracle_client::Happening;
 use coracle_contract::{Digest, MachineSpec};
@@ -181,8 +181,8 @@ impl WorkerActor {
     /// not count: the node has just started.
     fn count(&self, before: Option<&WorkerStatus>, now: &WorkerStatus, took: Duration) {
         let is_recent = || {
-            let then = SystemTime::UNIX_EPOCH + Duration::from_nanos(now.totals.time);
-            then.elapsed().is_ok_and(|age| age < RECENT)
+            let age = self.reports.known.time.now().checked_sub(now.totals.time);
+            age.is_some_and(|age| Duration::from_nanos(age) < RECENT)
         };
         let (Some(before), Some(spec)) = (before, &now.spec) else {
             return;

@@ -41,6 +41,7 @@ fn payloads() -> Vec<Vec<u8>> {
         HostEntry::Activate(spec()),
         HostEntry::Checkpoint,
         HostEntry::Export,
+        HostEntry::Rewind,
         HostEntry::Epoch(2),
         HostEntry::Retire,
         HostEntry::Restore {
@@ -97,6 +98,7 @@ fn encoded_again(decoded: &payload::Payload) -> Option<Bytes> {
         Body::Create(spec) => HostEntry::Create(spec.clone()),
         Body::Activate(spec) => HostEntry::Activate(spec.clone()),
         Body::Export => HostEntry::Export,
+        Body::Rewind => HostEntry::Rewind,
         Body::Checkpoint => HostEntry::Checkpoint,
         Body::Epoch(epoch) => HostEntry::Epoch(*epoch),
         Body::Retire => HostEntry::Retire,

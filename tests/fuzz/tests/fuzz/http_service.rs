@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coracle::api::{
     AccessService, Applied, AuthorityService, Caller, Future, MemberService, Message, Queried,
-    Service, SnapshotService, TenantService,
+    Service, SnapshotService, TenantService, TimeService,
 };
 use coracle_client::wire::{Answer, Answers, Run};
 use coracle_client::{QueryOptions, Version};
@@ -86,3 +86,4 @@ impl AccessService for Echo {
 }
 impl SnapshotService for Echo {}
 impl TenantService for Echo {}
+impl TimeService for Echo {}

@@ -3,6 +3,7 @@
 
 mod access;
 mod browser;
+mod clocks;
 mod command_line;
 mod config;
 mod containers;

@@ -164,6 +164,7 @@ impl ExactlyOnce {
             Body::Retire => (self.runs, self.retired) = (false, true),
             Body::Checkpoint
             | Body::Export
+            | Body::Rewind
             | Body::Epoch(_)
             | Body::Restore { .. }
             | Body::Skip { .. } => {}

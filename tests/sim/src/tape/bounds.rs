@@ -25,6 +25,9 @@ const MAX_CLIENTS: u64 = 64;
 /// Any length of time, in nanoseconds, at most: an hour.
 const MAX_TIME: u64 = 3600 * 1000 * MS;
 
+/// How wrong a calendar is, in nanoseconds, at most: fifty years.
+const MAX_SKEW: i128 = 50 * 365 * 24 * MAX_TIME as i128;
+
 /// Any of the nodes' intervals, in milliseconds, at most.
 const MAX_INTERVAL: u64 = 60_000;
 
@@ -56,7 +59,7 @@ fn range(field: &str, plan: &Plan) -> Option<(i128, i128)> {
         "pipelines" => (0, MAX_CLIENTS),
         "clock_drift" | "notice_time" => (0, MAX_INTERVAL),
         "times" | "factor" => (1, MAX_TIMES),
-        "skew" => return Some((-i128::from(MAX_TIME), i128::from(MAX_TIME))),
+        "skew" => return Some((-MAX_SKEW, MAX_SKEW)),
         "drift" => return Some((-MAX_DRIFT, MAX_DRIFT)),
         "operations" | "slack" | "quiesce_after" | "cache_bytes" | "retained_entries" => {
             (0, MAX_COUNT)

@@ -103,6 +103,7 @@ impl World {
             }
             Attack::Pause { .. }
             | Attack::Clock { .. }
+            | Attack::Calendars { .. }
             | Attack::Drift { .. }
             | Attack::Jump { .. } => self.attack_clock(&attack),
             Attack::LowSpace { node, time } => {
@@ -201,9 +202,10 @@ impl World {
                     process.paused_until = now + time;
                 }
             }
-            Attack::Clock { node, skew } => {
-                if let Some(process) = self.processes.get_mut(&NodeId(node)) {
-                    process.skew = skew;
+            Attack::Clock { node, skew } => self.set_calendar(NodeId(node), skew),
+            Attack::Calendars { skew } => {
+                for node in self.node_ids() {
+                    self.set_calendar(node, skew);
                 }
             }
             Attack::Drift { node, drift } => {

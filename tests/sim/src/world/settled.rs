@@ -30,7 +30,9 @@ impl World {
         if let Some((name, _)) = directory.fsms.iter().find(|(_, fsm)| fsm.retiring) {
             return Some(format!("{name} is not gone"));
         }
-        other.or_else(|| self.left_over())
+        other
+            .or_else(|| self.left_over())
+            .or_else(|| self.wrong_time())
     }
 
     /// A node that runs, or a replica that is there, though it was removed.

@@ -158,6 +158,9 @@ pub enum DirectoryCommand {
     UseFeature { name: String, members: Index },
     /// Like `CreateFsm`, for an fsm whose log begins right above `base`. Only with the feature `index-above`.
     CreateFsmAbove { fsm: NewFsm, base: Index },
+    /// The cluster's time is about to be brought back `from` the latest that it had reached. No token is good for longer
+    /// by that; repeating it only ends them sooner. Only with the feature `clocks`.
+    RewindTokens { from: u64, to: u64 },
 }
 
 impl DirectoryCommand {

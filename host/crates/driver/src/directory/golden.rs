@@ -192,6 +192,10 @@ fn commands() -> Vec<DirectoryCommand> {
             },
             base: 1 << 52,
         },
+        C::RewindTokens {
+            from: 70_000,
+            to: 300,
+        },
     ]
 }
 
@@ -362,7 +366,7 @@ fn state() -> DirectoryState {
 #[test]
 fn every_command_has_its_golden_bytes() {
     check_variants(
-        "golden/directory-commands.v3.hex",
+        "golden/directory-commands.v4.hex",
         commands(),
         DirectoryCommand::encode,
         DirectoryCommand::decode,
@@ -375,8 +379,9 @@ fn the_commands_of_earlier_releases_are_written_as_before() {
     for before in [
         "golden/directory-commands.v1.hex",
         "golden/directory-commands.v2.hex",
+        "golden/directory-commands.v3.hex",
     ] {
-        assert!(kept("golden/directory-commands.v3.hex").starts_with(&kept(before)));
+        assert!(kept("golden/directory-commands.v4.hex").starts_with(&kept(before)));
     }
 }
 

@@ -17,6 +17,7 @@ mod node;
 mod pages;
 mod plugins;
 mod refusal;
+mod rewind;
 mod signatures;
 mod state;
 mod tenant;

@@ -227,6 +227,7 @@ impl DirectoryState {
             C::SignPlugin { plugin, signer } => self.sign_plugin(plugin, signer),
             C::ReplaceAuthority(step) => self.replace_authority(step),
             C::UseFeature { name, members } => self.use_feature(name, members),
+            C::RewindTokens { from, to } => self.rewind_tokens(from.max(time), to),
         }
     }
 

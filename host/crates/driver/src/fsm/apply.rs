@@ -57,6 +57,8 @@ impl Worker {
             }
             // Its work was done when it was committed.
             Body::Skip { .. } => (DONE, Mark::None),
+            // It is in the environment.
+            Body::Rewind => (DONE, Mark::None),
         };
         let mark = match mark {
             Mark::None if is_of_first_epoch => Mark::NoneInFirstEpoch,

@@ -357,11 +357,14 @@ pub(super) fn decode(entry: &Entry) -> Result<Payload, Stop> {
         .map_err(|error| Stop::Host(format!("entry {}: {error}", entry.index)))
 }
 
-/// What a call for this entry sees: time never goes back, whatever a leader stamped.
+/// What a call for this entry sees: whatever a leader stamped, time goes back only if an operator says so.
 pub(super) fn environment(index: Index, payload: &Payload, last_time: u64) -> Environment {
     Environment {
         index,
-        time: payload.time.max(last_time),
+        time: match payload.body {
+            Body::Rewind => payload.time,
+            _ => payload.time.max(last_time),
+        },
         seed: payload.seed,
     }
 }

@@ -194,6 +194,6 @@ pub(super) fn can_be_skipped(entry: &Entry) -> bool {
         | Body::Epoch(_)
         | Body::Activate(_)
         | Body::Restore { .. } => true,
-        Body::Create(_) | Body::Retire | Body::Skip { .. } => false,
+        Body::Create(_) | Body::Retire | Body::Skip { .. } | Body::Rewind => false,
     })
 }

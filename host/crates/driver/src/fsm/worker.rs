@@ -464,6 +464,7 @@ impl Worker {
         self.commit = self.commit.max(last);
         self.ahead = Ahead::after(last, header.skipped);
         self.time = header.environment.time;
+        self.totals.time = self.time;
         self.snapshot = Some(snapshot);
         self.give_up_saves(Doubt::Covered, false);
         self.due = Due::default();

@@ -193,4 +193,6 @@ pub enum Event {
     Unfit(Unfit, bool),
     /// The other nodes that would not take over from this one while it is unfit: they are unfit too, drained or silent.
     Unwilling(BTreeSet<NodeId>),
+    /// Whether the node is still [comparing](crate::timekeeper::Standing::Comparing) its clock: for so long, commands wait.
+    Comparing(bool),
 }

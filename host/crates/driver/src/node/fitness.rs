@@ -14,6 +14,8 @@ const UNFIT_PRIORITY: u8 = DEFAULT_PRIORITY - 2;
 pub enum Unfit {
     /// Its disk is nearly full: commands are refused, votes and the entries of other leaders are not.
     Disk,
+    /// Its clock is far from those of a majority. What it stamps until another leads has their time.
+    Clock,
 }
 
 impl Unfit {
@@ -21,6 +23,7 @@ impl Unfit {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Disk => "disk",
+            Self::Clock => "clock",
         }
     }
 }

@@ -16,8 +16,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use coracle_contract::MachineSpec;
 use coracle_proto::{
-    Configuration, Effect, Effects, Entry, Envelope, GroupId, HardState, Index, Initial, Input,
-    Instant, NodeId, PersistId, ProposalId, Raft, ReadId, ReadMode, RefuseReason, ReplicaId, Term,
+    Configuration, Effect, Effects, Entry, EntryKind, Envelope, GroupId, HardState, Index, Initial,
+    Input, Instant, NodeId, PersistId, ProposalId, Raft, ReadId, ReadMode, RefuseReason, ReplicaId,
+    Term,
 };
 
 use crate::task::{NotApplied, Task, WaiterId};
@@ -83,7 +84,7 @@ pub(super) struct Group {
     changes: Changes,
     hand_over: HandOver,
     founding: Option<Founding>,
-    /// The highest time stamped into an entry that this node has seen.
+    /// The highest time stamped into an entry that this node has seen, as far as it knows that entry to count.
     time: u64,
     checkpoint: Checkpoint,
     create: Option<MachineSpec>,
@@ -514,9 +515,14 @@ impl Group {
 
     fn note_entries(&mut self, turn: &mut Turn<'_>, entries: &[Entry]) {
         for entry in entries {
+            let is_stamped = entry.kind == EntryKind::Normal;
+            // What is overwritten or brought back must not come into the stamps of this node.
+            if entry.index <= self.last || is_stamped && payload::rewinds(&entry.payload) {
+                self.time = 0;
+            }
             self.last = entry.index;
             self.tail.append(entry.index, entry.payload.len() as u64);
-            if let Ok(time) = payload::time_of(&entry.payload) {
+            if is_stamped && let Ok(time) = payload::time_of(&entry.payload) {
                 self.time = self.time.max(time);
             }
         }

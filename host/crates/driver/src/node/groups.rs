@@ -141,6 +141,7 @@ impl Groups<'_> {
             }
             Event::Unfit(why, on) => self.unfit(turn, why, on),
             Event::Unwilling(nodes) => turn.shared.fitness.unwilling = nodes,
+            Event::Comparing(on) => turn.shared.is_comparing = on,
         }
     }
 

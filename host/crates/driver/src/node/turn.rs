@@ -21,6 +21,8 @@ pub(super) struct Shared {
     pub(super) entropy: Box<dyn Entropy>,
     pub(super) jitter: Jitter,
     pub(super) fitness: Fitness,
+    /// Nobody knows yet whether the time of a turn is right.
+    pub(super) is_comparing: bool,
     /// Nodes that are reported down.
     pub(super) down: BTreeSet<NodeId>,
     names: u64,
@@ -32,6 +34,7 @@ impl Shared {
             entropy,
             jitter: Jitter::new(seed),
             fitness: Fitness::new(priority),
+            is_comparing: false,
             down: BTreeSet::new(),
             names: 0,
         }

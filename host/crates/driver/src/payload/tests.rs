@@ -46,6 +46,7 @@ fn encode(payload: &Payload) -> Vec<u8> {
         Body::Create(spec) => HostEntry::Create(spec.clone()),
         Body::Activate(spec) => HostEntry::Activate(spec.clone()),
         Body::Export => HostEntry::Export,
+        Body::Rewind => HostEntry::Rewind,
         Body::Checkpoint => HostEntry::Checkpoint,
         Body::Epoch(epoch) => HostEntry::Epoch(*epoch),
         Body::Retire => HostEntry::Retire,
@@ -85,6 +86,12 @@ fn every_payload_has_its_golden_bytes() {
             ("skip", payload(Body::Skip { index: 70_000 })),
             ("export", payload(Body::Export)),
         ],
+        encode,
+        |bytes| decode(&Bytes::copy_from_slice(bytes)).expect("decodes"),
+    );
+    coracle_golden::check(
+        "golden/payload-rewind.v1.hex",
+        &[("rewind", payload(Body::Rewind))],
         encode,
         |bytes| decode(&Bytes::copy_from_slice(bytes)).expect("decodes"),
     );

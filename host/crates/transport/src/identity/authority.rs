@@ -11,9 +11,9 @@ use rcgen::{
 };
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::certificate::{certificate_from_pem, name_of};
+use super::certificate::{Validity, certificate_from_pem, name_of, subject_key};
 use super::credentials::key_from_pem;
-use super::{ClusterName, Credentials, IdentityError, Name, Subject, request};
+use super::{ClusterName, Credentials, IdentityError, Name, Subject, is_signed_by, request};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -22,7 +22,7 @@ pub const AUTHORITY_VALIDITY: Duration = DAY.saturating_mul(20 * 365);
 /// How long the certificates it issues are valid.
 pub const CERTIFICATE_VALIDITY: Duration = DAY.saturating_mul(5 * 365);
 /// How far back validity begins, for clocks that are behind.
-const CLOCK_TOLERANCE: Duration = DAY;
+pub(super) const CLOCK_TOLERANCE: Duration = DAY;
 /// How long the certificate is valid that a node shows its clients.
 pub const SERVER_VALIDITY: Duration = DAY.saturating_mul(90);
 
@@ -32,6 +32,8 @@ pub struct Authority {
     cluster: ClusterName,
     cert_pem: String,
     key_pem: String,
+    /// The date of what it signs, if not that of this machine's clock.
+    date: Option<SystemTime>,
 }
 
 impl Authority {
@@ -40,7 +42,7 @@ impl Authority {
         let cluster = ClusterName::new(cluster)?;
         let name = Name::authority(&cluster);
         let key = generate_key(&name)?;
-        let mut params = params(&name, AUTHORITY_VALIDITY)?;
+        let mut params = params(&name, SystemTime::now(), AUTHORITY_VALIDITY)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = params
@@ -50,6 +52,7 @@ impl Authority {
             cluster,
             cert_pem: certificate.pem(),
             key_pem: key.serialize_pem(),
+            date: None,
         })
     }
 
@@ -68,7 +71,19 @@ impl Authority {
             cluster: name.cluster,
             cert_pem: credentials.cert_pem().to_owned(),
             key_pem: credentials.key_pem().to_owned(),
+            date: None,
         })
+    }
+
+    /// Dates what it signs by this time.
+    #[must_use]
+    pub fn at(self, now: SystemTime) -> Self {
+        let date = Some(now);
+        Self { date, ..self }
+    }
+
+    fn now(&self) -> SystemTime {
+        self.date.unwrap_or_else(SystemTime::now)
     }
 
     /// The cluster.
@@ -102,7 +117,7 @@ impl Authority {
     ) -> Result<Credentials, IdentityError> {
         self.issue(Name::node(&self.cluster, node), |params| {
             node_purpose(params);
-            params.not_after = (SystemTime::now() + validity).into();
+            params.not_after = (self.now() + validity).into();
         })
     }
 
@@ -123,7 +138,7 @@ impl Authority {
         let key = generate_key(&name)?;
         let certificate = self.sign(&name, &key, |params| {
             params.subject_alt_names = reached.subject_alt_names;
-            params.not_after = (SystemTime::now() + SERVER_VALIDITY).into();
+            params.not_after = (self.now() + SERVER_VALIDITY).into();
             params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
             // The authority's own name here would make it look as if it had signed itself.
             params.distinguished_name = DistinguishedName::new();
@@ -141,6 +156,31 @@ impl Authority {
         let name = Name::node(&self.cluster, node);
         let key = request::public_key_of(csr)?;
         self.sign(&name, &key, node_purpose)
+    }
+
+    /// Issues a node's certificate again, for the same name and key. It is valid now, and whenever the old one was: if it
+    /// is the clock that is wrong, nothing is spoilt.
+    ///
+    /// # Errors
+    /// If it is no node's, or this authority has not signed it.
+    pub fn extend(&self, certificate: &str) -> Result<String, IdentityError> {
+        let parsed = certificate_from_pem(certificate)?;
+        let name = name_of(&parsed)?;
+        if !matches!(name.subject, Subject::Node(_)) {
+            return Err(IdentityError::Kind {
+                found: name,
+                expected: "a node",
+            });
+        }
+        if !is_signed_by(certificate, &self.cert_pem)? {
+            return Err(cannot_issue(&name, &"another authority has signed it"));
+        }
+        let old = Validity::of(certificate)?;
+        self.sign(&name, &subject_key(&parsed)?, |params| {
+            node_purpose(params);
+            params.not_before = params.not_before.min(old.begins.into());
+            params.not_after = params.not_after.max(old.ends.into());
+        })
     }
 
     /// Issues a client's certificate for the key of a request, in the same way.
@@ -174,7 +214,7 @@ impl Authority {
         key: &impl PublicKeyData,
         purpose: impl FnOnce(&mut CertificateParams),
     ) -> Result<String, IdentityError> {
-        let mut params = params(name, CERTIFICATE_VALIDITY)?;
+        let mut params = params(name, self.now(), CERTIFICATE_VALIDITY)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
         purpose(&mut params);
@@ -187,7 +227,11 @@ impl Authority {
     /// The issuer's name and key identifier follow from the cluster's name and the key, so they
     /// are made again and not parsed.
     fn issuer(&self) -> Result<Issuer<'static, KeyPair>, IdentityError> {
-        let params = params(&Name::authority(&self.cluster), AUTHORITY_VALIDITY)?;
+        let params = params(
+            &Name::authority(&self.cluster),
+            self.now(),
+            AUTHORITY_VALIDITY,
+        )?;
         Ok(Issuer::new(params, key_from_pem(&self.key_pem)?))
     }
 }
@@ -198,14 +242,18 @@ impl fmt::Debug for Authority {
     }
 }
 
-fn params(name: &Name, validity: Duration) -> Result<CertificateParams, IdentityError> {
-    let now = SystemTime::now();
+fn params(
+    name: &Name,
+    now: SystemTime,
+    validity: Duration,
+) -> Result<CertificateParams, IdentityError> {
     let uri = name.to_string();
     let san = Ia5String::try_from(uri.as_str()).map_err(|error| cannot_issue(name, &error))?;
     let mut distinguished_name = DistinguishedName::new();
     distinguished_name.push(DnType::CommonName, uri);
     let mut params = CertificateParams::default();
-    params.not_before = (now - CLOCK_TOLERANCE).into();
+    // Nobody reads a date before 1970.
+    params.not_before = (now - CLOCK_TOLERANCE).max(SystemTime::UNIX_EPOCH).into();
     params.not_after = (now + validity).into();
     params.distinguished_name = distinguished_name;
     params.subject_alt_names = vec![SanType::URI(san)];
@@ -267,6 +315,24 @@ mod tests {
         assert_eq!(node.name().to_string(), "coracle://prod/node/7");
         assert_eq!(client.name().to_string(), "coracle://prod/client/ops");
         assert_eq!(authority.cluster().as_str(), "prod");
+    }
+
+    #[test]
+    fn an_extended_certificate_is_valid_now_and_as_before_and_only_its_authority_extends_it() {
+        let [own, other] = [(); 2].map(|()| Authority::generate("prod").expect("made"));
+        let node = own.issue_node(NodeId(7)).expect("node");
+        let today = SystemTime::now();
+        for now in [SystemTime::UNIX_EPOCH, today + 2 * CERTIFICATE_VALIDITY] {
+            assert!(!Validity::of(node.cert_pem()).expect("read").covers(now));
+            let new = own.clone().at(now).extend(node.cert_pem()).expect("issued");
+            let validity = Validity::of(&new).expect("read");
+            assert!(validity.covers(now) && validity.covers(today));
+            let new = Credentials::from_pem(&new, node.key_pem()).expect("the same key");
+            assert_eq!(new.name(), node.name());
+        }
+        assert!(other.extend(node.cert_pem()).is_err());
+        let client = own.issue_client("ops").expect("client");
+        assert!(own.extend(client.cert_pem()).is_err());
     }
 
     #[test]

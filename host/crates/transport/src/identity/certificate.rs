@@ -1,5 +1,8 @@
 //! Reading the name out of a certificate.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rcgen::SubjectPublicKeyInfo;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use sha2::{Digest as _, Sha256};
@@ -7,6 +10,28 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::{IdentityError, Name};
+
+/// When a certificate is valid.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Validity {
+    pub begins: SystemTime,
+    pub ends: SystemTime,
+}
+
+impl Validity {
+    /// That of a certificate in PEM.
+    pub fn of(pem: &str) -> Result<Self, IdentityError> {
+        let time = |seconds| UNIX_EPOCH + Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
+        let (begins, ends) = certificate_validity(pem)?;
+        let (begins, ends) = (time(begins), time(ends));
+        Ok(Self { begins, ends })
+    }
+
+    /// Whether it is valid at this time.
+    pub fn covers(&self, time: SystemTime) -> bool {
+        (self.begins..=self.ends).contains(&time)
+    }
+}
 
 /// The name in a PEM certificate. Says nothing about who signed it.
 pub fn certificate_name(pem: &str) -> Result<Name, IdentityError> {
@@ -64,6 +89,14 @@ pub(crate) fn pin_of(certificate: &CertificateDer<'_>) -> Result<[u8; 32], Ident
 pub(super) fn public_key_of(certificate: &CertificateDer<'_>) -> Result<Vec<u8>, IdentityError> {
     let parsed = parse(certificate)?;
     Ok(parsed.public_key().subject_public_key.data.to_vec())
+}
+
+/// The same, to be signed again.
+pub(super) fn subject_key(
+    certificate: &CertificateDer<'_>,
+) -> Result<SubjectPublicKeyInfo, IdentityError> {
+    let parsed = parse(certificate)?;
+    SubjectPublicKeyInfo::from_der(parsed.public_key().raw).map_err(|error| malformed(&error))
 }
 
 pub(super) fn certificate_from_pem(pem: &str) -> Result<CertificateDer<'static>, IdentityError> {

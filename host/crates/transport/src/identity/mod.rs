@@ -16,12 +16,11 @@ use std::path::PathBuf;
 
 pub(crate) use authority::trusted;
 pub use authority::{AUTHORITY_VALIDITY, Authority, CERTIFICATE_VALIDITY, SERVER_VALIDITY};
-pub use certificate::{certificate_expiry, certificate_name, spki_pin};
+pub use certificate::{Validity, certificate_expiry, certificate_name, spki_pin};
 pub use credentials::Credentials;
 pub use name::{ClusterName, MAX_LABEL_BYTES, Name, Subject};
 pub use request::{CertificateRequest, MAX_REQUEST_BYTES, request_from_pem, request_key};
-pub(crate) use several::is_signed_by;
-pub use several::{MAX_AUTHORITIES, authorities, is_fresh};
+pub use several::{MAX_AUTHORITIES, authorities, is_fresh, is_signed_by};
 
 pub(crate) use certificate::{name_of, pin_of};
 

@@ -1,15 +1,15 @@
 //! Several authorities in one file. While one takes the place of another, a cluster trusts both: `ca.crt` has their
 //! certificates, the older first, and `ca.key` their keys, in any order.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use rustls::RootCertStore;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::UnixTime;
 use rustls::server::ParsedCertificate;
 
-use super::authority::trusted;
-use super::certificate::{certificate_from_pem, certificate_validity};
+use super::authority::{CERTIFICATE_VALIDITY, CLOCK_TOLERANCE, trusted};
+use super::certificate::{Validity, certificate_from_pem, certificate_validity};
 use super::{Authority, IdentityError};
 
 /// Authorities that a node trusts at a time.
@@ -67,20 +67,19 @@ impl Authority {
     }
 }
 
-/// Whether this authority has signed a certificate and most of its time is left. Both in PEM.
-pub fn is_fresh(certificate: &str, authority: &str) -> bool {
-    is_signed_by(certificate, authority).unwrap_or(false) && has_time(certificate).unwrap_or(false)
+/// Whether this authority has signed a certificate that has the usual length at most, and a good part of it left. Both in PEM.
+pub fn is_fresh(certificate: &str, authority: &str, now: SystemTime) -> bool {
+    let has_time = |it: Validity| {
+        let left = |from| it.ends.duration_since(from).unwrap_or_default();
+        let is_usual = left(it.begins) <= CERTIFICATE_VALIDITY + CLOCK_TOLERANCE;
+        is_usual && it.covers(now) && left(now) > left(it.begins) / 3
+    };
+    is_signed_by(certificate, authority).unwrap_or(false)
+        && Validity::of(certificate).is_ok_and(has_time)
 }
 
-fn has_time(certificate: &str) -> Result<bool, IdentityError> {
-    let (begins, ends) = certificate_validity(certificate)?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now = now.unwrap_or_default().as_secs() as i64;
-    Ok(ends - now > (ends - begins) / 3)
-}
-
-/// Whether it is so, or was before the certificate ended.
-pub(crate) fn is_signed_by(certificate: &str, authority: &str) -> Result<bool, IdentityError> {
+/// Whether this authority has signed a certificate, whenever that is valid. Both in PEM.
+pub fn is_signed_by(certificate: &str, authority: &str) -> Result<bool, IdentityError> {
     let invalid = |error: rustls::Error| IdentityError::Certificate {
         reason: error.to_string(),
     };
@@ -133,10 +132,15 @@ mod tests {
     fn a_certificate_is_fresh_until_its_authority_or_a_part_of_its_time_is_gone() {
         let [own, other] = [(); 2].map(|()| Authority::generate("prod").expect("made"));
         let fresh = own.issue_node(NodeId(1)).expect("issued");
-        assert!(is_fresh(fresh.cert_pem(), own.cert_pem()));
-        assert!(!is_fresh(fresh.cert_pem(), other.cert_pem()));
+        let now = SystemTime::now();
+        assert!(is_fresh(fresh.cert_pem(), own.cert_pem(), now));
+        assert!(!is_fresh(fresh.cert_pem(), other.cert_pem(), now));
+        let before = now - 2 * CLOCK_TOLERANCE;
+        assert!(!is_fresh(fresh.cert_pem(), own.cert_pem(), before));
+        let long = own.clone().at(before).extend(fresh.cert_pem());
+        assert!(!is_fresh(&long.expect("issued"), own.cert_pem(), now));
         let short = own.issue_node_for(NodeId(1), Duration::from_secs(3600));
         let short = short.expect("issued");
-        assert!(!is_fresh(short.cert_pem(), own.cert_pem()));
+        assert!(!is_fresh(short.cert_pem(), own.cert_pem(), now));
     }
 }

@@ -20,6 +20,7 @@ use crate::api::http::unauthorized;
 use crate::api::{
     AccessService, ApiError, Applied, AuthorityService, Caller, Future, LeaderAction,
     MemberService, Message, OpenSnapshot, Queried, Service, SnapshotService, TenantService,
+    TimeService,
 };
 use crate::events::{Events, Subscriber};
 use crate::metrics::Metrics;
@@ -367,6 +368,7 @@ impl Service for Fake {
 impl AuthorityService for Fake {}
 impl MemberService for Fake {}
 impl TenantService for Fake {}
+impl TimeService for Fake {}
 
 /// The word of a role is a token for the cluster; with `-kv` behind it, for that fsm; with `-shop`, for that tenant.
 impl AccessService for Fake {

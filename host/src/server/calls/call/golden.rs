@@ -135,6 +135,12 @@ fn calls() -> Vec<Call> {
             limits: Limits::default(),
             base: 1 << 52,
         },
+        C::Clock,
+        C::AcceptClock { back_only: true },
+        C::Rewind {
+            group: 9,
+            write: true,
+        },
     ]
 }
 
@@ -231,6 +237,13 @@ fn replies() -> Vec<CallReply> {
                 .map(testimony)
                 .into(),
         ),
+        R::Clock(Told {
+            clock: Some(70_000),
+            time: 300,
+            confirmed: true,
+        }),
+        R::Accepted { was_held: true },
+        R::Ahead { time: Some(300) },
     ]
 }
 
@@ -391,7 +404,7 @@ fn who_gives_a_command_stands_before_it_in_these_bytes() {
 #[test]
 fn every_call_has_its_golden_bytes() {
     check_variants(
-        "golden/calls.v2.hex",
+        "golden/calls.v3.hex",
         calls(),
         |call| call.encode().into(),
         |bytes| Call::decode(&Bytes::copy_from_slice(bytes)),
@@ -402,11 +415,13 @@ fn every_call_has_its_golden_bytes() {
 fn the_calls_of_earlier_releases_are_written_as_before() {
     let kept = |file| std::fs::read_to_string(file).expect("a golden file");
     assert!(kept("golden/calls.v2.hex").starts_with(&kept("golden/calls.v1.hex")));
+    assert!(kept("golden/calls.v3.hex").starts_with(&kept("golden/calls.v2.hex")));
+    assert!(kept("golden/replies.v2.hex").starts_with(&kept("golden/replies.v1.hex")));
 }
 
 #[test]
 fn every_reply_has_its_golden_bytes() {
-    check_variants("golden/replies.v1.hex", replies(), encode, |bytes| {
+    check_variants("golden/replies.v2.hex", replies(), encode, |bytes| {
         decode(bytes).map(|(reply, _)| reply)
     });
 }

@@ -1,8 +1,9 @@
 use coracle_contract::{FailureClass, Reply};
-use coracle_proto::Instant;
+use coracle_proto::{EntryKind, Instant};
 
-use super::rig::{Rig, spec};
+use super::rig::{Rig, ok, spec};
 use crate::fsm::{QueryError, WorkerOptions};
+use crate::payload::encode_host;
 use crate::task::{HostEntry, Outcome};
 
 #[test]
@@ -37,6 +38,23 @@ fn a_query_sees_the_clock_of_its_node_and_no_time_before_the_last_entry() {
             rig.wall = wall;
             assert_eq!(rig.ask("time"), seen);
         }
+    }
+}
+
+#[test]
+fn time_that_was_brought_back_stays_so_for_commands_queries_and_restarts() {
+    for mut rig in [Rig::created(&[]), Rig::imaged(1, &[])] {
+        let payload = |time, entry| encode_host(time, [0; 32], &entry);
+        let ahead = rig.append(EntryKind::Normal, payload(1 << 60, HostEntry::Checkpoint));
+        rig.apply(ahead, 1);
+        assert_eq!(rig.ask("time"), (1_u64 << 60).to_string());
+        let back = rig.append(EntryKind::Normal, payload(7, HostEntry::Rewind));
+        rig.apply(back, 1);
+        rig.wall = 0;
+        assert_eq!(rig.ask("time"), "7");
+        rig.restart();
+        assert_eq!(rig.ask("time"), "7");
+        assert_eq!(rig.outcomes(&["time"]), [ok("4000")]);
     }
 }
 

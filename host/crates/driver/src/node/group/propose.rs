@@ -86,7 +86,7 @@ impl Group {
 
     /// Proposes what waits, as far as it may go.
     pub(in super::super) fn propose_waiting(&mut self, turn: &mut Turn<'_>) {
-        if !self.leads() {
+        if !self.leads() || turn.shared.is_comparing {
             return;
         }
         self.propose_create(turn);
@@ -138,7 +138,9 @@ impl Group {
         let cures = frees && (waiter.is_none() || *entry == HostEntry::Retire);
         let is_let_in = cures && self.availability == Availability::Quarantined;
         let refusal = self.unavailable().filter(|_| !is_let_in).or(full);
-        if let Some(refusal) = refusal {
+        // Whoever hears this tries again in a moment.
+        let too_early = turn.shared.is_comparing.then_some(NotApplied::Transferring);
+        if let Some(refusal) = refusal.or(too_early) {
             waiter.inspect(|waiter| turn.refuse(*waiter, refusal));
             return None;
         }
@@ -152,7 +154,11 @@ impl Group {
         turn: &mut Turn<'_>,
         entry: &HostEntry,
     ) -> Option<Verdict> {
-        let time = self.time.max(turn.wall);
+        let time = match entry {
+            HostEntry::Rewind => turn.wall,
+            _ if turn.shared.is_comparing => self.time,
+            _ => self.time.max(turn.wall),
+        };
         let payload = encode_host(time, turn.shared.entropy.bytes(), entry);
         self.propose(turn, payload)
     }
@@ -191,13 +197,16 @@ impl Group {
     fn stamp(&self, turn: &Turn<'_>) -> Option<u64> {
         let lag = self.time.saturating_sub(turn.wall);
         let bearable = u128::from(lag) <= turn.config.max_clock_lag.as_nanos();
-        bearable.then_some(self.time.max(turn.wall))
+        // The directory has to revoke tokens and to audit the way back, whatever the time.
+        (bearable || self.id == GroupId::SYSTEM).then_some(self.time.max(turn.wall))
     }
 
     fn refuse_for_clock(&self, turn: &mut Turn<'_>, waiters: Vec<WaiterId>) {
         let lag = self.time.saturating_sub(turn.wall) / 1_000_000_000;
         for waiter in waiters {
-            let reason = format!("the clock of this node is {lag} s behind the last entry");
+            let reason = format!(
+                "the clock of this node is {lag} s behind the last entry; if the clock is right, see `coracle time rewind`"
+            );
             turn.refuse(waiter, NotApplied::Unavailable { reason });
         }
     }

@@ -166,6 +166,8 @@ impl Group {
     pub(super) fn raise(&mut self, index: Index) {
         self.snapshots.floor = index;
         self.last = index;
+        // It may cover an entry that has brought time back.
+        self.time = 0;
     }
 
     /// What a snapshot covers is committed, and no tail stands above it yet.

@@ -84,6 +84,32 @@ fn time_never_runs_backwards_and_a_clock_too_far_behind_is_refused() {
 }
 
 #[test]
+fn a_leader_stamps_its_own_time_again_once_that_was_brought_back() {
+    let mut bench = Bench::leading();
+    let noon = bench.wall;
+    bench.wall = noon + 365 * 24 * 3600 * SECOND;
+    bench.turn([propose(1, b"a")]);
+    bench.wall = noon;
+    let rewind = Event::ProposeHost {
+        group: GROUP,
+        entry: HostEntry::Rewind,
+        waiter: None,
+    };
+    let out = bench.turn([rewind, propose(2, b"b")]);
+    let entries = appended(&out);
+    let times = entries.iter().map(|it| decode(&it.payload).unwrap().time);
+    assert_eq!(Vec::from_iter(times), [noon, noon]);
+}
+
+#[test]
+fn commands_wait_until_the_node_has_compared_its_clock() {
+    let mut bench = Bench::leading();
+    let out = bench.turn([Event::Comparing(true), propose(1, b"a"), due(false)]);
+    assert!(appended(&out).is_empty() && out.answers.is_empty());
+    assert_eq!(appended(&bench.turn([Event::Comparing(false)])).len(), 2);
+}
+
+#[test]
 fn commands_wait_while_the_worker_is_behind_and_then_share_an_entry() {
     let mut bench = Bench::leading();
     bench.config(|config| config.max_inflight_groups = 1);

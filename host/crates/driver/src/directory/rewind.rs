@@ -1,0 +1,57 @@
+//! What becomes of tokens and tickets when the time of a cluster is brought back.
+
+use super::state::{CommandResult, DirectoryState};
+
+impl DirectoryState {
+    /// What had ended at `from` is forgotten, and the rest keeps the time that it had left.
+    pub(super) fn rewind_tokens(&mut self, from: u64, to: u64) -> CommandResult {
+        let by = from.saturating_sub(to);
+        self.access.retain(|_, token| !token.has_ended(from));
+        self.members.tokens.retain(|_, token| token.expires > from);
+        let access = self.access.values_mut();
+        let tickets = self.members.tokens.values_mut();
+        let ends = access.filter_map(|token| token.expires.as_mut());
+        for end in ends.chain(tickets.map(|token| &mut token.expires)) {
+            *end -= by;
+        }
+        Ok(Vec::new())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_contract::Digest;
+
+    use super::super::{AccessToken, DirectoryCommand, JoinToken, NodeRole};
+    use super::*;
+
+    #[test]
+    fn nothing_that_had_ended_comes_back_and_nothing_lasts_longer() {
+        // The directory's own time counts too, if it is later than the one that it is told.
+        for (time, from) in [(10, 1000), (1000, 500)] {
+            let mut state = DirectoryState::default();
+            for (id, expires) in [(1, None), (2, Some(200)), (3, Some(1000)), (4, Some(1060))] {
+                let token = AccessToken {
+                    expires,
+                    ..AccessToken::first()
+                };
+                state.access.insert(Digest([id; 32]), token);
+                let ticket = expires.map(|expires| JoinToken {
+                    verifier: [id; 32],
+                    role: NodeRole::Voter,
+                    expires,
+                    uses_left: 1,
+                });
+                let ticket = ticket.map(|ticket| (id.into(), ticket));
+                state.members.tokens.extend(ticket);
+            }
+            let command = DirectoryCommand::RewindTokens { from, to: 100 };
+            state.apply(1, time, command).expect("is applied");
+
+            let access = state.access.values().map(|it| it.expires);
+            assert_eq!(Vec::from_iter(access), [None, Some(160)]);
+            let tickets = state.members.tokens.values().map(|it| it.expires);
+            assert_eq!(Vec::from_iter(tickets), [160]);
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! The time by which certificates are dated and judged.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use rustls::pki_types::UnixTime;
+use rustls::time_provider::TimeProvider;
+
+/// Says what time it is; by default the clock of this machine does.
+#[derive(Clone)]
+pub struct Calendar(Arc<dyn Fn() -> SystemTime + Send + Sync>);
+
+impl Calendar {
+    /// For a node that may know better than its clock.
+    pub fn new(now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
+        Self(Arc::new(now))
+    }
+
+    pub(crate) fn now(&self) -> SystemTime {
+        (self.0)()
+    }
+
+    pub(crate) fn unix(&self) -> UnixTime {
+        UnixTime::since_unix_epoch(self.now().duration_since(UNIX_EPOCH).unwrap_or_default())
+    }
+}
+
+impl Default for Calendar {
+    fn default() -> Self {
+        Self::new(SystemTime::now)
+    }
+}
+
+impl TimeProvider for Calendar {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(self.unix())
+    }
+}
+
+impl fmt::Debug for Calendar {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Calendar")
+    }
+}

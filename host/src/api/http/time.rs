@@ -1,0 +1,50 @@
+//! `/v1/time`: the ways back from clocks that were wrong.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use coracle_client::{ClocksAccepted, Rewound};
+
+use super::operation::{CLUSTER_ADMIN, Operation, post};
+use super::{Api, ApiError};
+
+/// Time for an entry in every group, if the request names none.
+const REWIND: Duration = Duration::from_secs(60);
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        post(
+            CLUSTER_ADMIN,
+            "/v1/time/accept",
+            accept,
+            "acceptClocks",
+            "Has every node that holds a jump of its clock back go by that clock.",
+        )
+        .answers::<ClocksAccepted>(),
+        post(
+            CLUSTER_ADMIN,
+            "/v1/time/rewind",
+            rewind,
+            "rewindTime",
+            "Brings back the time of every group that is ahead of the clocks; machines see it run backwards.",
+        )
+        .answers::<Rewound>(),
+    ]
+}
+
+async fn accept(
+    State(api): State<Api>,
+    headers: HeaderMap,
+) -> Result<Json<ClocksAccepted>, ApiError> {
+    let time = api.time(&headers)?;
+    let accepted = api.service().accept_clocks(time.deadline());
+    time.act(accepted).await.map(Json)
+}
+
+async fn rewind(State(api): State<Api>, headers: HeaderMap) -> Result<Json<Rewound>, ApiError> {
+    let time = api.time_or(&headers, REWIND)?;
+    let rewound = api.service().rewind(time.deadline());
+    time.act(rewound).await.map(Json)
+}

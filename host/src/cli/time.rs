@@ -1,0 +1,137 @@
+//! `coracle time`: the ways back from clocks that were wrong.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use coracle_client::{ClocksAccepted, StatusReport, TimeAhead};
+use coracle_contract::printable;
+
+use super::times::span;
+use super::{Failure, Global, console, status};
+
+/// Groups that one line of `status` names.
+const MAX_NAMED: usize = 5;
+
+const MEANING: &str = "\
+A machine whose time is brought back sees it run backwards once, also on its monotonic clock. What it has stored
+stays as it is: a lock or lease that has ended stays ended, and one that it gave out meanwhile lasts until the wrong date,
+unless a command ends it. Tokens and tickets that had ended by the wrong time are gone; others keep the time that they had left.";
+
+#[derive(Debug, Subcommand)]
+#[command(after_help = "\
+Nodes compare their clocks, and one that is wrong does no harm. These commands are for what no
+majority can tell. `coracle status` says when one of them is needed.
+
+Examples:
+  coracle time accept           the clocks have jumped, and are right now
+  coracle time rewind           show where time has run ahead, and what bringing it back means
+  coracle time rewind --yes")]
+pub(super) enum Time {
+    /// Let nodes go by clocks that have jumped
+    Accept,
+    /// Bring back the time of fsms and the directory that has run ahead of the clocks
+    Rewind {
+        /// Do it; without --yes nothing is written
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+impl Time {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        match self {
+            Self::Accept => accept(global).await,
+            Self::Rewind { yes: false } => foresee(global).await,
+            Self::Rewind { yes: true } => rewind(global).await,
+        }
+    }
+}
+
+async fn accept(global: &Global) -> Result<(), Failure> {
+    let done = global.client()?.accept_clocks().await?;
+    if global.json() {
+        return console::json(&done);
+    }
+    let ClocksAccepted {
+        accepted, silent, ..
+    } = &done;
+    say_accepted(accepted);
+    if accepted.is_empty() {
+        console::say("no node holds a jump back");
+    }
+    for node in silent {
+        console::say(&format!("warning: n{node} does not answer"));
+    }
+    Ok(())
+}
+
+async fn foresee(global: &Global) -> Result<(), Failure> {
+    let views = status::ask_any(global).await?;
+    let reports = || views.iter().filter_map(|view| view.status.as_ref().ok());
+    if global.json() {
+        let clocks = reports().map(|it| serde_json::json!({"node": it.node, "clock": it.clock}));
+        console::json(&serde_json::json!({"nodes": Vec::from_iter(clocks)}))?;
+    } else if reports().all(|it| it.clock.is_none()) {
+        console::data("no time is ahead on the nodes that were asked")?;
+    } else {
+        console::data(&Vec::from_iter(reports().flat_map(warnings)).join("\n"))?;
+    }
+    console::say(MEANING);
+    console::say("Nothing was written. Once the clocks are right: coracle time rewind --yes");
+    Ok(())
+}
+
+async fn rewind(global: &Global) -> Result<(), Failure> {
+    let done = global.client()?.rewind_time().await?;
+    say_accepted(&done.accepted);
+    if global.json() {
+        console::json(&done)?;
+    } else {
+        for group in &done.groups {
+            let (name, by) = (name(group), by(group));
+            console::data(&format!("the time of {name} is brought back by {by}"))?;
+        }
+    }
+    console::say(match done.groups.is_empty() {
+        true => "no time is ahead of the clocks",
+        false => MEANING,
+    });
+    Ok(())
+}
+
+fn say_accepted(nodes: &[u64]) {
+    for node in nodes {
+        console::say(&format!("n{node} goes by its clock again"));
+    }
+}
+
+/// What `status` says of a node's clock. Of one that is wrong it says that the node must not lead.
+pub(super) fn warnings(report: &StatusReport) -> Vec<String> {
+    let (node, Some(clock)) = (report.node, &report.clock) else {
+        return Vec::new();
+    };
+    let mut lines = Vec::new();
+    if !["trusted", "wrong"].contains(&clock.standing.as_str()) {
+        lines.push(format!("n{node}: {}", printable(&clock.detail)));
+    }
+    if let Some(most) = clock.ahead.iter().max_by_key(|it| it.ahead_ms) {
+        let mut names: Vec<_> = clock.ahead.iter().take(MAX_NAMED).map(name).collect();
+        let more = clock.ahead.len() - names.len();
+        names.extend((more > 0).then(|| format!("{more} more")));
+        lines.push(format!(
+            "n{node} finds the time of {} up to {} ahead of the clocks, so that it stands still; see \
+             `coracle time rewind`",
+            names.join(", "),
+            by(most)
+        ));
+    }
+    lines
+}
+
+fn name(group: &TimeAhead) -> String {
+    printable(group.fsm.as_deref().unwrap_or("the directory")).to_string()
+}
+
+fn by(group: &TimeAhead) -> String {
+    span(Duration::from_millis(group.ahead_ms))
+}

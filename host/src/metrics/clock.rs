@@ -1,0 +1,45 @@
+//! How it is with the clock of the node.
+
+use coracle_driver::timekeeper::Standing;
+use prometheus_client::metrics::gauge::Gauge;
+
+use super::catalogue::{Catalogue, Fraction};
+
+/// How it is with the clock of the node.
+#[derive(Debug)]
+pub(crate) struct Clock {
+    wrong: Gauge,
+    held: Gauge,
+    offset: Fraction,
+    /// In seconds.
+    pub(crate) log_ahead: Fraction,
+}
+
+impl Clock {
+    pub(super) fn new(c: &mut Catalogue) -> Self {
+        Self {
+            wrong: c.gauge(
+                "clock_wrong",
+                "1 while the clock is far from those of a majority",
+            ),
+            held: c.gauge(
+                "clock_held",
+                "1 while the node keeps to another time, and no majority can tell",
+            ),
+            offset: c.fraction(
+                "clock_offset_seconds",
+                "How far the clock is ahead of the time that the node goes by",
+            ),
+            log_ahead: c.fraction(
+                "clock_log_ahead_seconds",
+                "How far the time of a group is ahead of that, at most",
+            ),
+        }
+    }
+
+    pub(crate) fn show(&self, standing: Standing, offset_seconds: f64) {
+        self.wrong.set((standing == Standing::Wrong).into());
+        self.held.set((standing == Standing::Held).into());
+        self.offset.set(offset_seconds);
+    }
+}
