@@ -16,6 +16,7 @@ mod failure;
 mod former;
 mod fsm;
 mod given_token;
+mod health;
 mod history;
 mod init;
 mod leader;
@@ -204,6 +205,8 @@ enum Command {
     Config(config::Config),
     /// Show the state of nodes and fsms
     Status(status::Status),
+    /// Say whether all is well, how many more failures the cluster survives, and what to do
+    Health(health::Health),
     /// List, add, promote, demote, replace and remove nodes
     #[command(subcommand)]
     Members(members::Members),
@@ -382,6 +385,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Events(command) => command.run(global).await,
         Command::Config(command) => command.run(global).await,
         Command::Status(command) => command.run(global).await,
+        Command::Health(command) => command.run(global).await,
         Command::Members(command) => command.run(global).await,
         Command::Context(command) => command.run(global),
         Command::Token(command) => command.run(global).await,

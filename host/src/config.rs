@@ -163,6 +163,8 @@ pub struct Raft {
     /// Heartbeats without anything to do after which the group of an fsm falls silent: no timer, no
     /// message, until something happens. 0: never.
     pub quiesce_after: u32,
+    /// So long after a node is back, it spreads the leaders of fsms over the nodes. 0: never.
+    pub spread_after_ms: u64,
 }
 
 /// When a clock is wrong.
@@ -289,6 +291,7 @@ impl Default for Raft {
             max_inflight_bytes: 8 << 20,
             max_uncommitted_bytes: 32 << 20,
             quiesce_after: 10,
+            spread_after_ms: 5000,
         }
     }
 }

@@ -22,7 +22,10 @@ const WAITING: usize = 1024;
 pub const MAX_SUBSCRIBERS: i64 = 256;
 
 /// Shift of the start time in an id, so that the ids of a restarted node are higher.
-const IDS_PER_MILLISECOND: u64 = 1000;
+const IDS_PER_MILLISECOND: u64 = 1024;
+
+/// From one id to the next. What is left of a division by it is the node's own, so no id of another node passes for one of these.
+const STEP: u64 = 32;
 
 /// What has happened to an fsm, and is newer than [`Happening`]. Programs match that enum exhaustively, and older ones
 /// fail on a type that they do not know. So to them it is an event that they have missed.
@@ -50,6 +53,16 @@ impl Told {
     pub fn kind(&self) -> Option<EventKind> {
         let newer = self.newer.as_ref().map(|_| EventKind::Fsm);
         newer.or(self.event.what.kind())
+    }
+
+    /// As it is sent.
+    pub(crate) fn json(&self) -> String {
+        let json = match self.event.what {
+            // A deed has a `time_ms` too, and no name may come twice.
+            Happening::Administered(_) => serde_json::to_value(self).map(|it| it.to_string()),
+            _ => serde_json::to_string(self),
+        };
+        json.expect("invariant: events are json")
     }
 
     fn passes(&self, filter: &EventFilter) -> bool {
@@ -99,7 +112,7 @@ impl Events {
             node,
             metrics,
             ring: Mutex::new(Ring {
-                next: now_ms().saturating_mul(IDS_PER_MILLISECOND),
+                next: now_ms().saturating_mul(IDS_PER_MILLISECOND) + STEP + node % STEP,
                 kept: VecDeque::with_capacity(KEPT),
                 live: Some(broadcast::Sender::new(WAITING)),
             }),
@@ -136,7 +149,7 @@ impl Events {
         let event = Arc::new(Told { event, newer });
         let kind = event.kind().map_or("other", EventKind::word);
         self.metrics.events.emitted(kind);
-        ring.next += 1;
+        ring.next += STEP;
         if ring.kept.len() == KEPT {
             ring.kept.pop_front();
         }
@@ -161,7 +174,7 @@ impl Events {
         let mut subscriber = Subscriber {
             filter,
             node: self.node,
-            last: from.unwrap_or(ring.next - 1),
+            last: ring.next - STEP,
             backlog: VecDeque::new(),
             missed: None,
             live: live.subscribe(),
@@ -169,11 +182,12 @@ impl Events {
         };
         if let Some(from) = from {
             let oldest = ring.kept.front().map_or(ring.next, |told| told.event.id);
-            if from + 1 < oldest {
-                subscriber.missed = Some(None);
-            }
+            let is_own = (oldest - STEP..ring.next).contains(&from) && from % STEP == oldest % STEP;
+            // One of another node, of an earlier run, or of too long ago says nothing about what was missed.
+            subscriber.missed = (!is_own).then_some(None);
             let after = ring.kept.iter().filter(|told| told.event.id > from);
             subscriber.backlog = after.cloned().collect();
+            subscriber.last -= STEP * subscriber.backlog.len() as u64;
         }
         Ok(subscriber)
     }
@@ -189,6 +203,11 @@ impl Events {
 }
 
 impl Subscriber {
+    /// The id after which it goes on; none while it has a gap to tell.
+    pub fn position(&self) -> Option<u64> {
+        self.missed.is_none().then_some(self.last)
+    }
+
     /// The next event that the filter lets through; `None` once the node stops.
     pub async fn next(&mut self) -> Option<Told> {
         if let Some(missed) = self.missed.take() {
@@ -201,7 +220,7 @@ impl Subscriber {
                     Ok(told) => told,
                     Err(broadcast::error::RecvError::Lagged(count)) => {
                         self.metrics.events.lagged.inc_by(count);
-                        self.last += count;
+                        self.last += STEP * count;
                         return Some(self.lagged(Some(count)));
                     }
                     Err(broadcast::error::RecvError::Closed) => return None,
@@ -338,6 +357,19 @@ mod tests {
         let first = back.next().await.unwrap().event.what;
         assert_eq!(first, Happening::Lagged { missed: None });
         assert_eq!(back.next().await.unwrap().event.what, taken(10));
+    }
+
+    #[tokio::test]
+    async fn an_id_of_another_node_or_run_is_told_to_be_a_gap_once() {
+        let (events, other) = (events(), Events::new(2, Arc::new(Metrics::new())));
+        (0..1000).for_each(|index| tell(&events, index));
+        let follow =
+            |events: &Events, from| events.subscribe(EventFilter::default(), from).unwrap();
+        for foreign in [follow(&other, None).last, 0, u64::MAX] {
+            let first = follow(&events, Some(foreign)).next().await.unwrap().event;
+            assert_eq!(first.what, Happening::Lagged { missed: None }, "{foreign}");
+            assert_eq!(follow(&events, Some(first.id)).position(), Some(first.id));
+        }
     }
 
     #[tokio::test]

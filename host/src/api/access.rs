@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_client::{
-    AccessCreated, AccessList, AccessRevoked, AuditTrail, CreateAccess, EnableTokens, TokensEnabled,
+    AccessCreated, AccessInfo, AccessRevoked, AuditTrail, EnableTokens, Grant, TokensEnabled,
 };
 use coracle_contract::Digest;
 use coracle_driver::directory::{AccessToken, Deed, FIRST_PRINCIPAL, Role, Scope};
+use schemars::JsonSchema;
+use serde::Serialize;
 use tokio::time::Instant;
 
 use super::service::not_served;
@@ -56,6 +58,25 @@ impl Caller {
     }
 }
 
+/// Reply of `GET /v1/access`.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct AccessList {
+    /// The tokens, sorted by id.
+    pub tokens: Vec<ListedAccess>,
+}
+
+/// An access token, without its secret.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "AccessInfo")]
+pub struct ListedAccess {
+    /// What every client can read.
+    #[serde(flatten)]
+    pub info: AccessInfo,
+    /// Its role, if that is one that older clients do not know: `monitor`. `role` is `read` then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exact_role: Option<&'static str>,
+}
+
 /// The access tokens.
 #[expect(unused_variables, reason = "what is not served needs no arguments")]
 pub trait AccessService: Send + Sync {
@@ -91,7 +112,7 @@ pub trait AccessService: Send + Sync {
     fn create_access(
         self: Arc<Self>,
         caller: Caller,
-        access: CreateAccess,
+        access: Grant,
         deadline: Instant,
     ) -> Future<AccessCreated> {
         not_served()

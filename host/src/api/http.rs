@@ -8,6 +8,7 @@ mod batch;
 mod bodies;
 mod caller;
 mod clients;
+mod conditional;
 mod events;
 mod fsm;
 #[cfg(feature = "fuzzing")]
@@ -22,6 +23,7 @@ mod node;
 mod openapi;
 mod operation;
 mod page;
+mod parts;
 mod plugin;
 mod reply;
 mod request;
@@ -39,9 +41,9 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
+use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, Method, Uri};
+use axum::http::{HeaderMap, Uri};
 use axum::middleware;
 use axum::routing::get;
 use bytes::Bytes;
@@ -108,6 +110,9 @@ const JSON_BYTES: usize = 16 << 10;
 /// Bytes of one with the settings of an fsm.
 const SETTINGS_BYTES: usize = 64 << 10;
 
+/// Has nginx pass an answer on as it comes.
+const UNBUFFERED: (&str, &str) = ("x-accel-buffering", "no");
+
 /// Places for plugins that are taken in; each is in memory. No tenant has them all.
 const MAX_UPLOADS: usize = 4;
 
@@ -124,6 +129,7 @@ struct Shared {
     metrics: Arc<Metrics>,
     places: Arc<Places>,
     uploads: Arc<Places>,
+    parts: Arc<parts::Parts>,
     downloads: Arc<Places>,
     denials: audit::Denials,
 }
@@ -194,6 +200,7 @@ pub(crate) fn router(
         metrics: Arc::clone(&metrics),
         places: Arc::default(),
         uploads: Arc::default(),
+        parts: Arc::default(),
         downloads: Arc::default(),
         denials: audit::Denials::default(),
     });
@@ -213,7 +220,10 @@ pub(crate) fn router(
         all = all.route(operation.path, handler);
     }
     paths.dedup();
-    let unknown = move |uri: Uri| ready(unknown_path(&uri, &paths));
+    let unknown = move |asked: Request| {
+        let error = unknown_path(asked.uri(), &paths);
+        request::refuse(asked, error)
+    };
     let router = all
         .method_not_allowed_fallback(wrong_method)
         .fallback(unknown)
@@ -238,9 +248,7 @@ fn unknown_path(uri: &Uri, paths: &[&str]) -> ApiError {
     ApiError::new(Code::NotFound, detail).with_hint(format!("paths: {}", hint.join(", ")))
 }
 
-async fn wrong_method(method: Method, uri: Uri) -> ApiError {
-    ApiError::new(
-        Code::MethodNotAllowed,
-        format!("{} does not take {method}", uri.path()),
-    )
+async fn wrong_method(asked: Request) -> ApiError {
+    let detail = format!("{} does not take {}", asked.uri().path(), asked.method());
+    request::refuse(asked, ApiError::new(Code::MethodNotAllowed, detail)).await
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     Barrier, Check, Checked, Code, ConfigChange, ConfigChanged, ConfigView, Consistency, CreateFsm,
-    DigestHex, Drained, EventFilter, FsmInfo, Leaders, Leadership, LimitsSet, PluginInfo,
+    DigestHex, Drained, EventFilter, FsmInfo, Health, Leaders, Leadership, LimitsSet, PluginInfo,
     QueryOptions, Releases, Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread,
     Staging, StatusReport, TakeSnapshot, Trust, Trusted, Upgraded, Version,
 };
@@ -344,6 +344,11 @@ pub trait Service:
 
     /// How this node sees the cluster; must not need a leader.
     fn status(self: Arc<Self>) -> Future<StatusReport> {
+        not_served()
+    }
+
+    /// How the whole cluster is; must not need a leader.
+    fn health(self: Arc<Self>, deadline: Instant) -> Future<Health> {
         not_served()
     }
 

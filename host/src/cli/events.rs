@@ -78,22 +78,30 @@ async fn follow(
 ) {
     let mut known = false;
     while !sender.is_closed() {
-        match client.events(&filter, after).await {
+        let failed = match client.events(&filter, after).await {
             Ok(mut stream) => {
                 known = true;
-                while let Ok(Some(event)) = stream.next_exact().await {
+                after = after.or(stream.began_after());
+                loop {
+                    let event = match stream.next_exact().await {
+                        Ok(Some(event)) => event,
+                        ended => break ended.err(),
+                    };
                     after = Some(event.id);
                     if sender.send(Ok(event)).await.is_err() {
                         return;
                     }
                 }
             }
-            Err(error) if !known || matches!(error, ClientError::Problem(_)) => {
-                // Whoever printed them may have ended.
-                let _ = sender.send(Err(error)).await;
-                return;
+            Err(error) => {
+                let lasts = error.problem().is_some_and(|it| !it.retryable);
+                (!known || lasts).then_some(error)
             }
-            Err(_) => {}
+        };
+        if let Some(error) = failed {
+            // Whoever printed them may have ended.
+            let _ = sender.send(Err(error)).await;
+            return;
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
@@ -104,6 +112,10 @@ fn print(global: &Global, event: &Exact<Event>) -> Result<(), Failure> {
     let is_lagged = matches!(event.what, Happening::Lagged { .. });
     let what = match (global.json(), is_lagged) {
         (true, true) => return console::json(&in_own_words(event)),
+        // A deed has a `time_ms` too, and no name may come twice.
+        (true, false) if matches!(event.what, Happening::Administered(_)) => {
+            return console::json(event.json());
+        }
         (true, false) => return console::json(&**event),
         (false, true) => in_own_words(event),
         (false, false) => {

@@ -53,7 +53,7 @@ Examples:
 pub(super) struct Create {
     /// The name of the new fsm: a-z, 0-9, '-', '_', beginning with a letter
     name: String,
-    /// The plugin: a file, or the digest of a plugin that the cluster has
+    /// The plugin: a file, or the digest (its beginning will do) or name of a plugin that the cluster has
     #[arg(value_name = "PLUGIN", required_unless_present_any = ["from_snapshot", "former_plugin"])]
     plugin: Option<PathBuf>,
     #[arg(
@@ -91,7 +91,7 @@ Example:
 pub(super) struct Upgrade {
     /// The fsm
     fsm: String,
-    /// The new plugin: a file, or the digest of a plugin that the cluster has
+    /// The new plugin: a file, or the digest (its beginning will do) or name of a plugin that the cluster has
     plugin: PathBuf,
     /// Do not rehearse it
     #[arg(long)]
@@ -464,10 +464,9 @@ pub(super) async fn create(
 
 /// The digest of a plugin, which is uploaded if it is a file.
 async fn resolve(client: &Client, plugin: &Path) -> Result<DigestHex, Failure> {
-    let digest = plugin.to_str().and_then(|text| text.parse().ok());
-    match digest {
-        Some(digest) if !plugin.exists() => Ok(digest),
-        _ => Ok(plugin::upload(client, plugin).await?.digest),
+    match plugin::named::word(plugin) {
+        Some(word) => plugin::named::find(client, word).await,
+        None => Ok(plugin::upload(client, plugin).await?.digest),
     }
 }
 

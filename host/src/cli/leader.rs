@@ -48,9 +48,15 @@ pub(super) struct Transfer {
 }
 
 impl Which {
+    /// None for the directory, also by the names that other commands and the metrics have for it.
+    fn fsm(&self) -> Option<&str> {
+        let is_fsm = |name: &&str| !["(system)", "(directory)", "_system"].contains(name);
+        self.fsm.as_deref().filter(is_fsm)
+    }
+
     fn order(&self) -> LeaderOrder {
         LeaderOrder {
-            fsm: self.fsm.clone(),
+            fsm: self.fsm().map(str::to_owned),
             to: None,
         }
     }
@@ -73,7 +79,7 @@ impl Leader {
         let client = global.client()?;
         let led = match self {
             Self::Show(which) => {
-                let leaders = client.leaders(which.fsm.as_deref()).await?;
+                let leaders = client.leaders(which.fsm()).await?;
                 return print(global, &leaders, &leaders.groups);
             }
             Self::Spread => {

@@ -1,5 +1,7 @@
 //! `coracle plugin`: plugins that a cluster has.
 
+pub(super) mod named;
+
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{ErrorKind, Read as _, Write as _};
@@ -33,9 +35,9 @@ pub(super) enum Plugin {
     },
     /// List the plugins that the cluster has
     List,
-    /// Show what a plugin is, and whether nodes can take images of it; needs no cluster
+    /// Show what a plugin is, and whether nodes can take images of it; a file needs no cluster
     Show {
-        /// The plugin
+        /// The plugin: a file, or the digest or name of one that the cluster has
         file: PathBuf,
     },
     /// Make a key to sign plugins with, and print its public part
@@ -66,7 +68,7 @@ Examples:
 impl Plugin {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         match self {
-            Self::Show { file } => show(global, &read(file)?),
+            Self::Show { file } => show(global, &read_or_fetch(global, file).await?),
             Self::Key { file } => make_key(file),
             Self::Sign { file, key } => sign(file, key),
             Self::Verify { file } => {
@@ -235,6 +237,17 @@ fn busy(staging: &Staging) -> Option<String> {
     ];
     let said: Vec<_> = said.into_iter().flatten().collect();
     (!said.is_empty()).then(|| said.join("; "))
+}
+
+/// The bytes of a file, or of the plugin of the cluster that is meant.
+pub(super) async fn read_or_fetch(global: &Global, given: &Path) -> Result<Bytes, Failure> {
+    let Some(word) = named::word(given) else {
+        return read(given);
+    };
+    let client = global.client()?;
+    let found = named::find(&client, word).await;
+    let digest = found.map_err(|it| it.at(&format!("there is no file {word}")))?;
+    Ok(client.plugin_file(digest).await?)
 }
 
 /// The bytes of a plugin.

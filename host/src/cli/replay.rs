@@ -40,7 +40,7 @@ pub(super) struct Replay {
     /// The fsm; or a folder of `coracle log --save`, or a saved snapshot, which need no cluster
     #[arg(value_name = "FSM|HISTORY|SNAPSHOT")]
     source: PathBuf,
-    /// The new build; a bundle needs none
+    /// The new build: a file, or the digest of a plugin that the cluster has; a bundle needs none
     #[arg(long, value_name = "FILE")]
     plugin: Option<PathBuf>,
     /// The log index of the first entry for the new build [default: the first there is]
@@ -80,7 +80,7 @@ impl Replay {
         let Some(new) = &self.plugin else {
             return bundle::run(global, &self.source).await;
         };
-        let new = plugin::read(new)?;
+        let new = plugin::read_or_fetch(global, new).await?;
         let history = History::of(global, &self.source).await?;
         let (from, to) = self.range(&history)?;
         let replay = sides::with_stack(move || replay(&history, &new, from, to));

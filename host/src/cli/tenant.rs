@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 use coracle_client::{Client, Code, SetSigners, SetTenant, TenantInfo, TenantList};
+use coracle_contract::Limits;
 
 use super::failure::Exit;
 use super::{Failure, Global, console};
@@ -53,7 +54,7 @@ The fsms of the tenant `shop` are called shop/NAME. What names no tenant belongs
   weight               its part of a busy node: with 2 it gets twice as much as others
 
 Example:
-  coracle tenant create shop fsms=10 memory_bytes=1073741824
+  coracle tenant create shop fsms=10 memory_bytes=2684354560
   coracle token create access shop --role admin --tenant shop
   coracle tenant quota shop fsms=none weight=2")]
 pub(super) struct Change {
@@ -138,8 +139,27 @@ impl Change {
                 None => quotas.remove(quota),
             };
         }
+        too_small(&quotas).for_each(|warning| console::say(&warning));
         Ok(client.set_tenant(&self.name, &SetTenant { quotas }).await?)
     }
+}
+
+/// Warns of each quota that has no room for as many fsms as `fsms` promises.
+fn too_small(quotas: &BTreeMap<String, u64>) -> impl Iterator<Item = String> {
+    let usual = Limits::default();
+    let each = [
+        ("memory_bytes", usual.memory_bytes),
+        ("snapshot_bytes", usual.snapshot_bytes),
+    ];
+    each.into_iter().filter_map(|(quota, each)| {
+        let (fsms, room) = (*quotas.get("fsms")?, quotas.get(quota)? / each);
+        (room < fsms).then(|| {
+            format!(
+                "warning: {quota} has room for {room} of the {fsms} fsms at the built-in limit of {each} each; raise it, or \
+                 create them with `--limit {quota}=...`"
+            )
+        })
+    })
 }
 
 fn list(list: TenantList, global: &Global) -> Result<(), Failure> {
@@ -198,6 +218,20 @@ fn print(tenants: Vec<TenantInfo>, global: &Global, one: bool) -> Result<(), Fai
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn quotas_that_contradict_each_other_are_named() {
+        let quotas = [
+            ("fsms", 10),
+            ("memory_bytes", 10 << 28),
+            ("snapshot_bytes", 1 << 30),
+        ];
+        let quotas = quotas.map(|(name, most)| (name.to_owned(), most)).into();
+        let warnings: Vec<_> = too_small(&quotas).collect();
+        assert!(
+            matches!(&warnings[..], [one] if one.contains("snapshot_bytes has room for 1 of the 10"))
+        );
+    }
 
     #[test]
     fn a_quota_is_a_number_or_none() {

@@ -1,6 +1,7 @@
 //! `coracle token`: access tokens for clients, and tickets with which new nodes join.
 
 mod enable;
+mod recover;
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use clap::builder::RangedI64ValueParser;
 use clap::{Args, Subcommand};
 use coracle_client::{
-    AccessInfo, Code, CreateAccess, CreateToken, MemberRole, Role, TokenCreated, TokenInfo,
+    AccessRole, Client, Code, CreateToken, Grant, MemberRole, TokenCreated, TokenInfo,
     TokenRevoked, parse_duration,
 };
 use coracle_driver::directory::MAX_TOKEN_USES;
@@ -28,11 +29,13 @@ pub(super) enum Token {
     Create(Create),
     /// Turn access tokens on, for good, in a cluster that was migrated from 461fb13
     Enable(enable::Enable),
+    /// Get a new token for an admin when the last one is lost; takes the folder of a node
+    Recover(recover::Recover),
     /// List access tokens, and the tokens of tickets that can still be used
     List,
     /// Revoke a token: no request comes in with it any more, and no node can join
     Revoke {
-        /// The id of the token, see `coracle token list`
+        /// The id of the token, or whom it names if no other does; see `coracle token list`
         id: String,
     },
     /// Show what is in a ticket; needs no cluster and hides the secret
@@ -53,10 +56,11 @@ pub(super) enum Create {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The token is shown once. It may do no more than your own. The roles, each with all before it:
-  read    look, and query fsms
-  write   apply commands
-  deploy  create, upgrade, restore and remove fsms
-  admin   everything, also nodes and their settings
+  monitor  metrics, health and status, and no data of any fsm
+  read     look, and query fsms
+  write    apply commands
+  deploy   create, upgrade, restore and remove fsms
+  admin    everything, also nodes and their settings
 
 Example:
   coracle token create access alice --role write --fsm kv --ttl 30d
@@ -64,9 +68,9 @@ Example:
 pub(super) struct Access {
     /// Whom it names, for instance a program
     principal: String,
-    /// What it lets its bearer do: read, write, deploy or admin
+    /// What it lets its bearer do: monitor, read, write, deploy or admin
     #[arg(long)]
-    role: Role,
+    role: AccessRole,
     /// The only fsm for which it is good [default: the whole cluster]
     #[arg(long, value_name = "NAME", conflicts_with = "tenant")]
     fsm: Option<String>,
@@ -148,6 +152,7 @@ impl Token {
             Self::Create(Create::Join(join)) => join.run(global).await,
             Self::Create(Create::Access(access)) => access.run(global).await,
             Self::Enable(enable) => enable.run(global).await,
+            Self::Recover(recover) => recover.run(global).await,
             Self::List => list(global).await,
             Self::Revoke { id } => revoke(id, global).await,
             Self::Show { ticket } => show(ticket, global),
@@ -174,15 +179,11 @@ impl Join {
 
 impl Access {
     async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let wanted = CreateAccess {
-            principal: self.principal.clone(),
-            role: self.role,
-            fsm: self.fsm.clone(),
-            tenant: self.tenant.clone(),
-            ttl_seconds: self.ttl.map(|ttl| ttl.as_secs()),
-            csr: self.csr.as_deref().map(read).transpose()?,
-        };
-        let made = global.client()?.create_access(&wanted).await?;
+        let mut wanted = Grant::new(&self.principal, self.role);
+        (wanted.fsm, wanted.tenant) = (self.fsm.clone(), self.tenant.clone());
+        wanted.ttl_seconds = self.ttl.map(|ttl| ttl.as_secs());
+        wanted.csr = self.csr.as_deref().map(read).transpose()?;
+        let made = global.client()?.grant(&wanted).await?;
         if global.json() {
             return console::json(&made);
         }
@@ -222,6 +223,7 @@ fn place(fsm: Option<&str>, tenant: Option<&str>) -> String {
 /// The id says not which kind of token it is.
 async fn revoke(id: &str, global: &Global) -> Result<(), Failure> {
     let client = global.client()?;
+    let id = &id_of(&client, id).await?;
     let id = match client.revoke_access(id).await {
         Err(error) if error.code() == Some(Code::NotFound) => client.revoke_token(id).await?.id,
         revoked => revoked?.id,
@@ -231,6 +233,26 @@ async fn revoke(id: &str, global: &Global) -> Result<(), Failure> {
     }
     console::say(&format!("token {id} is revoked"));
     Ok(())
+}
+
+/// The id of the one token that names this principal, or the text itself.
+async fn id_of(client: &Client, text: &str) -> Result<String, Failure> {
+    if text.len() == 16 && text.bytes().all(|it| it.is_ascii_hexdigit()) {
+        return Ok(text.to_owned());
+    }
+    let tokens = client.access().await?.tokens.into_iter();
+    let ids: Vec<_> = tokens
+        .filter(|it| it.principal == text)
+        .map(|it| it.id)
+        .collect();
+    match ids.as_slice() {
+        [] => Ok(text.to_owned()),
+        [id] => Ok(id.clone()),
+        _ => Err(
+            Failure::usage(format!("several tokens name {text}: {}", ids.join(", ")))
+                .hint("give one of these ids"),
+        ),
+    }
 }
 
 fn hint(made: &TokenCreated, ttl: Duration) -> String {
@@ -251,26 +273,37 @@ fn hint(made: &TokenCreated, ttl: Duration) -> String {
 /// What `token list` prints.
 #[derive(Debug, Serialize)]
 struct Listed {
-    access: Vec<AccessInfo>,
+    access: Vec<serde_json::Value>,
     /// Those of tickets.
     tokens: Vec<TokenInfo>,
 }
 
 async fn list(global: &Global) -> Result<(), Failure> {
     let client = global.client()?;
-    let access = client.access().await?.tokens;
+    let access = client.exact().access().await?;
+    let role = |at: usize| {
+        access
+            .word(&format!("/tokens/{at}/role"))
+            .unwrap_or_default()
+    };
     let tokens = match client.tokens().await {
         // Only an admin lets nodes in.
         Err(error) if error.code() == Some(Code::Forbidden) => Vec::new(),
         tokens => tokens?.tokens,
     };
     if global.json() {
+        let exact = access.tokens.iter().enumerate().map(|(at, token)| {
+            let mut token = serde_json::json!(token);
+            token["role"] = role(at).into();
+            token
+        });
+        let access = exact.collect();
         return console::json(&Listed { access, tokens });
     }
     let head = ["TOKEN", "FOR", "MAY", "ENDS"].map(str::to_owned).to_vec();
-    let access = access.iter().map(|token| {
+    let access = access.tokens.iter().enumerate().map(|(at, token)| {
         let place = place(token.fsm.as_deref(), token.tenant.as_deref());
-        let may = format!("{} on {place}", token.role);
+        let may = format!("{} on {place}", role(at));
         vec![
             token.id.clone(),
             token.principal.clone(),

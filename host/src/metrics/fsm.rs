@@ -59,7 +59,7 @@ impl Fsms {
         }
         Self {
             commands: c.counters("fsm_apply", "Commands applied here, by what came of them"),
-            fuel: c.counters("fsm_fuel", "Fuel used by applied commands"),
+            fuel: c.counters("fsm_fuel", "Fuel used by commands, also by those that failed"),
             memory: c.gauges("fsm_memory_bytes", "Memory of the instance that applies; 0 while the fsm sleeps"),
             all_memory: c.gauges(
                 "guest_memory_bytes",
@@ -151,6 +151,7 @@ impl Fsms {
         }
         self.commands.clear();
         self.fuel.clear();
+        self.forgotten.clear();
         self.state.clear();
         self.plugin.clear();
         let mut shown = BTreeMap::new();
@@ -181,11 +182,15 @@ impl Fsms {
             let fsm = group.fsm.clone();
             show(&self.commands, &FsmResult { fsm, result }, count);
         }
-        show(&self.fuel, &fsm, totals.fuel);
+        show(&self.fuel, &fsm, totals.fuel + totals.fuel_of_failed);
         set(&self.memory, &fsm, worker.memory_bytes);
         set(&self.sessions, &fsm, worker.sessions as u64);
         show(&self.forgotten, &fsm, totals.forgotten);
-        set(&self.failures, &fsm, u64::from(worker.failures));
+        set(
+            &self.failures,
+            &fsm,
+            totals.failed - totals.failed_at_snapshot,
+        );
         set(&self.snapshot_index, &fsm, worker.snapshot_index);
         set(&self.unexportable, &fsm, group.is_unexportable.into());
         let state = FsmState {

@@ -6,9 +6,7 @@ use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use coracle_driver::GroupStatus;
 use coracle_proto::Role;
-use coracle_proto::quorum::majority;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -262,7 +260,7 @@ impl Raft {
             set(&self.lag, &FsmPeer { fsm, peer }, lag);
         }
         set(&self.uncommitted, fsm, raft.uncommitted_bytes as u64);
-        set(&self.tolerance, fsm, tolerance(&group.status));
+        set(&self.tolerance, fsm, group.tolerance);
     }
 
     fn show_load(&self) {
@@ -292,16 +290,4 @@ fn word(role: Role) -> &'static str {
         Role::Candidate => "candidate",
         Role::Leader => "leader",
     }
-}
-
-/// How many of the voters that answer may still fail. Of a joint configuration the new half counts.
-fn tolerance(status: &GroupStatus) -> u64 {
-    let raft = &status.raft;
-    let voters = &raft.configuration.voters;
-    let answers = voters.iter().filter(|voter| {
-        let peer = raft.peers.iter().find(|peer| peer.id == **voter);
-        **voter == raft.id || peer.is_some_and(|peer| peer.active)
-    });
-    let quorum = majority(voters.len());
-    answers.count().saturating_sub(quorum) as u64
 }

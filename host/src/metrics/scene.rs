@@ -40,6 +40,8 @@ pub(crate) struct GroupScene {
     pub(crate) fsm: String,
     /// Its consensus.
     pub(crate) status: GroupStatus,
+    /// Where this node leads: how many more of its voters may fail.
+    pub(crate) tolerance: u64,
     /// Its worker.
     pub(crate) worker: Option<std::sync::Arc<WorkerStatus>>,
     /// State of the fsm here, in a word.

@@ -151,6 +151,10 @@ pub(super) fn assemble(
         tokio::spawn(Arc::clone(&calls).look_for_successors()),
         tokio::spawn(Arc::clone(&calls).compare_clocks()),
         tokio::spawn(identity::keep(Arc::clone(&calls))),
+        tokio::spawn(super::admin_request::watch(Arc::clone(&calls))),
+        tokio::spawn(super::health::watch::run(Arc::clone(&calls))),
+        tokio::spawn(Arc::clone(&calls).spread_after_absence()),
+        tokio::spawn(Arc::clone(&calls).hand_over_while_compiling()),
         tokio::spawn(audit::follow(
             Arc::clone(&calls.known),
             calls.settings.file.data_dir.clone(),

@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout_at};
 use super::calls::failure::Why;
 use super::fsms::freshness::Freshness;
 use super::time::Time;
+use super::health::lag::Lag;
 use super::usage::{Shared, Usage};
 use crate::config::Config;
 use crate::events::Events;
@@ -33,6 +34,8 @@ pub(super) struct Known {
     pub(super) time: Arc<Time>,
     /// The read points that leaders have confirmed.
     pub(super) freshness: Freshness,
+    /// Which replicas are behind.
+    pub(super) lag: Lag,
     /// What has happened here, for those who follow it.
     pub(super) events: Events,
     /// What tenants use by the second.
@@ -98,6 +101,7 @@ impl Known {
             recovered,
             time: Arc::new(Time::new(config)),
             freshness: Freshness::start(),
+            lag: Lag::default(),
             events: Events::new(config.node, metrics),
             usage: Usage::default(),
             founders,
@@ -284,6 +288,7 @@ impl Known {
         self.workers().remove(&group);
         self.leaders().remove(&group);
         self.freshness.forget(group);
+        self.lag.forget(group);
         self.usage.forget(group);
         self.note_change(group);
     }

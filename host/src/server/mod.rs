@@ -11,11 +11,13 @@
 //! | `library` | plugins, images and snapshots: how they are kept and how they travel |
 //! | `peers` | what this node asks of others, and what they ask of it |
 //! | `audit` | who has changed what, as events and in a file |
+//! | `health` | whether this node is ready, and how the cluster is |
 //! | `identity` | the certificate of this node, and whom it trusts |
 //! | `clock`, `time` | the clocks of the machine, and the time that the node goes by |
 //! | `usage` | what tenants use by the second |
 //! | `steward` | carries out what the driver's steward wants |
 
+pub(crate) mod admin_request;
 mod alarm;
 mod assemble;
 mod audit;
@@ -30,6 +32,7 @@ mod fsms;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../tests/fuzz/entries/server.rs"]
 pub mod fuzzing;
+mod health;
 mod identity;
 mod kept_file;
 mod known;

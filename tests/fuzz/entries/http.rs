@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::batch::{Format, commands::Commands};
 use super::clients::Clients;
-use super::{HttpLimits, events, request, serve, snapshots};
+use super::{HttpLimits, conditional, events, request, serve};
 use crate::api::Service;
 use crate::metrics::Metrics;
 
@@ -35,8 +35,8 @@ pub fn read_headers(pairs: &[(Vec<u8>, Vec<u8>)]) -> usize {
     if let Ok(limit) = &limit {
         assert!(*limit <= limits.max_timeout, "{limit:?}");
     }
-    let range = snapshots::range(&headers, 1000);
-    if let Ok(Some(range)) = &range {
+    let range = conditional::select(&axum::http::Method::GET, &headers, "\"a\"", 1000);
+    if let conditional::Selected::Part(range) = &range {
         assert!(range.start < range.end && range.end <= 1000, "{range:?}");
     }
     let refused = [
@@ -46,7 +46,7 @@ pub fn read_headers(pairs: &[(Vec<u8>, Vec<u8>)]) -> usize {
         request::min_index(&headers).is_err(),
         request::last_event_id(&headers).is_err(),
         limit.is_err(),
-        range.is_err(),
+        range == conditional::Selected::NotSatisfiable,
     ];
     refused.iter().filter(|refused| **refused).count()
 }

@@ -10,6 +10,7 @@ mod https;
 mod members;
 mod native;
 pub(crate) mod operate;
+mod proxy;
 mod releases;
 pub(crate) mod send;
 mod session;
@@ -40,10 +41,11 @@ use crate::model::{
     Upgraded, check_fsm_name,
 };
 use crate::{ClientError, Endpoint, header, random_key};
-use body::{Body, OnProgress};
+use body::Body;
 pub use events::EventStream;
 pub use exact::ExactClient;
 use native::{Lanes, Links};
+pub use proxy::PROXY_BODY_BYTES;
 use send::{Call, Reply};
 pub use session::{Session, SessionOptions};
 
@@ -398,13 +400,7 @@ impl Client {
         on_progress: impl Fn(u64) + Send + Sync + 'static,
     ) -> Result<PluginInfo, ClientError> {
         let digest = DigestHex(Sha256::digest(&plugin).into());
-        let path = format!("/v1/plugins/{digest}");
-        let mut call = Call::new(Method::PUT, path, self.inner.admin_timeout);
-        call.body = plugin;
-        call.repeatable = true;
-        call.long = true;
-        call.on_progress = Some(OnProgress(Arc::new(on_progress)));
-        self.send(&call).await?.json()
+        self.upload(plugin, digest, Arc::new(on_progress)).await
     }
 
     /// Vouches for a plugin that the cluster has.
@@ -577,6 +573,15 @@ impl Client {
     /// See [`ClientError`]; a node that is not ready answers with a [`Probe`], not an error.
     pub async fn ready(&self) -> Result<Probe, ClientError> {
         self.get("/readyz".into()).await
+    }
+
+    /// Looks up how the whole cluster is. Nodes of earlier releases answer `not-found`.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn health(&self) -> Result<crate::Health, ClientError> {
+        self.get("/v1/health".into()).await
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: String) -> Result<T, ClientError> {

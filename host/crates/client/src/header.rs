@@ -27,6 +27,8 @@ pub const SESSION: &str = "coracle-session";
 pub const OMITTED: &str = "coracle-omitted";
 /// Request: follow the events after this one.
 pub const LAST_EVENT_ID: &str = "last-event-id";
+/// Reply to following events: the id after which the stream begins.
+pub const EVENTS_AFTER: &str = "coracle-events-after";
 
 /// Longest `Idempotency-Key`, in bytes of visible ASCII.
 pub const MAX_KEY_BYTES: usize = 128;

@@ -50,7 +50,9 @@ mod exact;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../tests/fuzz/entries/client.rs"]
 pub mod fuzzing;
+mod grant;
 pub mod header;
+mod health;
 mod key;
 mod limit_overrides;
 mod members;
@@ -74,14 +76,16 @@ pub use audit::{AuditTrail, Deed};
 pub use authority::{AuthorityInfo, FinishAuthority};
 pub use client::operate::*;
 pub use client::{
-    Applied, Client, ClientBuilder, Consistency, EventStream, ExactClient, Queried, QueryOptions,
-    Session, SessionOptions,
+    Applied, Client, ClientBuilder, Consistency, EventStream, ExactClient, PROXY_BODY_BYTES,
+    Queried, QueryOptions, Session, SessionOptions,
 };
 pub use duration::{InvalidDuration, parse_duration};
 pub use endpoint::{Endpoint, InvalidEndpoint};
 pub use error::{AttemptError, ClientError};
 pub use event::{Event, EventFilter, EventKind, Happening, InvalidKind};
 pub use exact::Exact;
+pub use grant::{AccessRole, Grant, UnknownAccessRole};
+pub use health::{Condition, Finding, Health};
 pub use key::random_key;
 #[allow(deprecated, reason = "programs of the first release use it")]
 pub use limit_overrides::LimitOverrides;

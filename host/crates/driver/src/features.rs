@@ -40,6 +40,9 @@ features! {
     IndexAbove = "index-above",
     /// Entries that bring time back. Nodes that name it also compare their clocks, which writes nothing and so waits for nobody.
     Clocks = "clocks",
+    /// Access tokens may have the role [`Monitor`](crate::directory::Role::Monitor). A node that names it also tells
+    /// another how it is, if that asks.
+    Monitor = "monitor",
 }
 
 impl Feature {

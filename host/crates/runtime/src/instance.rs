@@ -185,18 +185,18 @@ impl Instance {
         let random = Random::new(environment, Call::Apply, ordinal);
         self.begin(environment, random, ("command_fuel", fuel), copied)?;
         let apply = self.functions.apply;
-        let (outcomes,) = self.finish(|store| {
+        let called = self.finish(|store| {
             apply
                 .typed::<(&[u8],), Applied>(&*store)?
                 .call(store, (frame,))
-        })?;
-        let used = fuel - self.store.get_fuel().map_err(host)?.min(fuel);
+        });
+        self.fuel_used += fuel - self.store.get_fuel().map_err(host)?.min(fuel);
+        let (outcomes,) = called?;
         let replies =
             read_outcomes(&outcomes.into(), commands.len(), self.limits()).map_err(|error| {
                 self.poisoned = true;
                 bad_outcomes(&error, self.limits())
             })?;
-        self.fuel_used += used;
         self.last = (environment.index, ordinal + 1);
         Ok(replies)
     }

@@ -75,6 +75,14 @@ fn socket(listen: SocketAddr) -> std::io::Result<std::net::UdpSocket> {
     // Loss at high rates is mostly overflow of these; too small is slow, not wrong.
     socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
     socket.set_send_buffer_size(SOCKET_BUFFER_BYTES)?;
+    // Linux cuts it without a word, and reports twice what it has granted.
+    let granted = socket.recv_buffer_size()? / 2;
+    if granted < SOCKET_BUFFER_BYTES {
+        tracing::info!(
+            granted,
+            "datagrams of other nodes may be lost under load: `sysctl net.core.rmem_max={SOCKET_BUFFER_BYTES}` allows a larger buffer"
+        );
+    }
     socket.bind(&listen.into())?;
     Ok(socket.into())
 }

@@ -6,12 +6,12 @@ use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    AccessCreated, AccessList, AccessRevoked, AuditTrail, Code, CreateAccess, EnableTokens,
-    TokensEnabled,
+    AccessCreated, AccessRevoked, AuditTrail, Code, EnableTokens, Grant, TokensEnabled,
 };
 
 use super::operation::{ADMIN_SOMEWHERE, CLUSTER_ADMIN, Operation, SOMEWHERE, delete, get, post};
 use super::{Api, request};
+use crate::api::access::AccessList;
 use crate::api::{ApiError, Caller};
 
 pub(super) fn operations() -> Vec<Operation> {
@@ -31,7 +31,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "createAccess",
             "Makes an access token that may do no more than the caller.",
         )
-        .takes::<CreateAccess>()
+        .takes::<Grant>()
         .answers::<AccessCreated>(),
         post(
             CLUSTER_ADMIN,
@@ -88,7 +88,7 @@ async fn create(
     body: Bytes,
 ) -> Result<Json<AccessCreated>, ApiError> {
     let time = api.time(&headers)?;
-    let access: CreateAccess = request::json(&body)?;
+    let access: Grant = request::json(&body)?;
     let made = api.service().create_access(caller, access, time.deadline());
     time.act(made).await.map(Json)
 }

@@ -57,7 +57,7 @@ pub(super) async fn at_once(api: Api, fsm: String, request: Request) -> Response
     let (began, _inflight) = (Instant::now(), Inflight::begin(&api.metrics));
     let response = match page::check_request(&request) {
         Ok(()) => serve(&api, fsm, request).await.into_response(),
-        Err(error) => error.into_response(),
+        Err(error) => request::refuse(request, error).await.into_response(),
     };
     api.metrics
         .api

@@ -8,7 +8,7 @@ use axum::http::HeaderMap;
 use bytes::Bytes;
 use coracle_client::{AuthorityInfo, FinishAuthority};
 
-use super::operation::{CLUSTER_ADMIN, Operation, SOMEWHERE, get, post};
+use super::operation::{ANY_TOKEN, CLUSTER_ADMIN, Operation, get, post};
 use super::{Api, ApiError, request};
 
 /// Time for all nodes to get new certificates, if the request names none.
@@ -17,7 +17,7 @@ const REPLACEMENT: Duration = Duration::from_secs(60);
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         get(
-            SOMEWHERE,
+            ANY_TOKEN,
             "/v1/authority",
             show,
             "getAuthority",

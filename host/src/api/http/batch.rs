@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, request::Parts};
+use axum::http::{HeaderMap, Version, request::Parts};
 use axum::response::{IntoResponse as _, Response as HttpResponse};
 use bytes::Bytes;
 use coracle_client::wire::{Answer, Ask, Request, Response, Run};
@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep};
 use super::bodies::Held;
 use super::request::{self, Time, bad_request};
 use super::serve::Came;
-use super::{Api, native};
+use super::{Api, UNBUFFERED, native};
 use crate::api::{ApiError, Caller};
 use crate::text::Lines;
 use commands::{Commands, Part};
@@ -149,6 +149,10 @@ pub(super) async fn serve(
     let mut commands = Commands::new(body, format, api.limits().command_bytes, &batch.came.client);
     // A client that waits for `100 Continue` gets that only before the head of the answer.
     commands.receive().await?;
+    if parts.version == Version::HTTP_10 {
+        // nginx, which speaks it, sends no more of a body once the answer has begun.
+        commands.read_ahead().await?;
+    }
     let (mut replies, body) = Replies::new(format, &batch.came.client, omitted);
     tokio::spawn(async move {
         let gone = replies.client_is_gone();
@@ -163,7 +167,7 @@ pub(super) async fn serve(
         (CONTENT_TYPE.as_str(), format.media_type().to_owned()),
         (header::SESSION, session.to_string()),
     ];
-    Ok((headers, body).into_response())
+    Ok((headers, [UNBUFFERED], body).into_response())
 }
 
 impl Batch {

@@ -10,7 +10,7 @@ use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
-use coracle_client::{Code, EventFilter, EventKind, FSM_NAME_PATTERN, check_fsm_name};
+use coracle_client::{Code, EventFilter, EventKind, FSM_NAME_PATTERN, check_fsm_name, header};
 use coracle_contract::Digest;
 use coracle_driver::directory::{Role, Scope};
 use futures_util::stream;
@@ -18,12 +18,12 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use super::{Api, caller, request};
+use super::{Api, UNBUFFERED, caller, request};
 use crate::api::{ApiError, Caller};
 use crate::events::{Subscriber, Told};
 
-/// Without an event for so long, a comment says that the connection lives.
-const HEARTBEAT: Duration = Duration::from_secs(15);
+/// Without an event for so long, a comment says that the connection lives. Only writing shows that a client has gone.
+const HEARTBEAT: Duration = Duration::from_secs(5);
 
 /// What may stand behind the question mark.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -51,6 +51,9 @@ pub(super) async fn follow(
         without_audit(&mut filter)?;
     }
     let subscriber = api.service.follow(filter, from)?;
+    let after = subscriber
+        .position()
+        .map(|id| [(header::EVENTS_AFTER, id.to_string())]);
     let follower = Follower {
         subscriber,
         api,
@@ -61,7 +64,7 @@ pub(super) async fn follow(
         (CONTENT_TYPE, "text/event-stream"),
         (CACHE_CONTROL, "no-store"),
     ];
-    Ok((kind, body).into_response())
+    Ok((kind, [UNBUFFERED], after, body).into_response())
 }
 
 /// Who has changed what is for admins.
@@ -120,6 +123,6 @@ async fn next(
 
 fn lines(told: &Told) -> String {
     let kind = told.kind().map_or("lagged", EventKind::word);
-    let json = serde_json::to_string(told).expect("invariant: events are json");
+    let json = told.json();
     format!("id: {}\nevent: {kind}\ndata: {json}\n\n", told.event.id)
 }

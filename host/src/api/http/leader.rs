@@ -11,14 +11,14 @@ use coracle_client::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::operation::{ADMIN, Operation, READ, get, post};
+use super::operation::{ADMIN, MONITOR, Operation, get, post};
 use super::{Api, request};
 use crate::api::{ApiError, LeaderAction};
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         get(
-            READ,
+            MONITOR,
             "/v1/leader",
             show,
             "listLeaders",

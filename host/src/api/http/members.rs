@@ -10,7 +10,7 @@ use coracle_client::{
     PlaceFsm, Placed, TokenCreated, TokenList, TokenRevoked,
 };
 
-use super::operation::{ADMIN, CLUSTER_ADMIN, Operation, READ, delete, get, post, put};
+use super::operation::{ADMIN, CLUSTER_ADMIN, MONITOR, Operation, delete, get, post, put};
 use super::{Api, request};
 use crate::api::ApiError;
 
@@ -19,7 +19,7 @@ type Given<T> = Result<Path<T>, PathRejection>;
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         get(
-            READ,
+            MONITOR,
             "/v1/members",
             list,
             "listMembers",
@@ -27,7 +27,14 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .open()
         .answers::<MemberList>(),
-        get(READ, "/v1/members/{node}", show, "getMember", "One node.").answers::<MemberInfo>(),
+        get(
+            MONITOR,
+            "/v1/members/{node}",
+            show,
+            "getMember",
+            "One node.",
+        )
+        .answers::<MemberInfo>(),
         delete(
             ADMIN,
             "/v1/members/{node}",

@@ -1,23 +1,25 @@
 //! What one node says of itself and is told: status, probes, metrics, events, settings. It takes no
 //! place among the requests in progress, so that it works when nothing else does.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Check, ConfigChange, ConfigChanged, ConfigView, Probe, Releases, StatusReport, Version, header,
+    Check, ConfigChange, ConfigChanged, ConfigView, Health, Probe, Releases, StatusReport, Version,
+    header,
 };
+use coracle_driver::directory::Role;
 
-use super::operation::{ADMIN, NOTHING, Operation, READ, get, patch};
+use super::operation::{ADMIN, MONITOR, NOTHING, Operation, READ, get, patch};
 use super::{Api, events, metrics, request};
-use crate::api::ApiError;
+use crate::api::{ApiError, Caller};
 use crate::metrics::MEDIA_TYPE;
 
 pub(super) fn operations() -> Vec<Operation> {
     let all = [
         get(
-            READ,
+            MONITOR,
             "/v1/status",
             status,
             "getStatus",
@@ -25,7 +27,15 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .answers::<StatusReport>(),
         get(
-            READ,
+            MONITOR,
+            "/v1/health",
+            health,
+            "getHealth",
+            "What is wrong with the cluster, and how many more failures it survives.",
+        )
+        .answers::<Health>(),
+        get(
+            MONITOR,
             "/v1/version",
             version,
             "getVersion",
@@ -33,7 +43,7 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .answers::<Version>(),
         get(
-            READ,
+            MONITOR,
             "/v1/releases",
             releases,
             "getReleases",
@@ -68,7 +78,7 @@ pub(super) fn operations() -> Vec<Operation> {
         .headers(&[header::LAST_EVENT_ID])
         .answers_text("text/event-stream"),
         get(
-            READ,
+            MONITOR,
             "/metrics",
             metrics::scrape,
             "getMetrics",
@@ -97,10 +107,25 @@ pub(super) fn operations() -> Vec<Operation> {
 
 async fn status(
     State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
     headers: HeaderMap,
 ) -> Result<Json<StatusReport>, ApiError> {
     let time = api.time(&headers)?;
-    time.read(api.service().status()).await.map(Json)
+    let mut status = time.read(api.service().status()).await?;
+    if caller.access.role < Role::Read {
+        // It may quote the state.
+        for it in &mut status.unexportable {
+            it.reason = "a token of the role read is told why".into();
+        }
+    }
+    Ok(Json(status))
+}
+
+async fn health(State(api): State<Api>, headers: HeaderMap) -> Result<Json<Health>, ApiError> {
+    let time = api.time(&headers)?;
+    time.read(api.service().health(time.deadline()))
+        .await
+        .map(Json)
 }
 
 async fn version(State(api): State<Api>, headers: HeaderMap) -> Result<Json<Version>, ApiError> {

@@ -22,6 +22,7 @@ pub(super) enum Needs {
 }
 
 pub(super) const NOTHING: Needs = Needs::Nothing;
+pub(super) const MONITOR: Needs = Needs::Role(Role::Monitor);
 pub(super) const READ: Needs = Needs::Role(Role::Read);
 pub(super) const WRITE: Needs = Needs::Role(Role::Write);
 pub(super) const DEPLOY: Needs = Needs::Role(Role::Deploy);
@@ -30,6 +31,8 @@ pub(super) const ADMIN: Needs = Needs::Role(Role::Admin);
 pub(super) const CLUSTER_ADMIN: Needs = Needs::Cluster(Role::Admin);
 /// What is shown or changed is only what is the caller's.
 pub(super) const SOMEWHERE: Needs = Needs::Somewhere(Role::Read);
+/// What is shown is no secret to anybody who has a token.
+pub(super) const ANY_TOKEN: Needs = Needs::Somewhere(Role::Monitor);
 pub(super) const ADMIN_SOMEWHERE: Needs = Needs::Somewhere(Role::Admin);
 /// Plugins and images belong to no fsm until one uses them.
 pub(super) const UPLOAD: Needs = Needs::Somewhere(Role::Deploy);

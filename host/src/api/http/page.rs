@@ -9,13 +9,13 @@ use std::net::IpAddr;
 
 use axum::extract::Request;
 use axum::http::header::{CONTENT_TYPE, HOST, ORIGIN};
-use axum::http::{HeaderMap, Method};
+use axum::http::{HeaderMap, Method, Version};
 use axum::middleware::Next;
 use axum::response::Response;
 use coracle_client::Code;
 
 use super::serve::{Came, Way};
-use super::{ApiError, caller};
+use super::{ApiError, caller, request};
 
 /// Content types that a page may send to another site without being asked.
 const FORMS: [&str; 2] = [TEXT, "multipart/form-data"];
@@ -24,8 +24,10 @@ const TEXT: &str = "text/plain";
 
 /// Passes on what a program sends.
 pub(super) async fn refuse(request: Request, next: Next) -> Result<Response, ApiError> {
-    check_request(&request)?;
-    Ok(next.run(request).await)
+    match check_request(&request) {
+        Ok(()) => Ok(next.run(request).await),
+        Err(error) => Err(request::refuse(request, error).await),
+    }
 }
 
 pub(super) fn check_request(request: &Request) -> Result<(), ApiError> {
@@ -34,7 +36,7 @@ pub(super) fn check_request(request: &Request) -> Result<(), ApiError> {
     let authority = request.uri().authority().map(|it| it.as_str());
     check(
         way.unwrap_or(Way::Local),
-        request.method(),
+        (request.method(), request.version()),
         authority,
         request.headers(),
     )
@@ -42,7 +44,7 @@ pub(super) fn check_request(request: &Request) -> Result<(), ApiError> {
 
 fn check(
     way: Way,
-    method: &Method,
+    (method, version): (&Method, Version),
     authority: Option<&str>,
     headers: &HeaderMap,
 ) -> Result<(), ApiError> {
@@ -53,7 +55,8 @@ fn check(
     let text = |name: &str| headers.get(name).map(|it| it.to_str().unwrap_or("?"));
     let host = text(HOST.as_str()).or(authority);
     // The browser has checked the name of an encrypted connection: a certificate has it.
-    let may_be_rebound = way == Way::Local;
+    // No browser speaks HTTP/1.0; nginx does, and sends the name of its `upstream`.
+    let may_be_rebound = way == Way::Local && version != Version::HTTP_10;
     if let Some(host) = host.filter(|host| may_be_rebound && !is_address(host)) {
         let hint = "use the node's address, for instance 127.0.0.1, or localhost; a proxy in front has \
                     to set the header Host to the address that it connects to";
@@ -114,7 +117,12 @@ mod tests {
             let name = name.parse::<axum::http::HeaderName>().expect("a name");
             (name, value.parse().expect("a value"))
         });
-        let asked = check(Way::Local, method, None, &headers.collect());
+        let asked = check(
+            Way::Local,
+            (method, Version::HTTP_11),
+            None,
+            &headers.collect(),
+        );
         asked.map_err(|error| error.problem().detail.clone())
     }
 

@@ -2,14 +2,20 @@
 
 use std::time::Duration;
 
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
-use coracle_client::{Code, DigestHex, PluginInfo, PluginList, SignPlugin, Staging};
+use coracle_client::{
+    Code, DigestHex, ImageReceived, PluginInfo, PluginList, SNAPSHOT_PART_BYTES, SignPlugin,
+    Staging,
+};
+use coracle_contract::Digest;
+use schemars::JsonSchema;
+use serde::Deserialize;
 
-use super::gate::With;
+use super::gate::{Place, With};
 use super::operation::{Operation, UPLOAD, get, post, put};
 use super::{Api, request};
 use crate::api::{ApiError, Caller};
@@ -58,8 +64,19 @@ pub(super) fn operations() -> Vec<Operation> {
             "uploadPlugin",
             "Stores a plugin; answers once a majority of the nodes has it.",
         )
+        .asks::<Sent>()
         .takes_bytes(|limits| limits.plugin_bytes)
         .answers::<PluginInfo>(),
+        put(
+            UPLOAD,
+            "/v1/plugins/{sha256}/parts/{offset}",
+            add_part,
+            "uploadPluginPart",
+            "Adds to a plugin that is too large for a proxy on its way.",
+        )
+        .unrecorded()
+        .takes_bytes(|_| SNAPSHOT_PART_BYTES)
+        .answers::<ImageReceived>(),
         post(
             UPLOAD,
             "/v1/plugins/{sha256}/signatures",
@@ -72,26 +89,58 @@ pub(super) fn operations() -> Vec<Operation> {
     ]
 }
 
+/// What may stand behind the question mark of an upload.
+#[derive(Debug, Deserialize, JsonSchema)]
+struct Sent {
+    /// The plugin has so many bytes, and they have come in parts instead of as the body.
+    in_parts: Option<usize>,
+}
+
 async fn upload(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
     path: Result<Path<String>, PathRejection>,
+    sent: Result<Query<Sent>, QueryRejection>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Json<PluginInfo>, ApiError> {
     let wanted = digest(path)?;
+    let Query(sent) = sent.map_err(|e| request::bad_request(format!("the query: {e}")))?;
     let time = api.time_or(&headers, UPLOAD_TIMEOUT)?;
-    let tenant = caller.access.scope.tenant();
-    let owner = tenant.map_or_else(String::new, |tenant| format!("{tenant}/"));
-    let place = api.take_place(&api.uploads, &owner, 0, super::MAX_UPLOADS);
-    let place =
-        place.ok_or_else(|| ApiError::new(Code::Busy, "too many uploads are in progress"))?;
-    // The plugin may be compiled for long after its client has gone.
-    let body = Bytes::from_owner(With(body, place));
+    let key = (caller.token, Digest(wanted.0));
+    // The plugin may be compiled for long after its client has gone, and keeps its place.
+    let body = match sent.in_parts {
+        Some(length) => api.parts.whole(key, length)?,
+        None => Bytes::from_owner(With(body, take_place(&api, &caller)?)),
+    };
     let stored = api
         .service()
         .put_plugin(caller, wanted, body, time.deadline());
-    time.act(stored).await.map(Json)
+    let stored = time.act(stored).await;
+    if !stored.as_ref().is_err_and(|it| it.problem().retryable) {
+        api.parts.forget(key);
+    }
+    stored.map(Json)
+}
+
+async fn add_part(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(String, usize)>, PathRejection>,
+    body: Bytes,
+) -> Result<Json<ImageReceived>, ApiError> {
+    let Path((plugin, offset)) = path.map_err(|e| request::bad_request(e.to_string()))?;
+    let key = (caller.token, Digest(digest(Ok(Path(plugin)))?.0));
+    let (limit, place) = (api.limits().plugin_bytes, || take_place(&api, &caller));
+    let received = api.parts.add(key, (offset, &body), limit, place)? as u64;
+    Ok(Json(ImageReceived { received }))
+}
+
+fn take_place(api: &Api, caller: &Caller) -> Result<Place, ApiError> {
+    let tenant = caller.access.scope.tenant();
+    let owner = tenant.map_or_else(String::new, |tenant| format!("{tenant}/"));
+    let place = api.take_place(&api.uploads, &owner, 0, super::MAX_UPLOADS);
+    place.ok_or_else(|| ApiError::new(Code::Busy, "too many uploads are in progress"))
 }
 
 async fn staging(

@@ -4,8 +4,8 @@ use std::future::Future;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, Request};
 use axum::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, EXPECT, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use bytes::{Bytes, BytesMut};
@@ -85,6 +85,9 @@ pub(super) fn key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
     let Some(key) = single(headers, header::IDEMPOTENCY_KEY)? else {
         return Ok(None);
     };
+    // The IETF's draft writes it in quotes.
+    let quoted = key.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
+    let key = quoted.filter(|it| !it.is_empty()).unwrap_or(key);
     let visible = key.bytes().all(|b| b.is_ascii_graphic());
     if key.is_empty() || key.len() > header::MAX_KEY_BYTES || !visible {
         let want = format!("1 to {} visible ASCII characters", header::MAX_KEY_BYTES);
@@ -307,6 +310,13 @@ pub(super) async fn discard(headers: &HeaderMap, body: Body) {
     if !headers.contains_key(EXPECT) {
         drain(body).await;
     }
+}
+
+/// Throws the body away first: a client that is still sending would see a reset connection instead of the error.
+pub(super) async fn refuse(request: Request, error: ApiError) -> ApiError {
+    let (parts, body) = request.into_parts();
+    discard(&parts.headers, body).await;
+    error
 }
 
 async fn drain(mut body: Body) {

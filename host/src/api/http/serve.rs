@@ -22,8 +22,8 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulConnection;
 use hyper_util::service::TowerToHyperService;
-use rustix::net::sockopt::set_socket_send_buffer_size;
 use rustix::process::{Resource, getrlimit, setrlimit};
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
@@ -168,8 +168,9 @@ pub(super) fn allow_files() -> Option<u64> {
 }
 
 fn prepare(stream: &TcpStream) -> io::Result<()> {
-    set_socket_send_buffer_size(stream, PIECE_BYTES)?;
-    stream.set_nodelay(true)
+    stream.set_nodelay(true)?;
+    // Little waits in the kernel for a client that takes nothing. A small buffer would also limit what is on its way.
+    SockRef::from(stream).set_tcp_notsent_lowat(PIECE_BYTES as u32)
 }
 
 async fn pause_after(error: &io::Error) {
@@ -222,6 +223,7 @@ impl Connection {
         // `must_leave` watches the time for a head, without a timer for each request.
         builder
             .header_read_timeout(None)
+            .half_close(true)
             .writev(false)
             .max_buf_size(HEAD_BYTES);
         let client = Arc::clone(&self.came.client);

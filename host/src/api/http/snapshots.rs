@@ -6,10 +6,8 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
-use axum::http::header::{
-    ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, IF_MATCH, RANGE,
-};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG};
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use bytes::Bytes;
@@ -21,6 +19,7 @@ use coracle_contract::Digest;
 use futures_util::stream;
 
 use super::bodies::PIECE_BYTES;
+use super::conditional::{self, Selected};
 use super::gate::Place;
 use super::operation::{DEPLOY, Operation, READ, UPLOAD, get, post, put};
 use super::{Api, MAX_DOWNLOADS, caller, request};
@@ -150,6 +149,7 @@ async fn verify(
 async fn fetch(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
+    method: Method,
     path: Given<(String, String)>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
@@ -163,17 +163,28 @@ async fn fetch(
     let file = api.service().open_snapshot(name, index, time.deadline());
     let file = time.read(file).await?;
     let etag = format!("\"{}\"", file.info().digest);
-    if headers.get(IF_MATCH).is_some_and(|wanted| wanted != &*etag) {
-        let detail = format!("the snapshot at {} is another one here", file.info().index);
-        return Err(ApiError::new(Code::Conflict, detail));
-    }
     let whole = 0..file.info().bytes;
-    let part = range(&headers, whole.end)?;
-    let status = match &part {
-        Some(_) => StatusCode::PARTIAL_CONTENT,
-        None => StatusCode::OK,
+    let (status, part) = match conditional::select(&method, &headers, &etag, whole.end) {
+        Selected::Whole => (StatusCode::OK, whole.clone()),
+        Selected::Part(part) => (StatusCode::PARTIAL_CONTENT, part),
+        Selected::NotModified => {
+            return Ok((StatusCode::NOT_MODIFIED, [(ETAG, etag)]).into_response());
+        }
+        Selected::PreconditionFailed => {
+            let detail = format!("the snapshot at {} is another one here", file.info().index);
+            let error = ApiError::new(Code::Conflict, detail);
+            return Err(error.with_status(StatusCode::PRECONDITION_FAILED.as_u16()));
+        }
+        Selected::NotSatisfiable => {
+            let error = bad(format!(
+                "header Range: the snapshot has {} bytes",
+                whole.end
+            ))
+            .with_status(StatusCode::RANGE_NOT_SATISFIABLE.as_u16());
+            let length = [(CONTENT_RANGE, format!("bytes */{}", whole.end))];
+            return Ok((length, error).into_response());
+        }
     };
-    let part = part.unwrap_or_else(|| whole.clone());
     let about = [
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
         (ACCEPT_RANGES, "bytes".to_owned()),
@@ -197,27 +208,6 @@ async fn fetch(
         response.headers_mut().insert(CONTENT_RANGE, value);
     }
     Ok(response)
-}
-
-/// One range, as `bytes=FROM-[THROUGH]`; anything else counts as none, as RFC 9110 allows.
-pub(super) fn range(headers: &HeaderMap, len: u64) -> Result<Option<Range<u64>>, ApiError> {
-    let text = headers.get(RANGE).and_then(|value| value.to_str().ok());
-    let Some((from, through)) = text
-        .and_then(|text| text.strip_prefix("bytes="))
-        .and_then(|text| text.split_once('-'))
-    else {
-        return Ok(None);
-    };
-    let (Ok(from), through) = (from.parse::<u64>(), through.parse::<u64>()) else {
-        return Ok(None);
-    };
-    let end = through
-        .map_or(len, |through| through.saturating_add(1))
-        .min(len);
-    match from < end {
-        true => Ok(Some(from..end)),
-        false => Err(bad(format!("range {from}-: the snapshot has {len} bytes"))),
-    }
 }
 
 /// A snapshot on its way to a client, for as long as his token is good.
@@ -306,23 +296,4 @@ fn digest(text: &str) -> Result<DigestHex, ApiError> {
 
 fn bad(detail: String) -> ApiError {
     ApiError::new(Code::BadRequest, detail)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_range_of_bytes_is_understood_and_others_are_the_whole() {
-        let of = |text: &str| {
-            let headers = HeaderMap::from_iter([(RANGE, text.parse().unwrap())]);
-            range(&headers, 100).map_err(|error| error.problem().code)
-        };
-        assert_eq!(of("bytes=0-9").unwrap(), Some(0..10));
-        assert_eq!(of("bytes=90-").unwrap(), Some(90..100));
-        assert_eq!(of("bytes=90-1000").unwrap(), Some(90..100));
-        assert_eq!(of("bytes=-5").unwrap(), None);
-        assert_eq!(of("lines=1-2").unwrap(), None);
-        assert_eq!(of("bytes=100-").unwrap_err(), Code::BadRequest);
-    }
 }

@@ -6,7 +6,7 @@ use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use coracle_client::{Client, ClientError, Code, DigestHex, SNAPSHOT_PART_BYTES, SnapshotInfo};
+use coracle_client::{Client, ClientError, Code, DigestHex, PROXY_BODY_BYTES, SnapshotInfo};
 use coracle_contract::Limits;
 use coracle_log::inspect_snapshot;
 use serde::Serialize;
@@ -236,7 +236,7 @@ pub(in super::super) async fn bring(
     let mut done = 0;
     let mut restarts = 0;
     while done < image.bytes {
-        let count = (image.bytes - done).min(SNAPSHOT_PART_BYTES as u64);
+        let count = (image.bytes - done).min(PROXY_BODY_BYTES as u64);
         let mut part = vec![0; count as usize];
         file.seek(SeekFrom::Start(done)).map_err(failed)?;
         file.read_exact(&mut part).map_err(failed)?;

@@ -4,18 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coracle_client::{
-    AccessCreated, AccessInfo, AccessList, AccessRevoked, AuditTrail, Code, CreateAccess,
-    EnableTokens, TokensEnabled,
+    AccessCreated, AccessInfo, AccessRevoked, AccessRole, AuditTrail, Code, EnableTokens, Grant,
+    TokensEnabled,
 };
 use coracle_contract::Digest;
 use coracle_driver::directory::{AccessToken, Deed, DirectoryCommand, Refusal, Role, Scope};
 use coracle_driver::timekeeper::Standing;
+use coracle_driver::features::Feature;
 use coracle_proto::GroupId;
 use coracle_transport::identity::{IdentityError, request_from_pem, request_key, spki_pin};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep};
 
 use crate::access;
+use crate::api::access::{AccessList, ListedAccess};
 use crate::api::http::unauthorized;
 use crate::api::{AccessService, ApiError, Caller, Future};
 use crate::server::Calls;
@@ -109,7 +111,7 @@ impl AccessService for Calls {
     fn create_access(
         self: Arc<Self>,
         caller: Caller,
-        wanted: CreateAccess,
+        wanted: Grant,
         deadline: Instant,
     ) -> Future<AccessCreated> {
         Box::pin(async move {
@@ -122,6 +124,19 @@ impl AccessService for Calls {
                 .is_some_and(|ttl| ttl == 0 || ttl > MAX_TTL)
             {
                 return Err(Failure::from(Why::BadTtl { most: MAX_TTL }).into());
+            }
+            let (role, scope) = (role(wanted.role)?, scope(wanted.fsm, wanted.tenant)?);
+            if role == Role::Monitor {
+                if scope != Scope::Cluster {
+                    let detail =
+                        "the role monitor is for the whole cluster: name no fsm and no tenant";
+                    return Err(ApiError::new(Code::BadRequest, detail));
+                }
+                // Who may not have it must not end the way back to an earlier release by asking.
+                if !caller.access.allows(role, &scope) || caller.access.parent.is_some() {
+                    return Err(Failure::from(Why::Directory(Refusal::MoreAccess)).into());
+                }
+                self.use_feature_soon(Feature::Monitor, deadline).await?;
             }
             let internal = |error: std::io::Error| ApiError::new(Code::Internal, error.to_string());
             let (digest, token, certificate) = match &wanted.csr {
@@ -141,8 +156,8 @@ impl AccessService for Calls {
                 by: caller.token,
                 token: AccessToken {
                     principal: wanted.principal,
-                    role: role(wanted.role),
-                    scope: scope(wanted.fsm, wanted.tenant)?,
+                    role,
+                    scope,
                     expires: ttl.map(|ttl| self.known.time.now().saturating_add(ttl)),
                     parent: None,
                 },
@@ -291,17 +306,17 @@ fn scope(fsm: Option<String>, tenant: Option<String>) -> Result<Scope, ApiError>
     }
 }
 
-fn info(digest: &Digest, token: &AccessToken) -> AccessInfo {
+fn info(digest: &Digest, token: &AccessToken) -> ListedAccess {
     let (fsm, tenant) = match token.scope.clone() {
         Scope::Cluster => (None, None),
         Scope::Fsm(name) => (Some(name), None),
         Scope::Tenant(name) => (None, Some(name)),
     };
-    AccessInfo {
+    let info = AccessInfo {
         id: access::id(digest),
         principal: token.principal.clone(),
         role: match token.role {
-            Role::Read => coracle_client::Role::Read,
+            Role::Monitor | Role::Read => coracle_client::Role::Read,
             Role::Write => coracle_client::Role::Write,
             Role::Deploy => coracle_client::Role::Deploy,
             Role::Admin => coracle_client::Role::Admin,
@@ -309,15 +324,13 @@ fn info(digest: &Digest, token: &AccessToken) -> AccessInfo {
         fsm,
         tenant,
         expires: token.expires.map(|expires| expires / NANOS),
-    }
+    };
+    let exact_role = Some(token.role.word()).filter(|word| *word != info.role.word());
+    ListedAccess { info, exact_role }
 }
 
 /// The word of the interface in the directory's.
-fn role(role: coracle_client::Role) -> Role {
-    match role {
-        coracle_client::Role::Read => Role::Read,
-        coracle_client::Role::Write => Role::Write,
-        coracle_client::Role::Deploy => Role::Deploy,
-        coracle_client::Role::Admin => Role::Admin,
-    }
+fn role(role: AccessRole) -> Result<Role, ApiError> {
+    let found = Role::ALL.into_iter().find(|it| it.word() == role.word());
+    found.ok_or_else(|| ApiError::new(Code::BadRequest, format!("there is no role {role} here")))
 }

@@ -155,6 +155,8 @@ pub(crate) enum Call {
     AcceptClock { back_only: bool },
     /// Whether the group's time is far ahead, and with `write` bring it back: at its leader. Only with the feature `clocks`.
     Rewind { group: u64, write: bool },
+    /// How the node that is asked is. Only to one that names the feature `monitor`.
+    Health,
 }
 
 /// The answer to a [`Call`].
@@ -210,6 +212,8 @@ pub(crate) enum CallReply {
     Accepted { was_held: bool },
     /// The time of a group, if it was far ahead.
     Ahead { time: Option<u64> },
+    /// How a node is.
+    Health { json: String },
 }
 
 /// What became of one command of a run.
@@ -412,6 +416,7 @@ impl Call {
             | Self::Draining
             | Self::Clock
             | Self::AcceptClock { .. }
+            | Self::Health
             | Self::Testify { .. }
             | Self::Rule { .. }
             | Self::Staging { .. }
@@ -447,6 +452,7 @@ impl Call {
             | Self::Draining
             | Self::Clock
             | Self::AcceptClock { .. }
+            | Self::Health
             | Self::Testify { .. }
             | Self::Rule { .. }
             | Self::Staging { .. }

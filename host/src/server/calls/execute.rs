@@ -177,6 +177,7 @@ impl Calls {
             Call::Rewind { group, write } => {
                 self.rewind_here(GroupId(group), write, deadline).await
             }
+            Call::Health => Ok(self.tell_health()),
             Call::Draining => Ok(CallReply::Draining {
                 on: self.is_unwilling(),
             }),
@@ -323,7 +324,9 @@ impl Calls {
         };
         self.metrics.raft.proposed(ended, commands);
         self.metrics.api.replays.inc_by(replayed as u64);
-        if ended == Ended::Applied {
+        // One that has failed in the guest was committed too.
+        let was_committed = result.as_ref().err().is_none_or(|it| it.index.is_some());
+        if ended == Ended::Applied || was_committed {
             let took = began.elapsed().as_secs_f64();
             self.metrics.raft.commit_latency.observe(took);
         }

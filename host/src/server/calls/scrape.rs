@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use coracle_contract::MachineSpec;
 use coracle_driver::GroupStatus;
 use coracle_driver::directory::{DirectoryState, tenant_of};
-use coracle_proto::GroupId;
+use coracle_proto::{GroupId, NodeId, PeerStatus, ProgressState, Status};
 use coracle_transport::identity::certificate_expiry;
 
 use crate::metrics::{GroupScene, PeerScene, Scene, StoreScene};
 use crate::server::Calls;
+use crate::server::calls::member_list::tolerance;
 use crate::server::calls::service::state_of;
 
 /// The name of group 0 in metrics; no fsm can have it.
@@ -92,6 +93,14 @@ impl Calls {
             .collect()
     }
 
+    /// Whether a voter would store the next entry of a group that this node leads.
+    fn stores(&self, raft: &Status, node: NodeId) -> bool {
+        let peer = raft.peers.iter().find(|peer| peer.id.node == node);
+        // A group that has fallen silent hears from nobody, and remembers who answered before.
+        let follows = |peer: &PeerStatus| peer.active && peer.state != ProgressState::Snapshot;
+        node == self.node || (self.peers.reaches(node) && peer.is_some_and(follows))
+    }
+
     fn group_scene(
         &self,
         directory: &DirectoryState,
@@ -119,6 +128,9 @@ impl Calls {
                 .as_ref()
                 .map_or_else(|| "starting".into(), |worker| state_of(worker).to_string()),
             is_unexportable: self.fsms.flaw(status.group).is_some(),
+            tolerance: tolerance(&status.raft.configuration, |node| {
+                self.stores(&status.raft, node)
+            }),
             status,
             worker,
             plugin,

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     Barrier, Check, Checked, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, DigestHex,
-    Drained, EventFilter, FsmInfo, FsmState, Leaders, Leadership, LimitsSet, PluginInfo,
+    Drained, EventFilter, FsmInfo, FsmState, Health, Leaders, Leadership, LimitsSet, PluginInfo,
     QueryOptions, Releases, Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread,
     Stage, Staging, StatusReport, TakeSnapshot, Trust, Trusted, Upgraded, Version,
 };
 use coracle_contract::{Digest, UnknownLimit};
 use coracle_driver::directory::{
-    DEFAULT_TENANT, DirectoryCommand, DirectoryState, Fsm, Plugin, Role, Scope, Signer, tenant_of,
+    DirectoryCommand, DirectoryState, Fsm, Plugin, Role, Scope, Signer,
 };
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::{MAX_FAILURES, WorkerState, WorkerStatus};
@@ -27,10 +27,10 @@ use crate::api::{ApiError, Applied, Caller, Future, LeaderAction, Message, Queri
 use crate::events::Subscriber;
 use crate::server::Calls;
 use crate::server::calls::call::{Call, CallReply};
-use crate::server::calls::execute::describe;
 use crate::server::calls::failure::{Failure, Why};
 use crate::server::calls::verify::forced;
 use crate::server::fsms::machines::{IMAGE_EPOCH, epochs};
+use crate::server::health::check;
 use crate::signature::{Signature, SignatureError};
 
 impl Service for Calls {
@@ -509,44 +509,20 @@ impl Service for Calls {
         Box::pin(async move { self.cluster_status().await.ok_or_else(stopped) })
     }
 
+    fn health(self: Arc<Self>, deadline: Instant) -> Future<Health> {
+        Box::pin(async move { Ok(self.cluster_health(deadline).await) })
+    }
+
     fn live(&self) -> Vec<Check> {
         let failed = self.alarm.is_raised();
-        vec![check("log", !failed, "the log failed: the node stops")]
+        vec![check(
+            "log",
+            failed.then(|| "the log failed: the node stops".into()),
+        )]
     }
 
     fn ready(&self) -> Vec<Check> {
-        let leader = self.known.leader(GroupId::SYSTEM);
-        let directory = self.known.worker(GroupId::SYSTEM);
-        let draining = self.is_draining() || self.alarm.is_stopping();
-        let mut checks = vec![
-            check("draining", !draining, "the node hands its work over"),
-            check("leader", leader.is_some(), "no leader of group 0 is known"),
-            check(
-                "directory",
-                directory.is_some(),
-                "the directory has not started",
-            ),
-        ];
-        checks.extend(self.live());
-        checks.extend(self.fitness.checks());
-        checks.extend(self.clock_check());
-        let directory = self.known.directory();
-        // No tenant decides whether others reach this node.
-        let own = directory.fsms.iter();
-        let own = own.filter(|(name, _)| tenant_of(name) == DEFAULT_TENANT);
-        for (name, fsm) in own {
-            if let Some(status) = self.known.worker(fsm.group)
-                && let WorkerState::Halted { .. }
-                | WorkerState::Quarantined(_)
-                | WorkerState::WaitingForSnapshot { .. }
-                | WorkerState::WaitingForRoom { .. }
-                | WorkerState::WaitingForUpgrade { .. } = status.state
-            {
-                let why = describe(&status.state);
-                checks.push(check(&format!("fsm {name}"), false, &why));
-            }
-        }
-        checks
+        self.readiness()
     }
 }
 
@@ -667,14 +643,6 @@ pub(crate) fn state_of(status: &WorkerStatus) -> FsmState {
         WorkerState::Quarantined(it) if it.is_outvoted() => FsmState::Quarantined,
         WorkerState::Quarantined(_) => FsmState::Diverged,
         WorkerState::Retired => FsmState::Retired,
-    }
-}
-
-fn check(name: &str, ok: bool, otherwise: &str) -> Check {
-    Check {
-        name: name.to_owned(),
-        ok,
-        detail: (!ok).then(|| otherwise.to_owned()),
     }
 }
 

@@ -163,6 +163,7 @@ impl Transfers {
             return Err(format!("the snapshot at {} is not wanted", offer.last()));
         }
         let group = offer.group();
+        self.known.lag.awaits_snapshot(group, offer.last().index);
         let what = (offer.last(), offer.digest);
         let snapshot = self.take_in(from, group, what, reader).await?;
         let what = Happening::SnapshotReceived {

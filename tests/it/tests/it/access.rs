@@ -168,3 +168,84 @@ fn a_node_that_hears_from_nobody_lets_nobody_in_but_shows_admins_how_it_is() {
         answer => Err(said(&answer)),
     });
 }
+
+#[test]
+fn a_monitor_sees_how_the_cluster_is_and_no_data() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "kv", &[]);
+    cluster.coracle_ok(&["snapshot", "take", "kv"]);
+    let monitor = token(&create(&cluster, None, &["prom", "--role", "monitor"]));
+    assert!(
+        cluster
+            .coracle_ok(&["token", "list"])
+            .contains("monitor on the cluster")
+    );
+    for line in ["status", "health --wait 1m", "members list"] {
+        let output = run_as(&cluster, &monitor, &line.split(' ').collect::<Vec<_>>());
+        assert!(output.status.success(), "{line}: {}", said(&output));
+    }
+    for line in [
+        "query kv get a",
+        "snapshot list kv",
+        "log kv",
+        "events",
+        "token create access x --role read",
+    ] {
+        let output = run_as(&cluster, &monitor, &line.split(' ').collect::<Vec<_>>());
+        assert_eq!(output.status.code(), DENIED, "{line}");
+    }
+    cluster.coracle_ok(&["token", "revoke", "prom"]);
+    assert_eq!(
+        run_as(&cluster, &monitor, &["status"]).status.code(),
+        DENIED
+    );
+}
+
+#[test]
+fn the_folder_and_the_key_get_a_new_admin_and_the_trail_says_so() {
+    let mut cluster = Cluster::start(1);
+    cluster.coracle_ok(&["tenant", "create", "shop"]);
+    let config = cluster.config(1).to_owned();
+    let recover = |cluster: &Cluster, patience| {
+        run_as(
+            cluster,
+            "lost",
+            &[
+                "token",
+                "recover",
+                config.to_str().unwrap(),
+                "--timeout",
+                patience,
+            ],
+        )
+    };
+    let running = token(&recover(&cluster, "1m"));
+    assert!(token(&run_as(&cluster, &running, &["audit"])).contains("the folder of n1"));
+
+    cluster.stop(1);
+    let stopped = token(&recover(&cluster, "1ms"));
+    cluster.start_node(1);
+    eventually("the second token to be good", || {
+        let audit = run_as(&cluster, &stopped, &["audit"]);
+        let deeds = String::from_utf8_lossy(&audit.stdout)
+            .matches("recoverAccess")
+            .count();
+        (deeds == 2).then_some(()).ok_or_else(|| said(&audit))
+    });
+
+    std::fs::remove_file(config.with_file_name("ca.key")).unwrap();
+    assert_eq!(recover(&cluster, "1m").status.code(), DENIED);
+}
+
+#[test]
+fn what_one_command_prints_of_a_plugin_the_others_take() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "kv", &[]);
+    let shown = cluster.coracle_ok(&["fsm", "show", "kv"]);
+    let short = shown.split_whitespace().last().unwrap();
+    assert_eq!(short.len(), 12, "{shown}");
+    cluster.coracle_ok(&["upgrade", "kv", short]);
+    cluster.coracle_ok(&["fsm", "create", "second", short]);
+    cluster.coracle_ok(&["fsm", "create", "third", "kv"]);
+    cluster.coracle_ok(&["leader", "verify", "--fsm", "(system)"]);
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use coracle_client::{EventFilter, EventKind, EventStream, Happening};
-use coracle_it::Cluster;
+use coracle_it::{Cluster, eventually};
 
 fn follow(cluster: &Cluster, kinds: &[EventKind], from: Option<u64>) -> EventStream {
     let filter = EventFilter {
@@ -57,4 +57,52 @@ fn a_new_leader_is_told_to_the_command_line_as_one_object_a_line() {
         .collect();
     // Ids of this node begin far above 1: what was before is gone, and that is said.
     assert_eq!(types, ["lagged", "leader_changed"]);
+}
+
+#[test]
+fn an_admin_sees_the_audit_trail_among_the_events_and_what_comes_after_it() {
+    let cluster = Cluster::start(1);
+    let start = follow(&cluster, &[], None)
+        .began_after()
+        .unwrap()
+        .to_string();
+    cluster.coracle_ok(&["tenant", "create", "shop"]);
+    cluster.coracle_ok(&["config", "set", "metrics.max_fsms", "7"]);
+    let kinds = [
+        "events",
+        "--kinds",
+        "audit,node",
+        "--after",
+        &start,
+        "--count",
+        "4",
+    ];
+    let text = cluster.coracle_ok(&kinds);
+    assert!(
+        text.contains("/v1/tenants/shop") && text.contains("config_changed"),
+        "{text}"
+    );
+    for line in cluster
+        .coracle_ok(&[&kinds[..], &["-o", "json"]].concat())
+        .lines()
+    {
+        assert_eq!(line.matches("time_ms").count(), 1, "{line}");
+    }
+}
+
+#[test]
+fn a_stream_that_is_resumed_on_another_node_says_that_it_has_a_gap() {
+    let cluster = Cluster::start(2);
+    let follow = |id, from| {
+        let client = cluster.client_of(&[id]);
+        eventually("a stream", || {
+            let stream = cluster.run(client.events(&EventFilter::default(), from));
+            stream.map_err(|error| error.to_string())
+        })
+    };
+    for (first, then) in [(1, 2), (2, 1)] {
+        let mut resumed = follow(then, follow(first, None).began_after());
+        let event = cluster.run(resumed.next()).unwrap().unwrap();
+        assert_eq!(event.what, Happening::Lagged { missed: None });
+    }
 }

@@ -70,3 +70,27 @@ fn every_documented_metric_is_there_with_its_type_and_those_that_count_move() {
     let ends = sum(&after, "coracle_tls_cert_expiry_timestamp_seconds");
     assert!(ends > two_certificates_of_years, "{ends}");
 }
+
+#[test]
+fn commands_that_fail_are_counted_with_what_they_have_cost() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("h", "hostile", &[]);
+    let client = cluster.client();
+    let metrics = || cluster.run(client.metrics()).unwrap();
+    let fuel = cluster.run(client.get_fsm("h")).unwrap().limits["command_fuel"] as f64;
+    let before = metrics();
+    for command in ["panic", "spin"] {
+        cluster.run(client.apply("h", command.into())).unwrap_err();
+    }
+    let after = metrics();
+    let more = |sample| sum(&after, sample) - sum(&before, sample);
+    assert_eq!(more("coracle_fsm_failures"), 2.0);
+    assert!(more("coracle_raft_commit_latency_seconds_count") >= 2.0);
+    assert!((fuel..2.0 * fuel).contains(&more("coracle_fsm_fuel_total")));
+
+    cluster.coracle_ok(&["snapshot", "take", "h"]);
+    assert_eq!(sum(&metrics(), "coracle_fsm_failures"), 0.0);
+    cluster.coracle_ok(&["fsm", "remove", "h"]);
+    let left = metrics();
+    assert!(!left.contains(r#"fsm="h""#), "{left}");
+}

@@ -143,3 +143,62 @@ fn garbage_on_the_quic_port_does_no_harm() {
     cluster.create_fsm("kv", "kv", &[]);
     cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
 }
+
+#[test]
+fn a_download_is_resumed_only_if_the_snapshot_is_the_same() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "kv", &[]);
+    let get = |headers: &str| {
+        let head = format!("GET /v1/fsms/kv/snapshots/latest HTTP/1.1{headers}");
+        http(&cluster, 1, &head, b"")
+    };
+    let [old, new] = ["1", "2"].map(|value| {
+        cluster.coracle_ok(&["apply", "kv", "put", "a", value]);
+        cluster.coracle_ok(&["snapshot", "take", "kv"]);
+        let answer = get("").1;
+        let etag = answer.lines().find_map(|it| it.strip_prefix("etag: "));
+        etag.unwrap().to_owned()
+    });
+    for (headers, status) in [
+        (format!("\r\nRange: bytes=9-\r\nIf-Range: {new}"), 206),
+        (format!("\r\nRange: bytes=9-\r\nIf-Range: {old}"), 200),
+        (format!("\r\nIf-Match: {old}"), 412),
+        (format!("\r\nIf-None-Match: {new}"), 304),
+    ] {
+        assert_eq!(get(&headers).0, status, "{headers}");
+    }
+    let (status, answer) = get("\r\nRange: bytes=999999999-");
+    assert!(
+        status == 416 && answer.contains("content-range: bytes */"),
+        "{answer}"
+    );
+}
+
+#[test]
+fn an_answer_arrives_however_the_client_sends() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "kv", &[]);
+    // It reads only when it has sent everything, and has closed its side.
+    let ask = |head: &str, body: &[u8]| {
+        let mut stream = TcpStream::connect(cluster.addresses(1).1).unwrap();
+        let length = body.len();
+        write!(stream, "{head}\r\nHost: localhost\r\nAuthorization: Bearer {TOKEN}\r\nContent-Length: {length}\r\n\r\n").unwrap();
+        stream.write_all(body).unwrap();
+        stream.shutdown(std::net::Shutdown::Write).unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).unwrap();
+        answer
+    };
+    let apply = "POST /v1/fsms/kv/apply HTTP/1.1";
+    assert!(ask(&format!("{apply}\r\nIdempotency-Key: k1"), b"put a 1").ends_with("ok"));
+    let again = ask(&format!("{apply}\r\nIdempotency-Key: \"k1\""), b"put a 1");
+    assert!(again.contains("idempotency-replayed: true"), "{again}");
+    for (head, status) in [
+        ("POST /v1/nothing HTTP/1.1", "404"),
+        ("POST /v1/status HTTP/1.1", "405"),
+        ("POST /v1/fsms/kv/query HTTP/1.1\r\nOrigin: null", "403"),
+        (&format!("{apply}\r\nOrigin: null"), "403"),
+    ] {
+        assert_eq!(&ask(head, &vec![b'x'; 12 << 20])[9..12], status, "{head}");
+    }
+}

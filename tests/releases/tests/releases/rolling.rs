@@ -59,8 +59,7 @@ fn start(cluster: &mut Cluster, id: u64, program: &Path) {
     wait_until_ready(cluster, id);
 }
 
-/// A node is ready while it still compiles its plugins. If the next node that stops handed it a leadership then, that fsm
-/// would stand still until it is done.
+/// A node is ready while it still compiles the plugins of tenants, and one of 944e5cb while it compiles any.
 fn wait_until_ready(cluster: &Cluster, id: u64) {
     let client = cluster.client_of(&[id]);
     eventually_for(COMPILING, "the node to run all fsms", || {

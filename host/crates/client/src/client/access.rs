@@ -4,8 +4,8 @@ use http::Method;
 
 use super::send::Call;
 use super::{Client, ClientError};
-use crate::AuditTrail;
 use crate::access::{AccessCreated, AccessList, AccessRevoked, CreateAccess};
+use crate::{AuditTrail, Grant};
 
 impl Client {
     /// Makes a token for a client. It may do no more than the token of this one.
@@ -14,7 +14,16 @@ impl Client {
     ///
     /// See [`ClientError`].
     pub async fn create_access(&self, access: &CreateAccess) -> Result<AccessCreated, ClientError> {
-        self.send_json(Method::POST, "/v1/access".into(), access)
+        self.grant(&access.clone().into()).await
+    }
+
+    /// Like [`create_access`](Self::create_access), for any role.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]. A `monitor` is refused while a node of an earlier release is in the cluster.
+    pub async fn grant(&self, grant: &Grant) -> Result<AccessCreated, ClientError> {
+        self.send_json(Method::POST, "/v1/access".into(), grant)
             .await
     }
 

@@ -27,6 +27,7 @@ const SILENCE: Duration = Duration::from_secs(45);
 #[derive(Debug)]
 pub struct EventStream {
     endpoint: Endpoint,
+    after: Option<u64>,
     body: Incoming,
     buffer: BytesMut,
     /// Bytes of the buffer that are known to hold no end of a line.
@@ -82,6 +83,7 @@ pub(crate) async fn opened(
     if parts.status == StatusCode::OK {
         return Ok(EventStream {
             endpoint: endpoint.clone(),
+            after: super::header_number(&parts.headers, header::EVENTS_AFTER),
             body,
             buffer: BytesMut::new(),
             scanned: 0,
@@ -115,6 +117,11 @@ fn path(filter: &EventFilter) -> String {
 }
 
 impl EventStream {
+    /// The id after which the stream began. If it breaks before its first event, go on from there. Earlier releases do not say it.
+    pub fn began_after(&self) -> Option<u64> {
+        self.after
+    }
+
     /// The next event; `None` once the node ends the stream or the connection breaks.
     ///
     /// # Errors

@@ -180,13 +180,14 @@ fn read(endpoint: &Endpoint, parts: http::response::Parts, body: Bytes) -> Resul
         });
     }
     // A probe that is not ready answers 503 with a body of its own.
-    let probe = parts.status == StatusCode::SERVICE_UNAVAILABLE;
+    let is_json = media_type.is_some_and(|it| it.starts_with("application/json"));
+    let probe = parts.status == StatusCode::SERVICE_UNAVAILABLE && is_json;
     if !parts.status.is_success() && !probe {
-        let reason = format!("status {} without a problem", parts.status);
-        return Err(Failed::Protocol(AttemptError {
+        let attempt = AttemptError {
             endpoint: endpoint.clone(),
-            reason,
-        }));
+            reason: format!("status {} without a problem", parts.status),
+        };
+        return Err(super::proxy::failed(parts.status, attempt));
     }
     Ok(Reply {
         endpoint: endpoint.clone(),

@@ -3,6 +3,7 @@
 //! A token is a secret word. The directory keeps only its SHA-256, so that nobody who reads the
 //! directory can use it.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -22,8 +23,8 @@ pub(super) const MAX_MADE_TOKENS: usize = 64;
 /// Whom the first token of a cluster names.
 pub const FIRST_PRINCIPAL: &str = "admin";
 
-/// What somebody may do. Each role includes those before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// What somebody may do. Each role includes the lesser ones. They are stored by their places here, which are not their ranks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Role {
     /// Look, and query fsms.
     Read,
@@ -33,11 +34,36 @@ pub enum Role {
     Deploy,
     /// Everything.
     Admin,
+    /// The least: metrics, health and status, and no data of any fsm. Only with the feature `monitor`.
+    Monitor,
+}
+
+impl Ord for Role {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let rank = |role| Self::ALL.iter().position(|it| it == role);
+        rank(self).cmp(&rank(other))
+    }
+}
+
+impl PartialOrd for Role {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl Role {
+    /// Every one there is, the least first.
+    pub const ALL: [Self; 5] = [
+        Self::Monitor,
+        Self::Read,
+        Self::Write,
+        Self::Deploy,
+        Self::Admin,
+    ];
+
     pub fn word(self) -> &'static str {
         match self {
+            Self::Monitor => "monitor",
             Self::Read => "read",
             Self::Write => "write",
             Self::Deploy => "deploy",
@@ -142,7 +168,7 @@ impl AccessToken {
     }
 
     /// Whether it will always let somebody in who can make other tokens.
-    fn is_lasting_admin(&self) -> bool {
+    pub fn is_lasting_admin(&self) -> bool {
         self.allows(Role::Admin, &Scope::Cluster) && self.expires.is_none()
     }
 }
@@ -285,6 +311,19 @@ mod tests {
             }
         }
         assert!(!deploys.allows(Role::Admin, &kv()));
+    }
+
+    #[test]
+    fn a_monitor_is_stored_last_and_ranks_lowest() {
+        let stored =
+            Role::ALL.map(|role| postcard::to_extend(&role, Vec::new()).expect("encodes")[0]);
+        assert_eq!(stored, [4, 0, 1, 2, 3]);
+        let mut state = founded();
+        create(&mut state, (2, 1), token(Role::Monitor, Scope::Cluster)).expect("is made");
+        let refused = create(&mut state, (3, 2), token(Role::Read, kv()));
+        assert_eq!(refused, Err(Refusal::MoreAccess));
+        assert_eq!(revoke(&mut state, 1), Err(Refusal::LastAdmin));
+        assert_eq!(DirectoryState::decode(&state.encode()), Ok(state));
     }
 
     #[test]

@@ -202,6 +202,9 @@ impl Worker {
     fn settle(&mut self, entry: &Entry, verdicts: Vec<Verdict>, mark: Mark) {
         self.link(entry.index, &verdicts, mark);
         self.totals.count(&verdicts);
+        if matches!(mark, Mark::State(_) | Mark::Image(_)) {
+            self.totals.failed_at_snapshot = self.totals.failed;
+        }
         self.totals.time = self.time;
         self.applied = entry.index;
         let mut fuel = 0;

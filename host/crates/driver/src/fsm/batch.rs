@@ -301,6 +301,7 @@ impl Worker {
         let Some(instance) = &mut self.live else {
             return Err(Stop::Host("no instance to call".into()));
         };
+        let before = instance.machine.fuel_used();
         let failed = match instance.machine.apply(environment, frame) {
             Ok(replies) if replies.len() == commands => {
                 return Ok(Ok(replies.into_iter().map(Outcome::from).collect()));
@@ -320,6 +321,10 @@ impl Worker {
                 },
             },
         };
+        // Several commands are called again, one by one.
+        if commands == 1 {
+            self.totals.fuel_of_failed += instance.machine.fuel_used().saturating_sub(before);
+        }
         self.live = None;
         Ok(Err(failed))
     }

@@ -24,6 +24,10 @@ pub struct Totals {
     pub beginnings: u64,
     /// Fuel of the calls that succeeded.
     pub fuel: u64,
+    /// Fuel of the commands that failed, as far as the engine has counted it when they did.
+    pub fuel_of_failed: u64,
+    /// What `failed` was at the last snapshot.
+    pub failed_at_snapshot: u64,
     /// Time of the last entry, nanoseconds since the Unix epoch.
     pub time: u64,
 }

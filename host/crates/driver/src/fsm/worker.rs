@@ -449,6 +449,7 @@ impl Worker {
         self.wake();
         self.detours.clear();
         self.failures = 0;
+        self.totals.failed_at_snapshot = self.totals.failed;
         self.sessions = sessions;
         self.chain = header.chain;
         self.unpublished = Unpublished {

@@ -1,4 +1,4 @@
-//! How the leaderships of fsms are spread over the nodes, when an operator asks for it.
+//! How the leaderships of fsms are spread over the nodes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

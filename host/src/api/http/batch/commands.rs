@@ -17,6 +17,9 @@ use crate::api::http::clients::Client;
 use crate::api::http::request::{self, SILENCE, bad_request};
 use crate::text::Lines;
 
+/// Bytes of a body that are read before anything is applied, for a client that cannot send and receive at once.
+const READ_AHEAD_BYTES: usize = 64 << 20;
+
 /// Commands for one run, and the line of the body in which each stood.
 #[derive(Debug, Default)]
 pub(in crate::api::http) struct Part {
@@ -88,6 +91,14 @@ impl Commands {
             Buffer::Lines(lines) if self.has_ended => lines.finish(),
             Buffer::Lines(lines) => lines.push(&piece),
             Buffer::Packed(packed) => packed.push(&piece),
+        }
+        Ok(())
+    }
+
+    /// Waits for all of the body, unless that is very long.
+    pub(super) async fn read_ahead(&mut self) -> Result<(), ApiError> {
+        while !self.has_ended && self.held < READ_AHEAD_BYTES {
+            self.receive().await?;
         }
         Ok(())
     }

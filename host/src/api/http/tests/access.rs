@@ -35,7 +35,7 @@ async fn each_role_may_do_its_operations_and_no_others() {
         let unknown = status(&server, "", method, &path).await;
         let open = needs == Needs::Nothing;
         assert_eq!(unknown != "401", open, "nobody: {method} {path}");
-        for role in [Role::Read, Role::Write, Role::Deploy, Role::Admin] {
+        for role in Role::ALL {
             let allowed = match needs {
                 Needs::Nothing => true,
                 Needs::Role(least) | Needs::Cluster(least) | Needs::Somewhere(least) => {
@@ -58,6 +58,35 @@ async fn each_role_may_do_its_operations_and_no_others() {
             }
         }
     }
+}
+
+#[test]
+fn a_monitor_only_looks_and_at_no_fsm() {
+    let is_open = |needs| {
+        matches!(
+            needs,
+            Needs::Role(Role::Monitor) | Needs::Somewhere(Role::Monitor)
+        )
+    };
+    let open = operations()
+        .into_iter()
+        .filter(|it| is_open(it.entrance.needs));
+    let mut open: Vec<_> = open
+        .map(|it| format!("{} {}", it.method, it.path))
+        .collect();
+    open.sort();
+    let wanted = [
+        "/metrics",
+        "/v1/authority",
+        "/v1/health",
+        "/v1/leader",
+        "/v1/members",
+        "/v1/members/{node}",
+        "/v1/releases",
+        "/v1/status",
+        "/v1/version",
+    ];
+    assert_eq!(open, wanted.map(|path| format!("get {path}")));
 }
 
 #[tokio::test]

@@ -373,7 +373,7 @@ impl TimeService for Fake {}
 /// The word of a role is a token for the cluster; with `-kv` behind it, for that fsm; with `-shop`, for that tenant.
 impl AccessService for Fake {
     fn caller(self: Arc<Self>, token: Digest, _: bool, _: Instant) -> Future<Caller> {
-        let roles = [Role::Read, Role::Write, Role::Deploy, Role::Admin];
+        let roles = Role::ALL;
         let scopes = [
             ("", Scope::Cluster),
             ("-kv", Scope::Fsm("kv".into())),

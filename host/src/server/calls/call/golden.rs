@@ -141,6 +141,7 @@ fn calls() -> Vec<Call> {
             group: 9,
             write: true,
         },
+        C::Health,
     ]
 }
 
@@ -244,6 +245,7 @@ fn replies() -> Vec<CallReply> {
         }),
         R::Accepted { was_held: true },
         R::Ahead { time: Some(300) },
+        R::Health { json: "{}".into() },
     ]
 }
 

@@ -1,0 +1,72 @@
+//! What a proxy in front of a node answers by itself, and how a plugin gets past its limit on bodies.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{Method, StatusCode};
+
+use super::Client;
+use super::body::OnProgress;
+use super::send::Call;
+use super::tries::Failed;
+use crate::{AttemptError, ClientError, Code, DigestHex, PluginInfo, Problem};
+
+/// The largest body that nginx takes unless it is told otherwise.
+pub const PROXY_BODY_BYTES: usize = 1 << 20;
+
+const TOO_LARGE: &str = "a proxy in front of the node takes no body of this size";
+
+/// An error that is no problem document, and so not a node's.
+pub(super) fn failed(status: StatusCode, attempt: AttemptError) -> Failed {
+    match status {
+        StatusCode::PAYLOAD_TOO_LARGE => Failed::Problem(Box::new(Problem {
+            hint: Some("raise its limit; that of nginx is `client_max_body_size`".into()),
+            ..Problem::new(Code::TooLarge, TOO_LARGE)
+        })),
+        // The node may have got the request.
+        StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT => {
+            Failed::Lost(attempt)
+        }
+        _ => Failed::Protocol(attempt),
+    }
+}
+
+impl Client {
+    /// In one request if it gets through, otherwise in parts.
+    pub(super) async fn upload(
+        &self,
+        plugin: Bytes,
+        digest: DigestHex,
+        on_progress: Arc<dyn Fn(u64) + Send + Sync>,
+    ) -> Result<PluginInfo, ClientError> {
+        let put = |rest: &str, body: Bytes| {
+            let path = format!("/v1/plugins/{digest}{rest}");
+            let mut call = Call::new(Method::PUT, path, self.inner.admin_timeout);
+            (call.body, call.repeatable, call.long) = (body, true, true);
+            call
+        };
+        let mut whole = put("", plugin.clone());
+        whole.on_progress = Some(OnProgress(Arc::clone(&on_progress)));
+        match self.send(&whole).await {
+            Err(ClientError::Problem(it)) if it.detail == TOO_LARGE => {}
+            sent => return sent?.json(),
+        }
+        let mut may_repeat = true;
+        loop {
+            for offset in (0..plugin.len()).step_by(PROXY_BODY_BYTES) {
+                let end = plugin.len().min(offset + PROXY_BODY_BYTES);
+                let part = put(&format!("/parts/{offset}"), plugin.slice(offset..end));
+                self.send(&part).await?;
+                on_progress(end as u64);
+            }
+            let end = put(&format!("?in_parts={}", plugin.len()), Bytes::new());
+            match self.send(&end).await {
+                // The proxy gave up while it was compiled, and the node has let the parts go since.
+                Err(error) if may_repeat && error.code() == Some(Code::Conflict) => {
+                    may_repeat = false
+                }
+                sent => return sent?.json(),
+            }
+        }
+    }
+}

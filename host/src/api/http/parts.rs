@@ -1,0 +1,99 @@
+//! Plugins that come in parts, because a proxy on their way takes only small bodies. They wait in memory, and have a place
+//! among the uploads meanwhile.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use coracle_client::Code;
+use coracle_contract::Digest;
+use tokio::time::{Instant, sleep_until};
+
+use super::gate::{Place, With};
+use crate::api::ApiError;
+
+/// For so long parts are kept after the last request about them. A proxy gives up after a minute, and the client asks again.
+const KEPT_FOR: Duration = Duration::from_secs(90);
+
+/// The digests of the token and of the plugin: nobody adds to what another brings.
+pub(super) type Key = (Digest, Digest);
+
+#[derive(Debug, Default)]
+pub(super) struct Parts(Mutex<BTreeMap<Key, Begun>>);
+
+#[derive(Debug)]
+struct Begun {
+    bytes: Vec<u8>,
+    place: Arc<Place>,
+    until: Instant,
+}
+
+impl Parts {
+    /// Adds a part to a plugin of at most `limit` bytes, and answers how many are here. One at 0 begins anew.
+    pub(super) fn add(
+        self: &Arc<Self>,
+        key: Key,
+        (offset, part): (usize, &[u8]),
+        limit: usize,
+        take_place: impl FnOnce() -> Result<Place, ApiError>,
+    ) -> Result<usize, ApiError> {
+        let mut all = self.all();
+        if offset == 0 && !all.contains_key(&key) {
+            let begun = Begun {
+                bytes: Vec::new(),
+                place: Arc::new(take_place()?),
+                until: Instant::now(),
+            };
+            all.insert(key, begun);
+            tokio::spawn(Arc::clone(self).expire(key));
+        }
+        let begun = all.get_mut(&key).filter(|it| offset <= it.bytes.len());
+        let begun = begun.ok_or_else(|| missing(offset))?;
+        if offset + part.len() > limit {
+            all.remove(&key);
+            let detail = format!("the plugin has more than {limit} bytes, which is the limit");
+            return Err(ApiError::new(Code::TooLarge, detail));
+        }
+        begun.bytes.truncate(offset);
+        begun.bytes.extend_from_slice(part);
+        begun.until = Instant::now() + KEPT_FOR;
+        Ok(begun.bytes.len())
+    }
+
+    /// The first `length` bytes that have come. They stay, for a client whose answer is lost.
+    pub(super) fn whole(&self, key: Key, length: usize) -> Result<Bytes, ApiError> {
+        let mut all = self.all();
+        let begun = all.get_mut(&key).filter(|it| length <= it.bytes.len());
+        let begun = begun.ok_or_else(|| missing(length))?;
+        begun.until = Instant::now() + KEPT_FOR;
+        // Each further copy would be memory without a place.
+        if Arc::strong_count(&begun.place) > 1 {
+            return Err(ApiError::new(Code::Busy, "the plugin is being stored"));
+        }
+        let bytes = Bytes::copy_from_slice(&begun.bytes[..length]);
+        Ok(Bytes::from_owner(With(bytes, Arc::clone(&begun.place))))
+    }
+
+    pub(super) fn forget(&self, key: Key) {
+        self.all().remove(&key);
+    }
+
+    async fn expire(self: Arc<Self>, key: Key) {
+        let until = || self.all().get(&key).map(|it| it.until);
+        while let Some(until) = until().filter(|it| *it > Instant::now()) {
+            sleep_until(until).await;
+        }
+        self.forget(key);
+    }
+
+    fn all(&self) -> MutexGuard<'_, BTreeMap<Key, Begun>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn missing(offset: usize) -> ApiError {
+    let detail = format!("the first {offset} bytes of the plugin are not on this node");
+    ApiError::new(Code::Conflict, detail)
+        .with_hint("send all parts to one node, from offset 0 and without a long pause")
+}

@@ -1,0 +1,107 @@
+//! `coracle health`: whether all is well, in a line and an exit code.
+
+use std::time::Duration;
+
+use clap::Args;
+use coracle_client::{ClientError, Code, Condition, Health as Found};
+use coracle_contract::printable;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::failure::Exit;
+use super::{Failure, Global, console, time_limit};
+
+/// Between two looks of `--wait`.
+const PAUSE: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+One node asks all the others, about the fsms of tenants too; that needs no leader. It takes the role
+monitor. The exit code is
+  0  healthy
+  1  degraded: everything serves, and something is wrong
+  7  unavailable: the directory or an fsm takes no commands
+  3  if no endpoint can be reached
+
+Examples:
+  coracle health
+  coracle health --wait 5m        after a restart, before the next node is stopped")]
+pub(super) struct Health {
+    /// Look again until the cluster is healthy, at most for so long, e.g. 30s, 5m
+    #[arg(long, value_name = "DURATION", value_parser = time_limit)]
+    wait: Option<Duration>,
+}
+
+impl Health {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let deadline = Instant::now() + self.wait.unwrap_or_default();
+        let found = loop {
+            let found = ask(global).await;
+            let is_final = match &found {
+                Ok(found) => found.condition == Condition::Healthy,
+                Err(failure) => matches!(failure.exit, Exit::Usage | Exit::Forbidden),
+            };
+            if is_final || Instant::now() >= deadline {
+                break found?;
+            }
+            sleep(PAUSE).await;
+        };
+        match global.json() {
+            true => console::json(&found)?,
+            false => console::data(&text(&found))?,
+        }
+        let exit = match found.condition {
+            Condition::Healthy => return Ok(()),
+            Condition::Degraded => Exit::Other,
+            _ => Exit::Unavailable,
+        };
+        Err(Failure::new(
+            exit,
+            format!("the cluster is {}", found.condition),
+        ))
+    }
+}
+
+/// Asks all endpoints at once: a node that is cut off must not speak for the cluster.
+async fn ask(global: &Global) -> Result<Found, Failure> {
+    let mut asked = JoinSet::new();
+    for endpoint in global.endpoints()? {
+        let client = global.client_of(vec![endpoint])?;
+        asked.spawn(async move { client.health().await });
+    }
+    let mut best = Err(ClientError::Unreachable(Vec::new()));
+    while let Some(Ok(answer)) = asked.join_next().await {
+        best = match (answer, best) {
+            (Ok(found), _) if found.answering * 2 > found.nodes => return Ok(found),
+            (Ok(found), _) | (Err(_), Ok(found)) => Ok(found),
+            (Err(_), Err(said @ ClientError::Problem(_))) | (Err(said), Err(_)) => Err(said),
+        };
+    }
+    best.map_err(|error| match error.code() {
+        Some(Code::NotFound) => {
+            Failure::from(error).hint("the node runs an earlier release: ask an upgraded one")
+        }
+        _ => error.into(),
+    })
+}
+
+fn text(found: &Found) -> String {
+    let survives = match found.survives {
+        _ if found.condition >= Condition::Unavailable => String::new(),
+        1 => "; it survives 1 more failure".to_owned(),
+        count => format!("; it survives {count} more failures"),
+    };
+    let (condition, up, all) = (found.condition, found.answering, found.nodes);
+    let mut lines = vec![format!(
+        "{condition}: {up} of {all} nodes answer n{}{survives}",
+        found.node
+    )];
+    for finding in &found.findings {
+        lines.push(format!("- {}", printable(&finding.problem)));
+        lines.push(format!("  what to do: {}", printable(&finding.remedy)));
+    }
+    if found.findings.is_empty() && found.survives == 0 {
+        lines.push("to survive one, the cluster and each fsm need three voters: see `coracle token create join --help`".into());
+    }
+    lines.join("\n")
+}

@@ -1,0 +1,133 @@
+//! A new token for an admin, asked for by a file in the data folder: no port is a way in for somebody without a token.
+//!
+//! The file has the token's digest. The node removes it when the cluster knows the token, and leaves another if it never will.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+
+use coracle_client::{Code, DigestHex};
+use coracle_contract::Digest;
+use coracle_driver::directory::{AccessToken, Deed, DirectoryCommand, FIRST_PRINCIPAL, Scope};
+use tokio::time::{Instant, sleep};
+use tracing::{debug, warn};
+
+use super::Calls;
+use super::calls::failure::Failure;
+use crate::access;
+use crate::files::{PUBLIC_FILE, replace};
+
+const REQUEST: &str = "admin-request";
+const REFUSAL: &str = "admin-request.refused";
+
+/// Between two looks for a request, and for one try.
+const PAUSE: Duration = Duration::from_secs(1);
+const STEP: Duration = Duration::from_secs(5);
+
+/// What has become of a request.
+#[derive(Debug)]
+pub(crate) enum Progress {
+    Waits,
+    Done,
+    Refused(String),
+}
+
+/// Asks the node of this data folder.
+pub(crate) fn leave(data: &Path, token: &Digest) -> io::Result<()> {
+    match fs::remove_file(data.join(REFUSAL)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    // It has no secret, and the node may run as another user than who asks.
+    replace(&data.join(REQUEST), &token.to_string(), PUBLIC_FILE)
+}
+
+pub(crate) fn progress(data: &Path) -> Progress {
+    if data.join(REQUEST).exists() {
+        return Progress::Waits;
+    }
+    fs::read_to_string(data.join(REFUSAL)).map_or(Progress::Done, Progress::Refused)
+}
+
+/// Serves requests until the node stops.
+pub(super) async fn watch(calls: Arc<Calls>) {
+    let data = &calls.settings.file.data_dir;
+    let asked = || {
+        Some(Digest(
+            fs::read_to_string(data.join(REQUEST))
+                .ok()?
+                .parse::<DigestHex>()
+                .ok()?
+                .0,
+        ))
+    };
+    loop {
+        sleep(PAUSE).await;
+        let Some(token) = asked() else { continue };
+        let refusal = match grant(&calls, token).await {
+            Ok(()) => None,
+            Err(failure) if failure.code().retryable() => {
+                debug!(%failure, "the request for an admin's token is tried again");
+                continue;
+            }
+            Err(failure) => Some(failure.to_string()),
+        };
+        warn!(
+            id = access::id(&token),
+            refusal, "somebody with this node's folder has asked for an admin's token"
+        );
+        // Another request may have taken its place.
+        if asked() == Some(token) {
+            let told = refusal.map_or(Ok(()), |why| {
+                replace(&data.join(REFUSAL), &why, PUBLIC_FILE)
+            });
+            if let Err(error) = told.and_then(|()| fs::remove_file(data.join(REQUEST))) {
+                // Otherwise it would bring back a token that was revoked.
+                return warn!(%error, "remove {REQUEST} from the data folder; no further request is served");
+            }
+        }
+    }
+}
+
+async fn grant(calls: &Arc<Calls>, digest: Digest) -> Result<(), Failure> {
+    let deadline = Instant::now() + STEP;
+    calls.catch_up(deadline).await?;
+    calls.signing_authority()?;
+    let directory = calls.known.directory();
+    // The directory never lets the last of these go. It takes a token's digest for who makes another.
+    let Some((&by, _)) = directory
+        .access
+        .iter()
+        .find(|(_, it)| it.is_lasting_admin())
+    else {
+        let words = "the cluster has no token yet: see `coracle token enable`, or `access.admin` in the configuration";
+        return Err(Failure::not_applied(Code::Conflict, words));
+    };
+    let id = access::short(&digest);
+    let deed = Deed {
+        token: id,
+        principal: FIRST_PRINCIPAL.into(),
+        from: format!("the folder of {}", calls.node),
+        operation: "recoverAccess".into(),
+        place: Scope::Cluster,
+        target: format!("/v1/access/{}", access::id(&digest)),
+        outcome: None,
+    };
+    if !directory.trail.deeds.iter().any(|it| it.id == id) {
+        calls
+            .record(DirectoryCommand::BeginDeed { id, deed }, deadline)
+            .await?;
+    }
+    let token = AccessToken::first();
+    calls
+        .record(
+            DirectoryCommand::CreateAccess { digest, by, token },
+            deadline,
+        )
+        .await?;
+    let outcome = String::new();
+    calls
+        .record(DirectoryCommand::EndDeed { id, outcome }, deadline)
+        .await
+}

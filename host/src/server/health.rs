@@ -1,0 +1,215 @@
+//! How this node and the cluster are: `/readyz`, what a node tells another of itself, and `coracle health`.
+
+pub(super) mod lag;
+mod verdict;
+pub(super) mod watch;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::{Check, FsmState, Health};
+use coracle_driver::directory::{DEFAULT_TENANT, tenant_of};
+use coracle_driver::features::Feature;
+use coracle_driver::fsm::{WorkerState, WorkerStatus};
+use coracle_proto::{GroupId, NodeId};
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::Calls;
+use super::calls::call::{Call, CallReply};
+use super::calls::execute::describe;
+use super::calls::service::state_of;
+use crate::api::Service as _;
+
+/// For another node to say how it is.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// What a node says of itself. It travels as JSON, so that it can grow, and has no text of any guest.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Report {
+    /// It wants no leadership.
+    pub(super) unwilling: bool,
+    /// The checks of `/readyz` that fail, but for those of fsms.
+    failing: Vec<Check>,
+    /// By group, also those of tenants.
+    troubles: BTreeMap<u64, Trouble>,
+    /// The groups of which it knows no leader.
+    leaderless: BTreeSet<u64>,
+    unexportable: BTreeSet<u64>,
+}
+
+/// Why a replica does not serve.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Trouble {
+    Starting,
+    Behind,
+    Suspended,
+    Quarantined,
+    Diverged,
+    #[serde(other)]
+    Stuck,
+}
+
+/// The nodes that have answered.
+pub(super) type Survey = BTreeMap<NodeId, Report>;
+
+impl Report {
+    /// Whether its replica of a group would serve as the leader.
+    pub(super) fn could_lead(&self, group: GroupId) -> bool {
+        !self.unwilling && !self.troubles.contains_key(&group.0)
+    }
+}
+
+impl Calls {
+    /// Whether this node should get requests.
+    pub(super) fn readiness(&self) -> Vec<Check> {
+        let mut checks = self.own_checks();
+        let directory = self.known.directory();
+        // No tenant decides whether others reach this node.
+        let own = directory.fsms.iter();
+        let own = own.filter(|(name, fsm)| tenant_of(name) == DEFAULT_TENANT && !fsm.retiring);
+        for (name, fsm) in own {
+            let Some(status) = self.known.worker(fsm.group) else {
+                continue;
+            };
+            let why = match status.state {
+                WorkerState::Halted { .. }
+                | WorkerState::Quarantined(_)
+                | WorkerState::WaitingForSnapshot { .. }
+                | WorkerState::WaitingForRoom { .. }
+                | WorkerState::WaitingForUpgrade { .. } => Some(describe(&status.state)),
+                _ => self.behind(&status),
+            };
+            checks.extend(why.map(|why| check(&format!("fsm {name}"), Some(why))));
+        }
+        checks
+    }
+
+    fn own_checks(&self) -> Vec<Check> {
+        let unless = |ok: bool, why: &str| (!ok).then(|| why.to_owned());
+        let draining = self.is_draining() || self.alarm.is_stopping();
+        let has_leader = self.known.leader(GroupId::SYSTEM).is_some();
+        let directory = match self.known.worker(GroupId::SYSTEM) {
+            None => Some("the directory has not started".to_owned()),
+            Some(_) if !self.known.lag.has_begun() => {
+                Some("the directory has not caught up since the start".to_owned())
+            }
+            Some(status) if status.state != WorkerState::Running => Some(describe(&status.state)),
+            Some(status) => self.behind(&status),
+        };
+        let mut checks = vec![
+            check(
+                "draining",
+                unless(!draining, "the node hands its work over"),
+            ),
+            check(
+                "leader",
+                unless(has_leader, "no leader of group 0 is known"),
+            ),
+            check("directory", directory),
+        ];
+        checks.extend(self.live());
+        checks.extend(self.fitness.checks());
+        checks.extend(self.clock_check());
+        checks
+    }
+
+    fn behind(&self, status: &WorkerStatus) -> Option<String> {
+        let behind = self.known.lag.behind(status, Instant::now())?;
+        Some(behind.to_string())
+    }
+
+    fn trouble(&self, group: GroupId) -> Option<Trouble> {
+        let Some(status) = self.known.worker(group) else {
+            return Some(Trouble::Starting);
+        };
+        match state_of(&status) {
+            FsmState::Running => self.behind(&status).map(|_| Trouble::Behind),
+            FsmState::Retired | FsmState::Elsewhere => None,
+            // One that ran before is rebuilt after a failed command, in a moment.
+            FsmState::Starting if status.applied > 0 => {
+                self.behind(&status).map(|_| Trouble::Starting)
+            }
+            FsmState::Starting | FsmState::AwaitingPlugin => Some(Trouble::Starting),
+            FsmState::Suspended => Some(Trouble::Suspended),
+            FsmState::Quarantined => Some(Trouble::Quarantined),
+            FsmState::Diverged => Some(Trouble::Diverged),
+            FsmState::Waiting | FsmState::Halted => Some(Trouble::Stuck),
+        }
+    }
+
+    fn report(&self) -> Report {
+        let directory = self.known.directory();
+        let fsms = directory.fsms.values();
+        let here = fsms.filter(|fsm| !fsm.retiring && !self.known.is_elsewhere(&directory, fsm));
+        let groups: Vec<_> = here.map(|fsm| fsm.group).chain([GroupId::SYSTEM]).collect();
+        let those = |is: &dyn Fn(GroupId) -> bool| {
+            groups.iter().filter(|it| is(**it)).map(|it| it.0).collect()
+        };
+        let troubles = groups
+            .iter()
+            .filter_map(|it| Some((it.0, self.trouble(*it)?)));
+        Report {
+            unwilling: self.is_unwilling(),
+            failing: self.own_checks().into_iter().filter(|it| !it.ok).collect(),
+            troubles: troubles.collect(),
+            leaderless: those(&|group| self.known.leader(group).is_none()),
+            unexportable: those(&|group| self.fsms.flaw(group).is_some()),
+        }
+    }
+
+    /// The answer to [`Call::Health`].
+    pub(super) fn tell_health(&self) -> CallReply {
+        let json = serde_json::to_string(&self.report()).expect("invariant: plain data encodes");
+        CallReply::Health { json }
+    }
+
+    /// Asks all nodes how they are.
+    pub(super) async fn survey(&self, deadline: Instant) -> Survey {
+        let deadline = deadline.min(Instant::now() + PATIENCE);
+        let nodes = self.known.staying_nodes().into_iter();
+        let asked =
+            nodes.map(|node| async move { Some((node, self.report_of(node, deadline).await?)) });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    async fn report_of(&self, node: NodeId, deadline: Instant) -> Option<Report> {
+        if node == self.node {
+            return Some(self.report());
+        }
+        // Nothing of this stays, so the feature need not be in use, and the node can still go back to an earlier release.
+        let named = self.peers.introduction(node)?.features;
+        let call = match named.contains(Feature::Monitor.name()) {
+            true => Call::Health,
+            false => Call::Draining,
+        };
+        match self.peers.ask(node, &call, deadline).await.ok()? {
+            CallReply::Health { json } => serde_json::from_str(&json).ok(),
+            CallReply::Draining { on } => Some(Report {
+                unwilling: on,
+                ..Report::default()
+            }),
+            _ => None,
+        }
+    }
+
+    pub(super) async fn cluster_health(self: Arc<Self>, deadline: Instant) -> Health {
+        let survey = self.survey(deadline).await;
+        let nodes = self.known.staying_nodes();
+        let mut health = verdict::judge(&self.known.directory(), &nodes, &survey);
+        health.node = self.node.0;
+        health
+    }
+}
+
+pub(super) fn check(name: &str, wrong: Option<String>) -> Check {
+    Check {
+        name: name.to_owned(),
+        ok: wrong.is_none(),
+        detail: wrong,
+    }
+}

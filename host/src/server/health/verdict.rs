@@ -1,0 +1,279 @@
+//! What follows from what the nodes say: whether everything serves, how many more may fail, and what to do.
+
+use std::collections::BTreeMap;
+
+use coracle_client::Condition::{Degraded, Unavailable};
+use coracle_client::{Finding, Health};
+use coracle_driver::directory::{DirectoryState, Fsm};
+use coracle_proto::quorum::majority;
+use coracle_proto::{GroupId, NodeId, ReplicaId};
+
+use super::{Survey, Trouble};
+
+/// Fsms that one finding names; the others are counted.
+const NAMED: usize = 5;
+
+/// The voters of a group.
+struct Voters {
+    group: GroupId,
+    all: Vec<NodeId>,
+    witnesses: Vec<NodeId>,
+}
+
+impl Voters {
+    fn of(fsm: &Fsm) -> Self {
+        let nodes = |replicas: &[ReplicaId]| replicas.iter().map(|it| it.node).collect();
+        let (all, witnesses) = match &fsm.members {
+            Some(members) => (nodes(&members.voters), nodes(&members.witnesses)),
+            None => (fsm.nodes.clone(), Vec::new()),
+        };
+        Self {
+            group: fsm.group,
+            all,
+            witnesses,
+        }
+    }
+
+    /// How many more of them may fail; or what the group lacks already.
+    fn spare(&self, survey: &Survey) -> Result<usize, Lack> {
+        let group = &self.group.0;
+        let up = || {
+            self.all
+                .iter()
+                .filter_map(|node| Some((node, survey.get(node)?)))
+        };
+        let full = || {
+            up().filter(|(node, _)| !self.witnesses.contains(node))
+                .map(|(_, it)| it)
+        };
+        if up().count() < majority(self.all.len()) {
+            return Err(Lack::Majority);
+        }
+        let serving = full().filter(|it| !it.troubles.contains_key(group)).count();
+        let others = serving.checked_sub(1).ok_or(Lack::Replica)?;
+        if full().all(|it| it.leaderless.contains(group)) {
+            return Err(Lack::Leader);
+        }
+        // A replica that stands still goes on storing entries. One that is behind cannot store the next.
+        let storing = up().filter(|(_, it)| it.troubles.get(group) != Some(&Trouble::Behind));
+        Ok(others.min(storing.count().saturating_sub(majority(self.all.len()))))
+    }
+}
+
+/// What keeps a group from serving.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Lack {
+    Majority,
+    Replica,
+    Leader,
+}
+
+/// What is said once for all groups of which it is true.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Topic {
+    Lacks(Lack),
+    Replica(NodeId, Trouble),
+    Unexportable,
+}
+
+impl Topic {
+    fn finding(self, names: &[&str]) -> Finding {
+        let (condition, what, remedy) = match self {
+            Self::Lacks(Lack::Majority) => (
+                Unavailable,
+                "no majority of the voters answers".into(),
+                "start the nodes that are down; only if they are lost for good, see `coracle recover --help`",
+            ),
+            Self::Lacks(Lack::Replica) => (
+                Unavailable,
+                "no replica serves".into(),
+                "see what is said of each node",
+            ),
+            Self::Lacks(Lack::Leader) => (
+                Unavailable,
+                "there is no leader".into(),
+                "wait a few seconds; if it lasts, see that the nodes reach each other over UDP",
+            ),
+            Self::Replica(node, trouble) => {
+                let (state, remedy) = trouble.words();
+                (Degraded, format!("{state} on {node}"), remedy)
+            }
+            Self::Unexportable => (
+                Degraded,
+                "a backup would be refused".into(),
+                "`coracle status` says why",
+            ),
+        };
+        let more = match names.len().saturating_sub(NAMED) {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        let named = names[..names.len().min(NAMED)].join(", ");
+        Finding::new(condition, format!("{named}{more}: {what}"), remedy)
+    }
+}
+
+impl Trouble {
+    fn words(self) -> (&'static str, &'static str) {
+        const WAIT: &str = "wait, and stop no other node meanwhile";
+        match self {
+            Self::Starting => ("starting, or compiling the plugin,", WAIT),
+            Self::Behind => ("catching up", WAIT),
+            Self::Quarantined => (
+                "quarantined",
+                "it heals by itself; replay its bundle with `coracle replay`",
+            ),
+            Self::Diverged => (
+                "diverged",
+                "start the nodes that are down, or see `coracle fsm trust --help`",
+            ),
+            Self::Suspended => (
+                "suspended",
+                "lift that with `coracle snapshot take`, then upgrade the plugin",
+            ),
+            Self::Stuck => (
+                "halted or waiting",
+                "the node's log says why; if it is so on all nodes, see `coracle fsm skip --help`",
+            ),
+        }
+    }
+}
+
+/// `nodes`: those that were asked.
+pub(super) fn judge(directory: &DirectoryState, nodes: &[NodeId], survey: &Survey) -> Health {
+    let votes = |node: &NodeId| {
+        directory
+            .members
+            .nodes
+            .get(node)
+            .is_none_or(|it| it.role.votes())
+    };
+    let system = Voters {
+        group: GroupId::SYSTEM,
+        all: nodes.iter().copied().filter(votes).collect(),
+        witnesses: Vec::new(),
+    };
+    let fsms = directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
+    let fsms = fsms.map(|(name, fsm)| (name.as_str(), Voters::of(fsm)));
+    judge_groups(
+        [("the directory", system)].into_iter().chain(fsms),
+        nodes,
+        survey,
+    )
+}
+
+fn judge_groups<'a>(
+    groups: impl Iterator<Item = (&'a str, Voters)>,
+    nodes: &[NodeId],
+    survey: &Survey,
+) -> Health {
+    let (mut topics, mut survives) = (BTreeMap::<Topic, Vec<&str>>::new(), nodes.len());
+    for (name, voters) in groups {
+        let (group, spare) = (&voters.group.0, voters.spare(survey));
+        survives = survives.min(spare.unwrap_or(0));
+        let replicas = survey
+            .iter()
+            .filter_map(|(node, it)| Some(Topic::Replica(*node, *it.troubles.get(group)?)));
+        let is_unexportable = survey.values().any(|it| it.unexportable.contains(group));
+        let others = [
+            spare.err().map(Topic::Lacks),
+            is_unexportable.then_some(Topic::Unexportable),
+        ];
+        for topic in replicas.chain(others.into_iter().flatten()) {
+            topics.entry(topic).or_default().push(name);
+        }
+    }
+    let of_nodes = nodes.iter().flat_map(|node| of_node(*node, survey));
+    let of_groups = topics.iter().map(|(topic, names)| topic.finding(names));
+    let mut health = Health::default();
+    health.findings = of_nodes.chain(of_groups).collect();
+    health
+        .findings
+        .sort_by_key(|it| std::cmp::Reverse(it.condition));
+    health.condition = health
+        .findings
+        .first()
+        .map(|it| it.condition)
+        .unwrap_or_default();
+    (health.nodes, health.answering) = (nodes.len() as u64, survey.len() as u64);
+    health.survives = survives as u64;
+    health
+}
+
+fn of_node(node: NodeId, survey: &Survey) -> Vec<Finding> {
+    let Some(report) = survey.get(&node) else {
+        let remedy = format!(
+            "start it, or see to its network; if it is lost for good, `coracle members remove {node}` and let another join"
+        );
+        return vec![Finding::new(
+            Degraded,
+            format!("{node} does not answer"),
+            remedy,
+        )];
+    };
+    let findings = report.failing.iter().map(|check| {
+        let remedy = match check.name.as_str() {
+            "draining" => "restart it, or run `coracle node undrain` with its --endpoint",
+            "leader" | "directory" => {
+                "wait; if it lasts, see that it reaches the other nodes over UDP"
+            }
+            _ => "put that right on its machine; its log says more",
+        };
+        let detail = check.detail.as_deref().unwrap_or(&check.name);
+        Finding::new(Degraded, format!("{node} is not ready: {detail}"), remedy)
+    });
+    findings.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_client::Condition::{self, Healthy};
+
+    use super::super::Report;
+    use super::*;
+
+    /// One fsm on so many nodes, of which these are witnesses, are down, or have a trouble.
+    fn judged(
+        count: u64,
+        witnesses: &[u64],
+        down: &[u64],
+        troubles: &[(u64, Trouble)],
+    ) -> (Condition, u64) {
+        let nodes: Vec<_> = (1..=count).map(NodeId).collect();
+        let up = nodes.iter().filter(|node| !down.contains(&node.0));
+        let mut survey: Survey = up.map(|node| (*node, Report::default())).collect();
+        for (node, trouble) in troubles {
+            survey
+                .entry(NodeId(*node))
+                .or_default()
+                .troubles
+                .insert(9, *trouble);
+        }
+        let voters = Voters {
+            group: GroupId(9),
+            all: nodes.clone(),
+            witnesses: witnesses.iter().copied().map(NodeId).collect(),
+        };
+        let health = judge_groups([("kv", voters)].into_iter(), &nodes, &survey);
+        (health.condition, health.survives)
+    }
+
+    #[test]
+    fn what_may_still_fail_is_counted_among_the_nodes_that_answer() {
+        assert_eq!(judged(1, &[], &[], &[]), (Healthy, 0));
+        assert_eq!(judged(5, &[], &[], &[]), (Healthy, 2));
+        assert_eq!(judged(5, &[], &[1], &[]), (Degraded, 1));
+        assert_eq!(judged(3, &[], &[1], &[]), (Degraded, 0));
+        assert_eq!(judged(3, &[], &[1, 2], &[]), (Unavailable, 0));
+    }
+
+    #[test]
+    fn a_replica_counts_for_what_it_can_do() {
+        use Trouble::{Behind, Stuck};
+        assert_eq!(judged(3, &[], &[], &[(1, Behind)]), (Degraded, 0));
+        assert_eq!(judged(3, &[], &[], &[(1, Stuck)]), (Degraded, 1));
+        assert_eq!(judged(3, &[3], &[], &[]), (Healthy, 1));
+        assert_eq!(judged(3, &[3], &[], &[(1, Stuck)]), (Degraded, 0));
+        assert_eq!(judged(3, &[3], &[2], &[(1, Stuck)]), (Unavailable, 0));
+    }
+}
