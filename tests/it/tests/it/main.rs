@@ -34,6 +34,7 @@ mod output;
 mod proxy;
 mod readme;
 mod reads;
+mod recipes;
 mod recover;
 mod replay;
 mod requests;

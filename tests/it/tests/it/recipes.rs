@@ -1,0 +1,191 @@
+//! The commands of `docs/operating.md` and `docs/security.md` work as they are written.
+//!
+//! A script in `tests/it/recipes` sets the scene and checks what comes out. It has no copy of a command: `{{token create join}}`
+//! stands for the one on the pages that is, or begins with, `coracle token create join`. It runs in a network of its own, where the
+//! ports and addresses of the pages are free.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use coracle_it::{binary, plugin, skip};
+
+const PAGES: [&str; 2] = ["docs/operating.md", "docs/security.md"];
+
+/// What a reader fills in, and the variable in which a script has it.
+const BLANKS: [(&str, &str); 4] = [
+    ("cra1...", "$TOKEN"),
+    ("crc1qf3...", "$TICKET"),
+    (" KEY", " $KEY"),
+    (" FOLDER", " $FOLDER"),
+];
+
+/// Commands that need a fault or an old folder, and the file of the test that has one.
+const ELSEWHERE: &[(&str, &str)] = &[
+    (
+        "coracle token enable",
+        "tests/releases/tests/releases/tokenless.rs",
+    ),
+    (
+        "coracle fsm skip kv --index 7",
+        "tests/it/tests/it/hostile.rs",
+    ),
+    (
+        "coracle replay n3/data/diverged/g9-12",
+        "tests/it/tests/it/divergence.rs",
+    ),
+    ("coracle fsm trust kv n2", "tests/it/tests/it/divergence.rs"),
+];
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+fn read(path: impl AsRef<Path>) -> String {
+    std::fs::read_to_string(root().join(path)).unwrap()
+}
+
+/// All commands of the pages: those in blocks, and those in the text.
+fn commands() -> BTreeSet<String> {
+    let mut all = BTreeSet::new();
+    for page in PAGES.map(read) {
+        for (number, part) in page.split("```").enumerate() {
+            let found: Vec<&str> = match number % 2 {
+                0 => part
+                    .split('`')
+                    .skip(1)
+                    .step_by(2)
+                    .filter(|it| it.starts_with("coracle") && it.contains(char::is_whitespace))
+                    .collect(),
+                _ if part.starts_with("console") => part
+                    .lines()
+                    .filter_map(|it| it.trim_start().strip_prefix("$ "))
+                    .collect(),
+                _ => part
+                    .lines()
+                    .filter(|it| it.starts_with("coracle "))
+                    .collect(),
+            };
+            let plain = |it: &str| {
+                it.split(" # ")
+                    .next()
+                    .unwrap()
+                    .split_whitespace()
+                    .collect::<Vec<_>>()
+                    .join(" ")
+            };
+            all.extend(found.into_iter().map(plain));
+        }
+    }
+    all
+}
+
+/// A script with the commands put in, and which they are.
+fn expand(script: &str) -> (String, Vec<String>) {
+    let (all, mut used) = (commands(), Vec::new());
+    let mut parts = script.split("{{");
+    let mut text = parts.next().unwrap().to_owned();
+    for part in parts {
+        let (beginning, rest) = part.split_once("}}").unwrap();
+        let short = |it: &str| it.strip_prefix("coracle ").unwrap_or(it).to_owned();
+        let fitting: Vec<_> = all
+            .iter()
+            .filter(|it| short(it).starts_with(beginning))
+            .collect();
+        let is_meant = |it: &&&String| fitting.len() == 1 || short(it) == beginning;
+        let command = fitting.iter().find(is_meant);
+        let command = *command.unwrap_or_else(|| {
+            panic!("{beginning:?} is not one command of the pages, but {fitting:?}")
+        });
+        text += &BLANKS
+            .iter()
+            .fold(command.clone(), |it, (blank, name)| it.replace(blank, name));
+        text += rest;
+        used.push(command.clone());
+    }
+    (text, used)
+}
+
+fn run(name: &str) {
+    let unshare = || {
+        let mut unshare = Command::new("unshare");
+        // All that the script has started ends with it.
+        unshare.args([
+            "--map-root-user",
+            "--net",
+            "--pid",
+            "--kill-child",
+            "--mount-proc",
+        ]);
+        unshare
+    };
+    if !unshare()
+        .args(["ip", "link"])
+        .output()
+        .is_ok_and(|it| it.status.success())
+    {
+        return skip("it takes `unshare`, `ip`, and the right to make namespaces");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    for name in ["kv", "kv-v2"] {
+        std::fs::copy(plugin(name), folder.path().join(format!("{name}.wasm"))).unwrap();
+    }
+    let script = ["prelude", name].map(|it| expand(&read(format!("tests/it/recipes/{it}.txt"))).0);
+    let path = format!(
+        "{}:{}",
+        binary().parent().unwrap().display(),
+        std::env::var("PATH").unwrap()
+    );
+    let output = unshare()
+        .args(["timeout", "10m", "bash", "-c", &script.concat()])
+        .current_dir(&folder)
+        .env_clear()
+        .envs([("PATH", Path::new(&path)), ("HOME", folder.path())])
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
+
+macro_rules! recipes {
+    ($($name:ident)*) => {
+        const SCRIPTS: &[&str] = &[$(stringify!($name)),*];
+        $(
+            #[test]
+            fn $name() {
+                run(stringify!($name));
+            }
+        )*
+    };
+}
+
+recipes! { daily_work several_machines lost_quorum strangers }
+
+#[test]
+fn no_command_of_the_pages_is_left_out() {
+    let scripts = SCRIPTS
+        .iter()
+        .map(|name| read(format!("tests/it/recipes/{name}.txt")));
+    let mut run: Vec<String> = scripts.flat_map(|script| expand(&script).1).collect();
+    for (command, file) in ELSEWHERE {
+        assert!(root().join(file).exists(), "{file}");
+        run.push((*command).to_owned());
+    }
+    // A text also names a command by its first words.
+    let is_run = |it: &String| {
+        run.iter()
+            .any(|whole| format!("{whole} ").starts_with(&format!("{it} ")))
+    };
+    let left: Vec<_> = commands()
+        .into_iter()
+        .filter(|it| !is_run(it) && !it.ends_with("--help"))
+        .collect();
+    assert!(
+        left.is_empty(),
+        "put these into a script in tests/it/recipes: {left:#?}"
+    );
+}
