@@ -11,6 +11,7 @@ mod console;
 mod context;
 mod demo;
 mod dev;
+mod discovery;
 mod events;
 mod failure;
 mod former;
@@ -49,6 +50,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::str::FromStr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
@@ -121,6 +124,9 @@ struct Global {
     /// The access token, if it is known already: no option, because others see those.
     #[arg(skip)]
     token: Option<String>,
+    /// Whether the command has asked for a client of the cluster.
+    #[arg(skip)]
+    has_asked: Arc<AtomicBool>,
     /// Time for a request with all its attempts, e.g. 500ms, 5s, 2m [default: 10s; 5m for plugins and snapshots]
     #[arg(long, value_name = "DURATION", value_parser = time_limit, global = true)]
     timeout: Option<Duration>,
@@ -279,7 +285,14 @@ impl Global {
         }
     }
 
+    /// A client for what any member can do.
     fn client(&self) -> Result<Client, Failure> {
+        self.has_asked.store(true, Ordering::Relaxed);
+        self.client_of(self.known_endpoints()?)
+    }
+
+    /// A client for what concerns the node that is asked: no member that was found stands in for it.
+    fn node_client(&self) -> Result<Client, Failure> {
         self.client_of(self.endpoints()?)
     }
 
@@ -336,6 +349,9 @@ pub fn main() -> ExitCode {
         Err(error) => return Failure::other(format!("cannot start threads: {error}")).report(&cli),
     };
     let result = runtime.block_on(run(&cli));
+    if result.is_ok() && cli.global.has_asked.load(Ordering::Relaxed) {
+        runtime.block_on(cli.global.refresh_context());
+    }
     // Blocked threads, such as one that reads stdin, must not hold up the end.
     runtime.shutdown_background();
     match result {
@@ -387,7 +403,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Status(command) => command.run(global).await,
         Command::Health(command) => command.run(global).await,
         Command::Members(command) => command.run(global).await,
-        Command::Context(command) => command.run(global),
+        Command::Context(command) => command.run(global).await,
         Command::Token(command) => command.run(global).await,
         Command::Tenant(command) => command.run(global).await,
         Command::Audit(command) => command.run(global).await,

@@ -8,14 +8,14 @@ mod memory;
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use coracle_client::DigestHex;
-use coracle_transport::AuthorityFiles;
+use coracle_transport::{Address, AuthorityFiles};
 use serde::{Deserialize, Serialize};
 
+use crate::address::{LOCAL_HOSTS, for_clients};
 pub(crate) use ceilings::within_ceilings;
 pub use load::ConfigError;
 pub(crate) use memory::memory_limit;
@@ -92,14 +92,14 @@ pub struct Config {
     pub for_author: bool,
 }
 
-/// Where a node listens.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
+/// Where a node listens. What it announces is its entry among the peers.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Listen {
     /// For its peers: QUIC, always with mutual TLS.
-    pub quic: SocketAddr,
+    pub quic: Address,
     /// For its clients: HTTPS, and plain HTTP for those on this machine.
-    pub http: SocketAddr,
+    pub http: Address,
 }
 
 /// PEM files.
@@ -116,7 +116,7 @@ pub struct Tls {
     /// beside the certificate if not given.
     #[serde(default)]
     pub ca_key: Option<PathBuf>,
-    /// Names and addresses under which clients reach this node by HTTPS, besides `listen.http` and this machine's own.
+    /// Names and addresses under which clients reach this node by HTTPS, besides those that it listens on and announces.
     #[serde(default)]
     pub names: Vec<String>,
 }
@@ -138,9 +138,9 @@ pub struct Peer {
     /// Its id.
     pub id: u64,
     /// Where its peers reach it.
-    pub quic: SocketAddr,
+    pub quic: Address,
     /// Where its clients reach it.
-    pub http: SocketAddr,
+    pub http: Address,
 }
 
 /// Timing of the consensus.
@@ -365,13 +365,19 @@ impl Config {
         }
     }
 
+    /// What this node announces.
+    pub(crate) fn own_peer(&self) -> Option<&Peer> {
+        self.peers.iter().find(|peer| peer.id == self.node)
+    }
+
     /// Names and addresses by which clients may know this node.
     pub(crate) fn names(&self) -> Vec<String> {
         let mut names = self.tls.names.clone();
-        let address = self.listen.http.ip();
-        names.extend((!address.is_unspecified()).then(|| address.to_string()));
-        for local in ["localhost", "127.0.0.1"] {
-            names.extend((!names.iter().any(|name| name == local)).then(|| local.to_owned()));
+        let announced = self.own_peer().map(|own| for_clients(&own.quic, &own.http));
+        let own = announced.iter().chain([&self.listen.http]);
+        let own = own.filter(|it| !it.is_wildcard()).map(Address::host);
+        for name in own.chain(LOCAL_HOSTS.map(str::to_owned)) {
+            names.extend((!names.contains(&name)).then_some(name));
         }
         names
     }

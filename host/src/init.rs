@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 
 use coracle_proto::NodeId;
 use coracle_transport::identity::{Authority, IdentityError};
+use coracle_transport::{Address, InvalidAddress};
 use serde::Serialize;
 
 use crate::access;
+use crate::address::{listener_for, url};
 use crate::files::{PRIVATE_FILE, PRIVATE_FOLDER, PUBLIC_FILE};
 use crate::server::FIRST_START;
 
@@ -30,23 +32,23 @@ This node was laid out and has never started. The file goes away when it does; w
 empty data folder means that the node has lost its memory, and it will not start.
 ";
 
-/// The addresses of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// What a node announces.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Addresses {
     /// Address for other nodes.
-    pub quic: SocketAddr,
+    pub quic: Address,
     /// Address for clients.
-    pub http: SocketAddr,
+    pub http: Address,
 }
 
 /// A node that was laid out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Node {
     pub id: u64,
-    /// Address for clients.
+    /// URL for clients.
     pub http: String,
     /// Address for other nodes.
-    pub quic: SocketAddr,
+    pub quic: Address,
     /// Its configuration file.
     pub config: PathBuf,
 }
@@ -85,6 +87,13 @@ pub enum InitError {
     PortZero,
     #[error("{nodes} nodes from port {base} on need ports up to {last}, the last one is 65535")]
     Ports { nodes: u64, base: u16, last: u64 },
+    #[error(transparent)]
+    Host(#[from] InvalidAddress),
+    #[error("the other nodes could never reach {address}: {reason}")]
+    Unreachable {
+        address: Address,
+        reason: &'static str,
+    },
     #[error("cannot make the certificates: {0}")]
     Identity(#[from] IdentityError),
     #[error("cannot draw a name for the cluster: {0}")]
@@ -114,7 +123,7 @@ pub fn local_addresses(nodes: u64, base: u16) -> Result<Vec<Addresses>, InitErro
     }
     let local = |port: u64| {
         let port = u16::try_from(port).expect("invariant: at most `last`, which was checked");
-        SocketAddr::from((Ipv4Addr::LOCALHOST, port))
+        SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into()
     };
     let first = |i: u64| u64::from(base) + 2 * i;
     Ok((0..nodes)
@@ -123,6 +132,53 @@ pub fn local_addresses(nodes: u64, base: u16) -> Result<Vec<Addresses>, InitErro
             http: local(first(i) + 1),
         })
         .collect())
+}
+
+/// Addresses for a node on each of these machines, given as `HOST` or `HOST:PORT`. The port is for QUIC and the next one
+/// for HTTP. Unless given it is `base`, or the first pair after it that no other node of that host has.
+///
+/// # Errors
+///
+/// If there are too many, or they could not reach each other.
+pub fn host_addresses(hosts: &[String], base: u16) -> Result<Vec<Addresses>, InitError> {
+    // For its checks: all may be on one machine.
+    let pairs = local_addresses(hosts.len() as u64, base)?;
+    let mut all: Vec<Addresses> = Vec::new();
+    for host in hosts {
+        let mut free = None;
+        for pair in pairs.iter().rev() {
+            let quic = Address::parse_or(host.trim(), pair.quic.port())?;
+            let http = quic.with_port(quic.port().wrapping_add(1));
+            let mut used = all.iter().flat_map(|it| [&it.quic, &it.http]);
+            if free.is_none() || !used.any(|it| *it == quic || *it == http) {
+                free = Some(Addresses { quic, http });
+            }
+        }
+        if let Some(new) = free {
+            check_reachable(&new, &all)?;
+            all.push(new);
+        }
+    }
+    Ok(all)
+}
+
+fn check_reachable(new: &Addresses, others: &[Addresses]) -> Result<(), InitError> {
+    let Addresses { quic, http } = new;
+    let any = |is: &dyn Fn(&Address) -> bool| others.iter().any(|it| is(&it.quic) || is(&it.http));
+    let family = |address: &Address| address.socket().map(|it| it.is_ipv4());
+    let reason = if !quic.can_be_dialled() || !http.can_be_dialled() {
+        "want the name or address of its machine, and a port from 1 to 65534"
+    } else if any(&|other| other == quic || other == http) {
+        "another node has that port or the next one"
+    } else if any(&|other| other.is_loopback() != quic.is_loopback()) {
+        "either all nodes are on loopback or none is"
+    } else if any(&|other| family(other).zip(family(quic)).is_some_and(|(a, b)| a != b)) {
+        "they are of another address family"
+    } else {
+        return Ok(());
+    };
+    let address = quic.clone();
+    Err(InitError::Unreachable { address, reason })
 }
 
 /// Lays out a cluster of nodes with these addresses in `dir`, which must be empty or not exist.
@@ -201,8 +257,8 @@ pub fn init_for(
             )?;
             Ok(Node {
                 id,
-                http: format!("http://{}", at.http),
-                quic: at.quic,
+                http: url(&at.http),
+                quic: at.quic.clone(),
                 config,
             })
         })
@@ -254,11 +310,15 @@ fn configuration(cluster: &str, id: u64, addresses: &[Addresses], extra: &str) -
     use std::fmt::Write as _;
 
     let own = usize::try_from(id - 1).expect("invariant: few nodes");
-    let Addresses { quic, http } = addresses[own];
+    let own = &addresses[own];
+    let (quic, http) = (listener_for(&own.quic), listener_for(&own.http));
+    let compiled = match own.quic.is_loopback() {
+        true => "compiled_dir = \"../compiled\"  # nodes of one machine may share it\n",
+        false => "",
+    };
     let mut text = format!(
         "# Node {id} of cluster {cluster}. Paths are relative to this file.\n\
-         cluster = \"{cluster}\"\nnode = {id}\ndata_dir = \"data\"\n\
-         compiled_dir = \"../compiled\"  # nodes of one machine may share it\n\n\
+         cluster = \"{cluster}\"\nnode = {id}\ndata_dir = \"data\"\n{compiled}\n\
          [listen]\nquic = \"{quic}\"  # peers, mutual TLS\nhttp = \"{http}\"  # clients, HTTPS and local HTTP\n\n\
          [tls]\ncert = \"node.crt\"\nkey = \"node.key\"\nca = \"ca.crt\"\n"
     );
@@ -317,6 +377,32 @@ mod tests {
             assert_eq!(config.peers.len(), 3);
             let key = fs::metadata(&config.tls.key).expect("key");
             assert_eq!(key.permissions().mode() & 0o777, 0o600);
+        }
+    }
+
+    #[test]
+    fn machines_share_a_port_and_nodes_of_one_machine_do_not() {
+        let quic = |hosts: &str| {
+            let hosts: Vec<_> = hosts.split(',').map(str::to_owned).collect();
+            let all = host_addresses(&hosts, 70)?.into_iter();
+            Ok::<_, InitError>(
+                all.map(|it| it.quic.to_string())
+                    .collect::<Vec<_>>()
+                    .join(","),
+            )
+        };
+        assert_eq!(quic("a,b,a,c:9").expect("fine"), "a:70,b:70,a:72,c:9");
+        for hosts in [
+            "a:9,a:10",
+            "a,localhost",
+            "10.0.0.1,fd00::1",
+            "0.0.0.0",
+            "a:65535",
+        ] {
+            assert!(
+                matches!(quic(hosts), Err(InitError::Unreachable { .. })),
+                "{hosts}"
+            );
         }
     }
 

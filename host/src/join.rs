@@ -2,7 +2,9 @@
 
 mod ask;
 mod folder;
+mod place;
 pub(crate) mod wire;
 
 pub use ask::{JoinFailure, Joiner};
 pub use folder::{FolderError, NodeFolder};
+pub use place::{PlaceError, Wanted};

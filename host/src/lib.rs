@@ -1,6 +1,7 @@
 //! Replicated state machines as WebAssembly plugins: the node and its command line.
 
 pub mod access;
+mod address;
 pub mod allocator;
 pub mod api;
 mod bundle;

@@ -1,7 +1,7 @@
 //! Tickets: everything that a new node needs to find its cluster and join it, in one word.
 //!
-//! A ticket is `crc1`, followed by the fields below (postcard) and the first four bytes of their
-//! SHA-256, in lower-case base32.
+//! A ticket is `crc1`, followed by its fields (postcard) and the first four bytes of their SHA-256, in lower-case
+//! base32. Addresses with names come last and only if there are any, where earlier releases do not look.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,6 +9,7 @@ use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use coracle_client::MemberRole;
+use coracle_transport::Address;
 use data_encoding::BASE32_NOPAD;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -23,26 +24,38 @@ pub const MAX_ADDRESSES: usize = 4;
 const CHECK_BYTES: usize = 4;
 
 /// Longest ticket in characters.
-const MAX_TICKET: usize = 1024;
+const MAX_TICKET: usize = 2048;
 
 /// The secret by which a node proves that it has the ticket. It is never sent.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret(pub [u8; 16]);
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ticket {
     /// The cluster's name.
     pub cluster: String,
     /// SHA-256 of the public key of the cluster's authority.
     pub pin: [u8; 32],
     /// Addresses of nodes of the cluster, at most [`MAX_ADDRESSES`].
-    pub addresses: Vec<SocketAddr>,
+    pub addresses: Vec<Address>,
     pub token: u64,
     pub secret: Secret,
     /// The role of a node that joins with it.
     pub role: MemberRole,
     /// Time at which it expires, in seconds since the Unix epoch.
     pub expires: u64,
+}
+
+/// The fields that every release reads.
+#[derive(Serialize, Deserialize)]
+struct Fields {
+    cluster: String,
+    pin: [u8; 32],
+    addresses: Vec<SocketAddr>,
+    token: u64,
+    secret: Secret,
+    role: MemberRole,
+    expires: u64,
 }
 
 /// Errors of tickets.
@@ -84,6 +97,41 @@ impl Ticket {
     pub fn token_id(&self) -> String {
         format!("{:016x}", self.token)
     }
+
+    fn encode(&self) -> postcard::Result<Vec<u8>> {
+        let fields = Fields {
+            cluster: self.cluster.clone(),
+            pin: self.pin,
+            addresses: self.addresses.iter().filter_map(Address::socket).collect(),
+            token: self.token,
+            secret: self.secret,
+            role: self.role,
+            expires: self.expires,
+        };
+        let names: Vec<_> = self.addresses.iter().filter(|it| it.is_name()).collect();
+        match names.is_empty() {
+            true => postcard::to_stdvec(&fields),
+            false => postcard::to_stdvec(&(fields, names)),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> postcard::Result<Self> {
+        let (fields, rest) = postcard::take_from_bytes::<Fields>(bytes)?;
+        let mut addresses: Vec<Address> = fields.addresses.into_iter().map(Into::into).collect();
+        if !rest.is_empty() {
+            let names: Vec<Address> = postcard::from_bytes(rest)?;
+            addresses.extend(names.into_iter().filter(Address::is_name));
+        }
+        Ok(Self {
+            cluster: fields.cluster,
+            pin: fields.pin,
+            addresses,
+            token: fields.token,
+            secret: fields.secret,
+            role: fields.role,
+            expires: fields.expires,
+        })
+    }
 }
 
 impl Secret {
@@ -105,7 +153,7 @@ impl fmt::Debug for Secret {
 
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut bytes = postcard::to_stdvec(self).map_err(|_| fmt::Error)?;
+        let mut bytes = self.encode().map_err(|_| fmt::Error)?;
         let check = check(&bytes);
         bytes.extend(check);
         let text = BASE32_NOPAD.encode(&bytes).to_ascii_lowercase();
@@ -130,7 +178,7 @@ impl FromStr for Ticket {
         if check(fields) != sum {
             return Err(TicketError::Damaged);
         }
-        let ticket: Self = postcard::from_bytes(fields).map_err(|_| TicketError::Damaged)?;
+        let ticket = Self::decode(fields).map_err(|_| TicketError::Damaged)?;
         if ticket.addresses.is_empty() || ticket.addresses.len() > MAX_ADDRESSES {
             return Err(TicketError::Damaged);
         }
@@ -170,6 +218,16 @@ mod tests {
     fn a_ticket_has_its_golden_text() {
         let kept = coracle_golden::text("golden/ticket.v1.txt", &ticket().to_string());
         assert_eq!(kept.parse(), Ok(ticket()));
+    }
+
+    #[test]
+    fn names_follow_what_earlier_releases_read() {
+        let mut named = ticket();
+        named.addresses.push("db2:7400".parse().expect("address"));
+        let before = ticket().encode().expect("encodes");
+        assert!(named.encode().expect("encodes").starts_with(&before));
+        let kept = coracle_golden::text("golden/ticket.v2.txt", &named.to_string());
+        assert_eq!(kept.parse(), Ok(named));
     }
 
     #[test]

@@ -76,7 +76,7 @@ impl Config {
 
 impl Show {
     async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let mut view = global.client()?.config().await?;
+        let mut view = global.node_client()?.config().await?;
         let known = |key: &String| view.settings.iter().any(|setting| is(&setting.key, key));
         if let Some(key) = self.keys.iter().find(|key| !known(key)) {
             return Err(Failure::usage(format!(
@@ -114,7 +114,7 @@ fn is(key: &str, asked: &str) -> bool {
 
 async fn change(global: &Global, key: &str, value: Value, all_nodes: bool) -> Result<(), Failure> {
     let set = BTreeMap::from([(key.to_owned(), value)]);
-    let changed = global.client()?.set_config(set, all_nodes).await?;
+    let changed = global.node_client()?.set_config(set, all_nodes).await?;
     if global.json() {
         console::json(&changed)?;
     } else {

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use coracle_client::Endpoint;
+use coracle_contract::Digest;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 use super::failure::Exit;
 use super::{Failure, Global, console};
@@ -21,7 +23,8 @@ const FILE_VARIABLE: &str = "CORACLE_CONTEXTS";
 #[command(after_help = "\
 A context is a cluster that you use: its addresses, and the access token that says who you are.
 Commands use the selected one. `coracle init` adds one and selects it. The file is
-~/.config/coracle/contexts.toml, or the one in CORACLE_CONTEXTS.
+~/.config/coracle/contexts.toml, or the one in CORACLE_CONTEXTS. One address is enough: commands
+remember the other members, and turn to them when it does not answer.
 
 Example:
   CORACLE_TOKEN=cra1... coracle context add office --endpoint https://10.0.0.1:7401 --ca ca.crt
@@ -77,6 +80,34 @@ impl Context {
         let parsed: Result<_, coracle_client::InvalidEndpoint> = parsed.collect();
         parsed.map_err(|e| Failure::usage(format!("a context: {e}")))
     }
+
+    /// The members that were last found through it.
+    pub(super) fn members(&self) -> Vec<Endpoint> {
+        let text = self.members_file().and_then(|file| text::read(&file).ok());
+        let lines = text.iter().flat_map(|text| text.lines());
+        lines.filter_map(|line| line.parse().ok()).collect()
+    }
+
+    /// Notes those that it does not name itself, for later commands.
+    pub(super) fn remember<'a>(&self, members: impl Iterator<Item = &'a Endpoint>) {
+        let is_new = |member: &&Endpoint| !self.endpoints.contains(&member.to_string());
+        let members: Vec<Endpoint> = members.filter(is_new).cloned().collect();
+        if let Some(file) = self.members_file().filter(|_| members != self.members()) {
+            let lines: Vec<String> = members.iter().map(Endpoint::to_string).collect();
+            // Where nothing can be written, the context works as it was given.
+            let _ = write(&file, &lines.join("\n"));
+        }
+    }
+
+    /// Apart from the contexts, which earlier releases read too and which no ordinary command should rewrite.
+    fn members_file(&self) -> Option<PathBuf> {
+        let cluster = [
+            self.endpoints.join(","),
+            self.token.clone().unwrap_or_default(),
+        ];
+        let name = Digest(Sha256::digest(cluster.join(" ")).into()).to_string();
+        Some(file()?.with_extension("members").join(name))
+    }
 }
 
 /// The file with all of them.
@@ -99,7 +130,7 @@ struct Listed<'a> {
 }
 
 impl Contexts {
-    pub(super) fn run(&self, global: &Global) -> Result<(), Failure> {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::Add { name } => {
                 let endpoints = global.endpoints.iter().map(Endpoint::to_string);
@@ -111,6 +142,12 @@ impl Contexts {
                     name,
                     Context::new(endpoints, super::token_variable()?, global.authority()?),
                 )?;
+                let added = Global {
+                    endpoints: Vec::new(),
+                    context: Some(name.clone()),
+                    ..global.clone()
+                };
+                added.refresh_context().await;
                 console::say(&format!(
                     "{name} is selected, and kept in {}",
                     file.display()
@@ -123,7 +160,10 @@ impl Contexts {
                 Ok(())
             }),
             Self::Remove { name } => change(|known| {
-                known.find(name)?;
+                if let Some(members) = known.find(name)?.members_file() {
+                    // There may be none.
+                    let _ = fs::remove_file(members);
+                }
                 known.contexts.remove(name);
                 known.selected = known.selected.take().filter(|selected| selected != name);
                 Ok(())

@@ -8,12 +8,12 @@ use serde::Serialize;
 
 use super::context::{self, Context};
 use super::{Failure, Global, console, former, token_variable};
-use crate::init::{InitError, Node, init, init_for, local_addresses};
+use crate::init::{InitError, Node, host_addresses, init, init_for, local_addresses};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Writes the folders DIR/n1, DIR/n2, ... All nodes listen on 127.0.0.1; to move one to another
-machine, change its addresses in every coracle.toml and carry its folder there. Keep the files
+Writes the folders DIR/n1, DIR/n2, ... With --hosts, carry each to its machine and start it
+there; without, all nodes are on this machine and listen on 127.0.0.1. Keep the files
 ca.key secret: whoever has one can act as any node. More nodes can join later, see
 `coracle token create join --help`.
 
@@ -22,6 +22,7 @@ machine's `coracle` uses it from now on: see `coracle context --help`.
 
 Examples:
   coracle init cluster
+  coracle init cluster --hosts db1,db2,db3
   coracle start cluster/n1")]
 pub(super) struct Init {
     /// The folder to write; must be empty or not exist
@@ -32,6 +33,15 @@ pub(super) struct Init {
     /// Number of nodes, 1 to 9
     #[arg(long, value_name = "N", default_value_t = 3)]
     nodes: u64,
+    /// The names or addresses of the machines, one for each node, with commas
+    #[arg(
+        long,
+        alias = "host",
+        value_name = "HOST[:PORT]",
+        value_delimiter = ',',
+        conflicts_with = "nodes"
+    )]
+    hosts: Vec<String>,
     /// The first port; each node takes two
     #[arg(long, value_name = "PORT", default_value_t = 7400)]
     base_port: u16,
@@ -50,8 +60,14 @@ struct Document<'a> {
 impl Init {
     pub(super) fn run(&self, global: &Global) -> Result<(), Failure> {
         let dir = former::either(&self.dir, &self.former_dir);
-        let addresses = local_addresses(self.nodes, self.base_port)?;
-        let used = addresses.iter().find(|its| !super::local::is_free(its));
+        let addresses = match self.hosts.is_empty() {
+            true => local_addresses(self.nodes, self.base_port)?,
+            false => host_addresses(&self.hosts, self.base_port)?,
+        };
+        let is_local = addresses.iter().all(|its| its.quic.is_loopback());
+        let used = addresses
+            .iter()
+            .find(|its| is_local && !super::local::is_free(its));
         if let Some(its) = used {
             console::say(&format!(
                 "{} or {} is in use, perhaps by another cluster; --base-port chooses other ports",
@@ -89,7 +105,10 @@ impl Init {
         console::data(&console::table(
             &std::iter::once(head).chain(rows).collect::<Vec<_>>(),
         ))?;
-        console::say("next: start each node with `coracle start FOLDER`");
+        console::say(match is_local {
+            true => "next: start each node with `coracle start FOLDER`",
+            false => "next: carry each folder to its machine, and run `coracle start FOLDER` there",
+        });
         match kept {
             Ok(_) => console::say(&format!(
                 "`coracle` on this machine uses this cluster now (context {})",
@@ -101,8 +120,12 @@ impl Init {
                 token_file.display()
             )),
         }
+        let trust = match is_local {
+            true => String::new(),
+            false => format!(" --cacert {}", dir.join("ca.crt").display()),
+        };
         console::say(&format!(
-            "without `coracle`: curl -H \"Authorization: Bearer $(cat {})\" {}/v1/status",
+            "without `coracle`: curl{trust} -H \"Authorization: Bearer $(cat {})\" {}/v1/status",
             token_file.display(),
             nodes[0].http
         ));
@@ -116,6 +139,8 @@ impl From<InitError> for Failure {
             InitError::Nodes(_)
             | InitError::PortZero
             | InitError::Ports { .. }
+            | InitError::Host(_)
+            | InitError::Unreachable { .. }
             | InitError::Token
             | InitError::Identity(IdentityError::Label { .. }) => Self::usage(error.to_string()),
             _ => Self::other(error.to_string()),

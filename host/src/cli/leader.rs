@@ -76,7 +76,10 @@ impl Transfer {
 
 impl Leader {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let client = global.client()?;
+        let client = match self {
+            Self::Campaign(_) | Self::Forget(_) => global.node_client()?,
+            _ => global.client()?,
+        };
         let led = match self {
             Self::Show(which) => {
                 let leaders = client.leaders(which.fsm()).await?;
@@ -164,7 +167,7 @@ pub(super) enum Node {
 
 impl Node {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let client = global.client()?;
+        let client = global.node_client()?;
         let on = matches!(self, Self::Drain);
         let drained = client.drain(on).await?;
         if global.json() {
@@ -200,7 +203,7 @@ pub(super) struct Barrier {
 
 impl Barrier {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let barrier = global.client()?.barrier(&self.fsm).await?;
+        let barrier = global.node_client()?.barrier(&self.fsm).await?;
         if global.json() {
             console::json(&barrier)
         } else {

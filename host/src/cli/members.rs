@@ -100,11 +100,11 @@ pub(super) struct Replace {
 pub(super) struct SetAddress {
     #[command(flatten)]
     target: Target,
-    /// Its address for the other nodes, e.g. 10.0.0.4:7400
-    #[arg(long, value_name = "IP:PORT")]
+    /// Its address for the other nodes, e.g. db4:7400 or 10.0.0.4:7400
+    #[arg(long, value_name = "HOST:PORT")]
     quic: String,
-    /// Its address for clients, e.g. 127.0.0.1:7401
-    #[arg(long, value_name = "IP:PORT")]
+    /// Its address for clients, e.g. db4:7401
+    #[arg(long, value_name = "HOST:PORT")]
     http: String,
 }
 

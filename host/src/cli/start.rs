@@ -4,12 +4,12 @@ mod join;
 
 use std::ffi::OsString;
 use std::io;
-use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+use coracle_transport::Address;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, fmt, reload};
@@ -35,7 +35,7 @@ starts need no ticket. The node is a learner, without a vote, until it has caugh
 
 Examples:
   coracle start cluster/n1
-  coracle start node4 --join crc1... --quic 10.0.0.4:7400 --http 127.0.0.1:7401
+  coracle start node4 --join crc1... --announce db4.example.org
   coracle start node4")]
 pub(super) struct Start {
     /// The folder of the node, which contains coracle.toml; or a configuration file
@@ -53,12 +53,18 @@ pub(super) struct Start {
         hide_env_values = true
     )]
     join: Option<OsString>,
-    /// Address of a new node for the other nodes [default: this machine, a free port from 7400]
-    #[arg(long, value_name = "IP:PORT", requires = "join")]
-    quic: Option<SocketAddr>,
-    /// Address of a new node for clients [default: 127.0.0.1, the port after that of --quic]
-    #[arg(long, value_name = "IP:PORT", requires = "join")]
-    http: Option<SocketAddr>,
+    /// Where a new node listens for the other nodes [default: this machine, a free port from 7400]
+    #[arg(long, value_name = "HOST:PORT", requires = "join")]
+    quic: Option<Address>,
+    /// Where a new node listens for clients [default: the port after that of --quic]
+    #[arg(long, value_name = "HOST:PORT", requires = "join")]
+    http: Option<Address>,
+    /// Where the others reach a new node, by a name or through NAT [default: where it listens]
+    #[arg(long, value_name = "HOST[:PORT]", requires = "join")]
+    announce: Option<String>,
+    /// The same for clients [default: the host of --announce, the port of --http]
+    #[arg(long, value_name = "HOST[:PORT]", requires = "join")]
+    announce_http: Option<String>,
     /// Append what the node does to this file, for `coracle-trace` to judge (docs/testing.md)
     #[arg(long, value_name = "FILE", env = "CORACLE_TRACE_EVENTS", hide = true)]
     trace_events: Option<PathBuf>,

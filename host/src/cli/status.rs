@@ -15,13 +15,14 @@ use super::{Failure, Global, console};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Asks every endpoint, and shows what each node says; needs no leader. Nodes that have the same
+Asks every endpoint and the other members that they name, and shows what each node says; needs no
+leader. Nodes that have the same
 APPLIED must have the same CHAIN. With -o json it prints the status of the first node that answers,
 and in `nodes` the answer of each endpoint. Below the nodes it says which features are in use, and
 for which nodes the others wait. Below the fsms it names those whose state cannot be exported.
 
 Example:
-  coracle status --endpoint http://127.0.0.1:7401,http://127.0.0.1:7403")]
+  coracle status --endpoint http://127.0.0.1:7401")]
 pub(super) struct Status {}
 
 /// The answer of one endpoint.
@@ -75,11 +76,33 @@ pub(super) async fn ask_any(global: &Global) -> Result<Vec<View>, Failure> {
     Ok(views)
 }
 
-/// Asks all endpoints at once; answers in their order.
+/// Asks the endpoints, and then the members that were not among them.
 async fn ask_all(global: &Global) -> Result<Vec<View>, Failure> {
+    let given = global.endpoints()?;
+    let (views, members) = tokio::join!(ask(global, given.clone(), true), global.find_members());
+    let mut views = views?;
+    let answered = views
+        .iter()
+        .filter_map(|it| Some(it.status.as_ref().ok()?.node));
+    let answered: Vec<u64> = answered.collect();
+    let others = members?.into_iter();
+    let others = others.filter(|(node, at)| !answered.contains(node) && !given.contains(at));
+    views.extend(ask(global, others.map(|(_, at)| at).collect(), false).await?);
+    Ok(views)
+}
+
+/// Asks these at once; answers in their order.
+async fn ask(
+    global: &Global,
+    endpoints: Vec<Endpoint>,
+    retries: bool,
+) -> Result<Vec<View>, Failure> {
     let mut tasks = JoinSet::new();
-    for (position, endpoint) in global.endpoints()?.into_iter().enumerate() {
-        let client = global.client_of(vec![endpoint.clone()])?;
+    for (position, endpoint) in endpoints.into_iter().enumerate() {
+        let client = global
+            .builder(vec![endpoint.clone()])?
+            .retries(retries)
+            .build()?;
         tasks.spawn(async move { (position, View::of(&endpoint, &client).await) });
     }
     let mut views = tasks.join_all().await;

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use coracle_contract::Limits;
 use coracle_transport::MIN_BULK_RATE;
 
-use super::Config;
+use super::{Config, Listen};
 
 /// Nodes of a cluster.
 const MAX_NODES: usize = coracle_driver::directory::MAX_CLUSTER_NODES;
@@ -90,13 +90,8 @@ fn identity(config: &Config) -> Result<(), Wrong> {
 }
 
 fn listen(config: &Config) -> Result<(), Wrong> {
-    let http = config.listen.http;
-    if http.ip().is_unspecified() && config.tls.names.is_empty() {
-        let reason =
-            "no client connects to this address: write those that clients use into tls.names";
-        return wrong("listen.http", format!("{http}: {reason}"));
-    }
-    for (key, address) in [("listen.http", http), ("listen.quic", config.listen.quic)] {
+    let Listen { quic, http } = &config.listen;
+    for (key, address) in [("listen.http", http), ("listen.quic", quic)] {
         if address.port() == 0 {
             return wrong(key, "peers and clients need a fixed port, not 0");
         }
@@ -118,8 +113,8 @@ fn peers(config: &Config) -> Result<(), Wrong> {
                 format!("{} is zero or used twice", peer.id),
             );
         }
-        let quic = peer.quic;
-        if quic.port() == 0 || quic.ip().is_unspecified() || !addresses.insert(quic) {
+        let quic = &peer.quic;
+        if !quic.can_be_dialled() || !addresses.insert(quic) {
             let reason = format!("{quic} cannot be dialled, or is used twice");
             return wrong(format!("peers.{i}.quic"), reason);
         }

@@ -217,11 +217,11 @@ http = "127.0.0.1:7401"
     }
 
     #[test]
-    fn a_node_on_all_addresses_needs_a_name_for_its_clients() {
+    fn a_node_on_all_addresses_is_known_to_clients_by_what_it_announces() {
         let text = GOOD.replacen("http = \"127.0.0.1", "http = \"0.0.0.0", 1);
-        let (line, message) = error(&text);
-        assert_eq!(line, 6);
-        assert!(message.contains("tls.names"), "{message}");
+        let text = text.replacen("http = \"127.0.0.1", "http = \"db1", 1);
+        let names = parse(&text).expect("good").names();
+        assert_eq!(names, ["db1", "localhost", "127.0.0.1"]);
     }
 
     #[test]

@@ -1,17 +1,18 @@
 //! The new node's side of joining: it asks the cluster of its ticket to be let in.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::SocketAddr;
+use std::time::SystemTime;
 
 use coracle_driver::features::Feature;
+use coracle_transport::Address;
 use coracle_transport::join::{self, JoinError};
+use futures_util::future::join_all;
 
 use super::folder::{FolderError, NodeFolder};
+use super::place::{PlaceError, Wanted};
 use super::wire::{Fields, Request, decode_answer};
+use crate::address::LOOKUP_PAUSE;
 use crate::ticket::Ticket;
-
-/// Number of ports that are tried if none was given.
-const FIRST_PORT: u16 = 7400;
-const LAST_PORT: u16 = 7498;
 
 /// Errors of joining.
 #[derive(Debug, thiserror::Error)]
@@ -27,18 +28,8 @@ pub enum JoinFailure {
     Folder(#[from] FolderError),
     #[error("the cluster's answer is of no use: {0}")]
     Answer(String),
-    #[error("cannot listen on {address} for {what}: {reason}: choose another with {option}")]
-    Listen {
-        address: SocketAddr,
-        what: &'static str,
-        reason: String,
-        option: &'static str,
-    },
-    #[error(
-        "no pair of free ports between {FIRST_PORT} and {LAST_PORT}: choose them with --quic and \
-         --http"
-    )]
-    Ports,
+    #[error(transparent)]
+    Place(#[from] PlaceError),
 }
 
 /// A node that wants to join.
@@ -49,37 +40,33 @@ pub struct Joiner {
     pub folder: NodeFolder,
     /// Its name, if it shall have one.
     pub name: Option<String>,
-    /// Its address for other nodes. Unless given: this machine's address on the way to the cluster,
-    /// and a free port.
-    pub quic: Option<SocketAddr>,
-    /// Its address for clients. Unless given: the port after that of QUIC, on loopback.
-    pub http: Option<SocketAddr>,
+    /// What was said of its addresses.
+    pub wanted: Wanted,
 }
 
 impl Joiner {
     /// Joins: asks the addresses of the ticket one after the other, and lays out the folder. Answers the
-    /// id of the new node.
+    /// id of the new node. `waits` is told if it has to wait for names to resolve.
     ///
     /// # Errors
     ///
     /// See [`JoinFailure`].
-    pub async fn join(&self) -> Result<u64, JoinFailure> {
-        // A node that is let in and cannot serve would be a member all the same.
-        let (quic, http) = self.addresses()?;
-        check(quic, http)?;
+    pub async fn join(&self, waits: impl FnOnce(&str)) -> Result<u64, JoinFailure> {
+        let cluster = self.find_cluster(waits).await?;
+        let place = self.wanted.place(&cluster).await?;
         let key = self.folder.request()?;
         let fields = Fields {
             token: self.ticket.token,
             name: self.name.clone(),
-            quic: quic.to_string(),
-            http: http.to_string(),
+            quic: place.quic.to_string(),
+            http: place.http.to_string(),
             csr: key.csr().to_vec(),
             version: crate::RELEASE.to_owned(),
             features: Some(Feature::names()),
         };
         let verifier = self.ticket.secret.verifier();
         let (mut attempts, mut outdated) = (Vec::new(), None);
-        for address in &self.ticket.addresses {
+        for address in &cluster {
             let asked = join::dial(*address, self.ticket.pin, |exporter| {
                 Request::prove(&fields, &verifier, &exporter)
                     .encode()
@@ -105,7 +92,7 @@ impl Joiner {
                 Ok(admission) => {
                     key.complete(&admission.certificate)
                         .map_err(|error| JoinFailure::Answer(error.to_string()))?;
-                    self.folder.lay_out(&admission, (quic, http))?;
+                    self.folder.lay_out(&admission, &place)?;
                     return Ok(admission.node);
                 }
             }
@@ -119,62 +106,30 @@ impl Joiner {
         })
     }
 
-    fn addresses(&self) -> Result<(SocketAddr, SocketAddr), JoinFailure> {
-        let ip = self
-            .ticket
-            .addresses
-            .iter()
-            .find_map(|address| route_to(*address))
-            .unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-        let quic = match self.quic {
-            Some(quic) => quic,
-            None => (FIRST_PORT..=LAST_PORT)
-                .step_by(2)
-                .map(|port| SocketAddr::new(ip, port))
-                .find(|quic| is_free(*quic, self.http.unwrap_or_else(|| beside(*quic))))
-                .ok_or(JoinFailure::Ports)?,
-        };
-        Ok((quic, self.http.unwrap_or_else(|| beside(quic))))
-    }
-}
-
-/// Refuses HTTP addresses that other machines could reach.
-fn beside(quic: SocketAddr) -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, quic.port().saturating_add(1)).into()
-}
-
-fn check(quic: SocketAddr, http: SocketAddr) -> Result<(), JoinFailure> {
-    let failure = |address, what, option| {
-        move |reason: String| JoinFailure::Listen {
-            address,
-            what,
-            reason,
-            option,
+    /// Where the cluster is. While no name of the ticket resolves this waits, and says once why.
+    async fn find_cluster(&self, waits: impl FnOnce(&str)) -> Result<Vec<SocketAddr>, JoinFailure> {
+        let mut waits = Some(waits);
+        loop {
+            let (mut found, mut attempts) = (Vec::new(), Vec::new());
+            for looked_up in join_all(self.ticket.addresses.iter().map(Address::resolve)).await {
+                match looked_up {
+                    Ok(addresses) => found.extend(addresses),
+                    Err(error) => attempts.push(error.to_string()),
+                }
+            }
+            if !found.is_empty() {
+                return Ok(found);
+            }
+            if self.ticket.check(SystemTime::now()).is_err() {
+                let cluster = self.ticket.cluster.clone();
+                return Err(JoinFailure::NoAnswer { cluster, attempts });
+            }
+            if let Some(waits) = waits.take() {
+                waits(&list(&attempts));
+            }
+            tokio::time::sleep(LOOKUP_PAUSE).await;
         }
-    };
-    let clients = failure(http, "clients", "--http");
-    if let Err(error) = UdpSocket::bind(quic) {
-        return Err(failure(quic, "peers", "--quic")(error.to_string()));
     }
-    match TcpListener::bind(http) {
-        Ok(_) => Ok(()),
-        Err(error) => Err(clients(error.to_string())),
-    }
-}
-
-fn is_free(quic: SocketAddr, http: SocketAddr) -> bool {
-    UdpSocket::bind(quic).is_ok() && TcpListener::bind(http).is_ok()
-}
-
-/// This machine's address on the way to another. Nothing is sent.
-fn route_to(address: SocketAddr) -> Option<IpAddr> {
-    let any = match address {
-        SocketAddr::V4(_) => "0.0.0.0:0",
-        SocketAddr::V6(_) => "[::]:0",
-    };
-    let socket = UdpSocket::bind(any).ok()?;
-    socket.connect(address).ok()?;
-    Some(socket.local_addr().ok()?.ip())
 }
 
 /// The error of one address as text, with a remedy.

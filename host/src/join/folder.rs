@@ -2,13 +2,15 @@
 
 use std::fs;
 use std::io;
-use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use coracle_transport::identity::{CertificateRequest, IdentityError, certificate_name};
 
+use super::place::Place;
 use super::wire::Admission;
+use crate::address::without_scheme;
+use crate::config::Listen;
 use crate::files::{PRIVATE_FILE, PRIVATE_FOLDER, PUBLIC_FILE, replace};
 use crate::init::CONFIGURATION;
 use crate::server::FIRST_START;
@@ -104,11 +106,7 @@ impl NodeFolder {
     }
 
     /// Writes the node's files. The configuration comes last, because with it the node has joined.
-    pub(crate) fn lay_out(
-        &self,
-        admission: &Admission,
-        (quic, http): (SocketAddr, SocketAddr),
-    ) -> Result<(), FolderError> {
+    pub(crate) fn lay_out(&self, admission: &Admission, place: &Place) -> Result<(), FolderError> {
         write(
             &self.0.join("node.crt"),
             &admission.certificate,
@@ -116,26 +114,27 @@ impl NodeFolder {
         )?;
         write(&self.0.join("ca.crt"), &admission.authority, PUBLIC_FILE)?;
         write(&self.0.join(FIRST_START), FIRST_START_TEXT, PUBLIC_FILE)?;
-        let text = configuration(admission, quic, http);
+        let text = configuration(admission, place);
         write(&self.config(), &text, PUBLIC_FILE)
     }
 }
 
-fn configuration(admission: &Admission, quic: SocketAddr, http: SocketAddr) -> String {
+fn configuration(admission: &Admission, place: &Place) -> String {
     use std::fmt::Write as _;
 
     let Admission { node, cluster, .. } = admission;
+    let Listen { quic, http } = &place.listen;
     let mut text = format!(
         "# Node {node} of cluster {cluster}, which joined with a ticket. Paths are relative to \
          this file.\ncluster = \"{cluster}\"\nnode = {node}\ndata_dir = \"data\"\njoined = true\n\n\
          [listen]\nquic = \"{quic}\"  # peers, mutual TLS\nhttp = \"{http}\"  # clients, HTTPS and local HTTP\n\n\
          [tls]\ncert = \"node.crt\"\nkey = \"node.key\"\nca = \"ca.crt\"\n\n\
-         # Where the nodes were then; where they are now, they tell each other.\n"
+         # What this node announces, and where the others were then; where they are now, they tell each other.\n"
     );
-    let own = (*node, quic.to_string(), http.to_string());
+    let own = (*node, place.quic.to_string(), place.http.to_string());
     let others = admission.members.iter().filter(|(id, ..)| id != node);
     for (id, quic, http) in std::iter::once(&own).chain(others) {
-        let http = http.trim_start_matches("http://");
+        let http = without_scheme(http);
         write!(
             text,
             "[[peers]]\nid = {id}\nquic = \"{quic}\"\nhttp = \"{http}\"\n\n"
@@ -168,7 +167,7 @@ mod tests {
         Ticket {
             cluster: authority.cluster().to_string(),
             pin: authority.spki_pin().expect("pin"),
-            addresses: vec![([127, 0, 0, 1], 7400).into()],
+            addresses: vec!["127.0.0.1:7400".parse().expect("an address")],
             token: 1,
             secret: Secret([0; 16]),
             role: MemberRole::Voter,
@@ -194,9 +193,17 @@ mod tests {
             cluster: "c".into(),
             members: vec![(1, "127.0.0.1:7400".into(), "http://127.0.0.1:7401".into())],
         };
-        let own = (([127, 0, 0, 1], 7500).into(), ([127, 0, 0, 1], 7501).into());
+        let at = |text: &str| text.parse().expect("an address");
+        let own = Place {
+            listen: Listen {
+                quic: at("[::]:7500"),
+                http: at("[::]:7501"),
+            },
+            quic: at("db4:7500"),
+            http: at("db4:7501"),
+        };
 
-        folder.lay_out(&admission, own).expect("lays out");
+        folder.lay_out(&admission, &own).expect("lays out");
 
         let config = Config::load(&folder.config()).expect("loads");
         assert_eq!(

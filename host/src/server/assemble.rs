@@ -1,5 +1,7 @@
 //! Puts a node together: its parts, the threads that write and decide, and the tasks beside them.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -35,7 +37,7 @@ use super::queue::Queue;
 use super::reserve::ReservingDisk;
 use super::settings::{LogControl, Settings, node_config};
 use super::steward;
-use super::steward::address_book::AddressBook;
+use super::steward::address_book::BookKeeper;
 use super::storage::{self, Storage, fill_random};
 use super::surroundings;
 use crate::config::Config;
@@ -69,7 +71,7 @@ pub(super) fn assemble(
     config: Config,
     transport: TransportConfig,
     storage: Storage,
-    book: AddressBook,
+    book: BookKeeper,
     metrics: Arc<Metrics>,
     log_control: LogControl,
 ) -> anyhow::Result<Running> {
@@ -259,21 +261,24 @@ fn compiled(config: &Config) -> anyhow::Result<(PathBuf, [u8; 32])> {
 }
 
 /// What the transport needs, checked: certificate, authority and settings speak of one node.
-pub(super) fn transport_config(config: &Config) -> anyhow::Result<TransportConfig> {
+pub(super) fn transport_config(
+    config: &Config,
+    listen: SocketAddr,
+) -> anyhow::Result<TransportConfig> {
     let read = |path: &std::path::Path| {
         crate::text::read(path).with_context(|| format!("cannot read {}", path.display()))
     };
     let tls = &config.tls;
     let identity = Credentials::from_pem(&read(&tls.cert)?, &read(&tls.key)?)
         .with_context(|| format!("{} and its key", tls.cert.display()))?;
-    let peers = config.peers.iter().filter(|peer| peer.id != config.node);
     let transport = TransportConfig {
         node: NodeId(config.node),
         cluster: config.cluster.clone(),
         identity,
         trust: read(&tls.ca)?,
-        listen: config.listen.quic,
-        peers: peers.map(|peer| (NodeId(peer.id), peer.quic)).collect(),
+        listen,
+        // Known once the data folder is open.
+        peers: BTreeMap::new(),
         epochs: epochs().iter().map(|epoch| epoch.number).collect(),
         introduction: Introduction {
             release: crate::RELEASE.to_owned(),

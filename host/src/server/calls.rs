@@ -5,6 +5,7 @@
 
 pub(super) mod access;
 pub(super) mod activate;
+mod addresses;
 pub(super) mod admit;
 pub(super) mod authority;
 pub(super) mod call;
@@ -114,7 +115,7 @@ impl Calls {
             Transport::start(transport, Arc::<PeerHandler>::clone(&handler))?
         };
         transport.set_bulk_rate(settings.get().snapshot.rate_bytes);
-        let peers = Arc::new(Peers { node, transport });
+        let peers = Arc::new(Peers::new(node, transport));
         let files = shelf.files.clone();
         let library = Library::open(
             config,

@@ -13,7 +13,7 @@ use coracle_driver::directory::Authorities;
 use coracle_driver::timekeeper::Standing;
 use coracle_proto::{GroupId, NodeId};
 use coracle_transport::identity::{
-    Authority, CertificateRequest, Credentials, IdentityError, Validity, authorities, is_fresh,
+    Authority, CertificateRequest, Credentials, IdentityError, Validity, authorities, certificate_has_host, is_fresh,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -22,6 +22,7 @@ use tracing::{info, warn};
 use super::Calls;
 use super::calls::call::{Call, CallReply};
 use super::calls::failure::{Failure, Why};
+use crate::address::{hosts, of_member};
 use crate::files::{PRIVATE_FILE, PUBLIC_FILE, replace};
 use crate::renewal::Renewal;
 
@@ -64,6 +65,7 @@ pub(super) async fn keep(calls: Arc<Calls>) {
             continue;
         }
         let wanted = calls.known.directory().authorities.clone();
+        let announced = calls.hosts_of(calls.node);
         let pause = match calls.renew(&wanted).await {
             Ok(()) => LOOK,
             Err(failure) => {
@@ -74,7 +76,8 @@ pub(super) async fn keep(calls: Arc<Calls>) {
         let standing = calls.known.time.read().standing;
         let changed = || {
             let is_same = calls.known.directory().authorities == wanted
-                && calls.known.time.read().standing == standing;
+                && calls.known.time.read().standing == standing
+                && calls.hosts_of(calls.node) == announced;
             (!is_same).then_some(())
         };
         calls.known.until(Instant::now() + pause, changed).await;
@@ -207,7 +210,7 @@ impl Calls {
             self.trust(&own, &trust)?;
             info!("the cluster's authorities have changed");
         }
-        if self.is_fresh(own.cert_pem(), &self.signer()?) {
+        if self.is_fresh(own.cert_pem(), &self.signer()?) && self.serves_clients(own.cert_pem()) {
             return Ok(());
         }
         let request = CertificateRequest::from_key_pem(own.key_pem()).map_err(internal)?;
@@ -222,6 +225,19 @@ impl Calls {
         replace(&tls.cert, own.cert_pem(), PUBLIC_FILE).map_err(internal)?;
         info!("this node has a new certificate");
         Ok(())
+    }
+
+    /// Whether clients are shown a certificate with this node's host. Without the authority's key that is its own.
+    fn serves_clients(&self, certificate: &str) -> bool {
+        let has = |host: &String| certificate_has_host(certificate, host);
+        self.settings.file.authority_key().exists() || self.hosts_of(self.node).iter().all(has)
+    }
+
+    /// The hosts at which clients reach a node, by the directory.
+    fn hosts_of(&self, node: NodeId) -> Vec<String> {
+        let directory = self.known.directory();
+        let http = directory.members.nodes.get(&node).and_then(of_member);
+        hosts(http.as_ref())
     }
 
     fn trust(&self, own: &Credentials, trust: &str) -> Result<(), Failure> {
@@ -251,7 +267,8 @@ impl Calls {
         let refused =
             |error: IdentityError| Failure::not_applied(Code::BadRequest, error.to_string());
         info!(peer = %node, "it gets a new certificate");
-        authority.sign_csr(node, csr).map_err(refused)
+        let signed = authority.sign_csr_for(node, csr, &self.hosts_of(node));
+        signed.map_err(refused)
     }
 }
 

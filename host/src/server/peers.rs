@@ -2,13 +2,14 @@
 
 pub(super) mod handler;
 
-use std::sync::{Arc, LazyLock};
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 use coracle_client::Code;
 use coracle_proto::NodeId;
 use coracle_proto::quorum::majority;
-use coracle_transport::{BulkError, BulkReader, Introduction, RequestError, Transport};
+use coracle_transport::{Address, BulkError, BulkReader, Introduction, RequestError, Transport};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -49,9 +50,29 @@ pub(super) fn runtime() -> anyhow::Result<&'static Runtime> {
 pub(super) struct Peers {
     pub(super) node: NodeId,
     pub(super) transport: Transport,
+    /// Where nodes have said that they are, until the address book has it.
+    told: Mutex<BTreeMap<NodeId, Address>>,
 }
 
 impl Peers {
+    pub(super) fn new(node: NodeId, transport: Transport) -> Self {
+        let told = Mutex::default();
+        Self {
+            node,
+            transport,
+            told,
+        }
+    }
+
+    fn note_told(&self, node: NodeId, address: Address) {
+        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        told.insert(node, address);
+    }
+
+    pub(super) fn take_told(&self) -> BTreeMap<NodeId, Address> {
+        std::mem::take(&mut self.told.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// Whether this node is connected to another, or is it.
     pub(super) fn reaches(&self, node: NodeId) -> bool {
         let state = self.transport.peer_state(node);

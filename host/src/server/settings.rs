@@ -18,7 +18,7 @@ use toml::{Table, Value};
 
 use super::kept_file::{self, KeptFileError};
 use crate::api::http;
-use crate::config::{Config, HOT, Peer, SettingError};
+use crate::config::{Config, HOT, SettingError};
 
 /// The file in the data folder.
 const FILE: &str = "settings.toml";
@@ -162,12 +162,6 @@ impl Settings {
     pub(super) fn default_limits(&self) -> Limits {
         let limits = Limits::default().with(&self.file.fsm);
         limits.expect("invariant: the names were checked when the file was read")
-    }
-
-    /// Where the file says that this node is reached.
-    pub(super) fn own_peer(&self) -> Option<&Peer> {
-        let mut peers = self.file.peers.iter();
-        peers.find(|peer| peer.id == self.file.node)
     }
 
     /// Which settings were changed at run time.

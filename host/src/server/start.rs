@@ -9,7 +9,6 @@ use anyhow::{Context as _, anyhow};
 use coracle_client::EventFilter;
 use coracle_driver::Disk;
 use coracle_transport::Https;
-use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -21,8 +20,9 @@ use super::calls::tokenless;
 use super::consensus::Consensus;
 use super::consensus::log_writer::LogWriter;
 use super::settings::LogControl;
-use super::steward::address_book::AddressBook;
+use super::steward::address_book::BookKeeper;
 use super::storage;
+use crate::address;
 use crate::api::{Service, http};
 use crate::config::Config;
 use crate::events::{Subscriber, TooMany};
@@ -32,7 +32,7 @@ use crate::metrics::Metrics;
 const HANDOVER: Duration = Duration::from_secs(5);
 
 /// Connections that wait to be accepted. With the usual 128, clients that come in a crowd lose a second or more.
-const BACKLOG: i32 = 4096;
+const BACKLOG: u32 = 4096;
 
 /// For requests in progress, when the node stops.
 const DRAIN: Duration = Duration::from_secs(2);
@@ -77,6 +77,10 @@ where
 {
     let mut terminate = signal(SignalKind::terminate())?;
     let hangup = signal(SignalKind::hangup())?;
+    tokio::select! {
+        () = address::wait_for([&config.listen.quic, &config.listen.http]) => {}
+        _ = terminate.recv() => return Ok(()),
+    }
     let node = start_with(config, log).await?;
     let alarm = node.calls.alarm.clone();
     let beside = tokio::spawn(beside(node.service()));
@@ -118,21 +122,22 @@ pub async fn start(config: Config) -> anyhow::Result<Handle> {
 }
 
 async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
+    let quic = address::to_bind(&config.listen.quic).await;
+    let quic = quic.with_context(|| format!("cannot listen on {}", config.listen.quic))?;
     // Before anything is written: a node started under another's name must leave no trace.
     super::surroundings::check(&config)?;
-    let mut transport = transport_config(&config)?;
-    let listener = TcpListener::bind(config.listen.http)
+    let mut transport = transport_config(&config, quic)?;
+    let listener = address::listen(&config.listen.http, BACKLOG)
         .await
         .with_context(|| format!("cannot listen on {} for HTTP", config.listen.http))?;
-    rustix::net::listen(&listener, BACKLOG).context("cannot listen for HTTP")?;
     let http = listener.local_addr()?;
     let metrics = Arc::new(Metrics::new());
     let opened = {
         let (config, metrics) = (config.clone(), Arc::clone(&metrics));
         tokio::task::spawn_blocking(move || storage::open(&config, metrics)).await??
     };
-    let book = AddressBook::open(Arc::clone(&opened.disk))?;
-    transport.peers = book.first(&config);
+    let book = BookKeeper::open(Arc::clone(&opened.disk), &config)?;
+    transport.peers = book.peers();
     transport.introduction.migrated = tokenless::is_migrated(&*opened.disk)?;
     let disk = Arc::downgrade(&opened.disk);
     let Running {
@@ -144,6 +149,7 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
     let (config, calendar) = (&calls.settings.file, calls.known.time.calendar());
     let (authority, names) = (config.authority(), config.names());
     let https = Https::with_reader(authority, names, crate::text::read, calendar);
+    let https = https.or_own(config.tls.cert.clone(), config.tls.key.clone());
     let (stop_http, mut stopped) = watch::channel(false);
     let service = Arc::<Calls>::clone(&calls);
     let limits = calls.settings.http();
@@ -161,7 +167,7 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
             }
         },
     ));
-    info!(node = calls.node.0, %http, quic = %calls.settings.file.listen.quic, "the node serves");
+    info!(node = calls.node.0, %http, %quic, "the node serves");
     Ok(Handle {
         calls,
         http,

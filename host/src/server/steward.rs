@@ -22,7 +22,7 @@ use super::Calls;
 use super::calls::failure::Failure;
 use super::fsms::machines::epochs;
 use super::steward::wishes::{carry_out, removed_message, retry};
-use address_book::AddressBook;
+use address_book::{BookKeeper, entry};
 
 /// Between two looks at least, so that a node that is too busy to be looked at is not asked all the
 /// time.
@@ -36,10 +36,10 @@ const MAX_FAILED: usize = 256;
 pub(super) async fn run(
     calls: Arc<Calls>,
     mark: Index,
-    mut book: AddressBook,
+    mut book: BookKeeper,
     mut strangers: mpsc::Receiver<Stranger>,
 ) {
-    let mut steward = Steward::new(config(&calls, mark, &book));
+    let mut steward = Steward::new(config(&calls, mark));
     let clock = calls.library.uses.clock;
     let mut changes = calls.known.changes();
     let mut errands = Errands::default();
@@ -55,12 +55,10 @@ pub(super) async fn run(
         is_unmarked = marked.is_err();
         view.only = steward.focus(clock.now(), directory, changed, &view.ended);
         if look(&calls, &mut view).await {
-            if steward.trusts(&view) {
-                let members = &view.directory.1.members;
-                book.follow(&calls.peers.transport, &calls.settings.file, members);
-            }
+            let members = steward.trusts(&view).then_some(&view.directory.1.members);
+            book.follow(&calls.peers, members);
             for wish in steward.turn(clock.now(), &view) {
-                fulfil(&calls, &mut errands, wish);
+                fulfil(&calls, &mut errands, &mut book, wish);
             }
             view.strangers.clear();
             view.ended.clear();
@@ -81,23 +79,22 @@ pub(super) async fn run(
     }
 }
 
-fn config(calls: &Calls, mark: Index, book: &AddressBook) -> StewardConfig {
+fn config(calls: &Calls, mark: Index) -> StewardConfig {
     let file = &calls.settings.file;
-    let founders = file.peers.iter().map(|peer| Founder {
+    let founders = file.peers.iter().map(entry).map(|peer| Founder {
         node: NodeId(peer.id),
-        quic: peer.quic.to_string(),
-        http: format!("http://{}", peer.http),
+        quic: peer.quic,
+        http: peer.http,
     });
-    let moved = calls.settings.own_peer().filter(|own| book.has_moved(own));
     StewardConfig {
         node: calls.node,
         mark,
         cluster: file.cluster.clone(),
         founders: founders.collect(),
         admin: file.access.admin.map(|admin| Digest(admin.0)),
-        moved: moved.map(|own| Address {
-            quic: own.quic.to_string(),
-            http: format!("http://{}", own.http),
+        moved: file.own_peer().map(entry).map(|own| Address {
+            quic: own.quic,
+            http: own.http,
         }),
         contract: CONTRACTS[0].to_owned(),
         epoch: EPOCHS[0].number,
@@ -136,7 +133,7 @@ async fn look(calls: &Calls, view: &mut View) -> bool {
         }
     }
     // A node that has left may have got in before this one knew that again.
-    for caller in transport.callers() {
+    for (caller, _) in transport.callers() {
         view.peers.entry(caller).or_insert(Peer::Connected);
     }
     view.lacks_authority = calls.lacks_authority();
@@ -151,7 +148,7 @@ fn stands(state: &PeerState) -> Peer {
     }
 }
 
-fn fulfil(calls: &Arc<Calls>, errands: &mut Errands, wish: Wish) {
+fn fulfil(calls: &Arc<Calls>, errands: &mut Errands, book: &mut BookKeeper, wish: Wish) {
     match wish {
         // A drained node does not want to lead; the end of the drain looks the priority up.
         Wish::Tell(Event::SetPriority(_)) if calls.is_draining() => {}
@@ -165,6 +162,7 @@ fn fulfil(calls: &Arc<Calls>, errands: &mut Errands, wish: Wish) {
         Wish::Retry(group) => retry(calls, group),
         Wish::Disconnect(node) => {
             info!(%node, "a removed node is disconnected");
+            book.forget(node);
             calls.peers.transport.drop_peer(node);
         }
         Wish::Discard { what, since } => {

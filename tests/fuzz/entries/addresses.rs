@@ -1,6 +1,6 @@
 //! Ways in for `tests/fuzz`: a file with the addresses of nodes.
 
-use super::{Config, Entry, Kept};
+use super::{Config, Entry, Kept, addresses, book, decode};
 
 /// A file with the addresses of two nodes.
 pub(in crate::server) fn file() -> Vec<u8> {
@@ -12,6 +12,8 @@ pub(in crate::server) fn file() -> Vec<u8> {
     let kept = Kept {
         configured: vec![entry(1)],
         nodes: vec![entry(1), entry(2)],
+        index: 7,
+        left: [(2, "db2:7400".to_owned())].into(),
     };
     serde_json::to_vec_pretty(&kept).unwrap_or_default()
 }
@@ -21,7 +23,7 @@ pub(in crate::server) fn read(
     bytes: &[u8],
     config: &Config,
 ) -> Option<(crate::server::fuzzing::Addresses, Vec<u8>)> {
-    let kept = Kept::decode(bytes).ok()?;
+    let kept = decode(bytes).ok()?;
     let again = serde_json::to_vec_pretty(&kept).ok()?;
-    Some((kept.first(config).into_iter().collect(), again))
+    Some((addresses(&book(kept, config)).into_iter().collect(), again))
 }

@@ -2,7 +2,6 @@
 //! with what it has read as it would be written again.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
 use bytes::Bytes;
 use coracle_contract::{Digest, Limits};
@@ -98,7 +97,7 @@ pub fn addresses() -> Vec<u8> {
 }
 
 /// Nodes, and where they are.
-pub type Addresses = Vec<(NodeId, SocketAddr)>;
+pub type Addresses = Vec<(NodeId, Vec<coracle_transport::Address>)>;
 
 /// Reads such a file: whom a node connects to, and the file as it would be written again.
 pub fn read_addresses(bytes: &[u8], config: &Config) -> Option<(Addresses, Vec<u8>)> {

@@ -1,6 +1,7 @@
 //! Clusters of real processes for the end-to-end tests.
 
 mod cluster;
+mod hosts;
 mod joining;
 mod load;
 mod ports;
@@ -8,6 +9,7 @@ mod skip;
 mod wait;
 
 pub use cluster::{Cluster, TOKEN, binary, failpoints_binary, plugin};
+pub use hosts::Hosts;
 pub use load::Load;
 pub use skip::skip;
 pub use wait::{eventually, eventually_for};

@@ -43,6 +43,8 @@ features! {
     /// Access tokens may have the role [`Monitor`](crate::directory::Role::Monitor). A node that names it also tells
     /// another how it is, if that asks.
     Monitor = "monitor",
+    /// The directory may have a host name as the address of a node.
+    HostNames = "host-names",
 }
 
 impl Feature {

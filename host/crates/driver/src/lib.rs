@@ -6,6 +6,7 @@
 //! [`steward`], which decides who belongs to which group. What passes between a node and its workers
 //! is in [`task`].
 
+pub mod addresses;
 pub mod directory;
 mod disk;
 pub mod divergence;

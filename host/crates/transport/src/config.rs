@@ -7,6 +7,7 @@ use std::time::Duration;
 use coracle_proto::NodeId;
 
 use crate::Calendar;
+use crate::address::Address;
 use crate::hello::Hello;
 use crate::identity::{ClusterName, Credentials, IdentityError, Name};
 use crate::limits::{MAX_EPOCHS, MAX_HELLO_BYTES, MIN_DETECTION};
@@ -26,8 +27,8 @@ pub struct Config {
     pub trust: String,
     /// Where to listen; port 0 takes a free one.
     pub listen: SocketAddr,
-    /// Whom to connect to at once.
-    pub peers: BTreeMap<NodeId, SocketAddr>,
+    /// Whom to connect to at once, see [`Transport::set_addresses`](crate::Transport::set_addresses).
+    pub peers: BTreeMap<NodeId, Vec<Address>>,
     /// Engine epochs that this node runs, told to every peer; at most [`MAX_EPOCHS`].
     pub epochs: Vec<u32>,
     /// What this node says of its release to every peer.

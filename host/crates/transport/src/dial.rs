@@ -1,57 +1,125 @@
-//! Making a connection to a node.
+//! Making a connection to a node, at whichever of its addresses it answers.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use coracle_proto::NodeId;
-use quinn::{ConnectError, Connection, ConnectionError};
+use quinn::{ClientConfig, ConnectError, Connection, ConnectionError, Endpoint};
+use tokio::task::JoinSet;
 
+use crate::address::Address;
 use crate::failure::PeerFailure;
 use crate::hello::{Greeted, HelloError};
+use crate::limits::DIAL_STAGGER;
 use crate::quic::{self, close};
 use crate::shared::Shared;
 use crate::tls::SERVER_NAME;
 
-/// Dials a node and exchanges hellos. Its certificate has been checked when this returns.
+/// A connection to a node whose certificate has been checked.
+pub(crate) struct Dialled {
+    pub(crate) connection: Connection,
+    pub(crate) greeted: Greeted,
+    /// Where it has answered.
+    pub(crate) address: Address,
+}
+
+/// Dials a node and exchanges hellos.
 pub(crate) async fn dial(
     shared: &Shared,
     node: NodeId,
-    addr: SocketAddr,
+    addresses: Vec<Address>,
     alpn: &'static [u8],
-) -> Result<(Connection, Greeted), PeerFailure> {
-    let limit = shared.limits.dial_timeout;
-    tokio::time::timeout(limit, attempt(shared, node, addr, alpn))
-        .await
-        .unwrap_or(Err(PeerFailure::Timeout(limit)))
+) -> Result<Dialled, PeerFailure> {
+    let dialler = Dialler {
+        config: quic::client(&shared.tls(), &shared.limits, node, alpn)
+            .map_err(PeerFailure::network)?,
+        endpoint: shared
+            .endpoint()
+            .ok_or_else(|| PeerFailure::network(ConnectError::EndpointStopping))?,
+        limit: shared.limits.dial_timeout,
+    };
+    let attempts = addresses.into_iter().map(|it| dialler.clone().reach(it));
+    // Only the winner says hello: the node would take a second connection for the successor of the first.
+    let (connection, address) = race(attempts.collect()).await?;
+    let greeted = tokio::time::timeout(dialler.limit, greet(shared, node, &connection)).await;
+    Ok(Dialled {
+        greeted: greeted.unwrap_or(Err(PeerFailure::Timeout(dialler.limit)))?,
+        connection,
+        address,
+    })
 }
 
-async fn attempt(
+#[derive(Clone)]
+struct Dialler {
+    endpoint: Endpoint,
+    config: ClientConfig,
+    limit: Duration,
+}
+
+impl Dialler {
+    async fn reach(self, address: Address) -> Result<(Connection, Address), PeerFailure> {
+        let own = self.endpoint.local_addr().map_err(PeerFailure::network)?;
+        let mut found = address.resolve().await.map_err(PeerFailure::network)?;
+        let is_dual = own.is_ipv6() && own.ip().is_unspecified();
+        found.retain(|other| is_dual || other.is_ipv4() == own.is_ipv4());
+        if found.is_empty() {
+            return Err(PeerFailure::network(format!(
+                "{address} is of another address family than {own}, where this node listens; [::] has both"
+            )));
+        }
+        let attempts = found.into_iter().map(|it| self.clone().shake_hands(it));
+        Ok((race(attempts.collect()).await?, address))
+    }
+
+    async fn shake_hands(self, address: SocketAddr) -> Result<Connection, PeerFailure> {
+        let connecting = self
+            .endpoint
+            .connect_with(self.config, address, SERVER_NAME)
+            .map_err(|error| PeerFailure::network(format!("cannot dial: {error}")))?;
+        let connected = tokio::time::timeout(self.limit, connecting).await;
+        Ok(connected.map_err(|_| PeerFailure::Timeout(self.limit))??)
+    }
+}
+
+/// What the fastest attempt gives that succeeds, or the failure of the first. Each has a head start on the next (RFC 8305).
+async fn race<T: Send + 'static>(
+    attempts: Vec<impl Future<Output = Result<T, PeerFailure>> + Send + 'static>,
+) -> Result<T, PeerFailure> {
+    let mut running = JoinSet::new();
+    for (place, attempt) in (0..).zip(attempts) {
+        running.spawn(async move {
+            if place > 0 {
+                tokio::time::sleep(DIAL_STAGGER * place).await;
+            }
+            (place, attempt.await)
+        });
+    }
+    let mut failure = PeerFailure::network("no address is known");
+    while let Some(ended) = running.join_next().await {
+        match ended.map_err(PeerFailure::network)? {
+            (_, Ok(won)) => return Ok(won),
+            (0, Err(first)) => failure = first,
+            (_, Err(_)) => {}
+        }
+    }
+    Err(failure)
+}
+
+async fn greet(
     shared: &Shared,
     node: NodeId,
-    addr: SocketAddr,
-    alpn: &'static [u8],
-) -> Result<(Connection, Greeted), PeerFailure> {
-    let config =
-        quic::client(&shared.tls(), &shared.limits, node, alpn).map_err(PeerFailure::network)?;
-    let endpoint = shared
-        .endpoint()
-        .ok_or_else(|| PeerFailure::network(ConnectError::EndpointStopping))?;
-    let connecting = endpoint
-        .connect_with(config, addr, SERVER_NAME)
-        .map_err(|error| PeerFailure::network(format!("cannot dial: {error}")))?;
-    let connection = connecting.await?;
-    let greeted = shared.hello.greet(&connection, node).await.and_then(|it| {
+    connection: &Connection,
+) -> Result<Greeted, PeerFailure> {
+    let greeted = shared.hello.greet(connection, node).await.and_then(|it| {
         it.hello.check_features(&shared.required.borrow())?;
         Ok(it)
     });
-    match greeted {
-        Ok(greeted) => Ok((connection, greeted)),
-        Err(error) => {
-            if error.is_refusal() {
-                quic::close_connection(&connection, close::REFUSED, &error.to_string());
-            }
-            Err(failure(&connection, error))
+    greeted.map_err(|error| {
+        if error.is_refusal() {
+            quic::close_connection(connection, close::REFUSED, &error.to_string());
         }
-    }
+        failure(connection, error)
+    })
 }
 
 /// The listener's reason for closing says more than the stream that it cut.

@@ -5,7 +5,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use crate::identity::{self, Authority, IdentityError, SERVER_VALIDITY, authorities};
+use crate::identity::{self, Authority, Credentials, IdentityError, SERVER_VALIDITY, authorities};
 use crate::tls::tls_error;
 use crate::{Calendar, TransportError};
 
@@ -49,7 +49,7 @@ struct Acceptor {
     tls: TlsAcceptor,
 }
 
-/// The files of the cluster's authority. Only a node that has both can serve clients by HTTPS; the key may come while it
+/// The files of the cluster's authority. A node that has both makes its certificates itself; the key may come while it
 /// runs.
 #[derive(Debug, Clone)]
 pub struct AuthorityFiles {
@@ -85,12 +85,20 @@ impl Https {
             reader,
             names,
             calendar,
+            own: OnceLock::new(),
             current: Mutex::default(),
         };
         Self {
             certificates: Arc::new(certificates),
             current: Arc::default(),
         }
+    }
+
+    /// Shows the node's own certificate, in these files, while the authority's key is not here: a learner has none.
+    #[must_use]
+    pub fn or_own(self, certificate: PathBuf, key: PathBuf) -> Self {
+        self.certificates.own.get_or_init(|| (certificate, key));
+        self
     }
 
     fn acceptor(&self) -> Result<TlsAcceptor, TransportError> {
@@ -165,6 +173,7 @@ struct Certificates {
     reader: fn(&Path) -> io::Result<String>,
     names: Vec<String>,
     calendar: Calendar,
+    own: OnceLock<(PathBuf, PathBuf)>,
     current: Mutex<Option<Shown>>,
 }
 
@@ -223,6 +232,15 @@ impl Certificates {
         }
     }
 
+    /// The node's own certificate, where none could be made for this reason.
+    fn own(&self, reason: IdentityError) -> Result<Arc<CertifiedKey>, IdentityError> {
+        let (certificate, key) = self.own.get().ok_or(reason)?;
+        let own = Credentials::from_pem(&self.read(certificate)?, &self.read(key)?)?;
+        let provider = crate::tls::provider();
+        let key = CertifiedKey::from_der(vec![own.certificate()?], own.private_key()?, &provider);
+        key.map(Arc::new).map_err(|error| invalid(&error))
+    }
+
     fn read(&self, path: &Path) -> Result<String, IdentityError> {
         (self.reader)(path).map_err(|error| IdentityError::File {
             path: path.to_owned(),
@@ -239,7 +257,7 @@ fn invalid(error: &dyn std::fmt::Display) -> IdentityError {
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let shown = self.show();
+        let shown = self.show().or_else(|error| self.own(error));
         let failed = |error: &_| tracing::debug!(%error, "there is no certificate for clients");
         shown.inspect_err(failed).ok()
     }

@@ -6,6 +6,7 @@
 //! Nothing here blocks its caller and nothing grows without bound: a full lane drops and says so,
 //! which Raft is built to bear.
 
+mod address;
 mod bulk;
 mod calendar;
 pub mod codec;
@@ -39,6 +40,7 @@ mod transport;
 mod versions;
 mod writer;
 
+pub use address::{Address, InvalidAddress, Unresolved};
 pub use bulk::{BulkError, BulkReader, BulkSource, BytesSource, Progress};
 pub use calendar::Calendar;
 pub use config::{Config, TransportError, TransportOptions};

@@ -4,6 +4,14 @@ use std::time::Duration;
 
 use quinn::VarInt;
 
+/// Longest host name. With scheme and port it fits into the directory.
+pub(crate) const MAX_HOST_BYTES: usize = 240;
+/// Addresses of one name that are tried.
+pub(crate) const MAX_LOOKED_UP: usize = 8;
+/// For a name to resolve. The C library asks its next server after five seconds.
+pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
+/// The head start that an address of a peer has on the next one.
+pub(crate) const DIAL_STAGGER: Duration = Duration::from_millis(100);
 /// Largest frame on a lane, in bytes.
 pub const MAX_FRAME_BYTES: usize = 16 << 20;
 /// Envelopes in one frame; an envelope can be a single byte.

@@ -1,6 +1,5 @@
 //! The outgoing side of one peer: its lanes, and the task that keeps it connected.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -9,8 +8,9 @@ use quinn::Connection;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use crate::address::Address;
 use crate::config::TransportOptions;
-use crate::dial::dial;
+use crate::dial::{Dialled, dial};
 use crate::failure::PeerFailure;
 use crate::handler::Refusal;
 use crate::hello::Greeted;
@@ -26,8 +26,6 @@ use crate::writer;
 /// The state of the connection to a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerState {
-    /// Where it is dialled.
-    pub addr: SocketAddr,
     /// Whether the outgoing connection stands.
     pub connected: bool,
     /// The wire version spoken over it.
@@ -49,31 +47,32 @@ pub(crate) struct Peer {
     pub(crate) counters: PeerCounters,
     /// Ends the pause between two attempts to connect.
     wake: Notify,
+    /// Where it may be, the likeliest first.
+    addresses: watch::Sender<Vec<Address>>,
     stop: watch::Sender<bool>,
 }
 
 #[derive(Debug)]
 struct Link {
-    addr: SocketAddr,
     up: Option<(Connection, Greeted)>,
     epochs: Vec<u32>,
     last_error: Option<PeerFailure>,
 }
 
 impl Peer {
-    pub(crate) fn new(node: NodeId, addr: SocketAddr, limits: &TransportOptions) -> Self {
+    pub(crate) fn new(node: NodeId, addresses: Vec<Address>, limits: &TransportOptions) -> Self {
         Self {
             node,
             control: LaneQueue::control(limits.control_queue_bytes),
             append: std::array::from_fn(|_| LaneQueue::append(limits.append_queue_bytes)),
             link: Mutex::new(Link {
-                addr,
                 up: None,
                 epochs: Vec::new(),
                 last_error: None,
             }),
             counters: PeerCounters::default(),
             wake: Notify::new(),
+            addresses: watch::Sender::new(addresses),
             stop: watch::Sender::new(false),
         }
     }
@@ -93,8 +92,12 @@ impl Peer {
         }
     }
 
-    pub(crate) fn addr(&self) -> SocketAddr {
-        self.link().addr
+    /// Where to dial it for a second connection.
+    pub(crate) fn whereabouts(&self) -> Vec<Address> {
+        match self.connection() {
+            Some(up) => vec![up.remote_address().into()],
+            None => self.addresses.borrow().clone(),
+        }
     }
 
     /// The connection, if it stands.
@@ -105,7 +108,6 @@ impl Peer {
     pub(crate) fn state(&self) -> PeerState {
         let link = self.link();
         PeerState {
-            addr: link.addr,
             connected: link.up.is_some(),
             version: link.up.as_ref().map(|(_, peer)| peer.version),
             epochs: link.epochs.clone(),
@@ -114,17 +116,19 @@ impl Peer {
         }
     }
 
-    /// Moves the peer to another address, where it is dialled anew.
-    pub(crate) fn move_to(&self, addr: SocketAddr) {
-        let mut link = self.link();
-        if link.addr == addr {
-            return;
-        }
-        link.addr = addr;
-        if let Some((up, _)) = &link.up {
-            quic::close_connection(up, close::STALE, "peer has another address");
-        }
-        self.wake.notify_one();
+    pub(crate) fn set_addresses(&self, addresses: Vec<Address>) {
+        self.addresses.send_if_modified(|known| {
+            let differs = *known != addresses;
+            *known = addresses;
+            differs
+        });
+    }
+
+    /// Waits until this is no longer among its addresses.
+    async fn has_left(&self, address: &Address) {
+        let mut addresses = self.addresses.subscribe();
+        // The sender lives as long as `self`.
+        let _ = addresses.wait_for(|all| !all.contains(address)).await;
     }
 
     /// The peer dialled us. If it was restarted, our connection leads to a process that is gone;
@@ -168,7 +172,8 @@ impl Peer {
         let mut link = self.link();
         link.up = None;
         if link.last_error.as_ref() != Some(&why) {
-            tracing::warn!(peer = %self.node, addr = %link.addr, "not connected: {why}");
+            let addr = self.addresses.borrow().first().map(Address::to_string);
+            tracing::warn!(peer = %self.node, addr = %addr.unwrap_or_default(), "not connected: {why}");
             link.last_error = Some(why);
         }
     }
@@ -188,13 +193,16 @@ pub(crate) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
     let mut stop = peer.stop.subscribe();
     let mut backoff = MIN_BACKOFF;
     let mut connected_before = false;
+    let mut addresses = peer.addresses.subscribe();
     while !*stop.borrow() {
+        let known = addresses.borrow_and_update().clone();
         let attempt = tokio::select! {
-            attempt = dial(&shared, peer.node, peer.addr(), ALPN_RAFT) => attempt,
+            attempt = dial(&shared, peer.node, known, ALPN_RAFT) => attempt,
+            _ = addresses.changed() => continue,
             _ = stop.wait_for(|stop| *stop) => break,
         };
         match attempt {
-            Ok((connection, greeted)) => {
+            Ok(dialled) => {
                 shared.counters.connections_made.one();
                 peer.counters.connections_made.one();
                 if std::mem::replace(&mut connected_before, true) {
@@ -202,7 +210,7 @@ pub(crate) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
                     peer.counters.reconnects.one();
                 }
                 let began = Instant::now();
-                serve(&shared, &peer, &connection, greeted, &mut stop).await;
+                serve(&shared, &peer, dialled, &mut stop).await;
                 if began.elapsed() > shared.limits.max_backoff {
                     backoff = MIN_BACKOFF;
                 }
@@ -215,6 +223,7 @@ pub(crate) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
         tokio::select! {
             () = tokio::time::sleep(jittered(&shared, backoff)) => {}
             () = peer.wake.notified() => {}
+            _ = addresses.changed() => {}
             _ = stop.wait_for(|stop| *stop) => break,
         }
         backoff = (backoff * 2).min(shared.limits.max_backoff);
@@ -225,10 +234,15 @@ pub(crate) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
 async fn serve(
     shared: &Arc<Shared>,
     peer: &Arc<Peer>,
-    connection: &Connection,
-    greeted: Greeted,
+    dialled: Dialled,
     stop: &mut watch::Receiver<bool>,
 ) {
+    let Dialled {
+        connection,
+        greeted,
+        address,
+    } = dialled;
+    let connection = &connection;
     tracing::info!(peer = %peer.node, addr = %connection.remote_address(), "connected");
     let hello = greeted.hello.clone();
     peer.set_up(connection, greeted);
@@ -237,6 +251,10 @@ async fn serve(
     let why = tokio::select! {
         why = connection.closed() => why.into(),
         mismatch = shared.close_once_lacking(connection, &hello) => mismatch.into(),
+        () = peer.has_left(&address) => {
+            quic::close_connection(connection, close::STALE, "peer has another address");
+            PeerFailure::network("it has another address")
+        }
         () = writer::flushed(writers) => {
             quic::close_connection(connection, close::SHUTDOWN, "shutting down");
             PeerFailure::network("stopped")

@@ -83,6 +83,10 @@ fn socket(listen: SocketAddr) -> std::io::Result<std::net::UdpSocket> {
             "datagrams of other nodes may be lost under load: `sysctl net.core.rmem_max={SOCKET_BUFFER_BYTES}` allows a larger buffer"
         );
     }
+    if listen.is_ipv6() {
+        // The default is a setting of the machine.
+        socket.set_only_v6(false)?;
+    }
     socket.bind(&listen.into())?;
     Ok(socket.into())
 }

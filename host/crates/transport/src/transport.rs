@@ -20,6 +20,7 @@ use bytes::Bytes;
 use coracle_proto::{Envelope, NodeId};
 use tokio::task::JoinHandle;
 
+use crate::address::Address;
 use crate::bulk::{self, BulkError, BulkReader, BulkSource, Progress};
 use crate::config::{Config, TransportError};
 use crate::handler::{Handler, Refusal};
@@ -79,8 +80,8 @@ impl Transport {
             runtime: tokio::runtime::Handle::current(),
         };
         transport.tasks().accept = Some(accept);
-        for (node, addr) in config.peers {
-            transport.set_peer(node, addr);
+        for (node, addresses) in config.peers {
+            transport.set_addresses(node, addresses);
         }
         tracing::info!(node = %config.node, addr = %local_addr, "transport listens");
         Ok(transport)
@@ -91,18 +92,23 @@ impl Transport {
         self.local_addr
     }
 
-    /// Adds a peer, or moves it to another address. This
-    /// node itself, and any after `shutdown`, is ignored.
+    /// [`set_addresses`](Self::set_addresses) with a single one.
     pub fn set_peer(&self, node: NodeId, addr: SocketAddr) {
+        self.set_addresses(node, vec![addr.into()]);
+    }
+
+    /// Adds a peer, or says anew where it may be, the likeliest first. Each attempt to connect looks names up again, and
+    /// a connection stands while its address is among them. This node itself, and any after `shutdown`, is ignored.
+    pub fn set_addresses(&self, node: NodeId, addresses: Vec<Address>) {
         let mut tasks = self.tasks();
         if node == self.node || tasks.closed {
             return;
         }
         if let Some(known) = self.shared.peer(node) {
-            known.move_to(addr);
+            known.set_addresses(addresses);
             return;
         }
-        let peer = Arc::new(Peer::new(node, addr, &self.shared.limits));
+        let peer = Arc::new(Peer::new(node, addresses, &self.shared.limits));
         self.shared.peers().insert(node, Arc::clone(&peer));
         let task = self
             .runtime
@@ -236,9 +242,16 @@ impl Transport {
         self.shared.peers().keys().copied().collect()
     }
 
-    /// The nodes that have a connection to this one, whether or not they are known as peers.
-    pub fn callers(&self) -> Vec<NodeId> {
-        self.shared.inbound().keys().copied().collect()
+    /// The nodes that have a connection to this one, whether or not they are known as peers, and where it comes from.
+    pub fn callers(&self) -> Vec<(NodeId, SocketAddr)> {
+        let inbound = self.shared.inbound();
+        let callers = inbound.iter().map(|(node, connection)| {
+            let mut from = connection.remote_address();
+            // A socket of both families shows IPv4 as IPv6.
+            from.set_ip(from.ip().to_canonical());
+            (*node, from)
+        });
+        callers.collect()
     }
 
     /// Counters over all peers since the start.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use coracle_client::MemberInfo;
+use coracle_transport::Address;
 use tokio::time::sleep;
 
 use super::super::failure::Exit;
@@ -13,7 +14,7 @@ use super::super::{Failure, console, progress};
 use super::{Start, log_to_stderr};
 use crate::api::Service;
 use crate::config::Config;
-use crate::join::{FolderError, JoinFailure, Joiner, NodeFolder};
+use crate::join::{FolderError, JoinFailure, Joiner, NodeFolder, Wanted};
 use crate::server;
 use crate::ticket::Ticket;
 
@@ -36,10 +37,15 @@ pub(super) async fn run(start: &Start, ticket: Ticket, path: &Path) -> Result<()
             ticket,
             folder: folder.clone(),
             name: start.name.clone(),
-            quic: start.quic,
-            http: start.http,
+            wanted: Wanted {
+                quic: start.quic.clone(),
+                http: start.http.clone(),
+                announce: start.announce.clone(),
+                announce_http: start.announce_http.clone(),
+            },
         };
-        let node = progress::during(&label, joiner.join()).await?;
+        let waits = |why: &str| console::say(&format!("waiting for a name of the ticket:{why}"));
+        let node = progress::during(&label, joiner.join(waits)).await?;
         console::say(&format!(
             "certificate issued (n{}), joined as learner; from now on: coracle start {}",
             node,
@@ -61,13 +67,24 @@ pub(super) async fn run(start: &Start, ticket: Ticket, path: &Path) -> Result<()
 
 /// What was asked for and is not so: a node that has joined is what its configuration says.
 fn unused(start: &Start, config: &Config) -> Vec<String> {
+    let Some(own) = config.own_peer() else {
+        return Vec::new();
+    };
     let listen = &config.listen;
+    let read =
+        |text: &Option<String>, is: &Address| Address::parse_or(text.as_ref()?, is.port()).ok();
     let addresses = [
-        ("--quic", start.quic, listen.quic),
-        ("--http", start.http, listen.http),
+        ("--quic", start.quic.clone(), &listen.quic),
+        ("--http", start.http.clone(), &listen.http),
+        ("--announce", read(&start.announce, &own.quic), &own.quic),
+        (
+            "--announce-http",
+            read(&start.announce_http, &own.http),
+            &own.http,
+        ),
     ];
     let moved = addresses.into_iter().filter_map(|(option, wanted, is)| {
-        let wanted = wanted.filter(|wanted| *wanted != is)?;
+        let wanted = wanted.filter(|wanted| ![is, &own.quic, &own.http].contains(&wanted))?;
         Some(format!(
             "{option} {wanted} is not used: it stays at {is}; to move it, change `listen` and its \
              entry of `peers` in its configuration"
@@ -109,9 +126,7 @@ impl From<JoinFailure> for Failure {
         let exit = match &failure {
             JoinFailure::Refused(_) => Exit::Forbidden,
             JoinFailure::NoAnswer { .. } => Exit::NoEndpoint,
-            JoinFailure::Ports
-            | JoinFailure::Listen { .. }
-            | JoinFailure::Folder(FolderError::InUse(_)) => Exit::Usage,
+            JoinFailure::Place(_) | JoinFailure::Folder(FolderError::InUse(_)) => Exit::Usage,
             JoinFailure::Folder(_) | JoinFailure::Answer(_) => Exit::Other,
         };
         Self::new(exit, failure.to_string())

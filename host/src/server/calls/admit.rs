@@ -6,18 +6,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_client::{Code, node_id};
 use coracle_driver::directory::{DirectoryCommand, DirectoryState, NewNode};
+use coracle_driver::features::Feature;
 use coracle_proto::{GroupId, NodeId, ReadMode};
 use coracle_transport::STOP_ALL;
 use coracle_transport::identity::request_key;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::address::{hosts, recorded};
 use crate::join::wire::{Admission, Fields, Refused, Request, encode_answer, key_digest};
 use crate::metrics::Joined;
 use crate::server::Calls;
+use crate::server::calls::addresses::{address, check_family, has_names};
 use crate::server::calls::call::{Call, CallReply, Hidden};
 use crate::server::calls::failure::{Failure, Why};
-use crate::server::calls::members::address;
 
 /// Time for a new node's request.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
@@ -90,7 +92,7 @@ impl Calls {
     /// Checks a ticket's proof, registers the node and signs its certificate. This node must lead
     /// group 0.
     pub(crate) async fn admit_here(
-        &self,
+        self: &Arc<Self>,
         request: Request,
         exporter: &[u8],
         deadline: Instant,
@@ -121,12 +123,19 @@ impl Calls {
         check_features(&state, &fields)?;
         let authority = self.signing_authority()?;
         let key = request_key(&fields.csr).map_err(|error| bad(error.to_string()))?;
+        let (quic, http) = (address(&fields.quic)?, address(&fields.http)?);
+        // Without a ticket nobody has names looked up or a feature used; the directory refuses it next.
+        if state.members.tokens.contains_key(&fields.token) {
+            check_family(&state, &quic).await?;
+            self.allow_names([&fields.quic, &fields.http], deadline)
+                .await?;
+        }
         let new = NewNode {
             token: fields.token,
             key: key_digest(&key),
             name: fields.name,
-            quic: address(&fields.quic)?.to_string(),
-            http: format!("http://{}", address(&fields.http)?),
+            quic: quic.to_string(),
+            http: recorded(&http),
         };
         let command = DirectoryCommand::AddNode(new);
         let node = match self.directory_here(&command, deadline).await {
@@ -137,7 +146,7 @@ impl Calls {
         #[cfg(feature = "failpoints")]
         crate::server::failpoints::pass(crate::server::failpoints::Place::BeforeAdmission);
         let certificate = authority
-            .sign_csr(node, &fields.csr)
+            .sign_csr_for(node, &fields.csr, &hosts(Some(&http)))
             .map_err(|error| bad(error.to_string()))?;
         info!(%node, quic = fields.quic, version = fields.version, "a new node joins");
         Ok(CallReply::Admitted(Admission {
@@ -182,7 +191,9 @@ impl Calls {
 /// Refuses a node that nobody would speak with, before it is a member.
 fn check_features(state: &DirectoryState, fields: &Fields) -> Result<(), Failure> {
     let named = fields.features.clone().unwrap_or_default();
-    let Some(feature) = state.features.difference(&named).next() else {
+    let mut needed = state.features.clone();
+    needed.extend(has_names(state).then(|| Feature::HostNames.name().to_owned()));
+    let Some(feature) = needed.difference(&named).next() else {
         return Ok(());
     };
     let words = format!(
@@ -200,6 +211,7 @@ fn node_of(reply: &[u8]) -> Result<NodeId, Failure> {
 fn members(state: &DirectoryState) -> Vec<(u64, String, String)> {
     let nodes = state.members.nodes.iter();
     nodes
+        .filter(|(_, node)| address(&node.quic).is_ok())
         .map(|(id, node)| (id.0, node.quic.clone(), node.http.clone()))
         .collect()
 }

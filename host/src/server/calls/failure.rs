@@ -246,7 +246,7 @@ pub(crate) enum Why {
         majority: u64,
         silent: Vec<u64>,
     },
-    #[error("{text:?} is no address to dial: want IP:PORT, as 10.0.0.4:7400")]
+    #[error("{text:?} is no address to dial: want HOST:PORT, as db4:7400 or 10.0.0.4:7400")]
     NoAddress { text: String },
     #[error("{name:?} reads like the id of a node: choose another with --name")]
     NameLikeId { name: String },

@@ -8,6 +8,7 @@ use coracle_driver::directory::{DirectoryState, GroupMembers, Node, NodeRole, Wa
 use coracle_proto::quorum::majority;
 use coracle_proto::{Configuration, GroupId, NodeId, ReplicaId, Role, Status};
 
+use crate::address::{of_member, url};
 use crate::server::Calls;
 
 /// Names of groups in [`MemberList::pending`].
@@ -66,7 +67,7 @@ impl Calls {
             replaces: node.replaces.map(|old| old.0),
             leaving: node.leaving,
             quic: node.quic.clone(),
-            http: node.http.clone(),
+            http: of_member(node).map_or_else(|| node.http.clone(), |http| url(&http)),
             priority: node.priority,
             leads,
             reachable: self.peers.reaches(id),

@@ -1,7 +1,6 @@
 //! Changing the members and the tokens on behalf of an operator.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,10 +13,13 @@ use coracle_driver::directory::{DirectoryCommand, DirectoryState, JoinToken, Nod
 use coracle_driver::steward::is_active;
 use coracle_proto::quorum::majority;
 use coracle_proto::{GroupId, NodeId, ReadMode, Role};
+use coracle_transport::Address;
 use coracle_transport::identity::spki_pin;
 use tokio::time::Instant;
 
+use super::addresses::address;
 use super::member_list::{node_role, role, tolerance};
+use crate::address::recorded;
 use crate::api::{ApiError, Future, MemberService};
 use crate::server::Calls;
 use crate::server::calls::call::{Call, CallReply};
@@ -51,6 +53,9 @@ impl MemberService for Calls {
     ) -> Future<MemberChanged> {
         Box::pin(async move {
             let command = command(NodeId(node), &change)?;
+            if let DirectoryCommand::SetNodeAddress { quic, http, .. } = &command {
+                self.allow_names([quic, http], deadline).await?;
+            }
             let call = Call::Member {
                 command: command.encode(),
                 force: change.force,
@@ -160,7 +165,7 @@ fn command(node: NodeId, change: &ChangeMember) -> Result<DirectoryCommand, Fail
         MemberChange::Address { quic, http } => DirectoryCommand::SetNodeAddress {
             node,
             quic: address(quic)?.to_string(),
-            http: format!("http://{}", address(http.trim_start_matches("http://"))?),
+            http: recorded(&address(http)?),
             expected,
         },
         MemberChange::Priority { priority } => DirectoryCommand::SetPriority {
@@ -169,17 +174,6 @@ fn command(node: NodeId, change: &ChangeMember) -> Result<DirectoryCommand, Fail
             expected,
         },
     })
-}
-
-/// Peers dial it: an address and a port, none of them left open.
-pub(in super::super) fn address(text: &str) -> Result<SocketAddr, Failure> {
-    let address: Option<SocketAddr> = text.parse().ok();
-    address
-        .filter(|at| at.port() != 0 && !at.ip().is_unspecified())
-        .ok_or_else(|| {
-            let text = text.chars().take(80).collect();
-            Why::NoAddress { text }.into()
-        })
 }
 
 impl Calls {
@@ -361,12 +355,12 @@ async fn make_token(
 }
 
 /// Where the ticket's bearer finds the cluster: this node, and some others that vote.
-fn addresses(calls: &Calls) -> Vec<SocketAddr> {
+fn addresses(calls: &Calls) -> Vec<Address> {
     let state = calls.known.directory();
     let nodes = state.members.nodes.iter();
     let stay = nodes.filter(|(id, node)| !node.leaving && node.role.votes() && **id != calls.node);
     let others = stay.filter_map(|(_, node)| node.quic.parse().ok());
-    let own = calls.settings.own_peer().map(|peer| peer.quic);
+    let own = calls.settings.file.own_peer().map(|it| it.quic.clone());
     own.into_iter().chain(others).take(MAX_ADDRESSES).collect()
 }
 

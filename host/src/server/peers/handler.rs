@@ -168,15 +168,15 @@ impl Handler for PeerHandler {
     }
 }
 
-/// A peer is reached elsewhere from now on. Its certificate proves that it is the one; the
+/// A peer says where it is reached. Its certificate proves that it is the one; the
 /// directory follows.
 fn moved(calls: &Calls, node: NodeId, quic: &str) -> Result<CallReply, Failure> {
     let address = quic.parse().map_err(|_| {
         let detail = format!("{quic:?} is not an address");
         Failure::not_applied(Code::BadRequest, detail)
     })?;
-    info!(peer = %node, %address, "it has moved");
-    calls.peers.transport.set_peer(node, address);
+    calls.peers.note_told(node, address);
+    calls.known.announce();
     Ok(CallReply::Done)
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use coracle_client::Code;
 use coracle_driver::Event;
+use coracle_driver::directory::DirectoryCommand;
 use coracle_driver::steward::{Errand, Fetch, Stop};
 use coracle_driver::task::{HostEntry, Task};
 use coracle_proto::{GroupId, Index, NodeId};
@@ -62,6 +63,9 @@ async fn attempt(calls: &Arc<Calls>, errand: Errand) -> Result<(), Failure> {
             moved.await.map(drop)
         }
         Errand::Command(command) => {
+            if let DirectoryCommand::SetNodeAddress { quic, http, .. } = &command {
+                calls.allow_names([quic, http], deadline).await?;
+            }
             let applied = calls.directory(&command, deadline);
             applied.await.map(drop)
         }

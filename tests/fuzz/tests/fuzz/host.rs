@@ -85,7 +85,9 @@ fn ticket(tape: &mut Tape<'_>) -> Ticket {
     Ticket {
         cluster: String::from_utf8_lossy(tape.bytes(9)).into_owned(),
         pin: [7; 32],
-        addresses: vec!["127.0.0.1:7400".parse().expect("an address")],
+        addresses: ["127.0.0.1:7400", "db2:7400"]
+            .map(|it| it.parse().expect("an address"))
+            .into(),
         token: tape.small(9),
         secret: Secret([9; 16]),
         role: MemberRole::Witness,

@@ -73,7 +73,7 @@ pub struct StewardConfig {
     pub founders: Vec<Founder>,
     /// SHA-256 of the first access token, if this node has to found the cluster.
     pub admin: Option<Digest>,
-    /// Where this node is reached now, if the others were told another place.
+    /// Where this node is reached now, if the others may have been told another place.
     pub moved: Option<Address>,
     /// The contract of fsms that are created.
     pub contract: String,

@@ -72,7 +72,7 @@ impl Nodes {
         wishes.extend(lacks_authority(config.node, view));
         let duty = self.duty(now, config, view, system);
         wishes.extend(duty.filter(|_| system.raft.role == Role::Leader));
-        wishes.extend(self.own_address(config.node, directory));
+        wishes.extend(self.own_address(config.node, directory, system));
         let wanted = self.wanted_system(now, directory, system);
         wishes.extend(members::changed(system, &wanted));
         wishes
@@ -162,11 +162,28 @@ impl Nodes {
     }
 
     /// A node that was started elsewhere than the directory says tells it.
-    fn own_address(&mut self, node: NodeId, directory: &DirectoryState) -> Option<Wish> {
-        let known = directory.members.nodes.get(&node)?;
-        let Address { quic, http } = self.moved.clone()?;
-        if known.quic == quic && known.http == http {
-            self.moved = None;
+    fn own_address(
+        &mut self,
+        node: NodeId,
+        directory: &DirectoryState,
+        system: &GroupStatus,
+    ) -> Option<Wish> {
+        let nodes = &directory.members.nodes;
+        let known = nodes.get(&node)?;
+        let Address { mut quic, http } = self.moved.clone()?;
+        if nodes.iter().any(|(id, it)| *id != node && it.quic == quic) {
+            // Nodes that have swapped addresses would wait for each other for ever, so each gives up its old one first.
+            let nowhere = format!("moving-{node}");
+            if known.quic != nowhere {
+                quic = nowhere;
+            }
+        } else if known.quic == quic && known.http == http {
+            // An entry that is still to be applied may have the address of the last run.
+            let raft = &system.raft;
+            let is_current = raft.leader.is_some() && raft.last.term >= raft.hard_state.term;
+            if is_current && system.applied >= raft.last.index {
+                self.moved = None;
+            }
             return None;
         }
         Some(command(DirectoryCommand::SetNodeAddress {

@@ -7,7 +7,7 @@ use coracle_proto::NodeId;
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::dial::dial;
+use crate::dial::{Dialled, dial};
 use crate::frame;
 use crate::limits::MAX_BULK_HEADER_BYTES;
 use crate::quic::{self, close};
@@ -101,7 +101,7 @@ async fn ask(shared: &Shared, to: NodeId, kind: u8, header: Bytes) -> Result<Ask
     let slot = slots
         .try_acquire_owned()
         .map_err(|_| BulkError::Busy("this node"))?;
-    let (connection, _) = dial(shared, to, peer.addr(), ALPN_BULK)
+    let Dialled { connection, .. } = dial(shared, to, peer.whereabouts(), ALPN_BULK)
         .await
         .map_err(|error| BulkError::NotConnected {
             reason: error.to_string(),

@@ -153,9 +153,24 @@ impl Authority {
     /// [`CertificateRequest`](super::CertificateRequest) in DER. Only the public key is taken from
     /// it, once its signature has shown that the asking side holds the private one.
     pub fn sign_csr(&self, node: NodeId, csr: &[u8]) -> Result<String, IdentityError> {
+        self.sign_csr_for(node, csr, &[])
+    }
+
+    /// The same for a node that clients reach at these hosts, and that shows them this certificate while it cannot make one.
+    pub fn sign_csr_for(
+        &self,
+        node: NodeId,
+        csr: &[u8],
+        hosts: &[String],
+    ) -> Result<String, IdentityError> {
         let name = Name::node(&self.cluster, node);
         let key = request::public_key_of(csr)?;
-        self.sign(&name, &key, node_purpose)
+        let reached = CertificateParams::new(hosts.to_vec());
+        let reached = reached.map_err(|error| cannot_issue(&name, &error))?;
+        self.sign(&name, &key, |params| {
+            node_purpose(params);
+            params.subject_alt_names.extend(reached.subject_alt_names);
+        })
     }
 
     /// Issues a node's certificate again, for the same name and key. It is valid now, and whenever the old one was: if it

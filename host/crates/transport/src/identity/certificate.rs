@@ -3,8 +3,10 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rcgen::SubjectPublicKeyInfo;
-use rustls::pki_types::CertificateDer;
+use rustls::client::verify_server_name;
 use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::ParsedCertificate;
 use sha2::{Digest as _, Sha256};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -36,6 +38,15 @@ impl Validity {
 /// The name in a PEM certificate. Says nothing about who signed it.
 pub fn certificate_name(pem: &str) -> Result<Name, IdentityError> {
     name_of(&certificate_from_pem(pem)?)
+}
+
+/// Whether a client that asks for this host finds it in a PEM certificate.
+pub fn certificate_has_host(pem: &str, host: &str) -> bool {
+    let (Ok(certificate), Ok(host)) = (certificate_from_pem(pem), ServerName::try_from(host))
+    else {
+        return false;
+    };
+    ParsedCertificate::try_from(&certificate).is_ok_and(|it| verify_server_name(&it, &host).is_ok())
 }
 
 /// When a PEM certificate ends, in seconds since 1970.

@@ -3,7 +3,7 @@
 //!
 //! A node is `coracle://<cluster>/node/<id>` in a URI subject alternative name, a client is
 //! `coracle://<cluster>/client/<name>`, the authority itself `coracle://<cluster>`. Nothing else
-//! in a certificate means anything.
+//! in a certificate means anything to a node.
 
 mod authority;
 mod certificate;
@@ -16,7 +16,7 @@ use std::path::PathBuf;
 
 pub(crate) use authority::trusted;
 pub use authority::{AUTHORITY_VALIDITY, Authority, CERTIFICATE_VALIDITY, SERVER_VALIDITY};
-pub use certificate::{Validity, certificate_expiry, certificate_name, spki_pin};
+pub use certificate::{Validity, certificate_expiry, certificate_has_host, certificate_name, spki_pin};
 pub use credentials::Credentials;
 pub use name::{ClusterName, MAX_LABEL_BYTES, Name, Subject};
 pub use request::{CertificateRequest, MAX_REQUEST_BYTES, request_from_pem, request_key};

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use coracle_transport::{Config, FailureKind, Lane, PeerFailure, Refusal, TransportOptions};
+use coracle_transport::{
+    Address, Config, FailureKind, Lane, PeerFailure, Refusal, TransportOptions,
+};
 
 use crate::cluster::{ONE, TWO, authority, config, heartbeat, pair, start};
 use crate::relay::Relay;
@@ -101,6 +103,30 @@ async fn a_peer_that_falls_silent_is_reported_and_comes_back_when_it_speaks() {
         .until("up again", |seen| seen.up == [TWO, TWO])
         .await;
     assert_eq!(one.transport.peer_stats(TWO).expect("known").reconnects, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_is_found_at_any_of_its_addresses_and_kept_while_that_is_among_them() {
+    let authority = authority("prod");
+    let one = start(config(&authority, ONE));
+    let two = start(config(&authority, TWO));
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a port");
+    let silent = Address::from(silent.local_addr().expect("bound"));
+    let named = Address::parse_or("localhost", two.addr().port()).expect("a name");
+
+    let all = vec![silent.clone(), one.addr().into(), named.clone()];
+    one.transport.set_addresses(TWO, all);
+    one.until_up(TWO).await;
+    one.transport.set_addresses(TWO, vec![named]);
+    let asked = one
+        .transport
+        .request(TWO, "a".into(), Duration::from_secs(30));
+    asked.await.expect("is connected");
+
+    assert_eq!(two.transport.callers(), [(ONE, one.addr())]);
+    assert_eq!(one.recorder.seen().down, []);
+    one.transport.set_addresses(TWO, vec![silent]);
+    one.recorder.until("down", |seen| seen.down == [TWO]).await;
 }
 
 #[test]

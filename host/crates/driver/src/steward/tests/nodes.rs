@@ -199,6 +199,35 @@ fn a_node_that_has_moved_tells_the_others_until_the_directory_has_it() {
 }
 
 #[test]
+fn a_node_at_the_old_address_of_another_first_gives_up_its_own() {
+    let mut rig = Rig::new(3);
+    let taken = rig.view.directory.1.members.nodes[&NodeId(2)].quic.clone();
+    let (quic, http) = (taken.clone(), "h".to_owned());
+    rig.steward = Steward::new(StewardConfig {
+        moved: Some(Address { quic, http }),
+        ..config(3)
+    });
+    let address = |node, quic: &str| DirectoryCommand::SetNodeAddress {
+        node: NodeId(node),
+        quic: quic.to_owned(),
+        http: "h".to_owned(),
+        expected: None,
+    };
+    let first = command(address(3, "moving-n3"));
+    assert!(rig.turn().contains(&first));
+    rig.apply(9, address(3, "moving-n3"));
+    rig.apply(10, address(2, "elsewhere"));
+    rig.steward = Steward::new(StewardConfig {
+        moved: Some(Address {
+            quic: taken.clone(),
+            http: "h".to_owned(),
+        }),
+        ..config(3)
+    });
+    assert!(rig.turn().contains(&command(address(3, &taken))));
+}
+
+#[test]
 fn a_node_follows_the_priority_that_the_directory_gives_it() {
     let mut rig = Rig::new(1);
     let (node, priority, expected) = (NodeId(1), 9, None);

@@ -1,0 +1,230 @@
+//! Where a node looks for the others.
+//!
+//! No source is always right. The directory changes only through a leader, which nodes that have all moved do not have;
+//! the configuration is as old as its last edit; and whoever was down has missed what the others said. So a node dials
+//! all that its sources say. A wrong address does no harm, since only the right node has the certificate.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coracle_proto::{Index, NodeId};
+use serde::{Deserialize, Serialize};
+
+use crate::directory::ClusterMembers;
+
+/// The addresses of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    pub id: u64,
+    pub quic: String,
+    pub http: String,
+}
+
+/// What outlives the process: a node that starts has to reach the others before it has a directory again.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Kept {
+    /// What the configuration said, by which the next start finds what was edited.
+    pub configured: Vec<Entry>,
+    /// All nodes, as the directory had them if it did.
+    pub nodes: Vec<Entry>,
+    /// The last change of the members that it showed. After a start it goes through earlier ones again.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub index: Index,
+    /// Addresses that an edit has replaced. They are not dialled, so that a copy of a cluster leaves the original alone.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub left: BTreeMap<u64, String>,
+}
+
+fn is_zero(index: &Index) -> bool {
+    *index == 0
+}
+
+/// All that one node knows of where the others are.
+#[derive(Debug, Clone)]
+pub struct AddressBook {
+    node: NodeId,
+    kept: Kept,
+    /// What nodes have said of themselves, until the directory says it too.
+    told: BTreeMap<NodeId, String>,
+    /// Where their connections came from. A node listens on the socket from which it dials.
+    callers: BTreeMap<NodeId, String>,
+}
+
+impl AddressBook {
+    /// The book of a node that starts with this configuration.
+    pub fn new(node: NodeId, mut kept: Kept, configured: Vec<Entry>) -> Self {
+        for entry in &configured {
+            if find(&kept.configured, entry.id) == Some(&entry.quic) {
+                continue;
+            }
+            match find(&kept.nodes, entry.id) {
+                None => kept.nodes.push(entry.clone()),
+                Some(was) if *was == entry.quic => drop(kept.left.remove(&entry.id)),
+                Some(was) => drop(kept.left.insert(entry.id, was.clone())),
+            }
+        }
+        kept.configured = configured;
+        Self {
+            node,
+            kept,
+            told: BTreeMap::new(),
+            callers: BTreeMap::new(),
+        }
+    }
+
+    /// What the next start is to be given.
+    pub fn kept(&self) -> &Kept {
+        &self.kept
+    }
+
+    /// The other nodes.
+    pub fn peers(&self) -> BTreeSet<NodeId> {
+        let known = self.kept.nodes.iter().map(|entry| NodeId(entry.id));
+        let heard = self.told.keys().chain(self.callers.keys()).copied();
+        known.chain(heard).filter(|it| *it != self.node).collect()
+    }
+
+    /// Where a node may be, the likeliest first.
+    pub fn addresses(&self, node: NodeId) -> Vec<&str> {
+        let left = self.kept.left.get(&node.0);
+        let sources = [
+            self.told.get(&node),
+            find(&self.kept.nodes, node.0).filter(|it| Some(*it) != left),
+            find(&self.kept.configured, node.0),
+            self.callers.get(&node),
+        ];
+        let mut addresses = Vec::new();
+        for address in sources.into_iter().flatten().map(String::as_str) {
+            if !addresses.contains(&address) {
+                addresses.push(address);
+            }
+        }
+        addresses
+    }
+
+    /// A node says where it is.
+    pub fn told(&mut self, node: NodeId, quic: String) {
+        if self.kept.left.get(&node.0) == Some(&quic) {
+            self.kept.left.remove(&node.0);
+        }
+        self.told.insert(node, quic);
+    }
+
+    /// A node that this one does not reach has connected from there.
+    pub fn called(&mut self, node: NodeId, from: String) {
+        self.callers.insert(node, from);
+    }
+
+    /// Takes what the directory says.
+    pub fn follow(&mut self, members: &ClusterMembers) {
+        if members.index < self.kept.index {
+            return;
+        }
+        let kept = &mut self.kept;
+        kept.index = members.index;
+        // Group 0 may need one that was removed until it has left, and the directory may be yet to hear of another.
+        kept.nodes.retain(|entry| {
+            let id = NodeId(entry.id);
+            let is_configured = find(&kept.configured, entry.id).is_some();
+            !members.nodes.contains_key(&id) && (members.is_removed(id) || is_configured)
+        });
+        let said = members.nodes.iter().map(|(id, node)| Entry {
+            id: id.0,
+            quic: node.quic.clone(),
+            http: node.http.clone(),
+        });
+        kept.nodes.extend(said);
+        kept.nodes.sort_by_key(|entry| entry.id);
+        self.told.retain(|node, quic| {
+            kept.left.contains_key(&node.0) || find(&kept.nodes, node.0) != Some(&*quic)
+        });
+    }
+
+    /// A node has left the cluster.
+    pub fn forget(&mut self, node: NodeId) {
+        self.kept.nodes.retain(|entry| entry.id != node.0);
+        self.kept.left.remove(&node.0);
+        self.told.remove(&node);
+        self.callers.remove(&node);
+    }
+}
+
+fn find(entries: &[Entry], id: u64) -> Option<&String> {
+    Some(&entries.iter().find(|entry| entry.id == id)?.quic)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::directory::NodeRole;
+    use crate::features::tests::cluster;
+
+    const TWO: NodeId = NodeId(2);
+
+    /// Node 1 starts with a configuration that has the nodes 1, 2, ... there.
+    fn start(kept: &Kept, configured: &[&str]) -> AddressBook {
+        let entries = (1..).zip(configured).map(|(id, quic)| Entry {
+            id,
+            quic: (*quic).to_owned(),
+            http: String::new(),
+        });
+        AddressBook::new(NodeId(1), kept.clone(), entries.collect())
+    }
+
+    /// The nodes 1 and 2, with the second there.
+    fn directory(index: Index, second: &str) -> ClusterMembers {
+        let mut members = cluster(&[NodeRole::Voter; 2]).members;
+        members.index = index;
+        members.nodes.get_mut(&TWO).expect("a founder").quic = second.to_owned();
+        members
+    }
+
+    fn founded() -> AddressBook {
+        let mut book = start(&Kept::default(), &["q1", "a"]);
+        book.follow(&directory(1, "a"));
+        book
+    }
+
+    #[test]
+    fn an_edit_holds_over_restarts_against_a_directory_that_has_not_heard_of_it() {
+        let mut book = founded();
+        for _ in 0..3 {
+            book = start(book.kept(), &["q1", "b"]);
+            book.follow(&directory(1, "a"));
+            assert_eq!(book.addresses(TWO), ["b"]);
+        }
+        book.follow(&directory(2, "c"));
+        assert_eq!(book.addresses(TWO), ["c", "b"]);
+    }
+
+    #[test]
+    fn a_directory_that_is_replayed_takes_nothing_back() {
+        let mut book = founded();
+        book.follow(&directory(5, "c"));
+        let mut book = start(book.kept(), &["q1", "a"]);
+        book.follow(&directory(3, "b"));
+        assert_eq!(book.addresses(TWO), ["c", "a"]);
+    }
+
+    #[test]
+    fn a_node_is_looked_for_where_it_says_and_where_it_calls_from() {
+        let mut book = start(founded().kept(), &["q1", "b"]);
+        book.told(TWO, "a".into());
+        book.called(TWO, "c".into());
+        book.called(NodeId(7), "d".into());
+        book.follow(&directory(1, "a"));
+        assert_eq!(book.addresses(TWO), ["a", "b", "c"]);
+        assert_eq!(book.addresses(NodeId(7)), ["d"]);
+        assert_eq!(book.peers(), [TWO, NodeId(7)].into());
+    }
+
+    #[test]
+    fn a_removed_node_is_dialled_until_it_has_left_and_never_after() {
+        let mut book = founded();
+        let mut without = directory(2, "a");
+        without.nodes.remove(&TWO);
+        book.follow(&without);
+        assert_eq!(book.peers(), [TWO].into());
+        book.forget(TWO);
+        assert_eq!(start(book.kept(), &["q1", "a"]).peers(), [].into());
+    }
+}
