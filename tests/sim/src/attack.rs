@@ -319,6 +319,20 @@ pub enum Attack {
         /// On these nodes.
         weak: BTreeSet<u64>,
     },
+    /// A node comes back at another address.
+    Move {
+        /// Which.
+        node: u64,
+        /// After how long.
+        time: u64,
+    },
+    /// All nodes come back at other addresses.
+    MoveAll {
+        /// Each gets the one that another has had.
+        swap: bool,
+        /// After how long.
+        time: u64,
+    },
     /// A node starts again without the file of the plugin that it runs.
     LosePlugin {
         /// Which.
@@ -502,6 +516,8 @@ impl Attack {
             Self::Retire { .. } => "retirement",
             Self::Access { .. } => "access",
             Self::LosePlugin { .. } => "lost plugin",
+            Self::Move { .. } => "move",
+            Self::MoveAll { .. } => "move of all",
             Self::Poison { .. } => "poison",
         }
     }

@@ -63,6 +63,7 @@ enum Kind {
     Cluster,
     Fsms,
     Poison,
+    Move,
 }
 
 impl Nemesis {
@@ -179,6 +180,11 @@ impl Nemesis {
                     false => self.side(node),
                 },
             },
+            Kind::Move if self.random.chance(600) => Attack::Move { node, time },
+            Kind::Move => Attack::MoveAll {
+                swap: self.random.chance(500),
+                time,
+            },
             Kind::Alarm if self.random.chance(500) => Attack::Campaign { node },
             Kind::Alarm => Attack::Alarm {
                 node,
@@ -224,6 +230,7 @@ impl Nemesis {
             (Kind::Cluster, faults.cluster),
             (Kind::Fsms, faults.fsms),
             (Kind::Poison, faults.poison),
+            (Kind::Move, faults.addresses),
         ];
         let allowed = allowed.into_iter().filter(|(_, allowed)| *allowed);
         allowed.map(|(kind, _)| kind).collect()

@@ -27,6 +27,8 @@ pub(crate) struct Network {
     delay: u64,
     replay: u64,
     cut: BTreeSet<Wire>,
+    /// The sender does not know where the receiver is. No mending helps.
+    astray: BTreeSet<Wire>,
     /// Nothing arrives before then.
     clogged: BTreeMap<Wire, u64>,
     /// How many times each connection was lost; what was sent before does not arrive.
@@ -57,6 +59,7 @@ impl Network {
             delay: plan.faults.delay,
             replay: plan.faults.replay,
             cut: BTreeSet::new(),
+            astray: BTreeSet::new(),
             clogged: BTreeMap::new(),
             losses: BTreeMap::new(),
             old: BTreeMap::new(),
@@ -113,7 +116,14 @@ impl Network {
 
     /// Whether nothing gets from one node to the other.
     pub(crate) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
-        self.cut.contains(&(from, to))
+        self.cut.contains(&(from, to)) || self.astray.contains(&(from, to))
+    }
+
+    /// From now on these lead to a wrong address; answers those that no longer do.
+    pub(crate) fn set_astray(&mut self, astray: BTreeSet<Wire>) -> BTreeSet<Wire> {
+        let found = &self.astray - &astray;
+        self.astray = astray;
+        found
     }
 
     /// How many times the connection was lost so far: a message arrives if there was no further

@@ -13,7 +13,8 @@ pub const MS: u64 = 1_000_000;
 /// One seed in so many is a [duel](Plan::duel), one a [churn](Plan::churn), one a [rot](Plan::rot).
 const SPECIAL_EVERY: u64 = 8;
 
-/// One seed in so many is a [relapse](Plan::relapse), and one a [plague](Plan::plague).
+/// One seed in so many is a [relapse](Plan::relapse), one a [plague](Plan::plague), and one a
+/// [renumbering](Plan::renumbering).
 const RARE_EVERY: u64 = 32;
 
 /// In so many of a thousand rots any disk may be damaged, so that most of them often are.
@@ -97,6 +98,8 @@ pub struct Faults {
     pub poison: bool,
     /// Changes of leader or members that something else befalls while they are under way.
     pub sequels: bool,
+    /// Nodes that come back at other addresses, alone or all at once.
+    pub addresses: bool,
 }
 
 /// Everything about one run.
@@ -160,6 +163,7 @@ impl Plan {
             1 if seed % RARE_EVERY == 1 => plan.relapse(),
             2 if seed % RARE_EVERY == 2 => plan.plague(),
             0 if seed % RARE_EVERY == SPECIAL_EVERY => plan.anachronism(),
+            4 if seed % RARE_EVERY == 28 => plan.renumbering(),
             _ => plan,
         }
     }
@@ -272,6 +276,28 @@ impl Plan {
             },
             atlas: Atlas::default(),
             fault_interval: 400 * MS,
+            ..self
+        }
+    }
+
+    /// Nodes that come back at other addresses, while others are down, cut off, join or leave.
+    #[must_use]
+    pub fn renumbering(self) -> Self {
+        Self {
+            nodes: self.nodes.max(3),
+            spares: 2,
+            safety: 20_000 * MS,
+            storage: Storage::Memory,
+            faults: Faults {
+                addresses: true,
+                kill: self.faults.kill,
+                partition: self.faults.partition,
+                one_way: self.faults.one_way,
+                cluster: self.faults.leadership,
+                ..Faults::default()
+            },
+            atlas: Atlas::default(),
+            fault_interval: 1000 * MS,
             ..self
         }
     }
@@ -481,6 +507,7 @@ fn faults(random: &mut Random) -> Faults {
         import: rate(&[0, 0, 1]) == 1,
         calendars: false,
         sequels: false,
+        addresses: false,
         cluster: false,
         fsms: false,
         poison: false,

@@ -17,6 +17,7 @@ use coracle_driver::fsm::{
 };
 use coracle_driver::payload::Attachment;
 use coracle_driver::timekeeper::{Standing, Timekeeper};
+use coracle_driver::steward::Address;
 use coracle_driver::{
     Entropy, Event, Floor, Log, LogReader, Node, Recovered, ReplicaKind, SnapshotStore, Write,
 };
@@ -230,7 +231,12 @@ impl Process {
     }
 
     /// Starts it; what it found.
-    pub(crate) fn start(&mut self, plan: &Plan, now: u64) -> Result<Recovered, Refusal> {
+    pub(crate) fn start(
+        &mut self,
+        plan: &Plan,
+        now: u64,
+        moved: Option<Address>,
+    ) -> Result<Recovered, Refusal> {
         self.life += 1;
         self.harms.remove(&Harm::Power);
         let opened = self.open(plan)?;
@@ -265,7 +271,7 @@ impl Process {
             comparisons: Comparisons::default(),
             keeper: compares.then(keeper),
             standing: Standing::Comparing,
-            watch: Watch::new(self.id, mark, plan.nodes),
+            watch: Watch::new(self.id, mark, plan.nodes, moved),
             accepted: BTreeMap::new(),
             states: BTreeMap::new(),
             freshness: Freshness::default(),
@@ -451,14 +457,14 @@ mod tests {
             ..Plan::of(0)
         };
         let mut process = Process::new(NodeId(1), &plan, Random::new(1));
-        process.start(&plan, 0).unwrap();
+        process.start(&plan, 0, None).unwrap();
         let log = |process: &Process| process.disk.contents(Path::new("log/log.redb"));
         let before = log(&process);
         let running = process.running.take().unwrap();
         process.end(running, false, false);
         assert!(log(&process) == before, "the log was written to");
 
-        process.start(&plan, 0).unwrap();
+        process.start(&plan, 0, None).unwrap();
         let before = log(&process);
         let running = process.running.take().unwrap();
         process.end(running, false, true);

@@ -12,6 +12,9 @@ const SEEDS: u64 = 200;
 /// How often the seeds of one half must reach each thing that they are for.
 const ENOUGH: u64 = 5;
 
+/// Seeds in which addresses change.
+const RENUMBERED: u64 = 40;
+
 /// Seeds that are run twice.
 const TWICE: u64 = 20;
 
@@ -26,6 +29,21 @@ fn the_first_half_of_the_seeds_keeps_every_invariant() {
 #[test]
 fn the_second_half_of_the_seeds_keeps_every_invariant() {
     sweep(SEEDS / 2..SEEDS);
+}
+
+#[test]
+fn a_cluster_serves_again_wherever_its_nodes_come_back() {
+    let mut counts: BTreeMap<_, u64> = BTreeMap::new();
+    for seed in 0..RENUMBERED {
+        let summary = run(Plan::of(seed).renumbering(), false);
+        let summary = summary.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        for (what, count) in summary.counts {
+            *counts.entry(what).or_default() += count;
+        }
+    }
+    for what in ["nodes moved alone", "clusters moved"] {
+        assert!(counts.get(what) >= Some(&ENOUGH), "{what}: {counts:?}");
+    }
 }
 
 #[test]
@@ -108,7 +126,7 @@ fn attempt(seed: u64) -> Summary {
 }
 
 /// Kinds of fault that a run may hold.
-const KINDS: [&str; 48] = [
+const KINDS: [&str; 50] = [
     "bit flip at rest",
     "bit flip in a snapshot",
     "bit flip on read",
@@ -135,6 +153,8 @@ const KINDS: [&str; 48] = [
     "lying sync of snapshots",
     "member change",
     "misdirected write",
+    "move",
+    "move of all",
     "needless election",
     "pause",
     "placement",

@@ -1,7 +1,7 @@
 //! The steward of a node, what it sees, and when it looks.
 
 use coracle_driver::directory::Founder;
-use coracle_driver::steward::{Steward, StewardConfig, View};
+use coracle_driver::steward::{Address, Steward, StewardConfig, View};
 use coracle_proto::{Index, NodeId};
 
 /// Name of the cluster.
@@ -22,8 +22,8 @@ pub(crate) struct Watch {
 
 impl Watch {
     /// The steward of a node whose group 0 had applied `mark` in its last life, in a cluster that these
-    /// nodes found.
-    pub(crate) fn new(node: NodeId, mark: Index, founders: u64) -> Self {
+    /// nodes found. `moved`: what it announces, in a run in which that changes.
+    pub(crate) fn new(node: NodeId, mark: Index, founders: u64, moved: Option<Address>) -> Self {
         let spec = crate::spec();
         let config = StewardConfig {
             node,
@@ -31,7 +31,7 @@ impl Watch {
             cluster: CLUSTER.into(),
             founders: (1..=founders).map(founder).collect(),
             admin: None,
-            moved: None,
+            moved,
             contract: spec.contract,
             epoch: spec.epoch,
         };

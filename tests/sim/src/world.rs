@@ -1,5 +1,6 @@
 //! The event loop: one thread, one clock, one queue.
 
+mod addresses;
 mod attacks;
 mod calendars;
 mod cluster;
@@ -46,6 +47,7 @@ use crate::survive::set_harmed;
 use crate::tape::Tape;
 use crate::trace::Trace;
 use crate::witness::Witness;
+use addresses::Places;
 use cluster::Cluster;
 use divergence::Divergence;
 use errands::Errands;
@@ -224,6 +226,7 @@ pub(crate) struct World {
     orders: Orders,
     errands: Errands,
     cluster: Cluster,
+    places: Places,
     imports: Imports,
     poisoned: Poisoned,
     divergence: Divergence,
@@ -330,6 +333,7 @@ impl World {
             orders: Orders::default(),
             errands: Errands::default(),
             cluster: Cluster::default(),
+            places: Places::new(&plan),
             imports: Imports::default(),
             poisoned: Poisoned::default(),
             divergence: Divergence::default(),

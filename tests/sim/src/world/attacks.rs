@@ -95,6 +95,8 @@ impl World {
                     self.stop(node, power, time);
                 }
             }
+            Attack::Move { node, time } => self.move_one(NodeId(node), time),
+            Attack::MoveAll { swap, time } => self.move_all(swap, time),
             Attack::Hunt { time } => {
                 self.hunt_until = self.now + time;
                 if let Some(leader) = self.leader() {

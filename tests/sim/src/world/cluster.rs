@@ -167,6 +167,7 @@ impl World {
         {
             process.joined = true;
             process.peers = nodes.into_iter().collect();
+            self.place(node);
             self.after(time, Action::Start { node });
         }
     }

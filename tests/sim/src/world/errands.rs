@@ -100,7 +100,8 @@ impl World {
                 self.end_errand(number, done);
                 return;
             }
-            Errand::TellAddress { .. } => {
+            Errand::TellAddress { to, quic } => {
+                self.tell_address(node, &to, &quic);
                 self.end_errand(number, true);
                 return;
             }

@@ -591,10 +591,12 @@ impl World {
             return Ok(());
         }
         self.cure_at_times(node);
+        let moved = self.places.start(node);
+        self.dial();
         let Some(process) = self.processes.get_mut(&node) else {
             return Ok(());
         };
-        let recovered = match process.start(&self.plan, now) {
+        let recovered = match process.start(&self.plan, now, moved) {
             Ok(recovered) => recovered,
             Err(refusal) => return self.refused(node, &refusal),
         };

@@ -33,6 +33,7 @@ impl World {
         other
             .or_else(|| self.left_over())
             .or_else(|| self.wrong_time())
+            .or_else(|| self.misplaced())
     }
 
     /// A node that runs, or a replica that is there, though it was removed.

@@ -148,6 +148,7 @@ impl World {
     /// A steward has seen everything but the other nodes.
     fn decide(&mut self, node: NodeId) -> Check {
         let now = self.now;
+        self.keep_addresses(node);
         let peers = self.peers(node);
         let Some(process) = self.processes.get_mut(&node) else {
             return Ok(());
@@ -185,6 +186,7 @@ impl World {
                 self.push(node, group, Task::Retry);
             }
             Wish::Disconnect(peer) => {
+                self.places.forget(node, peer);
                 if let Some(process) = self.processes.get_mut(&node) {
                     process.peers.remove(&peer);
                 }
