@@ -19,6 +19,7 @@ mod failover;
 mod golden_folder;
 mod health;
 mod hostile;
+mod hosts;
 mod https;
 mod identity;
 mod images;
