@@ -29,6 +29,9 @@ pub struct Config {
     pub cluster: String,
     /// This node.
     pub node: u64,
+    /// What this node may fail together with: a rack, a building, a provider's zone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
     /// Where everything is stored; relative to the file.
     pub data_dir: PathBuf,
     /// Where compiled plugins are kept. Nodes of one machine that share it compile each plugin once. Without it, or if this
@@ -165,6 +168,8 @@ pub struct Raft {
     pub quiesce_after: u32,
     /// So long after a node is back, it spreads the leaders of fsms over the nodes. 0: never.
     pub spread_after_ms: u64,
+    /// As a leader, this node commits only what voters of so many zones have on their disks; below 2, zones play no part.
+    pub commit_zones: u64,
 }
 
 /// When a clock is wrong.
@@ -292,6 +297,7 @@ impl Default for Raft {
             max_uncommitted_bytes: 32 << 20,
             quiesce_after: 10,
             spread_after_ms: 5000,
+            commit_zones: 0,
         }
     }
 }

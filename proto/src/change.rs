@@ -82,6 +82,8 @@ pub enum ChangeRefusal {
     Witness { node: NodeId },
     /// More than [`MAX_MEMBERS`](crate::MAX_MEMBERS).
     TooMany,
+    /// The voters would stand in fewer [`Zones`](crate::Zones) than a commit waits for.
+    Zones { needed: usize },
 }
 
 impl fmt::Display for ChangeRefusal {
@@ -105,6 +107,10 @@ impl fmt::Display for ChangeRefusal {
                 "{node} cannot turn into or from a witness, it has to be removed first"
             ),
             Self::TooMany => write!(f, "there would be too many members"),
+            Self::Zones { needed } => write!(
+                f,
+                "the voters would stand in fewer than {needed} zones, for which commits wait"
+            ),
         }
     }
 }

@@ -6,8 +6,8 @@ use crate::quorum::committed_index;
 use crate::{Index, ReplicaId};
 
 impl Leader {
-    /// Commits what a majority has on its disk, this leader included; true if the commit index
-    /// moved. Only an entry of the own term is committed by counting, and those before it with it.
+    /// Commits what a majority has on its disk, this leader included, and enough zones; true if the commit
+    /// index moved. Only an entry of the own term is committed by counting, and those before it with it.
     /// An older entry may be on a majority and be lost all the same (figure 3.7 of the thesis):
     ///
     /// ```text
@@ -29,6 +29,7 @@ impl Leader {
             None => (*id == own).then(|| core.log.durable()),
         };
         let index = committed_index(core.log.configuration(), matched);
+        let index = index.min(core.zones.reached(core.log.configuration(), matched));
         let own_term = core.log.term_at(index) == Some(core.term());
         if index <= core.commit || !own_term {
             return false;

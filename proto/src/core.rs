@@ -8,7 +8,7 @@ use crate::log::Log;
 use crate::writes::Writes;
 use crate::{
     Config, Configuration, Effect, Effects, Entry, Envelope, HardState, Index, LogId, Message,
-    NodeId, PersistId, ReplicaId, SnapshotMeta, Term,
+    NodeId, PersistId, ReplicaId, SnapshotMeta, Term, Zones,
 };
 
 /// What one step wants done; empty between steps.
@@ -59,6 +59,7 @@ pub(crate) struct Core {
     pub(crate) questions: u64,
     /// Nodes that the transport reported down and that were not heard since.
     pub(crate) down: BTreeSet<NodeId>,
+    pub(crate) zones: Zones,
     pub(crate) clock: Clock,
     pub(crate) out: Outbox,
 }

@@ -262,6 +262,7 @@ impl Display for Input {
             Self::Transfer { id, to: None } => write!(f, "transfer x{}", id.0),
             Self::ForgetLeader => write!(f, "forget-leader"),
             Self::SetPriority(priority) => write!(f, "set-priority {priority}"),
+            Self::SetZones(zones) => write!(f, "set-zones {zones:?}"),
             Self::LogRead { to, entries } => write!(f, "log-read {} for {to}", List(entries)),
             Self::SnapshotSent { to, delivered } => {
                 write!(f, "snapshot-sent {to} delivered={delivered}")

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::{
     Config, ConfigurationChange, Entry, Envelope, LogId, NodeId, PersistId, ProposalId, ReadId,
-    ReplicaId, SnapshotMeta, TransferId,
+    ReplicaId, SnapshotMeta, TransferId, Zones,
 };
 
 /// Which timer ran out.
@@ -116,4 +116,6 @@ pub enum Input {
         /// A fresh random number.
         jitter: u64,
     },
+    /// The zones that commits wait for from now on.
+    SetZones(Zones),
 }

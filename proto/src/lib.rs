@@ -9,7 +9,7 @@
 //!
 //! - Who leads? `election`, `transfer`, `timers`
 //! - How does an entry reach the others? `replication`, `progress`, `follower`, `log`
-//! - When is it committed, and when is it on the disk? `commit`, `quorum`, `writes`
+//! - When is it committed, and when is it on the disk? `commit`, `quorum`, `zones`, `writes`
 //! - What does a read see? `read_index`, `lease`, `remote_read`
 //! - Who is a member? `configuration`, `membership`, `incarnation`
 //!
@@ -57,6 +57,7 @@ mod read_index;
 mod replication;
 mod timers;
 mod transfer;
+mod zones;
 
 pub mod quorum;
 
@@ -79,3 +80,4 @@ pub use instant::Instant;
 pub use message::{AppendOutcome, Envelope, Message, VoteKind};
 pub use raft::Raft;
 pub use status::{LeaseView, PeerStatus, ProgressState, Role, Status, TimeView};
+pub use zones::Zones;

@@ -115,7 +115,13 @@ impl Leader {
         }
         let index = core.log.last().index + 1;
         let next = now.change(index, &change.changes, change.transition);
-        next.map_err(RefuseReason::Change)
+        let next = next.map_err(RefuseReason::Change)?;
+        // It would be in force at once, and neither it nor anything after it could be committed.
+        if !core.zones.are_spanned(&next, |_| true) {
+            let needed = core.zones.needed();
+            return Err(RefuseReason::Change(ChangeRefusal::Zones { needed }));
+        }
+        Ok(next)
     }
 
     /// In force at once: its new members are fed from here on, and its voters are counted.

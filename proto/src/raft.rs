@@ -15,7 +15,7 @@ use crate::writes::Writes;
 use crate::{
     Config, Configuration, Effect, Effects, Entry, HardState, Index, Initial, Input, Instant,
     LogId, NodeId, PersistId, ProposalId, ReadId, ReadMode, RefuseReason, ReplicaId, Role, Status,
-    Term, TimeView, TransferOutcome,
+    Term, TimeView, TransferOutcome, Zones,
 };
 
 /// The Raft state machine of one replica of one group.
@@ -66,6 +66,7 @@ impl Raft {
                 writes: Writes::default(),
                 questions: jitter,
                 down: BTreeSet::new(),
+                zones: Zones::default(),
                 clock,
                 out: Outbox::default(),
             },
@@ -74,6 +75,13 @@ impl Raft {
             broken,
             halted: false,
         }
+    }
+
+    /// The same replica, whose commits wait for zones from its first step on.
+    #[must_use]
+    pub fn in_zones(mut self, zones: Zones) -> Self {
+        self.core.zones = zones;
+        self
     }
 
     /// Feeds one event; what is to be done is appended to `effects`, in order.
@@ -253,6 +261,13 @@ impl Raft {
             Input::SetPriority(priority) => {
                 self.core.config.priority = priority;
                 self.core.clock.tune(&self.core.config);
+                Ok(())
+            }
+            Input::SetZones(zones) => {
+                self.core.zones = zones;
+                if let State::Leader(leader) = &mut self.state {
+                    leader.advance_commit(&mut self.core);
+                }
                 Ok(())
             }
             Input::LogRead { to, entries } => {

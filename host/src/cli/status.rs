@@ -1,6 +1,7 @@
 //! `coracle status`: nodes and fsms, as each node sees them.
 
 mod releases;
+mod zones;
 
 use clap::Args;
 use coracle_client::{
@@ -182,6 +183,9 @@ pub(super) fn text(views: &[View]) -> String {
         .filter_map(|it| Some(it.status.as_ref().ok()?.node))
         .collect();
     for line in fullest(views).map_or_else(Vec::new, |it| releases::lines(it, &shown)) {
+        text = format!("{text}\n{line}");
+    }
+    for line in zones::lines(&reports().collect::<Vec<_>>()) {
         text = format!("{text}\n{line}");
     }
     if fsms.len() > 1 {

@@ -16,6 +16,8 @@ const FRAMING_BYTES: u64 = 64 << 10;
 /// A larger command could be appended, but never be sent to another node: its group would stand
 /// still for good.
 pub(super) const MAX_COMMAND_BYTES: u64 = coracle_transport::MAX_FRAME_BYTES as u64 - FRAMING_BYTES;
+/// Longest name of a zone, as for a label of Kubernetes.
+const MAX_ZONE_BYTES: usize = 63;
 /// Largest plugin.
 const MAX_PLUGIN_BYTES: u64 = 256 << 20;
 /// The election timeout must leave room for heartbeats that are lost.
@@ -57,6 +59,7 @@ pub(super) fn check(config: &Config) -> Result<(), Wrong> {
     listen(config)?;
     peers(config)?;
     timing(config)?;
+    zones(config)?;
     limits(config)?;
     fsm_limits(config)
 }
@@ -167,6 +170,29 @@ fn timing(config: &Config) -> Result<(), Wrong> {
         return wrong("raft.clock_drift_ms", reason);
     }
     Ok(())
+}
+
+fn zones(config: &Config) -> Result<(), Wrong> {
+    let needed = config.raft.commit_zones;
+    if needed > MAX_NODES as u64 {
+        let reason = format!("{needed} zones, but a cluster has at most {MAX_NODES} nodes");
+        return wrong("raft.commit_zones", reason);
+    }
+    match config.zone.as_deref().map(zone_name) {
+        Some(Err(reason)) => wrong("zone", reason),
+        _ => Ok(()),
+    }
+}
+
+/// Reads the name of a zone.
+pub(crate) fn zone_name(name: &str) -> Result<String, String> {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+    if (1..=MAX_ZONE_BYTES).contains(&name.len()) && name.chars().all(is_plain) {
+        return Ok(name.to_owned());
+    }
+    Err(format!(
+        "{name:?} is not 1 to {MAX_ZONE_BYTES} letters, digits, dots, underscores and hyphens"
+    ))
 }
 
 fn limits(config: &Config) -> Result<(), Wrong> {

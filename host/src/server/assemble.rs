@@ -129,6 +129,8 @@ pub(super) fn assemble(
         }
     }
     calls.inbox.push(Event::Comparing(true));
+    let (node, zone) = (calls.node, calls.settings.file.zone.clone());
+    calls.inbox.push(Event::Zone { node, zone });
     let system = recovered.groups.get(&GroupId::SYSTEM);
     if system.is_none() && !calls.settings.file.joined {
         calls.inbox.push(host_system_group(&calls));
@@ -285,6 +287,7 @@ pub(super) fn transport_config(
             features: Feature::names(),
             // Known once the data folder is open.
             migrated: false,
+            zone: config.zone.clone(),
         },
         limits: coracle_transport::TransportOptions::detecting(
             config.raft.election_timeout() * DETECTION_TIMEOUTS,

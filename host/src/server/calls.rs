@@ -35,6 +35,7 @@ pub(super) mod tenants;
 pub(super) mod tokenless;
 mod unfit;
 mod verify;
+mod zones;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;

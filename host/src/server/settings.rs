@@ -273,6 +273,7 @@ pub(super) fn node_config(config: &Config) -> NodeConfig {
             quiesce_after: config.raft.quiesce_after,
             ..default.raft
         },
+        commit_zones: size(config.raft.commit_zones),
         max_command_bytes: size(config.limits.command_bytes),
         max_queued_commands: size(config.limits.queued_commands),
         max_queued_bytes: size(config.limits.queued_bytes),

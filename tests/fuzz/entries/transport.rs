@@ -18,6 +18,7 @@ pub fn hello(epochs: Vec<u32>) -> Vec<u8> {
             release: "0.2.0 (0123abc)".to_owned(),
             features: ["tokenless".to_owned()].into(),
             migrated: true,
+            zone: Some("eu-1a".to_owned()),
         }),
         epochs,
     };

@@ -17,11 +17,13 @@ pub enum Bug {
     SnapshotClaimsMore,
     /// A leader's promises are taken to last for ever.
     LeaseNeverEnds,
+    /// Every node is taken to stand in a zone of its own.
+    ZonesMistaken,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::VoteForgotten,
         Self::WriteAcknowledgedEarly,
         Self::EchoInvented,
@@ -29,6 +31,7 @@ impl Bug {
         Self::AcknowledgementCountedTwice,
         Self::SnapshotClaimsMore,
         Self::LeaseNeverEnds,
+        Self::ZonesMistaken,
     ];
 
     /// Its name on the command line.
@@ -41,6 +44,7 @@ impl Bug {
             Self::AcknowledgementCountedTwice => "acknowledgement-counted-twice",
             Self::SnapshotClaimsMore => "snapshot-claims-more",
             Self::LeaseNeverEnds => "lease-never-ends",
+            Self::ZonesMistaken => "zones-mistaken",
         }
     }
 }

@@ -24,6 +24,8 @@ pub enum Invariant {
     StateMachineSafety,
     /// What is committed is durable at a quorum, of both halves of a joint configuration.
     CommitOnQuorum,
+    /// Where nodes have zones, it is durable in two of them, in both halves as well.
+    CommitInZones,
     /// A vote or an acknowledgement is durable before it is said.
     DurableFirst,
     /// A read sees everything that was committed when it began.
@@ -43,12 +45,13 @@ pub(crate) struct Broken {
 
 impl Invariant {
     /// All of them.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::ElectionSafety,
         Self::LogMatching,
         Self::LeaderCompleteness,
         Self::StateMachineSafety,
         Self::CommitOnQuorum,
+        Self::CommitInZones,
         Self::DurableFirst,
         Self::ReadFreshness,
         Self::ConfigurationOverlap,
@@ -63,6 +66,7 @@ impl Invariant {
             Self::LeaderCompleteness => "leader completeness",
             Self::StateMachineSafety => "state machine safety",
             Self::CommitOnQuorum => "commit on a durable quorum",
+            Self::CommitInZones => "commit in two zones",
             Self::DurableFirst => "durable before said",
             Self::ReadFreshness => "read freshness",
             Self::ConfigurationOverlap => "configurations overlap",
@@ -78,6 +82,7 @@ impl Invariant {
             Self::LeaderCompleteness => |_, state| state.keeps(Self::LeaderCompleteness),
             Self::StateMachineSafety => |_, state| state.keeps(Self::StateMachineSafety),
             Self::CommitOnQuorum => |_, state| state.keeps(Self::CommitOnQuorum),
+            Self::CommitInZones => |_, state| state.keeps(Self::CommitInZones),
             Self::DurableFirst => |_, state| state.keeps(Self::DurableFirst),
             Self::ReadFreshness => |_, state| state.keeps(Self::ReadFreshness),
             Self::ConfigurationOverlap => |_, state| state.keeps(Self::ConfigurationOverlap),
@@ -181,10 +186,28 @@ impl State {
         let last = LogId { term, ..last };
         let durable = |id: &ReplicaId| self.replica(*id).is_some_and(|r| r.disk.holds(last));
         let then = before.is_some_and(|before| quorum(before, durable));
-        if !then && !quorum(replica.raft.configuration(), durable) {
+        let now = replica.raft.configuration();
+        let mut counted = before.into_iter().chain([now]);
+        if !then && !quorum(now, durable) {
             let detail = format!("{id} commits {last}, which no quorum has");
             self.broke(Invariant::CommitOnQuorum, detail);
+        } else if !counted.any(|it| self.is_in_two_zones(it, durable)) {
+            let detail = format!("{id} commits {last}, which only one zone has");
+            self.broke(Invariant::CommitInZones, detail);
         }
+    }
+
+    fn is_in_two_zones(
+        &self,
+        configuration: &Configuration,
+        has: impl Fn(&ReplicaId) -> bool,
+    ) -> bool {
+        let spans = |half: &BTreeSet<ReplicaId>| {
+            let holders = half.iter().filter(|id| has(id));
+            let zones: BTreeSet<_> = holders.map(|id| self.zones[id.node.0 as usize - 1]).collect();
+            half.is_empty() || zones.len() > 1
+        };
+        self.zones.is_empty() || (spans(&configuration.voters) && spans(&configuration.outgoing))
     }
 
     fn check_completeness(&mut self) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use coracle_proto::{Config, Configuration, GroupId, Instant, NodeId, Raft, ReplicaId, Role};
+use coracle_proto::{Config, Configuration, GroupId, Instant, NodeId, Raft, ReplicaId, Role, Zones};
 
 use crate::disk::{Disk, Write};
 use crate::network::fingerprint;
@@ -33,7 +33,7 @@ pub(crate) struct Replica {
 
 impl Replica {
     pub(crate) fn new(id: ReplicaId, disk: Disk, slice: &Slice, now: Instant) -> Self {
-        let raft = Raft::new(config(id, slice), disk.initial(), now, 0);
+        let raft = Raft::new(config(id, slice), disk.initial(), now, 0).in_zones(zones(slice.zones));
         let mut replica = Self {
             raft,
             disk,
@@ -76,6 +76,12 @@ pub(crate) fn member(node: u64) -> ReplicaId {
 
 pub(crate) fn initial_configuration(voters: u64) -> Configuration {
     Configuration::initial((1..=voters).map(NodeId))
+}
+
+/// The rule for nodes from 1 on that stand in these zones.
+pub(crate) fn zones(names: &[&str]) -> Zones {
+    let named = (1..).zip(names).map(|(node, it)| (NodeId(node), (*it).to_owned()));
+    Zones::new(names.len().min(2), named)
 }
 
 fn config(id: ReplicaId, slice: &Slice) -> Config {

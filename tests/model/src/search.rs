@@ -258,6 +258,10 @@ impl Search {
             (Some(Bug::LeaseNeverEnds), Message::HeartbeatReply { hold, .. }) => {
                 *hold *= 1000;
             }
+            (Some(Bug::ZonesMistaken), Message::AppendReply(_)) => {
+                let mistaken = crate::replica::zones(&["a", "b", "c", "d"]);
+                self.step(state, envelope.to, Input::SetZones(mistaken));
+            }
             (Some(Bug::SnapshotClaimsMore), Message::Snapshot { meta }) => meta.last.index += 1,
             (
                 Some(Bug::AcknowledgementCountedTwice),

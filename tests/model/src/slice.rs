@@ -79,6 +79,8 @@ pub struct Slice {
     pub change: &'static [Change],
     /// To whom leadership is handed.
     pub successor: u64,
+    /// The zone of each node from 1 on. If there are any, a commit waits for two of them.
+    pub zones: &'static [&'static str],
     /// How often things happen.
     pub budget: Budget,
     /// What has to be reached: a slice that reaches nothing shows nothing.
@@ -122,6 +124,7 @@ const PLAIN: Slice = Slice {
     served: &[1],
     change: &[],
     successor: 2,
+    zones: &[],
     budget: NOTHING,
     goals: &[],
 };
@@ -169,6 +172,22 @@ const SLICES: &[Slice] = &[
             changes: 1,
             elections: 1,
             crashes: 1,
+            ..NOTHING
+        },
+        goals: &[Goal::Joint, Goal::JointLeft, Goal::TwoLeaders],
+        ..PLAIN
+    },
+    Slice {
+        name: "zones",
+        about: "commits wait for two zones, while the one voter of the second is replaced and there is an election",
+        zones: &["a", "a", "b", "b"],
+        flights: 4,
+        slow_disk: false,
+        campaigners: &[2],
+        change: &[Change::Voter(NodeId(4)), Change::Remove(NodeId(3))],
+        budget: Budget {
+            changes: 1,
+            elections: 1,
             ..NOTHING
         },
         goals: &[Goal::Joint, Goal::JointLeft, Goal::TwoLeaders],

@@ -29,6 +29,8 @@ pub struct State {
     /// Whether time makes a difference to the replicas.
     timed: bool,
     on_time: bool,
+    /// See [`Slice::zones`].
+    pub(crate) zones: &'static [&'static str],
 }
 
 impl Hash for State {
@@ -77,6 +79,7 @@ impl State {
             },
             timed: slice.check_quorum,
             on_time: slice.on_time,
+            zones: slice.zones,
         }
     }
 

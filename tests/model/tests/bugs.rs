@@ -42,6 +42,12 @@ fn an_acknowledgement_counted_twice_commits_without_both_halves() {
 }
 
 #[test]
+fn a_leader_that_mistakes_the_zones_commits_within_one() {
+    let broken = breaks("zones", Bug::ZonesMistaken);
+    assert_eq!(broken, Some(Invariant::CommitInZones.name()));
+}
+
+#[test]
 fn a_snapshot_that_claims_more_commits_what_nobody_did() {
     let broken = breaks("snapshot", Bug::SnapshotClaimsMore);
     assert_eq!(broken, Some(Invariant::CommitOnQuorum.name()));

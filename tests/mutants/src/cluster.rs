@@ -14,7 +14,7 @@ use bytes::Bytes;
 use coracle_proto::{
     Change, Config, Configuration, ConfigurationChange, Effect, Entry, Envelope, GroupId, Index,
     Input, Instant, Message, NodeId, ProposalId, ReadId, ReadMode, ReplicaId, Role, Status, Term,
-    TimeoutKind, TransferId, Transition,
+    TimeoutKind, TransferId, Transition, Zones,
 };
 
 use member::{Member, Written};
@@ -182,6 +182,10 @@ impl Cluster {
     /// Whether a read waits for its answer.
     pub(crate) fn read_waits(&self) -> bool {
         self.rules.read_waits()
+    }
+
+    pub(crate) fn set_zones(&mut self, node: u64, zones: Zones) {
+        self.step(node, Input::SetZones(zones));
     }
 
     pub(crate) fn transfer(&mut self, node: u64, to: u64) {

@@ -183,6 +183,14 @@ mutants! {
             "A leader counts what its own disk has not finished."
             "proto/src/commit.rs":
                 "core.log.durable()" => "core.log.last().index"
+        CommitInOneZone "commit-in-one-zone"
+            "Two voters of the same zone count as two zones."
+            "proto/src/zones.rs":
+                "*other == zone" => "other.is_empty()"
+        WitnessCountsForZone "witness-counts-for-zone"
+            "A witness, which has no payloads, counts for its zone."
+            "proto/src/zones.rs":
+                "&configuration.witnesses" => "&configuration.learners"
         CommitBeyondMatch "commit-beyond-match"
             "A follower takes a commit index beyond what it knows to match."
             "proto/src/commit.rs":

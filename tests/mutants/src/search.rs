@@ -36,6 +36,7 @@ impl Search {
         use Mutant as M;
         let shape = match mutant {
             M::CommitOldTermByCount => Shape::Hunt,
+            M::CommitInOneZone | M::WitnessCountsForZone => Shape::Zones,
             M::LeaseKeptOnTransfer
             | M::LeaseOfPausedClock
             | M::PromiseBroken
@@ -102,6 +103,7 @@ impl fmt::Display for Search {
             Self::Simulator(Shape::Members) => "simulator: members",
             Self::Simulator(Shape::Snapshots) => "simulator: snapshots",
             Self::Simulator(Shape::Operators) => "simulator: nodes and fsms that come and go",
+            Self::Simulator(Shape::Zones) => "simulator: zones",
             Self::Redb => "simulator: production log",
             Self::Storage => "log against a model",
             Self::Access => "who may do what",

@@ -17,6 +17,9 @@ const SPECIAL_EVERY: u64 = 8;
 /// [renumbering](Plan::renumbering).
 const RARE_EVERY: u64 = 32;
 
+/// One seed in so many is [in zones](Plan::in_zones), whatever else it is.
+const ZONES_EVERY: u64 = 9;
+
 /// In so many of a thousand rots any disk may be damaged, so that most of them often are.
 const ALL_ROT_PER_MILLE: u64 = 250;
 
@@ -154,6 +157,21 @@ impl Plan {
 
     /// What this seed means.
     pub fn of(seed: u64) -> Self {
+        let plan = Self::shaped(seed);
+        match seed % ZONES_EVERY == 4 && plan.nodes >= 3 {
+            true => plan.in_zones(),
+            false => plan,
+        }
+    }
+
+    /// The same with commits that wait for two zones.
+    #[must_use]
+    pub fn in_zones(mut self) -> Self {
+        self.settings.zones = true;
+        self
+    }
+
+    fn shaped(seed: u64) -> Self {
         let plan = Self::drawn(seed);
         match seed % SPECIAL_EVERY {
             3 => plan.churn(),

@@ -60,6 +60,8 @@ pub struct Settings {
     pub images: bool,
     /// Whether stewards look at only some of the groups, most of the time.
     pub focused: bool,
+    /// Whether commits wait for two zones.
+    pub zones: bool,
 }
 
 impl Default for Settings {
@@ -89,6 +91,7 @@ impl Default for Settings {
             notice_time: 0,
             images: false,
             focused: false,
+            zones: false,
         }
     }
 }
@@ -122,6 +125,7 @@ impl Settings {
             notice_time: 0,
             images: false,
             focused: false,
+            zones: false,
         }
     }
 
@@ -145,6 +149,7 @@ impl Settings {
                 max_pending_reads: self.max_pending_reads,
                 ..default.raft
             },
+            commit_zones: if self.zones { 2 } else { 0 },
             max_group_commands: self.max_group_commands,
             max_queued_commands: self.max_queued_commands,
             max_inflight_groups: self.max_inflight_groups,
@@ -155,5 +160,15 @@ impl Settings {
             notice_time: Duration::from_millis(self.notice_time),
             ..default
         }
+    }
+}
+
+/// Where a node stands. The first zone has a majority of three nodes and of five, so a majority alone is not enough.
+pub(crate) fn zone_of(node: NodeId) -> Option<&'static str> {
+    match node.0 {
+        1 | 2 | 5 => Some("a"),
+        3 | 4 => Some("b"),
+        6 => None,
+        _ => Some("c"),
     }
 }

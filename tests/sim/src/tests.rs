@@ -94,6 +94,7 @@ fn sweep(seeds: Range<u64>) {
     }
     for what in [
         "checkpoints",
+        "commits in two zones",
         "disk faults",
         "elections",
         "evictions",

@@ -25,6 +25,7 @@ mod settled;
 mod stewards;
 mod transfer;
 mod waiters;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -68,6 +68,7 @@ mod time;
 mod unfit;
 mod verification;
 pub mod wire;
+mod zones;
 
 pub use access::{
     AccessCreated, AccessInfo, AccessList, AccessRevoked, CreateAccess, Role, UnknownRole,
@@ -111,3 +112,4 @@ pub use tenants::{SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
 pub use time::{ClockInfo, ClocksAccepted, Rewound, TimeAhead};
 pub use unfit::UnfitReason;
 pub use verification::{Checked, StatusReport, Unexportable, Verification};
+pub use zones::{VoterZone, ZoneStatus};

@@ -5,7 +5,7 @@ use std::ops::Deref;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Status;
+use crate::{Status, ZoneStatus};
 
 /// What a node has found when it restored a state in a fresh instance, had that write it again, and compared the two.
 /// A state that is refused for it gives an error instead.
@@ -49,6 +49,9 @@ pub struct StatusReport {
     /// What is amiss with its clock or the time of its groups, if anything is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<crate::ClockInfo>,
+    /// Missing if the node knows of no zone and waits for none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zones: Option<ZoneStatus>,
 }
 
 /// An fsm whose state cannot be written, or does not come back.
@@ -96,6 +99,7 @@ impl StatusReport {
             unexportable,
             unfit: Vec::new(),
             clock: None,
+            zones: None,
         }
     }
 }

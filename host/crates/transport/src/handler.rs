@@ -23,7 +23,7 @@ pub enum Refusal {
     Unknown,
 }
 
-/// Receives what peers send. The first three are called from the tasks that read the network, and
+/// Receives what peers send. The first four are called from the tasks that read the network, and
 /// must not block: a slow `received` holds up that peer's lane, and nothing else.
 ///
 /// `from` is always the node in the peer's certificate.
@@ -31,6 +31,11 @@ pub trait Handler: Send + Sync {
     /// A frame arrived; every envelope's sender is `from`. Frames of one lane arrive in order and
     /// one after the other, those of different lanes at the same time.
     fn received(&self, from: NodeId, envelopes: Vec<Envelope>);
+
+    /// What a node says of its zone; right before each `peer_up`.
+    fn peer_zone(&self, node: NodeId, zone: Option<String>) {
+        let _ = (node, zone);
+    }
 
     /// The connection *to* this node stands: what is sent now goes out.
     fn peer_up(&self, node: NodeId);

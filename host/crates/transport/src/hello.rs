@@ -196,8 +196,12 @@ impl Hello {
             epochs: self.epochs.clone(),
         };
         let bytes = postcard::to_stdvec(&sent)?;
-        Ok(match &self.introduction {
-            Some(introduction) => postcard::to_extend(introduction, bytes)?.into(),
+        let Some(introduction) = &self.introduction else {
+            return Ok(bytes.into());
+        };
+        let bytes = postcard::to_extend(introduction, bytes)?;
+        Ok(match &introduction.zone {
+            Some(zone) => postcard::to_extend(zone, bytes)?.into(),
             None => bytes.into(),
         })
     }
@@ -206,8 +210,7 @@ impl Hello {
         let (sent, rest) = postcard::take_from_bytes::<Sent>(bytes)?;
         let introduction = match rest {
             [] => None,
-            // What follows it are the fields of a newer node.
-            rest => Some(postcard::take_from_bytes(rest)?.0),
+            rest => Some(read_introduction(rest)?),
         };
         Ok(Self {
             versions: Versions {
@@ -221,6 +224,16 @@ impl Hello {
             introduction,
         })
     }
+}
+
+/// What follows the zone are the fields of a newer node, which sends an empty zone before them if it has none.
+fn read_introduction(bytes: &[u8]) -> Result<Introduction, postcard::Error> {
+    let (mut introduction, rest) = postcard::take_from_bytes::<Introduction>(bytes)?;
+    if !rest.is_empty() {
+        let (zone, _) = postcard::take_from_bytes::<String>(rest)?;
+        introduction.zone = (!zone.is_empty()).then_some(zone);
+    }
+    Ok(introduction)
 }
 
 #[cfg(test)]
@@ -247,6 +260,7 @@ mod tests {
             release: "0.2.0 (0123abc)".into(),
             features: names(features),
             migrated: true,
+            zone: None,
         };
         Hello {
             introduction: Some(introduction),
@@ -265,6 +279,20 @@ mod tests {
         assert!(hello.encode().expect("encodes").starts_with(&before));
         coracle_golden::check(
             "golden/hello.v2.hex",
+            &[("prod-3", hello)],
+            |hello| hello.encode().expect("encodes").into(),
+            |bytes| Hello::decode(bytes).expect("decodes"),
+        );
+    }
+
+    #[test]
+    fn a_zone_follows_the_introduction() {
+        let mut hello = introduced(&["timers", "tokenless"]);
+        let before = hello.encode().expect("encodes");
+        hello.introduction.as_mut().expect("has one").zone = Some("eu-1a".into());
+        assert!(hello.encode().expect("encodes").starts_with(&before));
+        coracle_golden::check(
+            "golden/hello.v3.hex",
             &[("prod-3", hello)],
             |hello| hello.encode().expect("encodes").into(),
             |bytes| Hello::decode(bytes).expect("decodes"),
@@ -311,7 +339,7 @@ mod tests {
     fn fields_added_by_a_newer_version_are_ignored() {
         let hello = introduced(&["timers"]);
         let mut bytes = hello.encode().expect("encodes").to_vec();
-        bytes.extend_from_slice(b"something new");
+        bytes.extend_from_slice(b"\0something new");
         assert_eq!(Hello::decode(&bytes).expect("decodes"), hello);
     }
 

@@ -246,6 +246,8 @@ async fn serve(
     tracing::info!(peer = %peer.node, addr = %connection.remote_address(), "connected");
     let hello = greeted.hello.clone();
     peer.set_up(connection, greeted);
+    let zone = hello.introduction.as_ref().and_then(|it| it.zone.clone());
+    shared.handler.peer_zone(peer.node, zone);
     shared.handler.peer_up(peer.node);
     let writers = writer::spawn_all(shared, peer, connection, stop);
     let why = tokio::select! {

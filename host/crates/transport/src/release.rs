@@ -18,6 +18,9 @@ pub struct Introduction {
     pub features: BTreeSet<String>,
     /// Whether its data folder came by migration from 461fb13.
     pub migrated: bool,
+    /// The zone that it stands in. In a hello it follows the rest, if there is one.
+    #[serde(skip)]
+    pub zone: Option<String>,
 }
 
 /// Why a node's release is refused. Both ends log the sentence, so it says "this node" of neither.

@@ -95,6 +95,7 @@ impl MemberService for Calls {
                 name: name.clone(),
                 placement,
             };
+            self.check_zones(&command).await?;
             self.directory(&command, deadline).await?;
             let nodes = place.nodes;
             Ok(Placed { name, nodes })
@@ -193,6 +194,7 @@ impl Calls {
             let staying = state.members.check_staying(*node);
             staying.map_err(Why::Directory)?;
         }
+        self.check_zones(&command).await?;
         let system = match takes_vote(&command) && !force {
             true => self.with_quorum(&voters).await?,
             false => self.led_system().await?,

@@ -36,6 +36,7 @@ impl Calls {
         let mut report = StatusReport::new(status, unexportable.collect());
         report.unfit = self.fitness.reasons();
         report.clock = self.clock_info();
+        report.zones = self.zone_status(&statuses).await;
         Some(report)
     }
 

@@ -51,6 +51,10 @@ impl Handler for PeerHandler {
         }
     }
 
+    fn peer_zone(&self, node: NodeId, zone: Option<String>) {
+        self.inbox.push(Event::Zone { node, zone });
+    }
+
     fn peer_up(&self, node: NodeId) {
         info!(peer = %node, "connected");
         self.known.tell_all(Happening::PeerUp { peer: node.0 });

@@ -48,3 +48,4 @@ mod tenants;
 mod upgrade;
 mod verification;
 mod whole_line;
+mod zones;

@@ -36,6 +36,8 @@ pub fn play(mutant: Mutant) -> Outcome {
         Mutant::TransferAsksFirst => election::transfer_asks_first(),
         Mutant::CommitOldTermByCount => replication::commit_old_term_by_count(),
         Mutant::CommitUnsyncedLeader => replication::commit_unsynced_leader(),
+        Mutant::CommitInOneZone => replication::second_zone_is_away(false),
+        Mutant::WitnessCountsForZone => replication::second_zone_is_away(true),
         Mutant::CommitBeyondMatch => replication::commit_beyond_match(),
         Mutant::ApplyUnsynced => replication::apply_unsynced(),
         Mutant::AckBeforeSync => replication::ack_before_sync(),

@@ -1,6 +1,6 @@
 //! The log from leader to follower, and what is committed.
 
-use coracle_proto::{AppendOutcome, Config, Configuration, LogId, Message, NodeId, TimeoutKind};
+use coracle_proto::{AppendOutcome, Config, Configuration, LogId, Message, NodeId, TimeoutKind, Zones};
 
 use super::Outcome;
 use crate::cluster::{Cluster, ELECTION, replica};
@@ -64,6 +64,23 @@ pub(super) fn commit_old_term_by_count() -> Outcome {
     cluster.isolate(1);
     cluster.elect(5);
     cluster.elect(5);
+    cluster.verdict()
+}
+
+/// Nodes 1 and 2 stand in one zone. In the other, node 3 is cut off; node 4 is there only as a witness, if at all.
+pub(super) fn second_zone_is_away(witnessed: bool) -> Outcome {
+    let nodes = 1..=3 + u64::from(witnessed);
+    let mut configuration = Configuration::initial(nodes.map(NodeId));
+    configuration.witnesses.extend(witnessed.then(|| replica(4)));
+    let mut cluster = Cluster::with(configuration, |_| {});
+    let zones = [(1, "a"), (2, "a"), (3, "b"), (4, "b")];
+    cluster.set_zones(1, Zones::new(2, zones.map(|(node, it)| (NodeId(node), it.into()))));
+    cluster.elect(1);
+    cluster.isolate(3);
+    cluster.propose(1, "a");
+    cluster.settle();
+    let waits = cluster.status(1).commit == cluster.durable(3);
+    cluster.expect(waits, "zones: n1 commits what only its own zone has");
     cluster.verdict()
 }
 

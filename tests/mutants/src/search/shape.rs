@@ -23,6 +23,8 @@ pub enum Shape {
     Snapshots,
     /// Nodes and fsms that come and go, under kills and cuts.
     Operators,
+    /// Commits that wait for two zones, while members change.
+    Zones,
 }
 
 /// Long enough for dozens of faults, nanoseconds.
@@ -47,6 +49,7 @@ impl Shape {
             Self::Members => members(plan),
             Self::Snapshots => snapshots(plan),
             Self::Operators => plan.moves(),
+            Self::Zones => members(plan).in_zones(),
         }
     }
 }

@@ -2,13 +2,14 @@
 //! was so in its own term: one of an older term that is on a majority may still be overwritten
 //! (thesis §3.6.2, figure 3.7).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use coracle_proto::{Configuration, Entry, LogId, NodeId, ReplicaId};
+use coracle_proto::{Configuration, Entry, GroupId, LogId, NodeId, ReplicaId};
 
 use super::membership::{Membership, is_quorum};
 use super::shadow::{Image, Shadow};
-use super::{Check, violated};
+use super::{Check, Invariants, violated};
+use crate::settings::zone_of;
 
 const NAME: &str = "commit quorum";
 
@@ -58,6 +59,23 @@ impl CommitQuorum {
     }
 }
 
+impl Invariants {
+    /// The entry of a group that has just been committed is durable, with its payload, at voters of two zones.
+    pub fn committed_in_zones(&self, group: GroupId) -> Check {
+        let Some(of) = self.groups.get(&group) else {
+            return Ok(());
+        };
+        let committed = &of.state_machine_safety;
+        let Some(last) = committed.entries(committed.last()).last().map(Entry::id) else {
+            return Ok(());
+        };
+        match Count::new(last, &of.membership, &of.shadows).is_in_two_zones(last) {
+            true => Ok(()),
+            false => violated("zones", format!("{last} of {group} is committed, but not durable in two zones")),
+        }
+    }
+}
+
 /// Who counts for an entry.
 struct Count<'a> {
     configurations: Vec<Configuration>,
@@ -79,11 +97,24 @@ impl<'a> Count<'a> {
     }
 
     fn is_quorum(&self, holds: impl Fn(&Image) -> bool) -> bool {
-        let holds = |id: &ReplicaId| {
-            let shadow = self.shadows.get(&id.node);
-            shadow.is_some_and(|it| it.has_had(|log| log.born == id.born && holds(log)))
-        };
         let mut configurations = self.configurations.iter();
-        configurations.any(|configuration| is_quorum(configuration, holds))
+        configurations.any(|configuration| is_quorum(configuration, |id| self.has_had(id, &holds)))
+    }
+
+    fn is_in_two_zones(&self, entry: LogId) -> bool {
+        self.configurations.iter().any(|configuration| {
+            let spans = |half: &BTreeSet<ReplicaId>| {
+                let full = half.difference(&configuration.witnesses);
+                let holders = full.filter(|id| self.has_had(id, |log| log.holds(entry)));
+                let zones: BTreeSet<_> = holders.filter_map(|id| zone_of(id.node)).collect();
+                half.is_empty() || zones.len() > 1
+            };
+            spans(&configuration.voters) && spans(&configuration.outgoing)
+        })
+    }
+
+    fn has_had(&self, id: &ReplicaId, holds: impl Fn(&Image) -> bool) -> bool {
+        let shadow = self.shadows.get(&id.node);
+        shadow.is_some_and(|it| it.has_had(|log| log.born == id.born && holds(log)))
     }
 }

@@ -39,6 +39,7 @@ impl World {
             if let Some(process) = self.processes.get_mut(&node) {
                 process.harms.retain(|harm| !harm.is_passing());
             }
+            self.tell_zones(node);
             self.start(node)?;
             self.look_for_room(node);
             for peer in self.node_ids() {

@@ -282,7 +282,12 @@ impl World {
                 let running = self.running(node);
                 let term = running.and_then(|running| running.terms.get(&group).copied());
                 let term = term.unwrap_or(0);
+                let is_new = through > self.invariants.committed_entries(group);
                 self.invariants.committed(group, node, term, through)?;
+                if is_new && self.awaits_zones() {
+                    self.count("commits in two zones");
+                    self.invariants.committed_in_zones(group)?;
+                }
             }
             Task::Install { snapshot } => {
                 let (last, now) = (snapshot.last, self.now);
@@ -619,6 +624,7 @@ impl World {
                 }
             }
         }
+        self.tell_zones(node);
         self.look_soon(node);
         if node.0 <= self.plan.nodes && !recovered.groups.contains_key(&GroupId::SYSTEM) {
             let event = Event::Host {

@@ -200,7 +200,7 @@ impl DirectoryState {
     }
 
     /// For whom an unused plugin counts; no name if everybody may use it.
-    fn first_owner(&self, plugin: &Digest) -> &str {
+    pub fn first_owner(&self, plugin: &Digest) -> &str {
         let owners = self.owners.get(plugin);
         owners.and_then(BTreeSet::first).map_or("", String::as_str)
     }

@@ -18,6 +18,8 @@ pub struct NodeConfig {
     /// Settings of every replica on this node. Each replica puts in its own `group` and `id`, and
     /// group 0 never falls silent.
     pub raft: Config,
+    /// In how many zones an entry must be durable before a leader on this node commits it; below 2, zones play no part.
+    pub commit_zones: usize,
 
     /// Bytes of one command; a larger one is refused.
     pub max_command_bytes: usize,
@@ -61,6 +63,7 @@ impl NodeConfig {
         Self {
             id,
             raft: Config::new(GroupId::SYSTEM, ReplicaId { node: id, born: 0 }),
+            commit_zones: 0,
             max_command_bytes: 1 << 20,
             max_group_commands: MAX_GROUP_COMMANDS,
             max_group_bytes: MAX_GROUP_BYTES,

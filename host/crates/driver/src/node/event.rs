@@ -84,6 +84,8 @@ pub enum Event {
     /// The settings of this node from now on, for all groups. The election priority stays as
     /// `SetPriority` left it.
     Tune(Box<NodeConfig>),
+    /// What a node, this one or another, says of its zone. It holds until the node says otherwise, also while it is down.
+    Zone { node: NodeId, zone: Option<String> },
     /// A read point: the worker answers [`Answer::ReadAt`](crate::task::Answer::ReadAt).
     Read {
         /// The group.

@@ -153,6 +153,7 @@ impl Group {
         let snapshot = initial.snapshot.as_ref().map_or(0, |meta| meta.last.index);
         let commit = snapshot.max(initial.floor.index);
         let raft = Raft::new(config, initial, turn.now, turn.shared.jitter.next());
+        let raft = raft.in_zones(turn.shared.zones.clone());
         let committed = raft.configuration_at(commit).cloned().unwrap_or_default();
         Self {
             id,

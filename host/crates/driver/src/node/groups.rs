@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_contract::MachineSpec;
-use coracle_proto::{Envelope, GroupId, Index, Input, Message, NodeId, PersistId};
+use coracle_proto::{Envelope, GroupId, Index, Input, Message, NodeId, PersistId, Zones};
 
 use crate::Floor;
 use crate::task::{NotApplied, Progress, WaiterId};
@@ -75,6 +75,7 @@ impl Groups<'_> {
             }
             Event::SetPriority(priority) => self.set_priority(turn, priority),
             Event::Tune(config) => self.tune(turn, *config),
+            Event::Zone { node, zone } => self.set_zones(turn, turn.shared.zones.with(node, zone)),
             Event::Read {
                 group,
                 mode,
@@ -217,6 +218,17 @@ impl Groups<'_> {
         *turn.config = config;
         for id in self.ids() {
             self.with(turn, id, Group::tune);
+        }
+        self.set_zones(turn, turn.shared.zones.needing(turn.config.commit_zones));
+    }
+
+    fn set_zones(&mut self, turn: &mut Turn<'_>, zones: Zones) {
+        if zones == turn.shared.zones {
+            return;
+        }
+        turn.shared.zones = zones.clone();
+        for id in self.ids() {
+            self.step(turn, id, Input::SetZones(zones.clone()));
         }
     }
 

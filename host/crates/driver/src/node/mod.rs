@@ -20,7 +20,7 @@ mod turn;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use coracle_proto::{GroupId, Index, Instant, NodeId, ReplicaId};
+use coracle_proto::{GroupId, Index, Instant, NodeId, ReplicaId, Zones};
 
 use crate::{LogReader, Recovered};
 
@@ -78,7 +78,7 @@ impl Node {
         seed: u64,
     ) -> Self {
         let mut node = Self {
-            shared: Shared::new(entropy, seed, config.raft.priority),
+            shared: Shared::new(entropy, seed, &config),
             config,
             log,
             groups: BTreeMap::new(),
@@ -143,6 +143,11 @@ impl Node {
     /// A picture of all groups hosted here, ascending by id.
     pub fn statuses(&self) -> Vec<GroupStatus> {
         self.groups.values().map(|it| it.status()).collect()
+    }
+
+    /// The zones that this node knows of, and how many of them its commits wait for.
+    pub fn zones(&self) -> &Zones {
+        &self.shared.zones
     }
 
     /// The last entry of a group that an earlier run of this node may have applied, 0 if there was none. What was

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coracle_proto::{GroupId, Instant, NodeId, PersistId};
+use coracle_proto::{GroupId, Instant, NodeId, PersistId, Zones};
 
 use crate::LogReader;
 use crate::task::{Answer, NotApplied, Task, WaiterId};
@@ -25,17 +25,19 @@ pub(super) struct Shared {
     pub(super) is_comparing: bool,
     /// Nodes that are reported down.
     pub(super) down: BTreeSet<NodeId>,
+    pub(super) zones: Zones,
     names: u64,
 }
 
 impl Shared {
-    pub(super) fn new(entropy: Box<dyn Entropy>, seed: u64, priority: u8) -> Self {
+    pub(super) fn new(entropy: Box<dyn Entropy>, seed: u64, config: &NodeConfig) -> Self {
         Self {
             entropy,
             jitter: Jitter::new(seed),
-            fitness: Fitness::new(priority),
+            fitness: Fitness::new(config.raft.priority),
             is_comparing: false,
             down: BTreeSet::new(),
+            zones: Zones::new(config.commit_zones, []),
             names: 0,
         }
     }

@@ -1,0 +1,73 @@
+//! Commits that wait for two zones, and the way out when one is lost.
+
+use coracle_it::{Cluster, eventually};
+
+/// Nodes 1 and 2, a majority, stand in one zone, and node 3 in another.
+fn two_zones() -> Cluster {
+    let mut cluster = Cluster::init(3);
+    for (id, zone) in [(1, "a"), (2, "a"), (3, "b")] {
+        let text = std::fs::read_to_string(cluster.config(id)).unwrap();
+        let text = format!("zone = \"{zone}\"\n{text}\n[raft]\ncommit_zones = 2\n");
+        std::fs::write(cluster.config(id), text).unwrap();
+        cluster.start_node(id);
+    }
+    cluster.wait_for_leader();
+    cluster.create_fsm("kv", "kv", &[]);
+    cluster.coracle_ok(&["apply", "kv", "put a 1"]);
+    cluster
+}
+
+fn status_says(cluster: &Cluster, words: &str) {
+    eventually(words, || {
+        let status = String::from_utf8(cluster.coracle(&["status"]).stdout).unwrap();
+        status.contains(words).then_some(()).ok_or(status)
+    });
+}
+
+#[test]
+fn without_a_second_zone_nothing_is_acknowledged_until_an_operator_ends_the_rule() {
+    let mut cluster = two_zones();
+    status_says(&cluster, "voters: n1 in a, n2 in a, n3 in b");
+    status_says(&cluster, "all voters keep this rule");
+
+    cluster.kill(3);
+    status_says(&cluster, "too few zones to commit for the directory, kv");
+    let waits = cluster.coracle(&["apply", "kv", "put a 2", "--timeout", "3s"]);
+    assert!(!waits.status.success());
+
+    // No leader has committed anything of its term after this, and nobody knows the zone of node 3.
+    for id in [1, 2] {
+        cluster.kill(id);
+        cluster.start_node(id);
+    }
+    status_says(&cluster, "n3 in no known zone");
+    for id in [1, 2] {
+        let off = ["config", "set", "raft.commit_zones", "0", "--endpoint", cluster.http(id)];
+        eventually("the rule to end", || {
+            let output = cluster.coracle(&off);
+            let said = String::from_utf8_lossy(&output.stderr).into_owned();
+            output.status.success().then_some(()).ok_or(said)
+        });
+    }
+    cluster.coracle_ok(&["apply", "kv", "put a 3", "--timeout", "30s"]);
+
+    cluster.start_node(3);
+    status_says(&cluster, "not under the lead of n1, n2");
+}
+
+#[test]
+fn the_last_voter_of_the_second_zone_is_not_taken_away() {
+    let cluster = two_zones();
+    status_says(&cluster, "all voters keep this rule");
+    let changes: [&[&str]; 3] = [
+        &["members", "demote", "n3"],
+        &["members", "remove", "n3", "--yes"],
+        &["fsm", "place", "kv", "n1", "n2"],
+    ];
+    for change in changes {
+        let said = String::from_utf8(cluster.coracle(change).stderr).unwrap();
+        assert!(said.contains("fewer than 2 zones"), "{change:?}: {said}");
+    }
+    cluster.coracle_ok(&["fsm", "place", "kv", "n1", "n3"]);
+    cluster.coracle_ok(&["apply", "kv", "put a 2"]);
+}
