@@ -116,7 +116,9 @@ mod tests {
     }
 
     fn reached(zones: &Zones, configuration: &Configuration, acked: &[Index]) -> Index {
-        zones.reached(configuration, |id| acked.get(id.node.0 as usize - 1).copied())
+        zones.reached(configuration, |id| {
+            acked.get(id.node.0 as usize - 1).copied()
+        })
     }
 
     /// It and node 2 have its no-op, entry 2.

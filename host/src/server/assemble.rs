@@ -6,8 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
-use coracle_contract::Machines;
-use coracle_driver::directory::{DirectoryHandle, NativeMachines};
+use coracle_driver::directory::DirectoryHandle;
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::WorkerContext;
 use coracle_driver::{Disk, Entropy, Event, Node, Outbox, Recovered, ReplicaKind};
@@ -84,19 +83,20 @@ pub(super) fn assemble(
     } = storage;
     let outside = ReservingDisk::over(Arc::clone(&disk), config.storage.low_water_bytes);
     let engine = engine(&config, &*disk)?;
-    let plugins = Plugins::open(engine, Arc::clone(&outside), Arc::clone(&metrics))?;
-    let plugins = Arc::new(plugins);
     let directory = DirectoryHandle::default();
-    let machines = machines(
+    let plugins = Plugins::open(
+        engine,
+        Arc::clone(&outside),
         directory.clone(),
-        Arc::clone(&plugins),
         Arc::clone(&metrics),
-    );
+    )?;
+    let plugins = Arc::new(plugins);
+    let sandboxes = Sandboxes::new(Arc::clone(&plugins), Arc::clone(&metrics));
     let settings = Settings::open(config, disk, log_control)?;
     let context = WorkerContext {
         log: Arc::new(reader.clone()),
         snapshots: saved::for_workers(files.clone()),
-        machines,
+        machines: sandboxes.clone().for_workers(),
         directory: directory.clone(),
         options: settings.worker_options(),
     };
@@ -120,6 +120,7 @@ pub(super) fn assemble(
         writes: Arc::clone(&writes),
         log: reader.clone(),
         context,
+        sandboxes,
         transfers,
         strangers,
     };
@@ -171,19 +172,6 @@ pub(super) fn assemble(
         consensus,
         tasks,
     })
-}
-
-/// The directory for group 0, and sandboxes for the fsms.
-fn machines(
-    directory: DirectoryHandle,
-    plugins: Arc<Plugins>,
-    metrics: Arc<Metrics>,
-) -> Arc<dyn Machines> {
-    let sandboxes = Arc::new(Sandboxes::new(plugins, metrics));
-    let machines: Arc<dyn Machines> = Arc::new(NativeMachines::new(directory, sandboxes));
-    #[cfg(feature = "failpoints")]
-    let machines: Arc<dyn Machines> = Arc::new(super::failpoints::FailingMachines(machines));
-    machines
 }
 
 /// Starts the thread that decides.

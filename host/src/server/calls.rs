@@ -57,6 +57,7 @@ use super::library::transfers::Transfers;
 use super::library::{Library, Shelf};
 use super::peers::Peers;
 use super::peers::handler::PeerHandler;
+use super::peers::ways::Ways;
 use super::settings::Settings;
 use crate::metrics::Metrics;
 
@@ -101,7 +102,7 @@ impl Calls {
         let size = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
         let node = NodeId(config.node);
         let (alarm, inbox) = (Alarm::new(), Inbox::new(node));
-        let known = Arc::new(Known::new(config, directory, Arc::clone(&metrics)));
+        let known = Arc::new(Known::new(config, directory.clone(), Arc::clone(&metrics)));
         transport.limits.calendar = known.time.calendar();
         let tokenless = Tokenless::new(config);
         let handler = Arc::new(PeerHandler {
@@ -116,7 +117,7 @@ impl Calls {
             Transport::start(transport, Arc::<PeerHandler>::clone(&handler))?
         };
         transport.set_bulk_rate(settings.get().snapshot.rate_bytes);
-        let peers = Arc::new(Peers::new(node, transport));
+        let peers = Arc::new(Peers::new(node, transport, directory));
         let files = shelf.files.clone();
         let library = Library::open(
             config,

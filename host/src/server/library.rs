@@ -7,6 +7,7 @@ mod images;
 pub(super) mod plugins;
 pub(super) mod room;
 pub(super) mod transfers;
+mod turns;
 pub(super) mod uses;
 
 use std::fmt;
@@ -113,15 +114,17 @@ impl Library {
         })
     }
 
-    /// Takes a plugin in: checked, compiled and durable here.
+    /// Takes a plugin in: checked, compiled and durable here. `tenant`: who brings it, if the directory cannot know yet.
     pub(super) async fn add_plugin(
         &self,
         digest: Digest,
         bytes: Bytes,
+        tenant: Option<&str>,
     ) -> Result<Arc<Plugin>, Failure> {
+        let turn = self.plugins.turn(digest, tenant).await;
         let uses = Arc::clone(&self.uses);
         let added = apart(&self.plugins, move |plugins| {
-            let added = plugins.add(digest, &bytes);
+            let added = plugins.add(digest, &bytes, &turn);
             // Also if it failed: something may be here of it.
             uses.note(Attachment::Plugin(digest));
             added
@@ -177,7 +180,7 @@ impl Library {
             match self.fetch_plugin(source, digest).await {
                 Ok(bytes) => {
                     info!(%digest, from = %source, "a plugin was fetched");
-                    return self.add_plugin(digest, bytes).await;
+                    return self.add_plugin(digest, bytes, None).await;
                 }
                 Err(reason) => tried.push((source, reason)),
             }

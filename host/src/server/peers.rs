@@ -1,19 +1,22 @@
 //! The other nodes: what this one asks of them, one by one or all at once.
 
 pub(super) mod handler;
+pub(super) mod ways;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 use coracle_client::Code;
+use coracle_driver::directory::DirectoryHandle;
 use coracle_proto::NodeId;
 use coracle_proto::quorum::majority;
 use coracle_transport::{Address, BulkError, BulkReader, Introduction, RequestError, Transport};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
+use self::ways::{Party, Ways};
 use super::calls::call::{Call, CallReply, decode_result};
 use super::calls::failure::{Failure, Why};
 use super::known::CALLER_EPOCH;
@@ -52,14 +55,19 @@ pub(super) struct Peers {
     pub(super) transport: Transport,
     /// Where nodes have said that they are, until the address book has it.
     told: Mutex<BTreeMap<NodeId, Address>>,
+    /// Says for whom a call counts on its way.
+    pub(super) directory: DirectoryHandle,
+    pub(super) ways: Ways,
 }
 
 impl Peers {
-    pub(super) fn new(node: NodeId, transport: Transport) -> Self {
+    pub(super) fn new(node: NodeId, transport: Transport, directory: DirectoryHandle) -> Self {
         let told = Mutex::default();
         Self {
             node,
             transport,
+            directory,
+            ways: Ways::default(),
             told,
         }
     }
@@ -104,12 +112,22 @@ impl Peers {
         call: &Call,
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
-        let patience = deadline.saturating_duration_since(Instant::now());
         let encoded = match call.caller() {
             Some(_) if !self.knows_callers(node) => call.clone().anonymous().encode(),
             _ => call.encode(),
         };
-        let asked = self.transport.request(node, encoded, patience);
+        let party = Party::of(call, &self.directory.state());
+        let place = timeout_at(deadline, self.ways.enter(node, party, encoded.len())).await;
+        let place = place.map_err(|_| {
+            let words = format!(
+                "too many calls for the same fsm or tenant wait for {node}: send fewer at a time"
+            );
+            Failure::not_applied(Code::Unavailable, words)
+        })?;
+        let patience = deadline.saturating_duration_since(Instant::now());
+        let asked = self
+            .transport
+            .request_keeping(node, encoded, patience, place);
         match asked.await {
             Ok(bytes) => decode_result(&bytes),
             Err(error @ RequestError::NotSent { .. }) => {

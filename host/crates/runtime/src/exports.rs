@@ -10,7 +10,7 @@ use wasmtime::component::{
 use wasmtime::{AsContextMut, Store};
 
 use crate::budget::{Budgets, Share};
-use crate::chatter::Chatter;
+use crate::chatter::{Chatter, Speaker, Voice};
 use crate::engine::MEMORY_RESERVATION;
 use crate::epoch::Epoch;
 use crate::fault::classify;
@@ -178,6 +178,7 @@ impl Guest {
         settings: Settings,
         is_frozen: bool,
         left: Vec<Memory>,
+        speaker: Option<Arc<dyn Speaker>>,
     ) -> Result<(Store<Data>, Functions, Option<Body>), Fault> {
         let engine = self.pre.engine();
         let mut addresses = self.budgets.addresses.share();
@@ -187,7 +188,10 @@ impl Guest {
         let mut own = self.budgets.memory.share();
         own.grow(self.instance_bytes)
             .map_err(|none| Fault::NoRoom(none.to_string()))?;
-        let mut store = Store::new(engine, self.data(limits, settings, [addresses, own]));
+        let mut store = Store::new(
+            engine,
+            self.data(limits, settings, [addresses, own], speaker),
+        );
         if is_frozen && self.globals.is_ok() {
             store.data_mut().limiter.count_images();
         }
@@ -207,16 +211,22 @@ impl Guest {
         Ok((store, functions, body.ok()))
     }
 
-    fn data(&self, limits: &Limits, settings: Settings, taken: [Share; 2]) -> Data {
+    fn data(
+        &self,
+        limits: &Limits,
+        settings: Settings,
+        taken: [Share; 2],
+        speaker: Option<Arc<dyn Speaker>>,
+    ) -> Data {
         let (memory, chatter) = (self.budgets.memory.share(), Arc::clone(&self.chatter));
-        let lines = Arc::clone(&self.lines);
-        Data::new(self.epoch, limits, settings, memory, taken, chatter, lines)
+        let (voice, lines) = (Voice { chatter, speaker }, Arc::clone(&self.lines));
+        Data::new(self.epoch, limits, settings, memory, taken, voice, lines)
     }
 
     /// Checks the types of the exports and asks the plugin what it is.
     pub(crate) fn describe(&self, limits: &Limits) -> Result<Description, StageError> {
         let (mut store, functions, _) = self
-            .instantiate(limits, Settings::default(), false, Vec::new())
+            .instantiate(limits, Settings::default(), false, Vec::new(), None)
             .map_err(|fault| StageError::of(fault, StageError::Instantiate))?;
         functions
             .check(&store)

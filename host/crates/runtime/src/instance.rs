@@ -104,7 +104,10 @@ impl Plugin {
         let settings = spec.config.iter().cloned();
         let settings = settings.map(|(key, value)| (key.into_bytes(), value.into_bytes()));
         let settings = Arc::new(settings.collect());
-        let (store, functions, body) = self.guest.instantiate(&limits, settings, !slack, left)?;
+        let made = self
+            .guest
+            .instantiate(&limits, settings, !slack, left, self.speaker.clone());
+        let (store, functions, body) = made?;
         Ok(Instance {
             store,
             functions,

@@ -39,6 +39,7 @@ mod structure;
 mod urgency;
 
 pub use budget::Share;
+pub use chatter::Speaker;
 // The first release had these here.
 #[doc(hidden)]
 pub use coracle_contract::{

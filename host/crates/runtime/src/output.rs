@@ -1,10 +1,8 @@
 //! What a plugin writes: a line at a time into the log of its node, and the end of it kept in case the call fails.
 
-use std::sync::Arc;
-
 use coracle_contract::printable;
 
-use crate::chatter::Chatter;
+use crate::chatter::Voice;
 
 /// Bytes of what a call has written that are kept: a panic is the last that one hears of a guest.
 const KEPT_BYTES: usize = 8 << 10;
@@ -15,7 +13,7 @@ const LINE_BYTES: usize = 8 << 10;
 /// The output of one instance. Nothing of this shows in a guest.
 #[derive(Debug)]
 pub(crate) struct Output {
-    chatter: Arc<Chatter>,
+    voice: Voice,
     /// Bytes that the log still takes in this call.
     left: u64,
     /// A line that has not ended, and how important it is.
@@ -26,9 +24,9 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    pub(crate) fn new(chatter: Arc<Chatter>, log_bytes: u64) -> Self {
+    pub(crate) fn new(voice: Voice, log_bytes: u64) -> Self {
         Self {
-            chatter,
+            voice,
             left: log_bytes,
             line: Vec::new(),
             level: 0,
@@ -81,9 +79,10 @@ impl Output {
     /// Writes the line into the log, although it may not have ended; false if the plugin has written too much lately.
     pub(crate) fn flush(&mut self) -> bool {
         let line = self.line.trim_ascii_end();
-        let shown = line.is_empty() || self.chatter.admits(line.len() as u64);
+        let shown = line.is_empty() || self.voice.admits(line.len());
         if shown && !line.is_empty() {
-            log(self.level, &printable(&String::from_utf8_lossy(line)));
+            self.voice
+                .log(self.level, &printable(&String::from_utf8_lossy(line)));
         }
         self.line.clear();
         shown
@@ -107,22 +106,12 @@ impl Output {
     }
 }
 
-fn log(level: u8, line: &str) {
-    match level {
-        0 => tracing::trace!(target: "coracle::guest", "{line}"),
-        1 => tracing::debug!(target: "coracle::guest", "{line}"),
-        2 => tracing::info!(target: "coracle::guest", "{line}"),
-        3 => tracing::warn!(target: "coracle::guest", "{line}"),
-        _ => tracing::error!(target: "coracle::guest", "{line}"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn output() -> Output {
-        Output::new(Arc::default(), 1 << 20)
+        Output::new(Voice::default(), 1 << 20)
     }
 
     #[test]
@@ -141,7 +130,7 @@ mod tests {
 
     #[test]
     fn the_end_is_kept_of_what_is_too_long_for_the_log() {
-        let mut output = Output::new(Arc::default(), 9);
+        let mut output = Output::new(Voice::default(), 9);
         for number in 0..100_000 {
             output.write(2, format!("{number}\n").as_bytes());
         }

@@ -7,6 +7,7 @@ use coracle_contract::Fault;
 use serde::{Deserialize, Serialize};
 use wasmparser::WasmFeatures;
 
+use crate::chatter::Speaker;
 use crate::exports::Guest;
 use crate::image::Obstacle;
 use crate::inspect::MACHINE;
@@ -225,6 +226,7 @@ pub struct Plugin {
     name: String,
     version: String,
     pub(crate) guest: Arc<Guest>,
+    pub(crate) speaker: Option<Arc<dyn Speaker>>,
 }
 
 impl Plugin {
@@ -234,6 +236,16 @@ impl Plugin {
             name,
             version,
             guest,
+            speaker: None,
+        }
+    }
+
+    /// The same plugin, whose new instances name this fsm in their lines of the log.
+    #[must_use]
+    pub fn speaking_for(&self, speaker: Option<Arc<dyn Speaker>>) -> Self {
+        Self {
+            speaker,
+            ..self.clone()
         }
     }
 

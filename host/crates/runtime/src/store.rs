@@ -7,7 +7,7 @@ use coracle_contract::{Environment, Limits};
 use wasmtime::{Result, StoreContextMut, Trap};
 
 use crate::budget::Share;
-use crate::chatter::Chatter;
+use crate::chatter::Voice;
 use crate::epoch::Epoch;
 use crate::exchange::{SinkPort, SourcePort};
 use crate::image::Handles;
@@ -52,13 +52,13 @@ impl Data {
         settings: Settings,
         memory: Share,
         taken: [Share; 2],
-        chatter: Arc<Chatter>,
+        voice: Voice,
         lines: Arc<Lines>,
     ) -> Self {
         Self {
             limits: *limits,
             limiter: Limiter::new(limits, memory),
-            output: Some(Output::new(chatter, limits.log_bytes)),
+            output: Some(Output::new(voice, limits.log_bytes)),
             lines,
             settings,
             environment: CONSTANT,

@@ -28,9 +28,9 @@ pub const MAX_REQUEST_BYTES: usize = 16 << 20;
 pub const MAX_BULK_HEADER_BYTES: usize = 64 << 10;
 /// Append lanes per peer; groups are spread over them by id.
 pub const APPEND_LANES: u8 = 4;
-/// Requests being handled at once, over all peers.
+/// Requests of one peer being handled at once.
 pub const MAX_INBOUND_REQUESTS: usize = 1024;
-/// Bytes of request bodies being received or handled at once, over all peers.
+/// Bytes of their bodies, being received or handled.
 pub const MAX_INBOUND_REQUEST_BYTES: usize = 64 << 20;
 /// Bulk transfers being served at once, over all peers.
 pub const MAX_INBOUND_BULK: usize = 8;
@@ -71,8 +71,11 @@ pub(crate) const MAX_INCOMING: usize = 128;
 pub(crate) const INCOMING_BUFFER_BYTES: u64 = 64 << 10;
 /// Long-lived streams a peer may open on one connection: its lanes, and some to spare.
 pub(crate) const MAX_UNI_STREAMS: VarInt = VarInt::from_u32(8);
-/// Requests a peer may have open on one connection.
+/// Streams that anybody may have open on one connection.
 pub(crate) const MAX_BI_STREAMS: VarInt = VarInt::from_u32(256);
+/// Those of a peer that was let in. More than its requests, since QUIC gives streams back an eighth at a time.
+pub(crate) const MAX_REQUEST_STREAMS: VarInt =
+    VarInt::from_u32(MAX_INBOUND_REQUESTS as u32 * 5 / 4);
 /// Unread bytes a peer may have in flight on one stream.
 pub(crate) const STREAM_WINDOW_BYTES: VarInt = VarInt::from_u32(4 << 20);
 /// Unread bytes a peer may have in flight on one connection.

@@ -6,10 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_proto::NodeId;
 use quinn::{Connection, RecvStream, SendStream, VarInt};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::frame::{self, FrameError};
-use crate::limits::{MAX_REQUEST_BYTES, REQUEST_READ_TIMEOUT};
+use crate::limits::{
+    MAX_INBOUND_REQUEST_BYTES, MAX_INBOUND_REQUESTS, MAX_REQUEST_BYTES, MAX_REQUEST_STREAMS,
+    REQUEST_READ_TIMEOUT,
+};
 use crate::shared::Shared;
 
 const ANSWERED: u8 = 0;
@@ -42,12 +47,27 @@ fn unknown(reason: impl ToString) -> RequestError {
     }
 }
 
+/// A request that the peer has. It goes on there if its caller gives up, so what was taken for it is kept until it ends.
+struct Pending<K: Send + 'static>(Option<(RecvStream, K)>);
+
+impl<K: Send + 'static> Drop for Pending<K> {
+    fn drop(&mut self) {
+        if let (Some((mut recv, kept)), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
+            runtime.spawn(async move {
+                let _answered_or_lost = recv.read(&mut [0]).await;
+                drop(kept);
+            });
+        }
+    }
+}
+
 /// Sends a request and waits for its reply.
 pub(crate) async fn request(
     shared: &Shared,
     to: NodeId,
     body: Bytes,
     limit: Duration,
+    kept: impl Send + 'static,
 ) -> Result<Bytes, RequestError> {
     let deadline = Instant::now() + limit;
     if body.len() > MAX_REQUEST_BYTES {
@@ -59,7 +79,7 @@ pub(crate) async fn request(
     let connection = peer
         .connection()
         .ok_or_else(|| not_sent(format!("{to} is not connected")))?;
-    let (mut send, mut recv) = timeout_at(deadline, connection.open_bi())
+    let (mut send, recv) = timeout_at(deadline, connection.open_bi())
         .await
         .map_err(|_| not_sent("timed out waiting for a stream"))?
         .map_err(not_sent)?;
@@ -74,9 +94,12 @@ pub(crate) async fn request(
         }
     }
     let _ = send.finish();
-    timeout_at(deadline, read_reply(&mut recv))
-        .await
-        .map_err(|_| unknown(format!("timed out after {limit:?}")))?
+    let mut pending = Pending(None);
+    let (recv, _) = pending.0.insert((recv, kept));
+    let reply = timeout_at(deadline, read_reply(recv)).await;
+    let reply = reply.map_err(|_| unknown(format!("timed out after {limit:?}")))?;
+    pending.0 = None;
+    reply
 }
 
 async fn read_reply(recv: &mut RecvStream) -> Result<Bytes, RequestError> {
@@ -89,12 +112,29 @@ async fn read_reply(recv: &mut RecvStream) -> Result<Bytes, RequestError> {
     }
 }
 
+/// The room for the requests of one peer. No other takes from it, so the peer can share it out.
+pub(crate) struct Intake {
+    slots: Semaphore,
+    bytes: Semaphore,
+}
+
+impl Default for Intake {
+    fn default() -> Self {
+        Self {
+            slots: Semaphore::new(MAX_INBOUND_REQUESTS),
+            bytes: Semaphore::new(MAX_INBOUND_REQUEST_BYTES),
+        }
+    }
+}
+
 /// Takes a peer's requests until its connection ends.
 pub(crate) async fn serve_all(shared: &Arc<Shared>, from: NodeId, connection: &Connection) {
+    connection.set_max_concurrent_bi_streams(MAX_REQUEST_STREAMS);
+    let intake = shared.intake(from);
     while let Ok((send, recv)) = connection.accept_bi().await {
-        let shared = Arc::clone(shared);
+        let (shared, intake) = (Arc::clone(shared), Arc::clone(&intake));
         tokio::spawn(async move {
-            if let Err(error) = serve(&shared, from, send, recv).await {
+            if let Err(error) = serve(&shared, &intake, from, send, recv).await {
                 tracing::debug!(peer = %from, "request dropped: {error}");
             }
         });
@@ -116,11 +156,12 @@ enum ServeError {
 
 async fn serve(
     shared: &Shared,
+    intake: &Intake,
     from: NodeId,
     mut send: SendStream,
     mut recv: RecvStream,
 ) -> Result<(), ServeError> {
-    let Ok(_slot) = shared.request_slots.try_acquire() else {
+    let Ok(_slot) = intake.slots.try_acquire() else {
         shared.counters.requests_refused.one();
         send.write_all(&[BUSY]).await?;
         return Ok(());
@@ -128,7 +169,7 @@ async fn serve(
     let read = async {
         let length = frame::read_length(&mut recv, MAX_REQUEST_BYTES).await?;
         let permits = u32::try_from(length).expect("limited above");
-        let memory = shared.request_bytes.acquire_many(permits).await;
+        let memory = intake.bytes.acquire_many(permits).await;
         let body = frame::read_body(&mut recv, length).await?;
         Ok::<_, FrameError>((memory, body))
     };

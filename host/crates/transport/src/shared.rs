@@ -13,13 +13,11 @@ use crate::handler::{Handler, Refusal};
 use crate::hello::Hello;
 use crate::inbound::certificate_of;
 use crate::join::Joins;
-use crate::limits::{
-    MAX_INBOUND_BULK, MAX_INBOUND_CONNECTIONS, MAX_INBOUND_REQUEST_BYTES, MAX_INBOUND_REQUESTS,
-    MAX_OUTBOUND_BULK,
-};
+use crate::limits::{MAX_INBOUND_BULK, MAX_INBOUND_CONNECTIONS, MAX_OUTBOUND_BULK};
 use crate::peer::Peer;
 use crate::quic;
 use crate::release::ReleaseMismatch;
+use crate::request::Intake;
 use crate::stats::Counters;
 use crate::tls::Tls;
 
@@ -32,8 +30,8 @@ pub(crate) struct Shared {
     pub(crate) required: watch::Sender<BTreeSet<String>>,
     pub(crate) counters: Counters,
     pub(crate) inbound_slots: Arc<Semaphore>,
-    pub(crate) request_slots: Semaphore,
-    pub(crate) request_bytes: Semaphore,
+    /// They outlast connections, as requests do. Only nodes with a certificate get one.
+    intakes: Mutex<BTreeMap<NodeId, Arc<Intake>>>,
     pub(crate) joins: Joins,
     pub(crate) throttle: Throttle,
     pub(crate) inbound_bulk_slots: Semaphore,
@@ -62,8 +60,7 @@ impl Shared {
             required: watch::Sender::default(),
             counters: Counters::default(),
             inbound_slots: Arc::new(Semaphore::new(MAX_INBOUND_CONNECTIONS)),
-            request_slots: Semaphore::new(MAX_INBOUND_REQUESTS),
-            request_bytes: Semaphore::new(MAX_INBOUND_REQUEST_BYTES),
+            intakes: Mutex::default(),
             joins: Joins::new(),
             throttle: Throttle::new(limits.bulk_rate),
             limits,
@@ -101,6 +98,14 @@ impl Shared {
         self.endpoint
             .lock()
             .expect("no panic under the endpoint's lock")
+    }
+
+    pub(crate) fn intake(&self, node: NodeId) -> Arc<Intake> {
+        let mut intakes = self
+            .intakes
+            .lock()
+            .expect("no panic under the intakes' lock");
+        Arc::clone(intakes.entry(node).or_default())
     }
 
     pub(crate) fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {

@@ -174,7 +174,19 @@ impl Transport {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, RequestError> {
-        request::request(&self.shared, to, body, timeout).await
+        self.request_keeping(to, body, timeout, ()).await
+    }
+
+    /// The same, and drops `kept` once the request takes no room at the peer any more. That is later than the return if
+    /// the time runs out or the caller gives up.
+    pub async fn request_keeping(
+        &self,
+        to: NodeId,
+        body: Bytes,
+        timeout: Duration,
+        kept: impl Send + 'static,
+    ) -> Result<Bytes, RequestError> {
+        request::request(&self.shared, to, body, timeout, kept).await
     }
 
     /// Sends a large object on a connection of its own and returns the receiver's reply. `progress`

@@ -23,7 +23,11 @@ pub(super) fn lines(reports: &[&StatusReport]) -> Vec<String> {
     let needed = statuses().map(|it| it.commit_zones).max().unwrap_or(0);
     if needed > 1 {
         lines.extend(rule(needed, voters.into_keys().collect(), reports));
-        lines.extend(reports.iter().filter_map(|it| stalled(it.node, it.zones.as_ref()?)));
+        lines.extend(
+            reports
+                .iter()
+                .filter_map(|it| stalled(it.node, it.zones.as_ref()?)),
+        );
     }
     lines.iter().map(|it| printable(it).into_owned()).collect()
 }
@@ -40,7 +44,10 @@ fn places(voters: &BTreeMap<u64, Option<&str>>) -> String {
 fn rule(needed: u64, mut unheard: BTreeSet<u64>, reports: &[&StatusReport]) -> Vec<String> {
     let mut lax = BTreeSet::new();
     for report in reports {
-        let keeps = report.zones.as_ref().is_some_and(|it| it.commit_zones == needed);
+        let keeps = report
+            .zones
+            .as_ref()
+            .is_some_and(|it| it.commit_zones == needed);
         if unheard.remove(&report.node) && !keeps {
             lax.insert(report.node);
         }
@@ -55,7 +62,9 @@ fn rule(needed: u64, mut unheard: BTreeSet<u64>, reports: &[&StatusReport]) -> V
     }
     if !unheard.is_empty() {
         let unheard = names(&unheard);
-        lines.push(format!("warning: {rule}, but it is not known whether that holds for {unheard} (no answer)"));
+        lines.push(format!(
+            "warning: {rule}, but it is not known whether that holds for {unheard} (no answer)"
+        ));
     }
     if lines.is_empty() {
         lines.push(format!("{rule}: all voters keep this rule"));

@@ -88,6 +88,7 @@ impl Calls {
         let conversion = Conversion {
             image,
             header,
+            group,
             tenant,
         };
         let (converted, turn) = library

@@ -201,13 +201,14 @@ impl Service for Calls {
             }
             self.library.check_room(&id, size)?;
             let _held = self.library.uses.hold(Attachment::Plugin(id)).await;
-            let added = self.library.add_plugin(id, bytes).await?;
+            let tenant = caller.access.scope.tenant();
+            let added = self.library.add_plugin(id, bytes, tenant).await?;
             let plugin = Plugin {
                 name: added.name().to_owned(),
                 version: added.version().to_owned(),
                 bytes: size,
             };
-            let command = match caller.access.scope.tenant() {
+            let command = match tenant {
                 None => DirectoryCommand::RegisterPlugin { digest: id, plugin },
                 Some(tenant) => DirectoryCommand::UploadPlugin {
                     digest: id,

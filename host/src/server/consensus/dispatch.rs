@@ -19,6 +19,7 @@ use tracing::{debug, error, info, trace, warn};
 
 use crate::metrics::Metrics;
 use crate::server::fsms::Fsms;
+use crate::server::fsms::machines::Sandboxes;
 use crate::server::fsms::readers::ReaderActor;
 use crate::server::fsms::workers::{Reports, WorkerActor};
 use crate::server::library::transfers::Transfer;
@@ -34,6 +35,7 @@ pub(crate) struct Dispatch {
     pub(crate) writes: Arc<Queue<Write>>,
     pub(crate) log: Reader,
     pub(crate) context: WorkerContext,
+    pub(crate) sandboxes: Sandboxes,
     pub(crate) reports: Reports,
     pub(crate) transfers: mpsc::Sender<Transfer>,
     pub(crate) strangers: mpsc::Sender<Stranger>,
@@ -180,10 +182,14 @@ impl Dispatch {
 
     /// Starts the worker and the reader of a group.
     pub(crate) fn start_worker(&self, group: GroupId, floor: &Floor) {
-        let worker = Worker::new(group, self.context.clone(), floor);
+        let context = WorkerContext {
+            machines: self.sandboxes.of(group).for_workers(),
+            ..self.context.clone()
+        };
+        let worker = Worker::new(group, context.clone(), floor);
         let published = worker.published();
         let options = ReaderOptions::default();
-        let reader = fsm::Reader::new(group, self.context.clone(), published, options);
+        let reader = fsm::Reader::new(group, context, published, options);
         let times = &self.metrics.fsms;
         let (reports, memory) = (self.reports.clone(), self.engine.share());
         let worker = WorkerActor::new(group, worker, reports, times.apply.of(group), memory);

@@ -45,6 +45,7 @@ pub(crate) struct Checks {
     fsms: Arc<Fsms>,
     known: Arc<Known>,
     context: WorkerContext,
+    sandboxes: Sandboxes,
     engine: Arc<Engine>,
     metrics: Arc<Metrics>,
     places: Arc<Semaphore>,
@@ -61,10 +62,11 @@ impl Checks {
     ) -> Self {
         // The times of guests' calls are to show what commands wait for, and these stand behind everything else.
         let unread = Arc::new(Metrics::new());
+        let sandboxes = Sandboxes::new(Arc::clone(&library.plugins), unread);
         let context = WorkerContext {
             log: Arc::new(library.log.clone()),
             snapshots: Arc::new(library.files.clone()),
-            machines: Arc::new(Sandboxes::new(Arc::clone(&library.plugins), unread)),
+            machines: Arc::new(sandboxes.clone()),
             // A check writes no file, so it needs no label.
             directory: DirectoryHandle::default(),
             options: WorkerOptions::default(),
@@ -73,6 +75,7 @@ impl Checks {
             fsms,
             known,
             context,
+            sandboxes,
             engine: Arc::clone(&library.plugins.engine),
             metrics,
             places: Arc::new(Semaphore::new(MAX_CHECKS)),
@@ -191,7 +194,11 @@ impl Checks {
             taken = bytes;
             Ok(())
         };
-        let machines = &*self.context.machines;
+        let context = WorkerContext {
+            machines: Arc::new(self.sandboxes.of(group)),
+            ..self.context.clone()
+        };
+        let machines = &*context.machines;
         let successor = match subject {
             Subject::File(mut file) => {
                 return RoundTrip::new(machines, None, &mut allowance).of_file(file.as_mut());
@@ -201,7 +208,7 @@ impl Checks {
         let status = self.known.worker(group).ok_or(Unverified::NotRunning)?;
         let now = self.known.time.now();
         let trip = RoundTrip::new(machines, successor, &mut allowance);
-        let finding = trip.of_running(&self.context, (group, published), now);
+        let finding = trip.of_running(&context, (group, published), now);
         // What another plugin makes of the state says nothing of exports.
         if successor.is_none() || successor == status.spec.as_ref().map(|it| it.plugin) {
             let news = self.fsms.hosted().get_mut(&group).and_then(|hosted| {

@@ -1,13 +1,15 @@
 //! This node's plugins as state machines, with their metrics.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use coracle_contract::{
     Digest, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Pages, Reply, Sink,
     Source,
 };
-use coracle_runtime::{EPOCHS, Epoch, Instance, Plugin};
+use coracle_driver::directory::{DirectoryHandle, NativeMachines, tenant_of};
+use coracle_proto::GroupId;
+use coracle_runtime::{EPOCHS, Epoch, Instance, Plugin, Speaker};
 
 use crate::metrics::Metrics;
 use crate::server::library::plugins::Plugins;
@@ -16,15 +18,70 @@ use crate::server::library::plugins::Plugins;
 pub(crate) const IMAGE_EPOCH: u32 = 4;
 
 /// Starts instances of this node's plugins.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Sandboxes {
     plugins: Arc<Plugins>,
     metrics: Arc<Metrics>,
+    speaker: Option<Arc<dyn Speaker>>,
+}
+
+/// An fsm as the log of the node names it.
+#[derive(Debug)]
+struct Named {
+    group: GroupId,
+    directory: DirectoryHandle,
+    name: OnceLock<String>,
+}
+
+impl Speaker for Named {
+    fn group(&self) -> u64 {
+        self.group.0
+    }
+
+    fn fsm(&self) -> Option<&str> {
+        if let Some(name) = self.name.get() {
+            return Some(name);
+        }
+        let directory = self.directory.state();
+        let (name, _) = directory.fsm_of(self.group)?;
+        Some(self.name.get_or_init(|| name.to_owned()))
+    }
+
+    fn tenant(&self) -> Option<&str> {
+        self.fsm().map(tenant_of)
+    }
 }
 
 impl Sandboxes {
     pub(crate) fn new(plugins: Arc<Plugins>, metrics: Arc<Metrics>) -> Self {
-        Self { plugins, metrics }
+        Self {
+            plugins,
+            metrics,
+            speaker: None,
+        }
+    }
+
+    /// Those whose guests write into the log in the name of this group's fsm.
+    pub(crate) fn of(&self, group: GroupId) -> Self {
+        let named = Named {
+            group,
+            directory: self.plugins.directory.clone(),
+            name: OnceLock::new(),
+        };
+        Self {
+            speaker: Some(Arc::new(named)),
+            ..self.clone()
+        }
+    }
+
+    /// What a worker runs: the directory for group 0, and these for an fsm.
+    pub(crate) fn for_workers(self) -> Arc<dyn Machines> {
+        let directory = self.plugins.directory.clone();
+        let machines: Arc<dyn Machines> = Arc::new(NativeMachines::new(directory, Arc::new(self)));
+        #[cfg(feature = "failpoints")]
+        let machines: Arc<dyn Machines> =
+            Arc::new(crate::server::failpoints::FailingMachines(machines));
+        machines
     }
 
     fn measured(&self, instance: Instance, plugin: Arc<Plugin>) -> Box<dyn Machine> {
@@ -48,7 +105,8 @@ impl Machines for Sandboxes {
         slack: bool,
     ) -> Result<Box<dyn Machine>, Fault> {
         let plugin = self.plugins.running(spec)?;
-        Ok(self.measured(plugin.fork(spec, image, slack)?, plugin))
+        let named = plugin.speaking_for(self.speaker.clone());
+        Ok(self.measured(named.fork(spec, image, slack)?, plugin))
     }
 
     fn load(
@@ -74,7 +132,8 @@ impl Machines for Sandboxes {
         let plugin = self.plugins.running(spec)?;
         let restores = source.is_some();
         let began = Instant::now();
-        let instance = plugin.start(spec, environment, source, slack)?;
+        let named = plugin.speaking_for(self.speaker.clone());
+        let instance = named.start(spec, environment, source, slack)?;
         if restores {
             let took = began.elapsed().as_secs_f64();
             self.metrics.fsms.restore.observe(took);

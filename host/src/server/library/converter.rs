@@ -10,6 +10,7 @@ use coracle_driver::fsm::{ConvertError, SnapshotHeader, convert};
 use coracle_driver::payload::Attachment;
 use coracle_driver::{Section, SnapshotError, SnapshotStore as _, SnapshotWriter};
 use coracle_log::SnapshotFiles;
+use coracle_proto::GroupId;
 use coracle_runtime::{STACK_BYTES, Urgency};
 use tokio::sync::{OwnedMutexGuard, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
@@ -41,6 +42,8 @@ pub(crate) struct Conversion {
     pub(crate) image: Digest,
     /// That of the file, with what its plugin is to run under.
     pub(crate) header: SnapshotHeader,
+    /// That of the fsm that is to be restored.
+    pub(crate) group: GroupId,
     /// For whom the new file counts.
     pub(crate) tenant: String,
 }
@@ -93,8 +96,10 @@ impl Converter {
         let Conversion {
             image,
             header,
+            group,
             tenant,
         } = conversion;
+        let sandboxes = self.sandboxes.of(group);
         let (group, last) = (header.group, header.last);
         let create = |header: &[u8]| {
             let writer: Box<dyn SnapshotWriter> = Box::new(WithinRoom {
@@ -106,7 +111,7 @@ impl Converter {
             Ok(writer)
         };
         let mut reader = self.files.open_image(&image)?;
-        let converted = convert(&self.sandboxes, header, reader.as_mut(), create)?;
+        let converted = convert(&sandboxes, header, reader.as_mut(), create)?;
         // From now on it is removed like an upload, whether or not anybody still waits for it.
         let bytes = self.files.image(&converted)?.bytes;
         let what = Attachment::Image(converted);
@@ -167,7 +172,7 @@ impl SnapshotWriter for WithinRoom {
 #[cfg(test)]
 mod tests {
     use coracle_doubles::disk::MemoryDisk;
-    use coracle_proto::{GroupId, LogId};
+    use coracle_proto::LogId;
 
     use super::*;
 

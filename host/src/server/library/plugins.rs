@@ -3,17 +3,19 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use coracle_client::{DigestHex, Stage};
 use coracle_contract::{Digest, Fault, MachineSpec};
 use coracle_driver::Disk;
+use coracle_driver::directory::DirectoryHandle;
 use coracle_runtime::{Engine, Plugin, StageError};
 use sha2::{Digest as _, Sha256};
 use tracing::error;
 
+use super::turns::{Purpose, Turn, Turns};
 use crate::metrics::Metrics;
 
 /// Folder of the plugins' bytes.
@@ -76,13 +78,10 @@ pub(crate) struct Plugins {
     disk: Arc<dyn Disk>,
     /// By the epoch they are compiled for.
     compiled: Mutex<BTreeMap<(Digest, u32), Arc<Plugin>>>,
-    /// Each compilation takes a core and a lot of memory, so there is one at a time of what clients
-    /// upload, and one of what the fsms need: nobody who uploads keeps an fsm waiting.
-    uploading: Mutex<()>,
-    needing: Mutex<()>,
+    /// Says whose a plugin is.
+    pub(crate) directory: DirectoryHandle,
+    turns: Turns,
     pauses: Pauses,
-    /// Of those that are being compiled, and since when.
-    stages: Mutex<BTreeMap<Digest, (Stage, Instant)>>,
     storing: Mutex<()>,
     metrics: Arc<Metrics>,
 }
@@ -91,6 +90,7 @@ impl Plugins {
     pub(crate) fn open(
         engine: Arc<Engine>,
         disk: Arc<dyn Disk>,
+        directory: DirectoryHandle,
         metrics: Arc<Metrics>,
     ) -> std::io::Result<Self> {
         disk.create_dir(FOLDER.as_ref())?;
@@ -103,18 +103,32 @@ impl Plugins {
             engine,
             disk,
             compiled: Mutex::default(),
-            uploading: Mutex::default(),
-            needing: Mutex::default(),
+            directory,
+            turns: Turns::default(),
             pauses: Pauses::default(),
-            stages: Mutex::default(),
             storing: Mutex::default(),
             metrics,
         })
     }
 
+    /// Waits until a plugin may be added, for this tenant or else for the one that the directory names.
+    pub(crate) async fn turn(&self, digest: Digest, tenant: Option<&str>) -> Turn {
+        let tenant = tenant.map_or_else(|| self.owner(&digest), str::to_owned);
+        self.turns.take(Purpose::Upload, &tenant, digest).await
+    }
+
+    fn owner(&self, digest: &Digest) -> String {
+        self.directory.state().first_owner(digest).to_owned()
+    }
+
     /// Takes a plugin in: checks, compiles and stores it. Blocks for as long as compiling takes;
     /// the bytes are durable when it returns.
-    pub(crate) fn add(&self, digest: Digest, bytes: &[u8]) -> Result<Arc<Plugin>, PluginError> {
+    pub(crate) fn add(
+        &self,
+        digest: Digest,
+        bytes: &[u8],
+        turn: &Turn,
+    ) -> Result<Arc<Plugin>, PluginError> {
         let actual = digest_of(bytes);
         if actual != digest {
             return Err(PluginError::WrongDigest {
@@ -122,7 +136,7 @@ impl Plugins {
                 actual,
             });
         }
-        let plugin = self.compile(digest, bytes, self.engine.newest(), &self.uploading)?;
+        let plugin = self.compile(digest, bytes, self.engine.newest(), turn)?;
         self.store(digest, bytes)?;
         Ok(plugin)
     }
@@ -143,16 +157,11 @@ impl Plugins {
 
     /// How far this node is with a plugin, and for how many seconds it waits or compiles.
     pub(crate) fn stage(&self, digest: &Digest) -> (Stage, u64) {
-        let stage = self.stages().get(digest).copied();
-        match stage {
+        match self.turns.stage(digest) {
             Some((stage, since)) => (stage, since.elapsed().as_secs()),
             None if self.is_stored(digest) => (Stage::Ready, 0),
             None => (Stage::Missing, 0),
         }
-    }
-
-    fn stages(&self) -> MutexGuard<'_, BTreeMap<Digest, (Stage, Instant)>> {
-        self.stages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Removes a plugin with its compiled code. Answers how many bytes it had; 0 if it was not here.
@@ -182,8 +191,10 @@ impl Plugins {
         }
         match self.stored(digest)? {
             Some(bytes) => {
-                let plugin = self.compile(digest, &bytes, epoch, &self.needing);
-                plugin.map(Some)
+                let turn = self
+                    .turns
+                    .take_blocking(Purpose::Run, &self.owner(&digest), digest);
+                self.compile(digest, &bytes, epoch, &turn).map(Some)
             }
             None => Ok(None),
         }
@@ -289,24 +300,7 @@ impl Plugins {
         digest: Digest,
         bytes: &[u8],
         epoch: u32,
-        lane: &Mutex<()>,
-    ) -> Result<Arc<Plugin>, PluginError> {
-        // Another upload of the same may be further.
-        let waiting = (Stage::Waiting, Instant::now());
-        self.stages().entry(digest).or_insert(waiting);
-        let _turn = lane.lock().unwrap_or_else(PoisonError::into_inner);
-        let compiling = (Stage::Compiling, Instant::now());
-        self.stages().insert(digest, compiling);
-        let plugin = self.compile_now(digest, bytes, epoch);
-        self.stages().remove(&digest);
-        plugin
-    }
-
-    fn compile_now(
-        &self,
-        digest: Digest,
-        bytes: &[u8],
-        epoch: u32,
+        _turn: &Turn,
     ) -> Result<Arc<Plugin>, PluginError> {
         if let Some(plugin) = self.compiled(&digest, epoch) {
             return Ok(plugin);

@@ -4,6 +4,7 @@
 
 mod clients; // that misbehave
 mod memory; // of the nodes
+mod neighbours; // and what they share: the way between nodes, the compiler, the log
 mod runner; // plays cases and looks at everything afterwards
 mod shell; // the steps of a case
 

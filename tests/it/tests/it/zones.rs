@@ -42,7 +42,14 @@ fn without_a_second_zone_nothing_is_acknowledged_until_an_operator_ends_the_rule
     }
     status_says(&cluster, "n3 in no known zone");
     for id in [1, 2] {
-        let off = ["config", "set", "raft.commit_zones", "0", "--endpoint", cluster.http(id)];
+        let off = [
+            "config",
+            "set",
+            "raft.commit_zones",
+            "0",
+            "--endpoint",
+            cluster.http(id),
+        ];
         eventually("the rule to end", || {
             let output = cluster.coracle(&off);
             let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -61,13 +68,13 @@ fn the_last_voter_of_the_second_zone_is_not_taken_away() {
     status_says(&cluster, "all voters keep this rule");
     let changes: [&[&str]; 3] = [
         &["members", "demote", "n3"],
-        &["members", "remove", "n3", "--yes"],
-        &["fsm", "place", "kv", "n1", "n2"],
+        &["members", "remove", "n3", "--force"],
+        &["fsm", "place", "kv", "--node", "n1,n2"],
     ];
     for change in changes {
         let said = String::from_utf8(cluster.coracle(change).stderr).unwrap();
         assert!(said.contains("fewer than 2 zones"), "{change:?}: {said}");
     }
-    cluster.coracle_ok(&["fsm", "place", "kv", "n1", "n3"]);
+    cluster.coracle_ok(&["fsm", "place", "kv", "--node", "n1,n3"]);
     cluster.coracle_ok(&["apply", "kv", "put a 2"]);
 }

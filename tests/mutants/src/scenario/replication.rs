@@ -1,6 +1,8 @@
 //! The log from leader to follower, and what is committed.
 
-use coracle_proto::{AppendOutcome, Config, Configuration, LogId, Message, NodeId, TimeoutKind, Zones};
+use coracle_proto::{
+    AppendOutcome, Config, Configuration, LogId, Message, NodeId, TimeoutKind, Zones,
+};
 
 use super::Outcome;
 use crate::cluster::{Cluster, ELECTION, replica};
@@ -71,10 +73,15 @@ pub(super) fn commit_old_term_by_count() -> Outcome {
 pub(super) fn second_zone_is_away(witnessed: bool) -> Outcome {
     let nodes = 1..=3 + u64::from(witnessed);
     let mut configuration = Configuration::initial(nodes.map(NodeId));
-    configuration.witnesses.extend(witnessed.then(|| replica(4)));
+    configuration
+        .witnesses
+        .extend(witnessed.then(|| replica(4)));
     let mut cluster = Cluster::with(configuration, |_| {});
     let zones = [(1, "a"), (2, "a"), (3, "b"), (4, "b")];
-    cluster.set_zones(1, Zones::new(2, zones.map(|(node, it)| (NodeId(node), it.into()))));
+    cluster.set_zones(
+        1,
+        Zones::new(2, zones.map(|(node, it)| (NodeId(node), it.into()))),
+    );
     cluster.elect(1);
     cluster.isolate(3);
     cluster.propose(1, "a");

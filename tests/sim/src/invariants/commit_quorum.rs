@@ -71,7 +71,10 @@ impl Invariants {
         };
         match Count::new(last, &of.membership, &of.shadows).is_in_two_zones(last) {
             true => Ok(()),
-            false => violated("zones", format!("{last} of {group} is committed, but not durable in two zones")),
+            false => violated(
+                "zones",
+                format!("{last} of {group} is committed, but not durable in two zones"),
+            ),
         }
     }
 }

@@ -10,11 +10,8 @@ impl World {
     /// Whether every commit has to be durable in two zones now.
     pub(super) fn awaits_zones(&self) -> bool {
         let faults = &self.plan.faults;
-        let may_lose_one = faults.members
-            || faults.cluster
-            || faults.fsms
-            || faults.wipe
-            || faults.harms_disks();
+        let may_lose_one =
+            faults.members || faults.cluster || faults.fsms || faults.wipe || faults.harms_disks();
         self.plan.settings.zones && !(self.healed && may_lose_one)
     }
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_proto::NodeId;
-use coracle_transport::{MAX_REQUEST_BYTES, RequestError, TransportOptions};
+use coracle_transport::{MAX_INBOUND_REQUESTS, MAX_REQUEST_BYTES, RequestError, TransportOptions};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::cluster::{ONE, Recorder, TWO, pair, pair_with, pattern};
@@ -65,10 +66,38 @@ async fn after_a_lost_connection_the_outcome_is_unknown() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_handles_as_many_requests_as_it_promises_and_those_given_up_keep_their_room() {
+    let (one, two) = pair_with(TransportOptions::default(), Recorder::with_closed_gate()).await;
+    let transport = Arc::new(one.transport);
+    let room = Arc::new(Semaphore::new(MAX_INBOUND_REQUESTS));
+    let mut requests = JoinSet::new();
+    while let Ok(kept) = Arc::clone(&room).try_acquire_owned() {
+        let transport = Arc::clone(&transport);
+        requests.spawn(async move {
+            transport
+                .request_keeping(TWO, Bytes::new(), LONG, kept)
+                .await
+        });
+    }
+    two.recorder
+        .until("all are handled", |seen| {
+            seen.requests.len() == MAX_INBOUND_REQUESTS
+        })
+        .await;
+
+    requests.shutdown().await;
+    assert_eq!(room.available_permits(), 0);
+
+    two.transport.shutdown().await;
+    let all = tokio::time::timeout(LONG, room.acquire_many(MAX_INBOUND_REQUESTS as u32)).await;
+    assert!(all.is_ok(), "the room has not come back");
+}
+
 /// More requests than a connection has streams, none of which is ever answered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn not_sent_is_never_said_of_a_request_that_was_handled() {
-    const REQUESTS: u64 = 400;
+    const REQUESTS: usize = MAX_INBOUND_REQUESTS * 3 / 2;
     let (one, two) = pair_with(TransportOptions::default(), Recorder::with_closed_gate()).await;
     let transport = Arc::new(one.transport);
 

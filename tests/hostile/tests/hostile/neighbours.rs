@@ -1,0 +1,181 @@
+//! What tenants share beside processors and memory: the way between nodes, the compiler, and the log of a node.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+
+use coracle_client::FsmState;
+use coracle_hostile::{component, with};
+use coracle_it::{Cluster, TOKEN, eventually};
+
+use crate::runner::{self, ATTACKER, NEIGHBOUR};
+
+fn with_tenants(nodes: u64) -> Cluster {
+    let cluster = Cluster::start(nodes);
+    for tenant in ["alice", ATTACKER] {
+        // It is refused until the nodes have met.
+        eventually("a tenant", || {
+            let output = cluster.coracle(&["tenant", "create", tenant]);
+            output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
+        });
+    }
+    cluster
+}
+
+fn file(cluster: &Cluster, name: &str, text: &str) -> String {
+    let path = cluster.folder().join(name);
+    fs::write(&path, component(text)).expect("a folder");
+    path.display().to_string()
+}
+
+/// Has node 2 ask the leader for a state that will never be there. The client is told when its time is over, and the call
+/// goes on waiting at the leader, as a command does for a slow fsm.
+fn wait_at_the_leader(cluster: &Cluster, fsm: &str, bytes: usize) -> TcpStream {
+    let address = cluster.http(2).trim_start_matches("http://");
+    let mut stream = TcpStream::connect(address).expect("it listens");
+    let request = format!(
+        "POST /v1/fsms/{fsm}/query HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\
+         Authorization: Bearer {TOKEN}\r\nCoracle-Consistency: leader\r\nCoracle-Min-Index: 1000000000\r\n\
+         Coracle-Timeout: 3s\r\nContent-Length: {bytes}\r\n\r\n{}",
+        "x".repeat(bytes)
+    );
+    stream.write_all(request.as_bytes()).expect("it is taken");
+    stream
+}
+
+/// Four fsms get so many calls of so many bytes in each round, all through a node that has to pass them on.
+fn way_stays_open(rounds: usize, calls: usize, bytes: usize) {
+    let _turn = runner::turn();
+    let cluster = with_tenants(2);
+    let slow = [1, 2, 3, 4].map(|it| format!("{ATTACKER}/slow{it}"));
+    let healthy = [NEIGHBOUR.to_owned(), format!("{ATTACKER}/healthy")];
+    for fsm in slow.iter().chain(&healthy) {
+        cluster.create_fsm(fsm, "kv", &[]);
+        cluster.coracle_ok(&["fsm", "place", fsm, "--node", "n1"]);
+    }
+    for fsm in slow.iter().chain(&healthy) {
+        eventually("the fsm to leave node 2", || {
+            match cluster.fsm_status(2, fsm)?.state {
+                FsmState::Elsewhere => Ok(()),
+                state => Err(state.to_string()),
+            }
+        });
+    }
+    for _ in 0..rounds {
+        let asked = slow.iter().cycle().take(calls);
+        let asked: Vec<_> = asked
+            .map(|it| wait_at_the_leader(&cluster, it, bytes))
+            .collect();
+        for mut stream in asked {
+            stream.read_to_end(&mut Vec::new()).expect("an answer");
+        }
+    }
+    let client = cluster.client_of(&[2]);
+    for fsm in &healthy {
+        cluster.run(client.apply(fsm, "put a 1".into())).expect(fsm);
+    }
+    let large = format!("put a {}", "x".repeat(900 << 10));
+    cluster
+        .run(client.apply(NEIGHBOUR, large.into()))
+        .expect("there is room");
+}
+
+#[test]
+fn many_calls_that_wait_leave_the_way_between_nodes_open() {
+    way_stays_open(4, 400, 5);
+}
+
+#[test]
+fn large_calls_that_wait_leave_the_way_between_nodes_open() {
+    way_stays_open(2, 40, 1 << 20);
+}
+
+/// The processes that a node has started.
+fn compilers(cluster: &Cluster) -> Vec<String> {
+    let node = cluster.process_id(1).expect("it runs");
+    let processes = fs::read_dir("/proc").expect("Linux").flatten();
+    let children = processes.filter(|process| {
+        let status = fs::read_to_string(process.path().join("status"));
+        status.is_ok_and(|it| it.contains(&format!("\nPPid:\t{node}\n")))
+    });
+    children
+        .map(|it| it.file_name().to_string_lossy().into_owned())
+        .collect()
+}
+
+#[test]
+fn a_compilation_without_end_holds_up_no_other_tenant() {
+    let _turn = runner::turn();
+    let cluster = with_tenants(1);
+    let upload = |tenant: &str, principal: &str, text: &str| {
+        let token = [
+            "token", "create", "access", principal, "--role", "deploy", "--tenant", tenant,
+        ];
+        let token = cluster.coracle_ok(&token);
+        let mut command = cluster.command(&["plugin", "add", &file(&cluster, principal, text)]);
+        command
+            .env("CORACLE_TOKEN", token.trim())
+            .stdout(Stdio::null());
+        command.spawn().expect("coracle runs")
+    };
+    let slow = |it: usize| with(&"(func)\n".repeat(30_000 + it), "");
+    let mut uploads = vec![upload(ATTACKER, "first", &slow(0))];
+    let compiler = eventually("a compiler", || {
+        compilers(&cluster).pop().ok_or_else(|| "none".to_owned())
+    });
+    // So it takes longer than any other on any machine. It ends with its node.
+    let stopped = Command::new("kill").args(["-STOP", &compiler]).status();
+    assert!(stopped.expect("kill runs").success());
+    uploads.extend((1..4).map(|it| upload(ATTACKER, &format!("next{it}"), &slow(it))));
+
+    let mut small = upload("alice", "alice", &with("", ""));
+    eventually("the other tenant's upload", || match small.try_wait() {
+        Ok(Some(status)) if status.success() => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    cluster.create_fsm(NEIGHBOUR, "kv", &[]);
+
+    assert_eq!(
+        compilers(&cluster),
+        [compiler],
+        "a tenant has one at a time"
+    );
+    for mut upload in uploads {
+        upload.kill().expect("a child can be killed");
+        upload.wait().expect("it ends");
+    }
+}
+
+#[test]
+fn lines_of_a_guest_name_its_fsm_and_silence_no_other_tenant() {
+    const TEXT: &str = "fsm=nobody";
+    let _turn = runner::turn();
+    let cluster = with_tenants(1);
+    let text = with(
+        &format!("(data (i32.const 300) \"{TEXT}\") (global $n (mut i32) (i32.const 0))"),
+        "(global.set $n (i32.const 1000))
+         (loop $more (call $write_log (i32.const 4) (i32.const 300) (i32.const 10))
+           (global.set $n (i32.sub (global.get $n) (i32.const 1))) (br_if $more (global.get $n)))",
+    );
+    let (plugin, loud) = (file(&cluster, "plugin", &text), format!("{ATTACKER}/loud"));
+    for fsm in [&loud, NEIGHBOUR] {
+        cluster.coracle_ok(&["fsm", "create", fsm, &plugin]);
+    }
+    let has_line = |fsm: &str, words: &str| {
+        let (log, name) = (cluster.log(1), format!("coracle::guest: fsm=\"{fsm}\" "));
+        let found = log
+            .lines()
+            .any(|it| it.contains(&name) && it.ends_with(words));
+        found.then_some(()).ok_or_else(|| format!("none of {fsm}"))
+    };
+    eventually("the loud fsm to be cut off", || {
+        cluster.coracle_ok(&["apply", &loud, "r"]);
+        has_line(&loud, "the rest is not shown")
+    });
+    cluster.coracle_ok(&["apply", NEIGHBOUR, "r"]);
+
+    for fsm in [&loud, NEIGHBOUR] {
+        eventually("a line with the name", || has_line(fsm, TEXT));
+    }
+}
