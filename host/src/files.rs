@@ -36,7 +36,8 @@ fn has_no_files(folder: &Path, depth: u32) -> bool {
     let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.all(|entry| {
         let path = entry.path();
-        is_of_the_file_system(&entry) || (depth > 0 && path.is_dir() && has_no_files(&path, depth - 1))
+        is_of_the_file_system(&entry)
+            || (depth > 0 && path.is_dir() && has_no_files(&path, depth - 1))
     })
 }
 

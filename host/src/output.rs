@@ -45,5 +45,7 @@ pub(crate) fn detached() -> Option<&'static Arc<Lines>> {
 
 /// Gives what waits a moment to be written.
 pub(crate) fn finish() {
-    STDERR.get().inspect(|lines| lines.wait_until_written(LAST_WORDS));
+    STDERR
+        .get()
+        .inspect(|lines| lines.wait_until_written(LAST_WORDS));
 }

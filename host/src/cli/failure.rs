@@ -181,11 +181,14 @@ impl Failure {
 
     /// Prints the failure to stderr, because stdout is for data.
     pub(super) fn print(&self, json: bool) {
-        console::say_as(tracing::Level::ERROR, &if json {
-            self.json().to_string()
-        } else {
-            self.text()
-        });
+        console::say_as(
+            tracing::Level::ERROR,
+            &if json {
+                self.json().to_string()
+            } else {
+                self.text()
+            },
+        );
     }
 }
 

@@ -69,7 +69,12 @@ pub(super) struct Start {
     #[arg(long, value_name = "FILE", env = "CORACLE_TRACE_EVENTS", hide = true)]
     trace_events: Option<PathBuf>,
     /// How the lines of the log look
-    #[arg(long, value_name = "FORMAT", env = "CORACLE_LOG_FORMAT", default_value = "text")]
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        env = "CORACLE_LOG_FORMAT",
+        default_value = "text"
+    )]
     log_format: LogFormat,
     /// Name of a new node, beside its id
     #[arg(long, value_name = "NAME", requires = "join")]

@@ -16,12 +16,16 @@ pub(crate) fn memory_limit() -> Option<u64> {
 
 /// `read` gives nothing for a file that is missing.
 fn least(read: &dyn Fn(&Path) -> String) -> Option<u64> {
-    let physical = field(&read("/proc/meminfo".as_ref()), "MemTotal:").and_then(|kib| kib.checked_mul(1024));
+    let physical =
+        field(&read("/proc/meminfo".as_ref()), "MemTotal:").and_then(|kib| kib.checked_mul(1024));
     let limits = folders(read).into_iter().flat_map(|folder| {
         // `max` is no number.
         let own = LIMITS.map(|name| read(&folder.join(name)).trim().parse().ok());
         // Version 1 also tells of the ancestors that a container cannot see.
-        let above = field(&read(&folder.join("memory.stat")), "hierarchical_memory_limit");
+        let above = field(
+            &read(&folder.join("memory.stat")),
+            "hierarchical_memory_limit",
+        );
         own.into_iter().chain([above]).flatten()
     });
     limits.chain(physical).min()
@@ -29,13 +33,18 @@ fn least(read: &dyn Fn(&Path) -> String) -> Option<u64> {
 
 /// Those of the cgroups of this process and of their ancestors.
 fn folders(read: &dyn Fn(&Path) -> String) -> Vec<PathBuf> {
-    let (table, own) = (read("/proc/self/mountinfo".as_ref()), read("/proc/self/cgroup".as_ref()));
+    let (table, own) = (
+        read("/proc/self/mountinfo".as_ref()),
+        read("/proc/self/cgroup".as_ref()),
+    );
     let usual = USUAL_MOUNTS.map(|point| ("/", point));
     let mut folders = USUAL_MOUNTS.map(PathBuf::from).to_vec();
     for (root, point) in table.lines().filter_map(mount).chain(usual) {
         for cgroup in own.lines().filter_map(membership) {
             // A container may have only its own part of the tree mounted.
-            let below = Path::new(cgroup).strip_prefix(root).unwrap_or(Path::new(""));
+            let below = Path::new(cgroup)
+                .strip_prefix(root)
+                .unwrap_or(Path::new(""));
             folders.extend(below.ancestors().map(|it| Path::new(point).join(it)));
         }
     }
@@ -45,7 +54,8 @@ fn folders(read: &dyn Fn(&Path) -> String) -> Vec<PathBuf> {
 /// `40 36 0:36 /part /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory`: which part of the tree is mounted, and where.
 fn mount(line: &str) -> Option<(&str, &str)> {
     let (place, kind) = line.split_once(" - ")?;
-    let has_memory = kind.starts_with("cgroup2 ") || (kind.starts_with("cgroup ") && kind.contains("memory"));
+    let has_memory =
+        kind.starts_with("cgroup2 ") || (kind.starts_with("cgroup ") && kind.contains("memory"));
     let mut words = place.split(' ').skip(3);
     words.next().zip(words.next()).filter(|_| has_memory)
 }
@@ -74,14 +84,20 @@ mod tests {
             ("/proc/self/mountinfo", mounts),
         ];
         least(&|path| {
-            let found = proc.iter().chain(files).find(|(name, _)| path == Path::new(name));
+            let found = proc
+                .iter()
+                .chain(files)
+                .find(|(name, _)| path == Path::new(name));
             found.map_or("", |(_, text)| text).to_owned()
         })
     }
 
     #[test]
     fn without_a_cgroup_it_is_that_of_the_machine() {
-        assert_eq!(limit("0::/", "", &[("/sys/fs/cgroup/memory.max", "max\n")]), Some(16384));
+        assert_eq!(
+            limit("0::/", "", &[("/sys/fs/cgroup/memory.max", "max\n")]),
+            Some(16384)
+        );
         assert!(memory_limit().is_some());
     }
 

@@ -57,7 +57,10 @@ impl Process {
             ),
             uptime: c.fraction("process_uptime_seconds", "Time since the node started"),
             waiting: c.gauge("requests_waiting", "Requests that wait for the node's core"),
-            dropped: c.counter("log_lines_dropped", "Lines of the log that stderr did not take"),
+            dropped: c.counter(
+                "log_lines_dropped",
+                "Lines of the log that stderr did not take",
+            ),
             began: Instant::now(),
         }
     }

@@ -48,7 +48,10 @@ impl Lines {
     }
 
     /// With a thread that waits for the stream.
-    pub(super) fn queued(to: impl Write + Send + 'static, format: LogFormat) -> io::Result<Arc<Self>> {
+    pub(super) fn queued(
+        to: impl Write + Send + 'static,
+        format: LogFormat,
+    ) -> io::Result<Arc<Self>> {
         let lines = Self::new(Box::new(to), format, Some(Mutex::default()));
         let own = Arc::clone(&lines);
         let thread = std::thread::Builder::new().name("stderr".to_owned());
@@ -56,7 +59,11 @@ impl Lines {
         Ok(lines)
     }
 
-    fn new(to: Box<dyn Write + Send>, format: LogFormat, waiting: Option<Mutex<Waiting>>) -> Arc<Self> {
+    fn new(
+        to: Box<dyn Write + Send>,
+        format: LogFormat,
+        waiting: Option<Mutex<Waiting>>,
+    ) -> Arc<Self> {
         let (told, is_torn) = (0, false);
         Arc::new(Self {
             format,
@@ -79,7 +86,10 @@ impl Lines {
 
     pub(super) fn wait_until_written(&self, patience: Duration) {
         if let Some(waiting) = &self.waiting {
-            drop(self.changed.wait_timeout_while(lock(waiting), patience, |it| it.bytes > 0));
+            drop(
+                self.changed
+                    .wait_timeout_while(lock(waiting), patience, |it| it.bytes > 0),
+            );
         }
     }
 
@@ -105,7 +115,9 @@ impl Lines {
 
     fn run(&self) {
         while let Some(waiting) = &self.waiting {
-            let some = self.changed.wait_while(lock(waiting), |it| it.lines.is_empty());
+            let some = self
+                .changed
+                .wait_while(lock(waiting), |it| it.lines.is_empty());
             let lines = std::mem::take(&mut some.unwrap_or_else(PoisonError::into_inner).lines);
             for line in lines {
                 self.write_now(&line);
@@ -145,7 +157,9 @@ impl Stream {
                     self.is_torn = !line.is_empty();
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => std::thread::sleep(PAUSE),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    std::thread::sleep(PAUSE)
+                }
                 Ok(0) | Err(_) => return false,
             }
         }

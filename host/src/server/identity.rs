@@ -13,7 +13,8 @@ use coracle_driver::directory::Authorities;
 use coracle_driver::timekeeper::Standing;
 use coracle_proto::{GroupId, NodeId};
 use coracle_transport::identity::{
-    Authority, CertificateRequest, Credentials, IdentityError, Validity, authorities, certificate_has_host, is_fresh,
+    Authority, CertificateRequest, Credentials, IdentityError, Validity, authorities,
+    certificate_has_host, is_fresh,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;

@@ -17,8 +17,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::calls::failure::Why;
 use super::fsms::freshness::Freshness;
-use super::time::Time;
 use super::health::lag::Lag;
+use super::time::Time;
 use super::usage::{Shared, Usage};
 use crate::config::Config;
 use crate::events::Events;

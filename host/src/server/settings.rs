@@ -220,7 +220,8 @@ impl Settings {
         hot.retain(|key, _| is_hot(key) && !(self.log.ignores_file && key == "log.level"));
         let mut base = merge(&self.file, &hot)?;
         base.named.retain(|key| !is_hot(key));
-        base.named.extend(new.named.iter().filter(|key| is_hot(key)).cloned());
+        base.named
+            .extend(new.named.iter().filter(|key| is_hot(key)).cloned());
         let config = merge(&base, &changes)?;
         self.set_level(&config)?;
         let changed = differences(&self.get(), &config);
@@ -286,7 +287,9 @@ pub(super) fn node_config(config: &Config) -> NodeConfig {
 fn differences(one: &Config, other: &Config) -> BTreeSet<String> {
     let (one, other) = (one.settings(), other.settings());
     let keys = one.keys().chain(other.keys());
-    keys.filter(|key| one.get(*key) != other.get(*key)).cloned().collect()
+    keys.filter(|key| one.get(*key) != other.get(*key))
+        .cloned()
+        .collect()
 }
 
 fn merge(file: &Config, changes: &BTreeMap<String, Value>) -> Result<Config, SettingError> {

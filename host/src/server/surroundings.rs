@@ -24,17 +24,25 @@ pub(super) struct Memory {
 
 /// Refuses a place where no plugin could be compiled, before anything is written.
 pub(super) fn check(config: &Config) -> anyhow::Result<()> {
-    match (coracle_runtime::check_seccomp(), config.compiler.allow_without_seccomp) {
+    match (
+        coracle_runtime::check_seccomp(),
+        config.compiler.allow_without_seccomp,
+    ) {
         _ if config.for_author => {}
         (Ok(()), _) => {}
-        (Err(error), true) => warn!(%error, "there is no seccomp: a plugin that takes its compiler over has the rights of this node"),
+        (Err(error), true) => {
+            warn!(%error, "there is no seccomp: a plugin that takes its compiler over has the rights of this node")
+        }
         (Err(error), false) => bail!(
             "there is no seccomp here ({error}), so the process that compiles plugins cannot give up its rights. Allow \
              the system call, or if you trust all plugins, set compiler.allow_without_seccomp = true"
         ),
     }
     if let Some(seconds) = getrlimit(Resource::Cpu).current {
-        warn!(seconds, "processor time is limited (ulimit -t): the kernel ends the node when it has used so much");
+        warn!(
+            seconds,
+            "processor time is limited (ulimit -t): the kernel ends the node when it has used so much"
+        );
     }
     Ok(())
 }
@@ -44,7 +52,10 @@ pub(super) fn memory(config: &Config) -> Memory {
     // It holds for each process by itself, so not for compilers and guests together.
     let data = getrlimit(Resource::Data).current.unwrap_or(u64::MAX);
     if data < limit {
-        warn!(bytes = data, "memory is limited (ulimit -d), and the stacks of all threads count: prefer a cgroup");
+        warn!(
+            bytes = data,
+            "memory is limited (ulimit -d), and the stacks of all threads count: prefer a cgroup"
+        );
     }
     let with_compilers = limit - limit / 4;
     let guests = match config.limits.guest_memory_bytes {
@@ -53,11 +64,19 @@ pub(super) fn memory(config: &Config) -> Memory {
     };
     info!(limit, guests, with_compilers, "bytes of memory");
     if guests > with_compilers {
-        warn!("limits.guest_memory_bytes is more than 3/4 of the memory of the machine or cgroup: the kernel may end the node");
+        warn!(
+            "limits.guest_memory_bytes is more than 3/4 of the memory of the machine or cgroup: the kernel may end the node"
+        );
     } else if limit < SMALL_BYTES {
-        warn!("the machine or cgroup has less than {} MiB of memory: lower storage.cache_bytes", SMALL_BYTES >> 20);
+        warn!(
+            "the machine or cgroup has less than {} MiB of memory: lower storage.cache_bytes",
+            SMALL_BYTES >> 20
+        );
     }
-    Memory { guests, with_compilers }
+    Memory {
+        guests,
+        with_compilers,
+    }
 }
 
 /// Names what the engine has found.

@@ -16,8 +16,8 @@ use coracle_driver::fsm::{
     WorkerState,
 };
 use coracle_driver::payload::Attachment;
-use coracle_driver::timekeeper::{Standing, Timekeeper};
 use coracle_driver::steward::Address;
+use coracle_driver::timekeeper::{Standing, Timekeeper};
 use coracle_driver::{
     Entropy, Event, Floor, Log, LogReader, Node, Recovered, ReplicaKind, SnapshotStore, Write,
 };

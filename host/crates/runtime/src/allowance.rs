@@ -19,7 +19,8 @@ const HELPERS: usize = 4;
 /// The stack of each.
 pub(crate) const HELPER_STACK_BYTES: usize = 16 << 20;
 /// Stacks are address space until they are used, but count as memory.
-pub(crate) const FULL_BYTES: u64 = MEMORY_BYTES + (STACK_BYTES + HELPERS * HELPER_STACK_BYTES) as u64;
+pub(crate) const FULL_BYTES: u64 =
+    MEMORY_BYTES + (STACK_BYTES + HELPERS * HELPER_STACK_BYTES) as u64;
 /// With less, not even the smallest plugin is compiled.
 const LEAST_BYTES: u64 = 48 << 20;
 /// Addresses for the compiler itself and for one memory of the plugin.
@@ -45,8 +46,15 @@ pub(crate) struct Allowance {
 
 impl Compilers {
     pub(crate) fn new(guests: Arc<Budget>, all_bytes: u64) -> Self {
-        let own = Budget::new("memory for compilers", all_bytes.saturating_sub(guests.state().1));
-        Self { own, guests, all_bytes }
+        let own = Budget::new(
+            "memory for compilers",
+            all_bytes.saturating_sub(guests.state().1),
+        );
+        Self {
+            own,
+            guests,
+            all_bytes,
+        }
     }
 
     /// As much as there is, but for a quarter of what the guests have left: they go on meanwhile.
@@ -77,22 +85,34 @@ impl Allowance {
     /// Why it is this node's fault if the compiler gets no more memory; none if the plugin has had all that it may.
     pub(crate) fn lack_of_memory(&self) -> Option<StageError> {
         let addresses = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
-        let (bytes, of) = if within_hard_limit(Resource::Data, FULL_BYTES) == self.bytes && self.bytes < FULL_BYTES {
+        let (bytes, of) = if within_hard_limit(Resource::Data, FULL_BYTES) == self.bytes
+            && self.bytes < FULL_BYTES
+        {
             (self.bytes, "memory (ulimit -d)")
         } else if self.bytes < FULL_BYTES {
-            (self.bytes, "memory beside its fsms, within the limit of its machine or cgroup,")
+            (
+                self.bytes,
+                "memory beside its fsms, within the limit of its machine or cgroup,",
+            )
         } else if addresses < FULL_ADDRESSES {
             (addresses, "address space (ulimit -v)")
         } else {
             return None;
         };
-        Some(StageError::Lacks(format!("has {} MiB of {of} for compiling, which is too little", bytes >> 20)))
+        Some(StageError::Lacks(format!(
+            "has {} MiB of {of} for compiling, which is too little",
+            bytes >> 20
+        )))
     }
 }
 
 /// The stack of a compiler that has so much memory in all. A plugin can make it use all of it.
 pub(crate) fn stack_bytes(all_bytes: u64) -> usize {
-    if all_bytes < FULL_BYTES { (all_bytes / 8) as usize } else { STACK_BYTES }
+    if all_bytes < FULL_BYTES {
+        (all_bytes / 8) as usize
+    } else {
+        STACK_BYTES
+    }
 }
 
 /// The seconds after which a compiler is told to end. At the hard limit it would be killed without a word.
@@ -102,7 +122,9 @@ pub(crate) fn processor_seconds() -> u64 {
 
 /// No process may raise a hard limit.
 pub(crate) fn within_hard_limit(resource: Resource, wanted: u64) -> u64 {
-    getrlimit(resource).maximum.map_or(wanted, |hard| hard.min(wanted))
+    getrlimit(resource)
+        .maximum
+        .map_or(wanted, |hard| hard.min(wanted))
 }
 
 #[cfg(test)]

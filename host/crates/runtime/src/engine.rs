@@ -313,7 +313,8 @@ fn load(
     // from a file that carries a MAC over these very bytes under a secret of this node.
     #[allow(unsafe_code, reason = "the engine's only way to load compiled code")]
     let component = unsafe { Component::deserialize(engine, &compiled.code) };
-    let component = component.map_err(|error| StageError::Compiler(format!("its code cannot be loaded: {error:#}")))?;
+    let component = component
+        .map_err(|error| StageError::Compiler(format!("its code cannot be loaded: {error:#}")))?;
     let guest = Guest::link(
         epoch,
         &component,

@@ -17,7 +17,8 @@ use std::time::Duration;
 use rustix::process::{Resource, Rlimit, Signal, set_parent_process_death_signal, setrlimit};
 
 use crate::allowance::{
-    Allowance, Compilers, FULL_BYTES, HELPER_STACK_BYTES, MEMORY_BYTES, PROCESSOR_SECONDS, processor_seconds, stack_bytes, within_hard_limit,
+    Allowance, Compilers, FULL_BYTES, HELPER_STACK_BYTES, MEMORY_BYTES, PROCESSOR_SECONDS,
+    processor_seconds, stack_bytes, within_hard_limit,
 };
 use crate::compile::{Compiled, Order, compile};
 use crate::stage::StageError;
@@ -70,7 +71,9 @@ impl Compiler {
         let _ended = child.kill();
         let status = child.wait().map_err(failed)?;
         match answer.ok().and_then(|answer| read_answer(&answer)) {
-            Some(Err(error)) if may_lack_memory(&error) => Err(allowance.lack_of_memory().unwrap_or(error)),
+            Some(Err(error)) if may_lack_memory(&error) => {
+                Err(allowance.lack_of_memory().unwrap_or(error))
+            }
             Some(answer) => answer,
             None => Err(why_ended(status, &allowance)),
         }
@@ -87,13 +90,18 @@ fn may_lack_memory(error: &StageError) -> bool {
 
 /// The plugin is to blame only if it has used up all that a plugin may have.
 fn why_ended(status: ExitStatus, allowance: &Allowance) -> StageError {
-    let too_dear = |what: &str, limit| StageError::TooDear { what: what.into(), limit };
+    let too_dear = |what: &str, limit| StageError::TooDear {
+        what: what.into(),
+        limit,
+    };
     match (status.signal(), processor_seconds()) {
         // What a program does that gets no more memory, or no more stack.
         (Some(libc::SIGABRT | libc::SIGSEGV), _) => allowance
             .lack_of_memory()
             .unwrap_or_else(|| too_dear("memory", format!("{} MiB", MEMORY_BYTES >> 20))),
-        (Some(libc::SIGXCPU), PROCESSOR_SECONDS) => too_dear("processor time", format!("{PROCESSOR_SECONDS} s")),
+        (Some(libc::SIGXCPU), PROCESSOR_SECONDS) => {
+            too_dear("processor time", format!("{PROCESSOR_SECONDS} s"))
+        }
         (Some(libc::SIGXCPU), seconds) => StageError::Lacks(format!(
             "has {seconds} s of processor time (ulimit -t) for compiling, which is too little"
         )),
@@ -130,7 +138,9 @@ fn talk(child: &mut Child, order: &Order, bytes: &[u8]) -> io::Result<Vec<u8>> {
 
 /// What a program does that is told [`COMPILE`]: compiles the component on its standard input.
 pub fn serve_compiler() -> ExitCode {
-    let told = std::env::var(MEMORY_VARIABLE).ok().and_then(|it| it.parse().ok());
+    let told = std::env::var(MEMORY_VARIABLE)
+        .ok()
+        .and_then(|it| it.parse().ok());
     let memory = told.unwrap_or(FULL_BYTES);
     let answer = match restrict(memory) {
         Ok(()) => answer(stack_bytes(memory)),
@@ -159,10 +169,12 @@ fn answer(stack_bytes: usize) -> io::Result<Vec<u8>> {
     let order: Order = postcard::from_bytes(&order).map_err(io::Error::other)?;
     let mut bytes = Vec::new();
     from.read_to_end(&mut bytes)?;
-    thread::Builder::new().stack_size(WATCH_STACK_BYTES).spawn(|| {
-        thread::sleep(TIME);
-        std::process::exit(i32::from(LATE));
-    })?;
+    thread::Builder::new()
+        .stack_size(WATCH_STACK_BYTES)
+        .spawn(|| {
+            thread::sleep(TIME);
+            std::process::exit(i32::from(LATE));
+        })?;
     encoded(&compile(&order, &bytes, None, stack_bytes))
 }
 
@@ -170,7 +182,8 @@ fn answer(stack_bytes: usize) -> io::Result<Vec<u8>> {
 fn restrict(memory_bytes: u64) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let limit = |resource, most: u64| {
         // At the second one the process is killed without a word.
-        let [current, maximum] = [most, most + most.div_ceil(8)].map(|it| Some(within_hard_limit(resource, it)));
+        let [current, maximum] =
+            [most, most + most.div_ceil(8)].map(|it| Some(within_hard_limit(resource, it)));
         setrlimit(resource, Rlimit { current, maximum })
     };
     // If memory runs out nevertheless, the kernel is to end this process and not the node. Neither this nor its

@@ -9,8 +9,8 @@ use coracle_client::{
 };
 use coracle_contract::Digest;
 use coracle_driver::directory::{AccessToken, Deed, DirectoryCommand, Refusal, Role, Scope};
-use coracle_driver::timekeeper::Standing;
 use coracle_driver::features::Feature;
+use coracle_driver::timekeeper::Standing;
 use coracle_proto::GroupId;
 use coracle_transport::identity::{IdentityError, request_from_pem, request_key, spki_pin};
 use sha2::{Digest as _, Sha256};

@@ -131,14 +131,20 @@ impl Calls {
     pub(crate) fn reload(&self) {
         let read = Config::load(&self.settings.file.path).map_err(|it| it.to_string());
         let reloaded = read.and_then(|new| self.settings.reload(&new).map_err(|it| it.to_string()));
-        let Reloaded { config, changed, ignored } = match reloaded {
+        let Reloaded {
+            config,
+            changed,
+            ignored,
+        } = match reloaded {
             Ok(reloaded) => reloaded,
             Err(error) => return error!(%error, "the configuration stays as it was"),
         };
         info!(?changed, "the configuration was read again");
         for key in ignored {
             match HOT.contains(&key.as_str()) {
-                true => warn!("{key} is not as in the file: `coracle config set` or the environment goes before it"),
+                true => warn!(
+                    "{key} is not as in the file: `coracle config set` or the environment goes before it"
+                ),
                 false => warn!("{key} is not as in the file: that takes a restart"),
             }
         }

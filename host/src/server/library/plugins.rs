@@ -211,7 +211,10 @@ impl Plugins {
         let found = found.map_err(|error| match error {
             PluginError::Invalid(error) if error.is_local() => {
                 let reason = error.to_string();
-                if matches!(error, StageError::TooDear { .. } | StageError::Compiler(_) | StageError::Lacks(_)) {
+                if matches!(
+                    error,
+                    StageError::TooDear { .. } | StageError::Compiler(_) | StageError::Lacks(_)
+                ) {
                     self.pauses.begin(plugin, &reason);
                 }
                 Fault::NoRoom(reason)

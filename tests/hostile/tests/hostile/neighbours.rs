@@ -17,7 +17,11 @@ fn with_tenants(nodes: u64) -> Cluster {
         // It is refused until the nodes have met.
         eventually("a tenant", || {
             let output = cluster.coracle(&["tenant", "create", tenant]);
-            output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
+            output
+                .status
+                .success()
+                .then_some(())
+                .ok_or_else(|| format!("{output:?}"))
         });
     }
     cluster

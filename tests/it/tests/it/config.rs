@@ -96,16 +96,28 @@ fn sighup_takes_the_hot_settings_of_the_file_and_a_wrong_file_changes_nothing() 
     let reload = |more: &str, said: &str| {
         std::fs::write(cluster.config(1), format!("{file}\n[snapshot]\n{more}")).unwrap();
         cluster.hang_up(1);
-        eventually(said, || cluster.log(1).contains(said).then_some(()).ok_or_else(String::new));
+        eventually(said, || {
+            cluster
+                .log(1)
+                .contains(said)
+                .then_some(())
+                .ok_or_else(String::new)
+        });
     };
     let entries = || value(&cluster, 1, "snapshot.entries");
 
-    reload("entries = 77\nbytes = 8000000\nkeep = 5", "snapshot.keep is not as in the file");
+    reload(
+        "entries = 77\nbytes = 8000000\nkeep = 5",
+        "snapshot.keep is not as in the file",
+    );
     assert_eq!(entries(), ("77".to_owned(), "file".to_owned()));
     assert_eq!(value(&cluster, 1, "snapshot.bytes").0, "9000000");
     assert_eq!(value(&cluster, 1, "snapshot.keep").0, "2");
 
-    reload("entries = 88\nentrys = 1", "the configuration stays as it was");
+    reload(
+        "entries = 88\nentrys = 1",
+        "the configuration stays as it was",
+    );
     cluster.coracle_ok(&["config", "unset", "snapshot.bytes"]);
     assert_eq!(entries().0, "77");
     assert_eq!(value(&cluster, 1, "snapshot.bytes").0, "8000000");

@@ -7,7 +7,10 @@ use coracle_it::{Cluster, binary, eventually, plugin, skip};
 
 /// A node that is started by this command line; none if that does not work here.
 fn started_by(words: &[&str], settings: &str) -> Option<Cluster> {
-    let works = Command::new(words[0]).args(&words[1..]).arg("true").output();
+    let works = Command::new(words[0])
+        .args(&words[1..])
+        .arg("true")
+        .output();
     if !works.is_ok_and(|it| it.status.success()) {
         skip(&format!("{} does not work here", words[0]));
         return None;
@@ -16,20 +19,44 @@ fn started_by(words: &[&str], settings: &str) -> Option<Cluster> {
     let text = std::fs::read_to_string(cluster.config(1)).unwrap();
     std::fs::write(cluster.config(1), text + settings).unwrap();
     let log = File::create(cluster.log_path(1)).unwrap();
-    cluster.start_node_by(1, Command::new(words[0]).args(&words[1..]).arg(binary()).stderr(log));
+    cluster.start_node_by(
+        1,
+        Command::new(words[0])
+            .args(&words[1..])
+            .arg(binary())
+            .stderr(log),
+    );
     Some(cluster)
 }
 
 /// One for which a system call fails. With `-D` the node is the process that was started.
 fn without(call: &str, error: &str, settings: &str) -> Option<Cluster> {
-    let (trace, inject) = (format!("trace={call}"), format!("inject={call}:error={error}"));
-    started_by(&["strace", "-D", "-f", "-o", "/dev/null", "-e", &trace, "-e", &inject], settings)
+    let (trace, inject) = (
+        format!("trace={call}"),
+        format!("inject={call}:error={error}"),
+    );
+    started_by(
+        &[
+            "strace",
+            "-D",
+            "-f",
+            "-o",
+            "/dev/null",
+            "-e",
+            &trace,
+            "-e",
+            &inject,
+        ],
+        settings,
+    )
 }
 
 /// One that reads this limit of its cgroup, from a folder that only it sees.
 fn in_cgroup(mib: u64) -> Option<Cluster> {
     let bytes = mib << 20;
-    let script = format!("mount -t tmpfs none /sys/fs/cgroup && echo {bytes} >/sys/fs/cgroup/memory.max && exec \"$@\"");
+    let script = format!(
+        "mount -t tmpfs none /sys/fs/cgroup && echo {bytes} >/sys/fs/cgroup/memory.max && exec \"$@\""
+    );
     started_by(&["unshare", "-rm", "sh", "-c", &script, "sh"], "")
 }
 
@@ -44,7 +71,10 @@ fn assert_named_and_not_blamed(cluster: &Cluster, limit: &str) {
     let kv = plugin("kv");
     let output = cluster.coracle(&["plugin", "add", kv.to_str().unwrap(), "-o", "json"]);
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains(limit) && !said.contains("invalid-plugin"), "{said}");
+    assert!(
+        said.contains(limit) && !said.contains("invalid-plugin"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -81,7 +111,14 @@ fn without_seccomp_a_node_starts_only_for_who_accepts_that() {
     };
     assert_eq!(refused.wait_for_exit(1).code(), Some(1));
     assert!(refused.log(1).contains("compiler.allow_without_seccomp"));
-    serves(&without("seccomp", "ENOSYS", "\n[compiler]\nallow_without_seccomp = true\n").unwrap());
+    serves(
+        &without(
+            "seccomp",
+            "ENOSYS",
+            "\n[compiler]\nallow_without_seccomp = true\n",
+        )
+        .unwrap(),
+    );
 }
 
 #[test]
@@ -95,13 +132,19 @@ fn where_no_holes_are_punched_no_image_is_left_behind() {
 
     assert!(cluster.log(1).contains("punches holes"));
     let files = format!("/proc/{}/fd", cluster.process_id(1).unwrap());
-    let mut files = std::fs::read_dir(files).unwrap().map(|it| it.unwrap().path());
-    let arena = files.find(|it| it.read_link().is_ok_and(|it| it.to_string_lossy().contains("coracle-images")));
+    let mut files = std::fs::read_dir(files)
+        .unwrap()
+        .map(|it| it.unwrap().path());
+    let arena = files.find(|it| {
+        it.read_link()
+            .is_ok_and(|it| it.to_string_lossy().contains("coracle-images"))
+    });
     let arena = arena.unwrap();
-    eventually("an empty arena", || {
-        match std::os::unix::fs::MetadataExt::blocks(&arena.metadata().unwrap()) {
+    eventually(
+        "an empty arena",
+        || match std::os::unix::fs::MetadataExt::blocks(&arena.metadata().unwrap()) {
             0 => Ok(()),
             blocks => Err(format!("it has {blocks} blocks")),
-        }
-    });
+        },
+    );
 }

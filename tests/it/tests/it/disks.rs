@@ -71,7 +71,9 @@ fn what_makes_room_or_closes_a_door_works_without_room_and_is_audited() {
     let mut cluster = Cluster::start(1);
     cluster.create_fsm("kv", "kv", &[]);
     cluster.coracle_ok(&["apply", "kv", "put", "a", "1"]);
-    let made = cluster.coracle_ok(&["token", "create", "access", "ann", "--role", "read", "-o", "json"]);
+    let made = cluster.coracle_ok(&[
+        "token", "create", "access", "ann", "--role", "read", "-o", "json",
+    ]);
     let made: serde_json::Value = serde_json::from_str(&made).unwrap();
     restart_with(&mut cluster, 1, NO_ROOM);
     cluster.wait_for_fsm_leader("kv");
@@ -82,9 +84,13 @@ fn what_makes_room_or_closes_a_door_works_without_room_and_is_audited() {
     cluster.run(client.snapshot("kv")).unwrap();
     eventually("the log to be compacted", || {
         let status = cluster.fsm_status(1, "kv")?;
-        (status.first_index > status.applied_index).then_some(()).ok_or(format!("{status:?}"))
+        (status.first_index > status.applied_index)
+            .then_some(())
+            .ok_or(format!("{status:?}"))
     });
-    cluster.run(client.revoke_access(made["id"].as_str().unwrap())).unwrap();
+    cluster
+        .run(client.revoke_access(made["id"].as_str().unwrap()))
+        .unwrap();
     cluster.run(client.remove_fsm("kv")).unwrap();
 
     let trail = format!("{:?}", cluster.run(client.audit_trail()).unwrap());
@@ -97,7 +103,9 @@ fn the_room_of_a_removed_fsm_goes_back_at_the_next_start() {
     cluster.create_fsm("kv", "kv", &[]);
     let put = format!("put a {}", "x".repeat(500_000));
     for _ in 0..40 {
-        cluster.run(cluster.client().apply("kv", put.clone().into())).unwrap();
+        cluster
+            .run(cluster.client().apply("kv", put.clone().into()))
+            .unwrap();
     }
     cluster.run(cluster.client().remove_fsm("kv")).unwrap();
     let log = cluster.data(1).join("log/log.redb");

@@ -25,9 +25,19 @@ fn a_closed_or_full_stderr_costs_lines_which_are_counted() {
     for stderr in [Stdio::from(closed), Stdio::from(full)] {
         let cluster = started(stderr);
         eventually("lines to be counted", || {
-            let metrics = cluster.run(cluster.client().metrics()).map_err(|it| it.to_string())?;
-            let count = |line: &str| line.strip_prefix("coracle_log_lines_dropped_total ")?.parse::<u64>().ok();
-            metrics.lines().find_map(count).filter(|it| *it > 0).ok_or(metrics)
+            let metrics = cluster
+                .run(cluster.client().metrics())
+                .map_err(|it| it.to_string())?;
+            let count = |line: &str| {
+                line.strip_prefix("coracle_log_lines_dropped_total ")?
+                    .parse::<u64>()
+                    .ok()
+            };
+            metrics
+                .lines()
+                .find_map(count)
+                .filter(|it| *it > 0)
+                .ok_or(metrics)
         });
         serves_and_stops(cluster);
     }
@@ -54,8 +64,17 @@ fn every_line_is_json_if_that_is_asked_for_also_the_last_words() {
     cluster.wait_for_exit(1);
 
     let log = cluster.log(1);
-    let lines: Vec<serde_json::Value> = log.lines().map(|it| serde_json::from_str(it).unwrap()).collect();
-    let serves = lines.iter().find(|it| it["message"] == "the node serves").unwrap();
-    assert!(serves["node"] == 1 && serves["level"] == "INFO" && serves["timestamp"].is_string(), "{serves}");
+    let lines: Vec<serde_json::Value> = log
+        .lines()
+        .map(|it| serde_json::from_str(it).unwrap())
+        .collect();
+    let serves = lines
+        .iter()
+        .find(|it| it["message"] == "the node serves")
+        .unwrap();
+    assert!(
+        serves["node"] == 1 && serves["level"] == "INFO" && serves["timestamp"].is_string(),
+        "{serves}"
+    );
     assert_eq!(lines.last().unwrap()["level"], "ERROR");
 }

@@ -142,7 +142,9 @@ impl World {
         let has_another = |group| {
             let members = self.invariants.configuration(group);
             let mut able = members.voters.difference(&members.witnesses);
-            able.any(|it| it.node != short && self.processes.get(&it.node).is_some_and(Process::lives_on))
+            able.any(|it| {
+                it.node != short && self.processes.get(&it.node).is_some_and(Process::lives_on)
+            })
         };
         if !self.wanted_groups().all(has_another) {
             self.short_until.clear();
@@ -152,7 +154,10 @@ impl World {
 
     /// Tells a node if there has come to be little room, or enough again.
     pub(super) fn look_for_room(&mut self, node: NodeId) {
-        let is_short = self.short_until.get(&node).is_some_and(|until| self.now < *until);
+        let is_short = self
+            .short_until
+            .get(&node)
+            .is_some_and(|until| self.now < *until);
         let Some(low) = self.running(node).and_then(|it| it.room_changed(is_short)) else {
             return;
         };

@@ -16,7 +16,9 @@ use std::path::PathBuf;
 
 pub(crate) use authority::trusted;
 pub use authority::{AUTHORITY_VALIDITY, Authority, CERTIFICATE_VALIDITY, SERVER_VALIDITY};
-pub use certificate::{Validity, certificate_expiry, certificate_has_host, certificate_name, spki_pin};
+pub use certificate::{
+    Validity, certificate_expiry, certificate_has_host, certificate_name, spki_pin,
+};
 pub use credentials::Credentials;
 pub use name::{ClusterName, MAX_LABEL_BYTES, Name, Subject};
 pub use request::{CertificateRequest, MAX_REQUEST_BYTES, request_from_pem, request_key};
