@@ -57,7 +57,6 @@ use super::library::transfers::Transfers;
 use super::library::{Library, Shelf};
 use super::peers::Peers;
 use super::peers::handler::PeerHandler;
-use super::peers::ways::Ways;
 use super::settings::Settings;
 use crate::metrics::Metrics;
 

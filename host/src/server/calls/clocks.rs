@@ -173,7 +173,7 @@ impl Calls {
     }
 
     /// For `/readyz`. A clock that is wrong makes the node unfit, and fails there.
-    pub(super) fn clock_check(&self) -> Option<Check> {
+    pub(in super::super) fn clock_check(&self) -> Option<Check> {
         let reading = self.known.time.read();
         (reading.standing == Standing::Comparing).then(|| Check {
             name: Unfit::Clock.name().to_owned(),

@@ -11,7 +11,7 @@ use rcgen::{
 };
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::certificate::{Validity, certificate_from_pem, name_of, subject_key};
+use super::certificate::{Validity, certificate_from_pem, hosts_of, name_of, subject_key};
 use super::credentials::key_from_pem;
 use super::{ClusterName, Credentials, IdentityError, Name, Subject, is_signed_by, request};
 
@@ -191,8 +191,11 @@ impl Authority {
             return Err(cannot_issue(&name, &"another authority has signed it"));
         }
         let old = Validity::of(certificate)?;
+        let reached = CertificateParams::new(hosts_of(&parsed)?);
+        let reached = reached.map_err(|error| cannot_issue(&name, &error))?;
         self.sign(&name, &subject_key(&parsed)?, |params| {
             node_purpose(params);
+            params.subject_alt_names.extend(reached.subject_alt_names);
             params.not_before = params.not_before.min(old.begins.into());
             params.not_after = params.not_after.max(old.ends.into());
         })
@@ -388,5 +391,16 @@ mod tests {
         assert!(Authority::generate("a/node/1").is_err());
         let authority = Authority::generate("prod").expect("authority");
         assert!(authority.issue_client("ops/../x").is_err());
+    }
+
+    #[test]
+    fn an_extended_certificate_keeps_the_hosts_that_clients_look_for() {
+        let own = Authority::generate("alpha").expect("an authority");
+        let request = crate::identity::CertificateRequest::generate().expect("a request");
+        let hosts = ["db3.example.org", "10.0.0.3", "fd00::3"].map(str::to_owned);
+        let old = own.sign_csr_for(NodeId(3), request.csr(), &hosts);
+        let new = own.extend(&old.expect("issued")).expect("extended");
+        let new = certificate_from_pem(&new).expect("a certificate");
+        assert_eq!(hosts_of(&new).expect("names"), hosts);
     }
 }

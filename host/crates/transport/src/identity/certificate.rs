@@ -1,5 +1,6 @@
 //! Reading the name out of a certificate.
 
+use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rcgen::SubjectPublicKeyInfo;
@@ -47,6 +48,24 @@ pub fn certificate_has_host(pem: &str, host: &str) -> bool {
         return false;
     };
     ParsedCertificate::try_from(&certificate).is_ok_and(|it| verify_server_name(&it, &host).is_ok())
+}
+
+/// The host names and addresses among the subject alternative names.
+pub(super) fn hosts_of(certificate: &CertificateDer<'_>) -> Result<Vec<String>, IdentityError> {
+    let parsed = parse(certificate)?;
+    let names = parsed.subject_alternative_name();
+    let names = names.map_err(|error| malformed(&error))?;
+    let host = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => <[u8; 4]>::try_from(bytes)
+            .map(IpAddr::from)
+            .or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
+            .ok()
+            .map(|address| address.to_string()),
+        _ => None,
+    };
+    let names = names.iter().flat_map(|it| &it.value.general_names);
+    Ok(names.filter_map(host).collect())
 }
 
 /// When a PEM certificate ends, in seconds since 1970.
