@@ -159,5 +159,9 @@ fn migrate(
         folder::finish(&**disk)?;
         return Ok(Some(Migrated::default()));
     }
+    if formats.table.is_some() {
+        // A kill may have come between the last rename and its sync.
+        disk.sync_dir(Path::new("log"))?;
+    }
     Ok(None)
 }

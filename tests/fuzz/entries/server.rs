@@ -121,6 +121,9 @@ pub fn answers() -> Vec<Vec<u8>> {
             term: 3,
         }),
         Ok(CallReply::At { index: 9 }),
+        Ok(CallReply::Health {
+            json: r#"{"unwilling":true,"troubles":{"9":"behind"},"leaderless":[9]}"#.into(),
+        }),
         Ok(CallReply::Admitted(admission)),
         Ok(CallReply::AuthorityKey(Hidden(vec![1; 9]))),
         Err(Failure::unknown("a reason")),
@@ -135,7 +138,11 @@ pub fn answers() -> Vec<Vec<u8>> {
 
 /// Reads an answer.
 pub fn read_answer(bytes: &[u8]) -> Vec<u8> {
-    encode_result(&decode_result(bytes)).to_vec()
+    let answer = decode_result(bytes);
+    if let Ok(CallReply::Health { json }) = &answer {
+        let _ = serde_json::from_str::<super::health::Report>(json);
+    }
+    encode_result(&answer).to_vec()
 }
 
 /// One header of a bulk stream of every kind, and a description.

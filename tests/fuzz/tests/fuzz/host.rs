@@ -361,6 +361,7 @@ fn words() {
         one_word_each::<EventKind>(&text);
         one_word_each::<MemberRole>(&text);
         one_word_each::<Role>(&text);
+        one_word_each::<coracle_client::AccessRole>(&text);
         one_word_each::<DigestHex>(&text);
         if check_fsm_name(&text).is_ok() {
             assert!(text.len() <= 63 && text.is_ascii(), "{text:?}");
