@@ -49,8 +49,9 @@ impl Time {
     }
 
     pub(super) fn calendar(self: &Arc<Self>) -> Calendar {
-        let time = Arc::clone(self);
+        let (time, judged) = (Arc::clone(self), Arc::clone(self));
         Calendar::new(move || time.date())
+            .disputed_while(move || judged.read().standing != Standing::Trusted)
     }
 
     pub(super) fn read(&self) -> Reading {

@@ -230,7 +230,9 @@ impl Timekeeper {
             self.clock.abs_diff(*clock) <= limit.as_nanos() + error
         };
         let others = self.votes().filter(near).count();
-        let own = usize::from(self.company.voters.contains(&self.node));
+        // Or the first node to restart would be a majority with one that holds the same jump back.
+        let abstains = self.confirmed && self.has_jumped();
+        let own = usize::from(self.company.voters.contains(&self.node) && !abstains);
         // The only voter is no witness for its own jump.
         others + own >= majority(self.company.voters.len())
             && (others > 0 || self.clock == self.time)
@@ -263,6 +265,11 @@ impl Timekeeper {
                 better.filter(|it| !self.is_near(*it, self.time, error.unwrap_or(0)))
             {
                 self.time = time;
+            }
+            // A restart ends no hold that others still keep: the jump was before it.
+            let holds = |it: &Sample| it.confirmed && it.clock.is_none();
+            if self.samples.values().any(holds) && !self.is_near(self.clock, self.time, 0) {
+                (self.unjumped, self.confirmed) = (self.time, true);
             }
         }
         let hopeless = logged - HOPELESS.as_nanos().cast_signed();

@@ -9,16 +9,36 @@ use rustls::time_provider::TimeProvider;
 
 /// Says what time it is; by default the clock of this machine does.
 #[derive(Clone)]
-pub struct Calendar(Arc<dyn Fn() -> SystemTime + Send + Sync>);
+pub struct Calendar {
+    now: Arc<dyn Fn() -> SystemTime + Send + Sync>,
+    is_disputed: Arc<dyn Fn() -> bool + Send + Sync>,
+}
 
 impl Calendar {
     /// For a node that may know better than its clock.
     pub fn new(now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
-        Self(Arc::new(now))
+        Self {
+            now: Arc::new(now),
+            is_disputed: Arc::new(|| false),
+        }
+    }
+
+    /// Names the times at which the clocks of clients may show any date.
+    #[must_use]
+    pub fn disputed_while(self, is_disputed: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        let is_disputed = Arc::new(is_disputed);
+        Self {
+            is_disputed,
+            ..self
+        }
+    }
+
+    pub(crate) fn is_disputed(&self) -> bool {
+        (self.is_disputed)()
     }
 
     pub(crate) fn now(&self) -> SystemTime {
-        (self.0)()
+        (self.now)()
     }
 
     pub(crate) fn unix(&self) -> UnixTime {

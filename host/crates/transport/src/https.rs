@@ -180,6 +180,7 @@ struct Certificates {
 #[derive(Debug)]
 struct Shown {
     made: SystemTime,
+    is_disputed: bool,
     /// In PEM, the authority that has signed it.
     by: String,
     key: Arc<CertifiedKey>,
@@ -199,9 +200,16 @@ impl Certificates {
         authorities(&self.read(&self.files.cert)?)
     }
 
-    fn make(&self, authority: &str, now: SystemTime) -> Result<CertifiedKey, IdentityError> {
+    fn make(
+        &self,
+        authority: &str,
+        now: SystemTime,
+        is_disputed: bool,
+    ) -> Result<CertifiedKey, IdentityError> {
         let authority = Authority::find(authority, &self.read(&self.files.key)?)?;
-        let (certificate, key) = authority.at(now).issue_server(&self.names)?;
+        let (certificate, key) = authority
+            .at(now)
+            .issue_server_dated(&self.names, is_disputed)?;
         let provider = crate::tls::provider();
         CertifiedKey::from_der(vec![certificate], key, &provider).map_err(|error| invalid(&error))
     }
@@ -210,16 +218,18 @@ impl Certificates {
         let authorities = self.authorities()?;
         let by = authorities.first().map_or("", String::as_str);
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = self.calendar.now();
+        let (now, is_disputed) = (self.calendar.now(), self.calendar.is_disputed());
         let last = current.as_ref().filter(|last| last.by == by);
-        if let Some(last) = last.filter(|last| last.is_younger(RENEWAL, now)) {
+        let will_do = |it: &&Shown| it.is_younger(RENEWAL, now) && it.is_disputed == is_disputed;
+        if let Some(last) = last.filter(will_do) {
             return Ok(Arc::clone(&last.key));
         }
-        match self.make(by, now) {
+        match self.make(by, now, is_disputed) {
             Ok(key) => {
                 let key = Arc::new(key);
                 *current = Some(Shown {
                     made: now,
+                    is_disputed,
                     by: by.to_owned(),
                     key: Arc::clone(&key),
                 });
@@ -314,5 +324,31 @@ mod tests {
         assert!(reach(&https, &own, "10.0.0.8").await.is_err());
         fs::remove_file(&files.key).expect("removed");
         reach(&https, &own, "db.example").await.expect("as before");
+    }
+
+    #[tokio::test]
+    async fn a_client_with_a_right_clock_reaches_a_node_that_goes_by_a_wrong_one() {
+        const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+        let folder = tempfile::tempdir().expect("a folder");
+        let own = Authority::generate("a").expect("made");
+        let files = AuthorityFiles {
+            cert: folder.path().join("ca.crt"),
+            key: folder.path().join("ca.key"),
+        };
+        fs::write(&files.cert, own.cert_pem()).expect("written");
+        fs::write(&files.key, own.key_pem()).expect("written");
+        let today = SystemTime::now();
+        for (date, is_disputed, is_reached) in [
+            (today + YEAR, false, true),
+            (today + 10 * YEAR, false, false),
+            (today + 10 * YEAR, true, true),
+            (SystemTime::UNIX_EPOCH, false, true),
+        ] {
+            let calendar = Calendar::new(move || date).disputed_while(move || is_disputed);
+            let (names, read) = (vec!["db".to_owned()], |it: &Path| fs::read_to_string(it));
+            let https = Https::with_reader(files.clone(), names, read, calendar);
+            let reached = reach(&https, &own, "db").await;
+            assert_eq!(reached.is_ok(), is_reached, "{date:?}");
+        }
     }
 }

@@ -11,8 +11,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
-    ClientConfig, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
-    ServerConfig, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, OtherError,
+    RootCertStore, ServerConfig, SignatureScheme,
 };
 
 use crate::Calendar;
@@ -51,6 +51,8 @@ pub(crate) enum PeerRefused {
     NoNode { found: Name },
     #[error("peer's certificate is not from the authority of cluster {own}: {reason}")]
     Untrusted { own: ClusterName, reason: Error },
+    #[error("peer's certificate is not valid at the date of this node; check both clocks: {0}")]
+    Undated(Error),
     #[error(transparent)]
     Unreadable(#[from] IdentityError),
 }
@@ -235,6 +237,16 @@ pub(crate) fn node_of(
 fn untrusted(own: &ClusterName, certificate: &CertificateDer<'_>, reason: Error) -> PeerRefused {
     match node_of(own, certificate) {
         Err(foreign @ PeerRefused::ForeignCluster { .. }) => foreign,
+        _ if matches!(
+            reason,
+            Error::InvalidCertificate(
+                CertificateError::ExpiredContext { .. }
+                    | CertificateError::NotValidYetContext { .. }
+            )
+        ) =>
+        {
+            PeerRefused::Undated(reason)
+        }
         _ => PeerRefused::Untrusted {
             own: own.clone(),
             reason,

@@ -151,6 +151,22 @@ fn a_jump_that_nobody_can_judge_is_held_until_it_ends_or_is_accepted() {
 }
 
 #[test]
+fn restarts_one_by_one_end_no_hold() {
+    for (clocks, last) in [([YEAR; 3], (Held, 0)), ([YEAR, YEAR, 0], RIGHT)] {
+        let mut rig = Rig::new(&[0; 3]);
+        rig.wrong_by = clocks.to_vec();
+        rig.compare();
+        for node in [0, 1, 2, 0] {
+            rig.restart(node, clocks[node]);
+            assert_eq!(rig.seen(), [(Held, 0), (Held, 0), last], "{node}");
+        }
+        rig.wrong_by.fill(0);
+        rig.compare();
+        assert_eq!(rig.seen(), [RIGHT; 3]);
+    }
+}
+
+#[test]
 fn no_operator_accepts_a_clock_against_the_majority() {
     let mut rig = Rig::new(&[YEAR, 0, 0]);
     assert!(!rig.accept(0));

@@ -25,6 +25,8 @@ pub const CERTIFICATE_VALIDITY: Duration = DAY.saturating_mul(5 * 365);
 pub(super) const CLOCK_TOLERANCE: Duration = DAY;
 /// How long the certificate is valid that a node shows its clients.
 pub const SERVER_VALIDITY: Duration = DAY.saturating_mul(90);
+/// How long before that it begins, for a node whose clock is ahead unnoticed. Apple's systems take 825 days in all.
+const SERVER_BACKDATING: Duration = DAY.saturating_mul(730);
 
 /// Signs the certificates of one cluster. ECDSA P-256.
 #[derive(Clone)]
@@ -132,13 +134,29 @@ impl Authority {
         &self,
         names: &[String],
     ) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), IdentityError> {
+        self.issue_server_dated(names, false)
+    }
+
+    /// Where the date is disputed, the certificate is valid whenever the authority is: the operator who is to put the time
+    /// right has to get in.
+    pub(crate) fn issue_server_dated(
+        &self,
+        names: &[String],
+        is_disputed: bool,
+    ) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), IdentityError> {
+        let (own, now) = (Validity::of(&self.cert_pem)?, self.now());
+        let (begins, ends) = match is_disputed || !own.covers(now) {
+            true => (own.begins, own.ends),
+            false => (own.begins.max(now - SERVER_BACKDATING), now),
+        };
         let name = Name::authority(&self.cluster);
         let reached = CertificateParams::new(names.to_vec());
         let reached = reached.map_err(|error| cannot_issue(&name, &error))?;
         let key = generate_key(&name)?;
         let certificate = self.sign(&name, &key, |params| {
             params.subject_alt_names = reached.subject_alt_names;
-            params.not_after = (self.now() + SERVER_VALIDITY).into();
+            params.not_before = params.not_before.min(begins.into());
+            params.not_after = ends.max(now + SERVER_VALIDITY).into();
             params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
             // The authority's own name here would make it look as if it had signed itself.
             params.distinguished_name = DistinguishedName::new();
