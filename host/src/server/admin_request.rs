@@ -1,8 +1,9 @@
 //! A new token for an admin, asked for by a file in the data folder: no port is a way in for somebody without a token.
 //!
-//! The file has the token's digest. The node removes it when the cluster knows the token, and leaves another if it never will.
+//! The file is empty, so that it fits on a full disk, and its name has the token's digest. The node removes it when the
+//! cluster knows the token, and leaves another if it never will.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
@@ -18,7 +19,7 @@ use super::calls::failure::Failure;
 use crate::access;
 use crate::files::{PUBLIC_FILE, replace};
 
-const REQUEST: &str = "admin-request";
+const REQUEST: &str = "admin-request.";
 const REFUSAL: &str = "admin-request.refused";
 
 /// Between two looks for a request, and for one try.
@@ -39,32 +40,39 @@ pub(crate) fn leave(data: &Path, token: &Digest) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    // It has no secret, and the node may run as another user than who asks.
-    replace(&data.join(REQUEST), &token.to_string(), PUBLIC_FILE)
+    while let Some(earlier) = asked(data) {
+        fs::remove_file(request(data, &earlier))?;
+    }
+    fs::File::create(request(data, token))?;
+    fs::File::open(data)?.sync_all()
 }
 
 pub(crate) fn progress(data: &Path) -> Progress {
-    if data.join(REQUEST).exists() {
+    if asked(data).is_some() {
         return Progress::Waits;
     }
     fs::read_to_string(data.join(REFUSAL)).map_or(Progress::Done, Progress::Refused)
 }
 
+fn request(data: &Path, token: &Digest) -> PathBuf {
+    data.join(format!("{REQUEST}{token}"))
+}
+
+/// The token of the request that waits.
+fn asked(data: &Path) -> Option<Digest> {
+    fs::read_dir(data).ok()?.flatten().find_map(|file| {
+        let name = file.file_name().into_string().ok()?;
+        let token = Digest(name.strip_prefix(REQUEST)?.parse::<DigestHex>().ok()?.0);
+        (file.path() == request(data, &token)).then_some(token)
+    })
+}
+
 /// Serves requests until the node stops.
 pub(super) async fn watch(calls: Arc<Calls>) {
     let data = &calls.settings.file.data_dir;
-    let asked = || {
-        Some(Digest(
-            fs::read_to_string(data.join(REQUEST))
-                .ok()?
-                .parse::<DigestHex>()
-                .ok()?
-                .0,
-        ))
-    };
     loop {
         sleep(PAUSE).await;
-        let Some(token) = asked() else { continue };
+        let Some(token) = asked(data) else { continue };
         let refusal = match grant(&calls, token).await {
             Ok(()) => None,
             Err(failure) if failure.code().retryable() => {
@@ -78,13 +86,13 @@ pub(super) async fn watch(calls: Arc<Calls>) {
             refusal, "somebody with this node's folder has asked for an admin's token"
         );
         // Another request may have taken its place.
-        if asked() == Some(token) {
+        if asked(data) == Some(token) {
             let told = refusal.map_or(Ok(()), |why| {
                 replace(&data.join(REFUSAL), &why, PUBLIC_FILE)
             });
-            if let Err(error) = told.and_then(|()| fs::remove_file(data.join(REQUEST))) {
+            if let Err(error) = told.and_then(|()| fs::remove_file(request(data, &token))) {
                 // Otherwise it would bring back a token that was revoked.
-                return warn!(%error, "remove {REQUEST} from the data folder; no further request is served");
+                return warn!(%error, "remove {REQUEST}{token} from the data folder; no further request is served");
             }
         }
     }

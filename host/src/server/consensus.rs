@@ -171,9 +171,14 @@ impl Inbox {
         self.is_full.store(!has_room, Ordering::Relaxed);
     }
 
+    /// Whether they are not.
+    pub(super) fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
+    }
+
     /// Adds messages of a peer; false if too many, or too many bytes of them, wait.
     pub(super) fn receive(&self, mut envelopes: Vec<Envelope>) -> bool {
-        if self.is_full.load(Ordering::Relaxed) {
+        if self.is_full() {
             envelopes.retain(|envelope| !brings_commands(envelope));
         }
         let bytes = envelopes.iter().map(codec::weight).sum();
@@ -204,11 +209,16 @@ impl Inbox {
 }
 
 fn brings_commands(envelope: &Envelope) -> bool {
+    let Message::Append { entries, .. } = &envelope.message else {
+        return false;
+    };
     let has_commands = |entry: &Entry| {
         payload::decode(&entry.payload).is_ok_and(|it| matches!(it.body, Body::Commands(_)))
     };
+    // Commands that were on their way when all disks filled up must not keep the fsm from being removed.
     envelope.group != GroupId::SYSTEM
-        && matches!(&envelope.message, Message::Append { entries, .. } if entries.iter().any(has_commands))
+        && entries.iter().any(has_commands)
+        && !entries.iter().any(|it| payload::retires(&it.payload))
 }
 
 impl fmt::Debug for Inbox {

@@ -95,6 +95,7 @@ impl Library {
         let uses = Uses::of(stored.chain(images));
         let low_water_bytes = config.storage.low_water_bytes;
         let room = Room {
+            node: NodeId(config.node),
             disk,
             low_water_bytes,
         };

@@ -132,6 +132,9 @@ fn advise(error: LogError, node: u64) -> anyhow::Error {
              can take its place. {}. If none runs: `coracle recover`",
             another_instead(node)
         ),
+        LogError::Io { source, .. } if source.kind() == std::io::ErrorKind::StorageFull => {
+            ". Nothing is lost: free a megabyte on that disk, and start the node again".to_owned()
+        }
         _ => String::new(),
     };
     anyhow::anyhow!("{error}{remedy}")

@@ -14,6 +14,13 @@ const SMALL_BYTES: u64 = 512 << 20;
 /// With addresses for fewer memories, they are what limits the number of fsms.
 const FEW_MEMORIES: u64 = 4096;
 
+/// With less the node gets no threads, or the kernel ends it without a word. Images live in one sparse file of many terabytes.
+const LEAST: [(Resource, u64, &str, &str); 3] = [
+    (Resource::Fsize, 1 << 40, "the size of files", "-f"),
+    (Resource::Data, 256 << 20, "memory, with all stacks,", "-d"),
+    (Resource::As, 2 << 30, "address space", "-v"),
+];
+
 /// How the memory of the node is divided.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Memory {
@@ -24,6 +31,14 @@ pub(super) struct Memory {
 
 /// Refuses a place where no plugin could be compiled, before anything is written.
 pub(super) fn check(config: &Config) -> anyhow::Result<()> {
+    for (resource, least, what, flag) in LEAST {
+        if let Some(granted) = getrlimit(resource).current.filter(|it| *it < least) {
+            bail!(
+                "{what} is limited to {} MiB, which is too little for a node: run `ulimit {flag} unlimited` first",
+                granted >> 20
+            );
+        }
+    }
     match (
         coracle_runtime::check_seccomp(),
         config.compiler.allow_without_seccomp,

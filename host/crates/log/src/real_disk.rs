@@ -8,6 +8,9 @@ use std::sync::Arc;
 
 use coracle_driver::{Disk, File};
 
+/// A disk with fewer free inodes counts as full.
+const LEAST_INODES: u64 = 4;
+
 /// Held locked while anything in the folder is in use.
 const LOCK: &str = "lock";
 
@@ -124,7 +127,9 @@ fn create_folder(path: &Path) -> io::Result<()> {
 /// Bytes that are free where `path` is.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
     let stat = rustix::fs::statvfs(path)?;
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    // Bytes are of no use to a snapshot that gets no inode. Some file systems count none.
+    let has_inodes = stat.f_files == 0 || stat.f_favail >= LEAST_INODES;
+    Ok(stat.f_bavail.saturating_mul(stat.f_frsize) * u64::from(has_inodes))
 }
 
 impl File for RealFile {

@@ -15,6 +15,12 @@ const BLOCK_BYTES: u64 = 1024 * 1024;
 /// With less than this, or than half of the low-water mark, only what is on its way already still fits.
 const LAST_BYTES: u64 = 32 << 20;
 
+/// This part of the ballast is kept for starts.
+const REST: u64 = 8;
+
+/// With less, a start may not get as far as serving.
+const START_BYTES: u64 = 256 << 10;
+
 /// How much room a disk has, from much to none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
@@ -110,19 +116,39 @@ impl Space {
         file.sync()
     }
 
-    /// Gives the ballast up if hardly anything else is left. Returns whether it did.
-    pub(crate) fn drop_ballast(&self) -> Result<bool, LogError> {
-        let free = self
-            .disk
-            .free_bytes()
-            .map_err(io_error("asking for room"))?;
-        if self.ballast_bytes == 0 || free.is_none_or(|free| free >= self.ballast_bytes) {
-            return Ok(false);
-        }
-        match self.disk.remove(&self.ballast) {
-            Ok(()) => Ok(true),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            Err(error) => Err(io_error("giving up the ballast")(error)),
+    /// Gives the ballast up if hardly anything else is left, but for a rest: somebody else may take the room, and a start
+    /// needs some.
+    pub(crate) fn drop_ballast(&self) -> Result<(), LogError> {
+        self.cut_ballast(|len, _| len.min(self.ballast_bytes / REST))
+    }
+
+    /// The same at a start, which takes half of the rest if that is all there is.
+    pub(crate) fn drop_ballast_to_start(&self) -> Result<(), LogError> {
+        self.cut_ballast(|len, free| match len.min(self.ballast_bytes / REST) {
+            rest if free + len - rest >= rest => rest,
+            rest if rest >= 2 * START_BYTES => rest / 2,
+            _ => 0,
+        })
+    }
+
+    /// `keep` is given the length of the ballast and the free bytes.
+    fn cut_ballast(&self, keep: impl FnOnce(u64, u64) -> u64) -> Result<(), LogError> {
+        let free = self.disk.free_bytes();
+        let free = free.map_err(io_error("asking for room"))?;
+        let Some(free) = free.filter(|free| *free < self.ballast_bytes) else {
+            return Ok(());
+        };
+        let cut = self.disk.open(&self.ballast, false).and_then(|file| {
+            let len = file.len()?;
+            match keep(len, free) {
+                0 => self.disk.remove(&self.ballast),
+                kept if kept < len => file.set_len(kept),
+                _ => Ok(()),
+            }
+        });
+        match cut {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            cut => cut.map_err(io_error("giving up the ballast")),
         }
     }
 }

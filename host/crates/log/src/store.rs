@@ -122,7 +122,7 @@ impl Store {
         other: Option<OtherFormat>,
     ) -> Result<(Self, Reader, Recovered), LogError> {
         let space = Space::new(disk.clone(), BALLAST.into(), &options);
-        space.drop_ballast()?;
+        space.drop_ballast_to_start()?;
         prepare(&*disk, &options)?;
         let table = Table::open(
             &*disk,

@@ -32,6 +32,9 @@ const BUSY_LOG_BYTES: i64 = 2 << 20;
 /// Between two looks whether there is room.
 const TURN: Duration = Duration::from_millis(5);
 
+/// For a worker to find room for a snapshot: it tries once a second.
+const ROOM_PATIENCE: Duration = Duration::from_secs(2);
+
 /// For room. The client may have gone long before.
 const LONGEST_WAIT: Duration = Duration::from_secs(10);
 
@@ -113,7 +116,7 @@ impl Calls {
                     .await
             }
             Call::Checkpoint { group } => {
-                self.host_entry(GroupId(group), HostEntry::Checkpoint, deadline)
+                self.snapshot_here(GroupId(group), HostEntry::Checkpoint, deadline)
                     .await
             }
             Call::Export { group } => {
@@ -124,7 +127,7 @@ impl Calls {
                     true => HostEntry::Export,
                     false => HostEntry::Checkpoint,
                 };
-                self.host_entry(GroupId(group), entry, deadline).await
+                self.snapshot_here(GroupId(group), entry, deadline).await
             }
             Call::Member { command, force } => self.member_here(&command, force, deadline).await,
             Call::Join {
@@ -361,6 +364,32 @@ impl Calls {
                 waiter: Some(waiter),
             })
             .await
+    }
+
+    /// Takes a snapshot by this entry. A worker that finds no room would keep its client waiting until there is some.
+    async fn snapshot_here(
+        &self,
+        group: GroupId,
+        entry: HostEntry,
+        deadline: Instant,
+    ) -> Result<CallReply, Failure> {
+        let waits = |it: Arc<WorkerStatus>| matches!(it.state, WorkerState::WaitingForRoom { .. });
+        let lacks_room = async {
+            sleep(ROOM_PATIENCE).await;
+            while !self.known.worker(group).is_some_and(waits) {
+                sleep(ROOM_PATIENCE).await;
+            }
+        };
+        tokio::select! {
+            taken = self.host_entry(group, entry, deadline) => taken,
+            () = lacks_room => {
+                let words = format!(
+                    "the disk of {} has no room for the snapshot, which is taken once it has: free some space there, or remove an fsm",
+                    self.node
+                );
+                Err(Failure::not_applied(Code::DiskFull, words))
+            }
+        }
     }
 
     /// Confirms that this node leads, and waits until what was committed by then is applied.

@@ -186,6 +186,7 @@ mod tests {
                 .create_image(GroupId(1), LogId::default(), &[])
                 .unwrap(),
             room: Room {
+                node: coracle_proto::NodeId(1),
                 disk,
                 low_water_bytes: 0,
             },

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use coracle_client::Code;
 use coracle_driver::Disk;
+use coracle_proto::NodeId;
 
 use crate::server::calls::failure::Failure;
 
@@ -16,9 +17,14 @@ const LEFT_BY_UPLOADS: u64 = 2;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NoRoom {
     #[error(
-        "the disk has {free} bytes free, {bytes} more would leave less than {left}: free some space"
+        "the disk of {node} has {free} bytes free, {bytes} more would leave less than {left}: free some space"
     )]
-    Full { bytes: u64, free: u64, left: u64 },
+    Full {
+        node: NodeId,
+        bytes: u64,
+        free: u64,
+        left: u64,
+    },
     #[error("the free space of the disk is not known: {0}")]
     Unknown(#[from] io::Error),
 }
@@ -26,6 +32,7 @@ pub(crate) enum NoRoom {
 /// What is left for uploads.
 #[derive(Debug, Clone)]
 pub(crate) struct Room {
+    pub(crate) node: NodeId,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) low_water_bytes: u64,
 }
@@ -40,7 +47,12 @@ impl Room {
         let left = self.low_water_bytes.saturating_mul(LEFT_BY_UPLOADS);
         let left = left.max(others.saturating_add(bytes));
         match free < left.saturating_add(bytes) {
-            true => Err(NoRoom::Full { bytes, free, left }),
+            true => Err(NoRoom::Full {
+                node: self.node,
+                bytes,
+                free,
+                left,
+            }),
             false => Ok(()),
         }
     }
@@ -63,6 +75,7 @@ mod tests {
         let disk = MemoryDisk::new();
         disk.set_capacity(Some(1000));
         let room = Room {
+            node: NodeId(2),
             disk: Arc::new(disk),
             low_water_bytes: 100,
         };
@@ -70,7 +83,7 @@ mod tests {
         assert!(room.check(501, 0).is_err(), "more than half");
         assert!(room.check(100, 800).is_ok());
         let full = room.check(100, 801).unwrap_err().to_string();
-        assert!(full.contains("1000 bytes free"), "{full}");
+        assert!(full.contains("n2 has 1000 bytes free"), "{full}");
         let room = Room {
             low_water_bytes: 480,
             ..room

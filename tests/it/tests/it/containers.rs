@@ -148,3 +148,46 @@ fn where_no_holes_are_punched_no_image_is_left_behind() {
         },
     );
 }
+
+#[test]
+fn limits_that_leave_nothing_to_work_with_are_refused_by_name() {
+    for (limit, named) in [
+        ("--fsize=1000000", "ulimit -f"),
+        ("--data=100000000", "ulimit -d"),
+        ("--as=1000000000", "ulimit -v"),
+    ] {
+        let Some(mut cluster) = started_by(&["prlimit", limit], "") else {
+            return;
+        };
+        assert_eq!(cluster.wait_for_exit(1).code(), Some(1), "{limit}");
+        assert!(cluster.log(1).contains(named), "{limit}");
+    }
+}
+
+#[test]
+fn a_volume_without_inodes_is_full_and_everybody_is_told_so() {
+    let script = "for config; do data=${config%/*}/data; done; mkdir -p $data && \
+                  mount -t tmpfs -o size=600m,nr_inodes=200 none $data && exec \"$@\"";
+    let script = format!("[ \"$1\" = true ] && exit; {script}");
+    let Some(cluster) = started_by(&["unshare", "-rm", "sh", "-c", &script, "sh"], "") else {
+        return;
+    };
+    serves(&cluster);
+    let root = format!("/proc/{}/root", cluster.process_id(1).unwrap());
+    let file = |number| format!("{root}{}/filler{number}", cluster.data(1).display());
+    let fill = || (0..200).for_each(|number| drop(File::create(file(number))));
+    eventually("health to say that no command is taken", || {
+        fill();
+        let health = cluster.coracle(&["health"]);
+        let said = String::from_utf8_lossy(&health.stdout).into_owned();
+        let is_true = health.status.code() == Some(7) && said.contains("room on their disks");
+        is_true.then_some(()).ok_or(said)
+    });
+
+    let refused = cluster.run(cluster.client().snapshot("kv")).unwrap_err();
+    assert!(refused.to_string().contains("the disk of n1"), "{refused}");
+
+    (0..200).for_each(|number| drop(std::fs::remove_file(file(number))));
+    cluster.coracle_ok(&["health", "--wait", "1m"]);
+    cluster.coracle_ok(&["apply", "kv", "put", "a", "2"]);
+}

@@ -386,9 +386,13 @@ impl Group {
 
     /// The worker stands still before a checkpoint for which there is no room.
     pub(super) fn no_room(&mut self, turn: &mut Turn<'_>) {
+        if !self.stands_still() {
+            self.want_hand_over(turn);
+        }
         self.worsen(Availability::NoRoom, String::new());
+        let refusal = self.short_of_room(turn).unwrap_or(NotApplied::DiskFull);
         for waiter in self.queue.drain() {
-            turn.refuse(waiter, NotApplied::DiskFull);
+            turn.refuse(waiter, refusal.clone());
         }
     }
 

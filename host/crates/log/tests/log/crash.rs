@@ -293,7 +293,7 @@ fn low_water_is_reported_and_the_ballast_makes_room_for_votes() {
     disk.set_capacity(Some(disk.used_bytes() + 1000));
     assert!(reader.low_on_space() && store.low_on_space());
     store.commit(&[vote(1, 3)]).unwrap();
-    assert_eq!(used("log/ballast"), 0);
+    assert_eq!(used("log/ballast"), mib / 8);
 }
 
 /// The process dies between the row and the anchor; the vote is found and may be acted on, so from

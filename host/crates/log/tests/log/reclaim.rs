@@ -110,8 +110,23 @@ fn the_ballast_repeats_nothing_and_comes_back_with_the_room() {
 
     disk.set_capacity(Some(disk.used_bytes()));
     store.commit(&[host(1, 0)]).unwrap();
-    assert_eq!(words(), 0);
+    assert_eq!(words(), MIB / 8 / 8);
     disk.set_capacity(None);
     store.tend().unwrap();
     assert_eq!(words(), MIB / 8);
+}
+
+#[test]
+fn a_start_finds_room_though_somebody_has_taken_what_the_ballast_gave() {
+    let disk = MemoryDisk::new();
+    let fill = || disk.set_capacity(Some(disk.used_bytes()));
+    let (mut store, mut _reader) = open_with(&disk, 16 * MIB);
+    fill();
+    store.commit(&[host(1, 0)]).unwrap();
+    for term in 2..5 {
+        fill();
+        disk.restart();
+        (store, _reader) = open_with(&disk, 16 * MIB);
+        store.commit(&[vote(1, term)]).unwrap();
+    }
 }

@@ -89,8 +89,9 @@ impl Arena {
             arena.pagemap = None;
         }
         let pagemap = arena.pagemap.as_ref().and_then(|it| it.try_clone().ok());
+        let pagemap = pagemap.filter(|_| best >= Paging::Tracked);
         arena.tracker = pagemap.and_then(|it| Tracker::new(it).ok());
-        if best < Paging::Tracked || !arena.tracker_passes_trial().unwrap_or(false) {
+        if arena.tracker.is_some() && !arena.tracker_passes_trial().unwrap_or(false) {
             arena.tracker = None;
         }
         Ok(arena)

@@ -41,7 +41,10 @@ impl Group {
     pub(super) fn stands_still(&self) -> bool {
         matches!(
             self.availability,
-            Availability::Starved | Availability::Halted | Availability::Quarantined
+            Availability::NoRoom
+                | Availability::Starved
+                | Availability::Halted
+                | Availability::Quarantined
         )
     }
 

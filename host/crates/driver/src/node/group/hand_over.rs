@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use coracle_proto::{GroupId, Input, Instant, NodeId, TransferId};
 
+use super::availability::Availability;
 use super::{Group, Turn};
 use crate::Unfit;
 use crate::task::NotApplied;
@@ -66,7 +67,7 @@ impl Group {
 
     /// What a client hears while the disk is nearly full. If another node is about to lead, it is to try again.
     pub(super) fn short_of_room(&self, turn: &Turn<'_>) -> Option<NotApplied> {
-        if !turn.shared.fitness.has(Unfit::Disk) {
+        if !turn.shared.fitness.has(Unfit::Disk) && self.availability != Availability::NoRoom {
             return None;
         }
         let is_due = self.hand_over.due.is_some_and(|at| at <= turn.now);
