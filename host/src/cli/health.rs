@@ -22,6 +22,7 @@ monitor. The exit code is
   1  degraded: everything serves, and something is wrong
   7  unavailable: the directory or an fsm takes no commands
   3  if no endpoint can be reached
+  4  if the token is not good for it
 
 Examples:
   coracle health
@@ -101,7 +102,7 @@ fn text(found: &Found) -> String {
         lines.push(format!("  what to do: {}", printable(&finding.remedy)));
     }
     if found.findings.is_empty() && found.survives == 0 {
-        lines.push("to survive one, the cluster and each fsm need three voters: see `coracle token create join --help`".into());
+        lines.push("to survive one, the cluster and each fsm need three voters, and a zone to spare if commits wait for zones: see `coracle token create join --help`".into());
     }
     lines.join("\n")
 }

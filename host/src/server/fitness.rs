@@ -49,6 +49,10 @@ impl Fitness {
         !self.reasons.borrow().is_empty()
     }
 
+    pub(super) fn has(&self, why: Unfit) -> bool {
+        self.reasons.borrow().contains_key(&why)
+    }
+
     /// Ends once there is any reason.
     pub(super) async fn until_unfit(&self) {
         let mut reasons = self.reasons.subscribe();

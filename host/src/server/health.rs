@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coracle_client::{Check, FsmState, Health};
+use coracle_driver::Unfit;
 use coracle_driver::directory::{DEFAULT_TENANT, tenant_of};
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
+use coracle_driver::timekeeper::Standing;
 use coracle_proto::{GroupId, NodeId};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -39,6 +41,21 @@ pub(super) struct Report {
     /// The groups of which it knows no leader.
     leaderless: BTreeSet<u64>,
     unexportable: BTreeSet<u64>,
+    /// Its disk has too little room to lead an fsm, or even to follow one.
+    is_short: bool,
+    is_full: bool,
+    zone: Option<String>,
+    commit_zones: usize,
+    /// What is wrong with its time, though it is ready.
+    time: Option<TimeTrouble>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum TimeTrouble {
+    Held,
+    #[serde(other)]
+    Ahead,
 }
 
 /// Why a replica does not serve.
@@ -159,6 +176,16 @@ impl Calls {
             troubles: troubles.collect(),
             leaderless: those(&|group| self.known.leader(group).is_none()),
             unexportable: those(&|group| self.fsms.flaw(group).is_some()),
+            is_short: self.fitness.has(Unfit::Disk),
+            is_full: self.inbox.is_full(),
+            zone: self.settings.file.zone.clone(),
+            commit_zones: self.settings.get().raft.commit_zones as usize,
+            time: match self.known.time.read().standing {
+                Standing::Held => Some(TimeTrouble::Held),
+                _ => self
+                    .clock_info()
+                    .and_then(|it| it.ahead.first().map(|_| TimeTrouble::Ahead)),
+            },
         }
     }
 

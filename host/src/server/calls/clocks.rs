@@ -154,7 +154,7 @@ impl Calls {
     }
 
     /// For `status`; nothing if all is well.
-    pub(super) fn clock_info(&self) -> Option<ClockInfo> {
+    pub(in super::super) fn clock_info(&self) -> Option<ClockInfo> {
         let reading = self.known.time.read();
         let mut info = ClockInfo::default();
         let standing = match reading.standing {

@@ -8,7 +8,7 @@ use coracle_driver::directory::{DirectoryState, Fsm};
 use coracle_proto::quorum::majority;
 use coracle_proto::{GroupId, NodeId, ReplicaId};
 
-use super::{Survey, Trouble};
+use super::{Report, Survey, TimeTrouble, Trouble};
 
 /// Fsms that one finding names; the others are counted.
 const NAMED: usize = 5;
@@ -49,22 +49,54 @@ impl Voters {
         if up().count() < majority(self.all.len()) {
             return Err(Lack::Majority);
         }
-        let serving = full().filter(|it| !it.troubles.contains_key(group)).count();
-        let others = serving.checked_sub(1).ok_or(Lack::Replica)?;
+        let serving = || full().filter(|it| !it.troubles.contains_key(group));
+        // The directory takes what makes room, however full the disks are.
+        let is_fsm = self.group != GroupId::SYSTEM;
+        let with_room = || up().filter(|(_, it)| !(is_fsm && it.is_full));
+        if with_room().count() < majority(self.all.len()) || is_fsm && full().all(|it| it.is_short)
+        {
+            return Err(Lack::Room);
+        }
+        let able = serving().filter(|it| !(is_fsm && it.is_short)).count();
+        let others = able.checked_sub(1).ok_or(Lack::Replica)?;
+        let in_zones = spare_in_zones(&Vec::from_iter(full()))?;
         if full().all(|it| it.leaderless.contains(group)) {
             return Err(Lack::Leader);
         }
         // A replica that stands still goes on storing entries. One that is behind cannot store the next.
-        let storing = up().filter(|(_, it)| it.troubles.get(group) != Some(&Trouble::Behind));
-        Ok(others.min(storing.count().saturating_sub(majority(self.all.len()))))
+        let storing =
+            with_room().filter(|(_, it)| it.troubles.get(group) != Some(&Trouble::Behind));
+        let storing = storing.count().saturating_sub(majority(self.all.len()));
+        Ok(others.min(storing).min(in_zones))
     }
+}
+
+/// How many of these voters may fail before too few zones are left. Any of them may come to lead, with its own rule.
+fn spare_in_zones(voters: &[&Report]) -> Result<usize, Lack> {
+    let mut zones = BTreeMap::<&str, usize>::new();
+    for zone in voters.iter().filter_map(|it| it.zone.as_deref()) {
+        *zones.entry(zone).or_default() += 1;
+    }
+    if voters.iter().all(|it| it.commit_zones > zones.len().max(1)) {
+        return Err(Lack::Zones);
+    }
+    let needed = voters.iter().map(|it| it.commit_zones).max().unwrap_or(0);
+    if needed < 2 {
+        return Ok(usize::MAX);
+    }
+    let mut sizes = Vec::from_iter(zones.into_values());
+    sizes.sort_unstable();
+    let smallest = sizes.iter().rev().skip(needed - 1);
+    Ok(smallest.sum::<usize>().saturating_sub(1))
 }
 
 /// What keeps a group from serving.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Lack {
     Majority,
+    Room,
     Replica,
+    Zones,
     Leader,
 }
 
@@ -83,6 +115,16 @@ impl Topic {
                 Unavailable,
                 "no majority of the voters answers".into(),
                 "start the nodes that are down; only if they are lost for good, see `coracle recover --help`",
+            ),
+            Self::Lacks(Lack::Room) => (
+                Unavailable,
+                "too few voters have room on their disks".into(),
+                "free some space, start the nodes that are down, take a snapshot or remove an fsm",
+            ),
+            Self::Lacks(Lack::Zones) => (
+                Unavailable,
+                "the voters that answer stand in fewer zones than commits wait for".into(),
+                "bring the zone back, or run `coracle config set raft.commit_zones 0 --all-nodes`",
             ),
             Self::Lacks(Lack::Replica) => (
                 Unavailable,
@@ -203,7 +245,7 @@ fn judge_groups<'a>(
 fn of_node(node: NodeId, survey: &Survey) -> Vec<Finding> {
     let Some(report) = survey.get(&node) else {
         let remedy = format!(
-            "start it, or see to its network; if it is lost for good, `coracle members remove {node}` and let another join"
+            "start it, or see to its network, clock and log; if it is lost for good, `coracle members remove {node}` and let another join"
         );
         return vec![Finding::new(
             Degraded,
@@ -222,14 +264,27 @@ fn of_node(node: NodeId, survey: &Survey) -> Vec<Finding> {
         let detail = check.detail.as_deref().unwrap_or(&check.name);
         Finding::new(Degraded, format!("{node} is not ready: {detail}"), remedy)
     });
-    findings.collect()
+    let time = report.time.map(|trouble| match trouble {
+        TimeTrouble::Held => Finding::new(
+            Degraded,
+            format!("{node} holds a jump of its clock back"),
+            "set the clock, or if it is right, run `coracle time accept`",
+        ),
+        TimeTrouble::Ahead => Finding::new(
+            Degraded,
+            format!(
+                "{node} finds the time of a group ahead of the clocks, so that it stands still"
+            ),
+            "see `coracle time rewind`",
+        ),
+    });
+    findings.chain(time).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use coracle_client::Condition::{self, Healthy};
 
-    use super::super::Report;
     use super::*;
 
     /// One fsm on so many nodes, of which these are witnesses, are down, or have a trouble.
@@ -249,12 +304,24 @@ mod tests {
                 .troubles
                 .insert(9, *trouble);
         }
+        verdict(&nodes, witnesses, &survey)
+    }
+
+    /// The same on nodes that say this, or are down.
+    fn judged_by<const N: usize>(reports: [Option<Report>; N]) -> (Condition, u64) {
+        let nodes: Vec<_> = (1..=N as u64).map(NodeId).collect();
+        let up = nodes.iter().zip(reports);
+        let survey = up.filter_map(|(node, it)| Some((*node, it?))).collect();
+        verdict(&nodes, &[], &survey)
+    }
+
+    fn verdict(nodes: &[NodeId], witnesses: &[u64], survey: &Survey) -> (Condition, u64) {
         let voters = Voters {
             group: GroupId(9),
-            all: nodes.clone(),
+            all: nodes.to_vec(),
             witnesses: witnesses.iter().copied().map(NodeId).collect(),
         };
-        let health = judge_groups([("kv", voters)].into_iter(), &nodes, &survey);
+        let health = judge_groups([("kv", voters)].into_iter(), nodes, survey);
         (health.condition, health.survives)
     }
 
@@ -265,6 +332,48 @@ mod tests {
         assert_eq!(judged(5, &[], &[1], &[]), (Degraded, 1));
         assert_eq!(judged(3, &[], &[1], &[]), (Degraded, 0));
         assert_eq!(judged(3, &[], &[1, 2], &[]), (Unavailable, 0));
+    }
+
+    #[test]
+    fn an_fsm_takes_no_commands_without_a_leader_and_a_majority_that_have_room() {
+        let disk = |is_short, is_full| {
+            Some(Report {
+                is_short,
+                is_full,
+                ..Report::default()
+            })
+        };
+        let (ample, short, full) = (
+            || disk(false, false),
+            || disk(true, false),
+            || disk(true, true),
+        );
+        assert_eq!(judged_by([ample(), ample(), short()]).1, 1);
+        assert_eq!(judged_by([ample(), ample(), full()]).1, 0);
+        assert_eq!(judged_by([short(), short(), short()]), (Unavailable, 0));
+        assert_eq!(judged_by([ample(), None, full()]), (Unavailable, 0));
+    }
+
+    #[test]
+    fn zones_that_commits_wait_for_count() {
+        let zoned = |commit_zones: usize| {
+            move |zone: char| {
+                (zone != '-').then(|| Report {
+                    zone: Some(zone.into()),
+                    commit_zones,
+                    ..Report::default()
+                })
+            }
+        };
+        assert_eq!(judged_by(['a', 'a', 'b'].map(zoned(0))), (Healthy, 1));
+        assert_eq!(judged_by(['a', 'a', 'b'].map(zoned(2))), (Healthy, 0));
+        assert_eq!(judged_by(['a', 'b', 'c'].map(zoned(2))), (Healthy, 1));
+        assert_eq!(
+            judged_by(['a', 'a', 'a', 'b', 'b'].map(zoned(2))),
+            (Healthy, 1)
+        );
+        assert_eq!(judged_by(['a', 'a', '-'].map(zoned(2))), (Unavailable, 0));
+        assert_eq!(judged_by(['a', 'a', 'b'].map(zoned(3))), (Unavailable, 0));
     }
 
     #[test]
