@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::address::{LOCAL_HOSTS, for_clients};
 pub(crate) use ceilings::within_ceilings;
+pub(crate) use check::zone_name;
 pub use load::ConfigError;
 pub(crate) use memory::memory_limit;
 pub use settings::{HOT, SettingError, parse_value};

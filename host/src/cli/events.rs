@@ -136,6 +136,10 @@ fn print(global: &Global, event: &Exact<Event>) -> Result<(), Failure> {
             None => format!("{name}={value}"),
         }));
     }
+    if words.first().is_some_and(|it| it == "lagged") {
+        words.retain(|word| word != "missed=null");
+        words.push("(a gap: events are missing here)".into());
+    }
     let group = event.group.map(|group| format!("group {group}"));
     let about = event.fsm.clone().or(group).unwrap_or_else(|| "-".into());
     let line = format!("n{} {about} {}", event.node, words.join(" "));

@@ -120,12 +120,12 @@ impl Init {
                 token_file.display()
             )),
         }
-        let curl = match is_local {
-            true => "curl".to_owned(),
-            false => format!("curl --cacert {}", dir.join("ca.crt").display()),
+        let trust = match is_local {
+            true => String::new(),
+            false => format!(" --cacert {}", dir.join("ca.crt").display()),
         };
         console::say(&format!(
-            "without `coracle`: {curl} -H \"Authorization: Bearer $(cat {})\" {}/v1/status",
+            "without `coracle`: curl{trust} -H \"Authorization: Bearer $(cat {})\" {}/v1/status",
             token_file.display(),
             nodes[0].http
         ));

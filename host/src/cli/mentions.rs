@@ -20,6 +20,8 @@ const OF_OTHER_PROGRAMS: &[&str] = &[
     "guest-sdk/",
     "host/crates/plugin-build/",
     "host/crates/runtime/",
+    // It prints a line for curl.
+    "host/src/cli/init.rs",
 ];
 
 /// A piece of a text that may be a command line.

@@ -10,12 +10,13 @@ use std::sync::Arc;
 
 use clap::Args;
 use coracle_transport::Address;
+use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, fmt, reload};
 
 use super::{Failure, console, former, given_token};
-use crate::config::{Config, ConfigError};
+use crate::config::{Config, ConfigError, zone_name};
 use crate::init::CONFIGURATION;
 use crate::output::{self, Json, LogFormat};
 use crate::server::{self, LogControl};
@@ -79,6 +80,12 @@ pub(super) struct Start {
     /// Name of a new node, beside its id
     #[arg(long, value_name = "NAME", requires = "join")]
     name: Option<String>,
+    /// The zone of a new node
+    #[arg(long, value_name = "NAME", requires = "join", value_parser = zone_name)]
+    zone: Option<String>,
+    /// Its setting raft.commit_zones, which should be that of the others
+    #[arg(long, value_name = "COUNT", requires = "zone", value_parser = clap::value_parser!(u64).range(..=15))]
+    commit_zones: Option<u64>,
 }
 
 impl Start {
@@ -126,7 +133,10 @@ pub(super) fn log_to_stderr(level: &str) -> Result<LogControl, Failure> {
     let given = variable.unwrap_or_else(|| level.into());
     let directives = text::value(given.as_bytes());
     let directives = directives.map_err(|e| Failure::usage(format!("{LOG_VARIABLE}: {e}")))?;
-    let filter = EnvFilter::try_new(directives)
+    let typo = check_levels(directives).err();
+    // Earlier releases started with it.
+    let fallback = typo.as_ref().map_or("", |_| "info,");
+    let filter = EnvFilter::try_new(format!("{fallback}{directives}"))
         .map_err(|e| Failure::usage(format!("log level {directives:?}: {e}")))?;
     let (filter, handle) = reload::Layer::new(filter);
     // Without its `ansi` feature the crate panics if it is told to colour, and it does so if it cannot tell of an error.
@@ -142,12 +152,31 @@ pub(super) fn log_to_stderr(level: &str) -> Result<LogControl, Failure> {
     subscriber
         .try_init()
         .map_err(|e| Failure::other(format!("cannot log: {e}")))?;
+    if let Some(typo) = typo {
+        tracing::warn!("the log has the level info: {typo}");
+    }
     let mut control = LogControl::new(move |directives| {
+        check_levels(directives)?;
         let new = EnvFilter::try_new(directives).map_err(|e| format!("{directives:?}: {e}"))?;
         handle.reload(new).map_err(|e| e.to_string())
     });
     control.ignores_file = ignores_file;
     Ok(control)
+}
+
+/// A word that is no level is read as the name of a module, and a filter of nothing else would silence the node.
+fn check_levels(directives: &str) -> Result<(), String> {
+    let is_meant = |word: &str| {
+        word.parse::<LevelFilter>().is_ok()
+            || word.starts_with("coracle")
+            || word.contains(['=', ':', '['])
+    };
+    match directives.split(',').any(is_meant) {
+        true => Ok(()),
+        false => Err(format!(
+            "{directives:?} is none of error, warn, info, debug and trace; for a module write MODULE=LEVEL"
+        )),
+    }
 }
 
 impl From<ConfigError> for Failure {

@@ -262,7 +262,7 @@ fn hint(made: &TokenCreated, ttl: Duration) -> String {
     };
     format!(
         "token {}: good {times}, for {}; its bearer becomes a {}. On the new machine:\n  \
-         coracle start NEW_FOLDER --join {} --quic IP:PORT",
+         coracle start NEW_FOLDER --join {}",
         made.id,
         span(ttl),
         made.role,

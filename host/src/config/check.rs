@@ -118,7 +118,9 @@ fn peers(config: &Config) -> Result<(), Wrong> {
         }
         let quic = &peer.quic;
         if !quic.can_be_dialled() || !addresses.insert(quic) {
-            let reason = format!("{quic} cannot be dialled, or is used twice");
+            let reason = format!(
+                "{quic} cannot be dialled, or is used twice; the entry of a node that has moved or was removed may be deleted"
+            );
             return wrong(format!("peers.{i}.quic"), reason);
         }
     }

@@ -40,6 +40,8 @@ pub struct Joiner {
     pub folder: NodeFolder,
     /// Its name, if it shall have one.
     pub name: Option<String>,
+    /// Its zone if it shall have one, and `raft.commit_zones`.
+    pub zone: Option<(String, Option<u64>)>,
     /// What was said of its addresses.
     pub wanted: Wanted,
 }
@@ -92,7 +94,8 @@ impl Joiner {
                 Ok(admission) => {
                     key.complete(&admission.certificate)
                         .map_err(|error| JoinFailure::Answer(error.to_string()))?;
-                    self.folder.lay_out(&admission, &place)?;
+                    self.folder
+                        .lay_out(&admission, &place, self.zone.as_ref())?;
                     return Ok(admission.node);
                 }
             }

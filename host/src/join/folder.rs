@@ -106,7 +106,12 @@ impl NodeFolder {
     }
 
     /// Writes the node's files. The configuration comes last, because with it the node has joined.
-    pub(crate) fn lay_out(&self, admission: &Admission, place: &Place) -> Result<(), FolderError> {
+    pub(crate) fn lay_out(
+        &self,
+        admission: &Admission,
+        place: &Place,
+        zone: Option<&(String, Option<u64>)>,
+    ) -> Result<(), FolderError> {
         write(
             &self.0.join("node.crt"),
             &admission.certificate,
@@ -114,19 +119,24 @@ impl NodeFolder {
         )?;
         write(&self.0.join("ca.crt"), &admission.authority, PUBLIC_FILE)?;
         write(&self.0.join(FIRST_START), FIRST_START_TEXT, PUBLIC_FILE)?;
-        let text = configuration(admission, place);
+        let text = configuration(admission, place, zone);
         write(&self.config(), &text, PUBLIC_FILE)
     }
 }
 
-fn configuration(admission: &Admission, place: &Place) -> String {
+fn configuration(
+    admission: &Admission,
+    place: &Place,
+    zone: Option<&(String, Option<u64>)>,
+) -> String {
     use std::fmt::Write as _;
 
     let Admission { node, cluster, .. } = admission;
     let Listen { quic, http } = &place.listen;
+    let named = zone.map_or_else(String::new, |(name, _)| format!("zone = \"{name}\"\n"));
     let mut text = format!(
         "# Node {node} of cluster {cluster}, which joined with a ticket. Paths are relative to \
-         this file.\ncluster = \"{cluster}\"\nnode = {node}\ndata_dir = \"data\"\njoined = true\n\n\
+         this file.\ncluster = \"{cluster}\"\nnode = {node}\ndata_dir = \"data\"\njoined = true\n{named}\n\
          [listen]\nquic = \"{quic}\"  # peers, mutual TLS\nhttp = \"{http}\"  # clients, HTTPS and local HTTP\n\n\
          [tls]\ncert = \"node.crt\"\nkey = \"node.key\"\nca = \"ca.crt\"\n\n\
          # What this node announces, and where the others were then; where they are now, they tell each other.\n"
@@ -141,6 +151,8 @@ fn configuration(admission: &Admission, place: &Place) -> String {
         )
         .expect("invariant: a string takes everything");
     }
+    let rule = zone.and_then(|(_, needed)| *needed);
+    text.extend(rule.map(|needed| format!("[raft]\ncommit_zones = {needed}\n")));
     text
 }
 
@@ -203,12 +215,19 @@ mod tests {
             http: at("db4:7501"),
         };
 
-        folder.lay_out(&admission, &own).expect("lays out");
+        let zone = ("eu-1a".to_owned(), Some(2));
+        folder
+            .lay_out(&admission, &own, Some(&zone))
+            .expect("lays out");
 
         let config = Config::load(&folder.config()).expect("loads");
         assert_eq!(
             (config.node, config.joined, config.peers.len()),
             (4, true, 2)
+        );
+        assert_eq!(
+            (config.zone.as_deref(), config.raft.commit_zones),
+            (Some("eu-1a"), 2)
         );
         let key = fs::metadata(path.join("node.key")).expect("key");
         assert_eq!(key.permissions().mode() & 0o777, 0o600);

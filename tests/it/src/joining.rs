@@ -56,6 +56,11 @@ impl Cluster {
         let ticket = self.ticket(role);
         let id = self.start_joining(&ticket);
         self.wait_for_role(id, role);
+        // A learner has its role before it has written its folder.
+        eventually("the new node to write its folder", || {
+            let has_joined = self.config(id).exists();
+            has_joined.then_some(()).ok_or_else(|| self.log(id))
+        });
         id
     }
 

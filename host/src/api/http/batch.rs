@@ -38,10 +38,12 @@ const QUICK: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The content types of batches.
-pub(super) const MEDIA_TYPES: [(&str, Format); 4] = [
+pub(super) const MEDIA_TYPES: [(&str, Format); 6] = [
     (header::LINES_MEDIA_TYPE, Format::Lines),
     ("application/ndjson", Format::Lines),
     ("application/jsonl", Format::Lines),
+    ("application/jsonlines", Format::Lines),
+    ("application/x-jsonlines", Format::Lines),
     (header::PACKED_MEDIA_TYPE, Format::Packed),
 ];
 

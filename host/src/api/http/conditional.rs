@@ -3,7 +3,10 @@
 use std::ops::Range;
 
 use axum::http::header::{IF_MATCH, IF_NONE_MATCH, IF_RANGE, RANGE};
-use axum::http::{HeaderMap, HeaderName, Method};
+use axum::http::{HeaderMap, HeaderName, Method, StatusCode};
+use coracle_client::Code;
+
+use crate::api::ApiError;
 
 /// What of a file is sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +39,16 @@ pub(super) fn select(method: &Method, headers: &HeaderMap, etag: &str, len: u64)
         // A server may ignore what is malformed, and need not send several parts.
         _ => Selected::Whole,
     }
+}
+
+/// What has no entity tag matches none, so a request that wants one to match must not be carried out.
+pub(super) fn check_untagged(headers: &HeaderMap, is_tagged: bool) -> Result<(), ApiError> {
+    if is_tagged || !headers.contains_key(IF_MATCH) || tags(headers, IF_MATCH).any(|it| it == "*") {
+        return Ok(());
+    }
+    let detail = "header If-Match: only the file of a snapshot has an entity tag; nothing was done";
+    let error = ApiError::new(Code::Conflict, detail);
+    Err(error.with_status(StatusCode::PRECONDITION_FAILED.as_u16()))
 }
 
 fn tags(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {

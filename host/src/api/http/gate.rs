@@ -22,7 +22,7 @@ use coracle_driver::directory::{DEFAULT_TENANT, Scope, tenant_of};
 
 use super::operation::Needs;
 use super::serve::Came;
-use super::{Api, ApiError, HttpLimits, audit, caller, request};
+use super::{Api, ApiError, HttpLimits, audit, caller, conditional, request};
 use crate::api::Caller;
 
 /// A request takes one place, and one more for each so many bytes of its body.
@@ -52,6 +52,8 @@ pub(super) struct Entrance {
     pub(super) body_bytes: fn(&HttpLimits) -> usize,
     /// Whether a request needs a place. What an operator needs on a busy node does not.
     pub(super) gated: bool,
+    /// Whether its answers have an entity tag, so that the handler judges `If-Match`.
+    pub(super) is_tagged: bool,
 }
 
 impl Entrance {
@@ -63,6 +65,7 @@ impl Entrance {
             needs,
             body_bytes: |_| super::JSON_BYTES,
             gated: true,
+            is_tagged: false,
         }
     }
 }
@@ -114,7 +117,9 @@ pub(super) async fn identify(
         {
             // It would take the place of one that may stay.
             Some(Err(error)) => ([(CONNECTION, "close")], error).into_response(),
-            _ => match request::check_encoding(&parts.headers, &body) {
+            _ => match request::check_encoding(&parts.headers, &body)
+                .and_then(|()| conditional::check_untagged(&parts.headers, entrance.is_tagged))
+            {
                 Ok(()) => return Ok((caller, body)),
                 Err(error) => error.into_response(),
             },

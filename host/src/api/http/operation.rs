@@ -120,6 +120,12 @@ impl Operation {
         self
     }
 
+    /// Its answers have an entity tag.
+    pub(super) fn tagged(mut self) -> Self {
+        self.entrance.is_tagged = true;
+        self
+    }
+
     pub(super) fn asks<T: JsonSchema>(mut self) -> Self {
         self.query = Some(SchemaGenerator::root_schema_for::<T>);
         self

@@ -47,6 +47,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "getSnapshot",
             "The file of a snapshot.",
         )
+        .tagged()
         .answers_bytes(),
         post(
             READ,

@@ -37,6 +37,7 @@ pub(super) async fn run(start: &Start, ticket: Ticket, path: &Path) -> Result<()
             ticket,
             folder: folder.clone(),
             name: start.name.clone(),
+            zone: start.zone.clone().map(|it| (it, start.commit_zones)),
             wanted: Wanted {
                 quic: start.quic.clone(),
                 http: start.http.clone(),
@@ -93,7 +94,10 @@ fn unused(start: &Start, config: &Config) -> Vec<String> {
     let named = start.name.as_ref();
     let named =
         named.map(|name| format!("--name {name} is not used: names are given when joining"));
-    moved.chain(named).collect()
+    let zone = start.zone.as_ref().filter(|_| start.zone != config.zone);
+    let zone =
+        zone.map(|zone| format!("--zone {zone} is not used: change `zone` in its configuration"));
+    moved.chain(named).chain(zone).collect()
 }
 
 /// Shows how the node catches up, until it is what its ticket makes of it.

@@ -30,7 +30,12 @@ pub(super) fn lines(releases: &Releases, shown: &[u64]) -> Vec<String> {
     });
     let features = releases.features.iter().filter_map(|feature| {
         let name = printable(&feature.name);
-        let lacking: Vec<String> = feature.lacking.iter().map(|id| format!("n{id}")).collect();
+        // Of a node that is down nobody knows what it would name.
+        let lacking = feature
+            .lacking
+            .iter()
+            .filter(|id| version(releases, **id).is_some());
+        let lacking: Vec<String> = lacking.map(|id| format!("n{id}")).collect();
         match (feature.in_use, lacking.is_empty()) {
             (true, _) => Some(format!(
                 "feature {name} is in use: no node can go back to a release without it"
@@ -73,7 +78,7 @@ mod tests {
             [
                 "n2 runs version 0.1.0",
                 "feature backups is in use: no node can go back to a release without it",
-                "feature timers is not in use, and not named by n2, n3",
+                "feature timers is not in use, and not named by n2",
             ]
         );
     }

@@ -58,7 +58,9 @@ impl Recover {
         console::data(&token)?;
         console::say(&match is_good {
             true => {
-                format!("token {id} is an admin's; revoke the lost one, see `coracle token list`")
+                format!(
+                    "token {id} is an admin's; revoke the lost one by its id in `coracle token list`"
+                )
             }
             false => format!(
                 "token {id} becomes an admin's once n{} runs and has a leader",

@@ -50,9 +50,16 @@ impl AccessService for Calls {
             let access = self.find(token, deadline).await;
             let access = access.ok_or_else(|| {
                 let id = access::id(&token);
-                unauthorized(&format!(
-                    "the access token {id} is unknown here, or was revoked"
-                ))
+                match self.known.is_in_touch() {
+                    true => unauthorized(&format!(
+                        "the access token {id} is unknown here, or was revoked"
+                    )),
+                    false => ApiError::new(
+                        Code::Unavailable,
+                        format!("this node has not heard from a majority of the cluster, and does not know the access token {id} yet"),
+                    )
+                    .with_hint("start the other nodes, or ask one of them"),
+                }
             })?;
             match access.has_ended(self.known.time.now()) {
                 true => Err(unauthorized("the access token has ended")),

@@ -249,3 +249,21 @@ fn what_one_command_prints_of_a_plugin_the_others_take() {
     cluster.coracle_ok(&["fsm", "create", "third", "kv"]);
     cluster.coracle_ok(&["leader", "verify", "--fsm", "(system)"]);
 }
+
+#[test]
+fn a_node_that_starts_alone_calls_no_good_token_revoked() {
+    let mut cluster = Cluster::start(3);
+    let made = cluster.coracle(&["token", "create", "access", "ann", "--role", "admin"]);
+    let ann = token(&made);
+    for id in cluster.ids() {
+        cluster.kill(id);
+    }
+    cluster.start_node(1);
+    eventually("an answer that is not about the token", || {
+        let asked = ["health", "--timeout", "3s", "--endpoint", cluster.http(1)];
+        let health = run_as(&cluster, &ann, &asked);
+        assert_ne!(health.status.code(), DENIED, "{}", said(&health));
+        let is_answered = health.status.code() == Some(7);
+        is_answered.then_some(()).ok_or_else(|| said(&health))
+    });
+}

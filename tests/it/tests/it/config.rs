@@ -122,3 +122,23 @@ fn sighup_takes_the_hot_settings_of_the_file_and_a_wrong_file_changes_nothing() 
     assert_eq!(entries().0, "77");
     assert_eq!(value(&cluster, 1, "snapshot.bytes").0, "8000000");
 }
+
+#[test]
+fn a_level_that_is_none_silences_no_node() {
+    let mut cluster = Cluster::start(1);
+    let refused = cluster.coracle(&["config", "set", "log.level", "warning"]);
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(
+        !refused.status.success() && said.contains("is none of"),
+        "{said}"
+    );
+    cluster.coracle_ok(&["config", "set", "log.level", "coracle=debug"]);
+    cluster.coracle_ok(&["config", "unset", "log.level"]);
+
+    cluster.stop(1);
+    let file = std::fs::read_to_string(cluster.config(1)).unwrap();
+    std::fs::write(cluster.config(1), file + "\n[log]\nlevel = \"warning\"\n").unwrap();
+    cluster.start_node(1);
+    cluster.wait_for_leader();
+    assert!(cluster.log(1).contains("the log has the level info"));
+}

@@ -202,3 +202,17 @@ fn an_answer_arrives_however_the_client_sends() {
         assert_eq!(&ask(head, &vec![b'x'; 12 << 20])[9..12], status, "{head}");
     }
 }
+
+#[test]
+fn what_has_no_entity_tag_matches_none_and_is_left_alone() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "kv", &[]);
+    let ask = |line: &str, tag: &str, body: &[u8]| {
+        let head = format!("{line} HTTP/1.1\r\nIf-Match: {tag}");
+        http(&cluster, 1, &head, body).0
+    };
+    assert_eq!(ask("POST /v1/fsms/kv/apply", "*", b"put a 1"), 200);
+    assert_eq!(ask("POST /v1/fsms/kv/apply", "\"x\"", b"put a 2"), 412);
+    assert_eq!(ask("DELETE /v1/fsms/kv", "\"x\"", b""), 412);
+    assert_eq!(cluster.coracle_ok(&["query", "kv", "get", "a"]).trim(), "1");
+}
