@@ -75,6 +75,23 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
+        name: "machines",
+        about: "hosts with names, wrong clocks, full disks, limits and a proxy; the recipes of the manual",
+        minutes: 6,
+        rules: &[
+            ("tests/it", "addresses::"),
+            ("tests/it", "clocks::"),
+            ("tests/it", "containers::"),
+            ("tests/it", "disks::"),
+            ("tests/it", "hosts::"),
+            ("tests/it", "output::"),
+            ("tests/it", "proxy::"),
+            ("tests/it", "recipes::"),
+            ("tests/it", "zones::"),
+        ],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "sim",
         about: "the simulator: fixed seeds, runs that failed once, and fresh seeds",
         minutes: 5,

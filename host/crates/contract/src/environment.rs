@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub struct Environment {
     /// Index of the entry.
     pub index: u64,
-    /// Nanoseconds since the Unix epoch, stamped by the leader, never decreasing.
+    /// Nanoseconds since the Unix epoch, stamped by the leader. It goes back only by `coracle time rewind`.
     pub time: u64,
     /// Random bytes drawn by the leader.
     pub seed: [u8; 32],
