@@ -22,7 +22,7 @@ use std::ops::Range;
 use bytes::{BufMut, Bytes};
 use coracle_proto::Index;
 
-use crate::task::{Command, HostEntry};
+use crate::task::Command;
 use crate::{Proposal, Run, Sequence};
 
 /// Commands in one batch, at most.
@@ -86,7 +86,7 @@ pub struct Payload {
     pub body: Body,
 }
 
-/// What a payload asks for.
+/// What a payload asks for. All but the commands are *host entries*: the host itself proposes them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Body {
     /// Apply a batch of commands.
@@ -99,7 +99,7 @@ pub enum Body {
     Checkpoint,
     /// Take a checkpoint at this index and go on under this engine epoch.
     Epoch(u32),
-    /// Refuse everything from here on.
+    /// Refuse everything from here on; the group is about to be removed.
     Retire,
     /// Replace state and idempotency keys by those of an image.
     Restore {
@@ -113,9 +113,9 @@ pub enum Body {
         /// Its index.
         index: Index,
     },
-    /// Take a checkpoint at this index that has the logical form, also if the fsm is imaged.
+    /// Take a checkpoint at this index that has the logical form, also if the fsm is imaged. From engine epoch 4 on.
     Export,
-    /// The time of the group is that of this entry, also if it was later before.
+    /// The time of the group is that of this entry, also if it was later before. Only with the feature `clocks`.
     Rewind,
 }
 
@@ -280,7 +280,14 @@ pub fn encode_proposals(time: u64, seed: [u8; 32], proposals: &[Proposal]) -> By
     out.put_u32_le(bodies.len() as u32);
     for proposal in proposals {
         match proposal {
-            Proposal::Command(it) => put_header(&mut out, 0, it.key, it.caller.as_deref()),
+            Proposal::Command(it) => {
+                put_header(
+                    &mut out,
+                    it.key,
+                    it.caller.as_deref().map(str::as_bytes),
+                    None,
+                );
+            }
             Proposal::Run(run) => put_run(&mut out, run),
         }
     }
@@ -288,11 +295,18 @@ pub fn encode_proposals(time: u64, seed: [u8; 32], proposals: &[Proposal]) -> By
     out.into()
 }
 
-fn put_header(out: &mut Vec<u8>, flags: u8, key: Option<[u8; 16]>, caller: Option<&str>) {
+/// `run`: the length and the sequence of the run that begins with this command.
+fn put_header(
+    out: &mut Vec<u8>,
+    key: Option<[u8; 16]>,
+    caller: Option<&[u8]>,
+    run: Option<(usize, &Sequence)>,
+) {
     // The directory gives no longer names.
-    let caller = caller.map(|name| &name.as_bytes()[..name.len().min(usize::from(u8::MAX))]);
+    let caller = caller.map(|name| &name[..name.len().min(usize::from(u8::MAX))]);
     let has = |flag, is_there: bool| if is_there { flag } else { 0 };
-    out.put_u8(flags | has(HAS_KEY, key.is_some()) | has(HAS_CALLER, caller.is_some()));
+    let flags = has(HAS_KEY, key.is_some()) | has(HAS_CALLER, caller.is_some());
+    out.put_u8(flags | has(BEGINS_RUN, run.is_some()));
     if let Some(key) = key {
         out.put_slice(&key);
     }
@@ -300,49 +314,64 @@ fn put_header(out: &mut Vec<u8>, flags: u8, key: Option<[u8; 16]>, caller: Optio
         out.put_u8(caller.len() as u8);
         out.put_slice(caller);
     }
+    if let Some((commands, sequence)) = run {
+        out.put_u32_le(commands as u32);
+        out.put_slice(&sequence.session);
+        out.put_u64_le(sequence.since);
+        out.put_u64_le(sequence.first);
+        out.put_u64_le(sequence.acknowledged);
+        out.put_u8(u8::from(sequence.strict));
+    }
 }
 
 fn put_run(out: &mut Vec<u8>, run: &Run) {
-    put_header(out, BEGINS_RUN, None, run.caller.as_deref());
-    out.put_u32_le(run.bodies.len() as u32);
-    out.put_slice(&run.sequence.session);
-    out.put_u64_le(run.sequence.since);
-    out.put_u64_le(run.sequence.first);
-    out.put_u64_le(run.sequence.acknowledged);
-    out.put_u8(u8::from(run.sequence.strict));
+    let caller = run.caller.as_deref().map(str::as_bytes);
+    put_header(out, None, caller, Some((run.bodies.len(), &run.sequence)));
     for _ in 1..run.bodies.len() {
-        put_header(out, 0, None, run.caller.as_deref());
+        put_header(out, None, caller, None);
     }
 }
 
-/// Encodes an entry of the host itself.
-pub fn encode_host(time: u64, seed: [u8; 32], entry: &HostEntry) -> Bytes {
-    let mut out = Vec::with_capacity(HEAD);
-    let (kind, spec) = match entry {
-        HostEntry::Create(spec) => (CREATE, Some(spec)),
-        HostEntry::Activate(spec) => (ACTIVATE, Some(spec)),
-        HostEntry::Checkpoint => (CHECKPOINT, None),
-        HostEntry::Epoch(_) => (EPOCH, None),
-        HostEntry::Retire => (RETIRE, None),
-        HostEntry::Restore { .. } => (RESTORE, None),
-        HostEntry::Skip { .. } => (SKIP, None),
-        HostEntry::Export => (EXPORT, None),
-        HostEntry::Rewind => (REWIND, None),
+fn put_batch(out: &mut Vec<u8>, batch: &Batch) {
+    out.put_u32_le(batch.len() as u32);
+    for (ordinal, header) in batch.headers.iter().enumerate() {
+        let run = batch
+            .run_of(ordinal)
+            .filter(|run| run.ordinals.start == ordinal);
+        let run = run.map(|run| (run.ordinals.len(), &run.sequence));
+        put_header(out, header.key, header.caller.as_deref(), run);
+    }
+    out.put_slice(&batch.frame);
+}
+
+/// Encodes a host entry, or any other body that [`decode`] has read.
+pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
+    let kind = match body {
+        Body::Commands(_) => COMMANDS,
+        Body::Create(_) => CREATE,
+        Body::Activate(_) => ACTIVATE,
+        Body::Checkpoint => CHECKPOINT,
+        Body::Epoch(_) => EPOCH,
+        Body::Retire => RETIRE,
+        Body::Restore { .. } => RESTORE,
+        Body::Skip { .. } => SKIP,
+        Body::Export => EXPORT,
+        Body::Rewind => REWIND,
     };
+    let mut out = Vec::with_capacity(HEAD);
     put_head(&mut out, kind, time, seed);
-    if let Some(spec) = spec {
-        let encoded = postcard::to_stdvec(spec).expect("invariant: plain data encodes into a Vec");
-        out.put_slice(&encoded);
-    }
-    if let HostEntry::Epoch(epoch) = entry {
-        out.put_u32_le(*epoch);
-    }
-    if let HostEntry::Restore { image, fresh } = entry {
-        out.put_slice(&image.0);
-        out.put_u8(u8::from(*fresh));
-    }
-    if let HostEntry::Skip { index } = entry {
-        out.put_u64_le(*index);
+    match body {
+        Body::Commands(batch) => put_batch(&mut out, batch),
+        Body::Create(spec) | Body::Activate(spec) => {
+            out.extend(postcard::to_stdvec(spec).expect("invariant: plain data encodes"));
+        }
+        Body::Epoch(epoch) => out.put_u32_le(*epoch),
+        Body::Restore { image, fresh } => {
+            out.put_slice(&image.0);
+            out.put_u8(u8::from(*fresh));
+        }
+        Body::Skip { index } => out.put_u64_le(*index),
+        Body::Checkpoint | Body::Retire | Body::Export | Body::Rewind => {}
     }
     out.into()
 }

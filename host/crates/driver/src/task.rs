@@ -11,6 +11,10 @@ use serde::{Deserialize, Serialize};
 use crate::SnapshotRef;
 use crate::divergence::{Quarantine, Ruling};
 
+// Earlier releases had a type of this name for the bodies that are no commands.
+#[doc(hidden)]
+pub use crate::payload::Body as HostEntry;
+
 /// The host's name for a waiting client. Ends in exactly one [`Answer`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WaiterId(pub u64);
@@ -24,37 +28,6 @@ pub struct Command {
     pub key: Option<[u8; 16]>,
     /// Who gives it, if the state machine wants to know that.
     pub caller: Option<String>,
-}
-
-/// An entry the host itself wants in a group's log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum HostEntry {
-    /// Start the state machine; the first of a group.
-    Create(coracle_contract::MachineSpec),
-    /// Replace the state machine at this index.
-    Activate(coracle_contract::MachineSpec),
-    /// Take a checkpoint at this index.
-    Checkpoint,
-    /// Take a checkpoint at this index and go on under this engine epoch.
-    Epoch(u32),
-    /// Refuse everything from here on; the group is about to be removed.
-    Retire,
-    /// Replace the state and the idempotency keys by those of an image at this index.
-    Restore {
-        /// Digest of the image's file, in its trailer.
-        image: Digest,
-        /// Only if nothing was applied yet.
-        fresh: bool,
-    },
-    /// Leave out an earlier entry, at which the state machine stands still.
-    Skip {
-        /// Its index.
-        index: Index,
-    },
-    /// Take a checkpoint at this index that has the logical form, also if the fsm is imaged. From engine epoch 4 on.
-    Export,
-    /// Bring the time of the group back to that of its leader. Only with the feature `clocks`.
-    Rewind,
 }
 
 /// What became of a command, a host entry or a read.

@@ -9,7 +9,7 @@ use coracle_driver::directory::{
 use coracle_driver::fsm::{SnapshotHeader, fuzzing};
 use coracle_driver::payload::{self, Body};
 use coracle_driver::recording;
-use coracle_driver::task::{Command, HostEntry};
+use coracle_driver::task::Command;
 use coracle_fuzz::{Tape, damaged, input, within};
 use coracle_proto::{Entry, EntryKind, GroupId, NodeId, ReplicaId};
 use sha2::{Digest as _, Sha256};
@@ -37,18 +37,18 @@ fn payloads() -> Vec<Vec<u8>> {
         command(b"", None, Some("shop/till")),
     ];
     let hosts = [
-        HostEntry::Create(spec()),
-        HostEntry::Activate(spec()),
-        HostEntry::Checkpoint,
-        HostEntry::Export,
-        HostEntry::Rewind,
-        HostEntry::Epoch(2),
-        HostEntry::Retire,
-        HostEntry::Restore {
+        Body::Create(spec()),
+        Body::Activate(spec()),
+        Body::Checkpoint,
+        Body::Export,
+        Body::Rewind,
+        Body::Epoch(2),
+        Body::Retire,
+        Body::Restore {
             image: Digest([4; 32]),
             fresh: true,
         },
-        HostEntry::Skip { index: 5 },
+        Body::Skip { index: 5 },
     ];
     let mut all = vec![payload::encode_commands(7, [1; 32], &commands).to_vec()];
     let sequence = coracle_driver::Sequence {
@@ -68,49 +68,6 @@ fn payloads() -> Vec<Vec<u8>> {
     all
 }
 
-/// As the entry would be written again, where it can be: a name is always text.
-fn encoded_again(decoded: &payload::Payload) -> Option<Bytes> {
-    let entry = match &decoded.body {
-        Body::Commands(group) if !group.runs().is_empty() => {
-            for run in group.runs() {
-                assert!(!run.ordinals.is_empty() && run.ordinals.end <= group.len());
-                assert!(run.ordinals.clone().all(|at| group.run_of(at) == Some(run)));
-            }
-            return None;
-        }
-        Body::Commands(group) => {
-            let headers = group.headers().iter().enumerate();
-            let commands = headers.map(|(at, header)| {
-                let caller = header.caller.clone().map(String::from_utf8);
-                Some(Command {
-                    body: Bytes::copy_from_slice(group.body(at)),
-                    key: header.key,
-                    caller: caller.transpose().ok()?,
-                })
-            });
-            let commands: Vec<Command> = commands.collect::<Option<_>>()?;
-            return Some(payload::encode_commands(
-                decoded.time,
-                decoded.seed,
-                &commands,
-            ));
-        }
-        Body::Create(spec) => HostEntry::Create(spec.clone()),
-        Body::Activate(spec) => HostEntry::Activate(spec.clone()),
-        Body::Export => HostEntry::Export,
-        Body::Rewind => HostEntry::Rewind,
-        Body::Checkpoint => HostEntry::Checkpoint,
-        Body::Epoch(epoch) => HostEntry::Epoch(*epoch),
-        Body::Retire => HostEntry::Retire,
-        Body::Restore { image, fresh } => HostEntry::Restore {
-            image: *image,
-            fresh: *fresh,
-        },
-        Body::Skip { index } => HostEntry::Skip { index: *index },
-    };
-    Some(payload::encode_host(decoded.time, decoded.seed, &entry))
-}
-
 #[test]
 fn entry_payload() {
     let seeds = payloads();
@@ -121,9 +78,14 @@ fn entry_payload() {
         let Ok(decoded) = within(SLACK + 32 * bytes.len(), || payload::decode(&bytes)) else {
             return;
         };
-        if let Some(again) = encoded_again(&decoded) {
-            assert_eq!(payload::decode(&again), Ok(decoded), "it comes back");
+        if let Body::Commands(batch) = &decoded.body {
+            for run in batch.runs() {
+                assert!(!run.ordinals.is_empty() && run.ordinals.end <= batch.len());
+                assert!(run.ordinals.clone().all(|at| batch.run_of(at) == Some(run)));
+            }
         }
+        let again = payload::encode_host(decoded.time, decoded.seed, &decoded.body);
+        assert_eq!(payload::decode(&again), Ok(decoded), "it comes back");
     });
 }
 

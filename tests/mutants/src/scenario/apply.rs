@@ -1,6 +1,7 @@
 //! State machines, sessions, waiters.
 
-use coracle_driver::task::{Answer, HostEntry, NotApplied};
+use coracle_driver::payload::Body;
+use coracle_driver::task::{Answer, NotApplied};
 
 use super::Outcome;
 use super::worker::{Rig, list};
@@ -57,7 +58,7 @@ pub(super) fn applied_twice_after_restart() -> Outcome {
 pub(super) fn checkpoint_at_commit() -> Outcome {
     let mut rig = Rig::new()?;
     rig.command("append l a;", 0);
-    rig.host(&HostEntry::Checkpoint);
+    rig.host(&Body::Checkpoint);
     rig.command("append l b;", 0);
     rig.command("trap", 0);
     let last = rig.command("append l c;", 0);
@@ -165,11 +166,11 @@ pub(super) fn skipped_entry_stays() -> Outcome {
     let mut rig = Rig::new()?;
     let index = rig.command("append l a;", 0).index;
     rig.apply(index);
-    let last = rig.host(&HostEntry::Skip { index });
+    let last = rig.host(&Body::Skip { index });
     rig.apply(last.index);
     let mut late = Rig::new()?;
     late.command("append l a;", 0);
-    late.host(&HostEntry::Skip { index });
+    late.host(&Body::Skip { index });
     late.apply(last.index);
     rule(
         rig.chain() == late.chain(),
@@ -181,8 +182,8 @@ pub(super) fn skipped_entry_stays() -> Outcome {
 pub(super) fn skip_not_in_snapshot() -> Outcome {
     let mut rig = Rig::new()?;
     let index = rig.command("append l a;", 0).index;
-    rig.host(&HostEntry::Checkpoint);
-    let last = rig.host(&HostEntry::Skip { index });
+    rig.host(&Body::Checkpoint);
+    let last = rig.host(&Body::Skip { index });
     rig.apply(last.index);
     let before = rig.chain();
     rig.restart();

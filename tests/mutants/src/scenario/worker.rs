@@ -8,8 +8,8 @@ use coracle_contract::{Digest, Limits, MachineSpec};
 use coracle_doubles::disk::MemoryDisk;
 use coracle_doubles::kv::NativeKvs;
 use coracle_driver::fsm::{Worker, WorkerContext, WorkerOptions, WorkerState};
-use coracle_driver::payload::{encode_commands, encode_host};
-use coracle_driver::task::{Answer, Command, HostEntry, Outcome, Progress, Report, Task, WaiterId};
+use coracle_driver::payload::{Body, encode_commands, encode_host};
+use coracle_driver::task::{Answer, Command, Outcome, Progress, Report, Task, WaiterId};
 use coracle_driver::{Floor, LogError, LogReader, SnapshotRef};
 use coracle_log::SnapshotFiles;
 use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId, NodeId, Term};
@@ -87,7 +87,7 @@ impl Rig {
             snapshot: None,
             waiters: 0,
         };
-        rig.host(&HostEntry::Create(spec()));
+        rig.host(&Body::Create(spec()));
         Ok(rig)
     }
 
@@ -117,7 +117,7 @@ impl Rig {
         id
     }
 
-    pub(super) fn host(&mut self, entry: &HostEntry) -> LogId {
+    pub(super) fn host(&mut self, entry: &Body) -> LogId {
         self.push(1, encode_host(1000, [1; 32], entry))
     }
 
@@ -197,7 +197,7 @@ impl Rig {
 
     /// Takes a checkpoint.
     pub(super) fn checkpoint(&mut self) {
-        let position = self.host(&HostEntry::Checkpoint);
+        let position = self.host(&Body::Checkpoint);
         self.apply(position.index);
     }
 

@@ -7,8 +7,7 @@ use coracle_driver::directory::{
     DirectoryCommand, DirectoryState, Founder, JoinToken, NewFsm, NewNode, Node, NodeRole,
     Placement, Plugin,
 };
-use coracle_driver::payload::{encode_commands, encode_host};
-use coracle_driver::task::HostEntry;
+use coracle_driver::payload::{Body, encode_commands, encode_host};
 use coracle_proto::EntryKind;
 
 use super::steps::Steps;
@@ -56,7 +55,7 @@ fn commit(world: &mut Invariants, group: GroupId, payload: bytes::Bytes) -> Chec
 /// The directory has these commands.
 fn direct(world: &mut Invariants, commands: &[DirectoryCommand]) -> Check {
     if world.committed_entries(GroupId::SYSTEM) == 0 {
-        let create = HostEntry::Create(crate::spec());
+        let create = Body::Create(crate::spec());
         commit(world, GroupId::SYSTEM, encode_host(0, [0; 32], &create))?;
     }
     let command = |command: &DirectoryCommand| Command {
@@ -160,7 +159,7 @@ fn an_fsm_is_forgotten_once_its_log_says_that_it_is_over() {
     assert_violates(direct(&mut world, std::slice::from_ref(&drop)), "removal");
 
     let (mut world, group) = with_fsm();
-    let over = encode_host(0, [0; 32], &HostEntry::Retire);
+    let over = encode_host(0, [0; 32], &Body::Retire);
     commit(&mut world, group, over).unwrap();
     direct(&mut world, &[retire]).unwrap();
     assert_eq!(direct(&mut world, &[drop]), Ok(()));

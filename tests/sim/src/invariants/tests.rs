@@ -1,9 +1,9 @@
 //! Each invariant on a state that is known to be wrong, beside one that is right.
 
 use bytes::Bytes;
-use coracle_driver::payload::encode_commands;
 use coracle_driver::payload::encode_host;
-use coracle_driver::task::{Command, HostEntry};
+use coracle_driver::payload::{Body, encode_commands};
+use coracle_driver::task::Command;
 use coracle_driver::{Floor, SnapshotRef, WriteKind};
 use coracle_proto::{
     AppendOutcome, Configuration, EntryKind, HardState, Initial, LogId, Message, VoteKind,
@@ -280,7 +280,7 @@ fn a_restored_image_takes_back_what_came_after_it_and_what_is_remembered_of_that
     let image = Digest([5; 32]);
     world.exported(GROUP, image, 2);
     commit(&mut world, &[("add a 1", Some(1))]).unwrap();
-    let restore = HostEntry::Restore {
+    let restore = Body::Restore {
         image,
         fresh: false,
     };
@@ -294,7 +294,7 @@ fn a_restored_image_takes_back_what_came_after_it_and_what_is_remembered_of_that
     assert_violates(said(&mut world, after, "2"), "exactly once");
     assert_violates(said(&mut world, 4, "1"), "exactly once");
 
-    let unknown = HostEntry::Restore {
+    let unknown = Body::Restore {
         image: Digest([6; 32]),
         fresh: false,
     };
@@ -438,7 +438,7 @@ pub(super) fn envelope(from: u64, to: u64, term: Term, message: Message) -> Enve
 /// Commits these commands as one entry, after a `Create` if there is none yet.
 pub(super) fn commit(world: &mut Invariants, commands: &[(&'static str, Option<u8>)]) -> Check {
     if world.committed_entries(GROUP) == 0 {
-        let create = HostEntry::Create(crate::spec());
+        let create = Body::Create(crate::spec());
         commit_payload(world, encode_host(0, [0; 32], &create))?;
     }
     let commands: Vec<_> = commands

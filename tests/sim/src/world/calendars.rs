@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coracle_driver::task::HostEntry;
+use coracle_driver::payload::Body;
 use coracle_driver::timekeeper::{Company, Standing, Timekeeper};
 use coracle_driver::{Event, Unfit};
 use coracle_proto::{GroupId, NodeId, Role};
@@ -149,7 +149,7 @@ impl World {
         }
         let latest = self.keeper(node)?.time(now) + MAX_OFFSET;
         for status in self.running(node)?.node.statuses() {
-            let (group, entry, waiter) = (status.group, HostEntry::Rewind, None);
+            let (group, entry, waiter) = (status.group, Body::Rewind, None);
             let worker = self.running(node)?.workers.get(&group);
             let is_ahead = worker.is_some_and(|it| it.status().totals.time > latest);
             if is_ahead && status.raft.role == Role::Leader {

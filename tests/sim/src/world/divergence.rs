@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_driver::divergence::{Finding, Ruling, Testimonies, compared_nodes, judge, trust};
 use coracle_driver::fsm::WorkerStatus;
-use coracle_driver::task::{Command, HostEntry, Task};
+use coracle_driver::payload::Body;
+use coracle_driver::task::{Command, Task};
 use coracle_driver::{Event, Proposal};
 use coracle_proto::{Configuration, GroupId, Index, NodeId, Role};
 
@@ -87,7 +88,7 @@ impl World {
                         node,
                         Event::ProposeHost {
                             group,
-                            entry: HostEntry::Checkpoint,
+                            entry: Body::Checkpoint,
                             waiter: None,
                         },
                     );

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 
 use coracle_driver::Event;
+use coracle_driver::payload::Body;
 use coracle_driver::steward::{Ended, Errand};
-use coracle_driver::task::{Answer, HostEntry, Outcome};
+use coracle_driver::task::{Answer, Outcome};
 use coracle_proto::NodeId;
 
 use super::operator::Asker;
@@ -82,12 +83,12 @@ impl World {
             },
             Errand::Retire(group) => Event::ProposeHost {
                 group,
-                entry: HostEntry::Retire,
+                entry: Body::Retire,
                 waiter: Some(waiter(group)),
             },
             Errand::Epoch { group, epoch } => Event::ProposeHost {
                 group,
-                entry: HostEntry::Epoch(epoch),
+                entry: Body::Epoch(epoch),
                 waiter: Some(waiter(group)),
             },
             Errand::Command(command) => {

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use coracle_contract::Digest;
 use coracle_driver::fsm::SnapshotHeader;
-use coracle_driver::task::{HostEntry, WaiterId};
+use coracle_driver::payload::Body;
+use coracle_driver::task::WaiterId;
 use coracle_driver::{Event, SnapshotStore};
 use coracle_log::SnapshotFiles;
 use coracle_proto::{GroupId, Index, NodeId};
@@ -44,7 +45,7 @@ impl World {
     pub(super) fn export(&mut self, node: NodeId, group: GroupId) {
         if self.plan.settings.images {
             // The next user finds it, if this node leads.
-            let (entry, waiter) = (HostEntry::Export, None);
+            let (entry, waiter) = (Body::Export, None);
             self.tell(
                 node,
                 Event::ProposeHost {
@@ -81,7 +82,7 @@ impl World {
         }
         let waiter = self.waiter(Purpose::Group(group));
         self.imports.asked.insert(waiter);
-        let entry = HostEntry::Restore {
+        let entry = Body::Restore {
             image: digest,
             fresh: false,
         };

@@ -4,7 +4,7 @@
 use coracle_contract::{Digest, Machines};
 use coracle_driver::Event;
 use coracle_driver::directory::{DirectoryCommand, MAX_UNUSED_PLUGIN_BYTES, Plugin};
-use coracle_driver::task::HostEntry;
+use coracle_driver::payload::Body;
 use coracle_proto::{GroupId, Instant, NodeId};
 
 use super::World;
@@ -95,7 +95,7 @@ impl World {
             } => {
                 let event = Event::ProposeHost {
                     group,
-                    entry: HostEntry::Activate(crate::spec_of(version, fails)),
+                    entry: Body::Activate(crate::spec_of(version, fails)),
                     waiter: Some(self.waiter(Purpose::Group(group))),
                 };
                 self.tell(node, event);

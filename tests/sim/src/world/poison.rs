@@ -7,7 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_driver::Event;
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
-use coracle_driver::task::{Command, HostEntry};
+use coracle_driver::payload::Body;
+use coracle_driver::task::Command;
 use coracle_proto::{GroupId, Index, NodeId, Role};
 
 use super::waiters::Purpose;
@@ -127,7 +128,7 @@ impl World {
             None if self.has_halted(group) => {
                 let event = Event::ProposeHost {
                     group,
-                    entry: HostEntry::Checkpoint,
+                    entry: Body::Checkpoint,
                     waiter: None,
                 };
                 self.tell(leader, event);

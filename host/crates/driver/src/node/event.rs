@@ -8,7 +8,8 @@ use coracle_proto::{
     ReadMode, ReplicaId, Term,
 };
 
-use crate::task::{HostEntry, Progress, WaiterId};
+use crate::payload::Body;
+use crate::task::{Progress, WaiterId};
 use crate::{Proposal, SnapshotRef};
 
 use super::{NodeConfig, Unfit};
@@ -39,7 +40,7 @@ pub enum Event {
         /// The group.
         group: GroupId,
         /// The entry.
-        entry: HostEntry,
+        entry: Body,
         /// Whom to answer, if anybody waits.
         waiter: Option<WaiterId>,
     },

@@ -35,28 +35,7 @@ fn decoded_group(payload: &Bytes) -> Batch {
 
 /// Writes a payload as it was read.
 fn encode(payload: &Payload) -> Vec<u8> {
-    let entry = match &payload.body {
-        Body::Commands(group) => {
-            let headers = group.headers().iter().enumerate();
-            let commands: Vec<_> = headers
-                .map(|(ordinal, header)| command(group.body(ordinal), header.key))
-                .collect();
-            return encode_commands(payload.time, payload.seed, &commands).into();
-        }
-        Body::Create(spec) => HostEntry::Create(spec.clone()),
-        Body::Activate(spec) => HostEntry::Activate(spec.clone()),
-        Body::Export => HostEntry::Export,
-        Body::Rewind => HostEntry::Rewind,
-        Body::Checkpoint => HostEntry::Checkpoint,
-        Body::Epoch(epoch) => HostEntry::Epoch(*epoch),
-        Body::Retire => HostEntry::Retire,
-        Body::Restore { image, fresh } => HostEntry::Restore {
-            image: *image,
-            fresh: *fresh,
-        },
-        Body::Skip { index } => HostEntry::Skip { index: *index },
-    };
-    encode_host(payload.time, payload.seed, &entry).into()
+    encode_host(payload.time, payload.seed, &payload.body).into()
 }
 
 #[test]
@@ -95,6 +74,28 @@ fn every_payload_has_its_golden_bytes() {
         encode,
         |bytes| decode(&Bytes::copy_from_slice(bytes)).expect("decodes"),
     );
+}
+
+#[test]
+fn a_decoded_batch_is_written_as_it_was_proposed() {
+    let named = Command {
+        caller: Some("ann".into()),
+        ..command(b"ab", Some([5; 16]))
+    };
+    let run = Run {
+        sequence: Sequence {
+            session: [3; 16],
+            since: 300,
+            first: 5,
+            acknowledged: 3,
+            strict: true,
+        },
+        bodies: ["c".into(), "".into()].into(),
+        caller: Some("bo".into()),
+    };
+    let proposals = [Proposal::Command(named), Proposal::Run(run)];
+    let proposed = encode_proposals(7, [9; 32], &proposals);
+    assert_eq!(encode(&decode(&proposed).expect("decodes")), proposed);
 }
 
 #[test]
@@ -140,8 +141,8 @@ fn a_run_has_its_golden_bytes_and_stays_inside_its_batch() {
 #[test]
 fn an_entry_that_has_another_skipped_is_known_without_decoding_the_rest() {
     let host = |entry| encode_host(1, [0; 32], &entry);
-    assert_eq!(skips(&host(HostEntry::Skip { index: 7 })), Some(7));
-    assert_eq!(skips(&host(HostEntry::Epoch(7))), None);
+    assert_eq!(skips(&host(Body::Skip { index: 7 })), Some(7));
+    assert_eq!(skips(&host(Body::Epoch(7))), None);
     assert_eq!(skips(&[]), None);
 }
 

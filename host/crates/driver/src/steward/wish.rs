@@ -46,10 +46,10 @@ pub enum Errand {
     },
     /// Hand the leadership of a group over ([`Event::Transfer`]).
     HandOver { group: GroupId, to: NodeId },
-    /// Retire a group that this node leads ([`HostEntry::Retire`](crate::task::HostEntry::Retire)).
+    /// Retire a group that this node leads ([`Body::Retire`](crate::payload::Body::Retire)).
     Retire(GroupId),
     /// Have an fsm that this node leads go on under a newer engine epoch
-    /// ([`HostEntry::Epoch`](crate::task::HostEntry::Epoch)).
+    /// ([`Body::Epoch`](crate::payload::Body::Epoch)).
     Epoch {
         /// The group.
         group: GroupId,

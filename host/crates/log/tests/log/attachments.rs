@@ -2,8 +2,7 @@
 
 use coracle_contract::{Digest, Limits, MachineSpec};
 use coracle_doubles::disk::MemoryDisk;
-use coracle_driver::payload::{Attachment, encode_host};
-use coracle_driver::task::HostEntry;
+use coracle_driver::payload::{Attachment, Body, encode_host};
 use coracle_driver::{Log, Write, WriteKind};
 use coracle_log::Reader;
 use coracle_proto::{Entry, Index, LogId, Term};
@@ -17,14 +16,14 @@ const IMAGE: Attachment = Attachment::Image(Digest([5; 32]));
 /// An entry that names this.
 fn naming(term: Term, index: Index, attachment: Attachment) -> Entry {
     let host_entry = match attachment {
-        Attachment::Plugin(plugin) => HostEntry::Activate(MachineSpec {
+        Attachment::Plugin(plugin) => Body::Activate(MachineSpec {
             plugin,
             config: Vec::new(),
             limits: Limits::default(),
             contract: "0.1.0".into(),
             epoch: 1,
         }),
-        Attachment::Image(image) => HostEntry::Restore {
+        Attachment::Image(image) => Body::Restore {
             image,
             fresh: false,
         },

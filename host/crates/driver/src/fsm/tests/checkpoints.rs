@@ -2,7 +2,8 @@ use coracle_contract::{FailureClass, Limits, MachineSpec};
 
 use super::rig::{GROUP, Rig, ok, outcome, spec};
 use crate::fsm::{SnapshotHeader, WorkerOptions, WorkerState};
-use crate::task::{HostEntry, Outcome, Progress, Report, Step};
+use crate::payload::Body;
+use crate::task::{Outcome, Progress, Report, Step};
 
 fn small() -> WorkerOptions {
     WorkerOptions {
@@ -59,7 +60,7 @@ fn a_header_that_is_none_is_refused() {
 #[test]
 fn a_checkpoint_is_due_by_entries_and_not_again_before_as_many_more() {
     let mut rig = Rig::empty(small());
-    rig.host(HostEntry::Create(spec(&[])));
+    rig.host(Body::Create(spec(&[])));
     rig.commands(&["put a 1"]);
     rig.commands(&["put a 1"]);
     assert_eq!(due(&rig), 0);
@@ -85,7 +86,7 @@ fn a_checkpoint_is_due_by_bytes_and_by_fuel() {
         },
     ] {
         let mut rig = Rig::empty(options);
-        rig.host(HostEntry::Create(spec(&[])));
+        rig.host(Body::Create(spec(&[])));
         assert_eq!(due(&rig), 0);
         rig.commands(&["put a 1", "put a 2"]);
         assert_eq!(due(&rig), 1, "{options:?}");
@@ -104,11 +105,11 @@ fn after_a_checkpoint_that_fails_the_old_history_goes_on() {
         (("restore", "trap"), Step::Restore, Some(FailureClass::Trap)),
     ] {
         let mut rig = Rig::empty(small());
-        rig.host(HostEntry::Create(spec(&[setting])));
+        rig.host(Body::Create(spec(&[setting])));
         rig.commands(&["put a 1", "trap"]);
         let before = rig.history();
 
-        let failed = outcome(rig.host(HostEntry::Checkpoint));
+        let failed = outcome(rig.host(Body::Checkpoint));
 
         assert!(
             matches!(&failed, Outcome::HostEntryFailed { step: s, class: k, .. } if *s == step && *k == class),
@@ -130,13 +131,13 @@ fn a_snapshot_above_its_limit_fails_the_checkpoint() {
         snapshot_bytes: 10,
         ..Limits::default()
     };
-    rig.host(HostEntry::Create(MachineSpec {
+    rig.host(Body::Create(MachineSpec {
         limits,
         ..spec(&[])
     }));
     rig.commands(&["put abcdef ghijkl"]);
 
-    let failed = outcome(rig.host(HostEntry::Checkpoint));
+    let failed = outcome(rig.host(Body::Checkpoint));
 
     assert!(matches!(
         failed,
@@ -152,7 +153,7 @@ fn a_snapshot_above_its_limit_fails_the_checkpoint() {
 fn a_host_fault_in_snapshot_halts_the_replica() {
     let mut rig = Rig::created(&[("snapshot", "host-fault")]);
 
-    rig.host(HostEntry::Checkpoint);
+    rig.host(Body::Checkpoint);
 
     assert!(matches!(rig.status().state, WorkerState::Halted { .. }));
 }

@@ -4,7 +4,8 @@ use coracle_proto::{Configuration, EntryKind, NodeId};
 
 use super::rig::{Rig, ok, outcome, spec};
 use crate::fsm::{WorkerOptions, WorkerState};
-use crate::task::{Answer, HostEntry, NotApplied, Outcome, Progress, Report, Step};
+use crate::payload::Body;
+use crate::task::{Answer, NotApplied, Outcome, Progress, Report, Step};
 
 #[test]
 fn a_group_is_applied_in_order_and_each_command_gets_its_outcome() {
@@ -66,7 +67,7 @@ fn a_second_create_changes_nothing() {
     let mut rig = Rig::created(&[]);
     rig.commands(&["put a 1"]);
 
-    let second = outcome(rig.host(HostEntry::Create(spec(&[("version", "x")]))));
+    let second = outcome(rig.host(Body::Create(spec(&[("version", "x")]))));
 
     assert_eq!(second, Outcome::Done);
     assert_eq!(rig.outcomes(&["get a"]), [ok("1")]);
@@ -76,8 +77,8 @@ fn a_second_create_changes_nothing() {
 fn a_create_whose_init_refuses_fails_the_same_way_ever_after() {
     let mut rig = Rig::empty(WorkerOptions::default());
 
-    let first = outcome(rig.host(HostEntry::Create(spec(&[("init", "refuse")]))));
-    let second = outcome(rig.host(HostEntry::Create(spec(&[]))));
+    let first = outcome(rig.host(Body::Create(spec(&[("init", "refuse")]))));
+    let second = outcome(rig.host(Body::Create(spec(&[]))));
 
     let failed = Outcome::HostEntryFailed {
         step: Step::Init,
@@ -97,13 +98,13 @@ fn after_retire_everything_is_refused() {
     let mut rig = Rig::created(&[]);
     rig.keyed(&[("put a 1", Some("k"))]);
 
-    assert_eq!(outcome(rig.host(HostEntry::Retire)), Outcome::Done);
+    assert_eq!(outcome(rig.host(Body::Retire)), Outcome::Done);
 
     for answer in [
         rig.keyed(&[("put a 1", Some("k"))]).remove(0),
-        rig.host(HostEntry::Checkpoint),
-        rig.host(HostEntry::Activate(spec(&[]))),
-        rig.host(HostEntry::Create(spec(&[]))),
+        rig.host(Body::Checkpoint),
+        rig.host(Body::Activate(spec(&[]))),
+        rig.host(Body::Create(spec(&[]))),
     ] {
         assert!(
             matches!(&answer, Answer::NotApplied(NotApplied::Unavailable { reason }) if reason.contains("retired")),
@@ -120,7 +121,7 @@ fn a_command_above_the_limit_of_its_fsm_is_cut_and_the_others_go_on() {
         command_bytes: 8,
         ..Limits::default()
     };
-    rig.host(HostEntry::Create(MachineSpec {
+    rig.host(Body::Create(MachineSpec {
         limits,
         ..spec(&[])
     }));
@@ -142,7 +143,7 @@ fn a_reply_above_the_limit_is_a_bad_result_of_that_command_alone() {
         reply_bytes: 4,
         ..Limits::default()
     };
-    rig.host(HostEntry::Create(MachineSpec {
+    rig.host(Body::Create(MachineSpec {
         limits,
         ..spec(&[])
     }));

@@ -7,7 +7,8 @@ use super::rig::{GROUP, Rig, ok, outcome, spec};
 use crate::fsm::{
     ConvertError, MAX_FAILURES, Mode, SnapshotHeader, WorkerOptions, WorkerState, convert,
 };
-use crate::task::{Answer, HostEntry, NotApplied, Outcome, Progress, Report, Task};
+use crate::payload::Body;
+use crate::task::{Answer, NotApplied, Outcome, Progress, Report, Task};
 use crate::{SnapshotRef, SnapshotStore as _};
 
 const TRAP: Outcome = Outcome::Failed(FailureClass::Trap);
@@ -108,7 +109,7 @@ fn commands_go_on_while_an_image_is_saved_and_who_asked_for_it_waits() {
     let mut rig = Rig::imaged(0, &[]);
     add(&mut rig, 1);
     rig.saver_is_slow = true;
-    let position = rig.append_host(&HostEntry::Checkpoint);
+    let position = rig.append_host(&Body::Checkpoint);
     assert_eq!(rig.apply(position, 1), []);
     assert_eq!(rig.outcomes(&["add n 1", "trap"]), [ok("2"), TRAP]);
     assert_eq!(rig.last_snapshot(), None);
@@ -129,13 +130,13 @@ fn commands_go_on_while_an_image_is_saved_and_who_asked_for_it_waits() {
 fn who_waits_for_the_image_of_an_fsm_that_is_retired_learns_that_none_will_come() {
     let mut rig = Rig::imaged(0, &[]);
     rig.saver_is_slow = true;
-    let position = rig.append_host(&HostEntry::Checkpoint);
+    let position = rig.append_host(&Body::Checkpoint);
     assert_eq!(rig.apply(position, 1), []);
 
-    let through = rig.append_host(&HostEntry::Retire).index;
+    let through = rig.append_host(&Body::Retire).index;
     let (_, answer) = rig.tell(Task::Apply { through }).remove(0);
 
-    assert_eq!(answer, rig.host(HostEntry::Checkpoint));
+    assert_eq!(answer, rig.host(Body::Checkpoint));
     assert!(matches!(answer, Answer::NotApplied(_)), "{answer:?}");
 }
 
@@ -143,7 +144,7 @@ fn who_waits_for_the_image_of_an_fsm_that_is_retired_learns_that_none_will_come(
 fn a_worker_that_is_too_far_ahead_of_its_saver_writes_itself() {
     let mut rig = Rig::imaged(0, &[]);
     rig.saver_is_slow = true;
-    let positions = [(); 3].map(|()| rig.append_host(&HostEntry::Checkpoint));
+    let positions = [(); 3].map(|()| rig.append_host(&Body::Checkpoint));
     rig.apply(positions[2], 0);
     assert_eq!(rig.status().snapshot_index, positions[0].index);
 }
@@ -158,7 +159,7 @@ fn a_saver_may_pause_until_half_of_the_way_to_the_next_history_point() {
     rig.saver_is_slow = true;
     let mut pauses = |points: usize, entries: usize| {
         for _ in 0..points {
-            let position = rig.append_host(&HostEntry::Checkpoint);
+            let position = rig.append_host(&Body::Checkpoint);
             rig.apply(position, 0);
         }
         add(&mut rig, entries);
@@ -177,13 +178,13 @@ fn a_saver_does_not_pause_over_a_file_that_is_no_longer_wanted() {
     let mut rig = Rig::imaged(0, &[]);
     rig.commands(&[&format!("put long {}", "x".repeat(10_000))]);
     rig.saver_is_slow = true;
-    let position = rig.append_host(&HostEntry::Checkpoint);
+    let position = rig.append_host(&Body::Checkpoint);
     rig.apply(position, 0);
     let mut pauses = 0;
 
     rig.worker.saver().run(|| {
         pauses += 1;
-        rig.host(HostEntry::Retire);
+        rig.host(Body::Retire);
     });
 
     assert_eq!(pauses, 1);
@@ -193,7 +194,7 @@ fn a_saver_does_not_pause_over_a_file_that_is_no_longer_wanted() {
 fn a_full_disk_stops_the_fsm_until_its_image_is_saved() {
     let mut rig = Rig::imaged(0, &[]);
     rig.snapshots.set_full(true);
-    let position = rig.append_host(&HostEntry::Checkpoint);
+    let position = rig.append_host(&Body::Checkpoint);
     assert_eq!(rig.apply(position, 1), []);
     assert_eq!(rig.tell(Task::Retry), []);
     assert!(matches!(
@@ -216,7 +217,7 @@ fn an_export_for_which_there_is_no_room_is_refused_and_stops_nothing() {
     let mut rig = Rig::imaged(0, &[]);
     rig.snapshots.set_full_at(Some(Stage::State));
     assert_eq!(
-        rig.host(HostEntry::Export),
+        rig.host(Body::Export),
         Answer::NotApplied(NotApplied::DiskFull)
     );
     assert_eq!(rig.outcomes(&["add n 1"]), [ok("1")]);
@@ -276,7 +277,7 @@ fn a_replica_that_has_not_saved_a_history_point_goes_on_from_the_file_of_another
     rig.saver_is_slow = true;
     for rig in [&mut other, &mut rig] {
         add(rig, 1);
-        let position = rig.append_host(&HostEntry::Checkpoint);
+        let position = rig.append_host(&Body::Checkpoint);
         rig.apply(position, 0);
         add(rig, 1);
     }
@@ -300,7 +301,7 @@ fn an_image_needs_no_export_of_the_guest() {
     rig.restart();
     assert_eq!(rig.ask("get n"), "3");
 
-    let export = outcome(rig.host(HostEntry::Export));
+    let export = outcome(rig.host(Body::Export));
 
     assert!(
         matches!(export, Outcome::HostEntryFailed { .. }),
@@ -313,15 +314,15 @@ fn an_image_needs_no_export_of_the_guest() {
 #[test]
 fn an_image_is_restored_by_its_own_plugin_and_an_export_by_any() {
     for (entry, plugin, is_restored) in [
-        (HostEntry::Checkpoint, 1, true),
-        (HostEntry::Checkpoint, 2, false),
-        (HostEntry::Export, 2, true),
+        (Body::Checkpoint, 1, true),
+        (Body::Checkpoint, 2, false),
+        (Body::Export, 2, true),
     ] {
         let (mut source, mut rig) = (Rig::imaged(0, &[]), Rig::imaged(0, &[]));
         add(&mut source, 9);
         source.host(entry);
         let (file, plugin) = (source.last_snapshot().unwrap(), Digest([plugin; 32]));
-        rig.host(HostEntry::Activate(MachineSpec {
+        rig.host(Body::Activate(MachineSpec {
             plugin,
             ..spec(&[])
         }));
@@ -330,7 +331,7 @@ fn an_image_is_restored_by_its_own_plugin_and_an_export_by_any() {
         rig.snapshots.add_image(&file);
 
         let (image, fresh) = (file.digest, false);
-        let restored = outcome(rig.host(HostEntry::Restore { image, fresh }));
+        let restored = outcome(rig.host(Body::Restore { image, fresh }));
 
         assert_eq!(restored == Outcome::Done, is_restored, "{restored:?}");
         assert_eq!(rig.ask("get n"), if is_restored { "9" } else { "1" });
@@ -355,7 +356,7 @@ fn an_image_that_was_converted_is_restored_by_another_plugin_with_its_keys() {
     source.keyed(&[("add n 9", Some("k"))]);
     source.checkpoint();
     let plugin = Digest([2; 32]);
-    rig.host(HostEntry::Activate(MachineSpec {
+    rig.host(Body::Activate(MachineSpec {
         plugin,
         ..spec(&[])
     }));
@@ -363,7 +364,7 @@ fn an_image_that_was_converted_is_restored_by_another_plugin_with_its_keys() {
     let (image, fresh) = (converted(&source, &rig, Limits::default()).unwrap(), false);
 
     assert_eq!(
-        outcome(rig.host(HostEntry::Restore { image, fresh })),
+        outcome(rig.host(Body::Restore { image, fresh })),
         Outcome::Done
     );
     rig.keyed(&[("add n 9", Some("k"))]);
@@ -458,10 +459,10 @@ fn an_image_with_the_effect_of_an_entry_that_is_skipped_is_given_up() {
     add(&mut rig, 1);
     let index = rig.status().applied;
     rig.saver_is_slow = true;
-    let position = rig.append_host(&HostEntry::Checkpoint);
+    let position = rig.append_host(&Body::Checkpoint);
     rig.apply(position, 0);
     rig.worker.saver().run(|| {});
-    let skip = rig.append_host(&HostEntry::Skip { index });
+    let skip = rig.append_host(&Body::Skip { index });
 
     let answers = rig.apply(skip, 1);
 

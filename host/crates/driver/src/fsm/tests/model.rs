@@ -4,7 +4,8 @@
 use coracle_contract::{Digest, Limits, MachineSpec};
 
 use super::rig::{Rig, spec};
-use crate::task::{Answer, HostEntry, Task};
+use crate::payload::Body;
+use crate::task::{Answer, Task};
 
 /// Entries of each history.
 const DEPTH: u32 = 3;
@@ -12,16 +13,16 @@ const DEPTH: u32 = 3;
 const ENTRIES: [fn(&mut Rig) -> Vec<Answer>; 6] = [
     |rig| rig.commands(&["append a x", "random"]),
     |rig| rig.commands(&["add n 1", "trap", "add n 1", "trap-in-group", "trap"]),
-    |rig| host(rig, &HostEntry::Checkpoint),
-    |rig| host(rig, &HostEntry::Activate(other(&[]))),
-    |rig| host(rig, &HostEntry::Activate(other(&[("restore", "trap")]))),
+    |rig| host(rig, &Body::Checkpoint),
+    |rig| host(rig, &Body::Activate(other(&[]))),
+    |rig| host(rig, &Body::Activate(other(&[("restore", "trap")]))),
     |rig| {
         let mut spec = rig.status().spec.expect("it runs");
         spec.limits = Limits {
             log_bytes: spec.limits.log_bytes + 1,
             ..spec.limits
         };
-        host(rig, &HostEntry::Activate(spec))
+        host(rig, &Body::Activate(spec))
     },
 ];
 
@@ -43,7 +44,7 @@ fn other(config: &[(&str, &str)]) -> MachineSpec {
 }
 
 /// Its outcome is in the chain; an answer would wait for the saver.
-fn host(rig: &mut Rig, entry: &HostEntry) -> Vec<Answer> {
+fn host(rig: &mut Rig, entry: &Body) -> Vec<Answer> {
     let position = rig.append_host(entry);
     rig.apply(position, 0)
 }
@@ -65,7 +66,7 @@ fn play(mut rig: Rig, entries: usize, choices: usize) -> impl PartialEq + std::f
     }
     let seen = rig.ask("history");
     assert_eq!(seen, rig.history(), "queries see the live state");
-    host(&mut rig, &HostEntry::Checkpoint);
+    host(&mut rig, &Body::Checkpoint);
     save(&mut rig);
     let status = rig.status();
     let image = rig.worker.published().testimony(status.applied);

@@ -8,7 +8,8 @@ use coracle_proto::{Index, Instant, NodeId};
 use super::rig::*;
 use crate::divergence::{Comparisons, Finding, Ruling};
 use crate::fsm::WorkerState;
-use crate::task::{Answer, HostEntry, Progress, Report, Task};
+use crate::payload::Body;
+use crate::task::{Answer, Progress, Report, Task};
 
 fn head(rig: &Rig, index: Index) -> Option<Digest> {
     rig.worker.published().testimony(index).unwrap().head
@@ -59,7 +60,7 @@ fn its_own_snapshot_does_not_end_a_quarantine_and_the_removal_of_the_fsm_does() 
     rig.worker.push(Task::Install { snapshot });
     rig.run();
     assert!(rig.status().quarantine().is_some());
-    rig.host(HostEntry::Retire);
+    rig.host(Body::Retire);
     assert_eq!(rig.status().state, WorkerState::Retired);
 }
 

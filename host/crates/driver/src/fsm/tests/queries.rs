@@ -3,8 +3,8 @@ use coracle_proto::{EntryKind, Instant};
 
 use super::rig::{Rig, ok, spec};
 use crate::fsm::{QueryError, WorkerOptions};
-use crate::payload::encode_host;
-use crate::task::{HostEntry, Outcome};
+use crate::payload::{Body, encode_host};
+use crate::task::Outcome;
 
 #[test]
 fn a_reader_sees_what_the_live_instance_does_and_leaves_it_alone() {
@@ -45,10 +45,10 @@ fn a_query_sees_the_clock_of_its_node_and_no_time_before_the_last_entry() {
 fn time_that_was_brought_back_stays_so_for_commands_queries_and_restarts() {
     for mut rig in [Rig::created(&[]), Rig::imaged(1, &[])] {
         let payload = |time, entry| encode_host(time, [0; 32], &entry);
-        let ahead = rig.append(EntryKind::Normal, payload(1 << 60, HostEntry::Checkpoint));
+        let ahead = rig.append(EntryKind::Normal, payload(1 << 60, Body::Checkpoint));
         rig.apply(ahead, 1);
         assert_eq!(rig.ask("time"), (1_u64 << 60).to_string());
-        let back = rig.append(EntryKind::Normal, payload(7, HostEntry::Rewind));
+        let back = rig.append(EntryKind::Normal, payload(7, Body::Rewind));
         rig.apply(back, 1);
         rig.wall = 0;
         assert_eq!(rig.ask("time"), "7");
@@ -87,7 +87,7 @@ fn a_query_without_a_state_machine_is_refused_with_the_reason() {
         rig.query("len"),
         Err(QueryError::Unavailable { .. })
     ));
-    rig.host(HostEntry::Create(spec(&[("init", "trap")])));
+    rig.host(Body::Create(spec(&[("init", "trap")])));
     assert!(matches!(
         rig.query("len"),
         Err(QueryError::Unavailable { reason }) if reason.contains("init")
@@ -172,7 +172,7 @@ fn a_twin_that_was_dropped_is_made_again() {
 fn a_retired_fsm_answers_no_queries() {
     let mut rig = Rig::created(&[]);
     rig.ask("len");
-    rig.host(HostEntry::Retire);
+    rig.host(Body::Retire);
     assert!(matches!(
         rig.query("len"),
         Err(QueryError::Unavailable { reason }) if reason.contains("retired")

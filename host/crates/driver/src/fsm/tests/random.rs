@@ -4,12 +4,12 @@ use coracle_contract::{Digest, MachineSpec};
 use proptest::prelude::*;
 
 use super::rig::{Rig, spec};
-use crate::task::HostEntry;
+use crate::payload::Body;
 
 #[derive(Debug, Clone)]
 enum Step {
     Commands(Vec<(&'static str, Option<&'static str>)>),
-    Host(HostEntry),
+    Host(Body),
     /// The process starts again.
     Restart,
     /// The instance is lost and made anew.
@@ -18,8 +18,8 @@ enum Step {
     Query,
 }
 
-fn other(config: &[(&str, &str)]) -> HostEntry {
-    HostEntry::Activate(MachineSpec {
+fn other(config: &[(&str, &str)]) -> Body {
+    Body::Activate(MachineSpec {
         plugin: Digest([2; 32]),
         ..spec(config)
     })
@@ -42,7 +42,7 @@ fn commands() -> impl Strategy<Value = Step> {
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         8 => commands(),
-        1 => Just(Step::Host(HostEntry::Checkpoint)),
+        1 => Just(Step::Host(Body::Checkpoint)),
         1 => Just(Step::Host(other(&[("version", "v")]))),
         1 => Just(Step::Host(other(&[("snapshot", "trap")]))),
         1 => Just(Step::Host(other(&[("restore", "trap")]))),

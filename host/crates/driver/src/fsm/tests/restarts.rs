@@ -4,7 +4,8 @@ use coracle_proto::EntryKind;
 use super::rig::{GROUP, Rig, initial, ok, outcome, spec};
 use crate::Floor;
 use crate::fsm::{CHAIN_INTERVAL, CHAIN_KEPT, Worker, WorkerOptions, WorkerState};
-use crate::task::{Answer, HostEntry, Outcome, Task};
+use crate::payload::Body;
+use crate::task::{Answer, Outcome, Task};
 
 #[test]
 fn a_replica_that_restarted_from_a_snapshot_has_the_same_chain() {
@@ -13,7 +14,7 @@ fn a_replica_that_restarted_from_a_snapshot_has_the_same_chain() {
     let steady = {
         rig.checkpoint();
         rig.commands(&["append a 2", "trap"]);
-        rig.host(HostEntry::Checkpoint);
+        rig.host(Body::Checkpoint);
         rig.commands(&["append a 3", "fuel", "append a 4"]);
         rig.twin()
     };
@@ -129,7 +130,7 @@ fn a_missing_plugin_pauses_the_replica_until_it_arrives() {
     let mut rig = Rig::empty(WorkerOptions::default());
     let plugin = spec(&[]).plugin;
     rig.machines.set_present(plugin, false);
-    let create = rig.append_host(&HostEntry::Create(spec(&[])));
+    let create = rig.append_host(&Body::Create(spec(&[])));
     let none = rig.apply(create, 1);
     let paused = rig.status();
     rig.run();

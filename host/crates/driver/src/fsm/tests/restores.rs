@@ -5,7 +5,8 @@ use coracle_contract::{Digest, FailureClass};
 use super::memory::Stage;
 use super::rig::{Rig, ok, outcome};
 use crate::fsm::WorkerState;
-use crate::task::{Answer, HostEntry, NotApplied, Outcome, Progress, Report, Step, Task};
+use crate::payload::Body;
+use crate::task::{Answer, NotApplied, Outcome, Progress, Report, Step, Task};
 use crate::{Section, SnapshotRef};
 
 /// An image of a state in which `a` is 1 and the command with the key `k` is remembered.
@@ -16,8 +17,8 @@ fn image(rig: &mut Rig) -> SnapshotRef {
     snapshot
 }
 
-fn restore(image: &SnapshotRef) -> HostEntry {
-    HostEntry::Restore {
+fn restore(image: &SnapshotRef) -> Body {
+    Body::Restore {
         image: image.digest,
         fresh: false,
     }
@@ -129,7 +130,7 @@ fn a_checkpoint_follows_a_refused_restore_so_that_nobody_needs_the_image_again()
 fn a_fresh_start_from_an_image_is_refused_once_a_command_was_applied() {
     let mut rig = Rig::created(&[]);
     let image = image(&mut rig);
-    let fresh = || HostEntry::Restore {
+    let fresh = || Body::Restore {
         image: image.digest,
         fresh: true,
     };
@@ -151,12 +152,12 @@ fn a_fresh_start_from_an_image_is_refused_once_a_command_was_applied() {
 
 #[test]
 fn nothing_is_restored_before_creation_or_after_the_end() {
-    let image = HostEntry::Restore {
+    let image = Body::Restore {
         image: Digest([1; 32]),
         fresh: false,
     };
     let mut rig = Rig::created(&[]);
-    rig.host(HostEntry::Retire);
+    rig.host(Body::Retire);
     let answer = rig.host(image);
     assert!(
         matches!(&answer, Answer::NotApplied(NotApplied::Unavailable { .. })),
@@ -169,7 +170,7 @@ fn a_checkpoint_without_room_waits_and_is_taken_when_there_is_some() {
     let mut rig = Rig::created(&[]);
     rig.commands(&["put a 1"]);
     rig.snapshots.set_full(true);
-    let position = rig.append_host(&HostEntry::Checkpoint);
+    let position = rig.append_host(&Body::Checkpoint);
     let behind = rig.append_commands(&[("append a 2", None)]);
 
     assert_eq!(rig.apply(position, 1), []);
@@ -196,7 +197,7 @@ fn a_checkpoint_whose_file_has_no_room_is_taken_again_by_an_instance_that_was_ne
         rig.commands(&["put a 1"]);
         let mut elsewhere = rig.twin();
         rig.snapshots.set_full_at(Some(stage));
-        let position = rig.append_host(&HostEntry::Checkpoint);
+        let position = rig.append_host(&Body::Checkpoint);
         assert_eq!(rig.apply(position, 1), []);
         let state = rig.status().state;
         assert!(

@@ -12,8 +12,8 @@ use super::memory::{MemoryLog, MemorySnapshots};
 use crate::fsm::{
     Clocks, QueryError, Reader, ReaderOptions, Worker, WorkerContext, WorkerOptions, WorkerStatus,
 };
-use crate::payload::{encode_commands, encode_host};
-use crate::task::{Answer, Command, HostEntry, Outcome, Progress, Report, Task, WaiterId};
+use crate::payload::{Body, encode_commands, encode_host};
+use crate::task::{Answer, Command, Outcome, Progress, Report, Task, WaiterId};
 use crate::{Floor, SnapshotRef};
 use coracle_doubles::kv::NativeKvs;
 
@@ -96,7 +96,7 @@ impl Rig {
     /// Created with these settings.
     pub(super) fn created(config: &[(&str, &str)]) -> Self {
         let mut rig = Self::empty(WorkerOptions::default());
-        rig.host(HostEntry::Create(spec(config)));
+        rig.host(Body::Create(spec(config)));
         rig
     }
 
@@ -108,7 +108,7 @@ impl Rig {
             ..WorkerOptions::default()
         });
         rig.machines.set_imaged(true);
-        rig.host(HostEntry::Create(spec(config)));
+        rig.host(Body::Create(spec(config)));
         rig
     }
 
@@ -166,7 +166,7 @@ impl Rig {
         self.apply(position, commands.len())
     }
 
-    pub(super) fn append_host(&mut self, entry: &HostEntry) -> LogId {
+    pub(super) fn append_host(&mut self, entry: &Body) -> LogId {
         let index = self.next_index();
         let payload = encode_host(1000 * index, [index as u8; 32], entry);
         self.append(EntryKind::Normal, payload)
@@ -229,14 +229,14 @@ impl Rig {
     }
 
     /// One host entry.
-    pub(super) fn host(&mut self, entry: HostEntry) -> Answer {
+    pub(super) fn host(&mut self, entry: Body) -> Answer {
         let position = self.append_host(&entry);
         self.apply(position, 1).remove(0)
     }
 
     /// A checkpoint that works.
     pub(super) fn checkpoint(&mut self) -> SnapshotRef {
-        assert_eq!(outcome(self.host(HostEntry::Checkpoint)), Outcome::Done);
+        assert_eq!(outcome(self.host(Body::Checkpoint)), Outcome::Done);
         self.last_snapshot().expect("a snapshot was reported")
     }
 

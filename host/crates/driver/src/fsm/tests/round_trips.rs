@@ -8,7 +8,8 @@ use coracle_contract::{
 
 use super::rig::{GROUP, Rig, spec};
 use crate::fsm::{Finding, Mode, Objection, RoundTrip, SnapshotHeader, Unverified};
-use crate::task::{HostEntry, Step, Task};
+use crate::payload::Body;
+use crate::task::{Step, Task};
 use crate::{Section, SnapshotStore as _};
 
 const OTHER: Option<Digest> = Some(Digest([2; 32]));
@@ -39,7 +40,7 @@ fn put(rig: &mut Rig, key: &str) {
 fn of_one_key() -> (Rig, MachineSpec) {
     let (mut rig, mut spec) = (Rig::imaged(100, &[]), spec(&[]));
     spec.limits.state_fuel_per_mib = 1;
-    rig.host(HostEntry::Activate(spec.clone()));
+    rig.host(Body::Activate(spec.clone()));
     put(&mut rig, "a");
     (rig, spec)
 }
@@ -60,7 +61,7 @@ fn a_round_trip_sees_the_entries_behind_the_image_and_changes_nothing() {
 #[test]
 fn an_upgrade_that_would_repeat_commands_is_not_refused() {
     let (mut rig, spec) = of_one_key();
-    rig.host(HostEntry::Activate(spec));
+    rig.host(Body::Activate(spec));
     put(&mut rig, "b");
 
     assert_eq!(running(&rig, OTHER), Err(Unverified::Repeated.into()));
@@ -134,7 +135,7 @@ impl Machine for Holds {
 
 fn of_file(state: &str, successor: Option<Digest>, plugin: fn(&str) -> Option<String>) -> Finding {
     let mut rig = Rig::created(&[]);
-    rig.host(HostEntry::Checkpoint);
+    rig.host(Body::Checkpoint);
     let store = Arc::clone(&rig.snapshots);
     let taken = rig.worker.snapshot.clone().unwrap();
     let taken = store.open(GROUP, taken.last, &taken.digest).unwrap();

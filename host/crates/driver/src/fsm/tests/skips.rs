@@ -5,9 +5,10 @@ use coracle_proto::Index;
 
 use super::rig::{Rig, ok, outcome, spec};
 use crate::fsm::WorkerState;
-use crate::task::{Answer, HostEntry, Outcome, Progress, Report, Task};
+use crate::payload::Body;
+use crate::task::{Answer, Outcome, Progress, Report, Task};
 
-const SKIP: HostEntry = HostEntry::Skip { index: 3 };
+const SKIP: Body = Body::Skip { index: 3 };
 
 /// A replica that has `a`, and what comes after that.
 fn begun() -> Rig {
@@ -184,7 +185,7 @@ fn the_entry_stays_skipped_for_those_that_begin_from_a_later_snapshot() {
 #[test]
 fn a_checkpoint_between_the_two_entries_is_that_of_a_state_without_the_first() {
     let mut rig = halted();
-    rig.host(HostEntry::Checkpoint);
+    rig.host(Body::Checkpoint);
     rig.host(SKIP);
     assert_eq!(rig.last_snapshot().unwrap().last.index, 4);
     let before = rig.status();
@@ -200,7 +201,7 @@ fn a_replica_whose_snapshot_has_the_effect_waits_for_that_of_another() {
     let mut passed = passed();
     passed.checkpoint();
     let mut halted = halted();
-    halted.host(HostEntry::Checkpoint);
+    halted.host(Body::Checkpoint);
     for rig in [&mut passed, &mut halted] {
         rig.host(SKIP);
     }
@@ -241,7 +242,7 @@ fn one_entry_after_the_other_can_be_skipped() {
     rig.commands(&["host-fault"]);
     rig.host(SKIP);
     assert_eq!((rig.status().applied, rig.status().stuck), (3, Some(4)));
-    rig.host(HostEntry::Skip { index: 4 });
+    rig.host(Body::Skip { index: 4 });
     // Somebody was slow.
     rig.host(SKIP);
     assert_eq!(rig.status().applied, 7);
@@ -256,7 +257,7 @@ fn one_entry_after_the_other_can_be_skipped() {
         immune.keyed(commands);
     }
     for index in [3, 4, 3] {
-        immune.host(HostEntry::Skip { index });
+        immune.host(Body::Skip { index });
     }
 
     assert_eq!(immune.status(), rig.status());
@@ -267,7 +268,7 @@ fn one_entry_after_the_other_can_be_skipped() {
 fn entries_that_call_the_plugin_for_the_host_can_be_skipped() {
     let mut rig = Rig::created(&[("snapshot", "host-fault")]);
     rig.commands(&["put a 1"]);
-    rig.host(HostEntry::Checkpoint);
+    rig.host(Body::Checkpoint);
     assert_eq!(rig.status().stuck, Some(3));
     rig.host(SKIP);
     assert_eq!(rig.outcomes(&["get a"]), [ok("1")]);
@@ -275,7 +276,7 @@ fn entries_that_call_the_plugin_for_the_host_can_be_skipped() {
 
     let mut rig = Rig::created(&[("restore", "host-fault")]);
     rig.commands(&["put a 1"]);
-    rig.host(HostEntry::Checkpoint);
+    rig.host(Body::Checkpoint);
     assert_eq!(rig.status().stuck, Some(3));
     assert!(rig.snapshots.is_empty(), "nobody must go on from it");
     rig.host(SKIP);
@@ -285,7 +286,7 @@ fn entries_that_call_the_plugin_for_the_host_can_be_skipped() {
     let plugin = Digest([2; 32]);
     rig.machines.set_present(plugin, false);
     let waiter = rig.waiter();
-    let position = rig.append_host(&HostEntry::Activate(MachineSpec {
+    let position = rig.append_host(&Body::Activate(MachineSpec {
         plugin,
         ..spec(&[])
     }));
@@ -313,7 +314,7 @@ fn an_entry_without_which_there_is_no_state_machine_cannot_be_skipped() {
 fn an_fsm_that_stands_still_can_be_removed() {
     let mut rig = halted();
     rig.commands(&["append a 3"]);
-    let end = rig.append_host(&HostEntry::Retire).index;
+    let end = rig.append_host(&Body::Retire).index;
     rig.worker.push(Task::Apply { through: end });
 
     rig.run();
@@ -325,14 +326,14 @@ fn an_fsm_that_stands_still_can_be_removed() {
     // One that did not stand still ends in the same way.
     let mut other = passed();
     other.commands(&["append a 3"]);
-    other.host(HostEntry::Retire);
+    other.host(Body::Retire);
     assert_eq!(rig.status().chain, other.status().chain);
 }
 
 #[test]
 fn an_fsm_that_never_began_can_be_removed() {
     let mut rig = Rig::created(&[("init", "host-fault")]);
-    let end = rig.append_host(&HostEntry::Retire).index;
+    let end = rig.append_host(&Body::Retire).index;
     rig.worker.push(Task::Apply { through: end });
     rig.run();
     assert_eq!(

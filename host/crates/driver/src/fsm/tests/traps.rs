@@ -3,7 +3,8 @@ use coracle_proto::Instant;
 
 use super::rig::{Rig, ok, outcome, spec};
 use crate::fsm::{MAX_FAILURES, QueryError, WorkerOptions, WorkerState};
-use crate::task::{Answer, HostEntry, NotApplied, Outcome, Progress, Report, Task};
+use crate::payload::Body;
+use crate::task::{Answer, NotApplied, Outcome, Progress, Report, Task};
 
 #[test]
 fn whoever_gave_a_command_that_failed_is_told_more_than_its_outcome() {
@@ -191,7 +192,7 @@ fn a_halted_replica_refuses_reads_and_knows_nothing_of_later_commands() {
 #[test]
 fn all_replicas_conclude_the_same_of_a_group_with_failures() {
     let mut rig = Rig::empty(WorkerOptions::default());
-    rig.host(HostEntry::Create(spec(&[])));
+    rig.host(Body::Create(spec(&[])));
     rig.keyed(&[("put a 1", Some("k")), ("trap", Some("t")), ("fuel", None)]);
     rig.keyed(&[("put a 2", Some("k")), ("trap", Some("t"))]);
 

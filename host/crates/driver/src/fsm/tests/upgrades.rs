@@ -2,7 +2,8 @@ use coracle_contract::{Digest, FailureClass, Limits, MachineSpec};
 
 use super::rig::{Rig, ok, outcome, spec};
 use crate::fsm::{MAX_FAILURES, WorkerOptions, WorkerState};
-use crate::task::{Answer, HostEntry, NotApplied, Outcome, Progress, Report, Step, Task};
+use crate::payload::Body;
+use crate::task::{Answer, NotApplied, Outcome, Progress, Report, Step, Task};
 
 /// Another plugin with these settings.
 fn next(config: &[(&str, &str)]) -> MachineSpec {
@@ -17,7 +18,7 @@ fn an_upgrade_keeps_state_and_sessions() {
     let mut rig = Rig::created(&[]);
     rig.keyed(&[("put a 1", Some("k"))]);
 
-    let activated = outcome(rig.host(HostEntry::Activate(next(&[("version", "v2:")]))));
+    let activated = outcome(rig.host(Body::Activate(next(&[("version", "v2:")]))));
 
     assert_eq!(activated, Outcome::Done);
     assert_eq!(rig.outcomes(&["get a"]), [ok("v2:1")]);
@@ -31,7 +32,7 @@ fn an_upgrade_keeps_state_and_sessions() {
 fn an_upgrade_survives_a_restart() {
     let mut rig = Rig::created(&[]);
     rig.commands(&["put a 1"]);
-    rig.host(HostEntry::Activate(next(&[("version", "v2:")])));
+    rig.host(Body::Activate(next(&[("version", "v2:")])));
     rig.commands(&["append a 2", "trap"]);
     let (before, history) = (rig.status(), rig.history());
 
@@ -52,7 +53,7 @@ fn an_upgrade_whose_restore_fails_keeps_the_old_one_and_says_why() {
         rig.commands(&["put a 1"]);
         let history = rig.history();
 
-        let failed = outcome(rig.host(HostEntry::Activate(next(&[("restore", how)]))));
+        let failed = outcome(rig.host(Body::Activate(next(&[("restore", how)]))));
 
         assert_eq!(
             failed,
@@ -85,16 +86,16 @@ fn limited(state_fuel_per_mib: u64) -> MachineSpec {
 #[test]
 fn an_fsm_that_is_suspended_because_it_cannot_be_saved_goes_on_under_new_limits() {
     let mut rig = Rig::empty(WorkerOptions::default());
-    rig.host(HostEntry::Create(limited(1)));
+    rig.host(Body::Create(limited(1)));
     rig.commands(&["put a 1", "put b 2"]);
     for _ in 0..MAX_FAILURES {
         rig.commands(&["trap"]);
     }
     let history = rig.history();
 
-    let failed = outcome(rig.host(HostEntry::Checkpoint));
+    let failed = outcome(rig.host(Body::Checkpoint));
     let suspended = rig.commands(&["get a"]).remove(0);
-    let activated = outcome(rig.host(HostEntry::Activate(limited(2))));
+    let activated = outcome(rig.host(Body::Activate(limited(2))));
 
     let lacks_fuel = Outcome::HostEntryFailed {
         step: Step::Snapshot,
@@ -120,7 +121,7 @@ fn limits_under_which_an_fsm_cannot_be_saved_are_not_taken() {
     rig.commands(&["put a 1", "put b 2"]);
     let history = rig.history();
 
-    let failed = outcome(rig.host(HostEntry::Activate(limited(1))));
+    let failed = outcome(rig.host(Body::Activate(limited(1))));
 
     assert!(matches!(failed, Outcome::HostEntryFailed { .. }));
     assert_eq!(rig.history(), history);
@@ -133,7 +134,7 @@ fn an_upgrade_from_one_that_never_was_saved_keeps_it() {
     let mut rig = Rig::created(&[("snapshot", "trap")]);
     rig.commands(&["put a 1"]);
 
-    let failed = outcome(rig.host(HostEntry::Activate(next(&[]))));
+    let failed = outcome(rig.host(Body::Activate(next(&[]))));
 
     assert_eq!(
         failed,
@@ -149,12 +150,12 @@ fn an_upgrade_from_one_that_never_was_saved_keeps_it() {
 #[test]
 fn an_upgrade_from_one_that_cannot_be_saved_repeats_the_tail() {
     let mut rig = Rig::created(&[]);
-    rig.host(HostEntry::Activate(next(&[("snapshot", "trap")])));
+    rig.host(Body::Activate(next(&[("snapshot", "trap")])));
     rig.keyed(&[("put a 1", Some("k")), ("trap", None)]);
     rig.keyed(&[("put a 1", Some("k")), ("append a 2", None)]);
     rig.take_reports();
 
-    let activated = rig.host(HostEntry::Activate(next(&[("version", "v2:")])));
+    let activated = rig.host(Body::Activate(next(&[("version", "v2:")])));
 
     let is_told_why = matches!(
         activated,
@@ -184,10 +185,10 @@ fn an_upgrade_from_one_that_cannot_be_saved_repeats_the_tail() {
 fn a_repeated_tail_begins_at_the_last_checkpoint() {
     let mut rig = Rig::created(&[]);
     rig.commands(&["put a 1"]);
-    rig.host(HostEntry::Activate(next(&[("snapshot", "trap")])));
+    rig.host(Body::Activate(next(&[("snapshot", "trap")])));
     rig.commands(&["append a 2"]);
 
-    let activated = outcome(rig.host(HostEntry::Activate(spec(&[("version", "v3:")]))));
+    let activated = outcome(rig.host(Body::Activate(spec(&[("version", "v3:")]))));
     rig.commands(&["append a 3", "trap"]);
     let (before, history) = (rig.status(), rig.history());
     rig.restart();
@@ -200,10 +201,10 @@ fn a_repeated_tail_begins_at_the_last_checkpoint() {
 #[test]
 fn an_upgrade_whose_tail_fails_in_the_new_one_keeps_the_old_one() {
     let mut rig = Rig::created(&[]);
-    rig.host(HostEntry::Activate(next(&[("snapshot", "trap")])));
+    rig.host(Body::Activate(next(&[("snapshot", "trap")])));
     rig.commands(&["put a 1"]);
 
-    let failed = outcome(rig.host(HostEntry::Activate(next(&[("apply", "trap")]))));
+    let failed = outcome(rig.host(Body::Activate(next(&[("apply", "trap")]))));
 
     assert_eq!(
         failed,
@@ -221,7 +222,7 @@ fn an_upgrade_without_its_plugin_pauses_and_goes_on() {
     let mut rig = Rig::created(&[]);
     let plugin = next(&[]).plugin;
     rig.machines.set_present(plugin, false);
-    let position = rig.append_host(&HostEntry::Activate(next(&[])));
+    let position = rig.append_host(&Body::Activate(next(&[])));
     let none = rig.apply(position, 1);
     let paused = rig.status();
 
@@ -240,7 +241,7 @@ fn an_epoch_that_is_not_known_pauses_the_replica_until_the_node_is_upgraded() {
     let mut rig = Rig::created(&[]);
     rig.commands(&["put a 1"]);
     rig.machines.set_newest_epoch(1);
-    let entry = rig.append_host(&HostEntry::Epoch(2));
+    let entry = rig.append_host(&Body::Epoch(2));
 
     rig.apply(entry, 1);
     let paused = rig.status();

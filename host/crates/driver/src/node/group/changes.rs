@@ -8,7 +8,8 @@ use coracle_proto::{
     TransferOutcome,
 };
 
-use crate::task::{Answer, Doubt, HostEntry, NotApplied, WaiterId};
+use crate::payload::Body;
+use crate::task::{Answer, Doubt, NotApplied, WaiterId};
 
 use super::propose::Verdict;
 use super::{Group, Turn, not_applied};
@@ -99,7 +100,7 @@ impl Group {
             turn.refuse(waiter, NotApplied::Unavailable { reason });
             return;
         }
-        let verdict = self.propose_at_once(turn, &HostEntry::Skip { index });
+        let verdict = self.propose_at_once(turn, &Body::Skip { index });
         self.answer_once_committed(turn, verdict, waiter);
     }
 

@@ -5,8 +5,8 @@ use coracle_proto::{GroupId, Input, LogId, ProposalId, RefuseReason};
 
 use crate::Proposal;
 use crate::directory::DirectoryCommand;
-use crate::payload::{encode_host, encode_proposals};
-use crate::task::{Answer, Doubt, HostEntry, NotApplied, Task, WaiterId};
+use crate::payload::{Body, encode_host, encode_proposals};
+use crate::task::{Answer, Doubt, NotApplied, Task, WaiterId};
 
 use super::super::queue::CommandGroup;
 use super::availability::Availability;
@@ -91,7 +91,7 @@ impl Group {
         }
         self.propose_create(turn);
         if self.checkpoint.wanted()
-            && let Some(position) = self.propose_host(turn, &HostEntry::Checkpoint, None)
+            && let Some(position) = self.propose_host(turn, &Body::Checkpoint, None)
         {
             self.checkpoint.proposed(position.index);
         }
@@ -114,7 +114,7 @@ impl Group {
     fn propose_create(&mut self, turn: &mut Turn<'_>) {
         if self.wants_create()
             && let Some(spec) = self.create.clone()
-            && let Some(position) = self.propose_host(turn, &HostEntry::Create(spec), None)
+            && let Some(position) = self.propose_host(turn, &Body::Create(spec), None)
         {
             self.create_at = Some(position.index);
         }
@@ -124,18 +124,18 @@ impl Group {
     pub(in super::super) fn propose_host(
         &mut self,
         turn: &mut Turn<'_>,
-        entry: &HostEntry,
+        entry: &Body,
         waiter: Option<WaiterId>,
     ) -> Option<LogId> {
         // These make room again.
-        let frees = matches!(entry, HostEntry::Checkpoint | HostEntry::Retire);
+        let frees = matches!(entry, Body::Checkpoint | Body::Retire);
         let full = match self.availability {
             _ if frees => None,
             Availability::NoRoom | Availability::Starved => self.refusal(),
             _ => self.short_of_room(turn),
         };
         // A quarantine ends by a checkpoint of the others or with the fsm, and neither may wait for another leader.
-        let cures = frees && (waiter.is_none() || *entry == HostEntry::Retire);
+        let cures = frees && (waiter.is_none() || *entry == Body::Retire);
         let is_let_in = cures && self.availability == Availability::Quarantined;
         let refusal = self.unavailable().filter(|_| !is_let_in).or(full);
         // Whoever hears this tries again in a moment.
@@ -149,13 +149,9 @@ impl Group {
     }
 
     /// Proposes an entry of the host itself, however the state machine is.
-    pub(super) fn propose_at_once(
-        &mut self,
-        turn: &mut Turn<'_>,
-        entry: &HostEntry,
-    ) -> Option<Verdict> {
+    pub(super) fn propose_at_once(&mut self, turn: &mut Turn<'_>, entry: &Body) -> Option<Verdict> {
         let time = match entry {
-            HostEntry::Rewind => turn.wall,
+            Body::Rewind => turn.wall,
             _ if turn.shared.is_comparing => self.time,
             _ => self.time.max(turn.wall),
         };

@@ -6,7 +6,7 @@ use super::rig::*;
 use crate::Unfit;
 use crate::node::Event;
 use crate::payload::{Body, decode};
-use crate::task::{Answer, HostEntry, NotApplied, Progress, Task, WaiterId};
+use crate::task::{Answer, NotApplied, Progress, Task, WaiterId};
 use crate::{Write, WriteKind};
 
 #[test]
@@ -92,7 +92,7 @@ fn a_leader_stamps_its_own_time_again_once_that_was_brought_back() {
     bench.wall = noon;
     let rewind = Event::ProposeHost {
         group: GROUP,
-        entry: HostEntry::Rewind,
+        entry: Body::Rewind,
         waiter: None,
     };
     let out = bench.turn([rewind, propose(2, b"b")]);
@@ -212,7 +212,7 @@ fn a_full_disk_refuses_commands_but_not_what_makes_room() {
     assert_eq!(bodies(&out), [Body::Checkpoint]);
     let retire = Event::ProposeHost {
         group: GROUP,
-        entry: HostEntry::Retire,
+        entry: Body::Retire,
         waiter: Some(WaiterId(2)),
     };
     let out = bench.turn([retire, propose(3, b"b")]);
@@ -241,7 +241,7 @@ fn a_leader_without_memory_for_its_state_machine_says_so_until_it_goes_on() {
     assert_eq!(out.answers, [(WaiterId(1), starved())]);
     let restore = Event::ProposeHost {
         group: GROUP,
-        entry: HostEntry::Activate(spec()),
+        entry: Body::Activate(spec()),
         waiter: Some(WaiterId(2)),
     };
     assert_eq!(bench.turn([restore]).answers, [(WaiterId(2), starved())]);
