@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Digest, Environment, Fault, Image, Limits, Pages};
+use crate::{Digest, Environment, Fault, Gate, Image, Limits, Pages};
 
 /// Everything that a state machine can observe or a verdict depends on, beside its commands.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -27,13 +27,18 @@ impl MachineSpec {
     /// Stands for the directory, which is part of the host.
     pub const NATIVE: Digest = Digest([0; 32]);
 
+    /// Whether its engine epoch has what is behind this gate.
+    pub fn has(&self, gate: Gate) -> bool {
+        gate.is_open_in(self.epoch)
+    }
+
     /// The same under a newer engine epoch.
     ///
     /// From epoch 2 on an instruction costs what it takes, so the same work costs more. A machine that
     /// enters it gets twice the fuel, lest it fail where it did not before.
     #[must_use]
     pub fn in_epoch(mut self, epoch: u32) -> Self {
-        if self.epoch < FAIR_EPOCH && epoch >= FAIR_EPOCH {
+        if !self.has(Gate::FairFuel) && Gate::FairFuel.is_open_in(epoch) {
             let limits = &mut self.limits;
             for fuel in [
                 &mut limits.command_fuel,
@@ -49,10 +54,7 @@ impl MachineSpec {
     }
 }
 
-/// The first epoch in which instructions cost what they take.
-const FAIR_EPOCH: u32 = 2;
-
-/// How many times more the same work costs there, rounded up.
+/// How many times more the same work costs behind [`Gate::FairFuel`], rounded up.
 const FAIR_FUEL: u64 = 2;
 
 /// The machine's answer to one command or query.

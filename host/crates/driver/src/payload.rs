@@ -15,7 +15,7 @@
 //!
 //! The frame is built once, here, and goes unchanged to the wire, the log and the guest.
 
-use coracle_contract::{Digest, FrameError, MachineSpec, read_commands, write_commands};
+use coracle_contract::{Digest, FrameError, Gate, MachineSpec, read_commands, write_commands};
 use std::fmt;
 use std::ops::Range;
 
@@ -113,10 +113,21 @@ pub enum Body {
         /// Its index.
         index: Index,
     },
-    /// Take a checkpoint at this index that has the logical form, also if the fsm is imaged. From engine epoch 4 on.
+    /// Take a checkpoint at this index that has the logical form, also if the fsm is imaged. See [`Body::export`].
     Export,
     /// The time of the group is that of this entry, also if it was later before. Only with the feature `clocks`.
     Rewind,
+}
+
+impl Body {
+    /// The entry that has an fsm with this spec write its logical form. Before images every checkpoint did that, and
+    /// a node of that time cannot read [`Body::Export`].
+    pub fn export(spec: Option<&MachineSpec>) -> Self {
+        match spec.is_some_and(|spec| spec.has(Gate::Images)) {
+            true => Self::Export,
+            false => Self::Checkpoint,
+        }
+    }
 }
 
 /// A batch of commands: the host's section and the frame of the guest.

@@ -22,6 +22,7 @@ mod signatures;
 mod state;
 mod tenant;
 mod token;
+mod versions;
 
 pub use access::{AccessToken, AccessTokens, FIRST_PRINCIPAL, MAX_ACCESS_TOKENS, Role, Scope};
 pub use audit::{Deed, Trail, Written};

@@ -18,12 +18,8 @@ use super::plugins::Plugin;
 use super::refusal::Refusal;
 use super::signatures::Signer;
 use super::tenant::{DEFAULT_TENANT, Quotas, tenant_of};
+use super::versions::{self, InUse};
 use crate::features::Feature;
-
-/// Version of the encoding of the state. Version 1 ends before [`DirectoryState::access`], version 2 before
-/// [`DirectoryState::authorities`], version 3 before [`DirectoryState::limits`], version 4 before
-/// [`DirectoryState::features`], version 5 before [`DirectoryState::bases`].
-const VERSION: u8 = 6;
 
 /// Characters in the name of an fsm, without its tenant's.
 pub const MAX_NAME: usize = 63;
@@ -90,43 +86,19 @@ impl DirectoryState {
 
     /// Its bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let bytes = postcard::to_extend(self, vec![VERSION]);
-        let mut bytes = bytes.expect("invariant: plain data encodes");
-        // What is not used yet is left out: older nodes can read the rest, and write the same.
-        let unused = [
-            (5, self.bases.is_empty()),
-            (4, self.features.is_empty()),
-            (3, self.limits.is_empty()),
-        ];
-        for (version, _) in unused.into_iter().take_while(|(_, unused)| *unused) {
-            bytes[0] = version;
-            bytes.pop();
-        }
-        bytes
+        let present = postcard::to_stdvec(self).expect("invariant: plain data encodes");
+        let in_use = InUse {
+            limits: !self.limits.is_empty(),
+            features: !self.features.is_empty(),
+            bases: !self.bases.is_empty(),
+        };
+        versions::pack(&present, in_use)
     }
 
     /// Reads what `encode` wrote, also in older versions.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let malformed = |error| format!("malformed directory state: {error}");
-        match bytes.split_first() {
-            Some((&VERSION, rest)) => postcard::from_bytes(rest).map_err(malformed),
-            Some((&version @ 1..VERSION, rest)) => {
-                // An empty map is one zero; an empty trail is two, and so are no authorities.
-                let missing = match version {
-                    1 => 12,
-                    2 => 5,
-                    3 => 3,
-                    4 => 2,
-                    _ => 1,
-                };
-                let whole = [rest, &[0; 12][..missing]].concat();
-                postcard::from_bytes(&whole).map_err(malformed)
-            }
-            Some((version, _)) => Err(format!(
-                "directory state of version {version}, this build reads {VERSION}"
-            )),
-            None => Err("empty directory state".into()),
-        }
+        postcard::from_bytes(&versions::unpack(bytes)?)
+            .map_err(|error| format!("malformed directory state: {error}"))
     }
 
     /// What the members of group 0 are to be: every node runs it in full, and one that leaves

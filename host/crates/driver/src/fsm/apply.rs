@@ -1,7 +1,7 @@
 //! One entry at a time. Nothing of the worker changes before an entry is done with, except that the
 //! live instance may be gone: an entry that stops half way is simply applied again.
 
-use coracle_contract::{Environment, MachineSpec};
+use coracle_contract::{Environment, MachineSpec, is_first_epoch};
 use coracle_proto::{Configuration, Entry, EntryKind, LogId};
 
 use super::batch::BatchResult;
@@ -70,7 +70,9 @@ impl Worker {
     }
 
     pub(super) fn is_of_first_epoch(&self) -> bool {
-        self.origin.as_ref().is_some_and(|it| it.spec.epoch == 1)
+        self.origin
+            .as_ref()
+            .is_some_and(|it| is_first_epoch(it.spec.epoch))
     }
 
     fn apply_commands(

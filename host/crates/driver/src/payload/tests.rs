@@ -99,6 +99,13 @@ fn a_decoded_batch_is_written_as_it_was_proposed() {
 }
 
 #[test]
+fn an_export_is_a_checkpoint_where_a_node_may_not_know_images() {
+    let export = |epoch| Body::export(Some(&spec().in_epoch(epoch)));
+    assert_eq!((export(3), export(4)), (Body::Checkpoint, Body::Export));
+    assert_eq!(Body::export(None), Body::Checkpoint);
+}
+
+#[test]
 fn a_run_has_its_golden_bytes_and_stays_inside_its_batch() {
     let sequence = Sequence {
         session: [3; 16],

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coracle_contract::Gate;
 use coracle_proto::{DEFAULT_PRIORITY, GroupId, Index, Instant, NodeId, Role};
 
 use crate::directory::{DirectoryCommand, DirectoryState, Wanted};
@@ -19,9 +20,6 @@ const STABLE_FOR: Duration = Duration::from_secs(2);
 
 /// A node that was removed stays a member of group 0 for so long, so that it hears of it.
 const FAREWELL: Duration = Duration::from_secs(1);
-
-/// Nodes that run this engine epoch know access tokens, tenants and the audit trail.
-const ACCESS_EPOCH: u32 = 2;
 
 /// What is remembered of the nodes between two turns.
 #[derive(Debug)]
@@ -94,7 +92,7 @@ impl Nodes {
             }));
         }
         // An older node could not apply it.
-        let is_known = || members::common_epoch(view) >= ACCESS_EPOCH;
+        let is_known = || Gate::Access.is_open_in(members::common_epoch(view));
         if let Some(token) = config.admin.filter(|_| directory.access.is_empty())
             && is_known()
         {

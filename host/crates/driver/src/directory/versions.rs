@@ -1,0 +1,56 @@
+//! The versions of the directory's state. Each has added fields at the end, so an older one is the present one without
+//! its last bytes, which are zeros while those fields are empty. No other module knows an older version.
+
+use std::borrow::Cow;
+
+/// The version that has all fields.
+const PRESENT: u8 = 6;
+
+/// Each version after the first, and the bytes that its fields take while they are empty: one for a map, two for the
+/// trail and for the authorities.
+const ADDED: [(u8, usize); 5] = [
+    (2, 7), // `access` to `trail`
+    (3, 2), // `authorities`
+    (4, 1), // `limits`
+    (5, 1), // `features`
+    (6, 1), // `bases`
+];
+
+/// The last fields of a state, and whether each is in use.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct InUse {
+    pub(super) limits: bool,
+    pub(super) features: bool,
+    pub(super) bases: bool,
+}
+
+/// Puts the present form into the oldest version that loses nothing: older nodes can read that, and write the same.
+pub(super) fn pack(present: &[u8], in_use: InUse) -> Vec<u8> {
+    let version = match in_use {
+        InUse { bases: true, .. } => 6,
+        InUse { features: true, .. } => 5,
+        InUse { limits: true, .. } => 4,
+        _ => 3,
+    };
+    [&[version], &present[..present.len() - missing(version)]].concat()
+}
+
+/// The present form of a state in any version.
+pub(super) fn unpack(bytes: &[u8]) -> Result<Cow<'_, [u8]>, String> {
+    match bytes.split_first() {
+        Some((&PRESENT, rest)) => Ok(rest.into()),
+        Some((&version @ 1..PRESENT, rest)) => {
+            Ok([rest, &vec![0; missing(version)]].concat().into())
+        }
+        Some((version, _)) => Err(format!(
+            "directory state of version {version}, this build reads {PRESENT}"
+        )),
+        None => Err("empty directory state".into()),
+    }
+}
+
+/// Bytes that a version lacks.
+fn missing(version: u8) -> usize {
+    let later = ADDED.iter().filter(|(since, _)| *since > version);
+    later.map(|(_, bytes)| bytes).sum()
+}
