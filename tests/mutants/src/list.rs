@@ -329,12 +329,13 @@ mutants! {
                     => "self.set_state(group, hosted, Cause::Compact, floor)"
         SnapshotWithoutSessions "snapshot-without-sessions"
             "The session table is lost when a snapshot is installed."
-            "host/crates/driver/src/fsm/worker.rs":
-                "self.sessions = sessions;" => "self.sessions = Sessions::default();"
+            "host/crates/driver/src/fsm/replicated.rs":
+                "read_header(context, group, snapshot)?"
+                    => "(read_header(context, group, snapshot)?.0, Sessions::default())"
         SnapshotWithoutChain "snapshot-without-chain"
             "The outcome chain begins anew when a snapshot is installed."
-            "host/crates/driver/src/fsm/worker.rs":
-                "self.chain = header.chain;" => "self.chain = Chain::new();"
+            "host/crates/driver/src/fsm/replicated.rs":
+                "header.chain.clone()" => "Chain::new()"
         SnapshotNotVerified "snapshot-not-verified"
             "A received snapshot file is taken without looking at its bytes."
             "host/crates/log/src/snapshot_receiver.rs":
@@ -357,51 +358,52 @@ mutants! {
     Apply {
         AppliedTwiceAfterRestart "applied-twice-after-restart"
             "A rebuilt state machine has gone one entry too far already."
-            "host/crates/driver/src/fsm/worker.rs":
-                "instance.replay(&self.context, self.group, self.applied, &self.detours)"
-                    => "instance.replay(&self.context, self.group, self.applied + u64::from(self.applied < self.commit), &self.detours)"
+            "host/crates/driver/src/fsm/applier.rs":
+                "self.guest.rebuild(applied, link)"
+                    => "self.guest.rebuild(applied + u64::from(applied < self.lookahead.commit()), link)"
         CheckpointAtCommit "checkpoint-at-commit"
             "A checkpoint or upgrade counts from the commit index instead of its entry."
             "host/crates/driver/src/fsm/checkpoint.rs":
-                "entry.index" => "self.commit"
+                "Base::of(header, &snapshot)"
+                    => "Base { from: self.lookahead.commit(), ..Base::of(header, &snapshot) }"
         DedupTooEarly "dedup-too-early"
             "Keys are forgotten after two commands."
             "host/crates/driver/src/fsm/keys.rs":
                 "self.order.len() > SESSION_COMMANDS" => "self.order.len() > 2"
         SessionsExpireLocally "sessions-expire-locally"
             "Keys are forgotten when this node happens to be idle."
-            "host/crates/driver/src/fsm/worker.rs":
-                "self.publish();"
-                    => "if !more { self.sessions = Sessions::default(); } self.publish();"
+            "host/crates/driver/src/fsm/applier.rs":
+                "self.guest.publish(self.applied(), state);"
+                    => "if self.applied() >= commit { self.replicated.replace_keys(Default::default()); } self.guest.publish(self.applied(), state);"
         ChainSkipsOutcomes "chain-skips-outcomes"
             "The outcome chain leaves the outcomes out."
             "host/crates/driver/src/fsm/chain.rs":
                 "hash(&mut hasher, verdict);" => ""
         WaiterIdByIndexAlone "waiter-by-index-alone"
             "A client that waits at an index is answered by any entry there."
-            "host/crates/driver/src/fsm/waiters.rs":
+            "host/crates/driver/src/fsm/outbox.rs":
                 "term != position.term" => "false"
         DetoursForgotten "detours-forgotten"
             "A rebuild repeats commands that had failed."
-            "host/crates/driver/src/fsm/worker.rs":
-                "instance.replay(&self.context, self.group, self.applied, &self.detours)"
-                    => "instance.replay(&self.context, self.group, self.applied, &Detours::new())"
+            "host/crates/driver/src/fsm/guest.rs":
+                "instance.replay(context, group, applied, &self.detours)"
+                    => "instance.replay(context, group, applied, &Detours::new())"
         TrapKeepsInstance "trap-keeps-instance"
             "An instance goes on after a trap."
-            "host/crates/driver/src/fsm/batch.rs":
-                "self.live = None;" => ""
+            "host/crates/driver/src/fsm/guest.rs":
+                "drop(self.live.take());" => ""
         ReadBeforeApplied "read-before-applied"
             "A read is answered before its index is applied."
-            "host/crates/driver/src/fsm/waiters.rs":
+            "host/crates/driver/src/fsm/outbox.rs":
                 "index <= applied" => "true"
         SkippedEntryStays "skipped-entry-stays"
             "A replica that has applied an entry keeps its effect when it is skipped."
-            "host/crates/driver/src/fsm/skip.rs":
-                "index <= self.applied" => "false"
+            "host/crates/driver/src/fsm/applier.rs":
+                "index > self.applied()" => "true"
         SkipNotInSnapshot "skip-not-in-snapshot"
             "A snapshot does not say that an entry was skipped on the way to it."
             "host/crates/driver/src/fsm/checkpoint.rs":
-                "self.ahead.last_skipped(environment.index)" => "0"
+                "self.lookahead.last_skipped(self.position.index)" => "0"
     }
     Log {
         RecordChecksumSkipped "record-checksum-skipped"

@@ -34,6 +34,24 @@ impl ChainHead {
     }
 }
 
+/// What an entry gives to the chain beside its verdicts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Link {
+    Plain,
+    /// The digest of the logical form that it has saved.
+    State(Digest),
+    /// It has saved an image, whose digest is known only later.
+    Image,
+    /// Nothing, and a failure is hashed as engine epoch 1 has it.
+    FirstEpoch,
+}
+
+impl Link {
+    pub(super) fn is_checkpoint(self) -> bool {
+        matches!(self, Self::State(_) | Self::Image)
+    }
+}
+
 /// `head = sha256(head before, index, verdicts, digest of the state if it is a checkpoint)`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Chain {
@@ -57,6 +75,23 @@ impl Chain {
         self.recent.iter().copied()
     }
 
+    /// Appends an entry. Answers the new head, unless that is compared [with an image](ChainHead::with_image).
+    pub(super) fn append(
+        &mut self,
+        index: Index,
+        verdicts: &[Verdict],
+        link: Link,
+    ) -> Option<ChainHead> {
+        match link {
+            Link::Plain => self.push(index, verdicts, None),
+            Link::State(digest) => self.push(index, verdicts, Some(&digest)),
+            Link::Image => self.push_history_point(index),
+            Link::FirstEpoch => self.push_in_first_epoch(index, verdicts),
+        }
+        let head = self.head;
+        (link != Link::Image).then_some(ChainHead { index, head })
+    }
+
     pub(super) fn push(&mut self, index: Index, verdicts: &[Verdict], state: Option<&Digest>) {
         self.link(index, verdicts, state, hash_verdict);
         self.keep(index);
@@ -64,19 +99,14 @@ impl Chain {
 
     /// The link of a checkpoint, an upgrade or a restore that saved nothing, in engine epoch 1. Another replica may have it in
     /// a snapshot of the release that knew no other epoch, where the step that failed was hashed by its name.
-    pub(super) fn push_in_first_epoch(&mut self, index: Index, verdicts: &[Verdict]) {
+    fn push_in_first_epoch(&mut self, index: Index, verdicts: &[Verdict]) {
         self.link(index, verdicts, None, hash_verdict_by_name);
         self.keep(index);
     }
 
     /// Its head is not kept, or a replica that finds it in a later snapshot would show it without the image.
     pub(super) fn push_history_point(&mut self, index: Index) {
-        self.link(
-            index,
-            &[Verdict::Applied(Outcome::Done)],
-            None,
-            hash_verdict,
-        );
+        self.link(index, &[Verdict::DONE], None, hash_verdict);
     }
 
     fn link(

@@ -1,283 +1,313 @@
-//! Checkpoints and upgrades: the state goes into a file, and a fresh instance comes out of it.
+//! The host entries that save the state: checkpoints, upgrades and restores. Each has its effect at one index on every
+//! replica, and if the guest fails the old history goes on.
+//!
+//! An fsm that is imaged freezes its instance and goes on with it. Otherwise, and for another plugin, the logical form
+//! goes into a file and a fresh instance comes out of that.
 
-use coracle_contract::{Digest, Environment, FailureClass, MachineSpec};
-use coracle_proto::Entry;
+use coracle_contract::{Digest, Environment, Explanation, MachineSpec};
+use coracle_proto::{GroupId, LogId};
 
-use super::apply::outcome_of;
-use super::history::{GuestFailure, Made, Origin, Stop, Trouble};
-use super::sessions::Sessions;
-use super::state_file::{StateSink, write_sessions};
+use super::ancestry::Ancestry;
+use super::base::{Base, Made};
+use super::chain::Link;
+use super::guest::Guest;
+use super::header::SnapshotHeader;
+use super::instance::Frozen;
+use super::lookahead::Lookahead;
+use super::options::{MAX_SAVES, WorkerContext};
+use super::outbox::Outbox;
+use super::replicated::Replicated;
+use super::saver::Save;
+use super::snapshots::Snapshots;
+use super::status::Mode;
+use super::stop::{GuestFailure, Stop, Trouble};
+use super::upload::Upload;
 use super::verdict::Verdict;
-use super::worker::{Due, Worker};
-use super::{Label, SessionSummary, SnapshotHeader};
-use crate::task::{Outcome, Progress, Step};
-use crate::{SnapshotError, SnapshotRef};
+use crate::SnapshotRef;
+use crate::payload::Body;
+use crate::task::{Progress, Step};
 
-/// The verdict of a host entry that did what it says.
-pub(super) const DONE: Verdict = Verdict::Applied(Outcome::Done);
-
-/// The verdict of what was skipped.
-pub(super) const SKIPPED: Verdict = Verdict::Applied(Outcome::Skipped);
-
-/// What has become of a host entry.
-pub(super) type Concluded = (Verdict, Mark);
-
-/// What was saved at an entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mark {
-    None,
-    /// The logical form, whose digest goes into the chain.
-    State(Digest),
-    /// An image. Its digest may be known only later.
-    Image(Option<Digest>),
-    /// Nothing, and a failure goes into the chain as engine epoch 1 has it.
-    NoneInFirstEpoch,
+/// One such entry, and the parts of the worker that it has borrowed.
+#[derive(Debug)]
+pub(super) struct Checkpoint<'a> {
+    pub(super) context: &'a WorkerContext,
+    pub(super) group: GroupId,
+    pub(super) position: LogId,
+    pub(super) environment: &'a Environment,
+    pub(super) lookahead: &'a Lookahead,
+    pub(super) replicated: &'a mut Replicated,
+    pub(super) guest: &'a mut Guest,
+    pub(super) snapshots: &'a mut Snapshots,
+    pub(super) outbox: &'a mut Outbox,
 }
 
-impl Worker {
-    /// Takes a checkpoint of the logical form and goes on from it, as `spec`. If anything fails the old history goes
-    /// on: the instance is rebuilt, because a call to `snapshot` may have changed it.
-    pub(super) fn checkpoint(
-        &mut self,
-        entry: &Entry,
-        environment: &Environment,
-        spec: &MachineSpec,
-    ) -> Result<Concluded, Stop> {
-        if self.ahead.skips(environment.index) {
-            self.due = Due::default();
-            return Ok((SKIPPED, Mark::None));
+/// What became of a host entry.
+#[derive(Debug)]
+pub(super) struct Conclusion {
+    pub(super) verdict: Verdict,
+    /// `None`: it has saved nothing.
+    pub(super) saved: Option<Link>,
+    /// For whoever waits for it on this node.
+    pub(super) explanation: Option<Explanation>,
+}
+
+impl From<Verdict> for Conclusion {
+    fn from(verdict: Verdict) -> Self {
+        Self {
+            verdict,
+            saved: None,
+            explanation: None,
         }
-        let tried = self.try_checkpoint(entry, environment, spec);
-        self.conclude(tried)
+    }
+}
+
+impl From<Link> for Conclusion {
+    fn from(link: Link) -> Self {
+        Self {
+            saved: Some(link),
+            ..Verdict::DONE.into()
+        }
+    }
+}
+
+impl Checkpoint<'_> {
+    /// Applies the entry.
+    pub(super) fn apply(mut self, body: &Body) -> Result<Conclusion, Stop> {
+        let Some(spec) = self.replicated.spec().cloned() else {
+            return Ok(self.replicated.refusal().into());
+        };
+        match body {
+            Body::Activate(_) | Body::Restore { .. } if self.is_skipped() => {
+                // Whoever comes later should not have to know.
+                self.snapshots.make_urgent();
+                Ok(Verdict::SKIPPED.into())
+            }
+            Body::Activate(new) => {
+                let tried = self.activate(&spec, new);
+                self.conclude(tried)
+            }
+            Body::Restore { fresh: true, .. } if !self.replicated.is_fresh() => {
+                self.conclude(Err(in_use().into()))
+            }
+            Body::Restore { image, .. } => {
+                let tried = self.restore(&spec, *image);
+                let conclusion = self.conclude(tried.map(Conclusion::from))?;
+                if conclusion.saved.is_none() {
+                    // Whoever comes by this entry again finds out by the upload, which is not kept for long; behind
+                    // a checkpoint nobody does.
+                    self.snapshots.make_urgent();
+                }
+                Ok(conclusion)
+            }
+            _ => self.take(spec, body),
+        }
+    }
+
+    fn is_skipped(&self) -> bool {
+        self.lookahead.skips(self.position.index)
+    }
+
+    /// Makes an outcome of a failure of the guest. After an attempt to save, the count toward the next one begins anew.
+    fn conclude(&mut self, tried: Result<Conclusion, Trouble>) -> Result<Conclusion, Stop> {
+        let conclusion = match tried {
+            // A skip or an upgrade by the tail, which has seen to that itself.
+            Ok(conclusion) if conclusion.saved.is_none() => return Ok(conclusion),
+            Ok(conclusion) => conclusion,
+            Err(Trouble::Stop(stop)) => return Err(stop),
+            Err(Trouble::Guest(failure)) => {
+                // It is rebuilt, because a call may have changed it.
+                self.guest.discard();
+                Conclusion {
+                    explanation: failure.explanation().cloned(),
+                    ..Verdict::Applied(failure.outcome()).into()
+                }
+            }
+        };
+        self.snapshots.restart_count();
+        Ok(conclusion)
+    }
+
+    /// A checkpoint, an export, or the move to another epoch.
+    fn take(&mut self, spec: MachineSpec, body: &Body) -> Result<Conclusion, Stop> {
+        let tried = match (body, self.guest.mode()) {
+            _ if self.is_skipped() => {
+                self.snapshots.restart_count();
+                Ok(Verdict::SKIPPED.into())
+            }
+            (Body::Epoch(epoch), _) => self.save_logical(&spec.in_epoch(*epoch)).map(Into::into),
+            (_, Mode::Logical) => self.save_logical(&spec).map(Into::into),
+            _ => Ok(self.save_image(&spec, *body == Body::Export)?.into()),
+        };
+        let conclusion = self.conclude(tried)?;
+        if let (Some(base), None) = (self.guest.base(), conclusion.saved) {
+            let tail = self.position.index.saturating_sub(base.from);
+            self.outbox.progress(Progress::CheckpointFailed { tail });
+        }
+        Ok(conclusion)
     }
 
     /// Replaces the state machine.
-    pub(super) fn activate(
-        &mut self,
-        entry: &Entry,
-        environment: &Environment,
-        spec: &MachineSpec,
-    ) -> Result<Concluded, Stop> {
-        if self.ahead.skips(environment.index) {
-            self.due.urgent = true;
-            return Ok((SKIPPED, Mark::None));
+    fn activate(&mut self, old: &MachineSpec, new: &MachineSpec) -> Result<Conclusion, Trouble> {
+        if !self.context.machines.has(&new.plugin) {
+            return Err(Stop::PluginMissing(new.plugin).into());
         }
-        if !self.context.machines.has(&spec.plugin) {
-            return Err(Stop::PluginMissing(spec.plugin));
+        if self.changes_only_limits(old, new) {
+            let frozen = Frozen::behind(self.environment, self.guest.freeze()?);
+            let save = self.save_of(new, frozen, self.replicated.clone(), self.guest.ancestry());
+            return self.begin_from_image(save).map(Into::into);
         }
-        if self.changes_only_limits(spec) {
-            let from = (self.freeze()?, self.past.clone());
-            let gone_on = self.go_on_from((entry, environment), spec, from, self.sessions.clone());
-            return self.conclude(gone_on);
-        }
-        // Whether files are written yet is this replica's own affair, and must decide nothing below.
-        self.save_until(0)?;
-        let failure = match self.try_checkpoint(entry, environment, spec) {
-            Ok(mark) => return Ok((DONE, mark)),
-            Err(Trouble::Stop(stop)) => return Err(stop),
-            Err(Trouble::Guest(failure)) => failure,
-        };
-        // Without a checkpoint the new plugin would begin from nothing, and state that was
-        // acknowledged would be gone wherever it reads an old command in another way. New limits are
-        // good for nothing if not for a checkpoint, and an image is good for no other plugin.
-        let may_repeat = self.origin.as_ref().is_some_and(|old| {
-            old.snapshot.is_some() && !old.is_image && old.spec.limits == spec.limits
-        });
-        if failure.step != Step::Snapshot || !may_repeat {
-            return Ok(self.keep_old(&failure));
-        }
-        match self.activate_by_tail(environment, spec) {
-            Ok(()) => {
-                // The new one may have read old commands in another way, which whoever asked must know.
-                self.became.explained.insert(0, failure.detail);
-                Ok((DONE, Mark::None))
+        match self.save_logical(new) {
+            // New limits are good for nothing if not for a checkpoint.
+            Err(Trouble::Guest(it)) if it.step == Step::Snapshot && old.limits == new.limits => {
+                self.activate_by_tail(new, it)
             }
-            Err(Trouble::Guest(failure)) => Ok(self.keep_old(&failure)),
-            Err(Trouble::Stop(stop)) => Err(stop),
+            saved => saved.map(Into::into),
         }
     }
 
-    /// Whether the image can go on as `spec`, so that the guest need not be asked.
-    fn changes_only_limits(&self, spec: &MachineSpec) -> bool {
-        let (Some(origin), Some(live)) = (&self.origin, &self.live) else {
-            return false;
-        };
-        let (old, limits) = (origin.spec.clone(), spec.limits);
-        live.machine.is_imaged()
-            && live.machine.memory_bytes() <= limits.memory_bytes
+    /// Whether the image can go on as `new`, so that the guest need not be asked.
+    fn changes_only_limits(&self, old: &MachineSpec, new: &MachineSpec) -> bool {
+        let (live, limits) = (self.guest.live(), new.limits);
+        live.is_some_and(|live| live.is_imaged() && live.memory_bytes() <= limits.memory_bytes)
             && old.limits != limits
-            && *spec == MachineSpec { limits, ..old }
+            && *new
+                == MachineSpec {
+                    limits,
+                    ..old.clone()
+                }
     }
 
-    /// If the guest has failed, the old history goes on.
-    pub(super) fn conclude(&mut self, tried: Result<Mark, Trouble>) -> Result<Concluded, Stop> {
-        match tried {
-            Ok(mark) => Ok((DONE, mark)),
-            Err(Trouble::Guest(failure)) => Ok(self.keep_old(&failure)),
-            Err(Trouble::Stop(stop)) => Err(stop),
-        }
-    }
-
-    /// The header of a snapshot at this entry, without an image.
-    pub(super) fn header(
-        &self,
-        entry: &Entry,
-        environment: &Environment,
-        spec: &MachineSpec,
-        sessions: &Sessions,
-    ) -> SnapshotHeader {
-        SnapshotHeader {
-            group: self.group,
-            last: entry.id(),
-            configuration: self.configuration.clone(),
-            environment: *environment,
-            spec: spec.clone(),
-            sessions: SessionSummary {
-                commands: sessions.keys.len() as u64,
-            },
-            chain: self.chain.clone(),
-            skipped: self.ahead.last_skipped(environment.index),
-            image: None,
-        }
-    }
-
-    pub(super) fn try_checkpoint(
-        &mut self,
-        entry: &Entry,
-        environment: &Environment,
-        spec: &MachineSpec,
-    ) -> Result<Mark, Trouble> {
-        self.save_until(0)?;
-        let snapshot = self.save(entry, environment, spec)?;
-        self.begin_from(entry, environment, spec, snapshot)
-    }
-
-    /// Goes on from a snapshot of this entry.
-    pub(super) fn begin_from(
-        &mut self,
-        entry: &Entry,
-        environment: &Environment,
-        spec: &MachineSpec,
-        snapshot: SnapshotRef,
-    ) -> Result<Mark, Trouble> {
-        // Two instances at once would need twice the memory.
-        self.live = None;
-        let origin = Origin {
-            spec: spec.clone(),
-            environment: *environment,
-            snapshot: Some(snapshot.clone()),
-            is_image: false,
-            from: entry.index,
-            time: environment.time,
-            returns: self.returns,
-        };
-        let started = origin.start(&self.context, self.group, false);
-        if started.is_err() {
-            // It has no effect: another replica must not go on from it, for the entry may yet be skipped. What cannot
-            // be removed now goes with the next checkpoint.
-            let _ = self.context.snapshots.discard(self.group, &snapshot);
-        }
-        let (instance, Made::Restored(digest)) = started? else {
-            unreachable!("invariant: it was restored from the logical form");
-        };
-        self.due = Due::default();
-        self.begin_anew(instance);
-        self.origin = Some(origin);
-        self.detours.clear();
-        self.ahead.forget_below(snapshot.last.index);
-        self.failures = 0;
-        self.snapshot = Some(snapshot.clone());
-        self.progress(Progress::Checkpointed(snapshot));
-        Ok(Mark::State(digest))
-    }
-
-    /// Writes the file.
-    fn save(
-        &mut self,
-        entry: &Entry,
-        environment: &Environment,
-        spec: &MachineSpec,
-    ) -> Result<SnapshotRef, Trouble> {
-        let header = self.header(entry, environment, spec, &self.sessions);
-        let (Some(instance), Some(origin)) = (&mut self.live, &self.origin) else {
-            return Err(Stop::Host("no instance to save".into()).into());
-        };
-        let mut writer = self
-            .context
-            .snapshots
-            .create(self.group, entry.id(), &header.encode())
-            .map_err(stop)?;
-        let label = Label::of(&self.context.directory, &header);
-        write_sessions(writer.as_mut(), &self.sessions, label)?;
-        if origin.spec.epoch == spec.epoch {
-            // Those that are to come may be what it takes to save it.
-            instance.machine.set_limits(&spec.limits);
-        }
-        let mut sink = StateSink::new(writer.as_mut(), spec.limits.snapshot_bytes);
-        let saved = instance.machine.snapshot(environment, &mut sink);
-        let taken = sink.taken(saved);
-        let finished = taken.and_then(|()| writer.finish().map_err(stop));
-        if finished.is_err() {
-            // A call that other replicas do not know of, if it has not poisoned the instance.
-            self.live = None;
-        }
-        Ok(header.reference(finished?))
-    }
-
-    /// The old one cannot be saved: the new one begins where the old one did, and repeats the
-    /// tail. Commands that failed stay without effect; if one fails now, the old one goes on.
+    /// The old one cannot be saved: the new one begins where the old one did, and repeats the tail. Commands that
+    /// failed stay without effect; if one fails now, the old one goes on.
     fn activate_by_tail(
         &mut self,
-        environment: &Environment,
+        new: &MachineSpec,
+        failure: GuestFailure,
+    ) -> Result<Conclusion, Trouble> {
+        let old = self.guest.base();
+        let Some(base) = old.and_then(|old| old.for_successor(new, self.environment)) else {
+            return Err(failure.into());
+        };
+        self.guest
+            .begin_and_replay(base, self.replicated.applied())?;
+        self.replicated.run(new);
+        self.snapshots.restart_count();
+        self.snapshots.make_urgent();
+        Ok(Conclusion {
+            // The new one may have read old commands in another way, which whoever asked must know.
+            explanation: Some(failure.detail),
+            ..Verdict::DONE.into()
+        })
+    }
+
+    /// Replaces state and idempotency keys by those of an upload; plugin, config and limits stay. The bytes become a
+    /// checkpoint of this group, so that whoever comes later never needs the upload.
+    fn restore(&mut self, spec: &MachineSpec, digest: Digest) -> Result<Link, Trouble> {
+        let mut upload = Upload::open(&*self.context.snapshots, digest, spec)?;
+        self.save_until(0)?;
+        let mut next = self.replicated.clone();
+        next.replace_keys(upload.keys()?);
+        let is_imaged = self.guest.mode() != Mode::Logical;
+        if let Some(image) = upload.only_image(&*self.context.machines, spec, is_imaged)? {
+            let frozen = Frozen::behind(self.environment, image);
+            let save = self.save_of(spec, frozen, next, Ancestry::default());
+            return self.begin_from_image(save);
+        }
+        let (header, limit) = (self.header(&next, spec), spec.limits.snapshot_bytes);
+        let snapshot = self
+            .snapshots
+            .write(&header, &next, |file| upload.copy_state(limit, file))?;
+        let link = self.begin_from_logical(&header, snapshot)?;
+        *self.replicated = next;
+        Ok(link)
+    }
+
+    /// Saves the logical form and goes on from it, as `spec`.
+    pub(super) fn save_logical(&mut self, spec: &MachineSpec) -> Result<Link, Trouble> {
+        // Whether images are written yet is this replica's own affair, and must decide nothing.
+        self.save_until(0)?;
+        let header = self.header(self.replicated, spec);
+        let snapshot = self.snapshots.write(&header, self.replicated, |file| {
+            self.guest.write_state(self.environment, spec, file)
+        })?;
+        self.begin_from_logical(&header, snapshot)
+    }
+
+    fn begin_from_logical(
+        &mut self,
+        header: &SnapshotHeader,
+        snapshot: SnapshotRef,
+    ) -> Result<Link, Trouble> {
+        let begun = self.guest.begin(Base::of(header, &snapshot));
+        let Made::Restored(digest) = begun.inspect_err(|_| self.snapshots.discard(&snapshot))?
+        else {
+            unreachable!("invariant: it was restored from the logical form");
+        };
+        self.replicated.run(&header.spec);
+        self.snapshots.accept(header, snapshot, self.outbox);
+        Ok(Link::State(digest))
+    }
+
+    /// Freezes the instance, and leaves the file to the saver.
+    fn save_image(&mut self, spec: &MachineSpec, is_export: bool) -> Result<Link, Stop> {
+        self.save_until(MAX_SAVES - 1)?;
+        let frozen = self.guest.freeze_behind(self.environment)?;
+        let save = self.save_of(spec, frozen, self.replicated.clone(), self.guest.ancestry());
+        self.snapshots
+            .save_later(Save { is_export, ..save }, self.outbox);
+        Ok(Link::Image)
+    }
+
+    /// Goes on from an image that the log so far does not lead to: under other limits, or one that a user has brought. So
+    /// it is saved first.
+    fn begin_from_image(&mut self, save: Save) -> Result<Link, Trouble> {
+        self.save_until(0)?;
+        // Two instances at once would need twice the memory.
+        self.guest.discard();
+        let spec = &save.header.spec;
+        let instance = save.frozen.fork(&*self.context.machines, spec, false)?;
+        let saved = save.write(&mut || {})?;
+        let base = Base::of(&saved.header, &saved.snapshot);
+        self.guest.begin_with(instance, base, save.ancestry);
+        *self.replicated = save.replicated;
+        self.replicated.run(spec);
+        self.snapshots
+            .accept(&saved.header, saved.snapshot, self.outbox);
+        Ok(Link::Image)
+    }
+
+    fn save_until(&mut self, left: usize) -> Result<(), Stop> {
+        self.snapshots.save_until(left, self.guest, self.outbox)
+    }
+
+    fn header(&self, replicated: &Replicated, spec: &MachineSpec) -> SnapshotHeader {
+        let skipped = self.lookahead.last_skipped(self.position.index);
+        replicated.header((self.group, self.position), self.environment, spec, skipped)
+    }
+
+    fn save_of(
+        &self,
         spec: &MachineSpec,
-    ) -> Result<(), Trouble> {
-        let Some(old) = &self.origin else {
-            return Err(Stop::Host("nothing to replace".into()).into());
-        };
-        let origin = Origin {
-            spec: spec.clone(),
-            environment: *environment,
-            ..old.clone()
-        };
-        self.live = None;
-        let (mut instance, _) = origin.start(&self.context, self.group, false)?;
-        instance.replay(&self.context, self.group, self.applied, &self.detours)?;
-        self.due = Due {
-            urgent: true,
-            ..Due::default()
-        };
-        self.begin_anew(instance);
-        self.origin = Some(origin);
-        Ok(())
-    }
-
-    /// The old history goes on. Its next checkpoint is due after as much again, or a failing one
-    /// would be tried at every entry.
-    pub(super) fn keep_old(&mut self, failure: &GuestFailure) -> Concluded {
-        self.live = None;
-        self.due = Due::default();
-        self.explain(failure);
-        (Verdict::Applied(outcome_of(failure)), Mark::None)
-    }
-
-    /// Whoever waits for the host entry that is being applied gets to know more than its outcome. What the guest
-    /// refuses, that says itself.
-    pub(super) fn explain(&mut self, failure: &GuestFailure) {
-        if failure.class.is_some() {
-            self.became.explained.insert(0, failure.detail.clone());
+        frozen: Frozen,
+        replicated: Replicated,
+        ancestry: Ancestry,
+    ) -> Save {
+        Save {
+            context: self.context.clone(),
+            header: self.header(&replicated, spec),
+            replicated,
+            frozen,
+            is_export: false,
+            ancestry,
         }
     }
 }
 
-fn stop(error: SnapshotError) -> Trouble {
-    Stop::from(error).into()
-}
-
-pub(super) fn overflow(step: Step) -> GuestFailure {
+fn in_use() -> GuestFailure {
     GuestFailure {
-        step,
-        class: Some(FailureClass::BadResult),
+        step: Step::Begin,
+        class: None,
         message: Vec::new(),
-        detail: "the snapshot is larger than its limit".into(),
+        detail: "commands were applied before".into(),
     }
 }

@@ -4,11 +4,11 @@
 
 use coracle_contract::{Digest, Explanation, Machines};
 
-use super::SnapshotHeader;
-use super::history::{Stop, Trouble};
-use super::image_file::PageSource;
+use super::header::SnapshotHeader;
+use super::image_file::load;
+use super::instance::Frozen;
 use super::options::CHUNK_BYTES;
-use super::state_file::StateSink;
+use super::stop::{Stop, Trouble};
 use crate::task::Step;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotWriter};
 
@@ -55,15 +55,10 @@ pub fn convert(
             chunk => writer.write(Section::Sessions, &chunk)?,
         }
     }
-    let spec = &header.spec;
-    let mut pages = PageSource::new(reader);
-    let image = machines.load(spec, &summary.outline, &mut pages);
-    pages.failed.map_or(Ok(()), Err)?;
-    let machine = image.and_then(|image| machines.fork(spec, &*image, false));
-    let mut machine = machine.map_err(|fault| Trouble::of(Step::Restore, fault))?;
-    let mut sink = StateSink::new(writer.as_mut(), spec.limits.snapshot_bytes);
-    let saved = machine.snapshot(&header.environment, &mut sink);
-    sink.taken(saved)?;
+    let (spec, environment) = (&header.spec, &header.environment);
+    let image = load(machines, spec, &summary.outline, reader)??;
+    let instance = Frozen::behind(environment, image).fork(machines, spec, false)?;
+    instance.write_state(environment, &spec.limits, writer.as_mut())?;
     Ok(writer.finish()?)
 }
 
@@ -82,6 +77,6 @@ impl From<Trouble> for ConvertError {
 
 impl From<SnapshotError> for ConvertError {
     fn from(error: SnapshotError) -> Self {
-        Trouble::Stop(error.into()).into()
+        Trouble::from(error).into()
     }
 }

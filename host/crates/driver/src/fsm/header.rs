@@ -4,7 +4,7 @@ use coracle_contract::{Digest, Environment, MachineSpec};
 use coracle_proto::{Configuration, GroupId, Index, LogId};
 use serde::{Deserialize, Serialize};
 
-use super::chain::Chain;
+use super::chain::{Chain, ChainHead};
 use crate::SnapshotRef;
 
 /// The newest format: that of a snapshot with an image.
@@ -104,11 +104,12 @@ impl SnapshotHeader {
         }
     }
 
-    /// The head of the chain behind the last entry, if that is a history point.
-    pub(super) fn chain_behind(&self) -> Digest {
+    /// What replicas compare behind the last entry, if the file has an image.
+    pub(super) fn head_with_image(&self) -> Option<ChainHead> {
+        let (image, index) = (self.image.as_ref()?, self.last.index);
         let mut chain = self.chain.clone();
-        chain.push_history_point(self.last.index);
-        chain.head()
+        chain.push_history_point(index);
+        Some(ChainHead::with_image(index, &chain.head(), &image.digest))
     }
 
     /// Reads what `encode` wrote.

@@ -6,11 +6,14 @@
 //! ```
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use coracle_contract::{Digest, FailureClass, Fault, Generation, Image, PAGE_BYTES, Page, Pages};
+use coracle_contract::{
+    Digest, FailureClass, Fault, Generation, Image, MachineSpec, Machines, PAGE_BYTES, Page, Pages,
+};
 use lz4_flex::block;
 
-use super::history::{Stop, Trouble};
+use super::stop::{Stop, Trouble};
 use crate::task::Step;
 use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotWriter};
 
@@ -108,6 +111,19 @@ fn read(image: &dyn Image, number: u32, into: &mut Page) -> Result<(), Stop> {
     read.map_err(|fault| Trouble::of(Step::Snapshot, fault).unexpected(0))
 }
 
+/// Loads the image of a file that is open. The outer error is that of the file.
+pub(super) fn load(
+    machines: &dyn Machines,
+    spec: &MachineSpec,
+    outline: &[u8],
+    reader: &mut dyn SnapshotReader,
+) -> Result<Result<Arc<dyn Image>, Trouble>, SnapshotError> {
+    let mut pages = PageSource::new(reader);
+    let image = machines.load(spec, outline, &mut pages);
+    let image = image.map_err(|fault| Trouble::of(Step::Restore, fault));
+    pages.failed.map_or(Ok(image), Err)
+}
+
 /// Gives the pages of a file to whoever loads its image.
 pub(super) struct PageSource<'a> {
     reader: &'a mut dyn SnapshotReader,
@@ -116,7 +132,7 @@ pub(super) struct PageSource<'a> {
     pages: Vec<Page>,
     given: usize,
     /// What went wrong with the file, if it did.
-    pub(super) failed: Option<SnapshotError>,
+    failed: Option<SnapshotError>,
 }
 
 impl<'a> PageSource<'a> {
@@ -197,7 +213,7 @@ fn malformed() -> Fault {
 
 #[cfg(test)]
 mod tests {
-    use coracle_contract::{Environment, Machines as _};
+    use coracle_contract::Environment;
     use coracle_doubles::kv::NativeKvs;
 
     use super::*;

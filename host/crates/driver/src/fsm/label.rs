@@ -9,7 +9,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::SnapshotHeader;
+use super::header::SnapshotHeader;
 use super::sessions::Record;
 use crate::directory::DirectoryHandle;
 

@@ -1,44 +1,61 @@
 //! The state machine of one group: applies its log, remembers what came out, takes checkpoints,
 //! survives traps, and answers queries from a twin.
 //!
-//! Everything a client, a peer or a guest can observe of it is a function of the log alone. What an
-//! instance of the guest has been through, its *history*, is a start (`init` or `restore`) and the
-//! calls that succeeded since; a rebuild goes through the same history again, from the newest image
-//! if the fsm is imaged.
+//! Everything a client, a peer or a guest can observe of it is a function of the log alone.
+//!
+//! ```text
+//! Worker                tasks, reports, and why it stands still
+//!   Applier             takes each entry through three parts:
+//!     Replicated        what all replicas have alike; saved and installed as one value
+//!     Guest             the instance that applies, and how it is made again
+//!     Snapshots         the files, and when the next one is due
+//! ```
+//!
+//! For a batch of commands `Replicated` makes a plan, `Guest` makes the calls and returns their effects as a value, and
+//! `Replicated` records that. A call that is repeated, for a rebuild or for a reader, drops what it returns. No circle of
+//! imports joins the modules, and only `instance` calls a machine (`xtask/tests/house/imports.rs`).
 
-mod apply;
+mod ancestry;
+mod applier;
+mod base;
 mod batch;
 mod chain;
 mod checkpoint;
 mod convert;
+mod effects;
+mod entries;
 mod freshness;
-mod frozen;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../../tests/fuzz/entries/driver.rs"]
 pub mod fuzzing;
+mod guest;
 mod header;
-mod history;
-mod history_point;
 mod image_file;
+mod instance;
 mod keys;
 mod label;
+mod lock;
+mod lookahead;
 mod options;
+mod outbox;
+mod plan;
 mod quarantine;
 mod reader;
-mod restore;
+mod replicated;
 mod round_trip;
 mod runs;
 mod saver;
 mod sessions;
 mod shared;
-mod skip;
+mod snapshots;
 mod solo;
 mod state_file;
 mod status;
+mod stop;
 mod totals;
 mod trail;
+mod upload;
 mod verdict;
-mod waiters;
 mod worker;
 
 pub use chain::{CHAIN_INTERVAL, CHAIN_KEPT, ChainHead};

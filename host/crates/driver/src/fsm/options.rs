@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use coracle_contract::Machines;
 
-use super::worker::Due;
 use crate::directory::DirectoryHandle;
 use crate::{LogReader, SnapshotStore};
 
@@ -142,11 +141,29 @@ impl WorkerOptions {
     }
 
     /// Whether it would take too long to apply this much again.
-    pub(super) fn freezes_after(&self, tail: &Due) -> bool {
-        tail.urgent
-            || tail.entries > self.freeze_entries
-            || tail.bytes > self.freeze_bytes
-            || tail.fuel > self.freeze_fuel
+    pub(super) fn freezes_after(&self, backlog: &Backlog) -> bool {
+        backlog.is_urgent
+            || backlog.entries > self.freeze_entries
+            || backlog.bytes > self.freeze_bytes
+            || backlog.fuel > self.freeze_fuel
+    }
+}
+
+/// What was applied since the last attempt of a checkpoint, or since the last freeze.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    pub(super) entries: u64,
+    pub(super) bytes: u64,
+    pub(super) fuel: u64,
+    /// A command or a restore failed since, or the history does not begin with a snapshot of its own plugin.
+    pub(super) is_urgent: bool,
+}
+
+impl Backlog {
+    pub(super) fn add_entry(&mut self, bytes: usize, fuel: u64) {
+        self.entries += 1;
+        self.bytes += bytes as u64;
+        self.fuel = self.fuel.saturating_add(fuel);
     }
 }
 

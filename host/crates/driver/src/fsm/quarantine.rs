@@ -1,72 +1,37 @@
-//! How a worker gets into [quarantine](crate::divergence::Quarantine), and out of it.
+//! What a ruling on its chain means for the [quarantine](crate::divergence::Quarantine) of a worker.
 
-use super::history::Stop;
-use super::worker::Worker;
-use crate::divergence::{Finding, Quarantine, Ruling};
-use crate::task::Progress;
+use crate::divergence::{Finding, Quarantine, Ruling, Testimony};
 
-impl Worker {
-    /// Goes on with the quarantine of an earlier run, unless its floor has a snapshot that ends it.
-    pub fn resume_quarantine(&mut self, quarantine: Quarantine) {
-        if self
-            .install
-            .as_ref()
-            .is_none_or(|it| it.last.index <= quarantine.through)
-        {
-            self.enter(quarantine);
-        }
+/// How a quarantine changes.
+#[derive(Debug)]
+pub(super) enum Change {
+    Enter(Quarantine),
+    Lift,
+}
+
+/// The change for a replica that is in the quarantine `kept`, and says `said` of the ruling's index now.
+pub(super) fn change(kept: Option<Quarantine>, ruling: Ruling, said: &Testimony) -> Option<Change> {
+    // The ruling is about a chain that it no longer has.
+    if said.head != ruling.own {
+        return None;
     }
-
-    /// Follows a ruling, if that is about the chain which it has now.
-    pub(super) fn rule(&mut self, ruling: Ruling) {
-        let said = self.published().testimony(ruling.index);
-        let Some(said) = said.filter(|said| said.head == ruling.own) else {
-            return;
-        };
-        let (through, skipped) = (said.applied, said.skipped);
-        match (self.quarantine, ruling.finding) {
-            (Some(kept), Finding::Right) if kept.is_outvoted() => {}
-            (_, Finding::Right | Finding::Reinstated) => self.quarantine = None,
-            (Some(_), Finding::Undecided) => {}
-            // Where its own head is known says more.
-            (Some(mut kept), Finding::Outvoted(_)) if ruling.own.is_none() => {
-                kept.ruling.finding = Finding::Outvoted(None);
-                self.enter(kept);
-            }
-            (Some(kept), Finding::Outvoted(_)) => self.enter(Quarantine { ruling, ..kept }),
-            // It is for a quarantine that has ended since.
-            (None, Finding::Outvoted(_)) if ruling.own.is_none() => {}
-            (None, _) if through < ruling.index => {}
-            (None, _) => self.enter(Quarantine {
-                ruling,
-                through,
-                skipped,
-            }),
+    match (kept, ruling.finding) {
+        (Some(kept), Finding::Right) if kept.is_outvoted() => None,
+        (_, Finding::Right | Finding::Reinstated) => Some(Change::Lift),
+        (Some(_), Finding::Undecided) => None,
+        // Where its own head is known says more.
+        (Some(mut kept), Finding::Outvoted(_)) if ruling.own.is_none() => {
+            kept.ruling.finding = Finding::Outvoted(None);
+            Some(Change::Enter(kept))
         }
-    }
-
-    fn enter(&mut self, quarantine: Quarantine) {
-        (self.quarantine, self.stuck) = (Some(quarantine), None);
-        self.dismiss(&quarantine.to_string());
-        self.progress(Progress::Quarantined(quarantine));
-        self.stood_still = true;
-        self.publish();
-    }
-
-    /// Whether it may apply. A quarantine ends with another replica's snapshot, or when the fsm is to be removed.
-    pub(super) fn is_free(&mut self) -> Result<bool, Stop> {
-        let Some(quarantine) = self.quarantine else {
-            return Ok(true);
-        };
-        self.take_snapshot_in()?;
-        if self.applied <= quarantine.through {
-            // Its own snapshot may be lost, and the log below that.
-            let _unreadable = self.look_for_the_end();
-            if !self.gives_up_its_state()? {
-                return Ok(false);
-            }
-        }
-        self.quarantine = None;
-        Ok(true)
+        (Some(kept), Finding::Outvoted(_)) => Some(Change::Enter(Quarantine { ruling, ..kept })),
+        // It is for a quarantine that has ended since.
+        (None, Finding::Outvoted(_)) if ruling.own.is_none() => None,
+        (None, _) if said.applied < ruling.index => None,
+        (None, _) => Some(Change::Enter(Quarantine {
+            ruling,
+            through: said.applied,
+            skipped: said.skipped,
+        })),
     }
 }

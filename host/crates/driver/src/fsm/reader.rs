@@ -6,14 +6,15 @@
 
 use std::sync::Arc;
 
-use coracle_contract::{Environment, Explanation, FailureClass, Fault, HitLimit, Reply};
+use coracle_contract::{Explanation, FailureClass, Fault, HitLimit, Reply};
 use coracle_proto::{GroupId, Index, Instant};
 
-use super::frozen::Frozen;
-use super::history::{Origin, Stop, Trouble};
+use super::base::Base;
+use super::instance::Frozen;
 use super::options::{ReaderOptions, WorkerContext};
 use super::shared::{Published, Target, Twin};
 use super::status::WorkerState;
+use super::stop::{Stop, Trouble};
 
 /// Answers queries of one group; belongs to one thread, not necessarily the worker's. A group may have several.
 #[derive(Debug, Clone)]
@@ -155,25 +156,19 @@ impl Reader {
         request: &[u8],
         caller: Option<&[u8]>,
     ) -> Result<(Index, Reply), QueryError> {
-        let environment = Environment {
-            index: twin.instance.at,
-            // The twin keeps its own time: the entries that it is fed next must look as they do to the live instance.
-            time: wall.max(twin.instance.time),
-            seed: [0; 32],
-        };
-        twin.instance.machine.set_caller(caller);
-        let reply = match twin.instance.machine.query(&environment, request) {
+        let environment = twin.instance.environment(wall);
+        let reply = match twin.instance.query(&environment, request, caller) {
             Ok(reply) => reply,
             Err(Fault::Refused(bytes)) => Reply::Refused(bytes.into()),
             Err(Fault::Failed { class, mut detail }) => {
                 if let Some(limit) = &mut detail.limit {
                     // The twin's own may be wider.
-                    let limits = &twin.origin.spec.limits;
+                    let limits = &twin.base.spec.limits;
                     *limit = HitLimit::new(limits, &limit.name, limit.needed);
                 }
                 self.lost = true;
                 self.status.failed_queries += 1;
-                self.status.fuel += twin.origin.spec.limits.query_fuel;
+                self.status.fuel += twin.base.spec.limits.query_fuel;
                 return Err(QueryError::Failed { class, detail });
             }
             Err(Fault::NoRoom(reason)) => {
@@ -185,9 +180,7 @@ impl Reader {
                 return Err(QueryError::Unavailable { reason });
             }
         };
-        let fuel = twin.instance.machine.fuel_used();
-        self.status.fuel += fuel.saturating_sub(twin.instance.fuel);
-        twin.instance.fuel = fuel;
+        self.status.fuel += twin.instance.take_fuel();
         self.published.give_back(twin);
         Ok((environment.index, reply))
     }
@@ -202,7 +195,7 @@ impl Reader {
     fn follow(&mut self, now: Instant, min_index: Index) -> Result<Twin, QueryError> {
         let mut target = self.published.target();
         let twin = target.twin.take();
-        let origin = available(&target)?;
+        let base = available(&target)?;
         if target.applied < min_index {
             twin.into_iter().for_each(|it| self.published.give_back(it));
             return Err(QueryError::Behind {
@@ -212,7 +205,7 @@ impl Reader {
         }
         let mut twin = match twin {
             Some(twin) => twin,
-            None => self.start(now, Arc::clone(origin), target.frozen.as_ref())?,
+            None => self.start(now, Arc::clone(base), target.frozen.as_ref())?,
         };
         target.frozen = None;
         twin.instance
@@ -224,22 +217,22 @@ impl Reader {
     fn start(
         &mut self,
         now: Instant,
-        origin: Arc<Origin>,
+        base: Arc<Base>,
         frozen: Option<&Frozen>,
     ) -> Result<Twin, QueryError> {
         let started = match frozen {
-            Some(frozen) => frozen.fork(&self.context, &origin.spec, true),
+            Some(frozen) => frozen.fork(&*self.context.machines, &base.spec, true),
             None if self.lost && !self.ration.take(now, &self.options) => {
                 return Err(QueryError::Busy {
                     reason: "too many queries failed lately".into(),
                 });
             }
-            None => origin.start(&self.context, self.group, true).map(|it| it.0),
+            None => base.start(&self.context, self.group, true).map(|it| it.0),
         };
         let instance = started.map_err(|trouble| self.failed(trouble))?;
         self.lost = false;
         self.status.starts += 1;
-        Ok(Twin { origin, instance })
+        Ok(Twin { base, instance })
     }
 
     fn failed(&mut self, trouble: Trouble) -> QueryError {
@@ -285,8 +278,8 @@ impl Ration {
     }
 }
 
-/// The origin to follow, if there is a state to ask.
-fn available(target: &Target) -> Result<&Arc<Origin>, QueryError> {
+/// The base to follow, if there is a state to ask.
+fn available(target: &Target) -> Result<&Arc<Base>, QueryError> {
     if let WorkerState::Quarantined(quarantine) = &target.state {
         let reason = quarantine.to_string();
         return Err(QueryError::Unavailable { reason });
@@ -296,21 +289,18 @@ fn available(target: &Target) -> Result<&Arc<Origin>, QueryError> {
             reason: reason.clone(),
         });
     }
-    target
-        .origin
-        .as_ref()
-        .ok_or_else(|| QueryError::Unavailable {
-            reason: match &target.state {
-                WorkerState::Failed { reason } => {
-                    let reason = reason.lines().next().unwrap_or_default();
-                    format!("it never started: {reason}")
-                }
-                WorkerState::Retired => "the fsm is retired".into(),
-                WorkerState::WaitingForPlugin { plugin } => format!("plugin {plugin} is not here"),
-                WorkerState::WaitingForSnapshot { reason, .. }
-                | WorkerState::WaitingForRoom { reason }
-                | WorkerState::WaitingForUpgrade { reason } => reason.clone(),
-                _ => "it has not started yet".into(),
-            },
-        })
+    target.base.as_ref().ok_or_else(|| QueryError::Unavailable {
+        reason: match &target.state {
+            WorkerState::Failed { reason } => {
+                let reason = reason.lines().next().unwrap_or_default();
+                format!("it never started: {reason}")
+            }
+            WorkerState::Retired => "the fsm is retired".into(),
+            WorkerState::WaitingForPlugin { plugin } => format!("plugin {plugin} is not here"),
+            WorkerState::WaitingForSnapshot { reason, .. }
+            | WorkerState::WaitingForRoom { reason }
+            | WorkerState::WaitingForUpgrade { reason } => reason.clone(),
+            _ => "it has not started yet".into(),
+        },
+    })
 }

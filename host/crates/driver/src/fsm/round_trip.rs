@@ -13,19 +13,20 @@ mod tests;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use coracle_contract::{Digest, Environment, Fault, Machine, MachineSpec, Machines, Sink as _};
+use coracle_contract::{Digest, Environment, MachineSpec, Machines, Sink as _};
 use coracle_proto::GroupId;
 
 pub use self::buffer::Allowance;
 use self::buffer::{Buffer, Pieces};
 pub use self::finding::{FailedCall, Objection, Unverified};
 use self::json::Json;
-use super::SnapshotHeader;
-use super::history::{Instance, Origin, Stop, Trouble};
+use super::base::Base;
+use super::header::SnapshotHeader;
+use super::instance::Instance;
 use super::options::{CHUNK_BYTES, WorkerContext};
 use super::shared::{Published, Target};
 use super::status::WorkerState;
-use crate::task::Step;
+use super::stop::{Stop, Trouble};
 use crate::{Section, SnapshotReader};
 
 /// A name that no plugin has a field of.
@@ -106,32 +107,26 @@ impl<'a> RoundTrip<'a> {
         now: u64,
     ) -> Finding {
         let mut target = published.without_twin();
-        let origin = target.origin.clone();
-        let origin = origin.filter(|_| target.state == WorkerState::Running);
-        let origin = origin.ok_or(Unverified::NotRunning)?;
-        let forked = fork(context, group, &origin, &mut target);
+        let base = target.base.clone();
+        let base = base.filter(|_| target.state == WorkerState::Running);
+        let base = base.ok_or(Unverified::NotRunning)?;
+        let forked = fork(context, group, &base, &mut target);
         let fork = forked.map_err(|trouble| trouble.unexpected(target.applied))?;
-        let environment = Environment {
-            index: fork.at + 1,
-            time: fork.time.max(now),
-            seed: [0; 32],
-        };
-        let setting = self.setting(&origin.spec, environment);
-        let may_repeat = self.successor.is_some() && origin.snapshot.is_some() && !origin.is_image;
-        match self.write(fork.machine, &environment) {
-            Ok(state) => self.verify(&state, &setting),
+        let mut environment = fork.environment(now);
+        environment.index += 1;
+        let setting = self.setting(&base.spec, environment);
+        let successor = self
+            .successor
+            .and(base.for_successor(&setting.spec, &environment));
+        match (self.write(fork, &environment), successor) {
+            (Ok(state), _) => self.verify(&state, &setting),
             // What the upgrade would do instead.
-            Err(Objection::Failed(_)) if may_repeat => {
-                let origin = Origin {
-                    spec: setting.spec,
-                    environment,
-                    ..Origin::clone(&origin)
-                };
-                let (mut new, _) = origin.start(context, group, false)?;
+            (Err(Objection::Failed(_)), Some(base)) => {
+                let (mut new, _) = base.start(context, group, false)?;
                 new.replay(context, group, target.applied, &target.detours)?;
                 Err(Unverified::Repeated.into())
             }
-            Err(objection) => Err(objection),
+            (Err(objection), _) => Err(objection),
         }
     }
 
@@ -190,8 +185,8 @@ impl<'a> RoundTrip<'a> {
             return Ok(None);
         }
         let (spec, environment) = (&setting.spec, &setting.environment);
-        let new = self.machines.start(spec, environment, None, false);
-        let new = new.map_err(|fault| objection(Step::Init, fault));
+        let new = Instance::start(self.machines, spec, environment, None, false);
+        let new = new.map_err(Objection::from);
         let new = unless_failed(new.and_then(|new| self.write(new, environment)))?;
         let strange = new.as_deref().and_then(Json::read);
         let strange = strange.map(|new| lost(first, &new, 1));
@@ -224,30 +219,25 @@ impl<'a> RoundTrip<'a> {
         Ok(unless_failed(written)?.is_some_and(|it| test(&it)))
     }
 
-    fn restore(
-        &mut self,
-        pieces: Vec<&[u8]>,
-        setting: &Setting,
-    ) -> Result<Box<dyn Machine>, Objection> {
+    fn restore(&mut self, pieces: Vec<&[u8]>, setting: &Setting) -> Result<Instance, Objection> {
         (self.allowance)(self.held).map_err(Unverified::Host)?;
         let (spec, environment) = (&setting.spec, &setting.environment);
         let mut source = Pieces(pieces);
-        let started = self
-            .machines
-            .start(spec, environment, Some(&mut source), false);
-        started.map_err(|fault| objection(Step::Restore, fault))
+        Ok(Instance::start(
+            self.machines,
+            spec,
+            environment,
+            Some(&mut source),
+            false,
+        )?)
     }
 
-    /// The instance is gone afterwards.
     fn write(
         &mut self,
-        mut machine: Box<dyn Machine>,
+        instance: Instance,
         environment: &Environment,
     ) -> Result<Vec<u8>, Objection> {
-        self.keep(|buffer| {
-            let written = machine.snapshot(environment, buffer);
-            written.map_err(|fault| objection(Step::Snapshot, fault))
-        })
+        self.keep(|buffer| Ok(instance.snapshot(environment, buffer)?))
     }
 
     fn keep(
@@ -277,15 +267,15 @@ impl std::fmt::Debug for RoundTrip<'_> {
 fn fork(
     context: &WorkerContext,
     group: GroupId,
-    origin: &Origin,
+    base: &Base,
     target: &mut Target,
 ) -> Result<Instance, Trouble> {
     let mut fork = match target.frozen.take() {
-        Some(frozen) => frozen.fork(context, &origin.spec, true)?,
-        None => origin.start(context, group, true)?.0,
+        Some(frozen) => frozen.fork(&*context.machines, &base.spec, true)?,
+        None => base.start(context, group, true)?.0,
     };
     fork.replay(context, group, target.applied, &target.detours)?;
-    fork.machine.set_limits(&origin.spec.limits);
+    fork.set_limits(&base.spec.limits);
     Ok(fork)
 }
 
@@ -314,10 +304,6 @@ fn lost(first: &Json<'_>, second: &Json<'_>, steps: usize) -> Vec<(String, Range
         (lost.len() == MAX_PROBES).then_some(())
     });
     lost
-}
-
-fn objection(step: Step, fault: Fault) -> Objection {
-    Trouble::of(step, fault).into()
 }
 
 /// None if the guest has refused or failed.

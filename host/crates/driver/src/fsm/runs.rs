@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use coracle_contract::Explanation;
 use coracle_proto::LogId;
 
 use super::options::RUN_REPLY_BYTES;
@@ -49,13 +50,22 @@ pub(super) fn take_back_the_rest(batch: &Batch, verdicts: &mut [Verdict]) {
 
 /// What became of an entry, for those who wait for it on this node.
 #[derive(Debug, Default)]
-pub(super) struct Became {
+pub(super) struct EntryResult {
     pub(super) verdicts: Vec<Verdict>,
     pub(super) explained: Explained,
     pub(super) runs: Vec<Range<usize>>,
 }
 
-impl Became {
+impl EntryResult {
+    /// The result of a host entry.
+    pub(super) fn single(verdict: Verdict, explanation: Option<Explanation>) -> Self {
+        Self {
+            verdicts: vec![verdict],
+            explained: explanation.into_iter().map(|it| (0, it)).collect(),
+            runs: Vec::new(),
+        }
+    }
+
     /// One answer for each run, and for each command outside of one.
     pub(super) fn answers(&self, position: LogId) -> impl Iterator<Item = Answer> {
         let (mut runs, mut next) = (self.runs.iter().peekable(), 0);

@@ -7,17 +7,18 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use coracle_contract::{Digest, Generation, Image, PAGE_BYTES};
+use coracle_contract::{Digest, PAGE_BYTES};
 use coracle_proto::{GroupId, LogId};
 
+use super::ancestry::{Ancestry, Layer};
 use super::header::{ImageSummary, SnapshotHeader};
-use super::history::{Stop, Trouble};
 use super::image_file::{Changes, PageTree, Pause, write_pages};
+use super::instance::{Frozen, Instance};
 use super::label::Label;
+use super::lock::locked;
 use super::options::WorkerContext;
-use super::sessions::Sessions;
-use super::shared::locked;
-use super::state_file::{StateSink, write_sessions};
+use super::replicated::Replicated;
+use super::stop::{Stop, Trouble};
 use crate::task::Step;
 use crate::{MAX_LAYERS, SnapshotRef, SnapshotStore, SnapshotWriter};
 
@@ -44,11 +45,11 @@ struct Desk {
 pub(super) struct Save {
     pub(super) context: WorkerContext,
     pub(super) header: SnapshotHeader,
-    pub(super) sessions: Sessions,
-    pub(super) image: Arc<dyn Image>,
+    pub(super) replicated: Replicated,
+    pub(super) frozen: Frozen,
     /// The file is for a user: whole, and with the logical form too.
     pub(super) is_export: bool,
-    pub(super) past: Past,
+    pub(super) ancestry: Ancestry,
 }
 
 /// A file that is durable.
@@ -56,24 +57,8 @@ pub(super) struct Save {
 pub(super) struct Saved {
     pub(super) snapshot: SnapshotRef,
     pub(super) header: SnapshotHeader,
-    /// That of the image.
-    pub(super) digest: Digest,
     /// Why an export has no logical form.
     pub(super) lacks_state: Option<Trouble>,
-}
-
-/// What is known of the images from which the next one comes. An instance that is made in another way begins a new one.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Past(Arc<Mutex<(PageTree, Option<Layer>)>>);
-
-/// A file on which the next one can be laid.
-#[derive(Debug)]
-struct Layer {
-    snapshot: SnapshotRef,
-    generation: Generation,
-    /// How many layers and pages it has, with those below it.
-    layers: u32,
-    pages: u64,
 }
 
 impl Saver {
@@ -169,35 +154,11 @@ impl Saver {
     }
 }
 
-impl Past {
-    /// That of an image which was just loaded from this file.
-    pub(super) fn loaded(
-        snapshot: &SnapshotRef,
-        summary: &ImageSummary,
-        image: &dyn Image,
-    ) -> Self {
-        let layer = Layer::of(snapshot, summary, image);
-        Self(Arc::new(Mutex::new((PageTree::default(), layer))))
-    }
-}
-
-impl Layer {
-    /// None for an export, whose logical form nobody wants to keep.
-    fn of(snapshot: &SnapshotRef, summary: &ImageSummary, image: &dyn Image) -> Option<Self> {
-        (!summary.has_state).then(|| Self {
-            snapshot: snapshot.clone(),
-            generation: image.generation(),
-            layers: summary.layers,
-            pages: summary.pages,
-        })
-    }
-}
-
 impl Save {
     pub(super) fn write(&self, pause: Pause<'_>) -> Result<Saved, Stop> {
-        let (tree, layer) = &mut *locked(&self.past.0);
-        let changes = tree.follow(&*self.image, pause)?;
-        let digest = tree.digest(&*self.image, pause);
+        let (tree, layer) = &mut *self.ancestry.lock();
+        let changes = tree.follow(&*self.frozen.image, pause)?;
+        let digest = tree.digest(&*self.frozen.image, pause);
         let (exported, lacks_state) = match self
             .is_export
             .then(|| self.write_whole(digest, tree, true, pause))
@@ -209,11 +170,10 @@ impl Save {
             .unwrap_or_else(|| self.write_least(digest, (tree, changes), layer.as_ref(), pause));
         let (snapshot, header) = written.map_err(|it| it.unexpected(self.header.last.index))?;
         let summary = header.image.as_ref();
-        *layer = summary.and_then(|summary| Layer::of(&snapshot, summary, &*self.image));
+        *layer = summary.and_then(|summary| Layer::of(&snapshot, summary, &*self.frozen.image));
         Ok(Saved {
             snapshot,
             header,
-            digest,
             lacks_state,
         })
     }
@@ -240,7 +200,7 @@ impl Save {
         // The tree has not seen the image of a file that was loaded, and has seen a later one if a file has failed.
         let changed = match changes.since == below.generation {
             true => changes.pages,
-            false => self.image.changed_since(below.generation),
+            false => self.frozen.image.changed_since(below.generation),
         };
         let all = tree.pages().len() as u64;
         let SnapshotRef { last, digest, .. } = &below.snapshot;
@@ -279,7 +239,7 @@ impl Save {
         let mut header = self.header.clone();
         header.image = Some(ImageSummary {
             digest,
-            outline: self.image.outline(),
+            outline: self.frozen.image.outline(),
             has_state,
             layers: below.map_or(0, |it| it.layers) + 1,
             pages: below.map_or(0, |it| it.pages) + pages.len() as u64,
@@ -289,25 +249,23 @@ impl Save {
             Some(below) => store.create_above(self.group(), header.last, &bytes, &below.snapshot),
             None => store.create(self.group(), header.last, &bytes),
         };
-        let mut writer = created.map_err(Stop::from)?;
+        let mut writer = created?;
         let label = Label::of(&self.context.directory, &header);
-        write_sessions(writer.as_mut(), &self.sessions, label)?;
+        self.replicated.write_tables(writer.as_mut(), label)?;
         if has_state {
             self.write_state(writer.as_mut())?;
         }
-        write_pages(writer.as_mut(), &*self.image, pages, pause)?;
-        let digest = writer.finish().map_err(Stop::from)?;
+        write_pages(writer.as_mut(), &*self.frozen.image, pages, pause)?;
+        let digest = writer.finish()?;
         Ok((header.reference(digest), header))
     }
 
     /// The call changes the instance that it is made on, so that is a fork.
     fn write_state(&self, writer: &mut dyn SnapshotWriter) -> Result<(), Trouble> {
         let spec = &self.header.spec;
-        let fork = self.context.machines.fork(spec, &*self.image, false);
-        let mut fork = fork.map_err(|fault| Trouble::of(Step::Snapshot, fault))?;
-        let mut sink = StateSink::new(writer, spec.limits.snapshot_bytes);
-        let saved = fork.snapshot(&self.header.environment, &mut sink);
-        sink.taken(saved)
+        let fork = Instance::fork(&*self.context.machines, spec, &self.frozen, false);
+        let fork = fork.map_err(|fault| Trouble::of(Step::Snapshot, fault))?;
+        fork.write_state(&self.header.environment, &spec.limits, writer)
     }
 
     fn group(&self) -> GroupId {

@@ -4,11 +4,12 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use coracle_proto::Index;
 
+use super::base::Base;
 use super::chain::ChainHead;
-use super::frozen::Frozen;
-use super::history::{Instance, Origin};
+use super::instance::{Frozen, Instance};
+use super::lock::locked;
 use super::status::WorkerState;
-use super::trail::Trail;
+use super::trail::{Trail, Unpublished};
 use super::verdict::Detours;
 use crate::divergence::Testimony;
 
@@ -18,14 +19,14 @@ pub struct Published(Arc<(Mutex<Shared>, Condvar)>);
 
 /// As of the last `run` or freeze of the worker.
 #[derive(Debug, Default)]
-pub(super) struct Shared {
-    pub(super) trail: Trail,
+struct Shared {
+    trail: Trail,
     /// The last entry that is known to be skipped.
-    pub(super) skipped: Index,
-    pub(super) committed: Index,
+    skipped: Index,
+    committed: Index,
     applied: Index,
-    /// Each query looks whether its twin still follows this one, so they are compared by their address.
-    origin: Option<Arc<Origin>>,
+    /// Compared by its address: after a skip, an equal base has another history.
+    base: Option<Arc<Base>>,
     detours: Detours,
     state: WorkerState,
     frozen: Option<Frozen>,
@@ -38,7 +39,7 @@ pub(super) struct Shared {
 /// An instance for queries, and the history that it follows.
 #[derive(Debug)]
 pub(super) struct Twin {
-    pub(super) origin: Arc<Origin>,
+    pub(super) base: Arc<Base>,
     pub(super) instance: Instance,
 }
 
@@ -46,8 +47,8 @@ pub(super) struct Twin {
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) applied: Index,
-    pub(super) origin: Option<Arc<Origin>>,
-    /// What it goes on from: a twin if one is free, else an image if there is one, else the origin.
+    pub(super) base: Option<Arc<Base>>,
+    /// What it goes on from: a twin if one is free, else an image if there is one, else the base.
     pub(super) twin: Option<Twin>,
     pub(super) frozen: Option<Frozen>,
     /// Verdicts of the entries after that.
@@ -55,28 +56,30 @@ pub(super) struct Target {
     pub(super) state: WorkerState,
 }
 
-/// A panic elsewhere while it was held cannot leave anything half written in a way that matters: the node stops.
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Published {
+    /// Takes the new heads of the chain. `skipped`: the last entry that is known to be.
+    pub(super) fn publish_chain(&self, heads: &mut Unpublished, committed: Index, skipped: Index) {
+        let mut shared = self.shared();
+        shared.trail.take(heads);
+        (shared.committed, shared.skipped) = (committed, skipped);
+    }
+
     pub(super) fn publish(
         &self,
         applied: Index,
-        (origin, frozen): (Option<&Origin>, Option<&Frozen>),
+        (base, frozen): (Option<&Arc<Base>>, Option<&Frozen>),
         detours: &Detours,
         state: WorkerState,
     ) {
         let mut shared = self.shared();
         // What is given up is dropped without the lock, for that takes a while.
         let mut twins = Vec::new();
-        if shared.origin.as_deref() == origin {
+        if shared.base.as_ref().map(Arc::as_ptr) == base.map(Arc::as_ptr) {
             let new = detours.range(shared.applied + 1..);
             let new = new.map(|(index, detour)| (*index, detour.clone()));
             shared.detours.extend(new);
         } else {
-            (shared.origin, shared.detours) = (origin.cloned().map(Arc::new), detours.clone());
+            (shared.base, shared.detours) = (base.cloned(), detours.clone());
             twins = std::mem::take(&mut shared.twins);
         }
         if shared.frozen.is_some() && frozen.is_none() {
@@ -97,7 +100,7 @@ impl Published {
         let mut shared = self.shared();
         let frozen = shared.frozen.take();
         let at = frozen.as_ref().map_or(Index::MAX, |it| it.at);
-        let unused = shared.twins.extract_if(.., |it| it.instance.at <= at);
+        let unused = shared.twins.extract_if(.., |it| it.instance.at() <= at);
         let unused: Vec<_> = unused.collect();
         shared.is_freezing = true;
         drop(shared);
@@ -148,12 +151,12 @@ impl Published {
         let mut shared = waited.unwrap_or_else(PoisonError::into_inner);
         let twin = shared.twins.pop();
         let frozen = shared.frozen.as_ref().filter(|_| twin.is_none()).cloned();
-        let at = twin.as_ref().map(|twin| twin.instance.at);
+        let at = twin.as_ref().map(|twin| twin.instance.at());
         let at = at.or(frozen.as_ref().map(|it| it.at)).unwrap_or(0);
         let detours = shared.detours.range(at + 1..);
         Target {
             applied: shared.applied,
-            origin: shared.origin.clone(),
+            base: shared.base.clone(),
             twin,
             frozen,
             detours: detours.map(|(at, detour)| (*at, detour.clone())).collect(),
@@ -161,13 +164,13 @@ impl Published {
         }
     }
 
-    /// The same for a fork that no query has touched, with all verdicts since the origin.
+    /// The same for a fork that no query has touched, with all verdicts since the base.
     pub(super) fn without_twin(&self) -> Target {
         let waited = self.0.1.wait_while(self.shared(), |it| it.is_freezing);
         let shared = waited.unwrap_or_else(PoisonError::into_inner);
         Target {
             applied: shared.applied,
-            origin: shared.origin.clone(),
+            base: shared.base.clone(),
             twin: None,
             frozen: shared.frozen.clone(),
             detours: shared.detours.clone(),
@@ -177,12 +180,14 @@ impl Published {
 
     /// A free twin that has applied this index.
     pub(super) fn twin_at(&self, index: Index) -> Option<Twin> {
-        self.shared().twins.pop_if(|twin| twin.instance.at >= index)
+        self.shared()
+            .twins
+            .pop_if(|twin| twin.instance.at() >= index)
     }
 
     pub(super) fn give_back(&self, twin: Twin) {
         let mut shared = self.shared();
-        if shared.origin.as_ref().map(Arc::as_ptr) == Some(Arc::as_ptr(&twin.origin)) {
+        if shared.base.as_ref().map(Arc::as_ptr) == Some(Arc::as_ptr(&twin.base)) {
             shared.twins.push(twin);
         }
     }
@@ -192,7 +197,7 @@ impl Published {
         let _twins = std::mem::take(&mut self.shared().twins);
     }
 
-    pub(super) fn shared(&self) -> MutexGuard<'_, Shared> {
+    fn shared(&self) -> MutexGuard<'_, Shared> {
         locked(&self.0.0)
     }
 

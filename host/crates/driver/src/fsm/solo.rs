@@ -1,26 +1,32 @@
 //! A replica without a cluster: it applies a log that somebody has at hand, by the same rules as every other.
 //! Nothing that a guest can see, and no verdict, differs from what a cluster makes of the same log.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use bytes::Bytes;
-use coracle_contract::{Digest, Environment, Machines};
+use coracle_contract::{Digest, Machines};
 use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId};
 
-use super::history::{Stop, Trouble, decode};
+use super::applier::Applier;
+use super::base::Base;
+use super::entries::decode;
+use super::lock::locked;
 use super::options::{WorkerContext, WorkerOptions};
+use super::outbox::Outbox;
+use super::saver::Saver;
 use super::state_file::read_header;
 use super::status::WorkerStatus;
-use super::worker::Worker;
+use super::stop::{Stop, Trouble};
 use crate::directory::DirectoryHandle;
 use crate::payload::Body;
-use crate::task::{Answer, NotApplied, Progress, Report, Task, WaiterId};
+use crate::task::{Answer, NotApplied, Progress, Report, WaiterId};
 use crate::{Floor, LogError, LogReader, SnapshotRef, SnapshotStore};
 
 /// A replica that is fed by hand. Its calls need the stack that those of its machines need.
 #[derive(Debug)]
 pub struct Solo {
-    worker: Worker,
+    group: GroupId,
+    applier: Applier,
+    outbox: Outbox,
     log: Arc<Given>,
     /// The last entry that was applied.
     last: LogId,
@@ -70,25 +76,34 @@ impl Solo {
             directory: DirectoryHandle::default(),
             options: WorkerOptions::default(),
         };
-        let floor = Floor {
-            snapshot,
-            ..Floor::first(0, Configuration::default())
+        let mut solo = Self {
+            group,
+            applier: above(0, group, context),
+            outbox: Outbox::default(),
+            log,
+            last,
         };
-        let mut worker = Worker::new(group, context, &floor);
-        worker.look_around()?;
-        if let Err(trouble) = worker.revive() {
-            // The image is of another plugin. An export has the logical form beside it.
-            let snapshot = worker.snapshot.as_ref();
-            let header = snapshot.map(|it| read_header(&worker.context, group, it));
-            match (header.transpose()?, &mut worker.origin) {
-                (Some((header, _)), Some(origin)) if origin.is_image && header.has_state() => {
-                    origin.is_image = false;
-                }
-                _ => return Err(trouble.into()),
-            }
-            worker.revive()?;
+        if let Some(snapshot) = snapshot {
+            solo.restore(&snapshot)?;
         }
-        Ok(Self { worker, log, last })
+        Ok(solo)
+    }
+
+    fn restore(&mut self, snapshot: &SnapshotRef) -> Result<(), Trouble> {
+        self.applier.install(snapshot.clone(), &mut self.outbox)?;
+        let Err(trouble) = self.applier.revive() else {
+            return Ok(());
+        };
+        // The image is of another plugin. An export has the logical form beside it.
+        let (header, _) = read_header(self.applier.context(), self.group, snapshot)?;
+        if !header.image.as_ref().is_some_and(|image| image.has_state) {
+            return Err(trouble);
+        }
+        self.applier.guest_mut().rebase(Base {
+            is_image: false,
+            ..Base::of(&header, snapshot)
+        });
+        self.applier.revive()
     }
 
     /// Adds committed entries. They follow those before them, or the snapshot. If there is neither, the log begins with them.
@@ -97,12 +112,12 @@ impl Solo {
         let is_blank = given.is_empty() && self.last == LogId::default();
         given.extend(entries);
         if let Some(first) = given.first().filter(|_| is_blank) {
-            let floor = Floor::first(first.index.saturating_sub(1), Configuration::default());
-            self.worker = Worker::new(self.worker.group, self.worker.context.clone(), &floor);
+            let context = self.applier.context().clone();
+            self.applier = above(first.index.saturating_sub(1), self.group, context);
         }
         let through = given.last().map_or(0, |last| last.index);
         drop(given);
-        self.worker.push(Task::Apply { through });
+        self.applier.commit_through(through);
     }
 
     /// Applies the next entry; none if all are applied.
@@ -110,24 +125,25 @@ impl Solo {
     /// # Errors
     /// If it cannot go on there.
     pub fn step(&mut self) -> Result<Option<Applied>, SoloError> {
-        let next = self.worker.applied + 1;
-        if next > self.worker.commit {
+        let (applier, outbox) = (&mut self.applier, &mut self.outbox);
+        let next = applier.applied() + 1;
+        if next > applier.lookahead().commit() {
             return Ok(None);
         }
-        self.worker.look_around()?;
+        applier.look_ahead(outbox)?;
         let Some(entry) = self.log.get(next) else {
             return Err(SoloError::Host(format!("entry {next} is missing")));
         };
         let proposals = proposals(&entry)?;
         let waiters = (0..proposals.len()).map(|ordinal| Some(WaiterId(ordinal as u64)));
         let (position, waiters) = (entry.id(), waiters.collect());
-        self.worker.push(Task::Expect { position, waiters });
-        self.worker.apply_up_to(next)?;
-        self.worker.save_until(0)?;
-        self.worker.publish();
+        outbox.expect(position, waiters, applier.applied());
+        applier.apply_up_to(next, outbox)?;
+        applier.save_all(outbox)?;
+        applier.publish(applier.state());
         self.last = position;
         let mut answers = Vec::new();
-        for report in std::mem::take(&mut self.worker.reports) {
+        for report in self.outbox.take() {
             match report {
                 Report::Answer { waiter, answer } => {
                     answers.extend(for_each_command(answer, proposals[waiter.0 as usize]));
@@ -144,43 +160,34 @@ impl Solo {
     /// # Errors
     /// [`SoloError::Guest`] if the state machine cannot do that, or not restore what it saved.
     pub fn save(&mut self) -> Result<SnapshotRef, SoloError> {
-        let worker = &mut self.worker;
-        let Some(spec) = worker.origin.as_ref().map(|origin| origin.spec.clone()) else {
+        let Some(spec) = self.applier.replicated().spec().cloned() else {
             return Err(SoloError::Host("no state machine runs".into()));
         };
-        let checkpoint = Entry {
-            term: self.last.term,
-            index: self.last.index,
-            kind: EntryKind::Normal,
-            payload: Bytes::new(),
-        };
-        let environment = Environment {
-            index: worker.applied,
-            time: worker.time,
-            seed: [0; 32],
-        };
-        // No entry of the log asked for it: what is suspended stays so.
-        let failures = worker.failures;
-        worker.try_checkpoint(&checkpoint, &environment, &spec)?;
-        worker.failures = failures;
-        let saved = worker.snapshot.clone();
+        self.applier.save(self.last, &spec, &mut self.outbox)?;
+        let saved = self.applier.snapshots().newest().cloned();
         saved.ok_or_else(|| SoloError::Host("nothing was saved".into()))
     }
 
     /// What it would say if chains were compared at this index, which must be a recent one.
     pub fn head_at(&self, index: Index) -> Option<Digest> {
-        self.worker.published().testimony(index)?.head
+        self.applier.guest().published().testimony(index)?.head
     }
 
     /// A picture of it.
     pub fn status(&self) -> WorkerStatus {
-        self.worker.status()
+        self.applier.status(self.applier.state())
     }
 
     fn forget_before(&self, newest: SnapshotRef) -> Result<(), Stop> {
-        let snapshots = &self.worker.context.snapshots;
-        Ok(snapshots.retain(self.worker.group, &[newest], 0)?)
+        let snapshots = &self.applier.context().snapshots;
+        Ok(snapshots.retain(self.group, &[newest], 0)?)
     }
+}
+
+/// The applier of a log that begins above `base`.
+fn above(base: Index, group: GroupId, context: WorkerContext) -> Applier {
+    let floor = Floor::first(base, Configuration::default());
+    Applier::new(group, context, &floor, Saver::new())
 }
 
 /// How many commands each proposal in the entry has.
@@ -215,7 +222,7 @@ fn for_each_command(answer: Answer, commands: usize) -> Vec<Answer> {
 
 impl Given {
     fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.0)
     }
 
     fn get(&self, index: Index) -> Option<Entry> {

@@ -1,13 +1,13 @@
 //! Sessions and state on their way into a snapshot file and out of it.
 
-use coracle_contract::{Digest, Fault, Sink, Source};
+use coracle_contract::{Digest, Sink, Source};
 use coracle_proto::GroupId;
 
-use super::checkpoint::overflow;
-use super::history::{Stop, Trouble};
+use super::header::{HeaderError, SnapshotHeader};
+use super::label::Label;
 use super::options::{CHUNK_BYTES, MAX_SESSION_RECORD_BYTES, WorkerContext};
 use super::sessions::Sessions;
-use super::{HeaderError, Label, SnapshotHeader};
+use super::stop::{GuestFailure, Stop, Trouble};
 use crate::task::Step;
 use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotWriter};
 
@@ -51,15 +51,12 @@ impl<'a> StateSink<'a> {
         }
     }
 
-    /// What has become of the guest's call, given what it says itself.
-    pub(super) fn taken(self, saved: Result<(), Fault>) -> Result<(), Trouble> {
+    /// What went wrong on this side. That counts before whatever the guest made of it.
+    pub(super) fn finish(self) -> Result<(), Trouble> {
         if self.overflow {
-            return Err(Trouble::Guest(overflow(Step::Snapshot)));
+            return Err(GuestFailure::overflow(Step::Snapshot).into());
         }
-        match self.failed {
-            Some(error) => Err(Trouble::Stop(error.into())),
-            None => saved.map_err(|fault| Trouble::of(Step::Snapshot, fault)),
-        }
+        self.failed.map_or(Ok(()), |error| Err(error.into()))
     }
 }
 

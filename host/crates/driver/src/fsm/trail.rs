@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use coracle_contract::Digest;
 use coracle_proto::Index;
 
-use super::chain::{CHAIN_INTERVAL, CHAIN_KEPT, ChainHead};
+use super::chain::{CHAIN_INTERVAL, CHAIN_KEPT, Chain, ChainHead};
 
 /// The head of each of so many entries is kept.
 const DENSE: usize = 2048;
@@ -17,9 +17,19 @@ const POINTS: usize = 16;
 #[derive(Debug, Default)]
 pub(super) struct Unpublished {
     /// The trail goes on; otherwise it begins anew with these.
-    pub(super) continues: bool,
+    continues: bool,
     pub(super) heads: Vec<ChainHead>,
     pub(super) points: Vec<ChainHead>,
+}
+
+impl Unpublished {
+    /// The beginning of a trail behind a snapshot with this chain.
+    pub(super) fn anew(chain: &Chain) -> Self {
+        Self {
+            heads: chain.recent().collect(),
+            ..Self::default()
+        }
+    }
 }
 
 /// Heads in ascending order. It is no part of the state: a restart begins it anew.

@@ -34,6 +34,12 @@ pub(super) enum Verdict {
 }
 
 impl Verdict {
+    /// The verdict of a host entry that did what it says.
+    pub(super) const DONE: Self = Self::Applied(Outcome::Done);
+
+    /// The verdict of what was skipped.
+    pub(super) const SKIPPED: Self = Self::Applied(Outcome::Skipped);
+
     /// Whether a command of a session is done with, now or earlier.
     pub(super) fn had_its_turn(&self) -> bool {
         !matches!(

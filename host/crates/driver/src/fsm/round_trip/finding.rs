@@ -2,7 +2,7 @@
 
 use coracle_contract::{Explanation, FailureClass};
 
-use super::super::history::{GuestFailure, Stop, Trouble};
+use super::super::stop::{GuestFailure, Stop, Trouble};
 use crate::task::Step;
 
 /// The refusal of a plugin that leaves `snapshot` out, from the sandbox or from the Rust SDK.

@@ -449,7 +449,7 @@ fn an_fsm_sleeps_behind_a_history_point_and_a_command_wakes_it() {
         (status.mode, status.state),
         (Mode::Asleep, WorkerState::Running)
     );
-    assert!(rig.worker.live.is_none() && !rig.worker.published().has_image());
+    assert!(rig.worker.applier().guest().live().is_none() && !rig.worker.published().has_image());
     assert_eq!(rig.outcomes(&["add n 1"]), [ok("10")]);
 }
 

@@ -122,9 +122,10 @@ fn a_twin_that_fails_where_the_live_one_did_not_is_counted_and_nothing_else() {
     let mut rig = Rig::created(&[]);
     let snapshot = rig.checkpoint();
     // Only what readers see of it: the live instance is not restored again.
-    if let Some(origin) = &mut rig.worker.origin {
-        origin.spec.config = vec![("restore".into(), "trap".into())];
-    }
+    let guest = rig.worker.applier().guest_mut();
+    let mut base = guest.base().expect("it runs").clone();
+    base.spec.config = vec![("restore".into(), "trap".into())];
+    guest.rebase(base);
     rig.run();
 
     assert!(matches!(

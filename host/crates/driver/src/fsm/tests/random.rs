@@ -68,7 +68,7 @@ proptest! {
                     prop_assert_eq!(tried.host(entry.clone()), plain.host(entry.clone()));
                 }
                 Step::Restart => tried.restart(),
-                Step::Rebuild => tried.worker.live = None,
+                Step::Rebuild => tried.worker.applier().guest_mut().discard(),
                 Step::Query => {
                     let history = tried.history();
                     prop_assert_eq!(tried.ask("history"), history);

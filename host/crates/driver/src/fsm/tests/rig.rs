@@ -317,15 +317,16 @@ impl Rig {
 
     /// What the live instance went through. (A query does not change a native machine.)
     pub(super) fn history(&mut self) -> String {
-        self.worker.wake();
-        self.worker.ensure_live().expect("can be rebuilt");
+        let applier = self.worker.applier();
+        applier.guest_mut().wake();
+        applier.revive().expect("can be rebuilt");
         let environment = coracle_contract::Environment {
             index: 0,
             time: 0,
             seed: [0; 32],
         };
-        let live = self.worker.live.as_mut().expect("it runs");
-        match live.machine.query(&environment, b"history").expect("works") {
+        let live = applier.guest_mut().live_mut().expect("it runs");
+        match live.query(&environment, b"history", None).expect("works") {
             Reply::Ok(bytes) | Reply::Refused(bytes) => {
                 String::from_utf8(bytes.into()).expect("text")
             }

@@ -137,7 +137,7 @@ fn of_file(state: &str, successor: Option<Digest>, plugin: fn(&str) -> Option<St
     let mut rig = Rig::created(&[]);
     rig.host(Body::Checkpoint);
     let store = Arc::clone(&rig.snapshots);
-    let taken = rig.worker.snapshot.clone().unwrap();
+    let taken = rig.worker.applier().snapshots().newest().cloned().unwrap();
     let taken = store.open(GROUP, taken.last, &taken.digest).unwrap();
     let last = SnapshotHeader::decode(taken.header()).unwrap().last;
     let mut writer = store.create(GROUP, last, taken.header()).unwrap();

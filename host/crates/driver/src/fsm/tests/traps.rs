@@ -97,7 +97,7 @@ fn a_rebuild_goes_through_the_same_history() {
     rig.commands(&["append a 4"]);
     let before = rig.history();
 
-    rig.worker.live = None;
+    rig.worker.applier().guest_mut().discard();
     let rebuilt = rig.history();
 
     assert_eq!(rebuilt, before);

@@ -173,7 +173,7 @@ fn an_upgrade_from_one_that_cannot_be_saved_repeats_the_tail() {
     assert_eq!(rig.outcomes(&["trap", "get a"])[1], ok("v2:12"));
     assert_eq!(rig.ask("get a"), "v2:12");
     let history = rig.history();
-    rig.worker.live = None;
+    rig.worker.applier().guest_mut().discard();
     assert_eq!(rig.history(), history);
     assert_eq!(rig.ask("history"), history);
     assert_eq!(rig.twin().status(), rig.status());

@@ -1,0 +1,533 @@
+//! Takes the log of one group through the parts of its worker, one entry at a time.
+//!
+//! Nothing that is replicated changes before an entry is done with, though the live instance may be gone: an entry that
+//! stops half way is simply applied again.
+
+use coracle_contract::{Environment, MachineSpec};
+use coracle_proto::{Entry, EntryKind, GroupId, Index, LogId};
+
+use super::base::Base;
+use super::batch;
+use super::chain::Link;
+use super::checkpoint::{Checkpoint, Conclusion};
+use super::effects::Effects;
+use super::entries::{configuration, decode, environment, read};
+use super::guest::Guest;
+use super::instance::Instance;
+use super::lookahead::{Lookahead, can_be_skipped, skipped_by};
+use super::options::{WorkerContext, WorkerOptions};
+use super::outbox::Outbox;
+use super::replicated::{Phase, Replicated};
+use super::runs::EntryResult;
+use super::saver::Saver;
+use super::snapshots::Snapshots;
+use super::status::{Mode, WorkerState, WorkerStatus};
+use super::stop::{Stop, Trouble};
+use super::totals::Totals;
+use super::trail::Unpublished;
+use super::verdict::Verdict;
+use crate::payload::{Batch, Body};
+use crate::task::{Answer, Doubt, Progress};
+use crate::{Floor, SnapshotRef};
+
+/// The parts of a worker, kept at the same index. It goes as far as it is told, or answers with a [`Stop`].
+#[derive(Debug)]
+pub(super) struct Applier {
+    context: WorkerContext,
+    group: GroupId,
+    /// The floor before the first entry.
+    first: Floor,
+    replicated: Replicated,
+    guest: Guest,
+    snapshots: Snapshots,
+    lookahead: Lookahead,
+    /// The entry that could not be applied, if it is one that can be skipped.
+    stuck: Option<Index>,
+    totals: Totals,
+    unpublished: Unpublished,
+}
+
+impl Applier {
+    /// An applier before the first entry of a log with this floor. The floor's snapshot is still to be installed.
+    pub(super) fn new(group: GroupId, context: WorkerContext, floor: &Floor, saver: Saver) -> Self {
+        let base = floor
+            .base()
+            .filter(|_| floor.snapshot.is_none())
+            .unwrap_or(0);
+        Self {
+            group,
+            first: Floor::first(base, floor.configuration.clone()),
+            replicated: Replicated::new(base, floor.configuration.clone()),
+            guest: Guest::new(group, context.clone()),
+            snapshots: Snapshots::new(group, context.clone(), saver),
+            lookahead: Lookahead::after(base, 0),
+            stuck: None,
+            totals: Totals::default(),
+            unpublished: Unpublished::default(),
+            context,
+        }
+    }
+
+    pub(super) fn context(&self) -> &WorkerContext {
+        &self.context
+    }
+
+    pub(super) fn replicated(&self) -> &Replicated {
+        &self.replicated
+    }
+
+    pub(super) fn guest(&self) -> &Guest {
+        &self.guest
+    }
+
+    pub(super) fn guest_mut(&mut self) -> &mut Guest {
+        &mut self.guest
+    }
+
+    pub(super) fn snapshots(&self) -> &Snapshots {
+        &self.snapshots
+    }
+
+    pub(super) fn lookahead(&self) -> &Lookahead {
+        &self.lookahead
+    }
+
+    pub(super) fn applied(&self) -> Index {
+        self.replicated.applied()
+    }
+
+    pub(super) fn is_stuck(&self) -> bool {
+        self.stuck.is_some()
+    }
+
+    /// No entry is offered for skipping until one stops it again.
+    pub(super) fn forget_stuck(&mut self) {
+        self.stuck = None;
+    }
+
+    pub(super) fn commit_through(&mut self, index: Index) {
+        self.lookahead.commit_through(index);
+    }
+
+    pub(super) fn set_options(&mut self, options: WorkerOptions) {
+        self.context.options = options;
+        self.guest.set_options(options);
+        self.snapshots.set_options(options);
+    }
+
+    /// What it is doing, unless something stops it.
+    pub(super) fn state(&self) -> WorkerState {
+        let is_up = self.guest.live().is_some() || self.guest.mode() == Mode::Asleep;
+        match self.replicated.phase() {
+            Phase::Running(_) if is_up => WorkerState::Running,
+            Phase::Empty | Phase::Running(_) => WorkerState::Starting,
+            Phase::Failed { reason, .. } => WorkerState::Failed {
+                reason: reason.clone(),
+            },
+            Phase::Retired => WorkerState::Retired,
+        }
+    }
+
+    pub(super) fn status(&self, state: WorkerState) -> WorkerStatus {
+        let (replicated, guest) = (&self.replicated, &self.guest);
+        WorkerStatus {
+            group: self.group,
+            state,
+            applied: replicated.applied(),
+            stuck: self.stuck.filter(|index| self.lookahead.may_skip(*index)),
+            spec: replicated.spec().cloned(),
+            chain: replicated.chain().head(),
+            chains: replicated.chain().recent().collect(),
+            snapshot_index: self.snapshots.index(),
+            configuration: replicated.configuration().clone(),
+            sessions: replicated.keys(),
+            failures: replicated.failures(),
+            totals: Totals {
+                beginnings: guest.beginnings(),
+                ..self.totals
+            },
+            memory_bytes: guest.live().map_or(0, Instance::memory_bytes),
+            asks_caller: guest.asks_caller(),
+            mode: guest.mode(),
+        }
+    }
+
+    /// Publishes the heads of the chain, and what readers need.
+    pub(super) fn publish(&mut self, state: WorkerState) {
+        self.unpublished.points.extend(self.snapshots.take_heads());
+        let (commit, skipped) = (
+            self.lookahead.commit(),
+            self.lookahead.last_skipped(Index::MAX),
+        );
+        let published = self.guest.published();
+        published.publish_chain(&mut self.unpublished, commit, skipped);
+        self.guest.publish(self.applied(), state);
+    }
+
+    /// Replaces everything by a snapshot that is ahead of it.
+    pub(super) fn install(
+        &mut self,
+        snapshot: SnapshotRef,
+        outbox: &mut Outbox,
+    ) -> Result<(), Stop> {
+        let (replicated, header) = Replicated::read(&self.context, self.group, &snapshot)?;
+        let (last, commit) = (replicated.applied(), self.lookahead.commit());
+        self.unpublished = Unpublished::anew(replicated.chain());
+        self.totals.failed_at_snapshot = self.totals.failed;
+        self.totals.time = replicated.time();
+        self.replicated = replicated;
+        self.guest.reset(Some(Base::of(&header, &snapshot)));
+        self.guest.wake();
+        self.snapshots.install(&header, snapshot, outbox);
+        self.lookahead = Lookahead::after(last, header.skipped);
+        self.lookahead.commit_through(commit);
+        outbox.covered(last);
+        Ok(())
+    }
+
+    /// Another replica's file takes the place of one that was lost, if both are of the same entry.
+    pub(super) fn replace_file(&mut self, snapshot: SnapshotRef) {
+        self.guest.replace_file(&snapshot);
+        self.snapshots.replace_file(snapshot);
+    }
+
+    /// Brings the live instance back if there should be one and is none. Only the first time may the guest fail.
+    pub(super) fn revive(&mut self) -> Result<(), Trouble> {
+        let (replicated, heads) = (&mut self.replicated, &mut self.unpublished.heads);
+        // The chain is to be right while the replica waits for its plugin.
+        if replicated.is_unlinked()
+            && let Some(state) = self.guest.digest_without_plugin()?
+        {
+            heads.extend(replicated.link_snapshot(state));
+        }
+        let applied = replicated.applied();
+        let link = |state| heads.extend(replicated.link_snapshot(state));
+        self.guest.rebuild(applied, link)
+    }
+
+    fn ensure_live(&mut self) -> Result<(), Stop> {
+        let revived = self.revive();
+        revived.map_err(|trouble| trouble.unexpected(self.applied()))
+    }
+
+    /// Applies entries up to `through`, or as many of them as are read at once.
+    pub(super) fn apply_up_to(&mut self, through: Index, outbox: &mut Outbox) -> Result<(), Stop> {
+        self.stuck = None;
+        self.ensure_live()?;
+        if self.applied() >= through {
+            return Ok(());
+        }
+        for entry in &read(&self.context, self.group, self.applied() + 1, through)? {
+            if entry.kind == EntryKind::Normal {
+                self.guest.wake();
+            }
+            self.ensure_live()?;
+            if let Err(stop) = self.apply(entry, outbox) {
+                self.stuck = can_be_skipped(entry).then_some(entry.index);
+                // It may be in the middle of the entry.
+                if self.guest.mode() == Mode::Imaged {
+                    self.guest.discard();
+                }
+                return Err(stop);
+            }
+            self.guest.freeze_if_due()?;
+        }
+        self.ensure_live()
+    }
+
+    fn apply(&mut self, entry: &Entry, outbox: &mut Outbox) -> Result<(), Stop> {
+        let mut time = self.replicated.time();
+        let (result, link) = match entry.kind {
+            EntryKind::Noop => (EntryResult::default(), Link::Plain),
+            EntryKind::Configuration => {
+                self.replicated.configure(configuration(entry)?);
+                (EntryResult::default(), Link::Plain)
+            }
+            EntryKind::Normal => {
+                let payload = decode(entry)?;
+                let environment = environment(entry.index, &payload, time);
+                time = environment.time;
+                self.apply_body(entry.id(), &environment, &payload.body, outbox)?
+            }
+        };
+        let (index, bytes) = (entry.index, entry.payload.len());
+        let head = self.replicated.settle(index, time, &result.verdicts, link);
+        self.unpublished.heads.extend(head);
+        let fuel = self.guest.settle(index, time, bytes);
+        self.snapshots.count_entry(bytes, fuel);
+        self.totals.count(&result.verdicts);
+        self.totals.fuel += fuel;
+        self.totals.time = time;
+        if link.is_checkpoint() {
+            self.totals.failed_at_snapshot = self.totals.failed;
+        }
+        outbox.applied(entry.id(), result);
+        Ok(())
+    }
+
+    fn apply_body(
+        &mut self,
+        position: LogId,
+        environment: &Environment,
+        body: &Body,
+        outbox: &mut Outbox,
+    ) -> Result<(EntryResult, Link), Stop> {
+        let conclusion: Conclusion = match body {
+            Body::Commands(batch) => {
+                return Ok((self.apply_batch(position, environment, batch)?, Link::Plain));
+            }
+            Body::Create(spec) => self.create(environment, spec)?.into(),
+            Body::Checkpoint | Body::Export | Body::Epoch(_) | Body::Restore { .. } => {
+                self.checkpoint(position, environment, outbox).apply(body)?
+            }
+            Body::Activate(_) => {
+                let conclusion = self.checkpoint(position, environment, outbox).apply(body)?;
+                self.replicated.mark_used();
+                conclusion
+            }
+            Body::Retire => {
+                self.retire(outbox);
+                Verdict::DONE.into()
+            }
+            // A skip did its work when it was committed, and a rewind is in the environment.
+            Body::Skip { .. } | Body::Rewind => Verdict::DONE.into(),
+        };
+        let link = conclusion
+            .saved
+            .unwrap_or_else(|| self.replicated.link_of(body));
+        Ok((
+            EntryResult::single(conclusion.verdict, conclusion.explanation),
+            link,
+        ))
+    }
+
+    /// The replicated state decides what is called, the guest makes the calls, and the state records their effects.
+    fn apply_batch(
+        &mut self,
+        position: LogId,
+        environment: &Environment,
+        batch: &Batch,
+    ) -> Result<EntryResult, Stop> {
+        let plan = self.replicated.plan(batch);
+        let effects = if self.lookahead.skips(position.index) {
+            // Whoever comes later should not have to know.
+            self.snapshots.make_urgent();
+            Effects::skipped(batch.len())
+        } else {
+            let failures = self.replicated.failures();
+            batch::call(&mut self.guest, environment, batch, &plan.calls(), failures)?
+        };
+        self.totals.fuel_of_failed += effects.fuel_of_failed;
+        let recorded = self.replicated.record(position, batch, plan, effects);
+        self.totals.forgotten += recorded.forgotten as u64;
+        self.guest
+            .note_calls(position.index, recorded.detour, recorded.failed);
+        match (recorded.failed, self.guest.mode(), self.replicated.spec()) {
+            (0, ..) | (.., None) => {}
+            (failed, Mode::Logical, _) => {
+                self.replicated.count_failures(failed);
+                self.snapshots.make_urgent();
+            }
+            // A restart goes through these calls again, and nobody knows what they have used.
+            (failed, _, Some(spec)) => {
+                let fuel = spec.limits.command_fuel.saturating_mul(failed.into());
+                self.snapshots.count_fuel(fuel);
+            }
+        }
+        Ok(recorded.result)
+    }
+
+    fn create(&mut self, environment: &Environment, spec: &MachineSpec) -> Result<Verdict, Stop> {
+        if let Some(verdict) = self.replicated.created_before() {
+            return Ok(verdict);
+        }
+        match self.guest.begin(Base::new(spec, environment, None)) {
+            Ok(_) => {
+                self.replicated.run(spec);
+                Ok(Verdict::DONE)
+            }
+            Err(Trouble::Guest(failure)) => {
+                self.replicated.fail(&failure);
+                Ok(Verdict::Applied(failure.outcome()))
+            }
+            Err(Trouble::Stop(stop)) => Err(stop),
+        }
+    }
+
+    fn checkpoint<'a>(
+        &'a mut self,
+        position: LogId,
+        environment: &'a Environment,
+        outbox: &'a mut Outbox,
+    ) -> Checkpoint<'a> {
+        Checkpoint {
+            context: &self.context,
+            group: self.group,
+            position,
+            environment,
+            lookahead: &self.lookahead,
+            replicated: &mut self.replicated,
+            guest: &mut self.guest,
+            snapshots: &mut self.snapshots,
+            outbox,
+        }
+    }
+
+    /// Saves the logical form behind the entry at `last`, and goes on from it as `spec`. No entry has asked for that, so
+    /// what is suspended stays so.
+    pub(super) fn save(
+        &mut self,
+        last: LogId,
+        spec: &MachineSpec,
+        outbox: &mut Outbox,
+    ) -> Result<(), Trouble> {
+        let environment = Environment {
+            index: self.applied(),
+            time: self.replicated.time(),
+            seed: [0; 32],
+        };
+        self.checkpoint(last, &environment, outbox)
+            .save_logical(spec)?;
+        self.snapshots.restart_count();
+        self.replicated.mark_used();
+        Ok(())
+    }
+
+    fn retire(&mut self, outbox: &mut Outbox) {
+        self.replicated.retire();
+        self.guest.reset(None);
+        // Who waits for a file is told the same as somebody who asks for one a moment later.
+        self.release_answers(&Verdict::Retired.answer(LogId::default(), None), outbox);
+        self.give_up_files(outbox);
+    }
+
+    /// Takes in the files that the saver has written.
+    pub(super) fn take_saved(&mut self, outbox: &mut Outbox) -> Result<(), Stop> {
+        self.snapshots.take_saved(&mut self.guest, outbox)
+    }
+
+    /// Writes the files that wait for the saver.
+    pub(super) fn save_all(&mut self, outbox: &mut Outbox) -> Result<(), Stop> {
+        self.snapshots.save_until(0, &mut self.guest, outbox)
+    }
+
+    /// Keeps back the answers to those who wait for a file.
+    pub(super) fn hold_answers(&mut self, outbox: &mut Outbox) {
+        self.snapshots.hold_answers(outbox);
+    }
+
+    /// Gives those who wait for a file this answer instead.
+    pub(super) fn release_answers(&mut self, answer: &Answer, outbox: &mut Outbox) {
+        self.snapshots.release_answers(answer, outbox);
+    }
+
+    /// Gives up the files that are not durable yet, because the fsm is removed.
+    pub(super) fn give_up_files(&mut self, outbox: &mut Outbox) {
+        self.snapshots.give_up(Doubt::Removed, false, outbox);
+    }
+
+    /// Has an imaged guest that is idle give up its memory, or else asks for the checkpoint that this takes.
+    pub(super) fn sleep(&mut self, outbox: &mut Outbox) {
+        if self.snapshots.unsaved() == 0 && !self.guest.sleep(self.snapshots.backlog()) {
+            outbox.progress(Progress::CheckpointDue { urgent: false });
+        }
+    }
+
+    /// Looks through what is committed for entries that have others skipped. Answers whether it has begun again for one.
+    pub(super) fn look_ahead(&mut self, outbox: &mut Outbox) -> Result<bool, Stop> {
+        let mut has_begun_again = false;
+        while let Some(from) = self.lookahead.unseen() {
+            for entry in &read(&self.context, self.group, from, self.lookahead.commit())? {
+                if let Some(index) = skipped_by(entry) {
+                    has_begun_again |= self.skip(index, outbox)?;
+                }
+                self.lookahead.see(entry);
+            }
+        }
+        Ok(has_begun_again)
+    }
+
+    /// Answers whether it had applied the entry, and has gone all the way again without it.
+    fn skip(&mut self, index: Index, outbox: &mut Outbox) -> Result<bool, Stop> {
+        // One that is to be removed has nothing to begin again for.
+        if !self.lookahead.may_skip(index) || *self.replicated.phase() == Phase::Retired {
+            return Ok(false);
+        }
+        let snapshot = self.snapshots.index();
+        if index > self.applied() {
+            self.lookahead.skip(index, snapshot);
+            return Ok(false);
+        }
+        self.stuck = None;
+        if snapshot >= index {
+            return Err(Stop::Host(format!(
+                "entry {index} is skipped, but has its effect in the newest snapshot here, that of entry {snapshot}"
+            )));
+        }
+        self.catch_up_from(self.snapshots.newest().cloned(), outbox)?;
+        Ok(true)
+    }
+
+    /// Comes to where it is now once more, from this snapshot or from the first entry. Until then it is as it was.
+    pub(super) fn catch_up_from(
+        &mut self,
+        snapshot: Option<SnapshotRef>,
+        outbox: &mut Outbox,
+    ) -> Result<(), Stop> {
+        self.snapshots.return_to(snapshot.clone(), outbox);
+        // Two instances at once would need twice the memory.
+        self.guest.unload();
+        let saver = self.snapshots.saver();
+        let mut again = Self::new(self.group, self.context.clone(), &self.first, saver.clone());
+        // Nobody waits for these entries any more.
+        let mut its_outbox = Outbox::default();
+        again.commit_through(self.lookahead.commit());
+        if let Some(snapshot) = snapshot {
+            again.install(snapshot, &mut its_outbox)?;
+        }
+        again.look_ahead(&mut its_outbox)?;
+        while again.applied() < self.applied() {
+            // Its files are written at once, so that none is left waiting if it cannot go on.
+            let applied = again.apply_up_to(self.applied(), &mut its_outbox);
+            let saved = again.save_all(&mut its_outbox);
+            saver.cancel(true);
+            applied.and(saved)?;
+        }
+        let before = std::mem::replace(self, again);
+        self.guest.succeed(before.guest);
+        self.totals = before.totals;
+        its_outbox
+            .take()
+            .into_iter()
+            .for_each(|it| outbox.report(it));
+        // What is kept for those who ask late is no longer true.
+        outbox.covered(self.applied());
+        Ok(())
+    }
+
+    /// Looks whether the fsm is to be removed, where nothing else that is committed could help.
+    pub(super) fn search_end(&mut self) {
+        let applied = self.applied();
+        self.lookahead
+            .search_end(&self.context, self.group, applied);
+    }
+
+    /// Gives up the state and goes to the entry that retires the fsm, if one was found; whether it has.
+    pub(super) fn pass_to_end(&mut self, outbox: &mut Outbox) -> Result<bool, Stop> {
+        let Some(end) = self.lookahead.end().filter(|end| *end > self.applied()) else {
+            return Ok(false);
+        };
+        self.retire(outbox);
+        self.stuck = None;
+        while self.applied() + 1 < end {
+            for entry in &read(&self.context, self.group, self.applied() + 1, end - 1)? {
+                if entry.kind == EntryKind::Configuration {
+                    self.replicated.configure(configuration(entry)?);
+                }
+                self.replicated.pass_over(entry.index);
+            }
+        }
+        outbox.covered(self.applied());
+        Ok(true)
+    }
+}

@@ -1,0 +1,52 @@
+//! The entries of a group's log, as a worker and its readers take them.
+
+use coracle_contract::Environment;
+use coracle_proto::{Configuration, Entry, GroupId, Index};
+
+use super::options::{READ_BYTES, WorkerContext};
+use super::stop::Stop;
+use crate::LogError;
+use crate::payload::{self, Body, Payload};
+
+/// Committed entries from `from` on, as many of them as are read at once; at least one.
+pub(super) fn read(
+    context: &WorkerContext,
+    group: GroupId,
+    from: Index,
+    through: Index,
+) -> Result<Vec<Entry>, Stop> {
+    let entries = context.log.entries(group, from, through, READ_BYTES)?;
+    match entries.is_empty() {
+        true => Err(LogError::Compacted { group, index: from }.into()),
+        false => Ok(entries),
+    }
+}
+
+/// Decodes an entry of kind `Normal`.
+pub(super) fn decode(entry: &Entry) -> Result<Payload, Stop> {
+    payload::decode(&entry.payload)
+        .map_err(|error| Stop::Host(format!("entry {}: {error}", entry.index)))
+}
+
+/// What a call for this entry sees: whatever a leader stamped, time goes back only if an operator says so.
+pub(super) fn environment(index: Index, payload: &Payload, last_time: u64) -> Environment {
+    Environment {
+        index,
+        time: match payload.body {
+            Body::Rewind => payload.time,
+            _ => payload.time.max(last_time),
+        },
+        seed: payload.seed,
+    }
+}
+
+/// Decodes an entry of kind `Configuration`.
+pub(super) fn configuration(entry: &Entry) -> Result<Configuration, Stop> {
+    let index = entry.index;
+    let configuration = Configuration::decode(&entry.payload)
+        .map_err(|error| Stop::Host(format!("entry {index}: {error}")))?;
+    Ok(Configuration {
+        index,
+        ..configuration
+    })
+}

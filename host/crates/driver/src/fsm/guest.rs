@@ -1,0 +1,393 @@
+//! The guest of a worker: the instance that applies, and all that it takes to make that instance again.
+//!
+//! What an instance has been through, its *history*, is a base and the calls that succeeded since. A rebuild goes through
+//! the same history again, from the newest image if the fsm is imaged. When an image is taken is this replica's own
+//! affair, because an image is exact. Each freeze costs a copy of every page that has changed, and each failed call costs
+//! the entries since the last freeze.
+
+use std::sync::Arc;
+
+use coracle_contract::{Digest, Environment, Image, MachineSpec};
+use coracle_proto::{GroupId, Index};
+
+use super::ancestry::Ancestry;
+use super::base::{Base, Made};
+use super::effects::{Failure, Output};
+use super::instance::{Frozen, Instance};
+use super::options::{Backlog, SMALL_BYTES, WorkerContext, WorkerOptions};
+use super::shared::Published;
+use super::state_file::StateSource;
+use super::status::{Mode, WorkerState};
+use super::stop::{GuestFailure, Stop, Trouble};
+use super::verdict::{Detour, Detours};
+use crate::payload::Batch;
+use crate::task::Step;
+use crate::{SnapshotRef, SnapshotWriter};
+
+/// The live instance and its history. It knows nothing of what is replicated or saved beside the guest's own state.
+#[derive(Debug)]
+pub(super) struct Guest {
+    context: WorkerContext,
+    group: GroupId,
+    /// `None` before `Create` and after `Retire`. Readers tell one history from the next by its address.
+    base: Option<Arc<Base>>,
+    detours: Detours,
+    /// `None` while it must be rebuilt.
+    live: Option<Instance>,
+    /// The newest image of the history.
+    frozen: Option<Frozen>,
+    /// What was applied since that image.
+    unfrozen: Backlog,
+    ancestry: Ancestry,
+    mode: Mode,
+    /// `None` before there was an instance.
+    asks_caller: Option<bool>,
+    /// How many histories it has begun itself.
+    beginnings: u64,
+    published: Published,
+}
+
+impl Guest {
+    pub(super) fn new(group: GroupId, context: WorkerContext) -> Self {
+        Self {
+            context,
+            group,
+            base: None,
+            detours: Detours::new(),
+            live: None,
+            frozen: None,
+            unfrozen: Backlog::default(),
+            ancestry: Ancestry::default(),
+            mode: Mode::Logical,
+            asks_caller: None,
+            beginnings: 0,
+            published: Published::default(),
+        }
+    }
+
+    /// Takes the place of another guest, for its readers and in the counts.
+    pub(super) fn succeed(&mut self, other: Self) {
+        (self.published, self.beginnings) = (other.published, other.beginnings);
+    }
+
+    pub(super) fn set_options(&mut self, options: WorkerOptions) {
+        self.context.options = options;
+    }
+
+    pub(super) fn base(&self) -> Option<&Base> {
+        self.base.as_deref()
+    }
+
+    pub(super) fn live(&self) -> Option<&Instance> {
+        self.live.as_ref()
+    }
+
+    pub(super) fn mode(&self) -> Mode {
+        self.mode
+    }
+
+    pub(super) fn asks_caller(&self) -> Option<bool> {
+        self.asks_caller
+    }
+
+    pub(super) fn beginnings(&self) -> u64 {
+        self.beginnings
+    }
+
+    pub(super) fn ancestry(&self) -> Ancestry {
+        self.ancestry.clone()
+    }
+
+    pub(super) fn published(&self) -> &Published {
+        &self.published
+    }
+
+    /// Publishes what readers need to follow the history up to `applied`.
+    pub(super) fn publish(&self, applied: Index, state: WorkerState) {
+        let from = (self.base.as_ref(), self.frozen.as_ref());
+        self.published.publish(applied, from, &self.detours, state);
+    }
+
+    /// Drops the instance. The next one is made from the newest image, or else from the base.
+    pub(super) fn discard(&mut self) {
+        self.live = None;
+    }
+
+    /// Drops the instance and the image. The next one is made from the base.
+    pub(super) fn unload(&mut self) {
+        (self.live, self.frozen) = (None, None);
+        self.forget_ancestry();
+    }
+
+    /// The next image that is saved builds on no earlier file.
+    pub(super) fn forget_ancestry(&mut self) {
+        self.ancestry = Ancestry::default();
+    }
+
+    /// Replaces the history by one that has only this base, or by none. Nothing is started yet.
+    pub(super) fn reset(&mut self, base: Option<Base>) {
+        self.unload();
+        self.base = base.map(Arc::new);
+        self.detours.clear();
+    }
+
+    /// Moves the base to a later point of the same history, whose snapshot is durable now.
+    pub(super) fn rebase(&mut self, base: Base) {
+        self.detours = self.detours.split_off(&base.from);
+        self.base = Some(Arc::new(base));
+    }
+
+    /// Another replica's file takes the place of that of the base, if both are of the same entry.
+    pub(super) fn replace_file(&mut self, snapshot: &SnapshotRef) {
+        let differs = |own: &SnapshotRef| own.last == snapshot.last && own != snapshot;
+        if let Some(base) = &mut self.base
+            && base.snapshot.as_ref().is_some_and(differs)
+        {
+            Arc::make_mut(base).snapshot = Some(snapshot.clone());
+        }
+    }
+
+    /// Begins a new history with this base. If that fails, the old one goes on.
+    pub(super) fn begin(&mut self, base: Base) -> Result<Made, Trouble> {
+        // Two instances at once would need twice the memory.
+        self.discard();
+        let (instance, made) = base.start(&self.context, self.group, false)?;
+        self.detours.clear();
+        self.begin_with(instance, base, Ancestry::default());
+        Ok(made)
+    }
+
+    /// Begins a new history with this base, and repeats the calls of the old one up to `applied`.
+    pub(super) fn begin_and_replay(&mut self, base: Base, applied: Index) -> Result<(), Trouble> {
+        self.discard();
+        let (mut instance, _) = base.start(&self.context, self.group, false)?;
+        instance.replay(&self.context, self.group, applied, &self.detours)?;
+        self.begin_with(instance, base, Ancestry::default());
+        Ok(())
+    }
+
+    /// Begins a new history with an instance that was made elsewhere.
+    pub(super) fn begin_with(&mut self, instance: Instance, base: Base, ancestry: Ancestry) {
+        (self.frozen, self.ancestry) = (None, ancestry);
+        self.beginnings += 1;
+        self.rebase(base);
+        self.go_live(instance);
+    }
+
+    fn go_live(&mut self, mut instance: Instance) {
+        // What a rebuild has used was counted the first time.
+        instance.take_fuel();
+        self.mode = match instance.is_imaged() {
+            true => Mode::Imaged,
+            false => Mode::Logical,
+        };
+        self.asks_caller = Some(instance.asks_caller());
+        self.live = Some(instance);
+    }
+
+    /// Brings the instance back to `applied` if there should be one and is none. `restored` is given the digest of the
+    /// logical form, if the instance is made of that.
+    pub(super) fn rebuild(
+        &mut self,
+        applied: Index,
+        restored: impl FnOnce(Digest),
+    ) -> Result<(), Trouble> {
+        let is_missing = self.live.is_none() && self.mode != Mode::Asleep;
+        let Some(base) = self.base.as_ref().filter(|_| is_missing) else {
+            return Ok(());
+        };
+        let (context, group) = (&self.context, self.group);
+        let (mut instance, made) = match &self.frozen {
+            Some(frozen) => (frozen.fork(&*context.machines, &base.spec, false)?, None),
+            None => base
+                .start(context, group, false)
+                .map(|(it, made)| (it, Some(made)))?,
+        };
+        instance.replay(context, group, applied, &self.detours)?;
+        match made {
+            None => {}
+            Some(Made::Loaded(frozen, ancestry)) => {
+                (self.frozen, self.ancestry) = (Some(frozen), ancestry);
+            }
+            Some(Made::ByInit) => self.forget_ancestry(),
+            Some(Made::Restored(digest)) => {
+                self.forget_ancestry();
+                restored(digest);
+            }
+        }
+        self.go_live(instance);
+        if self.mode == Mode::Imaged {
+            // The next call that fails will repeat nothing of this.
+            self.freeze()?;
+        }
+        Ok(())
+    }
+
+    /// The digest of the base's logical form, if no rebuild can tell it because the plugin is missing.
+    pub(super) fn digest_without_plugin(&self) -> Result<Option<Digest>, Stop> {
+        let base = self.base();
+        let base = base.filter(|base| !self.context.machines.has(&base.spec.plugin));
+        let snapshot = base.and_then(|base| base.snapshot.as_ref());
+        let digest = |it| StateSource::open(&self.context, self.group, it)?.finish();
+        snapshot.map(digest).transpose()
+    }
+
+    /// One call for these commands of a batch. The instance is gone if it fails.
+    pub(super) fn call(
+        &mut self,
+        environment: &Environment,
+        batch: &Batch,
+        ordinals: &[usize],
+    ) -> Result<Result<Output, Failure>, Stop> {
+        let live = self.live_to("call")?;
+        let before = live.fuel_used();
+        let GuestFailure { class, detail, .. } = match live.apply(environment, batch, ordinals) {
+            Ok(output) if output.replies.len() == ordinals.len() => return Ok(Ok(output)),
+            Ok(Output { replies }) => {
+                let detail = format!("{} replies to {} commands", replies.len(), ordinals.len());
+                GuestFailure::bad_result(Step::Apply, &detail)
+            }
+            Err(Trouble::Guest(failure)) => failure,
+            Err(Trouble::Stop(stop)) => return Err(stop),
+        };
+        let Some(class) = class else {
+            return Err(Stop::Host(format!("apply: unclassified error: {detail}")));
+        };
+        let fuel = live.fuel_used().saturating_sub(before);
+        // The failure has poisoned it.
+        drop(self.live.take());
+        Ok(Err(Failure {
+            class,
+            detail,
+            fuel,
+        }))
+    }
+
+    fn live_to(&mut self, what: &str) -> Result<&mut Instance, Stop> {
+        let missing = || Stop::Host(format!("no instance to {what}"));
+        self.live.as_mut().ok_or_else(missing)
+    }
+
+    /// An image in the middle of an entry, which is no part of the history; none unless the fsm is imaged.
+    pub(super) fn savepoint(&mut self) -> Result<Option<Frozen>, Stop> {
+        let live = self.live.as_mut().filter(|_| self.mode == Mode::Imaged);
+        live.map(Instance::freeze).transpose()
+    }
+
+    /// Makes the instance again from a savepoint.
+    pub(super) fn roll_back(&mut self, savepoint: &Frozen) -> Result<(), Trouble> {
+        if let Some(base) = &self.base {
+            self.go_live(savepoint.fork(&*self.context.machines, &base.spec, false)?);
+        }
+        Ok(())
+    }
+
+    /// Notes how the calls for the batch at `index` went, of which so many failed.
+    pub(super) fn note_calls(&mut self, index: Index, detour: Detour, failed: u32) {
+        self.unfrozen.is_urgent |= self.mode != Mode::Logical && detour.one_by_one && failed > 0;
+        if detour != Detour::default() && self.base.is_some() {
+            self.detours.insert(index, detour);
+        }
+    }
+
+    /// Ends the entry at `index`, which has so many bytes. Answers the fuel that it has used.
+    pub(super) fn settle(&mut self, index: Index, time: u64, bytes: usize) -> u64 {
+        let fuel = self.live.as_mut().map_or(0, |live| {
+            live.reach(index, time);
+            live.take_fuel()
+        });
+        self.unfrozen.add_entry(bytes, fuel);
+        fuel
+    }
+
+    /// Writes the logical form, for a history that is to go on as `spec`. The instance is gone afterwards.
+    pub(super) fn write_state(
+        &mut self,
+        environment: &Environment,
+        spec: &MachineSpec,
+        writer: &mut dyn SnapshotWriter,
+    ) -> Result<(), Trouble> {
+        let (Some(mut live), Some(base)) = (self.live.take(), &self.base) else {
+            return Err(Stop::Host("no instance to save".into()).into());
+        };
+        if base.spec.epoch == spec.epoch {
+            // The limits that are to come may be what it takes to save it.
+            live.set_limits(&spec.limits);
+        }
+        live.write_state(environment, &spec.limits, writer)
+    }
+
+    /// The image of the live instance, between two entries.
+    pub(super) fn freeze(&mut self) -> Result<Arc<dyn Image>, Stop> {
+        let at = self.live_to("freeze")?.at();
+        if let Some(frozen) = self.frozen.as_ref().filter(|it| it.at == at) {
+            return Ok(Arc::clone(&frozen.image));
+        }
+        // Every page that changes would be copied once more for an older image that somebody still has.
+        self.frozen = None;
+        self.published.withdraw();
+        let frozen = self.live_to("freeze").and_then(Instance::freeze);
+        (self.frozen, self.unfrozen) = (frozen.clone().ok(), Backlog::default());
+        self.publish(at, WorkerState::Running);
+        frozen.map(|frozen| frozen.image)
+    }
+
+    /// The image for the checkpoint entry with this environment.
+    pub(super) fn freeze_behind(&mut self, environment: &Environment) -> Result<Frozen, Stop> {
+        let frozen = Frozen::behind(environment, self.freeze()?);
+        // The log may lose this entry once the file is there, so no rebuild must begin before it.
+        Ok(self.frozen.insert(frozen).clone())
+    }
+
+    pub(super) fn freeze_if_due(&mut self) -> Result<(), Stop> {
+        let (Mode::Imaged, Some(live)) = (self.mode, &self.live) else {
+            return Ok(());
+        };
+        let options = self.context.options.for_memory(live.memory_bytes());
+        if self.frozen.is_none()
+            || options.freezes_after(&self.unfrozen)
+            || live.touched_pages() > options.freeze_pages
+        {
+            self.freeze()?;
+        }
+        Ok(())
+    }
+
+    /// Tidies up an imaged instance that is idle. A failed call will repeat nothing, and the instance gives up its copies
+    /// of pages: it keeps those only that have changed since the freeze before.
+    pub(super) fn rest(&mut self) -> Result<(), Stop> {
+        self.freeze()?;
+        // This changes no page, so readers keep what they have.
+        if let (Some(frozen), Some(live)) = (&mut self.frozen, &mut self.live) {
+            frozen.image = live.freeze()?.image;
+        }
+        Ok(())
+    }
+
+    /// Gives up an imaged instance and its image, if they can be made again in a moment; whether it has. `unsaved`: what
+    /// was applied since the base.
+    pub(super) fn sleep(&mut self, unsaved: &Backlog) -> bool {
+        let (Some(live), Some(base)) = (&self.live, &self.base) else {
+            return false;
+        };
+        let is_small = base.snapshot.is_none() && live.memory_bytes() <= SMALL_BYTES;
+        if (base.is_image || is_small) && !self.context.options.freezes_after(unsaved) {
+            self.unload();
+            self.mode = Mode::Asleep;
+        }
+        self.mode == Mode::Asleep
+    }
+
+    pub(super) fn wake(&mut self) {
+        if self.mode == Mode::Asleep {
+            self.mode = Mode::Imaged;
+        }
+    }
+}
+
+#[cfg(test)]
+impl Guest {
+    pub(super) fn live_mut(&mut self) -> Option<&mut Instance> {
+        self.live.as_mut()
+    }
+}

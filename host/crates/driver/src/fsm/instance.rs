@@ -1,0 +1,256 @@
+//! An instance of the guest and its place in the log. No other module calls a [`Machine`].
+
+use std::sync::Arc;
+
+use coracle_contract::{
+    Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Reply, Sink, Source,
+};
+use coracle_proto::{Entry, EntryKind, GroupId, Index};
+
+use super::effects::Output;
+use super::entries::{decode, environment, read};
+use super::options::WorkerContext;
+use super::state_file::StateSink;
+use super::stop::{Stop, Trouble};
+use super::verdict::{Detour, Detours};
+use crate::SnapshotWriter;
+use crate::payload::{Batch, Body};
+use crate::task::Step;
+
+/// A running instance and how far it has come.
+#[derive(Debug)]
+pub(super) struct Instance {
+    machine: Box<dyn Machine>,
+    at: Index,
+    /// Time of the group as of `at`.
+    time: u64,
+    /// Fuel that it had used when that was last taken.
+    fuel_taken: u64,
+}
+
+/// An image, and where in the log it was taken.
+#[derive(Debug, Clone)]
+pub(super) struct Frozen {
+    pub(super) image: Arc<dyn Image>,
+    pub(super) at: Index,
+    pub(super) time: u64,
+}
+
+impl Frozen {
+    /// An image that stands for the state behind the entry with this environment.
+    pub(super) fn behind(environment: &Environment, image: Arc<dyn Image>) -> Self {
+        let (at, time) = (environment.index, environment.time);
+        Self { image, at, time }
+    }
+
+    /// A fresh instance that is what the image is. `slack`: as for [`Machines::start`].
+    pub(super) fn fork(
+        &self,
+        machines: &dyn Machines,
+        spec: &MachineSpec,
+        slack: bool,
+    ) -> Result<Instance, Trouble> {
+        Instance::fork(machines, spec, self, slack).map_err(|it| Trouble::of(Step::Restore, it))
+    }
+}
+
+impl Instance {
+    /// A fresh instance after `init`, or after `restore` if there is a source.
+    pub(super) fn start(
+        machines: &dyn Machines,
+        spec: &MachineSpec,
+        environment: &Environment,
+        source: Option<&mut dyn Source>,
+        slack: bool,
+    ) -> Result<Self, Trouble> {
+        let step = source.as_ref().map_or(Step::Init, |_| Step::Restore);
+        let machine = machines.start(spec, environment, source, slack);
+        let machine = machine.map_err(|fault| Trouble::of(step, fault))?;
+        Ok(Self::new(machine, environment.index, environment.time))
+    }
+
+    /// [`Frozen::fork`] for a caller to whom a failure is that of another step.
+    pub(super) fn fork(
+        machines: &dyn Machines,
+        spec: &MachineSpec,
+        frozen: &Frozen,
+        slack: bool,
+    ) -> Result<Self, Fault> {
+        let machine = machines.fork(spec, &*frozen.image, slack)?;
+        Ok(Self::new(machine, frozen.at, frozen.time))
+    }
+
+    fn new(machine: Box<dyn Machine>, at: Index, time: u64) -> Self {
+        Self {
+            machine,
+            at,
+            time,
+            fuel_taken: 0,
+        }
+    }
+
+    /// The last entry that it has gone through.
+    pub(super) fn at(&self) -> Index {
+        self.at
+    }
+
+    /// The environment of a call that no entry has asked for. `wall`: the node's time. The instance keeps its own, for
+    /// the next entries must look the same to all instances.
+    pub(super) fn environment(&self, wall: u64) -> Environment {
+        Environment {
+            index: self.at,
+            time: wall.max(self.time),
+            seed: [0; 32],
+        }
+    }
+
+    /// Notes that the entry at `at` is done with.
+    pub(super) fn reach(&mut self, at: Index, time: u64) {
+        (self.at, self.time) = (at, time);
+    }
+
+    pub(super) fn is_imaged(&self) -> bool {
+        self.machine.is_imaged()
+    }
+
+    pub(super) fn asks_caller(&self) -> bool {
+        self.machine.asks_caller()
+    }
+
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.machine.memory_bytes()
+    }
+
+    pub(super) fn touched_pages(&self) -> u64 {
+        self.machine.touched_pages()
+    }
+
+    pub(super) fn fuel_used(&self) -> u64 {
+        self.machine.fuel_used()
+    }
+
+    /// The fuel that it has used since this was last asked.
+    pub(super) fn take_fuel(&mut self) -> u64 {
+        let used = self.fuel_used();
+        used.saturating_sub(std::mem::replace(&mut self.fuel_taken, used))
+    }
+
+    pub(super) fn set_limits(&mut self, limits: &Limits) {
+        self.machine.set_limits(limits);
+    }
+
+    /// One call for these commands of a batch, in ascending order.
+    pub(super) fn apply(
+        &mut self,
+        environment: &Environment,
+        batch: &Batch,
+        ordinals: &[usize],
+    ) -> Result<Output, Trouble> {
+        if let &[only] = ordinals {
+            self.machine.set_caller(batch.caller(only));
+        }
+        match ordinals.len() == batch.len() {
+            true => self.call(environment, batch.frame()),
+            false => self.call(environment, &batch.frame_of(ordinals)),
+        }
+    }
+
+    fn call(&mut self, environment: &Environment, frame: &[u8]) -> Result<Output, Trouble> {
+        let replies = self.machine.apply(environment, frame);
+        let replies = replies.map_err(|fault| Trouble::of(Step::Apply, fault))?;
+        Ok(Output { replies })
+    }
+
+    /// Repeats the calls for the entries up to `through` that succeeded the first time, and drops their output.
+    pub(super) fn replay(
+        &mut self,
+        context: &WorkerContext,
+        group: GroupId,
+        through: Index,
+        detours: &Detours,
+    ) -> Result<(), Trouble> {
+        while self.at < through {
+            for entry in &read(context, group, self.at + 1, through)? {
+                self.repeat(entry, detours.get(&entry.index))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn repeat(&mut self, entry: &Entry, detour: Option<&Detour>) -> Result<(), Trouble> {
+        if entry.kind == EntryKind::Normal {
+            let payload = decode(entry)?;
+            let environment = environment(entry.index, &payload, self.time);
+            self.time = environment.time;
+            if let Body::Commands(batch) = &payload.body {
+                self.repeat_batch(&environment, batch, detour)?;
+            }
+        }
+        self.at = entry.index;
+        Ok(())
+    }
+
+    fn repeat_batch(
+        &mut self,
+        environment: &Environment,
+        batch: &Batch,
+        detour: Option<&Detour>,
+    ) -> Result<(), Trouble> {
+        let asks_caller = self.asks_caller();
+        let as_it_was = Detour::default();
+        let detour = match detour {
+            None if !asks_caller => return self.call(environment, batch.frame()).map(drop),
+            detour => detour.unwrap_or(&as_it_was),
+        };
+        let ordinals: Vec<_> = (0..batch.len())
+            .filter(|ordinal| detour.left_out.binary_search(ordinal).is_err())
+            .collect();
+        let per_call = match detour.one_by_one || asks_caller {
+            true => 1,
+            false => batch.len(),
+        };
+        let mut calls = ordinals.chunks(per_call);
+        calls.try_for_each(|ordinals| self.apply(environment, batch, ordinals).map(drop))
+    }
+
+    /// Answers a query, which may change its memory: never on the instance that applies.
+    pub(super) fn query(
+        &mut self,
+        environment: &Environment,
+        request: &[u8],
+        caller: Option<&[u8]>,
+    ) -> Result<Reply, Fault> {
+        self.machine.set_caller(caller);
+        self.machine.query(environment, request)
+    }
+
+    /// Takes an image, and goes on as if nothing had happened.
+    pub(super) fn freeze(&mut self) -> Result<Frozen, Stop> {
+        let (at, time) = (self.at, self.time);
+        let image = self.machine.freeze();
+        let image = image.map_err(|fault| Trouble::of(Step::Snapshot, fault).unexpected(at))?;
+        Ok(Frozen { image, at, time })
+    }
+
+    /// Writes the logical form. The call changes the instance in a way that no other replica knows of, so it is the last.
+    pub(super) fn snapshot(
+        mut self,
+        environment: &Environment,
+        sink: &mut dyn Sink,
+    ) -> Result<(), Trouble> {
+        let written = self.machine.snapshot(environment, sink);
+        written.map_err(|fault| Trouble::of(Step::Snapshot, fault))
+    }
+
+    /// Writes the logical form into a snapshot file, within these limits.
+    pub(super) fn write_state(
+        self,
+        environment: &Environment,
+        limits: &Limits,
+        writer: &mut dyn SnapshotWriter,
+    ) -> Result<(), Trouble> {
+        let mut sink = StateSink::new(writer, limits.snapshot_bytes);
+        let written = self.snapshot(environment, &mut sink);
+        sink.finish().and(written)
+    }
+}

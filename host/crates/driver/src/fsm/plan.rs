@@ -1,0 +1,182 @@
+//! The plan for a batch: which of its commands the guest gets, and the verdicts of the others. It follows from the
+//! replicated state alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coracle_contract::Digest;
+use coracle_proto::LogId;
+
+use super::keys::{Key, body_digest};
+use super::runs::{Cutoff, take_back_the_rest};
+use super::sessions::Sessions;
+use super::verdict::Verdict;
+use crate::payload::{Batch, RunHeader};
+use crate::task::Outcome;
+
+/// Which commands an fsm takes, whatever their key or session.
+#[derive(Debug)]
+pub(super) enum Intake {
+    /// No state machine runs, and every command gets this verdict.
+    Closed(Verdict),
+    Suspended,
+    /// Commands of at most so many bytes.
+    Open(u64),
+}
+
+/// What is to be done with each command of a batch.
+#[derive(Debug)]
+pub(super) struct Plan {
+    actions: Vec<Action>,
+    keys: NewKeys,
+}
+
+/// Digest of the body and ordinal of the first command with a key.
+pub(super) type NewKeys = BTreeMap<Key, (Digest, usize)>;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Action {
+    Call,
+    Cut(Verdict),
+    /// It repeats an earlier one of the same batch.
+    Same(usize),
+}
+
+/// What became of the commands of a batch.
+#[derive(Debug)]
+pub(super) struct Verdicts {
+    /// One for each command.
+    pub(super) all: Vec<Verdict>,
+    /// How many calls failed.
+    pub(super) failed: u32,
+    /// The commands that a rebuild leaves out.
+    pub(super) left_out: Vec<usize>,
+    /// The keys that were used for the first time.
+    pub(super) keys: NewKeys,
+}
+
+impl Intake {
+    /// `known`: what the command's key or session says of it.
+    fn action(&self, known: Option<Action>, body: &[u8]) -> Action {
+        let bytes = body.len() as u64;
+        match (self, known) {
+            (Self::Closed(verdict), _) => Action::Cut(verdict.clone()),
+            (_, Some(action)) => action,
+            (Self::Suspended, None) => Action::Cut(Verdict::Suspended),
+            (&Self::Open(limit), None) if bytes > limit => {
+                Action::Cut(Verdict::TooLarge { bytes, limit })
+            }
+            (Self::Open(_), None) => Action::Call,
+        }
+    }
+}
+
+impl Plan {
+    pub(super) fn new(batch: &Batch, sessions: &Sessions, intake: &Intake) -> Self {
+        let mut plan = Self {
+            actions: Vec::with_capacity(batch.len()),
+            keys: NewKeys::new(),
+        };
+        let mut seen = BTreeSet::new();
+        while let Some(header) = batch.headers().get(plan.actions.len()) {
+            let ordinal = plan.actions.len();
+            match batch.run_of(ordinal) {
+                Some(run) if seen.insert(run.sequence.session) => {
+                    plan.add_run(batch, run, sessions, intake);
+                }
+                // Its turn would depend on calls that are still to come, so no leader proposes this.
+                Some(run) => plan.cut_rest(run),
+                None => {
+                    let body = batch.body(ordinal);
+                    let known = header.key.and_then(|key| plan.known(key, body, sessions));
+                    plan.actions.push(intake.action(known, body));
+                }
+            }
+        }
+        plan
+    }
+
+    fn add_run(&mut self, batch: &Batch, run: &RunHeader, sessions: &Sessions, intake: &Intake) {
+        let mut cutoff = Cutoff::default();
+        for (ordinal, known) in run.ordinals.clone().zip(sessions.known(run.sequence)) {
+            if cutoff.leaves_out(ordinal) {
+                break;
+            }
+            let action = intake.action(known.map(Action::Cut), batch.body(ordinal));
+            if let Action::Cut(verdict) = &action {
+                cutoff.note(run, verdict);
+            }
+            self.actions.push(action);
+        }
+        self.cut_rest(run);
+    }
+
+    fn cut_rest(&mut self, run: &RunHeader) {
+        let cut = Action::Cut(Verdict::OutOfOrder);
+        self.actions.resize(run.ordinals.end, cut);
+    }
+
+    /// Whether the key of the next command was used before, in the table or earlier in this batch.
+    fn known(&mut self, key: Key, body: &[u8], sessions: &Sessions) -> Option<Action> {
+        let digest = body_digest(body);
+        if let Some(keyed) = sessions.keys.get(&key) {
+            return Some(Action::Cut(if keyed.body == digest {
+                Verdict::Replayed {
+                    position: keyed.position,
+                    outcome: keyed.outcome.clone(),
+                }
+            } else {
+                Verdict::KeyReused
+            }));
+        }
+        match self.keys.get(&key) {
+            Some((first, earlier)) if *first == digest => Some(Action::Same(*earlier)),
+            Some(_) => Some(Action::Cut(Verdict::KeyReused)),
+            None => {
+                self.keys.insert(key, (digest, self.actions.len()));
+                None
+            }
+        }
+    }
+
+    /// The ordinals of the commands that the guest gets.
+    pub(super) fn calls(&self) -> Vec<usize> {
+        let ordinals = 0..self.actions.len();
+        ordinals
+            .filter(|&it| self.actions[it] == Action::Call)
+            .collect()
+    }
+
+    /// Puts the verdicts of the calls beside those of the plan, for the batch at `position`.
+    pub(super) fn conclude(
+        self,
+        position: LogId,
+        batch: &Batch,
+        called: Vec<Option<Verdict>>,
+    ) -> Verdicts {
+        let mut verdicts = Verdicts {
+            all: Vec::with_capacity(batch.len()),
+            failed: 0,
+            left_out: Vec::new(),
+            keys: self.keys,
+        };
+        for (ordinal, (action, called)) in self.actions.into_iter().zip(called).enumerate() {
+            let is_call = action == Action::Call;
+            let verdict = match action {
+                Action::Call => called.unwrap_or(Verdict::Suspended),
+                Action::Cut(verdict) => verdict,
+                Action::Same(earlier) => verdicts.all[earlier].repeated(position),
+            };
+            match verdict {
+                Verdict::Applied(Outcome::Ok(_) | Outcome::Refused(_)) if is_call => {}
+                Verdict::Applied(Outcome::Failed(_)) if is_call => {
+                    verdicts.failed += 1;
+                    verdicts.left_out.push(ordinal);
+                }
+                _ => verdicts.left_out.push(ordinal),
+            }
+            verdicts.all.push(verdict);
+        }
+        take_back_the_rest(batch, &mut verdicts.all);
+        verdicts
+    }
+}

@@ -1,0 +1,348 @@
+//! What all replicas have alike at an index, beside the guest's own state. It follows from the log and the effects of
+//! calls alone, and a snapshot saves and installs it as one value.
+
+use coracle_contract::{Digest, Environment, MachineSpec, is_first_epoch};
+use coracle_proto::{Configuration, GroupId, Index, LogId};
+
+use super::chain::{Chain, ChainHead, Link};
+use super::effects::Effects;
+use super::header::{SessionSummary, SnapshotHeader};
+use super::keys::{Keyed, Keys};
+use super::label::Label;
+use super::options::{MAX_FAILURES, WorkerContext};
+use super::plan::{Intake, Plan, Verdicts};
+use super::runs::EntryResult;
+use super::sessions::Sessions;
+use super::state_file::{read_header, write_sessions};
+use super::stop::{GuestFailure, Stop};
+use super::verdict::{Detour, Verdict};
+use crate::payload::{Batch, Body};
+use crate::task::Outcome;
+use crate::{SnapshotRef, SnapshotWriter};
+
+/// The replicated state of one group. A further table is a field here: [`record`](Self::record) fills it from the
+/// effects, [`write_tables`](Self::write_tables) saves it, and [`read`](Self::read) installs it.
+#[derive(Debug, Clone)]
+pub(super) struct Replicated {
+    phase: Phase,
+    applied: Index,
+    /// Time of the last entry that had one.
+    time: u64,
+    configuration: Configuration,
+    sessions: Sessions,
+    chain: Chain,
+    /// The last entry of a snapshot, whose link the chain lacks until the logical form was read.
+    unlinked: Option<Index>,
+    /// Commands that failed since the last checkpoint.
+    failures: u32,
+    /// There was no command, upgrade or snapshot yet.
+    is_fresh: bool,
+}
+
+/// Where the state machine is in its life, as the log says.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// No `Create` was applied.
+    Empty,
+    /// `Create` was applied and failed like this.
+    Failed {
+        outcome: Outcome,
+        reason: String,
+    },
+    Running(MachineSpec),
+    /// `Retire` was applied.
+    Retired,
+}
+
+/// A batch whose effects are recorded.
+#[derive(Debug)]
+pub(super) struct Recorded {
+    pub(super) result: EntryResult,
+    pub(super) detour: Detour,
+    /// How many of its commands failed.
+    pub(super) failed: u32,
+    /// How many older keys were forgotten for its own.
+    pub(super) forgotten: usize,
+}
+
+impl Replicated {
+    /// The state before the first entry of a log that begins above `base`.
+    pub(super) fn new(base: Index, configuration: Configuration) -> Self {
+        Self {
+            phase: Phase::Empty,
+            applied: base,
+            time: 0,
+            configuration,
+            sessions: Sessions::default(),
+            chain: Chain::new(),
+            unlinked: None,
+            failures: 0,
+            is_fresh: true,
+        }
+    }
+
+    /// The state in a snapshot, and the header of that.
+    pub(super) fn read(
+        context: &WorkerContext,
+        group: GroupId,
+        snapshot: &SnapshotRef,
+    ) -> Result<(Self, SnapshotHeader), Stop> {
+        let (header, sessions) = read_header(context, group, snapshot)?;
+        let (applied, mut chain) = (header.last.index, header.chain.clone());
+        if header.image.is_some() {
+            chain.push_history_point(applied);
+        }
+        let replicated = Self {
+            phase: Phase::Running(header.spec.clone()),
+            applied,
+            time: header.environment.time,
+            configuration: header.configuration.clone(),
+            sessions,
+            chain,
+            unlinked: header.image.is_none().then_some(applied),
+            failures: 0,
+            is_fresh: false,
+        };
+        Ok((replicated, header))
+    }
+
+    /// The header of a snapshot at the entry `last`, from which the fsm goes on as `spec`; without an image.
+    pub(super) fn header(
+        &self,
+        (group, last): (GroupId, LogId),
+        environment: &Environment,
+        spec: &MachineSpec,
+        skipped: Index,
+    ) -> SnapshotHeader {
+        SnapshotHeader {
+            group,
+            last,
+            configuration: self.configuration.clone(),
+            environment: *environment,
+            spec: spec.clone(),
+            sessions: SessionSummary {
+                commands: self.keys() as u64,
+            },
+            chain: self.chain.clone(),
+            skipped,
+            image: None,
+        }
+    }
+
+    /// Writes what is not in the header of a snapshot.
+    pub(super) fn write_tables(
+        &self,
+        writer: &mut dyn SnapshotWriter,
+        label: Option<Label>,
+    ) -> Result<(), Stop> {
+        write_sessions(writer, &self.sessions, label)
+    }
+
+    pub(super) fn phase(&self) -> &Phase {
+        &self.phase
+    }
+
+    /// What runs, if anything does.
+    pub(super) fn spec(&self) -> Option<&MachineSpec> {
+        match &self.phase {
+            Phase::Running(spec) => Some(spec),
+            _ => None,
+        }
+    }
+
+    pub(super) fn applied(&self) -> Index {
+        self.applied
+    }
+
+    pub(super) fn time(&self) -> u64 {
+        self.time
+    }
+
+    pub(super) fn configuration(&self) -> &Configuration {
+        &self.configuration
+    }
+
+    pub(super) fn chain(&self) -> &Chain {
+        &self.chain
+    }
+
+    pub(super) fn failures(&self) -> u32 {
+        self.failures
+    }
+
+    pub(super) fn is_fresh(&self) -> bool {
+        self.is_fresh
+    }
+
+    /// How many idempotency keys are remembered.
+    pub(super) fn keys(&self) -> usize {
+        self.sessions.keys.len()
+    }
+
+    /// Memory that the tables take.
+    pub(super) fn bytes(&self) -> usize {
+        self.sessions.bytes()
+    }
+
+    /// What everything gets while no state machine runs.
+    pub(super) fn refusal(&self) -> Verdict {
+        match self.phase {
+            Phase::Retired => Verdict::Retired,
+            _ => Verdict::NotRunning,
+        }
+    }
+
+    /// The verdict of a `Create`, unless it is the first one.
+    pub(super) fn created_before(&self) -> Option<Verdict> {
+        match &self.phase {
+            Phase::Empty => None,
+            Phase::Failed { outcome, .. } => Some(Verdict::Applied(outcome.clone())),
+            Phase::Running(_) => Some(Verdict::DONE),
+            Phase::Retired => Some(Verdict::Retired),
+        }
+    }
+
+    /// The guest has started, or goes on, as `spec`.
+    pub(super) fn run(&mut self, spec: &MachineSpec) {
+        self.phase = Phase::Running(spec.clone());
+    }
+
+    /// The guest could not start, and never will.
+    pub(super) fn fail(&mut self, failure: &GuestFailure) {
+        let reason = match failure.class {
+            Some(class) => format!("{} failed: {class}\n{}", failure.step, failure.detail),
+            None => format!("{} refused: {}", failure.step, failure.detail),
+        };
+        let outcome = failure.outcome();
+        self.phase = Phase::Failed { outcome, reason };
+    }
+
+    /// From here on all replicas are equal again, also one that has passed over what it stood still at.
+    pub(super) fn retire(&mut self) {
+        (self.phase, self.chain) = (Phase::Retired, Chain::new());
+    }
+
+    /// Goes past an entry of an fsm that is to be removed, without applying it.
+    pub(super) fn pass_over(&mut self, index: Index) {
+        self.applied = index;
+    }
+
+    pub(super) fn configure(&mut self, configuration: Configuration) {
+        self.configuration = configuration;
+    }
+
+    /// Takes the keys of a snapshot that a user has brought. Sessions follow the log and not the state: their clients go
+    /// on where they are.
+    pub(super) fn replace_keys(&mut self, keys: Keys) {
+        self.sessions.keys = keys;
+    }
+
+    /// Notes a command, an upgrade or a snapshot: a restore that wants a fresh fsm is refused from now on.
+    pub(super) fn mark_used(&mut self) {
+        self.is_fresh = false;
+    }
+
+    /// Decides which commands of a batch the guest gets.
+    pub(super) fn plan(&self, batch: &Batch) -> Plan {
+        let intake = match self.spec() {
+            None => Intake::Closed(self.refusal()),
+            Some(_) if self.failures >= MAX_FAILURES => Intake::Suspended,
+            Some(spec) => Intake::Open(spec.limits.command_bytes),
+        };
+        Plan::new(batch, &self.sessions, &intake)
+    }
+
+    /// Takes the effects of the batch at `position` into the tables.
+    pub(super) fn record(
+        &mut self,
+        position: LogId,
+        batch: &Batch,
+        plan: Plan,
+        effects: Effects,
+    ) -> Recorded {
+        let verdicts = plan.conclude(position, batch, effects.verdicts);
+        let forgotten = self.remember(position, batch, &verdicts);
+        self.mark_used();
+        Recorded {
+            result: EntryResult {
+                verdicts: verdicts.all,
+                explained: effects.explained,
+                runs: batch.runs().iter().map(|it| it.ordinals.clone()).collect(),
+            },
+            detour: Detour {
+                left_out: verdicts.left_out,
+                one_by_one: effects.one_by_one,
+            },
+            failed: verdicts.failed,
+            forgotten,
+        }
+    }
+
+    /// Keeps the outcomes for retries. Answers how many older keys are forgotten.
+    fn remember(&mut self, position: LogId, batch: &Batch, verdicts: &Verdicts) -> usize {
+        for run in batch.runs() {
+            let its = &verdicts.all[run.ordinals.clone()];
+            self.sessions.advance(run.sequence, position, its);
+        }
+        self.sessions.make_room();
+        let mut forgotten = 0;
+        for (header, verdict) in batch.headers().iter().zip(&verdicts.all) {
+            if let (Some(key), Verdict::Applied(outcome)) = (header.key, verdict)
+                && let Some(&(body, _)) = verdicts.keys.get(&key)
+            {
+                forgotten += self.sessions.keys.insert(Keyed {
+                    key,
+                    body,
+                    position,
+                    outcome: outcome.clone(),
+                });
+            }
+        }
+        forgotten
+    }
+
+    /// Counts commands that have failed toward the suspension of the fsm.
+    pub(super) fn count_failures(&mut self, failed: u32) {
+        self.failures += failed;
+    }
+
+    /// The link of a host entry that has saved nothing.
+    pub(super) fn link_of(&self, body: &Body) -> Link {
+        let is_old = matches!(
+            body,
+            Body::Checkpoint | Body::Activate(_) | Body::Restore { .. }
+        );
+        match is_old && self.spec().is_some_and(|spec| is_first_epoch(spec.epoch)) {
+            true => Link::FirstEpoch,
+            false => Link::Plain,
+        }
+    }
+
+    /// Ends the entry at `index`. Answers the head of the chain, if replicas can compare it as it is.
+    pub(super) fn settle(
+        &mut self,
+        index: Index,
+        time: u64,
+        verdicts: &[Verdict],
+        link: Link,
+    ) -> Option<ChainHead> {
+        (self.applied, self.time) = (index, time);
+        if link.is_checkpoint() {
+            self.failures = 0;
+            self.mark_used();
+        }
+        self.chain.append(index, verdicts, link)
+    }
+
+    /// Whether the chain lacks the link of the snapshot that was installed.
+    pub(super) fn is_unlinked(&self) -> bool {
+        self.unlinked.is_some()
+    }
+
+    /// Appends that link, if it is missing. `state`: the digest of the snapshot's logical form.
+    pub(super) fn link_snapshot(&mut self, state: Digest) -> Option<ChainHead> {
+        let index = self.unlinked.take()?;
+        self.chain
+            .append(index, &[Verdict::DONE], Link::State(state))
+    }
+}

@@ -1,0 +1,275 @@
+//! The snapshots of one group: the newest that is durable, those that the saver is still to write, and when the next is due.
+//!
+//! A logical form is written at once. For an image the worker goes on, and whoever has asked for the checkpoint is answered
+//! when the file is there.
+
+use std::collections::VecDeque;
+
+use coracle_proto::{GroupId, Index, LogId};
+
+use super::base::Base;
+use super::chain::ChainHead;
+use super::guest::Guest;
+use super::header::SnapshotHeader;
+use super::label::Label;
+use super::options::{Backlog, WorkerContext, WorkerOptions};
+use super::outbox::Outbox;
+use super::replicated::Replicated;
+use super::saver::{Save, Saved, Saver};
+use super::stop::{Stop, Trouble};
+use super::verdict::Verdict;
+use crate::task::{Answer, Doubt, NotApplied, Progress, Report, Step, WaiterId};
+use crate::{SnapshotRef, SnapshotWriter};
+
+/// The snapshot files of one group, as far as its worker knows them.
+#[derive(Debug)]
+pub(super) struct Snapshots {
+    context: WorkerContext,
+    group: GroupId,
+    newest: Option<SnapshotRef>,
+    /// What was applied since the last attempt of a checkpoint.
+    backlog: Backlog,
+    saver: Saver,
+    /// The checkpoints whose files are not durable yet, oldest first.
+    unsaved: VecDeque<Unsaved>,
+    /// The heads at checkpoints whose images were digested since the last publication.
+    heads: Vec<ChainHead>,
+}
+
+#[derive(Debug)]
+struct Unsaved {
+    position: LogId,
+    waiters: Vec<WaiterId>,
+}
+
+impl Snapshots {
+    pub(super) fn new(group: GroupId, context: WorkerContext, saver: Saver) -> Self {
+        Self {
+            context,
+            group,
+            newest: None,
+            backlog: Backlog::default(),
+            saver,
+            unsaved: VecDeque::new(),
+            heads: Vec::new(),
+        }
+    }
+
+    pub(super) fn set_options(&mut self, options: WorkerOptions) {
+        self.context.options = options;
+    }
+
+    pub(super) fn saver(&self) -> &Saver {
+        &self.saver
+    }
+
+    pub(super) fn newest(&self) -> Option<&SnapshotRef> {
+        self.newest.as_ref()
+    }
+
+    /// The last index of the newest one; 0 if there is none.
+    pub(super) fn index(&self) -> Index {
+        self.newest().map_or(0, |it| it.last.index)
+    }
+
+    /// How many files are not durable yet.
+    pub(super) fn unsaved(&self) -> usize {
+        self.unsaved.len()
+    }
+
+    pub(super) fn backlog(&self) -> &Backlog {
+        &self.backlog
+    }
+
+    /// Counts an entry toward the next checkpoint.
+    pub(super) fn count_entry(&mut self, bytes: usize, fuel: u64) {
+        self.backlog.add_entry(bytes, fuel);
+    }
+
+    /// Counts fuel that no entry has reported toward the next checkpoint.
+    pub(super) fn count_fuel(&mut self, fuel: u64) {
+        self.backlog.fuel = self.backlog.fuel.saturating_add(fuel);
+    }
+
+    /// The next checkpoint is due at once.
+    pub(super) fn make_urgent(&mut self) {
+        self.backlog.is_urgent = true;
+    }
+
+    /// A checkpoint was tried. Also if it has failed, the next is due after as much again, or one would be tried at every entry.
+    pub(super) fn restart_count(&mut self) {
+        self.backlog = Backlog::default();
+    }
+
+    /// Whether it has come one of so many parts of the way to the next checkpoint.
+    pub(super) fn is_due(&self, parts: u64) -> bool {
+        let (backlog, options) = (&self.backlog, &self.context.options);
+        backlog.is_urgent
+            || backlog.entries > options.checkpoint_entries / parts
+            || backlog.bytes > options.checkpoint_bytes / parts
+            || backlog.fuel > options.checkpoint_fuel / parts
+    }
+
+    /// The heads of the chain with the digests of their images, each once.
+    pub(super) fn take_heads(&mut self) -> impl Iterator<Item = ChainHead> {
+        self.heads.drain(..)
+    }
+
+    /// Goes on from another replica's snapshot, or from its own after a restart.
+    pub(super) fn install(
+        &mut self,
+        header: &SnapshotHeader,
+        snapshot: SnapshotRef,
+        outbox: &mut Outbox,
+    ) {
+        self.heads = header.head_with_image().into_iter().collect();
+        self.newest = Some(snapshot);
+        self.give_up(Doubt::Covered, false, outbox);
+        self.restart_count();
+    }
+
+    /// Goes back to this snapshot, or to none. No file of the history that ends is left on the disk.
+    pub(super) fn return_to(&mut self, snapshot: Option<SnapshotRef>, outbox: &mut Outbox) {
+        // First, because a file that is given up may be the very same.
+        self.newest = snapshot;
+        self.give_up(Doubt::Covered, true, outbox);
+    }
+
+    /// Another replica's file takes the place of one that was lost, if both are of the same entry.
+    pub(super) fn replace_file(&mut self, snapshot: SnapshotRef) {
+        if let Some(own) = self.newest.as_mut().filter(|it| it.last == snapshot.last) {
+            *own = snapshot;
+        }
+    }
+
+    /// Writes a file with the logical form, which `state` gives. It counts once it is [accepted](Self::accept).
+    pub(super) fn write(
+        &self,
+        header: &SnapshotHeader,
+        replicated: &Replicated,
+        state: impl FnOnce(&mut dyn SnapshotWriter) -> Result<(), Trouble>,
+    ) -> Result<SnapshotRef, Trouble> {
+        let files = &self.context.snapshots;
+        let mut writer = files.create(self.group, header.last, &header.encode())?;
+        replicated.write_tables(writer.as_mut(), Label::of(&self.context.directory, header))?;
+        state(writer.as_mut())?;
+        Ok(header.reference(writer.finish()?))
+    }
+
+    /// Makes a durable file with this header the newest one.
+    pub(super) fn accept(
+        &mut self,
+        header: &SnapshotHeader,
+        snapshot: SnapshotRef,
+        outbox: &mut Outbox,
+    ) {
+        self.heads.extend(header.head_with_image());
+        self.newest = Some(snapshot.clone());
+        outbox.progress(Progress::Checkpointed(snapshot));
+    }
+
+    /// Removes a file from which no replica must go on, for an entry that has its effect in it may be skipped.
+    pub(super) fn discard(&self, snapshot: &SnapshotRef) {
+        // What cannot be removed now goes with the next checkpoint.
+        let _kept = self.context.snapshots.discard(self.group, snapshot);
+    }
+
+    /// Leaves an image to the saver.
+    pub(super) fn save_later(&mut self, save: Save, outbox: &mut Outbox) {
+        self.unsaved.push_back(Unsaved {
+            position: save.header.last,
+            waiters: Vec::new(),
+        });
+        self.saver.push(save);
+        outbox.report(Report::SaveDue);
+    }
+
+    /// Does the saver's work until so many files are left to write.
+    pub(super) fn save_until(
+        &mut self,
+        left: usize,
+        guest: &mut Guest,
+        outbox: &mut Outbox,
+    ) -> Result<(), Stop> {
+        self.take_saved(guest, outbox)?;
+        while self.unsaved.len() > left {
+            self.saver.finish_one();
+            self.take_saved(guest, outbox)?;
+        }
+        Ok(())
+    }
+
+    /// Takes in what the saver has done. Each file becomes the base of the guest's history.
+    pub(super) fn take_saved(
+        &mut self,
+        guest: &mut Guest,
+        outbox: &mut Outbox,
+    ) -> Result<(), Stop> {
+        let mut last = Ok(());
+        for (position, saved) in self.saver.take_done() {
+            match self.unsaved.front() {
+                Some(it) if it.position == position => {
+                    last = saved.map(|saved| self.finish(saved, guest, outbox));
+                }
+                _ => self.drop_unwanted(saved),
+            }
+        }
+        last
+    }
+
+    fn finish(&mut self, saved: Saved, guest: &mut Guest, outbox: &mut Outbox) {
+        let answer = answer(saved.snapshot.last, saved.lacks_state);
+        self.hold_answers(outbox);
+        let waiters = self.unsaved.pop_front().map(|it| it.waiters);
+        outbox.answer_all(waiters.unwrap_or_default(), &answer);
+        guest.rebase(Base::of(&saved.header, &saved.snapshot));
+        self.accept(&saved.header, saved.snapshot, outbox);
+    }
+
+    fn drop_unwanted(&self, saved: Result<Saved, Stop>) {
+        if let Ok(Saved { snapshot, .. }) = saved
+            && self.newest() != Some(&snapshot)
+        {
+            self.discard(&snapshot);
+        }
+    }
+
+    /// Gives up the files that are not durable yet: the history that they belong to has ended. `wait`: none of them is
+    /// left on the disk afterwards.
+    pub(super) fn give_up(&mut self, reason: Doubt, wait: bool, outbox: &mut Outbox) {
+        self.saver.cancel(wait);
+        self.release_answers(&Answer::Unknown { reason }, outbox);
+        self.unsaved.clear();
+        for (_, saved) in self.saver.take_done() {
+            self.drop_unwanted(saved);
+        }
+    }
+
+    /// Keeps back the answers to those who wait for a file.
+    pub(super) fn hold_answers(&mut self, outbox: &mut Outbox) {
+        for unsaved in &mut self.unsaved {
+            outbox.withhold(unsaved.position, &mut unsaved.waiters);
+        }
+    }
+
+    /// Gives those who wait for a file this answer instead.
+    pub(super) fn release_answers(&mut self, answer: &Answer, outbox: &mut Outbox) {
+        self.hold_answers(outbox);
+        let waiters = self.unsaved.iter_mut().flat_map(|it| it.waiters.drain(..));
+        outbox.answer_all(waiters, answer);
+    }
+}
+
+/// The answer to the checkpoint at `position`, whose file is durable.
+fn answer(position: LogId, lacks_state: Option<Trouble>) -> Answer {
+    match lacks_state {
+        None => Verdict::DONE.answer(position, None),
+        Some(Trouble::Guest(failure)) => {
+            Verdict::Applied(failure.outcome()).answer(position, failure.explanation())
+        }
+        Some(Trouble::Stop(Stop::NoRoom(_))) => Answer::NotApplied(NotApplied::DiskFull),
+        Some(Trouble::Stop(stop)) => Answer::NotApplied(NotApplied::Starved {
+            reason: format!("{}: {stop}", Step::Snapshot),
+        }),
+    }
+}

@@ -1,0 +1,173 @@
+//! Why something did not happen: the guest has failed, or this node must stop. The two are never mixed (docs/design.md,
+//! "Three kinds of failure").
+
+use std::io;
+
+use coracle_contract::{Digest, Explanation, FailureClass, Fault, printable};
+use coracle_proto::Index;
+
+use super::options::MAX_MESSAGE_BYTES;
+use crate::task::{Outcome, Step};
+use crate::{LogError, SnapshotError};
+
+/// Why something did not happen.
+#[derive(Debug)]
+pub(super) enum Trouble {
+    /// The guest's doing: the same on every replica.
+    Guest(GuestFailure),
+    /// This node's.
+    Stop(Stop),
+}
+
+/// A failed call to the guest.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct GuestFailure {
+    pub(super) step: Step,
+    /// `None`: the guest returned an error of its own.
+    pub(super) class: Option<FailureClass>,
+    /// The guest's own error.
+    pub(super) message: Vec<u8>,
+    /// For people.
+    pub(super) detail: Explanation,
+}
+
+/// Why this replica cannot go on now.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Stop {
+    /// Until this plugin is here.
+    #[error("plugin {0} is missing")]
+    PluginMissing(Digest),
+    /// Entries or a snapshot file are gone or damaged: another snapshot must come.
+    #[error("{0}")]
+    Gone(String),
+    /// Until this image is here, or a newer snapshot.
+    #[error("{1}")]
+    ImageMissing(Digest, String),
+    /// Until there is room on the disk.
+    #[error("{0}")]
+    NoRoom(String),
+    /// This host could not give the state machine what it asked for. The instance is lost, and made again
+    /// when there is room.
+    #[error("{0}")]
+    Starved(String),
+    /// Until another build of the host takes over: this one does not know the machine's rules.
+    #[error("{0}")]
+    Unsupported(String),
+    /// For good.
+    #[error("{0}")]
+    Host(String),
+    /// For good, and with it the node: its log is damaged.
+    #[error("{0}")]
+    Log(String),
+}
+
+impl GuestFailure {
+    /// A state that is larger than the fsm's limit.
+    pub(super) fn overflow(step: Step) -> Self {
+        Self::bad_result(step, "the snapshot is larger than its limit")
+    }
+
+    /// Bytes that the host cannot accept.
+    pub(super) fn bad_result(step: Step, detail: &str) -> Self {
+        Self {
+            step,
+            class: Some(FailureClass::BadResult),
+            message: Vec::new(),
+            detail: detail.into(),
+        }
+    }
+
+    /// The replicated form of the failure, for a host entry.
+    pub(super) fn outcome(&self) -> Outcome {
+        Outcome::HostEntryFailed {
+            step: self.step,
+            class: self.class,
+            message: self.message.clone(),
+        }
+    }
+
+    /// What whoever waits is told beside the outcome. A guest that refuses says why itself.
+    pub(super) fn explanation(&self) -> Option<&Explanation> {
+        self.class.map(|_| &self.detail)
+    }
+}
+
+impl Trouble {
+    pub(super) fn of(step: Step, fault: Fault) -> Self {
+        match fault {
+            Fault::Refused(mut message) => {
+                message.truncate(MAX_MESSAGE_BYTES);
+                Self::Guest(GuestFailure {
+                    step,
+                    class: None,
+                    detail: (&*printable(&String::from_utf8_lossy(&message))).into(),
+                    message,
+                })
+            }
+            Fault::Failed { class, detail } => Self::Guest(GuestFailure {
+                step,
+                class: Some(class),
+                message: Vec::new(),
+                detail,
+            }),
+            Fault::Unsupported(reason) => Self::Stop(Stop::Unsupported(reason)),
+            Fault::NoRoom(reason) => Self::Stop(Stop::Starved(reason)),
+            Fault::Host(reason) => Self::Stop(Stop::Host(format!("{step}: {reason}"))),
+        }
+    }
+
+    /// In a place where the guest has done the same before and cannot fail now.
+    pub(super) fn unexpected(self, at: Index) -> Stop {
+        match self {
+            Self::Stop(stop) => stop,
+            Self::Guest(failure) => Stop::Host(format!(
+                "rebuild at index {at} differs: {} failed: {} {:?}",
+                failure.step, failure.detail, failure.class
+            )),
+        }
+    }
+}
+
+impl From<Stop> for Trouble {
+    fn from(stop: Stop) -> Self {
+        Self::Stop(stop)
+    }
+}
+
+impl From<GuestFailure> for Trouble {
+    fn from(failure: GuestFailure) -> Self {
+        Self::Guest(failure)
+    }
+}
+
+impl From<SnapshotError> for Trouble {
+    fn from(error: SnapshotError) -> Self {
+        Self::Stop(error.into())
+    }
+}
+
+impl From<LogError> for Stop {
+    fn from(error: LogError) -> Self {
+        match error {
+            LogError::Compacted { .. } => Self::Gone(error.to_string()),
+            error => Self::Log(error.to_string()),
+        }
+    }
+}
+
+impl From<SnapshotError> for Stop {
+    fn from(error: SnapshotError) -> Self {
+        match &error {
+            SnapshotError::Missing { .. } | SnapshotError::Damaged { .. } => {
+                Self::Gone(error.to_string())
+            }
+            SnapshotError::Io { source, .. } if is_full(source) => Self::NoRoom(error.to_string()),
+            SnapshotError::Io { .. } => Self::Host(error.to_string()),
+        }
+    }
+}
+
+fn is_full(error: &io::Error) -> bool {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+    matches!(error.kind(), StorageFull | QuotaExceeded)
+}

@@ -1,0 +1,103 @@
+//! An upload: a snapshot file that a user has brought, for an fsm to be restored from. Entries call it an image.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use coracle_contract::{Digest, Image, MachineSpec, Machines, is_first_epoch};
+
+use super::header::SnapshotHeader;
+use super::image_file::load;
+use super::keys::Keys;
+use super::options::CHUNK_BYTES;
+use super::state_file::read_sessions;
+use super::stop::{GuestFailure, Stop, Trouble};
+use crate::task::Step;
+use crate::{Section, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
+
+/// An upload that is open. Its keys are read first, and then its image or its logical form.
+#[derive(Debug)]
+pub(super) struct Upload {
+    digest: Digest,
+    header: SnapshotHeader,
+    reader: Box<dyn SnapshotReader>,
+}
+
+impl Upload {
+    /// Opens it for an fsm with this spec.
+    pub(super) fn open(
+        files: &dyn SnapshotStore,
+        digest: Digest,
+        spec: &MachineSpec,
+    ) -> Result<Self, Trouble> {
+        let opened = match is_first_epoch(spec.epoch) {
+            true => files.open_image_of_first_epoch(&digest),
+            false => files.open_image(&digest),
+        };
+        let reader = opened.map_err(|error| match error {
+            SnapshotError::Io { .. } => error.into(),
+            _ => missing(digest, error),
+        })?;
+        let header = SnapshotHeader::decode(reader.header()).map_err(unreadable)?;
+        Ok(Self {
+            digest,
+            header,
+            reader,
+        })
+    }
+
+    pub(super) fn keys(&mut self) -> Result<Keys, Trouble> {
+        let read = read_sessions(self.reader.as_mut());
+        let sessions = read.map_err(|_| missing(self.digest, "it is damaged"))?;
+        Ok(sessions.map_err(unreadable)?.keys)
+    }
+
+    /// Its image, if it has no logical form. `is_imaged`: whether the fsm with this spec is.
+    pub(super) fn only_image(
+        &mut self,
+        machines: &dyn Machines,
+        spec: &MachineSpec,
+        is_imaged: bool,
+    ) -> Result<Option<Arc<dyn Image>>, Trouble> {
+        let Some(summary) = self.header.image.as_ref().filter(|it| !it.has_state) else {
+            return Ok(None);
+        };
+        let plugin = self.header.spec.plugin;
+        if plugin != spec.plugin || !is_imaged {
+            return Err(unreadable(format_args!(
+                "the file has only an image of plugin {plugin}, which the fsm does not run now: try again, and a leader of this \
+                 release converts it first"
+            )));
+        }
+        let loaded = load(machines, spec, &summary.outline, self.reader.as_mut());
+        loaded.map_err(|it| missing(self.digest, it))?.map(Some)
+    }
+
+    /// Copies its logical form, which may have `limit` bytes.
+    pub(super) fn copy_state(
+        mut self,
+        limit: u64,
+        writer: &mut dyn SnapshotWriter,
+    ) -> Result<(), Trouble> {
+        let mut left = limit;
+        loop {
+            let chunk = self.reader.read(Section::State, CHUNK_BYTES);
+            let chunk = chunk.map_err(|error| missing(self.digest, error))?;
+            if chunk.is_empty() {
+                return Ok(());
+            }
+            let rest = left.checked_sub(chunk.len() as u64);
+            left = rest.ok_or_else(|| GuestFailure::overflow(Step::Restore))?;
+            writer.write(Section::State, &chunk)?;
+        }
+    }
+}
+
+/// This node's copy is of no use, and another one may be.
+fn missing(digest: Digest, reason: impl Display) -> Trouble {
+    Stop::ImageMissing(digest, format!("image {digest}: {reason}")).into()
+}
+
+/// Every replica finds the same.
+fn unreadable(reason: impl Display) -> Trouble {
+    GuestFailure::bad_result(Step::Restore, &reason.to_string()).into()
+}
