@@ -35,22 +35,21 @@ fn file(cluster: &Cluster, name: &str, text: &str) -> String {
 
 /// Has node 2 ask the leader for a state that will never be there. The client is told when its time is over, and the call
 /// goes on waiting at the leader, as a command does for a slow fsm.
-fn wait_at_the_leader(cluster: &Cluster, fsm: &str, bytes: usize) -> TcpStream {
+fn wait_at_the_leader(cluster: &Cluster, fsm: &str, bytes: usize, seconds: u64) -> TcpStream {
     let address = cluster.http(2).trim_start_matches("http://");
     let mut stream = TcpStream::connect(address).expect("it listens");
     let request = format!(
         "POST /v1/fsms/{fsm}/query HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\
          Authorization: Bearer {TOKEN}\r\nCoracle-Consistency: leader\r\nCoracle-Min-Index: 1000000000\r\n\
-         Coracle-Timeout: 3s\r\nContent-Length: {bytes}\r\n\r\n{}",
+         Coracle-Timeout: {seconds}s\r\nContent-Length: {bytes}\r\n\r\n{}",
         "x".repeat(bytes)
     );
     stream.write_all(request.as_bytes()).expect("it is taken");
     stream
 }
 
-/// Four fsms get so many calls of so many bytes in each round, all through a node that has to pass them on.
-fn way_stays_open(rounds: usize, calls: usize, bytes: usize) {
-    let _turn = runner::turn();
+/// Two nodes, with four fsms that are to be slow and two healthy ones. Node 2 has none of them, and passes their calls on.
+fn passing_on() -> (Cluster, [String; 4], [String; 2]) {
     let cluster = with_tenants(2);
     let slow = [1, 2, 3, 4].map(|it| format!("{ATTACKER}/slow{it}"));
     let healthy = [NEIGHBOUR.to_owned(), format!("{ATTACKER}/healthy")];
@@ -66,10 +65,38 @@ fn way_stays_open(rounds: usize, calls: usize, bytes: usize) {
             }
         });
     }
+    (cluster, slow, healthy)
+}
+
+#[test]
+fn a_healthy_fsm_is_served_while_hundreds_wait_for_slow_ones() {
+    let _turn = runner::turn();
+    let (cluster, slow, healthy) = passing_on();
+    let asked = slow.iter().cycle().take(800);
+    let _waiting: Vec<_> = asked
+        .map(|it| wait_at_the_leader(&cluster, it, 5, 300))
+        .collect();
+    let client = cluster.client_of(&[2]);
+    eventually("hundreds of them to be in progress", || {
+        let metrics = cluster.run(client.metrics()).map_err(|it| it.to_string())?;
+        let mut lines = metrics.lines();
+        let count = lines.find_map(|it| it.strip_prefix("coracle_http_inflight ")?.parse().ok());
+        let count: u64 = count.unwrap_or(0);
+        (count > 300).then_some(()).ok_or(format!("{count}"))
+    });
+    for fsm in &healthy {
+        cluster.run(client.apply(fsm, "put a 1".into())).expect(fsm);
+    }
+}
+
+/// The slow fsms get so many calls of so many bytes in each round, whose clients give up.
+fn way_stays_open(rounds: usize, calls: usize, bytes: usize) {
+    let _turn = runner::turn();
+    let (cluster, slow, healthy) = passing_on();
     for _ in 0..rounds {
         let asked = slow.iter().cycle().take(calls);
         let asked: Vec<_> = asked
-            .map(|it| wait_at_the_leader(&cluster, it, bytes))
+            .map(|it| wait_at_the_leader(&cluster, it, bytes, 3))
             .collect();
         for mut stream in asked {
             stream.read_to_end(&mut Vec::new()).expect("an answer");
