@@ -38,6 +38,7 @@ fn file(cluster: &Cluster, name: &str, text: &str) -> String {
 fn wait_at_the_leader(cluster: &Cluster, fsm: &str, bytes: usize, seconds: u64) -> TcpStream {
     let address = cluster.http(2).trim_start_matches("http://");
     let mut stream = TcpStream::connect(address).expect("it listens");
+    let fsm = fsm.replace('/', "%2F");
     let request = format!(
         "POST /v1/fsms/{fsm}/query HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\
          Authorization: Bearer {TOKEN}\r\nCoracle-Consistency: leader\r\nCoracle-Min-Index: 1000000000\r\n\
@@ -99,7 +100,10 @@ fn way_stays_open(rounds: usize, calls: usize, bytes: usize) {
             .map(|it| wait_at_the_leader(&cluster, it, bytes, 3))
             .collect();
         for mut stream in asked {
-            stream.read_to_end(&mut Vec::new()).expect("an answer");
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).expect("an answer");
+            let is_turned_away = ["503", "429", "504"].contains(&&answer[9..12]);
+            assert!(is_turned_away, "{answer}");
         }
     }
     let client = cluster.client_of(&[2]);
