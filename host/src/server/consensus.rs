@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use coracle_driver::payload::{self, Body};
 use coracle_driver::task::{Answer, NotApplied, WaiterId};
 use coracle_driver::{Event, Node, Outbox};
-use coracle_proto::{Entry, Envelope, GroupId, Message, NodeId};
+use coracle_proto::{Envelope, GroupId, Message, NodeId};
 use coracle_transport::codec;
 
 use super::alarm::Alarm;
@@ -212,13 +212,14 @@ fn brings_commands(envelope: &Envelope) -> bool {
     let Message::Append { entries, .. } = &envelope.message else {
         return false;
     };
-    let has_commands = |entry: &Entry| {
-        payload::decode(&entry.payload).is_ok_and(|it| matches!(it.body, Body::Commands(_)))
+    let bodies = || {
+        let payloads = entries.iter().map(|it| payload::decode(&it.payload));
+        payloads.flatten().map(|it| it.body)
     };
-    // Commands that were on their way when all disks filled up must not keep the fsm from being removed.
+    // Commands that were on their way when the disks filled up must not stand before what makes room.
     envelope.group != GroupId::SYSTEM
-        && entries.iter().any(has_commands)
-        && !entries.iter().any(|it| payload::retires(&it.payload))
+        && bodies().any(|it| matches!(it, Body::Commands(_)))
+        && !bodies().any(|it| matches!(it, Body::Checkpoint | Body::Retire))
 }
 
 impl fmt::Debug for Inbox {
@@ -313,7 +314,7 @@ fn run(
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use coracle_proto::{EntryKind, LogId, ReplicaId};
+    use coracle_proto::{Entry, EntryKind, LogId, ReplicaId};
 
     use super::*;
 
@@ -360,6 +361,30 @@ mod tests {
             inbox.received.remove(bytes);
         }
         assert!(inbox.receive(batch()), "there is room again");
+    }
+
+    #[test]
+    fn a_full_disk_takes_commands_only_with_what_makes_room() {
+        let command = coracle_driver::task::Command {
+            body: Bytes::from_static(b"put a 1"),
+            key: None,
+            caller: None,
+        };
+        let commands = payload::encode_commands(1, [0; 32], &[command]);
+        for (behind, is_dropped) in [
+            (Body::Export, true),
+            (Body::Checkpoint, false),
+            (Body::Retire, false),
+        ] {
+            let mut envelope = append(0);
+            let Message::Append { entries, .. } = &mut envelope.message else {
+                unreachable!("it is one");
+            };
+            entries.push(entries[0].clone());
+            entries[0].payload = commands.clone();
+            entries[1].payload = payload::encode_host(1, [0; 32], &behind);
+            assert_eq!(brings_commands(&envelope), is_dropped, "{behind:?}");
+        }
     }
 
     #[test]
