@@ -187,11 +187,12 @@ impl State {
         let durable = |id: &ReplicaId| self.replica(*id).is_some_and(|r| r.disk.holds(last));
         let then = before.is_some_and(|before| quorum(before, durable));
         let now = replica.raft.configuration();
-        let mut counted = before.into_iter().chain([now]);
+        let in_zones = |it| self.is_in_two_zones(it, durable);
+        let is_spread = before.is_some_and(in_zones) || in_zones(now);
         if !then && !quorum(now, durable) {
             let detail = format!("{id} commits {last}, which no quorum has");
             self.broke(Invariant::CommitOnQuorum, detail);
-        } else if !counted.any(|it| self.is_in_two_zones(it, durable)) {
+        } else if !is_spread {
             let detail = format!("{id} commits {last}, which only one zone has");
             self.broke(Invariant::CommitInZones, detail);
         }
