@@ -76,7 +76,7 @@ fn create(number: u8, by: u8, token: AccessToken) -> C {
     }
 }
 
-fn fsm(name: &str, plugin: u8) -> C {
+pub(crate) fn fsm(name: &str, plugin: u8) -> C {
     C::CreateFsm(NewFsm {
         name: name.into(),
         plugin: Digest([plugin; 32]),
@@ -89,7 +89,7 @@ fn fsm(name: &str, plugin: u8) -> C {
     })
 }
 
-fn upload(plugin: u8, tenant: Option<&str>) -> C {
+pub(crate) fn upload(plugin: u8, tenant: Option<&str>) -> C {
     let digest = Digest([plugin; 32]);
     let plugin = Plugin {
         name: "kv".into(),
@@ -106,7 +106,7 @@ fn upload(plugin: u8, tenant: Option<&str>) -> C {
     }
 }
 
-fn quotas(name: &str, quotas: &[(Quota, u64)]) -> C {
+pub(crate) fn quotas(name: &str, quotas: &[(Quota, u64)]) -> C {
     C::SetTenant {
         name: name.into(),
         quotas: quotas.iter().copied().collect::<Quotas>(),
@@ -202,10 +202,10 @@ pub(crate) fn run(seed: u64) -> Outcome {
 }
 
 /// SplitMix64 (Steele, Lea, Flood 2014).
-struct Random(u64);
+pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
-    fn below(&mut self, end: u64) -> u64 {
+    pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

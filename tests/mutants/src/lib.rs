@@ -20,6 +20,7 @@ pub mod report;
 pub mod run;
 pub mod scenario;
 pub mod search;
+mod shares;
 mod storage;
 mod wire;
 

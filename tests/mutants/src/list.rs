@@ -41,6 +41,8 @@ pub enum Area {
     Cluster,
     /// Tokens, tenants, signatures.
     Access,
+    /// Quotas, and the tenants' shares of a busy node.
+    Shares,
 }
 
 /// One place where a mutant differs from the product.
@@ -641,6 +643,63 @@ mutants! {
             "A feature comes into use though a node has joined that nobody asked about it."
             "host/crates/driver/src/directory/state.rs":
                 "self.members.check_index(Some(members))?;"
+                    => ""
+    }
+    Shares {
+        BucketNeverEmpty "bucket-never-empty"
+            "A tenant begins although its bucket is empty."
+            "host/crates/driver/src/shares/account.rs":
+                "tokens <= 0.0"
+                    => "false"
+        BucketNeverRefills "bucket-never-refills"
+            "No tokens flow back into a bucket."
+            "host/crates/driver/src/shares/bucket.rs":
+                "seconds * rate as f64"
+                    => "0.0"
+        BucketOverflows "bucket-overflows"
+            "A tenant that is idle gathers tokens without end."
+            "host/crates/driver/src/shares/bucket.rs":
+                "self.spent = left(self.spent);"
+                    => "self.spent -= seconds * rate.unwrap_or(0) as f64;"
+        ReservationIgnored "reservation-ignored"
+            "Commands count only when they are done, so a client that pipelines gets more."
+            "host/crates/driver/src/shares/mod.rs":
+                "account.reserve(work.count as u64);"
+                    => ""
+        DebtForgotten "debt-forgotten"
+            "A tenant gets full buckets by having its fsm leave the node."
+            "host/crates/driver/src/shares/mod.rs":
+                "!account.is_at_rest() || has_fsm(tenant)"
+                    => "has_fsm(tenant)"
+        WaitsOnIdleNode "waits-on-idle-node"
+            "A tenant that has used more than its share waits although processors are free."
+            "host/crates/driver/src/shares/mod.rs":
+                "load.processors_busy"
+                    => "true"
+        QueryWaitsForLog "query-waits-for-log"
+            "Queries wait for room in a log that they do not use."
+            "host/crates/driver/src/shares/mod.rs":
+                "log_bytes.is_some()"
+                    => "true"
+        ShutOut "shut-out"
+            "A tenant that has used more than its share never gets a turn."
+            "host/crates/driver/src/shares/account.rs":
+                "self.last_turn.is_none_or(is_due)"
+                    => "false"
+        WaitsForEver "waits-for-ever"
+            "Work waits for its share beyond its time."
+            "host/crates/driver/src/shares/mod.rs":
+                "now + POLL_INTERVAL >= claim.deadline"
+                    => "false"
+        WeightIgnored "weight-ignored"
+            "A busy node is shared equally, whatever the weights."
+            "host/crates/driver/src/shares/mod.rs":
+                "weight(directory, name) as f64"
+                    => "1.0"
+        LogNotShared "log-not-shared"
+            "What a tenant writes to the log does not count towards its share."
+            "host/crates/driver/src/shares/mod.rs":
+                "account.note_use(Resource::Log, log_bytes.unwrap_or(0) as u64);"
                     => ""
     }
 }

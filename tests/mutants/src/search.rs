@@ -10,7 +10,7 @@ use coracle_sim::plan::Storage;
 
 pub use shape::Shape;
 
-use crate::{access, storage, wire};
+use crate::{access, shares, storage, wire};
 
 /// Seeds that are looked at before one of them counts as suitable.
 const MAX_UNSUITABLE: u64 = 1000;
@@ -26,6 +26,8 @@ pub enum Search {
     Storage,
     /// Random commands of the directory, and a judge.
     Access,
+    /// Random tenants on a node that is now busy and now idle, and a judge.
+    Shares,
     /// Frames, sound and damaged, and two nodes on loopback.
     Wire,
 }
@@ -57,6 +59,7 @@ impl Search {
                 Area::Transport => return Self::Wire,
                 Area::Cluster => Shape::Operators,
                 Area::Access => return Self::Access,
+                Area::Shares => return Self::Shares,
             },
         };
         Self::Simulator(shape)
@@ -66,7 +69,9 @@ impl Search {
     pub fn seeds(self) -> Box<dyn Iterator<Item = u64>> {
         match self {
             Self::Redb => Box::new(Suitable { next: 0 }),
-            Self::Simulator(_) | Self::Storage | Self::Access | Self::Wire => Box::new(0..),
+            Self::Simulator(_) | Self::Storage | Self::Access | Self::Shares | Self::Wire => {
+                Box::new(0..)
+            }
         }
     }
 
@@ -78,6 +83,7 @@ impl Search {
             Self::Redb => Plan::of(seed),
             Self::Storage => return storage::run(seed),
             Self::Access => return access::run(seed),
+            Self::Shares => return shares::run(seed),
             Self::Wire => return wire::run(seed),
         };
         let outcome = coracle_sim::run(plan, false);
@@ -107,6 +113,7 @@ impl fmt::Display for Search {
             Self::Redb => "simulator: production log",
             Self::Storage => "log against a model",
             Self::Access => "who may do what",
+            Self::Shares => "tenants on a busy node",
             Self::Wire => "frames and loopback",
         })
     }

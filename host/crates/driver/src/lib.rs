@@ -18,6 +18,7 @@ mod node;
 pub mod payload;
 pub mod recording;
 mod run;
+pub mod shares;
 mod snapshot;
 pub mod steward;
 pub mod task;

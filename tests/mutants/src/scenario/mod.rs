@@ -12,7 +12,7 @@ mod steward;
 mod transport;
 mod worker;
 
-use crate::{Mutant, access};
+use crate::{Mutant, access, shares};
 
 /// What came of a story: the rule that was broken, if one was.
 pub type Outcome = Result<(), String>;
@@ -133,6 +133,17 @@ pub fn play(mutant: Mutant) -> Outcome {
         | Mutant::UpgradeToAnother
         | Mutant::AnySignature
         | Mutant::UpgradeUnsigned => access::story(),
+        Mutant::BucketNeverEmpty
+        | Mutant::BucketNeverRefills
+        | Mutant::BucketOverflows
+        | Mutant::ReservationIgnored
+        | Mutant::DebtForgotten
+        | Mutant::WaitsOnIdleNode
+        | Mutant::QueryWaitsForLog
+        | Mutant::ShutOut
+        | Mutant::WaitsForEver
+        | Mutant::WeightIgnored
+        | Mutant::LogNotShared => shares::story(),
     }
 }
 

@@ -1,0 +1,121 @@
+//! What one tenant uses.
+
+use std::time::Duration;
+
+use coracle_proto::Instant;
+
+use super::bucket::TokenBucket;
+use super::{Resource, Throttled, Totals};
+use crate::directory::{Quota, Quotas};
+
+/// Seconds after which it is forgotten who has used more than his share: others did not want it then.
+const SHARE_WINDOW_SECONDS: f64 = 1.0;
+
+/// So often a tenant that has used more than its share begins all the same.
+const TURN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The longest time for which somebody is told to wait: an admin may have raised the quota by then.
+const MAX_RETRY_SECONDS: f64 = 60.0;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Account {
+    updated: Instant,
+    commands: TokenBucket,
+    fuel: TokenBucket,
+    /// By the second, of the last moments only, for each [`Resource`].
+    recent: [f64; 2],
+    /// When it last began though it had used more than its share.
+    last_turn: Option<Instant>,
+    totals: Totals,
+}
+
+impl Account {
+    pub(super) fn advance(&mut self, now: Instant, quotas: Option<&Quotas>) {
+        let seconds = now.since(self.updated).as_secs_f64();
+        let rate = |quota| quotas?.get(&quota).copied();
+        self.updated = now.max(self.updated);
+        self.commands
+            .refill(seconds, rate(Quota::CommandsPerSecond));
+        self.fuel.refill(seconds, rate(Quota::FuelPerSecond));
+        let kept = (-seconds / SHARE_WINDOW_SECONDS).exp();
+        self.recent = self.recent.map(|used| used * kept);
+    }
+
+    /// So many commands or queries are let in.
+    pub(super) fn reserve(&mut self, count: u64) {
+        self.commands.reserve(count);
+    }
+
+    /// So many are done, with so much fuel.
+    pub(super) fn charge(&mut self, commands: u64, fuel: u64) {
+        self.commands.take(commands);
+        self.fuel.take(fuel);
+        self.note_use(Resource::Processors, fuel);
+        self.totals.commands += commands;
+        self.totals.fuel = self.totals.fuel.saturating_add(fuel);
+    }
+
+    pub(super) fn note_use(&mut self, resource: Resource, amount: u64) {
+        self.recent[resource as usize] += amount as f64 / SHARE_WINDOW_SECONDS;
+    }
+
+    pub(super) fn recent(&self, resource: Resource) -> f64 {
+        self.recent[resource as usize]
+    }
+
+    /// Whether it may begin now though it has used more than its share.
+    pub(super) fn take_turn(&mut self, now: Instant) -> bool {
+        let is_due = |last| now.since(last) >= TURN_INTERVAL;
+        let has_turn = self.last_turn.is_none_or(is_due);
+        if has_turn {
+            self.last_turn = Some(now);
+        }
+        has_turn
+    }
+
+    /// The first of its buckets that is empty.
+    pub(super) fn excess(&self, tenant: &str, quotas: &Quotas) -> Option<Throttled> {
+        self.buckets().into_iter().find_map(|(quota, bucket)| {
+            let rate = *quotas.get(&quota)?;
+            let tokens = bucket.tokens(rate);
+            let wait = match rate {
+                0 => MAX_RETRY_SECONDS,
+                _ => -tokens / rate as f64,
+            };
+            (tokens <= 0.0).then(|| Throttled {
+                tenant: tenant.to_owned(),
+                quota,
+                average: bucket.average(),
+                rate,
+                retry_seconds: wait.clamp(1.0, MAX_RETRY_SECONDS).ceil() as u64,
+            })
+        })
+    }
+
+    /// Like [`excess`](Self::excess), for a client: a refusal counts.
+    pub(super) fn check(&mut self, tenant: &str, quotas: &Quotas) -> Result<(), Throttled> {
+        let excess = self.excess(tenant, quotas);
+        self.totals.throttled += u64::from(excess.is_some());
+        excess.map_or(Ok(()), Err)
+    }
+
+    pub(super) fn averages(&self) -> [(Quota, u64); 2] {
+        self.buckets().map(|(quota, it)| (quota, it.average()))
+    }
+
+    pub(super) fn totals(&self) -> Totals {
+        self.totals
+    }
+
+    /// Whether nobody would miss it.
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.commands.is_at_rest() && self.fuel.is_at_rest()
+    }
+
+    fn buckets(&self) -> [(Quota, &TokenBucket); 2] {
+        [
+            (Quota::CommandsPerSecond, &self.commands),
+            (Quota::FuelPerSecond, &self.fuel),
+        ]
+    }
+}
