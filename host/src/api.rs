@@ -1,10 +1,14 @@
-//! What the outside sees of a node: a trait that the server implements, and HTTP over it.
+//! What the outside sees of a node: a trait that the server implements, and one admission before it, to which HTTP
+//! and the native protocol bring their requests.
 
 pub mod access;
+pub(crate) mod admission;
 pub mod authority;
 pub mod error;
+mod exchange;
 pub mod http;
 pub mod members;
+mod native;
 pub mod service;
 pub mod snapshots;
 pub mod tenants;

@@ -38,10 +38,11 @@ impl Caller {
 
     /// An error of this fsm as the caller may see it.
     pub fn may_see(&self, fsm: &str, error: ApiError) -> ApiError {
-        match self
-            .access
-            .allows(Role::Deploy, &Scope::Fsm(fsm.to_owned()))
-        {
+        self.may_see_in(&Scope::Fsm(fsm.to_owned()), error)
+    }
+
+    pub(super) fn may_see_in(&self, fsm: &Scope, error: ApiError) -> ApiError {
+        match self.access.allows(Role::Deploy, fsm) {
             true => error,
             false => error.for_clients(),
         }

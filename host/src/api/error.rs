@@ -14,6 +14,10 @@ pub struct ApiError {
     replayed: bool,
 }
 
+pub(super) fn bad_request(detail: String) -> ApiError {
+    ApiError::new(Code::BadRequest, detail)
+}
+
 impl ApiError {
     /// An error with the status, outcome and retryability of its code.
     pub fn new(code: Code, detail: impl Into<String>) -> Self {

@@ -6,8 +6,25 @@ mod audit;
 mod authority;
 mod batch;
 mod bodies;
-mod caller;
-mod clients;
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{DefaultBodyLimit, Request};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, Uri};
+use axum::routing::get;
+use axum::{Router, middleware};
+use bytes::Bytes;
+use coracle_client::Code;
+use tokio::sync::watch;
+
+use self::operation::Operation;
+use crate::api::admission::{Admission, Time};
+use crate::api::{ApiError, Service};
+use crate::metrics::Metrics;
+
 mod conditional;
 mod events;
 mod fsm;
@@ -18,7 +35,7 @@ mod gate;
 mod leader;
 mod members;
 mod metrics;
-mod native;
+
 mod node;
 mod openapi;
 mod operation;
@@ -35,77 +52,8 @@ mod tenants;
 mod tests;
 mod time;
 
-use std::fmt;
-use std::future::ready;
-use std::sync::{Arc, LazyLock};
-use std::time::Duration;
-
-use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request};
-use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, Uri};
-use axum::middleware;
-use axum::routing::get;
-use bytes::Bytes;
-use coracle_client::Code;
-use tokio::sync::watch;
-
-use super::{ApiError, Service};
-use crate::metrics::Metrics;
-pub(crate) use caller::unauthorized;
-use gate::Places;
-use operation::Operation;
-use request::Time;
+pub use super::admission::HttpLimits;
 pub use serve::serve;
-
-/// Bounds of the HTTP interface.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HttpLimits {
-    /// Bytes of one command or query.
-    pub command_bytes: usize,
-    /// Bytes of one plugin.
-    pub plugin_bytes: usize,
-    /// Places for requests in progress, probes apart; without one, the answer is 503 `busy`.
-    pub requests: usize,
-    /// Open connections; for one more, that whose client is silent for longest ends.
-    pub connections: usize,
-    /// Time for an apply or a query that names none.
-    pub timeout: Duration,
-    /// The longest time a request may name.
-    pub max_timeout: Duration,
-}
-
-impl Default for HttpLimits {
-    fn default() -> Self {
-        Self {
-            command_bytes: 1 << 20,
-            plugin_bytes: 64 << 20,
-            requests: 1024,
-            connections: 2048,
-            timeout: Duration::from_secs(5),
-            max_timeout: Duration::from_secs(600),
-        }
-    }
-}
-
-impl HttpLimits {
-    /// Requests that may be in progress. Half of the connections stay free for those whose clients can be
-    /// told to go.
-    fn places(&self) -> usize {
-        self.requests.min(self.connections().div_ceil(2))
-    }
-
-    /// Connections that may be open. They take at most half of the files that the process may have open: the
-    /// log, the snapshots and the other nodes need some, too.
-    fn connections(&self) -> usize {
-        static FILES: LazyLock<Option<u64>> = LazyLock::new(serve::allow_files);
-        let files = FILES.and_then(|files| usize::try_from(files).ok());
-        files.map_or(self.connections, |files| self.connections.min(files / 2))
-    }
-}
-
-/// Bytes of a JSON body.
-const JSON_BYTES: usize = 16 << 10;
 
 /// Bytes of one with the settings of an fsm.
 const SETTINGS_BYTES: usize = 64 << 10;
@@ -113,42 +61,22 @@ const SETTINGS_BYTES: usize = 64 << 10;
 /// Has nginx pass an answer on as it comes.
 const UNBUFFERED: (&str, &str) = ("x-accel-buffering", "no");
 
-/// Places for plugins that are taken in; each is in memory. No tenant has them all.
-const MAX_UPLOADS: usize = 4;
-
-/// Places for snapshots that are fetched. The disk keeps the file of each until its last byte is taken, also when a newer
-/// snapshot has replaced it.
-const MAX_DOWNLOADS: usize = 64;
-
 /// What every handler has.
 type Api = Arc<Shared>;
 
+#[derive(Debug)]
 struct Shared {
-    service: Arc<dyn Service>,
-    limits: watch::Receiver<HttpLimits>,
-    metrics: Arc<Metrics>,
-    places: Arc<Places>,
-    uploads: Arc<Places>,
+    admission: Admission,
     parts: Arc<parts::Parts>,
-    downloads: Arc<Places>,
-    denials: audit::Denials,
-}
-
-impl fmt::Debug for Shared {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Api")
-            .field("limits", &self.limits())
-            .finish_non_exhaustive()
-    }
 }
 
 impl Shared {
     fn limits(&self) -> HttpLimits {
-        *self.limits.borrow()
+        self.admission.limits()
     }
 
     fn service(&self) -> Arc<dyn Service> {
-        Arc::clone(&self.service)
+        self.admission.service()
     }
 
     /// The time that a request gives, or the usual time for what changes and reads fsms.
@@ -195,14 +123,8 @@ pub(crate) fn router(
     metrics: Arc<Metrics>,
 ) -> Routes {
     let api = Arc::new(Shared {
-        service,
-        limits,
-        metrics: Arc::clone(&metrics),
-        places: Arc::default(),
-        uploads: Arc::default(),
+        admission: Admission::new(service, limits, Arc::clone(&metrics)),
         parts: Arc::default(),
-        downloads: Arc::default(),
-        denials: audit::Denials::default(),
     });
     let operations = operations();
     let described = Bytes::from(openapi::describe(&operations).to_string());

@@ -2,9 +2,8 @@
 
 use coracle_driver::GroupStatus;
 use coracle_driver::fsm::WorkerStatus;
+use coracle_driver::shares::Totals;
 use coracle_transport::{PeerStats, Stats};
-
-use crate::server::TenantTotals;
 
 /// The state of a node at one moment.
 #[derive(Debug, Default)]
@@ -12,7 +11,7 @@ pub(crate) struct Scene {
     /// Groups that are shown, by name.
     pub(crate) groups: Vec<GroupScene>,
     /// What tenants have used, by name.
-    pub(crate) tenants: Vec<(String, TenantTotals)>,
+    pub(crate) tenants: Vec<(String, Totals)>,
     /// All groups hosted here, also those that are not shown.
     pub(crate) hosted: usize,
     /// Those of them that have fallen silent.

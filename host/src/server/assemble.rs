@@ -13,35 +13,48 @@ use coracle_driver::{Disk, Entropy, Event, Node, Outbox, Recovered, ReplicaKind}
 use coracle_log::Reader;
 use coracle_proto::{Configuration, GroupId, Index, NodeId};
 use coracle_runtime::{Engine, EngineOptions};
-use coracle_transport::Config as TransportConfig;
-use coracle_transport::Introduction;
 use coracle_transport::identity::Credentials;
+use coracle_transport::{Config as TransportConfig, Introduction, Transport};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tracing::info;
 
-use super::Calls;
-use super::audit;
-use super::clock::Clock;
-use super::consensus::Consensus;
-use super::consensus::dispatch::Dispatch;
-use super::consensus::event_trace::EventTrace;
-use super::consensus::log_writer::LogWriter;
-use super::fsms::machines::{Sandboxes, epochs};
-use super::fsms::workers::Reports;
-use super::identity;
-use super::library::Shelf;
-use super::library::plugins::{self, Plugins};
-use super::queue::Queue;
-use super::reserve::ReservingDisk;
-use super::settings::{LogControl, Settings, node_config};
-use super::steward;
-use super::steward::address_book::BookKeeper;
-use super::storage::{self, Storage, fill_random};
-use super::surroundings;
 use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::migration::saved;
+use crate::server::alarm::Alarm;
+use crate::server::clock::Clock;
+use crate::server::consensus::event_trace::EventTrace;
+use crate::server::consensus::fitness::Fitness;
+use crate::server::consensus::log_writer::{Backlog, LogWriter};
+use crate::server::consensus::{Consensus, Inbox};
+use crate::server::dispatch::Dispatch;
+use crate::server::epochs::epochs;
+use crate::server::fsms::Fsms;
+use crate::server::fsms::checks::Checks;
+use crate::server::fsms::workers::Reports;
+use crate::server::health::watch::Watcher;
+use crate::server::known::Known;
+use crate::server::library::machines::Sandboxes;
+use crate::server::library::plugins::{self, Plugins};
+use crate::server::library::transfers::Transfers;
+use crate::server::library::{Library, Shelf};
+use crate::server::owners::Owners;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::Replicas;
+use crate::server::reserve::ReservingDisk;
+use crate::server::responder::Responder;
+use crate::server::router::Router;
+use crate::server::security::admin_request::AdminRequests;
+use crate::server::settings::file::SettingsFile;
+use crate::server::settings::required::RequiredFeatures;
+use crate::server::settings::{LogControl, Settings, node_config};
+use crate::server::steward::Poller;
+use crate::server::steward::address_book::BookKeeper;
+use crate::server::steward::wishes::Executor;
+use crate::server::storage::{self, Storage, fill_random};
+use crate::server::surroundings;
 
 /// A peer that is gone without a word is reported after so many election timeouts: groups that
 /// have gone quiet rely on it.
@@ -58,7 +71,7 @@ const COMPILED: &str = "compiled";
 
 /// A node that runs.
 pub(super) struct Running {
-    pub(super) calls: Arc<Calls>,
+    pub(super) owners: Arc<Owners>,
     pub(super) log: LogWriter,
     pub(super) consensus: Consensus,
     pub(super) tasks: Vec<JoinHandle<()>>,
@@ -92,7 +105,9 @@ pub(super) fn assemble(
     )?;
     let plugins = Arc::new(plugins);
     let sandboxes = Sandboxes::new(Arc::clone(&plugins), Arc::clone(&metrics));
-    let settings = Settings::open(config, disk, log_control)?;
+    let kept = SettingsFile::open(disk)?;
+    let required = RequiredFeatures::open(Arc::clone(&kept))?;
+    let settings = Settings::open(config, kept, log_control)?;
     let context = WorkerContext {
         log: Arc::new(reader.clone()),
         snapshots: saved::for_workers(files.clone()),
@@ -106,18 +121,26 @@ pub(super) fn assemble(
         files,
         log: reader.clone(),
     };
-    let calls = Calls::start(settings, transport, directory, shelf, metrics)?;
+    let owners = owners(settings, transport, directory, shelf, metrics)?;
+    let parts = &owners.parts;
 
     let (transfers, transferred) = mpsc::channel(MAX_TRANSFERS);
     let (strangers, met) = mpsc::channel(MAX_STRANGERS);
-    let writes = Arc::new(Queue::new());
     let dispatch = Dispatch {
-        reports: Reports::to(&calls, recovered.groups.keys().copied())?,
-        fsms: Arc::clone(&calls.fsms),
-        engine: Arc::clone(&calls.library.plugins.engine),
-        peers: Arc::clone(&calls.peers),
-        metrics: Arc::clone(&calls.metrics),
-        writes: Arc::clone(&writes),
+        reports: Reports::to(
+            (&parts.inbox, &parts.alarm),
+            &parts.known,
+            &parts.settings,
+            &parts.metrics,
+            &parts.library,
+            &parts.fsms,
+            recovered.groups.keys().copied(),
+        )?,
+        fsms: Arc::clone(&parts.fsms),
+        engine: Arc::clone(&parts.library.plugins.engine),
+        peers: Arc::clone(&parts.peers),
+        metrics: Arc::clone(&parts.metrics),
+        backlog: Arc::clone(&parts.backlog),
         log: reader.clone(),
         context,
         sandboxes,
@@ -125,64 +148,154 @@ pub(super) fn assemble(
         strangers,
     };
     for (group, recovered) in &recovered.groups {
-        if recovered.kind(calls.node) == ReplicaKind::Full {
+        if recovered.kind(parts.node) == ReplicaKind::Full {
             dispatch.start_worker(*group, &recovered.floor);
         }
     }
-    calls.inbox.push(Event::Comparing(true));
-    let (node, zone) = (calls.node, calls.settings.file.zone.clone());
-    calls.inbox.push(Event::Zone { node, zone });
+    parts.inbox.push(Event::Comparing(true));
+    let (node, zone) = (parts.node, parts.settings.file.zone.clone());
+    parts.inbox.push(Event::Zone { node, zone });
     let system = recovered.groups.get(&GroupId::SYSTEM);
-    if system.is_none() && !calls.settings.file.joined {
-        calls.inbox.push(host_system_group(&calls));
+    if system.is_none() && !parts.settings.file.joined {
+        parts.inbox.push(host_system_group(parts));
     }
-    let forced = crate::recover::forced_until(&calls.settings.file.data_dir);
+    let forced = crate::recover::forced_until(&parts.settings.file.data_dir);
     let mark: Index = system.map_or(0, |system| system.applied).max(forced);
     #[cfg(feature = "failpoints")]
     let store = super::failpoints::FailingLog(store);
-    let (inbox, metrics) = (calls.inbox.clone(), Arc::clone(&calls.metrics));
-    let (fitness, alarm) = (Arc::clone(&calls.fitness), calls.alarm.clone());
-    let log = LogWriter::start(store, writes, inbox, fitness, metrics, alarm)?;
-    let consensus = consensus(&calls, &recovered, reader, dispatch)?;
-    let tasks = vec![
-        tokio::spawn(Arc::clone(&calls.transfers).run(transferred)),
-        tokio::spawn(
-            Arc::clone(&calls.fsms).sweep(Arc::clone(&calls.known), Arc::clone(&calls.settings)),
-        ),
-        tokio::spawn(Arc::clone(&calls.checks).watch(calls.settings.check_interval())),
-        tokio::spawn(Arc::clone(&calls).learn_access()),
-        tokio::spawn(Arc::clone(&calls).watch_tokenless()),
-        tokio::spawn(Arc::clone(&calls).compare_chains()),
-        tokio::spawn(Arc::clone(&calls).look_for_successors()),
-        tokio::spawn(Arc::clone(&calls).compare_clocks()),
-        tokio::spawn(identity::keep(Arc::clone(&calls))),
-        tokio::spawn(super::admin_request::watch(Arc::clone(&calls))),
-        tokio::spawn(super::health::watch::run(Arc::clone(&calls))),
-        tokio::spawn(Arc::clone(&calls).spread_after_absence()),
-        tokio::spawn(Arc::clone(&calls).hand_over_while_compiling()),
-        tokio::spawn(audit::follow(
-            Arc::clone(&calls.known),
-            calls.settings.file.data_dir.clone(),
-        )),
-        tokio::spawn(steward::run(Arc::clone(&calls), mark, book, met)),
-    ];
+    let (inbox, metrics) = (parts.inbox.clone(), Arc::clone(&parts.metrics));
+    let (fitness, alarm) = (Arc::clone(&parts.fitness), parts.alarm.clone());
+    let log = LogWriter::start(
+        store,
+        Arc::clone(&parts.backlog),
+        inbox,
+        fitness,
+        metrics,
+        alarm,
+    )?;
+    let consensus = consensus(parts, &recovered, reader, dispatch)?;
+    let mut tasks = tasks(&owners);
+    tasks.push(tokio::spawn(Arc::clone(&parts.transfers).run(transferred)));
+    let executor = Executor::new(parts, &owners.features, &owners.certificates);
+    let steward = Poller::new(parts, &owners.certificates, &executor);
+    tasks.push(tokio::spawn(steward.run(mark, book, required, met)));
     Ok(Running {
-        calls,
+        owners,
         log,
         consensus,
         tasks,
     })
 }
 
+/// Puts the parts together and begins to listen to peers.
+fn owners(
+    settings: Settings,
+    mut transport: TransportConfig,
+    directory: DirectoryHandle,
+    shelf: Shelf,
+    metrics: Arc<Metrics>,
+) -> anyhow::Result<Arc<Owners>> {
+    let config = &settings.file;
+    let size = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
+    let node = NodeId(config.node);
+    let (alarm, inbox) = (Alarm::new(), Inbox::new(node));
+    let known = Arc::new(Known::new(config, directory.clone(), Arc::clone(&metrics)));
+    transport.limits.calendar = known.time.calendar();
+    let responder = Responder::new(inbox.clone(), Arc::clone(&known));
+    let transport = {
+        let runtime = super::peers::runtime()?;
+        let _within = runtime.enter();
+        Transport::start(transport, Arc::<Responder>::clone(&responder))?
+    };
+    transport.set_bulk_rate(settings.get().snapshot.rate_bytes);
+    let peers = Arc::new(Peers::new(node, transport, directory));
+    let files = shelf.files.clone();
+    let library = Library::open(
+        config,
+        shelf,
+        Arc::clone(&peers),
+        Arc::clone(&known),
+        &metrics,
+    )?;
+    let fsms = Arc::new(Fsms::new(&alarm));
+    let checks = Checks::new(
+        Arc::clone(&fsms),
+        Arc::clone(&known),
+        &library,
+        Arc::clone(&metrics),
+    );
+    let replicas = Replicas::new(
+        node,
+        Arc::clone(&known),
+        inbox.clone(),
+        Arc::clone(&metrics),
+    );
+    let router = Router::new(
+        node,
+        Arc::clone(&known),
+        Arc::clone(&peers),
+        Arc::clone(&replicas),
+        Arc::clone(&metrics),
+    );
+    let owners = Owners::new(Parts {
+        node,
+        replicas,
+        router,
+        fsms,
+        checks: Arc::new(checks),
+        library: Arc::new(library),
+        transfers: Arc::new(Transfers {
+            files,
+            peers: Arc::clone(&peers),
+            inbox: inbox.clone(),
+            known: Arc::clone(&known),
+            metrics: Arc::clone(&metrics),
+            older: size(config.snapshot.keep.saturating_sub(1)),
+            offers: Mutex::new(BTreeMap::new()),
+        }),
+        backlog: Arc::new(Backlog::new()),
+        fitness: Arc::new(Fitness::new(inbox.clone())),
+        settings: Arc::new(settings),
+        known,
+        inbox,
+        peers,
+        metrics,
+        alarm,
+    });
+    responder.serve_with(&owners);
+    Ok(owners)
+}
+
+/// Starts what the parts and the owners do by themselves.
+fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
+    let parts = &owners.parts;
+    let (known, settings) = (Arc::clone(&parts.known), Arc::clone(&parts.settings));
+    vec![
+        tokio::spawn(Arc::clone(&parts.fsms).sweep(known, settings)),
+        tokio::spawn(Arc::clone(&parts.checks).watch(parts.settings.check_interval())),
+        tokio::spawn(Arc::clone(&owners.tokens).learn_access()),
+        tokio::spawn(Arc::clone(&owners.tokenless).watch_tokenless()),
+        tokio::spawn(Arc::clone(&owners.certificates).keep()),
+        tokio::spawn(Arc::clone(&owners.audit).follow()),
+        tokio::spawn(Arc::clone(&owners.divergence).compare_chains()),
+        tokio::spawn(Arc::clone(&owners.clocks).compare_clocks()),
+        tokio::spawn(Arc::clone(&owners.leaderships).look_for_successors()),
+        tokio::spawn(Arc::clone(&owners.spreader).spread_after_absence()),
+        tokio::spawn(Arc::clone(&owners.spreader).hand_over_while_compiling()),
+        tokio::spawn(AdminRequests::new(parts, &owners.certificates).watch()),
+        tokio::spawn(Watcher::new(parts).run()),
+    ]
+}
+
 /// Starts the thread that decides.
 fn consensus(
-    calls: &Calls,
+    parts: &Parts,
     recovered: &Recovered,
     log: Reader,
     mut dispatch: Dispatch,
 ) -> anyhow::Result<Consensus> {
-    let config = node_config(&calls.settings.get());
-    let trace = calls.settings.file.trace_events.as_ref();
+    let config = node_config(&parts.settings.get());
+    let trace = parts.settings.file.trace_events.as_ref();
     let trace = trace.map(|path| {
         let trace = EventTrace::open(path, &config, recovered);
         trace.with_context(|| format!("cannot write events to {}", path.display()))
@@ -199,10 +312,10 @@ fn consensus(
         clock.now(),
         u64::from_le_bytes(seed),
     );
-    let (inbox, metrics) = (calls.inbox.clone(), Arc::clone(&calls.metrics));
+    let (inbox, metrics) = (parts.inbox.clone(), Arc::clone(&parts.metrics));
     let dispatch = move |out: &mut Outbox| dispatch.run(out);
-    let alarm = calls.alarm.clone();
-    let clocks = (clock, Arc::clone(&calls.known.time));
+    let alarm = parts.alarm.clone();
+    let clocks = (clock, Arc::clone(&parts.known.time));
     let started = Consensus::start(node, clocks, inbox, metrics, alarm, trace, dispatch)?;
     Ok(started)
 }
@@ -287,11 +400,11 @@ pub(super) fn transport_config(
     Ok(transport)
 }
 
-fn host_system_group(calls: &Calls) -> Event {
+fn host_system_group(parts: &Parts) -> Event {
     Event::Host {
         group: GroupId::SYSTEM,
         born: 0,
-        configuration: Configuration::initial(calls.known.founders().iter().copied()),
+        configuration: Configuration::initial(parts.known.founders().iter().copied()),
         base: 0,
         create: None,
     }

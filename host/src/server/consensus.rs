@@ -1,7 +1,7 @@
 //! The thread that polls the node: consensus for all groups.
 
-pub(super) mod dispatch;
 pub(super) mod event_trace;
+pub(super) mod fitness;
 pub(super) mod log_writer;
 pub(super) mod metered_disk;
 pub(super) mod waiters;
@@ -14,19 +14,19 @@ use std::time::{Duration, Instant};
 
 use coracle_driver::payload::{self, Body};
 use coracle_driver::task::{Answer, NotApplied, WaiterId};
-use coracle_driver::{Event, Node, Outbox};
+use coracle_driver::{Event, GroupStatus, Node, Outbox};
 use coracle_proto::{Envelope, GroupId, Message, NodeId};
 use coracle_transport::codec;
 
-use super::alarm::Alarm;
-use super::calls::call::{CallReply, from_answer};
-use super::calls::failure::{Failure, Why};
-use super::clock::Clock;
-use super::consensus::event_trace::EventTrace;
-use super::consensus::waiters::Waiters;
-use super::queue::Queue;
-use super::time::Time;
+use self::event_trace::EventTrace;
+use self::waiters::Waiters;
 use crate::metrics::Metrics;
+use crate::server::alarm::Alarm;
+use crate::server::clock::Clock;
+use crate::server::queue::Queue;
+use crate::server::rpc::reply::from_answer;
+use crate::server::rpc::{Failure, Reply, Why};
+use crate::server::time::Time;
 
 /// Events from peers and clients that may wait; more are refused (peers repeat, clients are told).
 const MAX_OUTSIDE_EVENTS: usize = 16_384;
@@ -108,12 +108,12 @@ impl Inbox {
     }
 
     /// Adds an event that ends in an answer, and waits for that.
-    pub(super) async fn ask(
+    pub(super) async fn ask<T: Reply>(
         &self,
         deadline: tokio::time::Instant,
         event: impl FnOnce(WaiterId) -> Event,
-    ) -> Result<CallReply, Failure> {
-        let busy = || from_answer(Answer::NotApplied(NotApplied::Busy));
+    ) -> Result<T, Failure> {
+        let busy = || Err(Why::Busy.into());
         let Ok(waiter) = self.waiters.enter() else {
             return busy();
         };
@@ -129,7 +129,7 @@ impl Inbox {
             Ok(Some(Answer::NotApplied(NotApplied::DiskFull))) => {
                 Err(Failure::disk_full(self.node))
             }
-            Ok(Some(answer)) => from_answer(answer),
+            Ok(Some(answer)) => T::from_wire(from_answer(answer)?),
             Ok(None) => Err(Why::Stopped.into()),
             Err(_) => Err(Why::Late.into()),
         }
@@ -205,6 +205,16 @@ impl Inbox {
         }));
         self.items.offer(item, MAX_OUTSIDE_EVENTS).ok()?;
         receiver.await.ok()
+    }
+
+    /// How the replica of a group is; `None` also if there is none here.
+    pub(super) async fn status(&self, group: GroupId) -> Option<GroupStatus> {
+        self.look(move |node| node.status(group)).await.flatten()
+    }
+
+    /// Group 0 on this node, if it is here; the outer `None` says that the node stops.
+    pub(super) async fn system_status(&self) -> Option<Option<GroupStatus>> {
+        self.look(|node| node.status(GroupId::SYSTEM)).await
     }
 }
 

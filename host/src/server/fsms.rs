@@ -3,16 +3,6 @@
 
 mod bundles;
 pub(super) mod checks;
-pub(super) mod freshness;
-mod idle;
-pub(super) mod machines;
-mod pace;
-pub(super) mod pool;
-pub(super) mod quarantines;
-pub(super) mod readers;
-mod record;
-mod savers;
-pub(super) mod workers;
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
@@ -31,17 +21,27 @@ use coracle_runtime::{STACK_BYTES, Urgency};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
-use super::alarm::Alarm;
-use super::calls::failure::{Failure, Why};
-use super::fsms::idle::{Awake, Idle};
-use super::fsms::pool::{Pool, Threads};
-use super::fsms::readers::{Counted, Load, MUCH, Query, ReaderActor};
-use super::fsms::record::{Flaw, Record};
-use super::fsms::savers::{SaverActor, Savers};
-use super::fsms::workers::WorkerActor;
+use self::idle::{Awake, Idle};
+use self::pool::{Pool, Threads};
+use self::readers::{Counted, Load, MUCH, Query, ReaderActor};
+use self::record::{Flaw, Record};
+use self::savers::{SaverActor, Savers};
+use self::workers::WorkerActor;
+use crate::server::alarm::Alarm;
+use crate::server::rpc::{Failure, Why};
+
+mod idle;
+
+mod pace;
+pub(super) mod pool;
+pub(super) mod quarantines;
+pub(super) mod readers;
+mod record;
+mod savers;
+pub(super) mod workers;
 
 /// Queries that came together, and who asks them.
-pub(super) type Queries = (Arc<[Bytes]>, Option<String>);
+pub(super) type Batch = (Arc<[Bytes]>, Option<String>);
 
 /// The index that a query has seen, and its reply.
 pub(super) type Found = Result<(Index, Bytes), Failure>;
@@ -199,7 +199,7 @@ impl Fsms {
     pub(super) async fn query(
         &self,
         group: GroupId,
-        queries: Queries,
+        queries: Batch,
         min_index: Index,
         deadline: Instant,
     ) -> Result<Vec<Found>, Failure> {

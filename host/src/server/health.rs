@@ -1,6 +1,7 @@
 //! How this node and the cluster are: `/readyz`, what a node tells another of itself, and `coracle health`.
 
-pub(super) mod lag;
+pub(super) mod scrape;
+pub(super) mod status;
 mod verdict;
 pub(super) mod watch;
 
@@ -19,11 +20,18 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::Calls;
-use super::calls::call::{Call, CallReply};
-use super::calls::execute::describe;
-use super::calls::service::state_of;
-use crate::api::Service as _;
+use crate::server::alarm::Alarm;
+use crate::server::clocks::Clocks;
+use crate::server::consensus::Inbox;
+use crate::server::consensus::fitness::Fitness;
+use crate::server::fsms::Fsms;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::{describe, state_of};
+use crate::server::rpc::reply::{HealthJson, Unwilling};
+use crate::server::rpc::request;
+use crate::server::settings::Settings;
 
 /// For another node to say how it is.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -31,7 +39,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// What a node says of itself. It travels as JSON, so that it can grow, and has no text of any guest.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Report {
+pub(crate) struct Report {
     /// It wants no leadership.
     pub(super) unwilling: bool,
     /// The checks of `/readyz` that fail, but for those of fsms.
@@ -81,9 +89,46 @@ impl Report {
     }
 }
 
-impl Calls {
+/// Says how this node is, and asks the others.
+#[derive(Debug)]
+pub(crate) struct Monitor {
+    node: NodeId,
+    known: Arc<Known>,
+    inbox: Inbox,
+    peers: Arc<Peers>,
+    fsms: Arc<Fsms>,
+    fitness: Arc<Fitness>,
+    settings: Arc<Settings>,
+    alarm: Alarm,
+    clocks: Arc<Clocks>,
+}
+
+impl Monitor {
+    pub(crate) fn new(parts: &Parts, clocks: &Arc<Clocks>) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
+            fsms: Arc::clone(&parts.fsms),
+            fitness: Arc::clone(&parts.fitness),
+            settings: Arc::clone(&parts.settings),
+            alarm: parts.alarm.clone(),
+            clocks: Arc::clone(clocks),
+        })
+    }
+
+    /// Whether the process works at all.
+    pub(crate) fn live(&self) -> Vec<Check> {
+        let failed = self.alarm.is_raised();
+        vec![check(
+            "log",
+            failed.then(|| "the log failed: the node stops".into()),
+        )]
+    }
+
     /// Whether this node should get requests.
-    pub(super) fn readiness(&self) -> Vec<Check> {
+    pub(crate) fn readiness(&self) -> Vec<Check> {
         let mut checks = self.own_checks();
         let directory = self.known.directory();
         // No tenant decides whether others reach this node.
@@ -108,7 +153,7 @@ impl Calls {
 
     fn own_checks(&self) -> Vec<Check> {
         let unless = |ok: bool, why: &str| (!ok).then(|| why.to_owned());
-        let draining = self.is_draining() || self.alarm.is_stopping();
+        let draining = self.fitness.is_draining() || self.alarm.is_stopping();
         let has_leader = self.known.leader(GroupId::SYSTEM).is_some();
         let directory = match self.known.worker(GroupId::SYSTEM) {
             None => Some("the directory has not started".to_owned()),
@@ -131,7 +176,7 @@ impl Calls {
         ];
         checks.extend(self.live());
         checks.extend(self.fitness.checks());
-        checks.extend(self.clock_check());
+        checks.extend(self.clocks.clock_check());
         checks
     }
 
@@ -171,7 +216,7 @@ impl Calls {
             .iter()
             .filter_map(|it| Some((it.0, self.trouble(*it)?)));
         Report {
-            unwilling: self.is_unwilling(),
+            unwilling: self.fitness.is_unwilling(),
             failing: self.own_checks().into_iter().filter(|it| !it.ok).collect(),
             troubles: troubles.collect(),
             leaderless: those(&|group| self.known.leader(group).is_none()),
@@ -183,20 +228,21 @@ impl Calls {
             time: match self.known.time.read().standing {
                 Standing::Held => Some(TimeTrouble::Held),
                 _ => self
+                    .clocks
                     .clock_info()
                     .and_then(|it| it.ahead.first().map(|_| TimeTrouble::Ahead)),
             },
         }
     }
 
-    /// The answer to [`Call::Health`].
-    pub(super) fn tell_health(&self) -> CallReply {
+    /// What this node tells another of itself.
+    pub(crate) fn tell_health(&self) -> HealthJson {
         let json = serde_json::to_string(&self.report()).expect("invariant: plain data encodes");
-        CallReply::Health { json }
+        HealthJson(json)
     }
 
     /// Asks all nodes how they are.
-    pub(super) async fn survey(&self, deadline: Instant) -> Survey {
+    pub(crate) async fn survey(&self, deadline: Instant) -> Survey {
         let deadline = deadline.min(Instant::now() + PATIENCE);
         let nodes = self.known.staying_nodes().into_iter();
         let asked =
@@ -210,21 +256,22 @@ impl Calls {
         }
         // Nothing of this stays, so the feature need not be in use, and the node can still go back to an earlier release.
         let named = self.peers.introduction(node)?.features;
-        let call = match named.contains(Feature::Monitor.name()) {
-            true => Call::Health,
-            false => Call::Draining,
-        };
-        match self.peers.ask(node, &call, deadline).await.ok()? {
-            CallReply::Health { json } => serde_json::from_str(&json).ok(),
-            CallReply::Draining { on } => Some(Report {
-                unwilling: on,
-                ..Report::default()
-            }),
-            _ => None,
+        if named.contains(Feature::Monitor.name()) {
+            let HealthJson(json) = self.peers.ask(node, request::Health, deadline).await.ok()?;
+            return serde_json::from_str(&json).ok();
         }
+        let Unwilling(unwilling) = self
+            .peers
+            .ask(node, request::Draining, deadline)
+            .await
+            .ok()?;
+        Some(Report {
+            unwilling,
+            ..Report::default()
+        })
     }
 
-    pub(super) async fn cluster_health(self: Arc<Self>, deadline: Instant) -> Health {
+    pub(crate) async fn cluster_health(&self, deadline: Instant) -> Health {
         let survey = self.survey(deadline).await;
         let nodes = self.known.staying_nodes();
         let mut health = verdict::judge(&self.known.directory(), &nodes, &survey);
@@ -233,7 +280,7 @@ impl Calls {
     }
 }
 
-pub(super) fn check(name: &str, wrong: Option<String>) -> Check {
+fn check(name: &str, wrong: Option<String>) -> Check {
     Check {
         name: name.to_owned(),
         ok: wrong.is_none(),

@@ -1,29 +1,33 @@
 //! What this node knows: the directory, who leads which group, and how its own fsms are. Anybody may
 //! look; who waits for something is woken by the next change.
 
+mod freshness;
+pub(super) mod lag;
+mod usage;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use coracle_client::{Happening, RecoveredInfo};
+use coracle_contract::Gate;
 use coracle_driver::LeaderChange;
-use coracle_driver::directory::{DirectoryHandle, DirectoryState, Fsm, NodeRole};
+use coracle_driver::directory::{DirectoryHandle, DirectoryState, Fsm, NodeRole, Refusal};
 use coracle_driver::divergence::Quarantine;
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
 use coracle_proto::{GroupId, Index, NodeId};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use super::calls::failure::Why;
-use super::fsms::freshness::Freshness;
-use super::health::lag::Lag;
-use super::time::Time;
-use super::usage::{Shared, Usage};
+use self::freshness::Freshness;
+use self::lag::Lag;
+use self::usage::Usage;
 use crate::config::Config;
 use crate::events::Events;
 use crate::metrics::Metrics;
 use crate::recover;
+use crate::server::time::Time;
 
 #[derive(Debug)]
 pub(super) struct Known {
@@ -64,9 +68,6 @@ struct Touch {
     leaderless: Option<Instant>,
 }
 
-/// The first engine epoch in which logs say who gave a command.
-pub(super) const CALLER_EPOCH: u32 = 2;
-
 /// Without a leader of group 0 for so long, a node lets nobody in any more: it would not hear that an
 /// access token was revoked. Until then, stale queries are served.
 const SERVES_ALONE: Duration = Duration::from_secs(30);
@@ -80,7 +81,9 @@ pub(super) struct Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.known.usage.disconnect(&self.tenant);
+        self.known
+            .usage
+            .with(|shares, _, _| shares.disconnect(&self.tenant));
     }
 }
 
@@ -103,7 +106,7 @@ impl Known {
             freshness: Freshness::start(),
             lag: Lag::default(),
             events: Events::new(config.node, metrics),
-            usage: Usage::default(),
+            usage: Usage::new(directory.clone()),
             founders,
             directory,
             leaders: Mutex::default(),
@@ -215,9 +218,19 @@ impl Known {
             (asks, _) => {
                 // Older nodes, which know no callers, have no part in it then.
                 let spec = status.spec.as_ref();
-                Some(asks == Some(true) && spec.is_some_and(|spec| spec.epoch >= CALLER_EPOCH))
+                Some(asks == Some(true) && spec.is_some_and(|spec| spec.has(Gate::Callers)))
             }
         }
+    }
+
+    /// The sender's name, unless the fsm is known not to ask for it.
+    pub(super) fn name_for(&self, group: GroupId, caller: Option<String>) -> Option<String> {
+        caller.filter(|_| self.asks_caller(group) != Some(false))
+    }
+
+    /// Whether the fsm of a group has what is behind a gate of epochs; none if this node cannot say that.
+    pub(super) fn fsm_has(&self, group: GroupId, gate: Gate) -> Option<bool> {
+        Some(self.worker(group)?.spec.as_ref()?.has(gate))
     }
 
     /// What all workers last said of themselves.
@@ -289,7 +302,7 @@ impl Known {
         self.leaders().remove(&group);
         self.freshness.forget(group);
         self.lag.forget(group);
-        self.usage.forget(group);
+        self.usage.with(|shares, _, _| shares.forget(group));
         self.note_change(group);
     }
 
@@ -314,27 +327,10 @@ impl Known {
         std::mem::take(&mut self.changed())
     }
 
-    /// Lets so many commands or queries in, if the tenant of the group's fsm may use more of this node now.
-    pub(super) fn admit(&self, group: GroupId, count: usize) -> Result<(), Why> {
-        let directory = self.directory();
-        if group != GroupId::SYSTEM && !directory.tenants.is_empty() {
-            self.usage.check(&directory, group)?;
-            self.usage.begin(&directory, group, count);
-        }
-        Ok(())
-    }
-
-    /// Whether the tenant of a group's fsm may begin a command though this is busy.
-    pub(super) fn may_begin(&self, group: GroupId, busy: &[Shared]) -> bool {
-        let directory = self.directory();
-        // Without tenants there is nobody to share with.
-        let is_shared = group != GroupId::SYSTEM && !directory.tenants.is_empty();
-        !is_shared || self.usage.may_begin(&directory, group, busy)
-    }
-
     /// Counts one more connection for a tenant.
-    pub(super) fn connect(self: &Arc<Self>, tenant: &str) -> Result<Connection, Why> {
-        self.usage.connect(&self.directory(), tenant)?;
+    pub(super) fn connect(self: &Arc<Self>, tenant: &str) -> Result<Connection, Refusal> {
+        self.usage
+            .with(|shares, _, directory| shares.connect(directory, tenant))?;
         Ok(Connection {
             known: Arc::clone(self),
             tenant: tenant.to_owned(),

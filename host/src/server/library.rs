@@ -1,9 +1,9 @@
 //! Plugins and images: large things that entries of a log name by their digest. They are durable on a
 //! majority before an entry names them, and fetched by whoever lacks one.
 
-pub(super) mod bulk;
 pub(super) mod converter;
 mod images;
+pub(super) mod machines;
 pub(super) mod plugins;
 pub(super) mod room;
 pub(super) mod transfers;
@@ -25,19 +25,18 @@ use coracle_transport::BulkError;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::calls::call::Call;
-use super::calls::failure::{Failure, Why};
-use super::fsms::machines::Sandboxes;
-use super::known::Known;
-use super::library::bulk::Bulk;
-use super::library::converter::Converter;
-use super::library::plugins::{PluginError, Plugins};
-use super::library::room::Room;
-use super::library::transfers::blocking;
-use super::library::uses::Uses;
-use super::peers::{Peers, is_answer};
+use self::converter::Converter;
+use self::machines::Sandboxes;
+use self::plugins::{PluginError, Plugins};
+use self::room::Room;
+use self::transfers::blocking;
+use self::uses::Uses;
 use crate::config::Config;
 use crate::metrics::Metrics;
+use crate::server::known::Known;
+use crate::server::peers::{Peers, is_answer};
+use crate::server::rpc::bulk::Bulk;
+use crate::server::rpc::{Failure, Why, request};
 
 #[derive(Debug)]
 pub(super) struct Library {
@@ -206,11 +205,11 @@ impl Library {
     ) -> Result<Arc<Plugin>, Failure> {
         let all = self.known.all_nodes();
         let plugin = self.stage_here(digest, &all).await?;
-        let call = Call::Stage {
+        let stage = request::Stage {
             plugin: digest,
-            from: self.known.node.0,
+            from: self.known.node,
         };
-        let asked = self.peers.ask_all(&all, &call, deadline, is_answer).await;
+        let asked = self.peers.ask_all(&all, stage, deadline, is_answer).await;
         // It hears us and cannot run the plugin: it would stand still at the entry.
         let asked = asked.map_err(|(peer, failure)| {
             let (node, why) = (peer.0, Box::new(failure.why));

@@ -1,60 +1,75 @@
 //! A running node: the threads and tasks around the driver's polled objects.
 //!
-//! | module | what it is |
+//! Its modules are layers. Each imports only from the rows below its own, which `xtask/tests/house/layers.rs` checks by this table.
+//!
+//! | modules | what they are |
 //! |---|---|
-//! | `start`, `assemble`, `settings`, `storage` | how a node starts and stops, and what it is made of |
-//! | `known` | the directory, who leads, how the fsms are; whoever waits for a change waits here |
-//! | `consensus` | the thread that decides, the one that writes the log, and the way between them |
-//! | `fitness` | whether this node must not lead, and why |
-//! | `fsms` | the state machines that run here, and the threads that run them |
-//! | `calls` | what clients, peers and operators ask, and who carries it out |
-//! | `library` | plugins, images and snapshots: how they are kept and how they travel |
-//! | `peers` | what this node asks of others, and what they ask of it |
-//! | `audit` | who has changed what, as events and in a file |
-//! | `health` | whether this node is ready, and how the cluster is |
-//! | `identity` | the certificate of this node, and whom it trusts |
-//! | `clock`, `time` | the clocks of the machine, and the time that the node goes by |
-//! | `usage` | what tenants use by the second |
-//! | `steward` | carries out what the driver's steward wants |
+//! | `start` | how a node starts and stops |
+//! | `assemble` | how it is put together |
+//! | `service`, `responder` | which owner serves what clients ask, and what peers ask |
+//! | `owners` | all of the owners below, in one value |
+//! | `leadership`, `steward` | who leads; what the driver's steward wants |
+//! | `health` | how this node and the cluster are |
+//! | `deploy`, `membership` | plugins, fsms and snapshots; the nodes of the cluster |
+//! | `clocks`, `security` | whether time is right; tokens, tenants, certificates and the audit trail |
+//! | `data`, `features`, `repair`, `configurator` | commands and queries; features; stuck and diverged replicas; changes of settings |
+//! | `parts` | all of the parts below, in one value |
+//! | `router`, `dispatch` | here, or at the leader; where the output of consensus goes |
+//! | `replicas`, `fsms` | what is proposed to this node's replicas; their state machines, and the threads that run them |
+//! | `library`, `storage` | plugins, uploads and snapshots, and how they travel; the data folder |
+//! | `consensus`, `peers` | the thread that decides and the one that writes the log; the way to the other nodes |
+//! | `known` | the directory, who leads, how the fsms are, what tenants use; whoever waits for a change waits here |
+//! | `rpc`, `settings`, `time` | requests, replies and failures between nodes; the settings in force; the time that the node goes by |
+//! | `alarm`, `clock`, `epochs`, `first_start`, `kept_file`, `queue`, `reserve`, `surroundings` | what needs nothing else |
 
-pub(crate) mod admin_request;
 mod alarm;
 mod assemble;
-mod audit;
-mod calls;
 mod clock;
+mod clocks;
+mod configurator;
 mod consensus;
+mod data;
+mod deploy;
+mod dispatch;
+mod epochs;
 #[cfg(feature = "failpoints")]
 mod failpoints;
+mod features;
 mod first_start;
-mod fitness;
 mod fsms;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../tests/fuzz/entries/server.rs"]
 pub mod fuzzing;
 mod health;
-mod identity;
 mod kept_file;
 mod known;
+mod leadership;
 mod library;
+mod membership;
+mod owners;
+mod parts;
 mod peers;
 mod queue;
+mod repair;
+mod replicas;
 mod reserve;
+mod responder;
+mod router;
+mod rpc;
+mod security;
+mod service;
 mod settings;
 mod start;
 mod steward;
 mod storage;
 mod surroundings;
 mod time;
-mod usage;
 
-use calls::Calls;
-
-pub(crate) use calls::members::MAX_TOKEN_TTL;
 pub use first_start::FIRST_START;
 pub(crate) use fsms::quarantines::Quarantines;
+pub(crate) use membership::tickets::MAX_TOKEN_TTL;
+pub(crate) use security::admin_request;
 pub use settings::LogControl;
 pub use start::{Handle, run, run_with, start};
 pub(crate) use storage::fill_random;
 pub use storage::{CLUSTER, SNAPSHOTS};
-pub(crate) use usage::TenantTotals;

@@ -1,6 +1,5 @@
 //! The other nodes: what this one asks of them, one by one or all at once.
 
-pub(super) mod handler;
 pub(super) mod ways;
 
 use std::collections::BTreeMap;
@@ -17,10 +16,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use self::ways::{Party, Ways};
-use super::calls::call::{Call, CallReply, decode_result};
-use super::calls::failure::{Failure, Why};
-use super::known::CALLER_EPOCH;
-use super::library::bulk::Bulk;
+use crate::server::rpc::bulk::Bulk;
+use crate::server::rpc::reply::CallReply;
+use crate::server::rpc::wire::decode_result;
+use crate::server::rpc::{Call, Failure, Reply as _, Request, Why, request};
 
 /// A node that answers nothing for so long is not waited for, though it is connected.
 const SILENCE: Duration = Duration::from_secs(30);
@@ -72,7 +71,7 @@ impl Peers {
         }
     }
 
-    fn note_told(&self, node: NodeId, address: Address) {
+    pub(super) fn note_told(&self, node: NodeId, address: Address) {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         told.insert(node, address);
     }
@@ -99,23 +98,29 @@ impl Peers {
         }))
     }
 
-    /// Whether a node reads who gives a command.
-    fn knows_callers(&self, node: NodeId) -> bool {
-        let state = self.transport.peer_state(node);
-        state.is_some_and(|state| state.epochs.contains(&CALLER_EPOCH))
+    /// Asks one node.
+    pub(super) async fn ask<R: Request>(
+        &self,
+        node: NodeId,
+        request: R,
+        deadline: Instant,
+    ) -> Result<R::Reply, Failure> {
+        R::Reply::from_wire(self.send(node, &request.into(), deadline).await?)
     }
 
-    /// Asks one node to execute a call.
-    pub(super) async fn ask(
+    /// Sends a call of any kind to one node, and waits for its reply.
+    pub(super) async fn send(
         &self,
         node: NodeId,
         call: &Call,
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
-        let encoded = match call.caller() {
-            Some(_) if !self.knows_callers(node) => call.clone().anonymous().encode(),
-            _ => call.encode(),
+        let epochs = || {
+            self.transport
+                .peer_state(node)
+                .map_or_else(Vec::new, |it| it.epochs)
         };
+        let encoded = call.encode_for(epochs);
         let party = Party::of(call, &self.directory.state());
         let place = timeout_at(deadline, self.ways.enter(node, party, encoded.len())).await;
         let place = place.map_err(|_| {
@@ -137,21 +142,21 @@ impl Peers {
         }
     }
 
-    /// The same for what takes long: a node that is slow is waited for, one that is silent is not.
+    /// Sends a call that takes long: a node that is slow is waited for, one that is silent is not.
     async fn ask_patiently(
         &self,
         node: NodeId,
         call: &Call,
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
-        let answer = self.ask(node, call, deadline);
+        let answer = self.send(node, call, deadline);
         let answer = while_it_hears(answer, || self.hears(node), LISTENING_PAUSE).await;
         let silent = || format!("no answer of any kind within {} s", SILENCE.as_secs());
         answer.unwrap_or_else(|| Err(Failure::unknown(silent())))
     }
 
     async fn hears(&self, node: NodeId) -> bool {
-        let asked = self.ask(node, &Call::Draining, Instant::now() + SILENCE);
+        let asked = self.ask(node, request::Draining, Instant::now() + SILENCE);
         asked
             .await
             .map_or_else(|failure| is_answer(&failure), |_| true)
@@ -162,13 +167,13 @@ impl Peers {
     pub(super) async fn ask_all(
         self: &Arc<Self>,
         all: &[NodeId],
-        call: &Call,
+        request: impl Request,
         deadline: Instant,
         is_fatal: fn(&Failure) -> bool,
     ) -> Result<Asked, (NodeId, Failure)> {
         let now = Instant::now();
         let deadline = now + deadline.saturating_duration_since(now) * 3 / 4;
-        let mut answers = JoinSet::new();
+        let (call, mut answers): (Call, _) = (request.into(), JoinSet::new());
         for peer in all.iter().copied().filter(|peer| *peer != self.node) {
             let (peers, call) = (Arc::clone(self), call.clone());
             answers.spawn(async move { (peer, peers.ask_patiently(peer, &call, deadline).await) });

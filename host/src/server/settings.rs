@@ -1,31 +1,25 @@
 //! Settings that change while the node runs. What was changed is kept in the data folder and goes
 //! before the configuration file at the next start.
 
+pub(super) mod file;
+pub(super) mod required;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use std::{fmt, io};
 
 use anyhow::Context as _;
 use coracle_contract::Limits;
-use coracle_driver::features::Feature;
+use coracle_driver::NodeConfig;
 use coracle_driver::fsm::WorkerOptions;
-use coracle_driver::{Disk, NodeConfig};
 use coracle_proto::NodeId;
 use tokio::sync::watch;
-use toml::{Table, Value};
+use toml::Value;
 
-use super::kept_file::{self, KeptFileError};
+use self::file::{FILE, SettingsFile};
 use crate::api::http;
 use crate::config::{Config, HOT, SettingError};
-
-/// The file in the data folder.
-const FILE: &str = "settings.toml";
-
-/// With the name of a feature that is in use, this is a key of the file. Every release refuses a key that it does not know
-/// before it applies an entry, and shows it. Nothing else keeps 944e5cb from a folder without its being called damaged.
-const NEEDS: &str = "keep this line and start the newer release, this folder needs the feature ";
 
 /// Changes what the log of this process shows.
 #[derive(Clone)]
@@ -97,20 +91,18 @@ pub(super) struct Settings {
     current: watch::Sender<Arc<Config>>,
     http: watch::Sender<http::HttpLimits>,
     changes: Mutex<BTreeMap<String, Value>>,
-    disk: Arc<dyn Disk>,
+    kept: Arc<SettingsFile>,
     log: LogControl,
 }
 
 impl Settings {
     /// The file's settings with those on top that were changed in an earlier run.
-    pub(super) fn open(file: Config, disk: Arc<dyn Disk>, log: LogControl) -> anyhow::Result<Self> {
-        let changes = read(&*disk)?;
-        let mut needed = changes.keys().filter_map(|key| key.strip_prefix(NEEDS));
-        if let Some(feature) = needed.find(|name| !Feature::names().contains(*name)) {
-            anyhow::bail!(
-                "the data folder needs the feature {feature:?}, which this release lacks: start the newer release again"
-            );
-        }
+    pub(super) fn open(
+        file: Config,
+        kept: Arc<SettingsFile>,
+        log: LogControl,
+    ) -> anyhow::Result<Self> {
+        let changes = kept.contents().changes;
         let current = merge(&file, &changes)
             .with_context(|| format!("{FILE} in the data folder: correct or remove it"))?;
         if current.log.level != file.log.level {
@@ -123,7 +115,7 @@ impl Settings {
             reread: Mutex::new(file.clone()),
             file,
             changes: Mutex::new(changes),
-            disk,
+            kept,
             log,
         })
     }
@@ -166,24 +158,7 @@ impl Settings {
 
     /// Which settings were changed at run time.
     pub(super) fn changed(&self) -> BTreeMap<String, Value> {
-        let mut changes = self.changes().clone();
-        changes.retain(|key, _| !key.starts_with(NEEDS));
-        changes
-    }
-
-    /// Keeps releases that lack one of these features from starting with this folder. They would misread the directory, and
-    /// delete replicas that they do not find in it.
-    pub(super) fn require(&self, features: &BTreeSet<String>) -> io::Result<()> {
-        let mut changes = self.changes();
-        let keys = features.iter().map(|name| format!("{NEEDS}{name}"));
-        let new: Vec<_> = keys.filter(|key| !changes.contains_key(key)).collect();
-        if !new.is_empty() {
-            let mut next = changes.clone();
-            next.extend(new.into_iter().map(|key| (key, Value::Boolean(true))));
-            kept_file::replace(&*self.disk, FILE, &encode(&next))?;
-            *changes = next;
-        }
-        Ok(())
+        self.changes().clone()
     }
 
     /// Sets some and takes the changes of others (`None`) back, all or none; kept before they are in
@@ -207,7 +182,9 @@ impl Settings {
         }
         let config = merge(&self.reread(), &next)?;
         self.set_level(&config)?;
-        kept_file::replace(&*self.disk, FILE, &encode(&next)).map_err(ChangeError::NotKept)?;
+        self.kept
+            .update(|it| it.changes.clone_from(&next))
+            .map_err(ChangeError::NotKept)?;
         *changes = next;
         Ok(self.publish(config))
     }
@@ -295,7 +272,7 @@ fn differences(one: &Config, other: &Config) -> BTreeSet<String> {
 fn merge(file: &Config, changes: &BTreeMap<String, Value>) -> Result<Config, SettingError> {
     // Two that depend on one another may each be wrong alone: the order must not matter.
     let mut left: Vec<_> = changes.iter().collect();
-    left.retain(|(key, _)| !key.starts_with(NEEDS));
+
     let mut config = file.clone();
     loop {
         let before = left.len();
@@ -318,25 +295,6 @@ fn merge(file: &Config, changes: &BTreeMap<String, Value>) -> Result<Config, Set
     }
 }
 
-fn read(disk: &dyn Disk) -> Result<BTreeMap<String, Value>, KeptFileError> {
-    let bytes = kept_file::read(disk, FILE)?;
-    bytes.map_or_else(|| Ok(BTreeMap::new()), |bytes| decode(&bytes))
-}
-
-fn decode(bytes: &[u8]) -> Result<BTreeMap<String, Value>, KeptFileError> {
-    let damaged = |reason: String| KeptFileError::Damaged { name: FILE, reason };
-    let text = std::str::from_utf8(bytes).map_err(|error| damaged(error.to_string()))?;
-    let table: Result<Table, _> = text.parse();
-    let table = table.map_err(|error| damaged(error.to_string()))?;
-    Ok(table.into_iter().collect())
-}
-
-fn encode(changes: &BTreeMap<String, Value>) -> Vec<u8> {
-    let table: Table = changes.clone().into_iter().collect();
-    let text = format!("# Changed at run time; goes before the configuration file.\n{table}");
-    text.into_bytes()
-}
-
 #[cfg(feature = "fuzzing")]
 #[path = "../../../tests/fuzz/entries/settings.rs"]
 pub(super) mod fuzzing;
@@ -346,7 +304,10 @@ mod tests {
     use std::path::Path;
 
     use coracle_doubles::disk::{Fault, MemoryDisk};
+    use coracle_driver::Disk;
+    use coracle_driver::features::Feature;
 
+    use super::required::RequiredFeatures;
     use super::*;
     use crate::config::parse_value;
 
@@ -362,7 +323,8 @@ peers = [{ id = 1, quic = "127.0.0.1:7400", http = "127.0.0.1:7401" }]
     }
 
     fn open(disk: &Arc<dyn Disk>) -> Settings {
-        Settings::open(config(), Arc::clone(disk), LogControl::none()).unwrap()
+        let kept = SettingsFile::open(Arc::clone(disk)).unwrap();
+        Settings::open(config(), kept, LogControl::none()).unwrap()
     }
 
     fn change(pairs: &[(&str, Option<&str>)]) -> BTreeMap<String, Option<Value>> {
@@ -370,17 +332,6 @@ peers = [{ id = 1, quic = "127.0.0.1:7400", http = "127.0.0.1:7401" }]
         pairs
             .map(|(key, value)| ((*key).to_owned(), value.map(parse_value)))
             .collect()
-    }
-
-    #[test]
-    fn the_file_has_its_golden_text() {
-        let changes = BTreeMap::from([
-            ("log.level".to_owned(), Value::String("debug".to_owned())),
-            ("raft.heartbeat_ms".to_owned(), Value::Integer(40)),
-        ]);
-        let text = String::from_utf8(encode(&changes)).unwrap();
-        let kept = coracle_golden::text("golden/settings.v1.toml", &text);
-        assert_eq!(decode(kept.as_bytes()).unwrap(), changes);
     }
 
     #[test]
@@ -401,15 +352,17 @@ peers = [{ id = 1, quic = "127.0.0.1:7400", http = "127.0.0.1:7401" }]
     #[test]
     fn a_folder_opens_only_with_a_release_that_has_its_features() {
         let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
-        open(&disk).require(&Feature::names()).unwrap();
+        let needs = || RequiredFeatures::open(SettingsFile::open(Arc::clone(&disk)).unwrap());
+        needs().unwrap().add(&Feature::names()).unwrap();
         let settings = open(&disk);
         assert!(settings.changed().is_empty());
 
-        settings.require(&["timers".to_owned()].into()).unwrap();
+        let mut beside = RequiredFeatures::open(Arc::clone(&settings.kept)).unwrap();
+        beside.add(&["timers".to_owned()].into()).unwrap();
         let wanted = change(&[("snapshot.entries", Some("5"))]);
         settings.change(&wanted).unwrap();
 
-        let error = Settings::open(config(), disk, LogControl::none()).unwrap_err();
+        let error = needs().unwrap_err();
         assert!(error.to_string().contains("\"timers\""), "{error}");
     }
 
@@ -425,8 +378,7 @@ peers = [{ id = 1, quic = "127.0.0.1:7400", http = "127.0.0.1:7401" }]
             if fault == Fault::Crash {
                 disk.sync_dir(Path::new("")).unwrap_err();
             }
-            let opened = Settings::open(config(), Arc::clone(&disk), LogControl::none());
-            let error = opened.map(|it| it.get().snapshot.entries).unwrap_err();
+            let error = SettingsFile::open(Arc::clone(&disk)).unwrap_err();
             assert!(format!("{error:#}").contains("settings.toml"), "{error:#}");
             memory.restart();
         }

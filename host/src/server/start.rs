@@ -14,19 +14,20 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
-use super::Calls;
-use super::assemble::{Running, assemble, transport_config};
-use super::calls::tokenless;
-use super::consensus::Consensus;
-use super::consensus::log_writer::LogWriter;
-use super::settings::LogControl;
-use super::steward::address_book::BookKeeper;
-use super::storage;
 use crate::address;
 use crate::api::{Service, http};
 use crate::config::Config;
 use crate::events::{Subscriber, TooMany};
 use crate::metrics::Metrics;
+use crate::server::assemble::{Running, assemble, transport_config};
+use crate::server::configurator::Configurator;
+use crate::server::consensus::Consensus;
+use crate::server::consensus::log_writer::LogWriter;
+use crate::server::owners::Owners;
+use crate::server::security::tokenless;
+use crate::server::settings::LogControl;
+use crate::server::steward::address_book::BookKeeper;
+use crate::server::storage;
 
 /// For other nodes to take leaderships over, when the node stops. Each takes a few round trips.
 const HANDOVER: Duration = Duration::from_secs(5);
@@ -44,7 +45,7 @@ const RELEASE_POLL: Duration = Duration::from_millis(2);
 /// A running node. Dropping it leaves the node running until the process ends; stop it by
 /// [`Handle::shutdown`] or [`Handle::kill`].
 pub struct Handle {
-    calls: Arc<Calls>,
+    owners: Arc<Owners>,
     http: SocketAddr,
     log: LogWriter,
     consensus: Consensus,
@@ -82,10 +83,10 @@ where
         _ = terminate.recv() => return Ok(()),
     }
     let node = start_with(config, log).await?;
-    let alarm = node.calls.alarm.clone();
+    let alarm = node.owners.parts.alarm.clone();
     let beside = tokio::spawn(beside(node.service()));
     let failed = tokio::select! {
-        () = reload_at(hangup, &node.calls) => None,
+        () = reload_at(hangup, &node.owners.configurator) => None,
         _ = terminate.recv() => None,
         _ = tokio::signal::ctrl_c() => None,
         reason = alarm.raised() => reason,
@@ -105,11 +106,11 @@ where
     }
 }
 
-async fn reload_at(mut signal: Signal, calls: &Arc<Calls>) {
+async fn reload_at(mut signal: Signal, configurator: &Arc<Configurator>) {
     while signal.recv().await.is_some() {
-        let calls = Arc::clone(calls);
+        let configurator = Arc::clone(configurator);
         // A panic in it was reported when it happened.
-        let _ = tokio::task::spawn_blocking(move || calls.reload()).await;
+        let _ = tokio::task::spawn_blocking(move || configurator.reload()).await;
     }
 }
 
@@ -141,20 +142,23 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
     transport.introduction.migrated = tokenless::is_migrated(&*opened.disk)?;
     let disk = Arc::downgrade(&opened.disk);
     let Running {
-        calls,
+        owners,
         log,
         consensus,
         tasks,
     } = assemble(config, transport, opened, book, metrics, log)?;
-    let (config, calendar) = (&calls.settings.file, calls.known.time.calendar());
+    let (config, calendar) = (
+        &owners.parts.settings.file,
+        owners.parts.known.time.calendar(),
+    );
     let (authority, names) = (config.authority(), config.names());
     let https = Https::with_reader(authority, names, crate::text::read, calendar);
     let https = https.or_own(config.tls.cert.clone(), config.tls.key.clone());
     let (stop_http, mut stopped) = watch::channel(false);
-    let service = Arc::<Calls>::clone(&calls);
-    let limits = calls.settings.http();
+    let service = Arc::<Owners>::clone(&owners);
+    let limits = owners.parts.settings.http();
     let connections = *limits.borrow();
-    let router = http::router(service, limits, Arc::clone(&calls.metrics));
+    let router = http::router(service, limits, Arc::clone(&owners.parts.metrics));
     let serving = tokio::spawn(http::serve(
         listener,
         router,
@@ -167,9 +171,9 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
             }
         },
     ));
-    info!(node = calls.node.0, %http, %quic, "the node serves");
+    info!(node = owners.parts.node.0, %http, %quic, "the node serves");
     Ok(Handle {
-        calls,
+        owners,
         http,
         log,
         consensus,
@@ -188,7 +192,7 @@ impl Handle {
 
     /// The node as its clients see it, without HTTP.
     pub fn service(&self) -> Arc<dyn Service> {
-        Arc::<Calls>::clone(&self.calls)
+        Arc::<Owners>::clone(&self.owners)
     }
 
     /// What happens on it, as a stream that never holds it up.
@@ -196,20 +200,20 @@ impl Handle {
     /// # Errors
     /// If too many follow already, or the node stops.
     pub fn events(&self, filter: EventFilter) -> Result<Subscriber, TooMany> {
-        self.calls.known.events.subscribe(filter, None)
+        self.owners.parts.known.events.subscribe(filter, None)
     }
 
     /// Stops it: leaderships go to other nodes, requests in progress get a moment, what is written
     /// is closed properly.
     pub async fn shutdown(mut self) {
         let deadline = tokio::time::Instant::now() + HANDOVER;
-        let drained = self.calls.set_draining(true, deadline).await;
+        let drained = self.owners.leaderships.set_draining(true, deadline).await;
         info!(
             handed_over = drained.handed_over,
             kept = drained.still_leads.len(),
             "leaderships handed over"
         );
-        self.calls.known.events.close();
+        self.owners.parts.known.events.close();
         self.stop_http.send_replace(true);
         // Past the time, those who still wait are told that the outcome is unknown.
         let _ = tokio::time::timeout(DRAIN, &mut self.serving).await;
@@ -219,7 +223,7 @@ impl Handle {
     }
 
     async fn answered(&self) {
-        while self.calls.inbox.waiting() > 0 {
+        while self.owners.parts.inbox.waiting() > 0 {
             tokio::time::sleep(RELEASE_POLL).await;
         }
     }
@@ -230,8 +234,8 @@ impl Handle {
     }
 
     async fn end(mut self, abrupt: bool) {
-        self.calls.alarm.stop();
-        self.calls.known.events.close();
+        self.owners.parts.alarm.stop();
+        self.owners.parts.known.events.close();
         self.serving.abort();
         for task in &self.tasks {
             task.abort();
@@ -240,8 +244,8 @@ impl Handle {
             // What it says is that it was aborted.
             let _ = task.await;
         }
-        self.calls.peers.transport.shutdown().await;
-        let calls = self.calls;
+        self.owners.parts.peers.transport.shutdown().await;
+        let owners = self.owners;
         let stopped = tokio::task::spawn_blocking(move || {
             self.consensus.stop();
             if abrupt {
@@ -249,8 +253,8 @@ impl Handle {
             } else {
                 self.log.stop();
             }
-            calls.fsms.stop();
-            calls.inbox.abandon();
+            owners.parts.fsms.stop();
+            owners.parts.inbox.abandon();
         });
         if let Err(error) = stopped.await {
             error!(%error, "stopping the node's threads panicked");
@@ -270,7 +274,7 @@ impl Handle {
 impl fmt::Debug for Handle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Handle")
-            .field("node", &self.calls.node)
+            .field("node", &self.owners.parts.node)
             .field("http", &self.http)
             .finish_non_exhaustive()
     }

@@ -18,11 +18,20 @@ use tokio::sync::mpsc;
 use tokio::task::{Id, JoinSet};
 use tracing::{debug, info, warn};
 
-use super::Calls;
-use super::calls::failure::Failure;
-use super::fsms::machines::epochs;
-use super::steward::wishes::{carry_out, removed_message, retry};
-use address_book::{BookKeeper, entry};
+use self::address_book::{BookKeeper, entry};
+use self::wishes::{Executor, removed_message};
+use crate::server::alarm::Alarm;
+use crate::server::consensus::Inbox;
+use crate::server::consensus::fitness::Fitness;
+use crate::server::epochs::epochs;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::rpc::Failure;
+use crate::server::security::certificates::Certificates;
+use crate::server::settings::Settings;
+use crate::server::settings::required::RequiredFeatures;
 
 /// Between two looks at least, so that a node that is too busy to be looked at is not asked all the
 /// time.
@@ -31,113 +40,177 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 /// Errands whose failures are remembered, so that each is logged once.
 const MAX_FAILED: usize = 256;
 
-/// Polls the steward of a node and has its wishes carried out, until the node stops. Group 0 had
-/// applied `mark` in the last run.
-pub(super) async fn run(
-    calls: Arc<Calls>,
-    mark: Index,
-    mut book: BookKeeper,
-    mut strangers: mpsc::Receiver<Stranger>,
-) {
-    let mut steward = Steward::new(config(&calls, mark));
-    let clock = calls.library.uses.clock;
-    let mut changes = calls.known.changes();
-    let mut errands = Errands::default();
-    let mut view = View::default();
-    let mut is_unmarked = false;
-    while !calls.alarm.is_stopping() {
-        let (directory, changed) = (calls.known.directory(), calls.known.take_changed());
-        calls.peers.transport.require(&directory.features);
-        let marked = calls.settings.require(&directory.features);
-        if let (Err(error), false) = (&marked, is_unmarked) {
-            tracing::warn!(%error, "the data folder cannot be closed to older releases yet");
-        }
-        is_unmarked = marked.is_err();
-        view.only = steward.focus(clock.now(), directory, changed, &view.ended);
-        if look(&calls, &mut view).await {
-            let members = steward.trusts(&view).then_some(&view.directory.1.members);
-            book.follow(&calls.peers, members);
-            for wish in steward.turn(clock.now(), &view) {
-                fulfil(&calls, &mut errands, &mut book, wish);
+/// Shows the steward how things are, and hears its wishes.
+#[derive(Debug)]
+pub(crate) struct Poller {
+    node: NodeId,
+    known: Arc<Known>,
+    inbox: Inbox,
+    peers: Arc<Peers>,
+    library: Arc<Library>,
+    fitness: Arc<Fitness>,
+    settings: Arc<Settings>,
+    alarm: Alarm,
+    certificates: Arc<Certificates>,
+    executor: Arc<Executor>,
+}
+
+impl Poller {
+    pub(crate) fn new(
+        parts: &Parts,
+        certificates: &Arc<Certificates>,
+        executor: &Arc<Executor>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
+            library: Arc::clone(&parts.library),
+            fitness: Arc::clone(&parts.fitness),
+            settings: Arc::clone(&parts.settings),
+            alarm: parts.alarm.clone(),
+            certificates: Arc::clone(certificates),
+            executor: Arc::clone(executor),
+        })
+    }
+
+    /// Polls the steward of a node and has its wishes carried out, until the node stops. Group 0 had
+    /// applied `mark` in the last run.
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        mark: Index,
+        mut book: BookKeeper,
+        mut required: RequiredFeatures,
+        mut strangers: mpsc::Receiver<Stranger>,
+    ) {
+        let mut steward = Steward::new(self.config(mark));
+        let clock = self.library.uses.clock;
+        let mut changes = self.known.changes();
+        let mut errands = Errands::default();
+        let mut view = View::default();
+        let mut is_unmarked = false;
+        while !self.alarm.is_stopping() {
+            let (directory, changed) = (self.known.directory(), self.known.take_changed());
+            self.peers.transport.require(&directory.features);
+            let marked = required.add(&directory.features);
+            if let (Err(error), false) = (&marked, is_unmarked) {
+                tracing::warn!(%error, "the data folder cannot be closed to older releases yet");
             }
-            view.strangers.clear();
-            view.ended.clear();
-            // They are about a kilobyte for each group, and the next look takes new ones.
-            view.workers.clear();
-            view.groups.clear();
-        }
-        let pause = steward.deadline().since(clock.now()).max(SHORTEST_PAUSE);
-        tokio::select! {
-            changed = changes.changed() => if changed.is_err() { return },
-            Some(stranger) = strangers.recv() => view.strangers.push(stranger),
-            Some(ended) = errands.next() => view.ended.push(ended),
-            () = tokio::time::sleep(pause) => {}
-        }
-        while let Ok(stranger) = strangers.try_recv() {
-            view.strangers.push(stranger);
+            is_unmarked = marked.is_err();
+            view.only = steward.focus(clock.now(), directory, changed, &view.ended);
+            if self.look(&mut view).await {
+                let members = steward.trusts(&view).then_some(&view.directory.1.members);
+                book.follow(&self.peers, members);
+                for wish in steward.turn(clock.now(), &view) {
+                    self.fulfil(&mut errands, &mut book, wish);
+                }
+                view.strangers.clear();
+                view.ended.clear();
+                // They are about a kilobyte for each group, and the next look takes new ones.
+                view.workers.clear();
+                view.groups.clear();
+            }
+            let pause = steward.deadline().since(clock.now()).max(SHORTEST_PAUSE);
+            tokio::select! {
+                changed = changes.changed() => if changed.is_err() { return },
+                Some(stranger) = strangers.recv() => view.strangers.push(stranger),
+                Some(ended) = errands.next() => view.ended.push(ended),
+                () = tokio::time::sleep(pause) => {}
+            }
+            while let Ok(stranger) = strangers.try_recv() {
+                view.strangers.push(stranger);
+            }
         }
     }
-}
 
-fn config(calls: &Calls, mark: Index) -> StewardConfig {
-    let file = &calls.settings.file;
-    let founders = file.peers.iter().map(entry).map(|peer| Founder {
-        node: NodeId(peer.id),
-        quic: peer.quic,
-        http: peer.http,
-    });
-    StewardConfig {
-        node: calls.node,
-        mark,
-        cluster: file.cluster.clone(),
-        founders: founders.collect(),
-        admin: file.access.admin.map(|admin| Digest(admin.0)),
-        moved: file.own_peer().map(entry).map(|own| Address {
-            quic: own.quic,
-            http: own.http,
-        }),
-        contract: CONTRACTS[0].to_owned(),
-        epoch: EPOCHS[0].number,
+    fn config(&self, mark: Index) -> StewardConfig {
+        let file = &self.settings.file;
+        let founders = file.peers.iter().map(entry).map(|peer| Founder {
+            node: NodeId(peer.id),
+            quic: peer.quic,
+            http: peer.http,
+        });
+        StewardConfig {
+            node: self.node,
+            mark,
+            cluster: file.cluster.clone(),
+            founders: founders.collect(),
+            admin: file.access.admin.map(|admin| Digest(admin.0)),
+            moved: file.own_peer().map(entry).map(|own| Address {
+                quic: own.quic,
+                http: own.http,
+            }),
+            contract: CONTRACTS[0].to_owned(),
+            epoch: EPOCHS[0].number,
+        }
     }
-}
 
-/// Renews what the steward sees. False if the node is too busy, or stops.
-async fn look(calls: &Calls, view: &mut View) -> bool {
-    let groups = match view.only.clone() {
-        None => {
-            view.stored = calls.library.uses.idle();
-            view.named = calls.library.log.attachments();
-            view.workers = calls.known.all_workers();
-            calls.inbox.look(Node::statuses).await
+    /// Renews what the steward sees. False if the node is too busy, or stops.
+    async fn look(&self, view: &mut View) -> bool {
+        let groups = match view.only.clone() {
+            None => {
+                view.stored = self.library.uses.idle();
+                view.named = self.library.log.attachments();
+                view.workers = self.known.all_workers();
+                self.inbox.look(Node::statuses).await
+            }
+            Some(only) => {
+                let worker = |group: &_| Some((*group, (*self.known.worker(*group)?).clone()));
+                view.workers = only.iter().filter_map(worker).collect();
+                let some =
+                    move |node: &Node| only.iter().filter_map(|it| node.status(*it)).collect();
+                self.inbox.look(some).await
+            }
+        };
+        let Some(groups) = groups else {
+            return false;
+        };
+        view.groups = groups.into_iter().map(|it| (it.group, it)).collect();
+        view.directory = self.known.latest_directory();
+        let transport = &self.peers.transport;
+        let own = epochs().iter().map(|epoch| epoch.number);
+        view.epochs = [(self.node, own.collect())].into();
+        view.peers.clear();
+        for peer in transport.peers() {
+            if let Some(state) = transport.peer_state(peer) {
+                view.peers.insert(peer, stands(&state));
+                view.epochs.insert(peer, state.epochs.into_iter().collect());
+            }
         }
-        Some(only) => {
-            let worker = |group: &_| Some((*group, (*calls.known.worker(*group)?).clone()));
-            view.workers = only.iter().filter_map(worker).collect();
-            let some = move |node: &Node| only.iter().filter_map(|it| node.status(*it)).collect();
-            calls.inbox.look(some).await
+        // A node that has left may have got in before this one knew that again.
+        for (caller, _) in transport.callers() {
+            view.peers.entry(caller).or_insert(Peer::Connected);
         }
-    };
-    let Some(groups) = groups else {
-        return false;
-    };
-    view.groups = groups.into_iter().map(|it| (it.group, it)).collect();
-    view.directory = calls.known.latest_directory();
-    let transport = &calls.peers.transport;
-    let own = epochs().iter().map(|epoch| epoch.number);
-    view.epochs = [(calls.node, own.collect())].into();
-    view.peers.clear();
-    for peer in transport.peers() {
-        if let Some(state) = transport.peer_state(peer) {
-            view.peers.insert(peer, stands(&state));
-            view.epochs.insert(peer, state.epochs.into_iter().collect());
+        view.lacks_authority = self.certificates.lacks_authority();
+        true
+    }
+
+    fn fulfil(&self, errands: &mut Errands, book: &mut BookKeeper, wish: Wish) {
+        match wish {
+            // A drained node does not want to lead; the end of the drain looks the priority up.
+            Wish::Tell(Event::SetPriority(_)) if self.fitness.is_draining() => {}
+            Wish::Tell(event) => {
+                match &event {
+                    Event::Remove { group, .. } => info!(%group, "its replica here is removed"),
+                    event => debug!(?event, "for the node"),
+                }
+                self.inbox.push(event);
+            }
+            Wish::Retry(group) => self.executor.retry(group),
+            Wish::Disconnect(node) => {
+                info!(%node, "a removed node is disconnected");
+                book.forget(node);
+                self.peers.transport.drop_peer(node);
+            }
+            Wish::Discard { what, since } => {
+                let library = Arc::clone(&self.library);
+                tokio::spawn(async move { library.discard(what, since).await });
+            }
+            Wish::Stop(stop) => self.alarm.raise(removed_message(self.node, stop)),
+            Wish::Begin(errand) => errands.begin(&self.executor, errand),
         }
     }
-    // A node that has left may have got in before this one knew that again.
-    for (caller, _) in transport.callers() {
-        view.peers.entry(caller).or_insert(Peer::Connected);
-    }
-    view.lacks_authority = calls.lacks_authority();
-    true
 }
 
 fn stands(state: &PeerState) -> Peer {
@@ -145,32 +218,6 @@ fn stands(state: &PeerState) -> Peer {
         _ if state.connected => Peer::Connected,
         Some(PeerFailure::NotMember(Refusal::Removed)) => Peer::RefusesRemoved,
         _ => Peer::Away,
-    }
-}
-
-fn fulfil(calls: &Arc<Calls>, errands: &mut Errands, book: &mut BookKeeper, wish: Wish) {
-    match wish {
-        // A drained node does not want to lead; the end of the drain looks the priority up.
-        Wish::Tell(Event::SetPriority(_)) if calls.is_draining() => {}
-        Wish::Tell(event) => {
-            match &event {
-                Event::Remove { group, .. } => info!(%group, "its replica here is removed"),
-                event => debug!(?event, "for the node"),
-            }
-            calls.inbox.push(event);
-        }
-        Wish::Retry(group) => retry(calls, group),
-        Wish::Disconnect(node) => {
-            info!(%node, "a removed node is disconnected");
-            book.forget(node);
-            calls.peers.transport.drop_peer(node);
-        }
-        Wish::Discard { what, since } => {
-            let calls = Arc::clone(calls);
-            tokio::spawn(async move { calls.library.discard(what, since).await });
-        }
-        Wish::Stop(stop) => calls.alarm.raise(removed_message(calls.node, stop)),
-        Wish::Begin(errand) => errands.begin(calls, errand),
     }
 }
 
@@ -184,8 +231,8 @@ struct Errands {
 }
 
 impl Errands {
-    fn begin(&mut self, calls: &Arc<Calls>, errand: Errand) {
-        let task = carry_out(Arc::clone(calls), errand.clone());
+    fn begin(&mut self, executor: &Arc<Executor>, errand: Errand) {
+        let task = Arc::clone(executor).carry_out(errand.clone());
         let id = self.tasks.spawn(task).id();
         self.errands.insert(id, errand);
     }

@@ -10,9 +10,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
 
 use super::batch::{Format, commands::Commands};
-use super::clients::Clients;
+
 use super::{HttpLimits, conditional, events, request, serve};
 use crate::api::Service;
+use crate::api::admission::clients::Clients;
+use crate::api::admission::{Came, Way};
 use crate::metrics::Metrics;
 
 /// Bytes on the way in one direction.
@@ -109,8 +111,8 @@ pub async fn converse(
     let (closing, closed) = watch::channel(false);
     let connection = serve::Connection {
         router,
-        came: serve::Came {
-            way: serve::Way::Local,
+        came: Came {
+            way: Way::Local,
             from: ([127, 0, 0, 1], 1).into(),
             shown: None,
             client: Arc::new(Arc::new(Clients::default()).add()),

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use coracle_contract::{Digest, Limits};
-use coracle_proto::{LogId, NodeId};
+use coracle_proto::{GroupId, LogId, NodeId};
 
-use super::calls::call::{Call, CallReply, Hidden, decode_result, encode_result};
-use super::calls::configure::wanted;
-use super::calls::failure::{Failure, Why};
-use super::library::bulk::{Bulk, Given};
+use super::configurator::wanted;
+use super::rpc::bulk::{Bulk, Given};
+use super::rpc::reply::CallReply;
+use super::rpc::wire::{decode_result, encode_result};
+use super::rpc::{Call, Failure, Hidden, Why, request};
 use super::settings::fuzzing as settings;
 use super::steward::address_book::fuzzing as book;
 use crate::config::Config;
@@ -20,41 +21,41 @@ use crate::join::wire::{self, Admission, Fields, Refused, Request};
 pub fn calls() -> Vec<Vec<u8>> {
     let digest = Digest([7; 32]);
     let calls = [
-        Call::Apply {
-            group: 7,
+        Call::Apply(request::Apply {
+            group: GroupId(7),
             key: Some([3; 16]),
             caller: Some("shop/till".into()),
             body: Bytes::from_static(b"put a 1"),
-        },
-        Call::Query {
-            group: 7,
+        }),
+        Call::Query(request::Query {
+            group: GroupId(7),
             min_index: 9,
             caller: None,
             body: Bytes::from_static(b"get a"),
-        },
-        Call::CreateFsm {
+        }),
+        Call::CreateFsm(request::CreateFsm {
             name: "kv".into(),
             plugin: digest,
             config: BTreeMap::from([("a".into(), "b".into())]),
             limits: Limits::default(),
-        },
-        Call::Join {
+        }),
+        Call::Join(request::Join {
             proof: [1; 32],
             fields: vec![1, 2, 3],
             exporter: Hidden(vec![2; 32]),
-        },
-        Call::Restore {
-            group: 1,
+        }),
+        Call::Restore(request::Restore {
+            group: GroupId(1),
             image: digest,
             fresh: true,
-        },
-        Call::Transfer {
-            group: 1,
-            to: Some(2),
-        },
-        Call::Configure {
+        }),
+        Call::Transfer(request::Transfer {
+            group: GroupId(1),
+            to: Some(NodeId(2)),
+        }),
+        Call::Configure(request::Configure {
             set: BTreeMap::from([("raft.heartbeat_ms".into(), "5".into())]),
-        },
+        }),
     ];
     calls.iter().map(|call| call.encode().to_vec()).collect()
 }
@@ -88,7 +89,7 @@ pub fn read_changed_settings(bytes: &[u8], config: &Config) -> Option<(Vec<u8>, 
 
 /// Reads the end of an audit trail: the number of its last deed.
 pub fn read_audit_trail(bytes: &[u8]) -> Option<u64> {
-    super::audit::number_at(bytes)
+    super::security::audit::number_at(bytes)
 }
 
 /// A file with the addresses of nodes.

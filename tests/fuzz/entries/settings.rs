@@ -1,18 +1,21 @@
 //! Ways in for `tests/fuzz`: a file of settings that were changed at run time.
 
-use super::{BTreeMap, Config, Value, decode, encode, merge};
+use super::file::Contents;
+use super::{BTreeMap, Config, Value, merge};
 
-/// A file with two settings.
+/// A file with two settings and a feature.
 pub(in crate::server) fn file() -> Vec<u8> {
-    encode(&BTreeMap::from([
+    let changes = BTreeMap::from([
         ("raft.heartbeat_ms".to_owned(), Value::Integer(40)),
         ("log.level".to_owned(), Value::String("debug".to_owned())),
-    ]))
+    ]);
+    let features = ["clocks".to_owned()].into();
+    Contents { changes, features }.encode()
 }
 
 /// The file as it would be written again, and what follows from it.
 pub(in crate::server) fn read(bytes: &[u8], file: &Config) -> Option<(Vec<u8>, Config)> {
-    let changes = decode(bytes).ok()?;
-    let config = merge(file, &changes).ok()?;
-    Some((encode(&changes), config))
+    let contents = Contents::decode(bytes).ok()?;
+    let config = merge(file, &contents.changes).ok()?;
+    Some((contents.encode(), config))
 }

@@ -6,6 +6,7 @@ mod evidence; // what is only there for tests
 mod files; // what every file must be
 mod formats; // what is stored, replicated or sent
 mod imports; // how the modules of the worker hang together
+mod layers; // which part of the server may use which
 mod metadata; // the packages and what they use
 mod modules; // the list of modules
 

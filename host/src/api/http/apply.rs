@@ -12,23 +12,18 @@ use axum::response::{IntoResponse as _, Response};
 use coracle_client::{check_fsm_name, header};
 use coracle_driver::directory::Scope;
 
-use super::gate::{self, Entrance};
-use super::metrics::Inflight;
-use super::operation::{Content, Operation, WRITE, post};
+use super::gate::{self, Refusal};
+use super::operation::{Content, Operation, post};
 use super::{Api, batch, page, request};
-use crate::api::ApiError;
+use crate::api::admission::{Came, Inflight};
+use crate::api::exchange::APPLY;
 
 const PATH: &str = "/v1/fsms/{fsm}/apply";
-
-pub(super) const ENTRANCE: Entrance = Entrance {
-    body_bytes: |limits| limits.command_bytes,
-    ..Entrance::of("apply", WRITE)
-};
 
 pub(super) fn operation() -> Operation {
     let summary = "Applies a command, or a batch of commands in their order.";
     Operation {
-        entrance: ENTRANCE,
+        entrance: APPLY,
         admits_itself: true,
         headers: &[
             header::TIMEOUT,
@@ -38,7 +33,7 @@ pub(super) fn operation() -> Operation {
         ],
         body: Content::Commands,
         answer: Content::Commands,
-        ..post(ENTRANCE.needs, PATH, routed, ENTRANCE.name, summary)
+        ..post(APPLY.needs, PATH, routed, APPLY.name, summary)
     }
 }
 
@@ -53,13 +48,14 @@ pub(super) fn addressee(request: &Request) -> Option<String> {
 }
 
 /// Does what the router's layers would, and serves the request.
-pub(super) async fn at_once(api: Api, fsm: String, request: Request) -> Response {
-    let (began, _inflight) = (Instant::now(), Inflight::begin(&api.metrics));
-    let response = match page::check_request(&request) {
-        Ok(()) => serve(&api, fsm, request).await.into_response(),
+pub(super) async fn at_once(api: Api, came: Came, fsm: String, request: Request) -> Response {
+    let metrics = api.admission.metrics();
+    let (began, _inflight) = (Instant::now(), Inflight::begin(metrics));
+    let response = match page::check_request(came.way, &request) {
+        Ok(()) => serve(&api, &came, fsm, request).await.into_response(),
         Err(error) => request::refuse(request, error).await.into_response(),
     };
-    api.metrics
+    metrics
         .api
         .answered(PATH, response.status().as_u16(), began);
     response
@@ -69,41 +65,45 @@ async fn routed(
     State(api): State<Api>,
     name: Result<Path<String>, PathRejection>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> Result<Response, Refusal> {
+    let came = gate::came(request.extensions()).clone();
     // A name that is none is refused once it is known who asks.
-    serve(&api, name.map(|name| name.0).unwrap_or_default(), request).await
+    let fsm = name.map(|name| name.0).unwrap_or_default();
+    serve(&api, &came, fsm, request).await
 }
 
-async fn serve(api: &Api, fsm: String, request: Request) -> Result<Response, ApiError> {
-    let (parts, body) = request.into_parts();
-    let place = Scope::Fsm(fsm.clone());
-    let (mut caller, body) = match gate::identify(api, &parts, body, &place, ENTRANCE).await {
-        Ok(identified) => identified,
-        Err(refused) => return Ok(refused),
-    };
-    let named = batch::Format::of(&parts.headers);
-    if let (Some(format), Some(caller)) = (named, &caller)
-        && !batch::is_one_command(format, &parts.headers, caller)
+async fn serve(api: &Api, came: &Came, fsm: String, request: Request) -> Result<Response, Refusal> {
+    let (parts, mut body) = request.into_parts();
+    let (headers, scope) = (&parts.headers, Scope::Fsm(fsm.clone()));
+    let applicant = gate::applicant(api, came, headers, APPLY, &scope);
+    let token = applicant.credentials.as_ref().ok().map(|(token, _)| *token);
+    let named = batch::Format::of(headers).zip(token);
+    if let Some((format, token)) = named
+        && !batch::is_one_command(format, headers, token)
     {
-        return Box::pin(batch::serve(api, (caller.token, fsm), format, &parts, body)).await;
+        return Box::pin(batch::serve(api, (applicant, fsm), format, &parts, body)).await;
     }
-    let body = gate::receive(api, (&parts, body), &place, ENTRANCE, &mut caller).await?;
-    let caller = caller.expect("invariant: the entrance needs a role");
-    let fsm = request::fsm_name(Ok(Path(fsm)))?;
-    let body = match named {
-        Some(_) => batch::one_command(body, &caller)?,
-        None => body,
+    let command = async {
+        let body = gate::receive(api, headers, APPLY, &mut body).await?;
+        check_fsm_name(&fsm).map_err(|error| request::bad_request(error.to_string()))?;
+        match named {
+            Some((_, token)) => batch::one_command(body, token),
+            None => Ok(body),
+        }
     };
-    let (body, _taken) = gate::take(api, (Some(&caller), &place), body)?;
-    let key = request::key(&parts.headers)?.map(|key| caller.own_key(key));
-    let time = api.time(&parts.headers)?;
+    let (permit, command) = match api.admission.admit(applicant, command).await {
+        Ok(admitted) => admitted,
+        Err(error) => return Err(gate::refuse(headers, body, error).await),
+    };
+    let (caller, time) = (&permit.caller, permit.time);
+    let key = request::key(headers)?.map(|key| caller.own_key(key));
     // The next request can use this memory while it is still in the cache.
-    drop((parts, place));
+    drop(parts);
     let applied = api
         .service()
-        .apply(fsm.clone(), caller.message(body), key, time.deadline());
+        .apply(fsm, caller.message(command), key, time.deadline());
     let applied = time.act(applied).await;
     Ok(applied
-        .map_err(|error| caller.may_see(&fsm, error))?
+        .map_err(|error| caller.may_see_in(&scope, error))?
         .into_response())
 }

@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, Version, request::Parts};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Version};
 use axum::response::{IntoResponse as _, Response as HttpResponse};
 use bytes::Bytes;
-use coracle_client::wire::{Answer, Ask, Request, Response, Run};
+use coracle_client::wire::{Answer, Ask, Response, Run};
 use coracle_client::{Code, Outcome, SessionId, header};
 use coracle_contract::Digest;
 use futures_util::StreamExt as _;
@@ -22,14 +23,15 @@ use futures_util::stream::FuturesOrdered;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, sleep};
 
-use super::bodies::Held;
-use super::request::{self, Time, bad_request};
-use super::serve::Came;
-use super::{Api, UNBUFFERED, native};
-use crate::api::{ApiError, Caller};
+use self::commands::{Commands, Part};
+use self::replies::Replies;
+use super::gate::{self, Refusal};
+use super::request::{self, bad_request};
+use super::{Api, UNBUFFERED};
+use crate::api::admission::clients::Held;
+use crate::api::admission::{Applicant, Came, Time};
+use crate::api::{ApiError, Caller, exchange};
 use crate::text::Lines;
-use commands::{Commands, Part};
-use replies::Replies;
 
 /// Runs of one batch that are on their way, while this node leads and answers are [`QUICK`].
 const MAX_RUNS: usize = 8;
@@ -79,16 +81,16 @@ impl Format {
 
 /// Whether a request that names lines is one command all the same. Before there were batches every body was one,
 /// whatever its type. Since then a batch has needed a token and has had no idempotency key.
-pub(super) fn is_one_command(format: Format, headers: &HeaderMap, caller: &Caller) -> bool {
+pub(super) fn is_one_command(format: Format, headers: &HeaderMap, token: Digest) -> bool {
     format == Format::Lines
         && !headers.contains_key(header::SESSION)
-        && (caller.token == Caller::LOCAL || headers.contains_key(header::IDEMPOTENCY_KEY))
+        && (token == Caller::LOCAL || headers.contains_key(header::IDEMPOTENCY_KEY))
 }
 
 /// Such a command. From a client with a token it is read like a batch, and refused if it has several lines: that client more
 /// likely means one.
-pub(super) fn one_command(body: Bytes, caller: &Caller) -> Result<Bytes, ApiError> {
-    if caller.token == Caller::LOCAL {
+pub(super) fn one_command(body: Bytes, token: Digest) -> Result<Bytes, ApiError> {
+    if token == Caller::LOCAL {
         return Ok(body);
     }
     let (mut lines, mut command) = (Lines::of(&body), Vec::new());
@@ -122,17 +124,18 @@ struct Batch {
 
 pub(super) async fn serve(
     api: &Api,
-    (token, fsm): (Digest, String),
+    (applicant, fsm): (Applicant<'_>, String),
     format: Format,
     parts: &Parts,
     body: Body,
-) -> Result<HttpResponse, ApiError> {
-    let came = parts
-        .extensions
-        .get::<Came>()
-        .expect("invariant: a connection says how it came")
-        .clone();
-    let time = api.time(&parts.headers)?;
+) -> Result<HttpResponse, Refusal> {
+    let (came, entrance) = (applicant.came.clone(), applicant.entrance);
+    let identified = api.admission.identify(applicant).await;
+    let checked = gate::check_headers(&parts.headers, entrance, &body);
+    let (token, time) = match identified.and_then(|it| checked.map(|()| it)) {
+        Ok((caller, time)) => (caller.token, time),
+        Err(error) => return Err(gate::refuse(&parts.headers, body, error).await),
+    };
     let batch = Arc::new(Batch {
         resumed: parts.headers.contains_key(header::SESSION),
         api: Arc::clone(api),
@@ -145,7 +148,7 @@ pub(super) async fn serve(
         Ok(begun) => begun,
         Err(error) => {
             request::discard(&parts.headers, body).await;
-            return Err(error);
+            return Err(error.into());
         }
     };
     let mut commands = Commands::new(body, format, api.limits().command_bytes, &batch.came.client);
@@ -191,18 +194,8 @@ impl Batch {
     }
 
     async fn ask(&self, ask: Ask) -> Result<Response, ApiError> {
-        let request = Request {
-            timeout: None,
-            subject: self.fsm.clone(),
-            ask,
-        };
-        native::answer(
-            &self.api,
-            Some(&self.came),
-            self.token,
-            (request, self.time),
-        )
-        .await
+        let (admission, credentials) = (&self.api.admission, (self.token, self.time));
+        exchange::answer(admission, &self.came, credentials, self.fsm.clone(), ask).await
     }
 
     /// Sends a run behind those before it. It gives its places back when it is done, also while an older one holds it up.

@@ -9,47 +9,8 @@ use axum::body::Body;
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 
-use super::clients::Client;
-use super::gate::With;
-
-/// An answer is handed over in pieces of so many bytes, each when the client has taken the last one.
-pub(super) const PIECE_BYTES: usize = 64 << 10;
-
-/// What a connection holds of a body, until this is dropped.
-pub(super) struct Held {
-    client: Arc<Client>,
-    bytes: usize,
-}
-
-impl Held {
-    pub(super) fn new(client: &Arc<Client>, bytes: usize) -> Self {
-        client.hold(bytes);
-        Self {
-            client: Arc::clone(client),
-            bytes,
-        }
-    }
-
-    pub(super) fn add(&mut self, bytes: usize) {
-        self.bytes += bytes;
-        self.client.hold(bytes);
-    }
-
-    /// A part of it that is let go later than the rest.
-    fn split(&mut self, bytes: usize) -> Self {
-        let own = bytes.min(self.bytes);
-        self.bytes -= own;
-        self.client.hold(bytes - own);
-        let client = Arc::clone(&self.client);
-        Self { client, bytes }
-    }
-}
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        self.client.release(self.bytes);
-    }
-}
+use crate::api::admission::With;
+use crate::api::admission::clients::{Client, Held, PIECE_BYTES};
 
 /// The body of a request.
 pub(super) struct Coming {
@@ -73,10 +34,10 @@ impl HttpBody for Coming {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) else {
-            self.held.client.is_waited_for();
+            self.held.client().is_waited_for();
             return Poll::Pending;
         };
-        self.held.client.waits();
+        self.held.client().waits();
         if let Some(data) = frame.as_ref().and_then(|it| it.as_ref().ok()?.data_ref()) {
             self.held.add(data.len());
         }
@@ -115,7 +76,7 @@ impl Going {
     /// piece counts until it is gone: a client can have many of them wait.
     fn counted(&mut self, frame: Frame<Bytes>) -> Frame<Bytes> {
         match frame.into_data() {
-            Ok(data) if self.held.client.has_company() => {
+            Ok(data) if self.held.client().has_company() => {
                 let held = self.held.split(data.len());
                 Frame::data(Bytes::from_owner(With(data, held)))
             }
@@ -133,10 +94,10 @@ impl HttpBody for Going {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        self.held.client.waits();
+        self.held.client().waits();
         if self.rest.is_empty() {
             let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-            self.held.client.is_waited_for();
+            self.held.client().is_waited_for();
             match frame {
                 Some(Ok(frame)) if frame.data_ref().is_some_and(|it| it.len() > PIECE_BYTES) => {
                     self.rest = frame.into_data().unwrap_or_default();
@@ -145,7 +106,7 @@ impl HttpBody for Going {
                 frame => return Poll::Ready(frame),
             }
         }
-        self.held.client.is_waited_for();
+        self.held.client().is_waited_for();
         let count = self.rest.len().min(PIECE_BYTES);
         // A copy: the last piece would keep the memory of all the others.
         let piece = Bytes::copy_from_slice(&self.rest.split_to(count));
@@ -172,6 +133,6 @@ impl HttpBody for Going {
 
 impl Drop for Going {
     fn drop(&mut self) {
-        self.held.client.is_answered();
+        self.held.client().is_answered();
     }
 }

@@ -18,7 +18,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use super::{Api, UNBUFFERED, caller, request};
+use super::{Api, UNBUFFERED, request};
 use crate::api::{ApiError, Caller};
 use crate::events::{Subscriber, Told};
 
@@ -50,7 +50,7 @@ pub(super) async fn follow(
     if !caller.access.allows(Role::Admin, &Scope::Cluster) {
         without_audit(&mut filter)?;
     }
-    let subscriber = api.service.follow(filter, from)?;
+    let subscriber = api.service().follow(filter, from)?;
     let after = subscriber
         .position()
         .map(|id| [(header::EVENTS_AFTER, id.to_string())]);
@@ -114,7 +114,7 @@ async fn next(
         Err(_) => Some(": still here\n\n".into()),
     };
     if let Some(text) = text
-        && caller::is_still_good(&follower.api, follower.token).await
+        && follower.api.admission.is_still_good(follower.token).await
     {
         return Some((Ok(text), Some(follower)));
     }

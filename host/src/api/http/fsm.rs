@@ -19,7 +19,7 @@ use serde::Deserialize;
 
 use super::operation::{DEPLOY, Operation, READ, SOMEWHERE, delete, get, patch, post, put};
 use super::{Api, request};
-use crate::api::{ApiError, Caller, Queried};
+use crate::api::{ApiError, Caller, Queried, exchange};
 
 /// Time for creation, upgrade, snapshot and removal that name none: plugins are compiled.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(300);
@@ -165,7 +165,7 @@ async fn query(
         min_index: request::min_index(&headers)?,
         max_staleness: request::max_staleness(&headers)?,
     };
-    request::check_options(options)?;
+    exchange::check_options(options)?;
     let time = api.time(&headers)?;
     let query = caller.message(body);
     let service = api.service();

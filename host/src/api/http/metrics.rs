@@ -11,6 +11,7 @@ use axum::response::{IntoResponse as _, Response};
 
 use super::Api;
 use crate::api::ApiError;
+use crate::api::admission::Inflight;
 use crate::metrics::{MEDIA_TYPE, Metrics};
 
 /// The route of paths that there are not.
@@ -40,20 +41,4 @@ pub(super) async fn measure(
         .api
         .answered(route, response.status().as_u16(), began);
     response
-}
-
-/// Counts a request until it is answered or its client has gone.
-pub(super) struct Inflight<'a>(&'a Metrics);
-
-impl<'a> Inflight<'a> {
-    pub(super) fn begin(metrics: &'a Metrics) -> Self {
-        metrics.api.inflight.inc();
-        Self(metrics)
-    }
-}
-
-impl Drop for Inflight<'_> {
-    fn drop(&mut self) {
-        self.0.api.inflight.dec();
-    }
 }

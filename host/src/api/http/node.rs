@@ -155,11 +155,11 @@ async fn change_config(
 }
 
 async fn live(State(api): State<Api>) -> (StatusCode, Json<Probe>) {
-    probe(api.service.live())
+    probe(api.service().live())
 }
 
 async fn ready(State(api): State<Api>) -> (StatusCode, Json<Probe>) {
-    probe(api.service.ready())
+    probe(api.service().ready())
 }
 
 fn probe(checks: Vec<Check>) -> (StatusCode, Json<Probe>) {

@@ -8,7 +8,8 @@ use schemars::transform::RecursiveTransform;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use super::operation::{Content, Needs, OCTETS, Operation};
+use super::operation::{Content, OCTETS, Operation};
+use crate::api::admission::Needs;
 
 /// Describes all operations, as OpenAPI 3.1 wants it.
 pub(super) fn describe(operations: &[Operation]) -> Value {

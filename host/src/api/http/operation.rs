@@ -5,26 +5,12 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use coracle_driver::directory::Role;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
-use super::gate::Entrance;
 use super::{Api, HttpLimits, SETTINGS_BYTES};
-
-/// What the access token that comes with a request must be good for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Needs {
-    /// There need not be one.
-    Nothing,
-    /// This role: on the fsm or tenant that the path names, or on the cluster if it names none.
-    Role(Role),
-    /// This role on the cluster, whatever the path names.
-    Cluster(Role),
-    /// This role on any fsm.
-    Somewhere(Role),
-}
+use crate::api::admission::{Entrance, Needs};
 
 pub(super) const NOTHING: Needs = Needs::Nothing;
 pub(super) const MONITOR: Needs = Needs::Role(Role::Monitor);
 pub(super) const READ: Needs = Needs::Role(Role::Read);
-pub(super) const WRITE: Needs = Needs::Role(Role::Write);
 pub(super) const DEPLOY: Needs = Needs::Role(Role::Deploy);
 pub(super) const ADMIN: Needs = Needs::Role(Role::Admin);
 /// Nobody gives himself more of the cluster.

@@ -14,8 +14,9 @@ use axum::middleware::Next;
 use axum::response::Response;
 use coracle_client::Code;
 
-use super::serve::{Came, Way};
-use super::{ApiError, caller, request};
+use super::{gate, request};
+use crate::api::ApiError;
+use crate::api::admission::Way;
 
 /// Content types that a page may send to another site without being asked.
 const FORMS: [&str; 2] = [TEXT, "multipart/form-data"];
@@ -24,18 +25,17 @@ const TEXT: &str = "text/plain";
 
 /// Passes on what a program sends.
 pub(super) async fn refuse(request: Request, next: Next) -> Result<Response, ApiError> {
-    match check_request(&request) {
+    match check_request(gate::came(request.extensions()).way, &request) {
         Ok(()) => Ok(next.run(request).await),
         Err(error) => Err(request::refuse(request, error).await),
     }
 }
 
-pub(super) fn check_request(request: &Request) -> Result<(), ApiError> {
-    let way = request.extensions().get::<Came>().map(|came| came.way);
+pub(super) fn check_request(way: Way, request: &Request) -> Result<(), ApiError> {
     // HTTP/2 has the host in the address.
     let authority = request.uri().authority().map(|it| it.as_str());
     check(
-        way.unwrap_or(Way::Local),
+        way,
         (request.method(), request.version()),
         authority,
         request.headers(),
@@ -86,7 +86,7 @@ fn check(
     match form {
         None => Ok(()),
         // A browser adds passwords and certificates by itself, but a token only for a page that the node has allowed.
-        Some(TEXT) if matches!(caller::token(headers), Ok(Some(_))) => Ok(()),
+        Some(TEXT) if matches!(request::token(headers), Ok(Some(_))) => Ok(()),
         Some(form) => Err(
             forbidden(format!("header Content-Type: {form:?} is that of a form"))
                 .with_hint("send application/json or application/octet-stream, or text/plain with an access token"),

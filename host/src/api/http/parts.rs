@@ -10,8 +10,8 @@ use coracle_client::Code;
 use coracle_contract::Digest;
 use tokio::time::{Instant, sleep_until};
 
-use super::gate::{Place, With};
 use crate::api::ApiError;
+use crate::api::admission::{Slot, With};
 
 /// For so long parts are kept after the last request about them. A proxy gives up after a minute, and the client asks again.
 const KEPT_FOR: Duration = Duration::from_secs(90);
@@ -25,7 +25,7 @@ pub(super) struct Parts(Mutex<BTreeMap<Key, Begun>>);
 #[derive(Debug)]
 struct Begun {
     bytes: Vec<u8>,
-    place: Arc<Place>,
+    slot: Arc<Slot>,
     until: Instant,
 }
 
@@ -36,13 +36,13 @@ impl Parts {
         key: Key,
         (offset, part): (usize, &[u8]),
         limit: usize,
-        take_place: impl FnOnce() -> Result<Place, ApiError>,
+        take_slot: impl FnOnce() -> Result<Slot, ApiError>,
     ) -> Result<usize, ApiError> {
         let mut all = self.all();
         if offset == 0 && !all.contains_key(&key) {
             let begun = Begun {
                 bytes: Vec::new(),
-                place: Arc::new(take_place()?),
+                slot: Arc::new(take_slot()?),
                 until: Instant::now(),
             };
             all.insert(key, begun);
@@ -68,11 +68,11 @@ impl Parts {
         let begun = begun.ok_or_else(|| missing(length))?;
         begun.until = Instant::now() + KEPT_FOR;
         // Each further copy would be memory without a place.
-        if Arc::strong_count(&begun.place) > 1 {
+        if Arc::strong_count(&begun.slot) > 1 {
             return Err(ApiError::new(Code::Busy, "the plugin is being stored"));
         }
         let bytes = Bytes::copy_from_slice(&begun.bytes[..length]);
-        Ok(Bytes::from_owner(With(bytes, Arc::clone(&begun.place))))
+        Ok(Bytes::from_owner(With(bytes, Arc::clone(&begun.slot))))
     }
 
     pub(super) fn forget(&self, key: Key) {

@@ -15,9 +15,9 @@ use coracle_contract::Digest;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::gate::{Place, With};
 use super::operation::{Operation, UPLOAD, get, post, put};
 use super::{Api, request};
+use crate::api::admission::With;
 use crate::api::{ApiError, Caller};
 
 /// Time for an upload that names none: it is replicated, and may be compiled.
@@ -111,7 +111,7 @@ async fn upload(
     // The plugin may be compiled for long after its client has gone, and keeps its place.
     let body = match sent.in_parts {
         Some(length) => api.parts.whole(key, length)?,
-        None => Bytes::from_owner(With(body, take_place(&api, &caller)?)),
+        None => Bytes::from_owner(With(body, api.admission.upload_slot(&caller)?)),
     };
     let stored = api
         .service()
@@ -131,16 +131,10 @@ async fn add_part(
 ) -> Result<Json<ImageReceived>, ApiError> {
     let Path((plugin, offset)) = path.map_err(|e| request::bad_request(e.to_string()))?;
     let key = (caller.token, Digest(digest(Ok(Path(plugin)))?.0));
-    let (limit, place) = (api.limits().plugin_bytes, || take_place(&api, &caller));
-    let received = api.parts.add(key, (offset, &body), limit, place)? as u64;
+    let limit = api.limits().plugin_bytes;
+    let slot = || api.admission.upload_slot(&caller);
+    let received = api.parts.add(key, (offset, &body), limit, slot)? as u64;
     Ok(Json(ImageReceived { received }))
-}
-
-fn take_place(api: &Api, caller: &Caller) -> Result<Place, ApiError> {
-    let tenant = caller.access.scope.tenant();
-    let owner = tenant.map_or_else(String::new, |tenant| format!("{tenant}/"));
-    let place = api.take_place(&api.uploads, &owner, 0, super::MAX_UPLOADS);
-    place.ok_or_else(|| ApiError::new(Code::Busy, "too many uploads are in progress"))
 }
 
 async fn staging(

@@ -1,23 +1,26 @@
 //! Reading requests: headers, names, bodies. Every error names what is wrong, and its value.
 
-use std::future::Future;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request};
-use axum::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, EXPECT, TRANSFER_ENCODING};
+use axum::http::header::{
+    AUTHORIZATION, CONTENT_ENCODING, CONTENT_LENGTH, EXPECT, TRANSFER_ENCODING,
+};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use bytes::{Bytes, BytesMut};
-use coracle_client::{
-    Code, Consistency, Outcome, QueryOptions, check_fsm_name, header, parse_duration,
-};
+use coracle_client::{Code, Consistency, check_fsm_name, header, parse_duration};
 use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{ApiError, HttpLimits};
+use super::HttpLimits;
+use crate::api::ApiError;
+use crate::api::admission::unauthorized;
 use crate::text::{self, TextError};
+
+pub(super) use crate::api::error::bad_request;
 
 /// How long a client may be silent while it sends a body.
 pub(super) const SILENCE: Duration = Duration::from_secs(20);
@@ -26,14 +29,8 @@ pub(super) const SILENCE: Duration = Duration::from_secs(20);
 const DRAIN_BYTES: usize = 64 << 20;
 /// The same, in time.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
-/// How much longer than its own timeout the service may take to answer.
-const GRACE: Duration = Duration::from_millis(250);
 /// Characters of a bad value repeated in an error.
 const SHOWN: usize = 80;
-
-pub(super) fn bad_request(detail: String) -> ApiError {
-    ApiError::new(Code::BadRequest, detail)
-}
 
 /// For a body that is no text.
 pub(super) fn unreadable(error: TextError) -> ApiError {
@@ -117,17 +114,6 @@ pub(super) fn max_staleness(headers: &HeaderMap) -> Result<Option<Duration>, Api
         .map_err(|e| bad_request(format!("header {}: {e}", header::MAX_STALENESS)))
 }
 
-/// Refuses settings of a query that do not go together.
-pub(super) fn check_options(options: QueryOptions) -> Result<(), ApiError> {
-    if options.max_staleness.is_none() || options.consistency == Consistency::Stale {
-        return Ok(());
-    }
-    let word = options.consistency.word();
-    Err(bad_request(format!(
-        "a bound of staleness is for stale queries, and this one is {word}"
-    )))
-}
-
 /// A header's value, if it is given.
 pub(super) fn parsed<T: std::str::FromStr>(
     headers: &HeaderMap,
@@ -171,43 +157,6 @@ pub(super) fn time_limit(
         return Err(bad_header(header::TIMEOUT, text, &want));
     }
     Ok(limit)
-}
-
-/// The time that a request has once it has come in full.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Time(pub(super) Duration);
-
-impl Time {
-    /// When the service should have answered what it is asked now.
-    pub(super) fn deadline(self) -> Instant {
-        Instant::now() + self.0
-    }
-
-    /// Waits for a deed, which should end by itself; its outcome is unknown if it does not.
-    pub(super) async fn act<T>(
-        self,
-        deed: impl Future<Output = Result<T, ApiError>>,
-    ) -> Result<T, ApiError> {
-        let ended = timeout(self.0 + GRACE, deed).await;
-        ended.unwrap_or_else(|_| {
-            let detail = format!("no answer within {:?}", self.0);
-            Err(ApiError::new(Code::Timeout, detail))
-        })
-    }
-
-    /// The same for what changes nothing, however it ends: nothing about it is in doubt.
-    pub(super) async fn read<T>(
-        self,
-        question: impl Future<Output = Result<T, ApiError>>,
-    ) -> Result<T, ApiError> {
-        self.act(question).await.map_err(|error| {
-            let problem = error.problem();
-            if problem.code == Code::OutcomeUnknown {
-                return ApiError::new(Code::Unavailable, problem.detail.clone());
-            }
-            error.with_outcome(Outcome::NotApplied)
-        })
-    }
 }
 
 /// Refuses a body that is compressed: nothing here unpacks it, and an fsm would take it for a command.
@@ -345,4 +294,17 @@ pub(super) fn json_or_default<T: DeserializeOwned + Default>(body: &[u8]) -> Res
         [] => Ok(T::default()),
         body => json(body),
     }
+}
+
+/// `Authorization: Bearer TOKEN`. No error shows the value.
+pub(super) fn token(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
+    const SCHEME: &[u8] = b"bearer ";
+    let Some(value) = once(headers, AUTHORIZATION.as_str())? else {
+        return Ok(None);
+    };
+    let bearer = value.as_bytes().split_at_checked(SCHEME.len());
+    let bearer = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(SCHEME));
+    let (_, token) = bearer.ok_or_else(|| unauthorized("header Authorization has no token"))?;
+    let wrong = |error| bad_request(format!("header Authorization: {error}"));
+    text::value(token).map(Some).map_err(wrong)
 }

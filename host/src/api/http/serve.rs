@@ -22,7 +22,6 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulConnection;
 use hyper_util::service::TowerToHyperService;
-use rustix::process::{Resource, getrlimit, setrlimit};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -30,10 +29,12 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::bodies::{Coming, Going, PIECE_BYTES};
-use super::clients::{Client, Clients, HEAD_TIMEOUT};
+use super::bodies::{Coming, Going};
 use super::stream::{MAX_REQUESTS, RECEIVE_BYTES, SEND_BYTES, Shared};
-use super::{HttpLimits, Routes, apply, native};
+use super::{HttpLimits, Routes, apply};
+use crate::api::admission::clients::{Client, Clients, HEAD_TIMEOUT, PIECE_BYTES, closed};
+use crate::api::admission::{Came, Way};
+use crate::api::native;
 
 /// Bytes of the head of a request.
 const HEAD_BYTES: usize = 64 << 10;
@@ -124,16 +125,6 @@ pub async fn serve(
     }
 }
 
-/// How a request has come.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
-    /// In clear, and it never left this machine.
-    Local,
-    Encrypted,
-    /// In clear, over a network.
-    Exposed,
-}
-
 enum Entered {
     Plain(TcpStream, Way, Protocol),
     Encrypted(Box<Encrypted<TcpStream>>),
@@ -153,20 +144,6 @@ async fn enter(stream: TcpStream, from: SocketAddr, https: &Https) -> io::Result
     })
 }
 
-pub(super) async fn closed(closing: &mut watch::Receiver<bool>) {
-    while !*closing.borrow() && closing.changed().await.is_ok() {}
-}
-
-/// The system allows a process more open files than it has at first, if it asks. Returns how many.
-pub(super) fn allow_files() -> Option<u64> {
-    let mut files = getrlimit(Resource::Nofile);
-    files.current = files.maximum;
-    if let Err(error) = setrlimit(Resource::Nofile, files) {
-        tracing::warn!(%error, "cannot raise the number of files that may be open");
-    }
-    getrlimit(Resource::Nofile).current
-}
-
 fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     // Little waits in the kernel for a client that takes nothing. A small buffer would also limit what is on its way.
@@ -182,16 +159,6 @@ async fn pause_after(error: &io::Error) {
         tracing::warn!(%error, "cannot accept a connection");
         sleep(ACCEPT_PAUSE).await;
     }
-}
-
-/// How a request has come.
-#[derive(Clone)]
-pub(super) struct Came {
-    pub(super) way: Way,
-    pub(super) from: SocketAddr,
-    /// SHA-256 of the key for which the client has shown a certificate, if it has.
-    pub(super) shown: Option<[u8; 32]>,
-    pub(super) client: Arc<Client>,
 }
 
 /// A connection, without its bytes.
@@ -210,7 +177,9 @@ impl Connection {
         match protocol {
             Protocol::Http1 => self.http1(stream, closing).await,
             Protocol::Http2 => self.http2(stream, closing).await,
-            Protocol::Native => native::serve(&self.router.api, &self.came, stream, closing).await,
+            Protocol::Native => {
+                native::serve(&self.router.api.admission, &self.came, stream, closing).await
+            }
         }
     }
 
@@ -260,22 +229,25 @@ impl Connection {
 
     fn answer(
         &self,
-        mut request: Request<Incoming>,
+        request: Request<Incoming>,
         client: Arc<Client>,
     ) -> impl Future<Output = Result<Response<Going>, Infallible>> + use<> {
-        request.extensions_mut().insert(Came {
+        let came = Came {
             client: Arc::clone(&client),
             ..self.came.clone()
-        });
+        };
         client.asks();
-        let request = request.map(|body| Body::new(Coming::new(body, &client)));
+        let mut request = request.map(|body| Body::new(Coming::new(body, &client)));
         let answer = match apply::addressee(&request) {
-            Some(fsm) => apply::at_once(self.router.api.clone(), fsm, request)
+            Some(fsm) => apply::at_once(self.router.api.clone(), came, fsm, request)
                 .map(Ok)
                 .boxed(),
-            None => TowerToHyperService::new(self.router.router.clone())
-                .call(request)
-                .boxed(),
+            None => {
+                request.extensions_mut().insert(came);
+                TowerToHyperService::new(self.router.router.clone())
+                    .call(request)
+                    .boxed()
+            }
         };
         async move { Ok(answer.await?.map(|body| Going::new(body, &client))) }
     }

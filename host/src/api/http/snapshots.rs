@@ -18,11 +18,11 @@ use coracle_client::{
 use coracle_contract::Digest;
 use futures_util::stream;
 
-use super::bodies::PIECE_BYTES;
 use super::conditional::{self, Selected};
-use super::gate::Place;
 use super::operation::{DEPLOY, Operation, READ, UPLOAD, get, post, put};
-use super::{Api, MAX_DOWNLOADS, caller, request};
+use super::{Api, request};
+use crate::api::admission::Slot;
+use crate::api::admission::clients::PIECE_BYTES;
 use crate::api::{ApiError, Caller, OpenSnapshot};
 
 /// Time for what verifies or copies a whole snapshot.
@@ -156,11 +156,7 @@ async fn fetch(
 ) -> Result<Response, ApiError> {
     let (name, index) = snapshot_of(path)?;
     let time = api.time(&headers)?;
-    let place = api.take_place(&api.downloads, &name, 0, MAX_DOWNLOADS);
-    let place = place.ok_or_else(|| {
-        let detail = format!("too many snapshots of fsm {name} are being fetched");
-        ApiError::new(Code::Busy, detail)
-    })?;
+    let slot = api.admission.download_slot(&name)?;
     let file = api.service().open_snapshot(name, index, time.deadline());
     let file = time.read(file).await?;
     let etag = format!("\"{}\"", file.info().digest);
@@ -197,7 +193,7 @@ async fn fetch(
     let download = Download {
         file,
         part,
-        _place: place,
+        _slot: slot,
         api,
         token: caller.token,
     };
@@ -216,7 +212,7 @@ struct Download {
     file: Box<dyn OpenSnapshot>,
     /// What he has not got yet.
     part: Range<u64>,
-    _place: Place,
+    _slot: Slot,
     api: Api,
     token: Digest,
 }
@@ -226,7 +222,7 @@ async fn next_piece(mut download: Download) -> Result<Option<(Bytes, Download)>,
     if download.part.is_empty() {
         return Ok(None);
     }
-    if !caller::is_still_good(&download.api, download.token).await {
+    if !download.api.admission.is_still_good(download.token).await {
         return Err("the access token is no longer good".into());
     }
     let Range { start, end } = download.part;

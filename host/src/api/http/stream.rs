@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::clients::Client;
+use crate::api::admission::clients::Client;
 
 /// Requests that one connection may carry at a time. Whoever has more waits, or opens another one.
 pub(super) const MAX_REQUESTS: u32 = 128;

@@ -1,6 +1,7 @@
 //! The thread that owns the log: one transaction and one fsync for all groups that are waiting.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use tracing::error;
 use crate::metrics::Metrics;
 use crate::server::alarm::Alarm;
 use crate::server::consensus::Inbox;
-use crate::server::fitness::Fitness;
+use crate::server::consensus::fitness::Fitness;
 use crate::server::queue::Queue;
 
 /// Writes in one transaction; the rest wait for the next.
@@ -28,10 +29,38 @@ pub(crate) trait Store: Log {
     fn tend(&mut self) -> Result<(), LogError>;
 }
 
+/// The writes that wait for the thread, or that it is at.
+#[derive(Debug)]
+pub(crate) struct Backlog {
+    queue: Queue<Write>,
+    bytes: AtomicUsize,
+}
+
+impl Backlog {
+    pub(crate) fn new() -> Self {
+        Self {
+            queue: Queue::new(),
+            bytes: AtomicUsize::new(0),
+        }
+    }
+
+    /// Takes all of these.
+    pub(crate) fn add(&self, writes: &mut Vec<Write>, metrics: &Metrics) {
+        let bytes: usize = writes.iter().map(Write::bytes).sum();
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        metrics.store.waiting.inc_by(bytes as i64);
+        self.queue.push_all(writes.drain(..));
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+}
+
 /// The running thread.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
-    queue: Arc<Queue<Write>>,
+    backlog: Arc<Backlog>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -39,13 +68,13 @@ impl LogWriter {
     /// Starts it. An error of the log raises the alarm: the node must stop.
     pub(in crate::server) fn start<S: Store + 'static>(
         store: S,
-        queue: Arc<Queue<Write>>,
+        backlog: Arc<Backlog>,
         inbox: Inbox,
         fitness: Arc<Fitness>,
         metrics: Arc<Metrics>,
         alarm: Alarm,
     ) -> std::io::Result<Self> {
-        let writes = Arc::clone(&queue);
+        let writes = Arc::clone(&backlog);
         report_room(store.room(), &inbox, &fitness, &metrics);
         let thread = std::thread::Builder::new()
             .name("log".to_owned())
@@ -54,20 +83,20 @@ impl LogWriter {
                 run(store, &writes, &inbox, &fitness, &metrics, &alarm);
             })?;
         Ok(Self {
-            queue,
+            backlog,
             thread: Some(thread),
         })
     }
 
     /// Writes what is waiting and closes the log.
     pub(crate) fn stop(&mut self) {
-        self.queue.close();
+        self.backlog.queue.close();
         self.join();
     }
 
     /// Leaves the log as a crash would: what waits is never written.
     pub(crate) fn abandon(&mut self) {
-        self.queue.abandon();
+        self.backlog.queue.abandon();
         self.join();
     }
 
@@ -81,12 +110,13 @@ impl LogWriter {
 
 fn run<S: Store>(
     mut store: S,
-    queue: &Queue<Write>,
+    backlog: &Backlog,
     inbox: &Inbox,
     fitness: &Fitness,
     metrics: &Metrics,
     alarm: &Alarm,
 ) {
+    let queue = &backlog.queue;
     let fail = |error: LogError| {
         error!(%error, "the log failed: the node stops");
         queue.abandon();
@@ -105,6 +135,7 @@ fn run<S: Store>(
             kept.commits.inc();
             kept.writes.inc_by(batch.len() as u64);
             let bytes: usize = batch.iter().map(Write::bytes).sum();
+            backlog.bytes.fetch_sub(bytes, Ordering::Relaxed);
             kept.waiting.dec_by(bytes as i64);
             metrics.raft.log_thread().since(began);
             inbox.push_all(batch.drain(..).filter_map(|write| {

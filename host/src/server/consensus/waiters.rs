@@ -23,6 +23,8 @@ pub(crate) struct Waiter {
     pub(crate) id: WaiterId,
     answer: oneshot::Receiver<Answer>,
     table: Arc<Waiters>,
+    /// Whoever has ended its wait has taken it out of the table.
+    has_left: bool,
 }
 
 impl Waiters {
@@ -39,6 +41,7 @@ impl Waiters {
             id,
             answer,
             table: Arc::clone(self),
+            has_left: false,
         })
     }
 
@@ -75,12 +78,17 @@ impl Waiters {
 impl Waiter {
     /// The answer, or `None` if the node stopped.
     pub(crate) async fn wait(mut self) -> Option<Answer> {
-        (&mut self.answer).await.ok()
+        let answer = (&mut self.answer).await.ok();
+        self.has_left = true;
+        answer
     }
 }
 
 impl Drop for Waiter {
     fn drop(&mut self) {
+        if self.has_left {
+            return;
+        }
         self.table
             .waiting
             .lock()

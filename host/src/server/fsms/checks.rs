@@ -16,14 +16,14 @@ use tokio::sync::{Mutex as Turn, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-use super::Fsms;
-use super::machines::Sandboxes;
-use super::pool::processor_time;
-use super::record::Stamp;
 use crate::events::Newer;
 use crate::metrics::Metrics;
+use crate::server::fsms::Fsms;
+use crate::server::fsms::pool::processor_time;
+use crate::server::fsms::record::Stamp;
 use crate::server::known::Known;
 use crate::server::library::Library;
+use crate::server::library::machines::Sandboxes;
 
 /// Checks that clients wait for at a time. Each takes a thread, and memory of guests.
 const MAX_CHECKS: usize = 8;
@@ -133,7 +133,10 @@ impl Checks {
             && hosted.record.is_due(stamp, idle, interval, now)
             && hosted.published.has_image()
             && used.saturating_add(HEADROOM * status.memory_bytes) <= limit
-            && self.known.usage.has_room(&self.known.directory(), group);
+            && self
+                .known
+                .usage
+                .with(|shares, now, directory| shares.has_tokens(now, directory, group));
         if begins {
             hosted.record.begin(stamp, now);
         }
@@ -164,7 +167,7 @@ impl Checks {
             // A nanosecond is worth a unit of fuel, as for a worker.
             let took = (processor_time() + time_beside()).as_nanos();
             let (known, fuel) = (&checks.known, u64::try_from(took).unwrap_or(u64::MAX));
-            known.usage.add(&known.directory(), group, (0, fuel));
+            known.usage.charge(group, (0, fuel));
             checks.metrics.fsms.checked(&finding);
             let _gone = answer.send(finding);
         });

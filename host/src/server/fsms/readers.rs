@@ -11,7 +11,7 @@ use coracle_proto::{GroupId, Index};
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::oneshot;
 
-use super::Queries;
+use super::Batch;
 use super::pool::{Actor, processor_time};
 use crate::server::clock::Clock;
 use crate::server::known::Known;
@@ -82,7 +82,7 @@ pub(crate) struct Query {
     pub(super) lane: Counted,
     pub(crate) came: Instant,
     pub(crate) min_index: Index,
-    pub(crate) queries: Queries,
+    pub(crate) queries: Batch,
     pub(crate) answer: oneshot::Sender<Vec<Result<(Index, Reply), QueryError>>>,
 }
 
@@ -141,9 +141,7 @@ impl ReaderActor {
         let results = query.lane.0.measure(|| self.ask(&query));
         if self.group != GroupId::SYSTEM {
             let used = (results.len() as u64, self.reader.status().fuel - before);
-            self.known
-                .usage
-                .add(&self.known.directory(), self.group, used);
+            self.known.usage.charge(self.group, used);
         }
         self.times.observe(query.came.elapsed().as_secs_f64());
         // The client may have gone meanwhile.

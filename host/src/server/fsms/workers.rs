@@ -15,14 +15,15 @@ use prometheus_client::metrics::histogram::Histogram;
 use tracing::{error, info, trace, warn};
 
 use crate::metrics::Metrics;
-use crate::server::Calls;
 use crate::server::alarm::Alarm;
 use crate::server::consensus::Inbox;
+use crate::server::fsms::Fsms;
 use crate::server::fsms::bundles::Bundles;
 use crate::server::fsms::pool::{Actor, processor_time};
 use crate::server::fsms::quarantines::{self, Quarantines};
 use crate::server::fsms::savers::Savers;
 use crate::server::known::Known;
+use crate::server::library::Library;
 use crate::server::settings::Settings;
 
 /// Entries one fsm may apply before another has its turn on the thread.
@@ -46,10 +47,18 @@ pub(crate) struct Reports {
 
 impl Reports {
     /// To the parts of this node, which hosts these groups.
-    pub(crate) fn to(calls: &Calls, groups: impl Iterator<Item = GroupId>) -> anyhow::Result<Self> {
-        let (data, library) = (&calls.settings.file.data_dir, &calls.library);
+    pub(crate) fn to(
+        (inbox, alarm): (&Inbox, &Alarm),
+        known: &Arc<Known>,
+        settings: &Arc<Settings>,
+        metrics: &Arc<Metrics>,
+        library: &Library,
+        fsms: &Fsms,
+        groups: impl Iterator<Item = GroupId>,
+    ) -> anyhow::Result<Self> {
+        let data = &settings.file.data_dir;
         let bundles = Bundles {
-            node: calls.node,
+            node: known.node,
             folder: data.join(quarantines::FOLDER).into(),
             log: library.log.clone(),
             files: library.files.clone(),
@@ -57,14 +66,14 @@ impl Reports {
             room: library.room.clone(),
         };
         Ok(Self {
-            inbox: calls.inbox.clone(),
-            known: Arc::clone(&calls.known),
-            settings: Arc::clone(&calls.settings),
-            alarm: calls.alarm.clone(),
-            metrics: Arc::clone(&calls.metrics),
+            inbox: inbox.clone(),
+            known: Arc::clone(known),
+            settings: Arc::clone(settings),
+            alarm: alarm.clone(),
+            metrics: Arc::clone(metrics),
             quarantines: Arc::new(Quarantines::open(data, groups)?),
             bundles: Arc::new(bundles),
-            savers: Arc::clone(&calls.fsms.savers),
+            savers: Arc::clone(&fsms.savers),
         })
     }
 }
@@ -199,10 +208,10 @@ impl WorkerActor {
         // Starts, snapshots and rebuilds have no fuel here. A nanosecond is worth a unit and more.
         let took = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let fuel = fuel.max(took);
-        let known = &self.reports.known;
-        known
+        self.reports
+            .known
             .usage
-            .add(&known.directory(), self.group, (commands, fuel));
+            .charge(self.group, (commands, fuel));
     }
 
     fn tell(&self, what: Happening) {

@@ -1,4 +1,4 @@
-//! The task that asks leaders how far they are, for [`lag`](super::lag). It asks only where something has happened: a question
+//! The task that asks leaders how far they are, for [`lag`](crate::server::known::lag). It asks only where something has happened: a question
 //! wakes a group that has fallen silent.
 
 use std::collections::BTreeMap;
@@ -10,9 +10,14 @@ use coracle_proto::{GroupId, Index, NodeId};
 use futures_util::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 
-use super::lag::loads;
-use crate::server::Calls;
-use crate::server::calls::call::{Call, CallReply};
+use crate::server::consensus::Inbox;
+use crate::server::known::Known;
+use crate::server::known::lag::loads;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::Replicas;
+use crate::server::rpc::request;
+use crate::server::settings::Settings;
 
 /// Between two looks, and the same while a replica waits for its first answer.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -32,26 +37,82 @@ const LEADERLESS_TIMEOUTS: u32 = 5;
 /// How far a replica was when its leader last answered, and who that was in which term.
 type Seen = (Index, NodeId, Option<u64>);
 
-/// Watches until the node stops.
-pub(in crate::server) async fn run(calls: Arc<Calls>) {
-    while !calls.known.is_in_touch() {
-        sleep(FIRST_PAUSE).await;
+/// Finds out which replicas here are behind.
+#[derive(Debug)]
+pub(crate) struct Watcher {
+    node: NodeId,
+    known: Arc<Known>,
+    inbox: Inbox,
+    peers: Arc<Peers>,
+    replicas: Arc<Replicas>,
+    settings: Arc<Settings>,
+}
+
+impl Watcher {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
+            replicas: Arc::clone(&parts.replicas),
+            settings: Arc::clone(&parts.settings),
+        })
     }
-    let watches = [false, true].map(|of_tenants| Watch {
-        calls: &calls,
-        of_tenants,
-        seen: BTreeMap::new(),
-        next: GroupId::SYSTEM,
-    });
-    let groups = watches.iter().flat_map(Watch::groups);
-    calls.known.lag.begin(groups);
-    // Apart, so that the slow fsms of a tenant hold up nothing that `/readyz` waits for.
-    let [own, tenants] = watches;
-    tokio::join!(own.run(), tenants.run());
+
+    /// Watches until the node stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        while !self.known.is_in_touch() {
+            sleep(FIRST_PAUSE).await;
+        }
+        let watches = [false, true].map(|of_tenants| Watch {
+            watcher: &self,
+            of_tenants,
+            seen: BTreeMap::new(),
+            next: GroupId::SYSTEM,
+        });
+        let groups = watches.iter().flat_map(Watch::groups);
+        self.known.lag.begin(groups);
+        // Apart, so that the slow fsms of a tenant hold up nothing that `/readyz` waits for.
+        let [own, tenants] = watches;
+        tokio::join!(own.run(), tenants.run());
+    }
+
+    /// A leader answers for a read point once it has applied that itself.
+    async fn ask(&self, group: GroupId, seen: Seen) -> Option<(GroupId, Seen)> {
+        let (leader, deadline) = (seen.1, Instant::now() + PATIENCE);
+        let point = request::ReadPoint {
+            group,
+            lease: false,
+        };
+        let answer = match leader == self.node {
+            true => self.replicas.read_point_here(point, deadline).await,
+            false => self.peers.ask(leader, point, deadline).await,
+        };
+        let index = answer.ok()?;
+        let applied = self.known.worker(group)?.applied;
+        self.known
+            .lag
+            .confirm(group, (index, applied), Instant::now());
+        Some((group, seen))
+    }
+
+    async fn go_by_own_log(&self, group: GroupId) {
+        let Some(status) = self.inbox.look(move |node| node.status(group)).await else {
+            return;
+        };
+        let (commit, applied) = status.map_or((0, 0), |it| (it.raft.commit, it.applied));
+        if commit == 0 {
+            self.known.lag.has_loaded(group);
+        }
+        self.known
+            .lag
+            .confirm(group, (commit, applied), Instant::now());
+    }
 }
 
 struct Watch<'a> {
-    calls: &'a Arc<Calls>,
+    watcher: &'a Watcher,
     of_tenants: bool,
     seen: BTreeMap<GroupId, Seen>,
     /// Whose turn it is, if there are more questions than one look has.
@@ -61,7 +122,7 @@ struct Watch<'a> {
 impl Watch<'_> {
     /// Those that are to run here, in ascending order.
     fn groups(&self) -> Vec<GroupId> {
-        let known = &self.calls.known;
+        let known = &self.watcher.known;
         let directory = known.directory();
         let fsms = directory.fsms.iter().filter(|(name, fsm)| {
             (tenant_of(name) != DEFAULT_TENANT) == self.of_tenants
@@ -74,22 +135,22 @@ impl Watch<'_> {
     }
 
     async fn run(mut self) {
-        let (calls, lag) = (self.calls, &self.calls.known.lag);
+        let (watcher, lag) = (self.watcher, &self.watcher.known.lag);
         let give_up =
-            Instant::now() + calls.settings.get().raft.election_timeout() * LEADERLESS_TIMEOUTS;
+            Instant::now() + watcher.settings.get().raft.election_timeout() * LEADERLESS_TIMEOUTS;
         loop {
             let groups = self.groups();
             self.seen
                 .retain(|group, _| groups.binary_search(group).is_ok());
             let asked = stream::iter(self.questions(&groups));
-            let asked = asked.map(|(group, seen)| ask(calls, group, seen));
+            let asked = asked.map(|(group, seen)| watcher.ask(group, seen));
             let answered: Vec<_> = asked.buffer_unordered(AT_ONCE).collect().await;
             self.seen.extend(answered.into_iter().flatten());
             let mut pause = PAUSE;
             for group in groups.into_iter().filter(|it| lag.is_unconfirmed(*it)) {
                 match Instant::now() < give_up {
                     true => pause = FIRST_PAUSE,
-                    false => go_by_own_log(calls, group).await,
+                    false => watcher.go_by_own_log(group).await,
                 }
             }
             sleep(pause).await;
@@ -97,7 +158,7 @@ impl Watch<'_> {
     }
 
     fn questions(&mut self, groups: &[GroupId]) -> Vec<(GroupId, Seen)> {
-        let known = &self.calls.known;
+        let known = &self.watcher.known;
         let (earlier, later) = groups.split_at(groups.partition_point(|it| *it < self.next));
         let (mut first, mut again) = (Vec::new(), Vec::new());
         for &group in later.iter().chain(earlier) {
@@ -125,40 +186,4 @@ impl Watch<'_> {
         first.extend(again.into_iter().take(IN_ONE_LOOK));
         first
     }
-}
-
-/// A leader answers for a read point once it has applied that itself.
-async fn ask(calls: &Arc<Calls>, group: GroupId, seen: Seen) -> Option<(GroupId, Seen)> {
-    let (leader, deadline) = (seen.1, Instant::now() + PATIENCE);
-    let call = Call::ReadPoint {
-        group: group.0,
-        lease: false,
-    };
-    let answer = match leader == calls.node {
-        true => calls.execute(call, deadline).await,
-        false => calls.peers.ask(leader, &call, deadline).await,
-    };
-    let Ok(CallReply::At { index }) = answer else {
-        return None;
-    };
-    let applied = calls.known.worker(group)?.applied;
-    calls
-        .known
-        .lag
-        .confirm(group, (index, applied), Instant::now());
-    Some((group, seen))
-}
-
-async fn go_by_own_log(calls: &Calls, group: GroupId) {
-    let Some(status) = calls.inbox.look(move |node| node.status(group)).await else {
-        return;
-    };
-    let (commit, applied) = status.map_or((0, 0), |it| (it.raft.commit, it.applied));
-    if commit == 0 {
-        calls.known.lag.has_loaded(group);
-    }
-    calls
-        .known
-        .lag
-        .confirm(group, (commit, applied), Instant::now());
 }

@@ -18,8 +18,8 @@ use tracing::warn;
 
 use super::room::Room;
 use super::uses::Uses;
-use crate::server::calls::failure::{Failure, Why};
-use crate::server::fsms::machines::Sandboxes;
+use crate::server::library::machines::Sandboxes;
+use crate::server::rpc::{Failure, Why};
 
 /// Files that a node converts at a time. Each takes a thread, and memory of guests.
 const MAX_CONVERSIONS: usize = 4;

@@ -13,12 +13,11 @@ use coracle_proto::NodeId;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::{Library, NotFetched, nobody_gave};
 use crate::migration::saved;
-use crate::server::calls::call::Call;
-use crate::server::calls::failure::{Failure, Why};
-use crate::server::library::bulk::Bulk;
 use crate::server::library::transfers::blocking;
+use crate::server::library::{Library, NotFetched, nobody_gave};
+use crate::server::rpc::bulk::Bulk;
+use crate::server::rpc::{Failure, Why, request};
 
 /// What an image has beside the state: a header, remembered commands, and a part of the state for what
 /// frames its chunks.
@@ -166,11 +165,11 @@ impl Library {
     ) -> Result<(), Failure> {
         let all = self.known.all_nodes();
         self.image_here(image, &all).await?;
-        let call = Call::StageImage {
+        let stage = request::StageImage {
             image,
-            from: self.known.node.0,
+            from: self.known.node,
         };
-        let asked = self.peers.ask_all(&all, &call, deadline, |_| false).await;
+        let asked = self.peers.ask_all(&all, stage, deadline, |_| false).await;
         let asked = asked.map_err(|(_, failure)| failure)?;
         for reason in asked.by_a_majority(&format!("the image {image}"))? {
             warn!(%image, reason, "a node has no copy of the image; it fetches one when it is back");

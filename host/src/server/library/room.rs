@@ -7,7 +7,7 @@ use coracle_client::Code;
 use coracle_driver::Disk;
 use coracle_proto::NodeId;
 
-use crate::server::calls::failure::Failure;
+use crate::server::rpc::Failure;
 
 /// Uploads leave so many times `storage.low_water_bytes` free: when there is no room for them, commands
 /// are still taken.

@@ -23,8 +23,8 @@ use tracing::{info, warn};
 use crate::metrics::{Direction, Metrics};
 use crate::server::consensus::Inbox;
 use crate::server::known::Known;
-use crate::server::library::bulk::{Bulk, Given, SnapshotOffer};
 use crate::server::peers::Peers;
+use crate::server::rpc::bulk::{Bulk, Given, SnapshotOffer};
 
 /// How long the node may take to say whether it wants a snapshot.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coracle_driver::directory::{DEFAULT_TENANT, DirectoryState, tenant_of};
+use coracle_driver::shares::weight;
 use coracle_proto::{GroupId, NodeId};
 use coracle_transport::{MAX_INBOUND_REQUEST_BYTES, MAX_INBOUND_REQUESTS};
 use tokio::sync::Notify;
 
-use crate::server::calls::call::Call;
-use crate::server::usage::weight;
+use crate::server::rpc::{Call, request};
 
 const PLACES: usize = MAX_INBOUND_REQUESTS;
 
@@ -40,12 +40,13 @@ impl Party {
     pub(super) fn of(call: &Call, directory: &DirectoryState) -> Self {
         let named = |fsm: &str| Self::named(fsm, weight(directory, tenant_of(fsm)));
         match call {
-            Call::CreateFsm { name, .. }
-            | Call::CreateFsmAbove { name, .. }
-            | Call::RemoveFsm { name } => named(name),
+            Call::CreateFsm(fsm) | Call::CreateFsmAbove(request::CreateFsmAbove { fsm, .. }) => {
+                named(&fsm.name)
+            }
+            Call::RemoveFsm(fsm) => named(&fsm.name),
             // No fsm has these names.
-            Call::Stage { plugin, .. } => named(&format!("{}/", directory.first_owner(plugin))),
-            Call::StageImage { .. } => named("(images)"),
+            Call::Stage(stage) => named(&format!("{}/", directory.first_owner(&stage.plugin))),
+            Call::StageImage(_) => named("(images)"),
             _ => match call.group().filter(|group| *group != GroupId::SYSTEM) {
                 Some(group) => named(directory.fsm_of(group).map_or("(gone)", |(name, _)| name)),
                 None => Self::default(),

@@ -12,9 +12,19 @@ use coracle_proto::{GroupId, Index, NodeId};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
-use crate::server::Calls;
-use crate::server::calls::call::Call;
-use crate::server::calls::failure::Failure;
+use crate::server::consensus::Inbox;
+use crate::server::features::Features;
+use crate::server::fsms::Fsms;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::library::transfers::Transfers;
+use crate::server::membership::addresses::allow_names;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, request};
+use crate::server::security::certificates::Certificates;
 
 /// Time for a step that needs a group's agreement.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,120 +32,155 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for a peer to take note of an address.
 const MOVED_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Does an errand.
-pub(crate) async fn carry_out(calls: Arc<Calls>, errand: Errand) -> Result<(), Failure> {
-    debug!(?errand, "begins");
-    attempt(&calls, errand).await
+/// Does those of the steward's wishes that take time.
+#[derive(Debug)]
+pub(crate) struct Executor {
+    known: Arc<Known>,
+    inbox: Inbox,
+    peers: Arc<Peers>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    fsms: Arc<Fsms>,
+    library: Arc<Library>,
+    transfers: Arc<Transfers>,
+    features: Arc<Features>,
+    certificates: Arc<Certificates>,
 }
 
-async fn attempt(calls: &Arc<Calls>, errand: Errand) -> Result<(), Failure> {
-    let deadline = Instant::now() + STEP_TIMEOUT;
-    match errand {
-        Errand::ChangeMembers { group, change } => {
-            info!(%group, %change, "changing the members");
-            let changed = calls.inbox.ask(deadline, |waiter| Event::ChangeMembers {
-                group,
-                change,
-                waiter,
-            });
-            changed.await.map(drop)
-        }
-        Errand::HandOver { group, to } => {
-            info!(%group, %to, "handing over: this node is to lose its vote");
-            let to = Some(to);
-            let handed = calls
-                .inbox
-                .ask(deadline, |waiter| Event::Transfer { group, to, waiter });
-            handed.await.map(drop)
-        }
-        Errand::Retire(group) => {
-            let retired = calls.host_entry(group, HostEntry::Retire, deadline);
-            retired.await.map(drop)
-        }
-        Errand::Epoch { group, epoch } => {
-            info!(%group, epoch, "an fsm moves to a newer engine epoch");
-            // It serves while the plugin is compiled here, but not once the entry waits for that.
-            if let Some(spec) = calls.known.worker(group).and_then(|it| it.spec.clone()) {
-                calls.library.stage_here(spec.plugin, &[]).await?;
+impl Executor {
+    pub(crate) fn new(
+        parts: &Parts,
+        features: &Arc<Features>,
+        certificates: &Arc<Certificates>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            fsms: Arc::clone(&parts.fsms),
+            library: Arc::clone(&parts.library),
+            transfers: Arc::clone(&parts.transfers),
+            features: Arc::clone(features),
+            certificates: Arc::clone(certificates),
+        })
+    }
+
+    /// Does an errand.
+    pub(crate) async fn carry_out(self: Arc<Self>, errand: Errand) -> Result<(), Failure> {
+        debug!(?errand, "begins");
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        match errand {
+            Errand::ChangeMembers { group, change } => {
+                info!(%group, %change, "changing the members");
+                let changed = self.inbox.ask(deadline, |waiter| Event::ChangeMembers {
+                    group,
+                    change,
+                    waiter,
+                });
+                changed.await
             }
-            let deadline = Instant::now() + STEP_TIMEOUT;
-            let moved = calls.host_entry(group, HostEntry::Epoch(epoch), deadline);
-            moved.await.map(drop)
-        }
-        Errand::Command(command) => {
-            if let DirectoryCommand::SetNodeAddress { quic, http, .. } = &command {
-                calls.allow_names([quic, http], deadline).await?;
+            Errand::HandOver { group, to } => {
+                info!(%group, %to, "handing over: this node is to lose its vote");
+                let to = Some(to);
+                let handed =
+                    self.inbox
+                        .ask(deadline, |waiter| Event::Transfer { group, to, waiter });
+                handed.await
             }
-            let applied = calls.directory(&command, deadline);
-            applied.await.map(drop)
-        }
-        Errand::Fetch { what, from } => fetch(calls, what, &from).await,
-        Errand::TellAddress { to, quic } => {
-            let (call, deadline) = (Call::Moved { quic }, Instant::now() + MOVED_TIMEOUT);
-            let told = calls.peers.ask_all(&to, &call, deadline, |_| false);
-            told.await.map(drop).map_err(|(_, failure)| failure)
+            Errand::Retire(group) => {
+                let retired = self.replicas.host_entry(group, HostEntry::Retire, deadline);
+                retired.await.map(drop)
+            }
+            Errand::Epoch { group, epoch } => {
+                info!(%group, epoch, "an fsm moves to a newer engine epoch");
+                // It serves while the plugin is compiled here, but not once the entry waits for that.
+                if let Some(spec) = self.known.worker(group).and_then(|it| it.spec.clone()) {
+                    self.library.stage_here(spec.plugin, &[]).await?;
+                }
+                let deadline = Instant::now() + STEP_TIMEOUT;
+                let moved = self
+                    .replicas
+                    .host_entry(group, HostEntry::Epoch(epoch), deadline);
+                moved.await.map(drop)
+            }
+            Errand::Command(command) => {
+                if let DirectoryCommand::SetNodeAddress { quic, http, .. } = &command {
+                    let directory = self.known.directory();
+                    allow_names(&self.features, &directory, [quic, http], deadline).await?;
+                }
+                let applied = self.router.submit(&command, deadline);
+                applied.await.map(drop)
+            }
+            Errand::Fetch { what, from } => self.fetch(what, &from).await,
+            Errand::TellAddress { to, quic } => {
+                let (moved, deadline) = (request::Moved { quic }, Instant::now() + MOVED_TIMEOUT);
+                let told = self.peers.ask_all(&to, moved, deadline, |_| false);
+                told.await.map(drop).map_err(|(_, failure)| failure)
+            }
         }
     }
-}
 
-async fn fetch(calls: &Arc<Calls>, what: Fetch, from: &[NodeId]) -> Result<(), Failure> {
-    match what {
-        Fetch::Plugin { group, plugin } => {
-            calls.library.stage_here(plugin, from).await?;
-            retry(calls, group);
-            Ok(())
+    async fn fetch(&self, what: Fetch, from: &[NodeId]) -> Result<(), Failure> {
+        match what {
+            Fetch::Plugin { group, plugin } => {
+                self.library.stage_here(plugin, from).await?;
+                self.retry(group);
+                Ok(())
+            }
+            Fetch::Image { group, image } => {
+                self.library.image_here(image, from).await?;
+                self.retry(group);
+                Ok(())
+            }
+            Fetch::Snapshot { group, at_least } => self.snapshot(group, at_least, from).await,
+            Fetch::AuthorityKey => {
+                let mut last = nobody();
+                for peer in from {
+                    match self.certificates.fetch_authority(*peer).await {
+                        Ok(()) if !self.certificates.lacks_authority() => return Ok(()),
+                        // While an authority is replaced, only some have the new key.
+                        Ok(()) => {}
+                        Err(failure) => last = failure,
+                    }
+                }
+                Err(last)
+            }
         }
-        Fetch::Image { group, image } => {
-            calls.library.image_here(image, from).await?;
-            retry(calls, group);
-            Ok(())
-        }
-        Fetch::Snapshot { group, at_least } => snapshot(calls, group, at_least, from).await,
-        Fetch::AuthorityKey => {
-            let mut last = nobody();
-            for peer in from {
-                match calls.fetch_authority(*peer).await {
-                    Ok(()) if !calls.lacks_authority() => return Ok(()),
-                    // While an authority is replaced, only some have the new key.
-                    Ok(()) => {}
-                    Err(failure) => last = failure,
+    }
+
+    /// Fetches a snapshot from the first peer that has one; the file is durable here then.
+    async fn snapshot(
+        &self,
+        group: GroupId,
+        at_least: Index,
+        from: &[NodeId],
+    ) -> Result<(), Failure> {
+        let mut last = nobody();
+        for peer in from {
+            match self.transfers.fetch(*peer, group, at_least).await {
+                Ok(snapshot) => {
+                    info!(%group, from = %peer, last = %snapshot.last, "a lost snapshot was fetched");
+                    self.inbox.push(Event::SnapshotFetched { group, snapshot });
+                    return Ok(());
+                }
+                Err(reason) => {
+                    last = Failure::not_applied(Code::Unavailable, format!("{peer}: {reason}"));
                 }
             }
-            Err(last)
         }
+        Err(last)
     }
-}
 
-/// Fetches a snapshot from the first peer that has one; the file is durable here then.
-async fn snapshot(
-    calls: &Calls,
-    group: GroupId,
-    at_least: Index,
-    from: &[NodeId],
-) -> Result<(), Failure> {
-    let mut last = nobody();
-    for peer in from {
-        match calls.transfers.fetch(*peer, group, at_least).await {
-            Ok(snapshot) => {
-                info!(%group, from = %peer, last = %snapshot.last, "a lost snapshot was fetched");
-                calls.inbox.push(Event::SnapshotFetched { group, snapshot });
-                return Ok(());
-            }
-            Err(reason) => {
-                last = Failure::not_applied(Code::Unavailable, format!("{peer}: {reason}"));
-            }
-        }
+    /// Has a group's worker try again. One that was removed meanwhile needs nothing more.
+    pub(crate) fn retry(&self, group: GroupId) {
+        let _ = self.fsms.tell(group, Task::Retry);
     }
-    Err(last)
 }
 
 fn nobody() -> Failure {
     Failure::not_applied(Code::Unavailable, "no other node is known")
-}
-
-/// Has a group's worker try again. One that was removed meanwhile needs nothing more.
-pub(crate) fn retry(calls: &Calls, group: GroupId) {
-    let _ = calls.fsms.tell(group, Task::Retry);
 }
 
 /// What a node that is no member any more says when it stops.

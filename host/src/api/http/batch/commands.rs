@@ -10,10 +10,10 @@ use coracle_client::wire::{MAX_BATCH, MAX_BATCH_BYTES};
 use http_body_util::BodyExt as _;
 use tokio::time::timeout;
 
-use super::Format;
-use super::packed::Packed;
 use crate::api::ApiError;
-use crate::api::http::clients::Client;
+use crate::api::admission::clients::Client;
+use crate::api::http::batch::Format;
+use crate::api::http::batch::packed::Packed;
 use crate::api::http::request::{self, SILENCE, bad_request};
 use crate::text::Lines;
 

@@ -12,11 +12,10 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::sync::{Semaphore, mpsc};
 
-use super::Format;
 use crate::api::ApiError;
-use crate::api::http::bodies::Held;
-use crate::api::http::clients::Client;
-use crate::api::http::gate::With;
+use crate::api::admission::With;
+use crate::api::admission::clients::{Client, Held};
+use crate::api::http::batch::Format;
 
 /// Bytes of answers that the client has not taken; beyond, the batch waits. Many clients read nothing before they have
 /// sent all of their body, so this is generous.

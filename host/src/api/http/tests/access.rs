@@ -2,10 +2,10 @@
 
 use coracle_driver::directory::Role;
 
-use super::super::operation::Needs;
 use super::super::operations;
 use super::fake::SNAPSHOT_BYTES;
 use super::*;
+use crate::api::admission::Needs;
 
 /// The answer's status; the rest may never end.
 async fn status(server: &Server, who: &str, method: &str, path: &str) -> String {

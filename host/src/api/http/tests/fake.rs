@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::access;
-use crate::api::http::unauthorized;
+use crate::api::admission::unauthorized;
 use crate::api::{
     AccessService, ApiError, Applied, AuthorityService, Caller, Future, LeaderAction,
     MemberService, Message, OpenSnapshot, Queried, Service, SnapshotService, TenantService,

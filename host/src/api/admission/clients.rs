@@ -1,0 +1,442 @@
+//! The connections that are open, and what they hold. When there is no room for another one, the one whose
+//! client has been silent for longest goes, first of those that have not even asked for anything: whoever
+//! opens connections and neither sends nor takes anything keeps nobody out. When there is no room for what is on its way, the one goes that has held the most for
+//! the longest, though its client may send or take a byte now and then.
+//!
+//! HTTP/2 has several requests on one connection. Each of them is judged as if it were alone, and if one has to go, the
+//! connection does.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::api::{ApiError, Connected, Service};
+
+/// Bytes of requests that are not complete and of answers that are not taken, over all connections.
+const HELD_BYTES: usize = 256 << 20;
+
+/// How long a client may take to send the head of a request, and to begin the next one.
+pub(crate) const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A client that is silent for so long in the middle of a request or an answer is not there any more. What
+/// it was sent may be a file that was deleted and still takes room on the disk.
+const GONE: Duration = Duration::from_secs(120);
+
+/// How often a silent client is looked for while a new one waits for its place.
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
+
+/// All connections, each with a number of its own, and the requests of those that have several at a time.
+#[derive(Debug, Default)]
+pub(crate) struct Clients {
+    open: Mutex<(u64, BTreeMap<Key, Arc<State>>)>,
+    held: AtomicUsize,
+}
+
+/// The number of a connection, and that of a request on it; 0 is the connection itself.
+type Key = (u64, u64);
+
+/// One connection, or a request on one. It counts as open while this lives.
+pub(crate) struct Client {
+    clients: Arc<Clients>,
+    key: Key,
+    state: Arc<State>,
+    /// On which the request came; none for a connection.
+    connection: Option<Arc<Self>>,
+    /// The tenant for which the connection counts: that of the last token.
+    tenant: Mutex<Option<(String, Connected)>>,
+}
+
+#[derive(Debug)]
+struct State {
+    now: Mutex<Now>,
+    /// Has the connection end.
+    leave: Arc<Notify>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Now {
+    /// Since when the node waits for the client, to send something or to take it; not while the client
+    /// waits for the node.
+    silent: Option<Instant>,
+    /// Whether it has asked for something and does not have all of the answer.
+    asked: bool,
+    /// Requests on the connection that count for themselves.
+    requests: usize,
+    /// The connection takes nothing of what is sent on it.
+    stuck: bool,
+    /// Its share of what all hold.
+    held: usize,
+    /// Since when it has held something.
+    since: Instant,
+}
+
+impl Now {
+    /// How much it has held for how long. All that are compared are weighed at the same moment.
+    fn weight(&self, at: Instant) -> u128 {
+        self.held as u128 * at.duration_since(self.since).as_micros()
+    }
+
+    /// When its client is not there any more, unless it sends or takes something.
+    fn patience(&self) -> Option<Instant> {
+        let most = if self.asked { GONE } else { HEAD_TIMEOUT };
+        Some(self.silent? + most)
+    }
+}
+
+impl Clients {
+    /// Takes a connection in.
+    pub(crate) fn add(self: &Arc<Self>) -> Client {
+        self.enter(None)
+    }
+
+    fn enter(self: &Arc<Self>, connection: Option<Arc<Client>>) -> Client {
+        let since = Instant::now();
+        let now = Now {
+            silent: Some(since),
+            asked: false,
+            requests: 0,
+            stuck: false,
+            held: 0,
+            since,
+        };
+        let leave = connection.as_ref().map(|it| Arc::clone(&it.state.leave));
+        let state = Arc::new(State {
+            now: Mutex::new(now),
+            leave: leave.unwrap_or_default(),
+        });
+        let mut open = self.open();
+        open.0 += 1;
+        let key = match &connection {
+            None => (open.0, 0),
+            Some(connection) => (connection.key.0, open.0),
+        };
+        open.1.insert(key, Arc::clone(&state));
+        Client {
+            clients: Arc::clone(self),
+            key,
+            state,
+            connection,
+            tenant: Mutex::default(),
+        }
+    }
+
+    /// Sees to it that one of `places` is free, or will be in a moment. All clients may be waiting for the node just now,
+    /// and fall silent right afterwards.
+    pub(crate) async fn free_one_of(&self, places: &Semaphore) {
+        while places.available_permits() == 0 && !self.end_most_silent() {
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    /// Ends the connection whose client has been silent for longest; whether there was a silent one.
+    fn end_most_silent(&self) -> bool {
+        self.end(|now| Some((!now.asked, Reverse(now.silent?))))
+    }
+
+    /// Ends the connection for which `blame` answers the most; whether there was one.
+    fn end<T: Ord>(&self, blame: impl Fn(&Now) -> Option<T>) -> bool {
+        let mut open = self.open();
+        let blamed = open
+            .1
+            .iter()
+            .filter_map(|(key, state)| Some((blame(&state.now())?, Reverse(*key))));
+        let Some(state) = blamed.max().and_then(|(_, key)| open.1.remove(&key.0)) else {
+            return false;
+        };
+        let held = std::mem::take(&mut state.now().held);
+        self.held.fetch_sub(held, Ordering::Relaxed);
+        state.leave.notify_one();
+        true
+    }
+
+    fn make_room(&self) {
+        let at = Instant::now();
+        let blame = |now: &Now| (now.silent.is_some() && now.held > 0).then(|| now.weight(at));
+        while self.held.load(Ordering::Relaxed) > HELD_BYTES && self.end(blame) {}
+    }
+
+    /// When the first request of a connection has waited long enough for its client.
+    fn patience(&self, connection: u64) -> Option<Instant> {
+        let open = self.open();
+        let its = open.1.range((connection, 0)..=(connection, u64::MAX));
+        its.filter_map(|(_, state)| state.now().patience()).min()
+    }
+
+    fn open(&self) -> MutexGuard<'_, (u64, BTreeMap<Key, Arc<State>>)> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Client {
+    /// One of several requests on this connection, which is not silent while there are any.
+    pub(crate) fn request(self: &Arc<Self>) -> Self {
+        self.state.change(|now| now.requests += 1);
+        self.clients.enter(Some(Arc::clone(self)))
+    }
+
+    /// Whether it is a request that may have others beside it.
+    pub(crate) fn has_company(&self) -> bool {
+        self.connection.is_some()
+    }
+
+    /// The connection counts for this tenant from now on.
+    ///
+    /// # Errors
+    /// If the tenant has as many as it may have.
+    pub(crate) fn belongs_to(&self, tenant: &str, api: &dyn Service) -> Result<(), ApiError> {
+        let connection = self.connection.as_deref().unwrap_or(self);
+        let of = connection.tenant.lock();
+        let mut of = of.unwrap_or_else(PoisonError::into_inner);
+        if of.as_ref().is_none_or(|(known, _)| known != tenant) {
+            *of = Some((tenant.to_owned(), api.connect(tenant)?));
+        }
+        Ok(())
+    }
+
+    /// It has asked for something.
+    pub(crate) fn asks(&self) {
+        self.state.now().asked = true;
+        self.waits();
+    }
+
+    /// It has the whole answer.
+    pub(crate) fn is_answered(&self) {
+        self.state.now().asked = false;
+        self.is_waited_for();
+    }
+
+    /// It has sent or taken all that there is for now, and waits for the node.
+    pub(crate) fn waits(&self) {
+        self.state.now().silent = None;
+    }
+
+    /// The node waits for it.
+    pub(crate) fn is_waited_for(&self) {
+        self.state.now().silent.get_or_insert_with(Instant::now);
+    }
+
+    /// Whether the connection takes nothing of what is sent on it.
+    pub(crate) fn is_stuck(&self, stuck: bool) {
+        self.state.change(|now| now.stuck = stuck);
+    }
+
+    /// It holds more, for which others may have to go.
+    pub(crate) fn hold(&self, bytes: usize) {
+        let mut now = self.state.now();
+        if now.held == 0 {
+            now.since = Instant::now();
+        }
+        now.held += bytes;
+        drop(now);
+        let before = self.clients.held.fetch_add(bytes, Ordering::Relaxed);
+        if before + bytes > HELD_BYTES {
+            self.clients.make_room();
+        }
+    }
+
+    /// It holds less.
+    pub(crate) fn release(&self, bytes: usize) {
+        let mut now = self.state.now();
+        // Nothing is left of what a connection held that had to go.
+        let bytes = bytes.min(now.held);
+        now.held -= bytes;
+        self.clients.held.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// Ends when the connection has to make room for another one, or its client is gone.
+    pub(crate) async fn must_leave(&self) {
+        tokio::select! {
+            () = self.state.leave.notified() => {}
+            () = self.is_gone() => {}
+        }
+    }
+
+    async fn is_gone(&self) {
+        loop {
+            match self.clients.patience(self.key.0) {
+                None => sleep(HEAD_TIMEOUT).await,
+                // A client that has its answer meanwhile has less time than that.
+                Some(until) if until > Instant::now() => {
+                    sleep_until(until.min(Instant::now() + HEAD_TIMEOUT)).await
+                }
+                Some(_) => return,
+            }
+        }
+    }
+}
+
+impl State {
+    /// A connection is silent while it has no requests or takes nothing.
+    fn change(&self, change: impl FnOnce(&mut Now)) {
+        let mut now = self.now();
+        change(&mut now);
+        match now.stuck || now.requests == 0 {
+            true => now.silent = now.silent.or_else(|| Some(Instant::now())),
+            false => now.silent = None,
+        }
+    }
+
+    fn now(&self) -> MutexGuard<'_, Now> {
+        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.clients.open().1.remove(&self.key);
+        if let Some(connection) = &self.connection {
+            connection.state.change(|now| now.requests -= 1);
+        }
+    }
+}
+
+/// An answer is handed over in pieces of so many bytes, each when the client has taken the last one.
+pub(crate) const PIECE_BYTES: usize = 64 << 10;
+
+/// What a connection holds of a body, until this is dropped.
+pub(crate) struct Held {
+    client: Arc<Client>,
+    bytes: usize,
+}
+
+impl Held {
+    pub(crate) fn new(client: &Arc<Client>, bytes: usize) -> Self {
+        client.hold(bytes);
+        Self {
+            client: Arc::clone(client),
+            bytes,
+        }
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    pub(crate) fn add(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        self.client.hold(bytes);
+    }
+
+    /// A part of it that is let go later than the rest.
+    pub(crate) fn split(&mut self, bytes: usize) -> Self {
+        let own = bytes.min(self.bytes);
+        self.bytes -= own;
+        self.client.hold(bytes - own);
+        let client = Arc::clone(&self.client);
+        Self { client, bytes }
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.client.release(self.bytes);
+    }
+}
+
+/// Ends when the node begins to close its connections.
+pub(crate) async fn closed(closing: &mut watch::Receiver<bool>) {
+    while !*closing.borrow() && closing.changed().await.is_ok() {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_open(client: &Client) -> bool {
+        client.clients.open().1.contains_key(&client.key)
+    }
+
+    #[test]
+    fn the_client_that_has_been_silent_for_longest_makes_room() {
+        let clients = Arc::new(Clients::default());
+        let [first, second, third] = [(); 3].map(|()| clients.add());
+        first.waits();
+        clients.end_most_silent();
+        assert_eq!([&first, &second, &third].map(is_open), [true, false, true]);
+        drop(third);
+        clients.end_most_silent();
+        assert!(is_open(&first), "it waits for the node");
+        first.is_waited_for();
+        clients.end_most_silent();
+        assert!(!is_open(&first));
+    }
+
+    #[tokio::test]
+    async fn a_client_that_falls_silent_makes_room_for_one_that_waits_already() {
+        let (clients, places) = (Arc::new(Clients::default()), Semaphore::new(0));
+        let client = clients.add();
+        client.asks();
+        let falls_silent = async { client.is_waited_for() };
+        tokio::join!(biased; clients.free_one_of(&places), falls_silent);
+        assert!(!is_open(&client));
+    }
+
+    #[test]
+    fn the_time_that_it_takes_to_look_through_them_makes_nobody_more_silent() {
+        let clients = Arc::new(Clients::default());
+        let all: Vec<_> = (0..100).map(|_| clients.add()).collect();
+        let since = Some(Instant::now());
+        all.iter().for_each(|it| it.state.now().silent = since);
+        clients.end_most_silent();
+        assert!(!is_open(&all[0]));
+    }
+
+    #[test]
+    fn who_takes_what_it_is_sent_is_not_silent() {
+        let clients = Arc::new(Clients::default());
+        let [takes, silent] = [(); 2].map(|()| clients.add());
+        takes.waits();
+        takes.is_waited_for();
+        clients.end_most_silent();
+        assert_eq!([&takes, &silent].map(is_open), [true, false]);
+    }
+
+    #[test]
+    fn what_is_held_beyond_the_limit_costs_the_silent_ones_that_hold_something() {
+        let clients = Arc::new(Clients::default());
+        let [idle, first, second, third] = [(); 4].map(|()| clients.add());
+        for client in [&first, &second] {
+            client.hold(HELD_BYTES / 2);
+        }
+        third.waits();
+        third.hold(HELD_BYTES / 2 + 1);
+        let all = [&idle, &first, &second, &third];
+        assert_eq!(all.map(is_open), [true, false, false, true]);
+        first.release(HELD_BYTES / 2);
+        third.release(HELD_BYTES / 2 + 1);
+        assert_eq!(clients.held.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn a_request_that_is_not_taken_ends_its_connection_however_busy_that_is() {
+        let clients = Arc::new(Clients::default());
+        let connection = Arc::new(clients.add());
+        let patience = || clients.patience(connection.key.0);
+        let (stalled, busy) = (connection.request(), connection.request());
+        for request in [&stalled, &busy] {
+            request.asks();
+        }
+        assert_eq!(patience(), None, "the node has to answer");
+        stalled.is_waited_for();
+        let silent = stalled.state.now().silent;
+        assert_eq!(patience(), silent.map(|since| since + GONE));
+        busy.waits();
+        stalled.waits();
+        assert_eq!(patience(), None);
+        connection.is_stuck(true);
+        drop(connection.request());
+        let silent = connection.state.now().silent;
+        assert!(silent.is_some(), "further requests do not hide it");
+        assert_eq!(patience(), silent.map(|since| since + HEAD_TIMEOUT));
+        connection.is_stuck(false);
+        assert_eq!(patience(), None);
+        drop((stalled, busy));
+        let silent = connection.state.now().silent;
+        assert_eq!(patience(), silent.map(|since| since + HEAD_TIMEOUT));
+    }
+}

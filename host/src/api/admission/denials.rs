@@ -1,0 +1,64 @@
+//! The log of requests that were refused.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use tracing::warn;
+
+use crate::api::ApiError;
+use crate::api::admission::{Came, Entrance};
+
+/// Refusals that are logged in one interval; of others only the number.
+const LOGGED: u32 = 10;
+
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// Logs who was refused, but never more than some lines.
+#[derive(Debug, Default)]
+pub(super) struct Denials(Mutex<Option<(Instant, u32)>>);
+
+impl Denials {
+    pub(super) fn log(&self, came: &Came, entrance: Entrance, error: &ApiError) {
+        if let Some(unshown) = self.admit() {
+            if unshown > 0 {
+                warn!(unshown, "further requests were refused");
+            }
+            let from = Some(came.from);
+            let reason = &error.problem().detail;
+            warn!(?from, what = entrance.name, reason, "a request is refused");
+        }
+    }
+
+    /// Whether the next refusal may be shown; if so, how many were not since one was.
+    fn admit(&self) -> Option<u32> {
+        let mut since = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (began, count) = since.get_or_insert_with(|| (Instant::now(), 0));
+        let unshown = match began.elapsed() < INTERVAL {
+            true => 0,
+            false => {
+                *began = Instant::now();
+                std::mem::take(count).saturating_sub(LOGGED)
+            }
+        };
+        *count += 1;
+        (*count <= LOGGED).then_some(unshown)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_many_refusals_some_are_shown_and_the_others_counted() {
+        let denials = Denials::default();
+        let shown = (0..100).filter_map(|_| denials.admit());
+        assert_eq!(shown.collect::<Vec<_>>(), vec![0; LOGGED as usize]);
+        let mut since = denials.0.lock().expect("lock");
+        let (began, _) = since.as_mut().expect("began");
+        *began -= INTERVAL;
+        drop(since);
+        assert_eq!(denials.admit(), Some(100 - LOGGED));
+        assert_eq!(denials.admit(), Some(0));
+    }
+}

@@ -1,0 +1,182 @@
+//! Bounds the requests in progress, and shares the slots among fsms and tenants.
+//!
+//! Requests for one fsm may have no more slots than are free. So they get half of them if they are alone, a quarter if another
+//! fsm has the half, and so on. Ten fsms would have them all in this way, so some slots are for those that have few. The same
+//! holds for all fsms of a tenant together; one whose weight is 3 may have three times as many slots as are free. Each fsm of the
+//! default tenant counts for itself.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use coracle_driver::directory::{DEFAULT_TENANT, tenant_of};
+
+/// A request takes one slot, and one more for each so many bytes of its body.
+const BYTES_PER_SLOT: usize = 256 << 10;
+
+/// One of so many slots is only for fsms that have few.
+const KEPT: usize = 4;
+
+/// Slots that an fsm may have of those.
+const FEW: usize = 4;
+
+/// A body that keeps what the request has taken, also when nobody waits for the answer any more.
+pub(crate) struct With<T>(pub(crate) Bytes, pub(crate) T);
+
+impl<T> AsRef<[u8]> for With<T> {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+/// The slots of the requests in progress.
+#[derive(Debug, Default)]
+pub(crate) struct Slots(Mutex<Taken>);
+
+#[derive(Debug, Default)]
+struct Taken {
+    all: usize,
+    by_fsm: BTreeMap<String, usize>,
+    /// By the names of tenants; an fsm of the default one stands here itself.
+    by_owner: BTreeMap<String, usize>,
+}
+
+/// For whom a request for this fsm counts.
+fn owner(fsm: &str) -> &str {
+    match tenant_of(fsm) {
+        DEFAULT_TENANT => fsm,
+        tenant => tenant,
+    }
+}
+
+/// A request's slot; free again when dropped.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    slots: Arc<Slots>,
+    fsm: String,
+    count: usize,
+}
+
+impl Slots {
+    /// The number of slots, `limit`, may change while the node runs.
+    pub(super) fn take(
+        self: &Arc<Self>,
+        fsm: &str,
+        bytes: usize,
+        limit: usize,
+        weight: usize,
+    ) -> Option<Slot> {
+        let count = 1 + bytes / BYTES_PER_SLOT;
+        let mut taken = self.taken();
+        let free = (limit - limit / KEPT).saturating_sub(taken.all);
+        let has = |map: &BTreeMap<String, usize>, name| map.get(name).copied().unwrap_or_default();
+        let (its, all_its) = (has(&taken.by_fsm, fsm), has(&taken.by_owner, owner(fsm)));
+        let is_within = its.max(all_its) < free.saturating_mul(weight);
+        let has_few = its < FEW && all_its < limit / 2 && taken.all < limit;
+        if !is_within && !has_few {
+            return None;
+        }
+        taken.all += count;
+        add(&mut taken.by_fsm, fsm, count);
+        add(&mut taken.by_owner, owner(fsm), count);
+        Some(Slot {
+            slots: Arc::clone(self),
+            fsm: fsm.to_owned(),
+            count,
+        })
+    }
+
+    fn taken(&self) -> MutexGuard<'_, Taken> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let mut taken = self.slots.taken();
+        taken.all -= self.count;
+        give_back(&mut taken.by_fsm, &self.fsm, self.count);
+        give_back(&mut taken.by_owner, owner(&self.fsm), self.count);
+    }
+}
+
+fn add(taken: &mut BTreeMap<String, usize>, name: &str, count: usize) {
+    match taken.get_mut(name) {
+        Some(its) => *its += count,
+        None => drop(taken.insert(name.to_owned(), count)),
+    }
+}
+
+fn give_back(taken: &mut BTreeMap<String, usize>, name: &str, count: usize) {
+    if let Some(its) = taken.get_mut(name) {
+        *its -= count;
+        if *its == 0 {
+            taken.remove(name);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_busy_fsm_leaves_as_many_slots_free_as_it_has() {
+        let slots = Arc::new(Slots::default());
+        let mut taken = Vec::new();
+        for fsm in ["a", "b", "c"] {
+            let before = taken.len();
+            taken.extend(fill(&slots, fsm, 1));
+            assert!(taken.len() > before, "{fsm} got nothing");
+        }
+        assert_eq!(taken.len(), 38 + 19 + 9);
+        drop(taken);
+        assert!(slots.taken().by_fsm.is_empty() && slots.taken().by_owner.is_empty());
+        assert_eq!(slots.taken().all, 0);
+    }
+
+    /// All that an fsm gets of a hundred.
+    fn fill(slots: &Arc<Slots>, fsm: &str, weight: usize) -> Vec<Slot> {
+        std::iter::from_fn(|| slots.take(fsm, 0, 100, weight)).collect()
+    }
+
+    #[test]
+    fn a_tenant_gets_no_more_by_having_many_fsms() {
+        let slots = Arc::new(Slots::default());
+        let many = (0..100).map(|number| format!("greedy/f{number}"));
+        let many: Vec<_> = many.flat_map(|fsm| fill(&slots, &fsm, 1)).collect();
+        assert!(many.len() <= 50, "{}", many.len());
+        assert!(fill(&slots, "calm/orders", 1).len() >= 10);
+    }
+
+    #[test]
+    fn slots_are_shared_by_weight() {
+        let slots = Arc::new(Slots::default());
+        let (large, small) = (fill(&slots, "large/a", 3), fill(&slots, "small/a", 1));
+        assert_eq!((large.len(), small.len()), (57, 9));
+    }
+
+    #[test]
+    fn many_busy_fsms_leave_slots_for_those_that_have_few() {
+        let slots = Arc::new(Slots::default());
+        let mut taken = Vec::new();
+        for number in 0..12 {
+            let fsm = format!("busy-{number}");
+            taken.extend(std::iter::from_fn(|| slots.take(&fsm, 0, 1000, 1)));
+        }
+        assert!(slots.take("calm", 0, 1000, 1).is_some());
+    }
+
+    #[test]
+    fn a_large_body_takes_many_slots_and_keeps_them_as_long_as_its_memory() {
+        let slots = Arc::new(Slots::default());
+        let slot = slots.take("a", 10 * BYTES_PER_SLOT, 100, 1);
+        let slot = Arc::new(slot.expect("nobody else is there"));
+        let body = Bytes::from_owner(With(Bytes::from_static(b"body"), slot));
+        let part = body.slice(1..2);
+        drop(body);
+        assert_eq!(slots.taken().all, 11);
+        drop(part);
+        assert_eq!(slots.taken().all, 0);
+    }
+}

@@ -1,0 +1,74 @@
+//! One request for an fsm in the form of the native protocol, and its response. The runs of a batch over HTTP have that form too.
+
+use std::future::ready;
+
+use coracle_client::wire::{Ask, Response};
+use coracle_client::{Consistency, QueryOptions, check_fsm_name};
+use coracle_contract::Digest;
+use coracle_driver::directory::{Role, Scope};
+
+use crate::api::ApiError;
+use crate::api::admission::{Admission, Applicant, Came, Entrance, Needs, Time};
+use crate::api::error::bad_request;
+
+pub(super) const APPLY: Entrance = Entrance {
+    body_bytes: |limits| limits.command_bytes,
+    ..Entrance::of("apply", Needs::Role(Role::Write))
+};
+const QUERY: Entrance = Entrance::of("query", Needs::Role(Role::Read));
+
+/// Admits a request and serves it. Its token may have been revoked since the last one.
+pub(super) async fn answer(
+    admission: &Admission,
+    came: &Came,
+    (token, time): (Digest, Time),
+    fsm: String,
+    ask: Ask,
+) -> Result<Response, ApiError> {
+    let deadline = time.deadline();
+    let entrance = match ask {
+        Ask::Hello => return Err(bad_request("only the first frame is a hello".into())),
+        Ask::Open | Ask::Apply(_) => APPLY,
+        Ask::Query(..) => QUERY,
+    };
+    check_fsm_name(&fsm).map_err(|error| bad_request(error.to_string()))?;
+    let applicant = Applicant {
+        came,
+        entrance,
+        scope: &Scope::Fsm(fsm.clone()),
+        credentials: Ok((token, time)),
+    };
+    let checked = match ask {
+        Ask::Query(options, _) => check_options(options),
+        _ => Ok(()),
+    };
+    let (permit, ask) = admission
+        .admit(applicant, ready(checked.map(|()| ask)))
+        .await?;
+    let (service, caller) = (admission.service(), permit.caller);
+    Ok(match ask {
+        Ask::Hello | Ask::Open => Response::Opened(
+            time.read(service.open_session(caller, fsm, deadline))
+                .await?,
+        ),
+        Ask::Apply(run) => Response::Answers(
+            time.act(service.apply_run(caller, fsm, run, deadline))
+                .await?,
+        ),
+        Ask::Query(options, queries) => Response::Answers(
+            time.read(service.query_all(caller, fsm, queries, options, deadline))
+                .await?,
+        ),
+    })
+}
+
+/// Refuses settings of a query that do not go together.
+pub(super) fn check_options(options: QueryOptions) -> Result<(), ApiError> {
+    if options.max_staleness.is_none() || options.consistency == Consistency::Stale {
+        return Ok(());
+    }
+    let word = options.consistency.word();
+    Err(bad_request(format!(
+        "a bound of staleness is for stale queries, and this one is {word}"
+    )))
+}

@@ -1,0 +1,168 @@
+//! The two directions of a native connection. What waits in either counts as held by its client. A wait for either may be
+//! given up without a loss.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use coracle_client::Code;
+use coracle_client::wire::{Head, PREFACE, Response};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+use crate::api::ApiError;
+use crate::api::admission::clients::{Client, Held, PIECE_BYTES};
+
+/// Room for one read, at least.
+const READ_BYTES: usize = 8 << 10;
+
+pub(super) struct Incoming<R> {
+    from: R,
+    buffer: BytesMut,
+    /// What is still to come of a frame that was too large.
+    unwanted: usize,
+    client: Arc<Client>,
+    held: Held,
+}
+
+impl<R: AsyncRead + Unpin> Incoming<R> {
+    pub(super) fn new(from: R, client: &Arc<Client>) -> Self {
+        Self {
+            from,
+            buffer: BytesMut::new(),
+            unwanted: 0,
+            client: Arc::clone(client),
+            held: Held::new(client, 0),
+        }
+    }
+
+    pub(super) async fn preface(&mut self) -> io::Result<()> {
+        let mut preface = [0; PREFACE.len()];
+        self.from.read_exact(&mut preface).await?;
+        (preface == PREFACE)
+            .then_some(())
+            .ok_or_else(|| io::ErrorKind::InvalidData.into())
+    }
+
+    pub(super) fn is_inside_a_frame(&self) -> bool {
+        !self.buffer.is_empty()
+    }
+
+    /// The id of the next frame, and its bytes if they are at most `limit`.
+    pub(super) async fn next(
+        &mut self,
+        limit: usize,
+    ) -> io::Result<(u32, Result<Bytes, ApiError>)> {
+        loop {
+            let unwanted = self.unwanted.min(self.buffer.len());
+            if unwanted > 0 {
+                self.buffer.advance(unwanted);
+                self.unwanted -= unwanted;
+                self.let_go(0);
+            }
+            match Head::peek(&self.buffer) {
+                Some(Head { length, id }) if length > limit => {
+                    self.unwanted = Head::BYTES.saturating_add(length);
+                    let detail = format!("the frame has {length} bytes, the limit is {limit}");
+                    return Ok((id, Err(ApiError::new(Code::TooLarge, detail))));
+                }
+                Some(head) if let Some(frame) = head.take(&mut self.buffer) => {
+                    self.let_go(head.length);
+                    return Ok((head.id, Ok(frame)));
+                }
+                // No more than a piece for what is only announced.
+                Some(head) => self
+                    .buffer
+                    .reserve((Head::BYTES + head.length - self.buffer.len()).min(PIECE_BYTES)),
+                None => self.buffer.reserve(READ_BYTES),
+            }
+            match self.from.read_buf(&mut self.buffer).await? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                bytes => self.held.add(bytes),
+            }
+        }
+    }
+
+    /// The connection does not stay as large as its largest frame.
+    fn let_go(&mut self, frame: usize) {
+        if frame > PIECE_BYTES {
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
+        self.held = Held::new(&self.client, 0);
+        self.held.add(self.buffer.len());
+    }
+}
+
+pub(super) struct Outgoing<W> {
+    to: W,
+    /// Small responses share a piece.
+    pieces: VecDeque<(Vec<u8>, Held)>,
+    /// How much of the first piece is written.
+    written: usize,
+    bytes: usize,
+    is_flushed: bool,
+    client: Arc<Client>,
+}
+
+impl<W: AsyncWrite + Unpin> Outgoing<W> {
+    pub(super) fn new(to: W, client: &Arc<Client>) -> Self {
+        Self {
+            to,
+            pieces: VecDeque::new(),
+            written: 0,
+            bytes: 0,
+            is_flushed: true,
+            client: Arc::clone(client),
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.is_flushed
+    }
+
+    pub(super) fn push(&mut self, id: u32, response: &Response) {
+        let last = self
+            .pieces
+            .pop_back_if(|(piece, _)| piece.len() < PIECE_BYTES);
+        let (mut piece, mut held) =
+            last.unwrap_or_else(|| (Vec::new(), Held::new(&self.client, 0)));
+        let before = piece.len();
+        response.encode(id, &mut piece);
+        self.bytes += piece.len() - before;
+        held.add(piece.len() - before);
+        self.pieces.push_back((piece, held));
+        self.is_flushed = false;
+    }
+
+    /// Gets one step on.
+    pub(super) async fn write(&mut self) -> io::Result<()> {
+        let Some((piece, _)) = self.pieces.front() else {
+            self.to.flush().await?;
+            self.is_flushed = true;
+            return Ok(());
+        };
+        match self.to.write(&piece[self.written..]).await? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            bytes => self.written += bytes,
+        }
+        self.client.waits();
+        if self.written == piece.len() {
+            self.bytes -= std::mem::take(&mut self.written);
+            self.pieces.pop_front();
+        }
+        Ok(())
+    }
+
+    pub(super) async fn finish(&mut self) -> io::Result<()> {
+        while !self.is_done() {
+            self.client.is_waited_for();
+            self.write().await?;
+        }
+        self.client.is_waited_for();
+        self.to.shutdown().await
+    }
+}

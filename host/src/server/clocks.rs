@@ -1,0 +1,213 @@
+//! Compares the clock of this node with those of the voters, and says what comes of it (docs/clocks.md).
+
+pub(super) mod rewind;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::{Check, ClockInfo, TimeAhead};
+use coracle_driver::features::Feature;
+use coracle_driver::timekeeper::{Company, INTERVAL, Standing};
+use coracle_driver::{Event, Unfit};
+use coracle_proto::{GroupId, NodeId};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use crate::metrics::Metrics;
+use crate::server::consensus::Inbox;
+use crate::server::consensus::fitness::Fitness;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::rpc::request;
+use crate::server::settings::Settings;
+
+/// For another node to say what its clock shows.
+const ANSWER: Duration = Duration::from_secs(2);
+
+/// Between two rounds at least, and while commands wait for the first answer.
+const SOON: Duration = Duration::from_millis(25);
+
+const NANOS_PER_MS: u64 = 1_000_000;
+
+/// What was last said.
+#[derive(Debug)]
+struct Said {
+    standing: Standing,
+    is_log_ahead: bool,
+}
+
+/// Compares this node's clock with those of the others.
+#[derive(Debug)]
+pub(crate) struct Clocks {
+    known: Arc<Known>,
+    inbox: Inbox,
+    peers: Arc<Peers>,
+    fitness: Arc<Fitness>,
+    settings: Arc<Settings>,
+    metrics: Arc<Metrics>,
+}
+
+impl Clocks {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
+            fitness: Arc::clone(&parts.fitness),
+            settings: Arc::clone(&parts.settings),
+            metrics: Arc::clone(&parts.metrics),
+        })
+    }
+
+    /// For as long as the node runs. Consensus has been told that it is [`Event::Comparing`].
+    pub(crate) async fn compare_clocks(self: Arc<Self>) {
+        let time = &self.known.time;
+        let mut said = Said {
+            standing: Standing::Comparing,
+            is_log_ahead: false,
+        };
+        loop {
+            let mut answers = self.ask_for_clocks().await;
+            self.say_standing(&mut said);
+            while answers.join_next().await.is_some() {
+                self.say_standing(&mut said);
+            }
+            sleep(SOON).await;
+            if said.standing != Standing::Comparing {
+                self.say_ahead(&mut said);
+                let _or_due = timeout(INTERVAL - SOON, time.changed.notified()).await;
+            }
+        }
+    }
+
+    async fn ask_for_clocks(&self) -> JoinSet<()> {
+        let mut answers = JoinSet::new();
+        let Some(company) = self.company().await else {
+            return answers;
+        };
+        let time = &self.known.time;
+        for node in time.with(|keeper, now| keeper.poll(now, company)) {
+            let (peers, time) = (Arc::clone(&self.peers), Arc::clone(time));
+            answers.spawn(async move {
+                let asked = time.with(|_, now| now.monotonic);
+                let answer = peers.ask(node, request::Clock, Instant::now() + ANSWER);
+                if let Ok(told) = answer.await {
+                    time.with(|keeper, now| keeper.heard(now, node, asked, told));
+                }
+            });
+        }
+        answers
+    }
+
+    async fn company(&self) -> Option<Company> {
+        // The worker's members are those of long ago while it replays the log.
+        let system = self.inbox.system_status().await??;
+        let voters = system.raft.configuration.voters.iter();
+        let voters: BTreeSet<NodeId> = voters.map(|it| it.node).collect();
+        let those = |is: fn(Option<bool>) -> bool| {
+            let voters = voters.iter().copied();
+            voters.filter(|it| is(self.compares(*it))).collect()
+        };
+        let directory = self.known.worker(GroupId::SYSTEM);
+        Some(Company {
+            connected: those(|compares| compares.is_some()),
+            older: those(|compares| compares == Some(false)),
+            has_leader: system.raft.leader.is_some(),
+            logged: directory.map_or(0, |it| it.totals.time),
+            voters,
+        })
+    }
+
+    /// Whether a node answers calls about its clock; nothing if it is not connected.
+    pub(crate) fn compares(&self, node: NodeId) -> Option<bool> {
+        let features = self.peers.introduction(node)?.features;
+        Some(features.contains(Feature::Clocks.name()))
+    }
+
+    fn say_standing(&self, said: &mut Said) {
+        let reading = self.known.time.read();
+        let is_wrong = reading.standing == Standing::Wrong;
+        let detail = is_wrong.then(|| reading.to_string());
+        self.fitness.set(Unfit::Clock, detail);
+        let metrics = &self.metrics.clock;
+        metrics.show(reading.standing, reading.offset_seconds());
+        match (said.standing, reading.standing) {
+            (before, now) if before == now => return,
+            (_, Standing::Held) => warn!("this node holds its time back: {reading}"),
+            (Standing::Held, Standing::Trusted) => info!("this node goes by its clock again"),
+            _ => {}
+        }
+        said.standing = reading.standing;
+        self.inbox.push(Event::Comparing(false));
+        self.known.announce();
+    }
+
+    fn say_ahead(&self, said: &mut Said) {
+        let ahead = self.ahead_of(self.known.time.now());
+        let most = ahead.iter().map(|it| it.ahead_ms / 1000).max();
+        self.metrics.clock.log_ahead.set(most.unwrap_or(0) as f64);
+        if let Some(seconds) = most.filter(|_| !said.is_log_ahead) {
+            let groups = ahead.len();
+            warn!(
+                groups,
+                seconds,
+                "time stands still in logs that are ahead of the clocks: see `coracle time rewind`"
+            );
+        }
+        said.is_log_ahead = most.is_some();
+    }
+
+    /// The groups here whose time is far ahead of this one.
+    fn ahead_of(&self, time: u64) -> Vec<TimeAhead> {
+        let later = self.known.later_than(self.far_ahead_of(time));
+        let ahead = later.into_iter();
+        let ahead = ahead.filter_map(|(group, logged)| self.time_ahead(group, logged - time));
+        ahead.collect()
+    }
+
+    /// The latest time that a right clock may show.
+    pub(crate) fn far_ahead_of(&self, time: u64) -> u64 {
+        time.saturating_add(self.settings.file.clock.max_offset_ms * NANOS_PER_MS)
+    }
+
+    /// Nothing for an fsm that is gone.
+    pub(crate) fn time_ahead(&self, group: GroupId, by: u64) -> Option<TimeAhead> {
+        let fsm = match group {
+            GroupId::SYSTEM => None,
+            _ => Some(self.known.directory().fsm_of(group)?.0.to_owned()),
+        };
+        Some(TimeAhead::new(fsm, by / NANOS_PER_MS))
+    }
+
+    /// For `status`; nothing if all is well.
+    pub(crate) fn clock_info(&self) -> Option<ClockInfo> {
+        let reading = self.known.time.read();
+        let mut info = ClockInfo::default();
+        let standing = match reading.standing {
+            Standing::Comparing => "comparing",
+            Standing::Trusted => "trusted",
+            Standing::Wrong => "wrong",
+            Standing::Held => "held",
+        };
+        (info.standing, info.detail) = (standing.to_owned(), reading.to_string());
+        info.clock_ms = reading.clock / NANOS_PER_MS;
+        info.time_ms = reading.time / NANOS_PER_MS;
+        if reading.standing != Standing::Comparing {
+            info.ahead = self.ahead_of(reading.time);
+        }
+        (reading.standing != Standing::Trusted || !info.ahead.is_empty()).then_some(info)
+    }
+
+    /// For `/readyz`. A clock that is wrong makes the node unfit, and fails there.
+    pub(crate) fn clock_check(&self) -> Option<Check> {
+        let reading = self.known.time.read();
+        (reading.standing == Standing::Comparing).then(|| Check {
+            name: Unfit::Clock.name().to_owned(),
+            ok: false,
+            detail: Some(reading.to_string()),
+        })
+    }
+}

@@ -1,0 +1,219 @@
+//! What an operator does about time: accepts a jump of the clocks, and brings back a time that has run ahead.
+
+use std::sync::Arc;
+
+use coracle_client::{ClocksAccepted, Code, Rewound};
+use coracle_driver::directory::DirectoryCommand;
+use coracle_driver::features::Feature;
+use coracle_driver::task::HostEntry;
+use coracle_proto::{GroupId, NodeId, ReadMode};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tracing::warn;
+
+use crate::server::clocks::{ANSWER, Clocks};
+use crate::server::features::Features;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::reply::{TimeIfAhead, WasHeld};
+use crate::server::rpc::{Failure, Why, request};
+
+/// Groups whose leaders are asked at once.
+const MAX_ASKED: usize = 32;
+
+/// Groups whose failure an error names.
+const MAX_NAMED: usize = 5;
+
+/// What the leaders of some groups have answered.
+#[derive(Debug, Default)]
+struct Round {
+    /// The groups that were ahead, and their time.
+    ahead: Vec<(GroupId, u64)>,
+    failed: Vec<(GroupId, Failure)>,
+}
+
+/// Sets the time of nodes and logs right for an operator.
+#[derive(Debug)]
+pub(crate) struct Rewinds {
+    node: NodeId,
+    known: Arc<Known>,
+    peers: Arc<Peers>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    features: Arc<Features>,
+    clocks: Arc<Clocks>,
+}
+
+impl Rewinds {
+    pub(crate) fn new(parts: &Parts, features: &Arc<Features>, clocks: &Arc<Clocks>) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            peers: Arc::clone(&parts.peers),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            features: Arc::clone(features),
+            clocks: Arc::clone(clocks),
+        })
+    }
+
+    pub(crate) async fn accept_everywhere(
+        &self,
+        back_only: bool,
+        deadline: Instant,
+    ) -> ClocksAccepted {
+        let mut done = ClocksAccepted::default();
+        let mut answers = JoinSet::new();
+        let deadline = deadline.min(Instant::now() + ANSWER);
+        for node in self.known.staying_nodes() {
+            let peers = Arc::clone(&self.peers);
+            let own = (node == self.node).then(|| self.accept_here(back_only));
+            // An older release holds nothing back.
+            if self.clocks.compares(node) != Some(false) {
+                answers.spawn(async move {
+                    let accept = request::AcceptClock { back_only };
+                    match own {
+                        Some(reply) => (node, Ok(reply)),
+                        None => (node, peers.ask(node, accept, deadline).await),
+                    }
+                });
+            }
+        }
+        let mut answers = answers.join_all().await;
+        answers.sort_by_key(|(node, _)| *node);
+        for (node, answer) in answers {
+            match answer {
+                Ok(WasHeld(was_held)) => {
+                    done.accepted.extend(was_held.then_some(node.0));
+                }
+                _ => done.silent.push(node.0),
+            }
+        }
+        done
+    }
+
+    pub(crate) fn accept_here(&self, back_only: bool) -> WasHeld {
+        let was_held = self
+            .known
+            .time
+            .with(|keeper, now| (!back_only || now.wall < keeper.time(now)) && keeper.accept(now));
+        if was_held {
+            warn!("an operator has accepted the clock of this node");
+        }
+        WasHeld(was_held)
+    }
+
+    pub(crate) async fn rewind_all(
+        self: &Arc<Self>,
+        deadline: Instant,
+    ) -> Result<Rewound, Failure> {
+        self.features.use_feature(Feature::Clocks, deadline).await?;
+        self.router.catch_up(deadline).await?;
+        let mut done = Rewound::default();
+        let before = self.known.time.now();
+        // Clocks that were set right while their nodes ran have jumped back.
+        done.accepted = self.accept_everywhere(true, deadline).await.accepted;
+
+        let directory = self.known.directory();
+        let fsms = directory.fsms.values().filter(|it| !it.retiring);
+        let groups = fsms.map(|it| it.group).chain([GroupId::SYSTEM]).collect();
+        // A group that has no leader must leave time for the others.
+        let half = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
+        let found = self.ask_leaders(groups, false, half).await;
+
+        let (groups, times): (Vec<_>, Vec<_>) = found.ahead.into_iter().unzip();
+        let (from, to) = (
+            times.into_iter().fold(before, u64::max),
+            self.known.time.now(),
+        );
+        // First, or a ticket would be good again in between.
+        if from > self.clocks.far_ahead_of(to) {
+            let command = DirectoryCommand::RewindTokens { from, to };
+            self.router.record(command, deadline).await?;
+        }
+        let rewound = self.ask_leaders(groups, true, deadline).await;
+        let failed: Vec<_> = found.failed.into_iter().chain(rewound.failed).collect();
+        if !failed.is_empty() {
+            return Err(self.unfinished(&failed));
+        }
+        let groups = rewound.ahead.into_iter();
+        let groups =
+            groups.filter_map(|(it, time)| self.clocks.time_ahead(it, time.saturating_sub(to)));
+        done.groups = groups.collect();
+        done.groups.sort_by(|a, b| a.fsm.cmp(&b.fsm));
+        Ok(done)
+    }
+
+    async fn ask_leaders(
+        self: &Arc<Self>,
+        groups: Vec<GroupId>,
+        write: bool,
+        deadline: Instant,
+    ) -> Round {
+        let (mut round, mut asked) = (Round::default(), JoinSet::new());
+        let mut groups = groups.into_iter();
+        loop {
+            for group in groups.by_ref().take(MAX_ASKED - asked.len()) {
+                let this = Arc::clone(self);
+                asked.spawn(async move {
+                    let here = |it| this.rewind_here(it, deadline);
+                    (
+                        group,
+                        this.router
+                            .at_leader(request::Rewind { group, write }, deadline, here)
+                            .await,
+                    )
+                });
+            }
+            match asked.join_next().await {
+                None => return round,
+                Some(Ok((group, Ok(TimeIfAhead(time))))) => {
+                    round.ahead.extend(time.map(|time| (group, time)));
+                }
+                Some(Ok((group, Err(failure)))) => round.failed.push((group, failure)),
+                // The node stops.
+                Some(Err(_)) => round.failed.push((GroupId::SYSTEM, Why::Stopped.into())),
+            }
+        }
+    }
+
+    /// Says whether the time of a group is far ahead, and may bring it back; this node must lead the group.
+    pub(crate) async fn rewind_here(
+        &self,
+        request::Rewind { group, write }: request::Rewind,
+        deadline: Instant,
+    ) -> Result<TimeIfAhead, Failure> {
+        self.replicas.check_leads(group)?;
+        let point = self
+            .replicas
+            .read_point(group, ReadMode::Index, deadline)
+            .await?;
+        self.replicas.wait_applied(group, point, deadline).await?;
+        let logged = self.known.worker(group).ok_or(Why::NotHosted)?.totals.time;
+        let time = (logged > self.clocks.far_ahead_of(self.known.time.now())).then_some(logged);
+        if time.is_some() && write {
+            self.replicas
+                .host_entry(group, HostEntry::Rewind, deadline)
+                .await?;
+            warn!(%group, "an operator has brought its time back");
+        }
+        Ok(TimeIfAhead(time))
+    }
+
+    fn unfinished(&self, failed: &[(GroupId, Failure)]) -> Failure {
+        let directory = self.known.directory();
+        let named = failed.iter().take(MAX_NAMED).map(|(group, failure)| {
+            let name = directory.fsm_of(*group).map_or("the directory", |it| it.0);
+            format!("{name}: {failure}")
+        });
+        let words = format!(
+            "time is right in all groups but perhaps {}; mend those and repeat the command: {}",
+            failed.len(),
+            named.collect::<Vec<_>>().join("; ")
+        );
+        Failure::not_applied(Code::Conflict, words)
+    }
+}

@@ -1,0 +1,217 @@
+//! Shows and changes the settings of this node, and of the others.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::{
+    Code, ConfigChange, ConfigChanged, ConfigView, Happening, NodeChanged, Setting,
+};
+use coracle_driver::Event;
+use coracle_proto::NodeId;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use toml::Value;
+use tracing::{error, info, warn};
+
+use crate::config::{Config, HOT, SettingError};
+use crate::server::consensus::Inbox;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::rpc::{Failure, request};
+use crate::server::settings::{ChangeError, Reloaded, Settings, node_config};
+
+/// For a node that is not connected to be so.
+const CONNECT_PATIENCE: Duration = Duration::from_secs(3);
+
+/// Between two looks at it.
+const CONNECT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Puts changed settings in force.
+#[derive(Debug)]
+pub(crate) struct Configurator {
+    node: NodeId,
+    known: Arc<Known>,
+    inbox: Inbox,
+    peers: Arc<Peers>,
+    settings: Arc<Settings>,
+}
+
+impl Configurator {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
+            settings: Arc::clone(&parts.settings),
+        })
+    }
+
+    /// The settings in force and where they are from.
+    pub(crate) fn config_view(&self) -> ConfigView {
+        let current = self.settings.get();
+        let changed = self.settings.changed();
+        let settings = current.settings().into_iter().map(|(key, value)| {
+            let named = |name: &str| current.named.contains(name);
+            let origin = if changed.contains_key(&key) {
+                "runtime"
+            } else if named(&key) {
+                "file"
+            } else {
+                "default"
+            };
+            Setting {
+                hot: HOT.binary_search(&key.as_str()).is_ok(),
+                value: serde_json::to_value(value).unwrap_or_default(),
+                origin: origin.to_owned(),
+                key,
+            }
+        });
+        ConfigView {
+            node: self.node.0,
+            settings: settings.collect(),
+        }
+    }
+
+    /// Changes settings here, or on every node. On every node: what cannot be done here is not
+    /// tried elsewhere.
+    pub(crate) async fn configure(
+        self: &Arc<Self>,
+        change: ConfigChange,
+        deadline: Instant,
+    ) -> Result<ConfigChanged, Failure> {
+        let set: BTreeMap<String, String> = change
+            .set
+            .iter()
+            .map(|(key, value)| (key.clone(), value.to_string()))
+            .collect();
+        self.configure_here(&set).await?;
+        let mut nodes = vec![NodeChanged {
+            node: self.node.0,
+            ok: true,
+            error: None,
+        }];
+        if change.all_nodes {
+            let mut others = JoinSet::new();
+            for node in self.known.staying_nodes() {
+                if node != self.node {
+                    let (this, set) = (Arc::clone(self), set.clone());
+
+                    let asked = async move {
+                        this.ask_patiently(node, request::Configure { set }, deadline)
+                            .await
+                    };
+                    others.spawn(async move { (node, asked.await) });
+                }
+            }
+            while let Some(Ok((node, result))) = others.join_next().await {
+                let error = result.err().map(|failure| failure.to_string());
+                nodes.push(NodeChanged {
+                    node: node.0,
+                    ok: error.is_none(),
+                    error,
+                });
+            }
+        }
+        nodes.sort_by_key(|changed| changed.node);
+        Ok(ConfigChanged { nodes })
+    }
+
+    /// Asks a node that may have only just come back, and is given a moment to connect.
+    async fn ask_patiently(
+        &self,
+        node: NodeId,
+        change: request::Configure,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let connected = deadline.min(Instant::now() + CONNECT_PATIENCE);
+        loop {
+            let answer = self.peers.ask(node, change.clone(), deadline).await;
+            let away = matches!(&answer, Err(failure) if failure.code() == Code::Unavailable);
+            if !away || Instant::now() + CONNECT_PAUSE > connected {
+                return answer;
+            }
+            tokio::time::sleep(CONNECT_PAUSE).await;
+        }
+    }
+
+    /// Changes settings of this node. Values are JSON.
+    pub(crate) async fn configure_here(
+        &self,
+        set: &BTreeMap<String, String>,
+    ) -> Result<(), Failure> {
+        let wanted = wanted(set)?;
+        let (settings, changes) = (Arc::clone(&self.settings), wanted.clone());
+        let changed = tokio::task::spawn_blocking(move || settings.change(&changes)).await;
+        let config = changed
+            .map_err(|error| Failure::unknown(error.to_string()))?
+            .map_err(refused)?;
+        self.put_in_force(&config, wanted.into_keys());
+        Ok(())
+    }
+
+    /// Reads the configuration file again, and says in the log what came of it. Blocks.
+    pub(crate) fn reload(&self) {
+        let read = Config::load(&self.settings.file.path).map_err(|it| it.to_string());
+        let reloaded = read.and_then(|new| self.settings.reload(&new).map_err(|it| it.to_string()));
+        let Reloaded {
+            config,
+            changed,
+            ignored,
+        } = match reloaded {
+            Ok(reloaded) => reloaded,
+            Err(error) => return error!(%error, "the configuration stays as it was"),
+        };
+        info!(?changed, "the configuration was read again");
+        for key in ignored {
+            match HOT.contains(&key.as_str()) {
+                true => warn!(
+                    "{key} is not as in the file: `coracle config set` or the environment goes before it"
+                ),
+                false => warn!("{key} is not as in the file: that takes a restart"),
+            }
+        }
+        self.put_in_force(&config, changed);
+    }
+
+    fn put_in_force(&self, config: &Config, changed: impl IntoIterator<Item = String>) {
+        self.inbox.push(Event::Tune(Box::new(node_config(config))));
+        let transport = &self.peers.transport;
+        transport.set_bulk_rate(config.snapshot.rate_bytes);
+        for key in changed {
+            let value = config.settings().remove(&key);
+            let value = value.map_or_else(String::new, |value| value.to_string());
+            self.known.tell_all(Happening::ConfigChanged { key, value });
+        }
+    }
+}
+
+/// The changes in another node's call: values are JSON.
+pub(crate) fn wanted(
+    set: &BTreeMap<String, String>,
+) -> Result<BTreeMap<String, Option<Value>>, Failure> {
+    let bad = |detail: String| Failure::not_applied(Code::BadRequest, detail);
+    let pairs = set.iter().map(|(key, json)| {
+        let value: serde_json::Value =
+            serde_json::from_str(json).map_err(|e| bad(format!("{key}: {e}")))?;
+        let value = match value {
+            serde_json::Value::Null => None,
+            value => Some(Value::try_from(value).map_err(|e| bad(format!("{key}: {e}")))?),
+        };
+        Ok((key.clone(), value))
+    });
+    pairs.collect()
+}
+
+fn refused(error: ChangeError) -> Failure {
+    let code = match &error {
+        ChangeError::Setting(SettingError::Unknown { .. }) => Code::NotFound,
+        ChangeError::Setting(SettingError::Invalid { .. }) => Code::BadRequest,
+        ChangeError::Refused { .. } => Code::BadRequest,
+        ChangeError::Setting(SettingError::NeedsRestart { .. }) => Code::Conflict,
+        ChangeError::NotKept(_) => Code::Internal,
+    };
+    Failure::not_applied(code, error.to_string())
+}

@@ -1,0 +1,272 @@
+//! Commands on their way to the leader and back: one by one, or as the runs of a session.
+
+use std::sync::Arc;
+
+use coracle_client::wire::{Answer, Answers, Run};
+use coracle_client::{Code, SessionId};
+use coracle_contract::Gate;
+use coracle_driver::shares::Work;
+use coracle_driver::task::Command;
+use coracle_driver::{Proposal, Sequence};
+use coracle_proto::{GroupId, Index, NodeId};
+use sha2::{Digest as _, Sha256};
+use tokio::time::Instant;
+
+use crate::api::{self, ApiError, Caller, Message};
+use crate::server::data::throttle::Throttle;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::reply::{Applied, Ran, RunReply};
+use crate::server::rpc::{Failure, Reply, Why, request};
+use crate::server::storage::fill_random;
+
+/// Applies the commands of clients.
+#[derive(Debug)]
+pub(crate) struct Commands {
+    node: NodeId,
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    throttle: Arc<Throttle>,
+}
+
+impl Commands {
+    pub(crate) fn new(parts: &Parts, throttle: &Arc<Throttle>) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            throttle: Arc::clone(throttle),
+        })
+    }
+
+    pub(crate) async fn apply(
+        &self,
+        fsm: &str,
+        command: Message,
+        key: Option<String>,
+        deadline: Instant,
+    ) -> Result<api::Applied, ApiError> {
+        let group = self.router.group_of(fsm, deadline).await?;
+        let apply = request::Apply {
+            group,
+            key: key.map(|key| hash_key(&key)),
+            caller: self.known.name_for(group, command.caller),
+            body: command.body,
+        };
+        let here = |it| self.apply_here(it, deadline);
+        let applied = self.router.propose(group, apply, deadline, here).await;
+        let applied = applied.map_err(|failure| failure.of(fsm))?;
+        Ok(api::Applied {
+            index: applied.index,
+            term: applied.term,
+            reply: applied.reply,
+            replayed: applied.replayed,
+            node: self.node.0,
+        })
+    }
+
+    pub(crate) async fn open_session(
+        &self,
+        caller: &Caller,
+        fsm: &str,
+        deadline: Instant,
+    ) -> Result<Option<SessionId>, Failure> {
+        let group = self.router.group_of(fsm, deadline).await?;
+        let here = |it| self.open_here(it, deadline);
+        let open = request::OpenSession { group };
+        let since = match self.router.at_leader(open, deadline, here).await {
+            Ok(Some(index)) => index,
+            Err(failure) if failure.code() != Code::BadRequest => return Err(failure),
+            // A leader of an older release cannot read the request.
+            _ => return Ok(None),
+        };
+        let mut nonce = [0; 16];
+        fill_random(&mut nonce)
+            .map_err(|error| Failure::not_applied(Code::Internal, error.to_string()))?;
+        Ok(Some(sealed(
+            caller,
+            SessionId {
+                group: group.0,
+                since,
+                nonce: u128::from_le_bytes(nonce),
+            },
+        )))
+    }
+
+    /// The index since which a new session exists, if the fsm can have one; this node must lead.
+    pub(crate) async fn open_here(
+        &self,
+        request::OpenSession { group }: request::OpenSession,
+        deadline: Instant,
+    ) -> Result<Option<Index>, Failure> {
+        self.replicas.check_leads(group)?;
+        self.replicas.check_serving(group)?;
+        let has_started = || self.known.asks_caller(group);
+        self.known
+            .until(deadline, has_started)
+            .await
+            .ok_or(Why::NotHosted)?;
+        let status = self.known.worker(group);
+        let status = status.filter(|_| self.has_sessions(group));
+        Ok(status.map(|it| it.applied))
+    }
+
+    pub(crate) async fn apply_run(
+        &self,
+        caller: &Caller,
+        fsm: &str,
+        run: Run,
+        deadline: Instant,
+    ) -> Result<Answers, Failure> {
+        let group = self.router.group_of(fsm, deadline).await?;
+        if sealed(caller, run.session) != run.session {
+            let words = "no such session was given to this principal: check its name, and use the token that has begun it";
+            return Err(Failure::not_applied(Code::BadRequest, words));
+        }
+        if group.0 != run.session.group {
+            return Err(Why::SessionEnded.into());
+        }
+        let principal = caller.access.principal.clone();
+        let run = request::Run {
+            group,
+            sequence: Sequence {
+                session: hash_key(&caller.own_key(run.session.to_string())),
+                since: run.session.since,
+                first: run.first,
+                acknowledged: run.acknowledged,
+                strict: run.strict,
+            },
+            caller: self.known.name_for(group, Some(principal)),
+            bodies: self.throttle.at_once(fsm, run.bodies)?,
+        };
+        let here = |it| self.run_here(it, deadline);
+        let Ran { each, withheld } = self.router.propose(group, run, deadline, here).await?;
+        Ok(Answers {
+            node: self.known.leader(group).map(|leader| leader.0),
+            term: self.known.term(group),
+            staleness: None,
+            withheld,
+            each: each.into_iter().map(|it| answer(caller, fsm, it)).collect(),
+        })
+    }
+
+    pub(crate) async fn apply_here(
+        &self,
+        apply: request::Apply,
+        deadline: Instant,
+    ) -> Result<Applied, Failure> {
+        let request::Apply {
+            group,
+            key,
+            caller,
+            body,
+        } = apply;
+        let caller = self.if_asked(group, caller, deadline).await?;
+        let proposal = Proposal::Command(Command { body, key, caller });
+        self.propose(group, proposal, deadline).await
+    }
+
+    pub(crate) async fn run_here(
+        &self,
+        run: request::Run,
+        deadline: Instant,
+    ) -> Result<Ran, Failure> {
+        let group = run.group;
+        self.replicas.check_leads(group)?;
+        let caller = self.if_asked(group, run.caller, deadline).await?;
+        if !self.has_sessions(group) {
+            return Err(Why::NotHosted.into());
+        }
+        let run = coracle_driver::Run {
+            sequence: run.sequence,
+            bodies: run.bodies,
+            caller,
+        };
+        self.propose(group, Proposal::Run(run), deadline).await
+    }
+
+    /// Whether every replica of the group can read an entry with a run.
+    fn has_sessions(&self, group: GroupId) -> bool {
+        self.known.fsm_has(group, Gate::Sessions) == Some(true)
+    }
+
+    /// The name of whoever gives a command, if the fsm wants to know it. The log has it only then.
+    async fn if_asked(
+        &self,
+        group: GroupId,
+        caller: Option<String>,
+        deadline: Instant,
+    ) -> Result<Option<String>, Failure> {
+        if caller.is_none() {
+            return Ok(None);
+        }
+        let asks = || self.known.asks_caller(group);
+        let asks = match self.known.leader(group) == Some(self.node) {
+            true => self
+                .known
+                .until(deadline, asks)
+                .await
+                .ok_or(Why::NotHosted)?,
+            // It may lead in a moment.
+            false => asks().unwrap_or(false),
+        };
+        Ok(caller.filter(|_| asks))
+    }
+
+    async fn propose<T: Reply>(
+        &self,
+        group: GroupId,
+        proposal: Proposal,
+        deadline: Instant,
+    ) -> Result<T, Failure> {
+        self.replicas.check_serving(group)?;
+        // They count at the leader, however often they come by here on their way.
+        let leads = self.known.leader(group) == Some(self.node);
+        let work = Work {
+            group,
+            count: if leads { proposal.bodies().len() } else { 0 },
+            log_bytes: Some(proposal.bytes()),
+        };
+        self.throttle.wait(work, deadline).await?;
+        self.replicas.propose(group, proposal, deadline).await
+    }
+}
+
+/// Keys are of any length; the session table keeps a hash.
+fn hash_key(key: &str) -> [u8; 16] {
+    let hash = Sha256::digest(key.as_bytes());
+    let mut short = [0; 16];
+    short.copy_from_slice(&hash[..16]);
+    short
+}
+
+/// With a checksum in the last bits. A name that is mistyped, or is another principal's, would be a new session, in which
+/// everything is applied again. Whoever forges it harms only himself.
+fn sealed(caller: &Caller, mut session: SessionId) -> SessionId {
+    let last_bits = u128::from(u32::MAX);
+    session.nonce &= !last_bits;
+    session.nonce |=
+        u128::from_le_bytes(hash_key(&caller.own_key(session.to_string()))) & last_bits;
+    session
+}
+
+fn answer(caller: &Caller, fsm: &str, reply: RunReply) -> Answer {
+    match reply {
+        RunReply::Ok {
+            index,
+            reply,
+            replayed: false,
+        } => Answer::Ok(index, reply.into()),
+        RunReply::Ok { index, reply, .. } => Answer::Replayed(index, reply.into()),
+        RunReply::Refused { index, reply } => Answer::Refused(index, reply.into()),
+        RunReply::Forgotten { below } => Answer::Forgotten(below),
+        RunReply::Failed(failure, detail) => {
+            let error = Failure { detail, ..*failure }.of(fsm);
+            Answer::Failed(caller.may_see(fsm, error).into_problem())
+        }
+    }
+}

@@ -1,0 +1,313 @@
+//! Queries: which state answers, and what makes it fresh enough.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coracle_client::wire::{Answer, Answers};
+use coracle_client::{Barrier, Consistency, QueryOptions};
+use coracle_driver::fsm::{Mode, WorkerState, WorkerStatus};
+use coracle_driver::shares::Work;
+use coracle_driver::task::Task;
+use coracle_proto::{GroupId, Index, NodeId, ReadMode};
+use futures_util::future::join_all;
+use tokio::time::{Instant, timeout_at};
+
+use crate::api::{ApiError, Caller, Message, Queried};
+use crate::server::data::throttle::Throttle;
+use crate::server::fsms::{Batch, Found, Fsms};
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why, reply, request};
+
+/// Queries of one batch that are brought to the leader at once, each by itself. Their replies may be large.
+const FORWARDED_AT_ONCE: usize = 4;
+
+/// What a state has made of the first queries of a batch.
+#[derive(Debug)]
+struct Answered {
+    each: Vec<Found>,
+    consistency: Consistency,
+    term: Option<u64>,
+    /// Whose state it was.
+    node: NodeId,
+    /// How old that may be.
+    staleness: Option<Duration>,
+}
+
+/// Answers the queries of clients.
+#[derive(Debug)]
+pub(crate) struct Queries {
+    node: NodeId,
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    fsms: Arc<Fsms>,
+    throttle: Arc<Throttle>,
+}
+
+impl Queries {
+    pub(crate) fn new(parts: &Parts, throttle: &Arc<Throttle>) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            fsms: Arc::clone(&parts.fsms),
+            throttle: Arc::clone(throttle),
+        })
+    }
+
+    /// Answers one query, as a batch of one.
+    pub(crate) async fn query(
+        &self,
+        fsm: &str,
+        query: Message,
+        options: QueryOptions,
+        deadline: Instant,
+    ) -> Result<Queried, ApiError> {
+        let batch = ([query.body].into(), query.caller);
+        let mut answered = self.answer(fsm, batch, options, deadline).await?;
+        let found = answered
+            .each
+            .pop()
+            .unwrap_or_else(|| Err(Why::Nonsense.into()));
+        let (index, reply) = found.map_err(|failure| failure.of(fsm))?;
+        Ok(Queried {
+            index,
+            reply: reply.into(),
+            consistency: answered.consistency,
+            term: answered.term,
+            node: answered.node.0,
+            staleness: answered.staleness,
+        })
+    }
+
+    pub(crate) async fn query_all(
+        &self,
+        caller: &Caller,
+        fsm: &str,
+        queries: Arc<[Bytes]>,
+        options: QueryOptions,
+        deadline: Instant,
+    ) -> Result<Answers, Failure> {
+        let batch = (queries, Some(caller.access.principal.clone()));
+        let answered = self.answer(fsm, batch, options, deadline).await?;
+        Ok(Answers {
+            node: Some(answered.node.0),
+            term: answered.term,
+            staleness: answered.staleness,
+            withheld: false,
+            each: answers(caller, fsm, answered.each)?,
+        })
+    }
+
+    pub(crate) async fn barrier(
+        &self,
+        fsm: String,
+        deadline: Instant,
+    ) -> Result<Barrier, ApiError> {
+        let group = self.router.group_of(&fsm, deadline).await?;
+        let index = self.router.confirm(group, false, deadline).await?;
+        self.replicas.wait_applied(group, index, deadline).await?;
+        let node = self.node.0;
+        Ok(Barrier { node, index })
+    }
+
+    /// Answers the first of these queries, as a rule all.
+    async fn answer(
+        &self,
+        fsm: &str,
+        (queries, caller): Batch,
+        options: QueryOptions,
+        deadline: Instant,
+    ) -> Result<Answered, Failure> {
+        let group = self.router.group_of(fsm, deadline).await?;
+        let batch = (
+            self.throttle.at_once(fsm, queries)?,
+            self.known.name_for(group, caller),
+        );
+        let Some(point) = self.point_here(group, options, deadline).await? else {
+            return Ok(self.ask_leader(group, batch, options, deadline).await);
+        };
+        let each = self.run(group, batch, point, deadline).await?;
+        let oldest = each.iter().flatten().map(|(index, _)| *index).min();
+        let staleness = match options.consistency {
+            Consistency::Stale => self.known.freshness.age(group, oldest.unwrap_or(0)),
+            _ => Some(Duration::ZERO),
+        };
+        Ok(Answered {
+            each,
+            consistency: options.consistency,
+            term: self.known.term(group),
+            node: self.node,
+            staleness,
+        })
+    }
+
+    async fn ask_leader(
+        &self,
+        group: GroupId,
+        (queries, caller): Batch,
+        options: QueryOptions,
+        deadline: Instant,
+    ) -> Answered {
+        let ask = |at: usize| {
+            let query = request::Query {
+                group,
+                min_index: options.min_index.unwrap_or(0),
+                caller: caller.clone(),
+                body: queries[at].clone(),
+            };
+            async move {
+                let here = |it| self.query_here(it, deadline);
+                let queried = self.router.at_leader(query, deadline, here).await?;
+                Ok((queried.index, queried.reply.into()))
+            }
+        };
+        Answered {
+            each: join_all((0..queries.len().min(FORWARDED_AT_ONCE)).map(ask)).await,
+            consistency: Consistency::Leader,
+            term: self.known.term(group),
+            node: self.known.leader(group).unwrap_or(self.node),
+            staleness: Some(Duration::ZERO),
+        }
+    }
+
+    /// The index from which on this node's state may answer; none if the leader has to.
+    async fn point_here(
+        &self,
+        group: GroupId,
+        options: QueryOptions,
+        deadline: Instant,
+    ) -> Result<Option<Index>, Failure> {
+        let point = match options.consistency {
+            _ if self.known.quarantine(group).is_some() => return Ok(None),
+            Consistency::Stale => self.stale_point(group, options, deadline).await?,
+            Consistency::Leader if self.replicas.check_leads(group).is_err() => return Ok(None),
+            _ if self.known.worker(group).is_none() => return Ok(None),
+            consistency => {
+                self.router
+                    .confirm(group, consistency == Consistency::Lease, deadline)
+                    .await?
+            }
+        };
+        Ok(Some(point.max(options.min_index.unwrap_or(0))))
+    }
+
+    /// What this node has applied will do, if that is not older than it may be. If it is, one
+    /// question to the leader makes it fresh, for all that ask within the bound.
+    async fn stale_point(
+        &self,
+        group: GroupId,
+        options: QueryOptions,
+        deadline: Instant,
+    ) -> Result<Index, Failure> {
+        let mut min_index = 0;
+        let applied = || self.known.worker(group).map_or(0, |status| status.applied);
+        if let Some(most) = options.max_staleness {
+            let fresh = |age: Option<Duration>| age.is_some_and(|age| age <= most);
+            if !fresh(self.known.freshness.age(group, applied())) {
+                match self.router.confirm(group, false, deadline).await {
+                    Ok(point) => {
+                        min_index = point;
+                        self.replicas.wait_applied(group, point, deadline).await?;
+                    }
+                    Err(failure) => return Err(self.too_stale(group, most, Some(failure))),
+                }
+            }
+            if !fresh(self.known.freshness.age(group, applied())) {
+                return Err(self.too_stale(group, most, None));
+            }
+        }
+        Ok(min_index)
+    }
+
+    fn too_stale(&self, group: GroupId, most: Duration, why: Option<Failure>) -> Failure {
+        let applied = self.known.worker(group).map_or(0, |status| status.applied);
+        let age = self.known.freshness.age(group, applied);
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        Why::TooStale {
+            age: age.map(millis),
+            most: millis(most),
+            why: why.map(|failure| Box::new(failure.why)),
+        }
+        .into()
+    }
+
+    /// Answers a query that was brought to the leader.
+    pub(crate) async fn query_here(
+        &self,
+        query: request::Query,
+        deadline: Instant,
+    ) -> Result<reply::Queried, Failure> {
+        let group = query.group;
+        self.replicas.check_leads(group)?;
+        let point = self
+            .replicas
+            .read_point(group, ReadMode::Index, deadline)
+            .await?;
+        let batch = ([query.body].into(), query.caller);
+        let found = self.run(group, batch, point.max(query.min_index), deadline);
+        let (index, reply) = found.await?.pop().ok_or(Why::Nonsense)??;
+        let reply = reply.into();
+        Ok(reply::Queried { index, reply })
+    }
+
+    /// Gives queries to this node's query instance, once it has applied `min_index`.
+    async fn run(
+        &self,
+        group: GroupId,
+        batch: Batch,
+        min_index: Index,
+        deadline: Instant,
+    ) -> Result<Vec<Found>, Failure> {
+        let work = Work {
+            group,
+            count: batch.0.len(),
+            log_bytes: None,
+        };
+        self.throttle.wait(work, deadline).await?;
+        self.replicas
+            .wait_applied(group, min_index, deadline)
+            .await?;
+        self.wake(group, deadline).await;
+        self.fsms.query(group, batch, min_index, deadline).await
+    }
+
+    /// Wakes an fsm that sleeps, or its reader would load the image for itself alone.
+    async fn wake(&self, group: GroupId, deadline: Instant) {
+        let sleeps = |status: &Arc<WorkerStatus>| {
+            status.mode == Mode::Asleep && status.state == WorkerState::Running
+        };
+        if self.known.worker(group).as_ref().is_some_and(sleeps)
+            && let Some(mut status) = self.known.watch_worker(group)
+            && self.fsms.tell(group, Task::Wake).is_none()
+        {
+            // If it does not wake, the query says why.
+            let _awake = timeout_at(deadline, status.wait_for(|it| !sleeps(it))).await;
+        }
+    }
+}
+
+/// What the guest has made of the first queries. Any other failure is the node's, and worth another try.
+fn answers(caller: &Caller, fsm: &str, all: Vec<Found>) -> Result<Vec<Answer>, Failure> {
+    let mut each = Vec::with_capacity(all.len());
+    for found in all {
+        each.push(match found {
+            Ok((index, reply)) => Answer::Ok(index, reply),
+            Err(Failure {
+                why: Why::Refused { reply },
+                ..
+            }) => Answer::Refused(0, reply.into()),
+            Err(failure) if matches!(failure.why, Why::Failed { .. }) => {
+                Answer::Failed(caller.may_see(fsm, failure.of(fsm)).into_problem())
+            }
+            Err(failure) if each.is_empty() => return Err(failure),
+            Err(_) => break,
+        });
+    }
+    Ok(each)
+}

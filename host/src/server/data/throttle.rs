@@ -1,0 +1,79 @@
+//! Has commands and queries wait for their tenant's share, as the driver's `Shares` decides.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coracle_driver::directory::tenant_of;
+use coracle_driver::shares::{Load, Shares, Verdict, Work, batch_limit};
+use tokio::time::{Instant, sleep};
+
+use crate::server::consensus::log_writer::Backlog;
+use crate::server::fsms::Fsms;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::rpc::{Failure, Why};
+use crate::server::settings::Settings;
+
+/// What all commands and queries pass before they run here.
+#[derive(Debug)]
+pub(crate) struct Throttle {
+    known: Arc<Known>,
+    fsms: Arc<Fsms>,
+    backlog: Arc<Backlog>,
+    settings: Arc<Settings>,
+}
+
+impl Throttle {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            fsms: Arc::clone(&parts.fsms),
+            backlog: Arc::clone(&parts.backlog),
+            settings: Arc::clone(&parts.settings),
+        })
+    }
+
+    /// Returns when the work may begin.
+    pub(crate) async fn wait(&self, work: Work, deadline: Instant) -> Result<(), Failure> {
+        if !Shares::apply_to(&self.known.directory(), work.group) {
+            return Ok(());
+        }
+        let (usage, patience) = (
+            &self.known.usage,
+            deadline.saturating_duration_since(Instant::now()),
+        );
+        let claim =
+            usage.with(|shares, now, directory| shares.claim(now, directory, work, patience))?;
+        loop {
+            let load = Load {
+                processors_busy: self.fsms.are_busy(),
+                log_backlog: self.backlog.bytes(),
+            };
+            match usage.with(|shares, now, directory| shares.poll(now, directory, &claim, load)) {
+                Verdict::Begin => return Ok(()),
+                Verdict::Wait(pause) => sleep(pause).await,
+                Verdict::Busy => return Err(Why::Busy.into()),
+            }
+        }
+    }
+
+    /// The first commands or queries of a batch, which are served now.
+    pub(crate) fn at_once(&self, fsm: &str, bodies: Arc<[Bytes]>) -> Result<Arc<[Bytes]>, Failure> {
+        let most = batch_limit(&self.known.directory(), tenant_of(fsm));
+        let limit = self.settings.get().limits.command_bytes;
+        let sizes = || bodies.iter().map(|body| body.len() as u64);
+        match sizes()
+            .take_while(|size| *size <= limit)
+            .zip(0..most)
+            .count()
+        {
+            0 => Err(Why::TooLarge {
+                bytes: sizes().next().unwrap_or(0),
+                limit,
+            }
+            .into()),
+            count if count == bodies.len() => Ok(bodies),
+            count => Ok(bodies[..count].into()),
+        }
+    }
+}

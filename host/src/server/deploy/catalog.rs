@@ -1,0 +1,233 @@
+//! The plugins of the cluster: uploads, signatures, and how far the nodes are with compiling them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coracle_client::{Code, DigestHex, NodeStaging, PluginInfo, SignPlugin, Stage, Staging};
+use coracle_contract::Digest;
+use coracle_driver::directory::{DirectoryCommand, DirectoryState, Plugin, Signer};
+use coracle_driver::payload::Attachment;
+use coracle_proto::NodeId;
+use tokio::task::JoinSet;
+use tokio::time::{Duration, Instant};
+
+use crate::api::{ApiError, Caller};
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::router::Router;
+use crate::server::rpc::reply::Staged;
+use crate::server::rpc::{Failure, Why, request};
+use crate::server::security::tokenless::Tokenless;
+use crate::signature::{Signature, SignatureError};
+
+/// For a node to say how far it is. Whoever asks wants to show it now.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// The plugins as clients see them.
+#[derive(Debug)]
+pub(crate) struct Catalog {
+    node: NodeId,
+    known: Arc<Known>,
+    peers: Arc<Peers>,
+    router: Arc<Router>,
+    library: Arc<Library>,
+    tokenless: Arc<Tokenless>,
+}
+
+impl Catalog {
+    pub(crate) fn new(parts: &Parts, tokenless: &Arc<Tokenless>) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            peers: Arc::clone(&parts.peers),
+            router: Arc::clone(&parts.router),
+            library: Arc::clone(&parts.library),
+            tokenless: Arc::clone(tokenless),
+        })
+    }
+
+    pub(crate) async fn put(
+        &self,
+        caller: Caller,
+        digest: DigestHex,
+        bytes: Bytes,
+        deadline: Instant,
+    ) -> Result<PluginInfo, ApiError> {
+        let (size, id) = (bytes.len() as u64, Digest(digest.0));
+        if let Some(tenant) = caller.access.scope.tenant() {
+            // Before it is compiled for nothing.
+            let room = self.known.directory().room_for_plugin(tenant, &id);
+            room.map_err(|full| Failure::from(Why::Directory(full)))?;
+        }
+        self.library.check_room(&id, size)?;
+        let _held = self.library.uses.hold(Attachment::Plugin(id)).await;
+        let tenant = caller.access.scope.tenant();
+        let added = self.library.add_plugin(id, bytes, tenant).await?;
+        let plugin = Plugin {
+            name: added.name().to_owned(),
+            version: added.version().to_owned(),
+            bytes: size,
+        };
+        let command = match tenant {
+            None => DirectoryCommand::RegisterPlugin { digest: id, plugin },
+            Some(tenant) => DirectoryCommand::UploadPlugin {
+                digest: id,
+                plugin,
+                tenant: tenant.to_owned(),
+            },
+        };
+        // The other nodes would remove what the directory does not know.
+        self.router.record(command, deadline).await?;
+        // If others upload much meanwhile, it may be forgotten again before all nodes have compiled it.
+        let info = self.known_plugin(&caller, &id)?;
+        self.library.stage_everywhere(id, deadline).await?;
+        Ok(info)
+    }
+
+    pub(crate) async fn sign(
+        &self,
+        caller: Caller,
+        digest: DigestHex,
+        signature: SignPlugin,
+        deadline: Instant,
+    ) -> Result<PluginInfo, ApiError> {
+        let plugin = Digest(digest.0);
+        let bad = |e: SignatureError| ApiError::new(Code::BadRequest, e.to_string());
+        let signature: Signature = signature.signature.parse().map_err(bad)?;
+        signature.verify(&plugin).map_err(bad)?;
+        self.router.catch_up(deadline).await?;
+        self.known_plugin(&caller, &plugin)?;
+        let signer = Signer(signature.signer);
+        let command = DirectoryCommand::SignPlugin { plugin, signer };
+        self.tokenless.founded(deadline).await?;
+        self.router.record(command, deadline).await?;
+        self.known_plugin(&caller, &plugin)
+    }
+
+    pub(crate) async fn list(
+        &self,
+        caller: Caller,
+        deadline: Instant,
+    ) -> Result<Vec<PluginInfo>, ApiError> {
+        self.router.catch_up(deadline).await?;
+        let directory = self.known.directory();
+        let plugins = directory.plugins.iter();
+        let plugins = plugins.filter(|(id, _)| may_use(&caller, &directory, id));
+        Ok(plugins
+            .map(|(id, plugin)| plugin_info(&directory, id, plugin))
+            .collect())
+    }
+
+    pub(crate) async fn file(
+        &self,
+        caller: Caller,
+        digest: DigestHex,
+        deadline: Instant,
+    ) -> Result<Bytes, ApiError> {
+        let id = Digest(digest.0);
+        self.router.catch_up(deadline).await?;
+        self.known_plugin(&caller, &id)?;
+        let tenant = caller.access.scope.tenant();
+        if tenant.is_some_and(|tenant| !self.known.directory().owns(tenant, &id)) {
+            let text =
+                format!("plugin {id} was uploaded for all tenants, who may run it but not read it");
+            let hint = "use a token of the role `deploy` on the whole cluster";
+            return Err(ApiError::new(Code::Forbidden, text).with_hint(hint));
+        }
+        let _held = self.library.uses.hold(Attachment::Plugin(id)).await;
+        Ok(self.library.plugin_file(id).await?)
+    }
+
+    fn known_plugin(&self, caller: &Caller, id: &Digest) -> Result<PluginInfo, ApiError> {
+        let directory = self.known.directory();
+        let known = directory.plugins.get(id);
+        let known = known.filter(|_| may_use(caller, &directory, id));
+        let known = known.map(|plugin| plugin_info(&directory, id, plugin));
+        known.ok_or_else(|| Failure::from(Why::NoPlugin { plugin: *id }).into())
+    }
+
+    pub(crate) async fn staging(
+        self: &Arc<Self>,
+        caller: Caller,
+        digest: DigestHex,
+    ) -> Result<Staging, ApiError> {
+        let plugin = Digest(digest.0);
+        let mut staging = self.staging_everywhere(plugin).await;
+        let directory = self.known.directory();
+        // That of another tenant looks like one that nobody has.
+        if directory.plugins.contains_key(&plugin) && !may_use(&caller, &directory, &plugin) {
+            for node in staging
+                .nodes
+                .iter_mut()
+                .filter(|it| it.stage != Stage::Unknown)
+            {
+                (node.stage, node.seconds) = (Stage::Missing, 0);
+            }
+        }
+        Ok(staging)
+    }
+
+    async fn staging_everywhere(self: &Arc<Self>, plugin: Digest) -> Staging {
+        let deadline = Instant::now() + PATIENCE;
+        let mut asked = JoinSet::new();
+        for node in self.known.all_nodes() {
+            let this = Arc::clone(self);
+            asked.spawn(async move {
+                let staged = match node == this.node {
+                    true => Ok(this.staged_here(&plugin)),
+                    false => {
+                        this.peers
+                            .ask(node, request::Staging { plugin }, deadline)
+                            .await
+                    }
+                };
+                let (stage, seconds) =
+                    staged.map_or((Stage::Unknown, 0), |it| (it.stage, it.seconds));
+                NodeStaging {
+                    node: node.0,
+                    stage,
+                    seconds,
+                }
+            });
+        }
+        let mut nodes: Vec<_> = asked.join_all().await;
+        nodes.sort_by_key(|its| its.node);
+        Staging { nodes }
+    }
+
+    pub(crate) fn staged_here(&self, plugin: &Digest) -> Staged {
+        let (stage, seconds) = self.library.plugins.stage(plugin);
+        Staged { stage, seconds }
+    }
+
+    /// Has a plugin here, because a peer is about to use it.
+    pub(crate) async fn stage_here(
+        &self,
+        request::Stage { plugin, from }: request::Stage,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        // What this node's copy of the directory does not know yet would be removed again.
+        self.router.catch_up(deadline).await?;
+        let directory = self.known.directory();
+        let bytes = directory.plugins.get(&plugin).map_or(0, |it| it.bytes);
+        self.library.check_room(&plugin, bytes)?;
+        self.library.stage_here(plugin, &[from]).await.map(drop)
+    }
+}
+
+fn may_use(caller: &Caller, directory: &DirectoryState, plugin: &Digest) -> bool {
+    let tenant = caller.access.scope.tenant();
+    tenant.is_none_or(|tenant| directory.may_use(tenant, plugin))
+}
+
+fn plugin_info(directory: &DirectoryState, id: &Digest, plugin: &Plugin) -> PluginInfo {
+    PluginInfo {
+        signers: directory.signers_of(id).map(Signer::to_string).collect(),
+        digest: DigestHex(id.0),
+        name: plugin.name.clone(),
+        version: plugin.version.clone(),
+        bytes: plugin.bytes,
+    }
+}

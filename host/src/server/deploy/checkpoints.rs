@@ -1,0 +1,146 @@
+//! Takes snapshots and exports on demand.
+
+use std::sync::Arc;
+
+use coracle_client::{Checked, Code, Snapshotted, TakeSnapshot};
+use coracle_contract::Gate;
+use coracle_driver::fsm::{WorkerState, WorkerStatus};
+use coracle_driver::task::HostEntry;
+use coracle_proto::{GroupId, Index};
+use tokio::time::{Duration, Instant, sleep, timeout_at};
+
+use crate::api::ApiError;
+use crate::server::deploy::verifier::{Verifier, forced};
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::reply::Entered;
+use crate::server::rpc::{Failure, request};
+
+/// What is left of the time of a request for its answer.
+const LAST_MOMENT: Duration = Duration::from_millis(100);
+
+/// For a worker to find room for a snapshot: it tries once a second.
+const ROOM_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Has the leader of an fsm put a checkpoint into its log.
+#[derive(Debug)]
+pub(crate) struct Checkpoints {
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    verifier: Arc<Verifier>,
+}
+
+impl Checkpoints {
+    pub(crate) fn new(parts: &Parts, verifier: &Arc<Verifier>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            verifier: Arc::clone(verifier),
+        })
+    }
+
+    pub(crate) async fn take(
+        &self,
+        name: String,
+        wanted: TakeSnapshot,
+        force: bool,
+        deadline: Instant,
+    ) -> Result<Checked<Snapshotted>, ApiError> {
+        let group = self.router.group_of(&name, deadline).await?;
+        let foreseen = match wanted.export && !force {
+            true => Some(
+                self.verifier
+                    .before_export((&name, group), deadline)
+                    .await?,
+            ),
+            false => None,
+        };
+        // Otherwise the leader may run an older release, whose checkpoints all have the logical form.
+        let is_logical = self.known.fsm_has(group, Gate::Images) == Some(false);
+        let router = &self.router;
+        let taken = if wanted.export && !is_logical {
+            let here = |_| self.export_here(group, deadline);
+            router
+                .at_leader(request::Export { group }, deadline, here)
+                .await
+        } else {
+            let here = |_| self.checkpoint_here(group, deadline);
+            router
+                .at_leader(request::Checkpoint { group }, deadline, here)
+                .await
+        };
+        let index = taken.map_err(|failure| failure.of(&name))?.index;
+        self.wait_saved(group, index, deadline).await;
+        let verification = match foreseen {
+            Some(it) => Some(
+                self.verifier
+                    .after_export(&name, (it, index), deadline)
+                    .await?,
+            ),
+            None => wanted.export.then(forced),
+        };
+        Ok(Checked::new(Snapshotted { index }, verification))
+    }
+
+    pub(crate) async fn checkpoint_here(
+        &self,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        self.snapshot_here(group, HostEntry::Checkpoint, deadline)
+            .await
+    }
+
+    pub(crate) async fn export_here(
+        &self,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        // Only nodes that can take images can read the other entry.
+        let entry = match self.known.fsm_has(group, Gate::Images) {
+            Some(true) => HostEntry::Export,
+            _ => HostEntry::Checkpoint,
+        };
+        self.snapshot_here(group, entry, deadline).await
+    }
+
+    /// Takes a snapshot by this entry. A worker that finds no room would keep its client waiting until there is some.
+    async fn snapshot_here(
+        &self,
+        group: GroupId,
+        entry: HostEntry,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        let waits = |it: Arc<WorkerStatus>| matches!(it.state, WorkerState::WaitingForRoom { .. });
+        let lacks_room = async {
+            sleep(ROOM_PATIENCE).await;
+            while !self.known.worker(group).is_some_and(waits) {
+                sleep(ROOM_PATIENCE).await;
+            }
+        };
+        tokio::select! {
+            taken = self.replicas.host_entry(group, entry, deadline) => taken,
+            () = lacks_room => {
+                let words = format!(
+                    "the disk of {} has no room for the snapshot, which is taken once it has: free some space there, or remove an fsm",
+                    self.known.node
+                );
+                Err(Failure::not_applied(Code::DiskFull, words))
+            }
+        }
+    }
+
+    /// Waits until this node has a snapshot that the leader has: whoever asked for it may want to fetch it here. One that
+    /// is behind for another reason is not waited for.
+    async fn wait_saved(&self, group: GroupId, index: Index, deadline: Instant) {
+        if let Some(mut status) = self.known.watch_worker(group) {
+            let saved = status
+                .wait_for(|it| it.snapshot_index >= index || it.state != WorkerState::Running);
+            let _late = timeout_at(deadline - LAST_MOMENT, saved).await;
+        }
+    }
+}

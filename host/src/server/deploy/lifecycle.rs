@@ -1,0 +1,270 @@
+//! Creates, shows and removes fsms.
+
+use std::sync::Arc;
+
+use coracle_client::{Code, CreateFsm, DigestHex, FsmInfo, FsmState, Removed};
+use coracle_contract::{Digest, UnknownLimit};
+use coracle_driver::directory::{DirectoryCommand, Fsm, NewFsm, NodeRole, Role, Scope, tenant_of};
+use coracle_driver::features::Feature;
+use coracle_driver::fsm::WorkerState;
+use coracle_proto::{GroupId, Index, NodeId, ReadMode};
+use tokio::time::Instant;
+
+use crate::api::{ApiError, Caller};
+use crate::server::features::Features;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::parts::Parts;
+use crate::server::replicas::{Replicas, state_of};
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why, request};
+use crate::server::settings::Settings;
+
+/// The fsms from their creation to their removal.
+#[derive(Debug)]
+pub(crate) struct Lifecycle {
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    library: Arc<Library>,
+    settings: Arc<Settings>,
+    features: Arc<Features>,
+}
+
+impl Lifecycle {
+    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            library: Arc::clone(&parts.library),
+            settings: Arc::clone(&parts.settings),
+            features: Arc::clone(features),
+        })
+    }
+
+    pub(crate) async fn create(
+        &self,
+        name: String,
+        spec: CreateFsm,
+        base: u64,
+        deadline: Instant,
+    ) -> Result<FsmInfo, ApiError> {
+        let limits = self.settings.default_limits().with(&spec.limits);
+        let bad = |error: UnknownLimit| ApiError::new(Code::BadRequest, format!("limits: {error}"));
+        let (plugin, limits) = (Digest(spec.plugin.0), limits.map_err(bad)?);
+        let fsm = request::CreateFsm {
+            name: name.clone(),
+            plugin,
+            config: spec.config,
+            limits,
+        };
+        let group = if base == 0 {
+            self.router
+                .at_leader(fsm, deadline, |it| self.create_here(it, 0, deadline))
+                .await?
+        } else {
+            self.features
+                .use_feature_soon(Feature::IndexAbove, deadline)
+                .await?;
+            let here = |it: request::CreateFsmAbove| self.create_here(it.fsm, it.base, deadline);
+            self.router
+                .at_leader(request::CreateFsmAbove { fsm, base }, deadline, here)
+                .await?
+        };
+        self.router.catch_up(deadline).await?;
+        self.wait_hosted(group, deadline).await?;
+        let fsm = self.router.resolve(&name, deadline).await?;
+        Ok(self.fsm_info(&name, &fsm))
+    }
+
+    /// Creates the fsm and waits for its first entry's outcome. One whose state machine does not
+    /// start is removed again, so that its name is free for the next attempt. Its log begins right above `base`.
+    pub(crate) async fn create_here(
+        &self,
+        fsm: request::CreateFsm,
+        base: Index,
+        deadline: Instant,
+    ) -> Result<GroupId, Failure> {
+        let request::CreateFsm {
+            name,
+            plugin,
+            config,
+            limits,
+        } = fsm;
+        let allowed = self.settings.file.check_limits(&limits, None);
+        allowed
+            .map_err(|wrong| Failure::not_applied(Code::BadRequest, format!("limits: {wrong}")))?;
+        let system = GroupId::SYSTEM;
+        self.replicas.check_leads(system)?;
+        let point = self
+            .replicas
+            .read_point(system, ReadMode::Index, deadline)
+            .await?;
+        // A plugin that was uploaded a moment ago may not have arrived in this node's copy of the directory.
+        self.replicas.wait_applied(system, point, deadline).await?;
+        let known = self.known.directory();
+        let tenant = tenant_of(&name);
+        if !known.may_use(tenant, &plugin) {
+            return Err(Why::NoPlugin { plugin }.into());
+        }
+        self.known.usage.check(tenant)?;
+        let new = NewFsm {
+            name: name.clone(),
+            plugin,
+            config: config.into_iter().collect(),
+            limits,
+            nodes: self.first_voters(),
+        };
+        if known.fsm(&name).is_none() {
+            // Before all nodes compile the plugin for nothing.
+            known.check_room(&new).map_err(Why::Directory)?;
+        }
+        self.library.stage_everywhere(plugin, deadline).await?;
+        let command = match base {
+            0 => DirectoryCommand::CreateFsm(new),
+            base => DirectoryCommand::CreateFsmAbove { fsm: new, base },
+        };
+        let created = self.replicas.directory_here(&command, deadline).await?;
+        let group = created_group(created.index, &created.reply);
+        match self.wait_started(group, deadline).await? {
+            WorkerState::Failed { reason } => {
+                let retire = DirectoryCommand::RetireFsm { name };
+                self.replicas.directory_here(&retire, deadline).await?;
+                self.wait_dropped(group, deadline).await;
+                Err(Why::NotStarted { cause: reason }.into())
+            }
+            WorkerState::Halted { reason } => Err(Why::HaltedAtOnce { cause: reason }.into()),
+            _ => Ok(group),
+        }
+    }
+
+    /// The voters of the cluster: learners and witnesses follow once the group has a leader.
+    fn first_voters(&self) -> Vec<NodeId> {
+        let voters = self.known.directory().members.with_role(NodeRole::Voter);
+        if voters.is_empty() {
+            return self.known.founders().to_vec();
+        }
+        voters.into_iter().collect()
+    }
+
+    async fn wait_started(
+        &self,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<WorkerState, Failure> {
+        let started = || match self.known.worker(group)?.state.clone() {
+            WorkerState::Starting | WorkerState::WaitingForPlugin { .. } => None,
+            state => Some(state),
+        };
+        let started = self.known.until(deadline, started).await;
+        Ok(started.ok_or(Why::Unfinished)?)
+    }
+
+    /// Past the deadline the removal goes on by itself; the name is free a little later.
+    async fn wait_dropped(&self, group: GroupId, deadline: Instant) {
+        let dropped = || self.known.directory().fsm_of(group).is_none().then_some(());
+        self.known.until(deadline, dropped).await;
+    }
+
+    /// Waits until this node serves a group that was just created, unless it runs elsewhere.
+    async fn wait_hosted(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
+        let is_elsewhere = || {
+            let directory = self.known.directory();
+            let fsm = directory.fsm_of(group);
+            fsm.is_some_and(|(_, fsm)| self.known.is_elsewhere(&directory, fsm))
+        };
+        let serves = || match self.known.worker(group) {
+            Some(status) => (status.state != WorkerState::Starting).then_some(()),
+            None => is_elsewhere().then_some(()),
+        };
+        let served = self.known.until(deadline, serves).await;
+        served.ok_or(Why::Unfinished.into())
+    }
+
+    pub(crate) async fn remove(
+        &self,
+        name: String,
+        deadline: Instant,
+    ) -> Result<Removed, ApiError> {
+        let group = self.router.group_of(&name, deadline).await?;
+        let remove = request::RemoveFsm { name: name.clone() };
+        self.router
+            .at_leader(remove, deadline, |it| self.remove_here(it, deadline))
+            .await?;
+        let is_gone = || {
+            let listed = self.known.directory().fsm_of(group).is_some();
+            (!listed && self.known.worker(group).is_none()).then_some(())
+        };
+        let gone = self.known.until(deadline, is_gone).await;
+        gone.ok_or(Failure::from(Why::Unfinished))?;
+        Ok(Removed { name })
+    }
+
+    /// Has the directory retire an fsm; the stewards do the rest. This node must lead group 0.
+    pub(crate) async fn remove_here(
+        &self,
+        request::RemoveFsm { name }: request::RemoveFsm,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let command = DirectoryCommand::RetireFsm { name };
+        self.replicas
+            .directory_here(&command, deadline)
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn list(
+        &self,
+        caller: Caller,
+        deadline: Instant,
+    ) -> Result<Vec<FsmInfo>, ApiError> {
+        self.router.catch_up(deadline).await?;
+        let directory = self.known.directory();
+        let may_read = |name: &str| {
+            let place = Scope::Fsm(name.to_owned());
+            caller.access.allows(Role::Read, &place)
+        };
+        let fsms = directory.fsms.iter().filter(|(name, _)| may_read(name));
+        Ok(fsms.map(|(name, fsm)| self.fsm_info(name, fsm)).collect())
+    }
+
+    pub(crate) async fn get(&self, name: String, deadline: Instant) -> Result<FsmInfo, ApiError> {
+        let fsm = self.router.resolve(&name, deadline).await?;
+        Ok(self.fsm_info(&name, &fsm))
+    }
+
+    fn fsm_info(&self, name: &str, fsm: &Fsm) -> FsmInfo {
+        let worker = self.known.worker(fsm.group);
+        let state = match &worker {
+            Some(status) => state_of(status),
+            None if self.known.is_elsewhere(&self.known.directory(), fsm) => FsmState::Elsewhere,
+            None => FsmState::Starting,
+        };
+        let spec = worker.and_then(|status| status.spec.clone());
+        let limits = match &spec {
+            Some(spec) => spec.limits,
+            None => self.known.directory().limits_of(fsm),
+        };
+        FsmInfo {
+            name: name.to_owned(),
+            group: fsm.group.0,
+            plugin: DigestHex(spec.map_or(fsm.plugin, |spec| spec.plugin).0),
+            config: fsm.config.iter().cloned().collect(),
+            limits: limits
+                .by_name()
+                .map(|(name, value)| (name.to_owned(), value))
+                .collect(),
+            state,
+        }
+    }
+}
+
+/// A group is named after its creating entry; asked for the same again, the directory answers the
+/// group that exists.
+fn created_group(index: u64, reply: &[u8]) -> GroupId {
+    match reply.try_into() {
+        Ok(bytes) => GroupId(u64::from_le_bytes(bytes)),
+        Err(_) => GroupId(index),
+    }
+}

@@ -1,0 +1,184 @@
+//! Restoring an fsm from a file that a user has brought, at the leader of its group.
+//!
+//! A file with only an image fits no plugin but its own. For another one the leader converts it first. The log then names
+//! an ordinary file with the logical form, so the other replicas need neither the old plugin nor this release.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coracle_client::{Code, DigestHex, ImageReceived, Restore, Restored};
+use coracle_contract::{Digest, MachineSpec};
+use coracle_driver::directory::{DirectoryState, tenant_of};
+use coracle_driver::fsm::{Mode, SnapshotHeader};
+use coracle_driver::payload::Attachment;
+use coracle_driver::task::HostEntry;
+use coracle_proto::{GroupId, ReadMode};
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::api::{ApiError, Caller};
+use crate::server::deploy::turns::Turns;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::library::converter::Conversion;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::reply::Entered;
+use crate::server::rpc::{Failure, Why, request};
+
+/// Restores fsms from uploads.
+#[derive(Debug)]
+pub(crate) struct Restores {
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    library: Arc<Library>,
+    turns: Arc<Turns>,
+}
+
+impl Restores {
+    pub(crate) fn new(parts: &Parts, turns: &Arc<Turns>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            library: Arc::clone(&parts.library),
+            turns: Arc::clone(turns),
+        })
+    }
+
+    pub(crate) async fn add_to_upload(
+        &self,
+        caller: Caller,
+        image: DigestHex,
+        offset: u64,
+        part: Bytes,
+    ) -> Result<ImageReceived, ApiError> {
+        let tenant = caller.access.scope.tenant();
+        let image = Digest(image.0);
+        let added = self.library.add_to_image(tenant, image, offset, part);
+        let received = added.await?;
+        Ok(ImageReceived { received })
+    }
+
+    pub(crate) async fn finish_upload(&self, image: DigestHex) -> Result<ImageReceived, ApiError> {
+        let received = self.library.finish_image(Digest(image.0)).await?.bytes;
+        Ok(ImageReceived { received })
+    }
+
+    pub(crate) async fn restore(
+        &self,
+        fsm: String,
+        restore: Restore,
+        deadline: Instant,
+    ) -> Result<Restored, ApiError> {
+        let group = self.router.resolve(&fsm, deadline).await?.group;
+        let restore = request::Restore {
+            group,
+            image: Digest(restore.image.0),
+            fresh: restore.fresh,
+        };
+        let restored = self
+            .router
+            .at_leader(restore, deadline, |it| self.restore_here(it, deadline));
+        let index = restored.await.map_err(|failure| failure.of(&fsm))?.index;
+        self.replicas.wait_applied(group, index, deadline).await?;
+        Ok(Restored { index })
+    }
+
+    /// Restores a group from an image; this node must lead it.
+    pub(crate) async fn restore_here(
+        &self,
+        restore: request::Restore,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        let (group, brought, fresh) = (restore.group, restore.image, restore.fresh);
+        let point = self
+            .replicas
+            .read_point(group, ReadMode::Index, deadline)
+            .await?;
+        let library = &self.library;
+        let _brought = library.uses.hold(Attachment::Image(brought)).await;
+        let file = library.image_here(brought, &self.known.all_nodes()).await?;
+        let (image, _turn) = match SnapshotHeader::decode(&file.header) {
+            Ok(header) if !header.has_state() => {
+                self.replicas.wait_applied(group, point, deadline).await?;
+                let (image, turn) = self.fitting(group, brought, header, deadline).await?;
+                (image, Some(turn))
+            }
+            Ok(_) => (brought, None),
+            // Unless it is of an earlier release, the worker says what is wrong with the header.
+            Err(_) => (library.present_image(brought).await?, None),
+        };
+        let _held = library.uses.hold(Attachment::Image(image)).await;
+        library.image_everywhere(image, deadline).await?;
+        let entry = HostEntry::Restore { image, fresh };
+        let restored = self.replicas.host_entry(group, entry, deadline).await;
+        if restored.is_ok() {
+            info!(%group, %image, after = point, "an fsm was restored from an image");
+            if point < file.last.index {
+                let saved_at = file.last.index;
+                warn!(%group, saved_at, "the fsm's index is below that of the restored state, so fencing tokens may repeat");
+            }
+        }
+        restored
+    }
+
+    /// This file if the fsm can load its image, or else a converted one. No upgrade comes between for as long as the turn is kept.
+    async fn fitting(
+        &self,
+        group: GroupId,
+        image: Digest,
+        mut header: SnapshotHeader,
+        deadline: Instant,
+    ) -> Result<(Digest, OwnedMutexGuard<()>), Failure> {
+        let turn = self.turns.turn(group, deadline).await?;
+        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let plugin = header.spec.plugin;
+        let is_foreign =
+            |runs: &&MachineSpec| runs.plugin != plugin || status.mode == Mode::Logical;
+        let Some(runs) = status.spec.as_ref().filter(is_foreign) else {
+            return Ok((image, turn));
+        };
+        // Its plugin may have been uploaded a moment ago.
+        self.router.catch_up(deadline).await?;
+        let directory = self.known.directory();
+        let (fsm, _) = directory.fsm_of(group).ok_or(Why::NotHosted)?;
+        check_may_run(&directory, fsm, plugin)?;
+        let (library, tenant) = (&self.library, tenant_of(fsm).to_owned());
+        library.check_brought(&tenant)?;
+        let _plugin = library.uses.hold(Attachment::Plugin(plugin)).await;
+        library.stage_here(plugin, &self.known.all_nodes()).await?;
+        // Whoever has made the file chose what its header says.
+        header.spec.limits = runs.limits;
+        header.spec.epoch = library.plugins.engine.newest();
+        let conversion = Conversion {
+            image,
+            header,
+            group,
+            tenant,
+        };
+        let (converted, turn) = library
+            .converter
+            .convert(conversion, turn, deadline)
+            .await?;
+        info!(%group, %image, %plugin, %converted, "an image was converted for another plugin");
+        Ok((converted, turn))
+    }
+}
+
+/// Refuses a plugin to which the fsm could not be upgraded. One of another tenant looks like one that nobody has.
+fn check_may_run(directory: &DirectoryState, fsm: &str, plugin: Digest) -> Result<(), Failure> {
+    if !directory.may_use(tenant_of(fsm), &plugin) {
+        let words = format!(
+            "the file has only an image of plugin {plugin}, which is needed to read it and is not known here: upload it with \
+             `coracle plugin add FILE` and try again"
+        );
+        return Err(Failure::not_applied(Code::RestoreFailed, words));
+    }
+    Ok(directory
+        .check_signed(fsm, plugin)
+        .map_err(Why::Directory)?)
+}

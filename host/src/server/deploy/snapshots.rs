@@ -1,0 +1,189 @@
+//! The snapshots and the log of this node, as its clients read them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coracle_client::{Code, DigestHex, SnapshotInfo, SnapshotList};
+use coracle_contract::Digest;
+use coracle_driver::fsm::SnapshotHeader;
+use coracle_driver::{LogError, LogReader as _, SnapshotReader, SnapshotStore as _, recording};
+use coracle_log::{Reader, SnapshotInfo as FileInfo};
+use coracle_proto::{Entry, GroupId, Index, LogId, NodeId};
+use tokio::time::Instant;
+
+use crate::api::{ApiError, OpenSnapshot};
+use crate::server::consensus::Inbox;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::library::transfers::blocking;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why};
+
+/// Bytes of entries that a client gets at once, unless a single one has more.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// A snapshot file that is open.
+pub(crate) struct Opened {
+    pub(super) info: SnapshotInfo,
+    pub(super) reader: Box<dyn SnapshotReader>,
+}
+
+impl OpenSnapshot for Opened {
+    fn info(&self) -> &SnapshotInfo {
+        &self.info
+    }
+
+    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), String> {
+        self.reader
+            .read_raw(offset, buffer)
+            .map_err(|error| error.to_string())
+    }
+}
+
+/// Reads the files of this node for clients.
+#[derive(Debug)]
+pub(crate) struct Snapshots {
+    node: NodeId,
+    known: Arc<Known>,
+    inbox: Inbox,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    library: Arc<Library>,
+}
+
+impl Snapshots {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            library: Arc::clone(&parts.library),
+        })
+    }
+
+    pub(crate) async fn list(
+        &self,
+        fsm: String,
+        deadline: Instant,
+    ) -> Result<SnapshotList, ApiError> {
+        Ok(SnapshotList {
+            node: self.node.0,
+            snapshots: self.listed(&fsm, deadline).await?,
+        })
+    }
+
+    pub(crate) async fn open(
+        &self,
+        fsm: String,
+        index: Option<u64>,
+        deadline: Instant,
+    ) -> Result<Box<dyn OpenSnapshot>, ApiError> {
+        let opened: Box<dyn OpenSnapshot> = Box::new(self.opened(&fsm, index, deadline).await?);
+        Ok(opened)
+    }
+
+    async fn listed(&self, fsm: &str, deadline: Instant) -> Result<Vec<SnapshotInfo>, Failure> {
+        let group = self.router.resolve(fsm, deadline).await?.group;
+        // While it is undecided, an operator may want a copy of each before he chooses.
+        if let Some(why) = self.known.quarantine(group).filter(|it| it.is_outvoted()) {
+            return Err(Why::Ended {
+                cause: why.to_string(),
+            }
+            .into());
+        }
+        let files = self.library.files.clone();
+        let list = blocking(move || files.list(group)).await;
+        let list = list.map_err(|reason| Failure::not_applied(Code::Internal, reason))?;
+        Ok(list.iter().filter_map(info).collect())
+    }
+
+    pub(crate) async fn opened(
+        &self,
+        fsm: &str,
+        index: Option<u64>,
+        deadline: Instant,
+    ) -> Result<Opened, Failure> {
+        let mut list = self.listed(fsm, deadline).await?;
+        if let Some(index) = index {
+            list.retain(|snapshot| snapshot.index == index);
+        }
+        let info = list.pop().ok_or_else(|| {
+            let fsm = fsm.to_owned();
+            Failure::from(Why::NoSnapshot { fsm, index })
+        })?;
+        let files = self.library.files.clone();
+        let (group, digest) = (GroupId(info.group), Digest(info.digest.0));
+        let last = LogId {
+            term: info.term,
+            index: info.index,
+        };
+        let reader = blocking(move || files.open(group, last, &digest)).await;
+        let reader = reader.map_err(|reason| Failure::not_applied(Code::NotFound, reason))?;
+        Ok(Opened { info, reader })
+    }
+
+    pub(crate) async fn recorded(
+        &self,
+        fsm: &str,
+        from: Index,
+        deadline: Instant,
+    ) -> Result<Bytes, Failure> {
+        let group = self.router.resolve(fsm, deadline).await?.group;
+
+        let commit = self
+            .inbox
+            .status(group)
+            .await
+            .ok_or_else(|| self.replicas.not_hosted(group))?
+            .raft
+            .commit;
+        let log = self.library.log.clone();
+        let page = blocking(move || page(&log, group, from, commit)).await;
+        let page = page.map_err(|reason| Failure::not_applied(Code::Internal, reason))?;
+        page.map(|entries| recording::encode(&entries).into())
+            .map_err(|first| {
+                let text = format!(
+                    "the log of {fsm} begins at entry {first} on this node: what came before is only in snapshots"
+                );
+                Failure::not_applied(Code::NotFound, text)
+            })
+    }
+}
+
+/// Entries `from..=through`, as far as they fit; or the index of the first that is still there.
+fn page(
+    log: &Reader,
+    group: GroupId,
+    from: Index,
+    through: Index,
+) -> Result<Result<Vec<Entry>, Index>, LogError> {
+    let first = || log.floor(group).map_or(0, |floor| floor.last.index + 1);
+    let from = if from == 0 { first() } else { from };
+    match log.entries(group, from, through, PAGE_BYTES) {
+        Err(LogError::Compacted { .. }) => match first() {
+            first if from < first => Ok(Err(first)),
+            // They are not there yet.
+            _ => Ok(Ok(Vec::new())),
+        },
+        read => read.map(Ok),
+    }
+}
+
+/// What a client is told of a file; nothing if this build cannot read its header.
+fn info(file: &FileInfo) -> Option<SnapshotInfo> {
+    let header = SnapshotHeader::decode(&file.header).ok()?;
+    Some(SnapshotInfo {
+        index: file.last.index,
+        term: file.last.term,
+        time: header.environment.time,
+        group: file.group.0,
+        plugin: DigestHex(header.spec.plugin.0),
+        bytes: file.bytes,
+        image_only: !header.has_state(),
+        digest: DigestHex(file.digest.0),
+    })
+}

@@ -1,0 +1,31 @@
+//! Whose turn it is to change what a group runs. Two at a time would each begin from what was there before, and the second
+//! would undo the first.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError};
+
+use coracle_proto::GroupId;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::{Instant, timeout_at};
+
+use crate::server::rpc::{Failure, Why};
+
+#[derive(Debug, Default)]
+pub(crate) struct Turns(std::sync::Mutex<BTreeMap<GroupId, Arc<Mutex<()>>>>);
+
+impl Turns {
+    /// Waits for the turn at a group. It lasts until the guard is dropped.
+    pub(super) async fn turn(
+        &self,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<OwnedMutexGuard<()>, Failure> {
+        let turn = {
+            let mut turns = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+            Arc::clone(turns.entry(group).or_default())
+        };
+        let turn = timeout_at(deadline, turn.lock_owned()).await;
+        turn.map_err(|_| Why::Busy.into())
+    }
+}

@@ -1,0 +1,240 @@
+//! Checks a state before it is exported or handed to another plugin, on the node that was asked. So it makes no
+//! difference which release the leader runs.
+
+use std::sync::Arc;
+
+use coracle_client::{Code, Verification};
+use coracle_contract::Digest;
+use coracle_driver::directory::tenant_of;
+use coracle_driver::fsm::{Finding, Mode, Objection, Unverified, WorkerState};
+use coracle_driver::payload::Attachment;
+use coracle_driver::task::Step;
+use coracle_proto::{GroupId, Index, NodeId};
+use tokio::time::Instant;
+
+use crate::api::ApiError;
+use crate::server::deploy::snapshots::Snapshots;
+use crate::server::fsms::checks::{Checks, Subject};
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why};
+
+const FORCE_SAVE: &str =
+    "`coracle snapshot save --force` saves the state all the same, for a build that can read it";
+const FORCE_UPGRADE: &str =
+    "`coracle upgrade --force` goes on with what the plugin makes of the state";
+
+/// What was found before an export.
+#[derive(Debug)]
+pub(crate) struct Foreseen {
+    verification: Verification,
+    /// The state had this entry at least; none if it was not checked.
+    after: Option<Index>,
+}
+
+/// Checks that states come back from their snapshots.
+#[derive(Debug)]
+pub(crate) struct Verifier {
+    node: NodeId,
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    checks: Arc<Checks>,
+    library: Arc<Library>,
+    snapshots: Arc<Snapshots>,
+}
+
+impl Verifier {
+    pub(crate) fn new(parts: &Parts, snapshots: &Arc<Snapshots>) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            checks: Arc::clone(&parts.checks),
+            library: Arc::clone(&parts.library),
+            snapshots: Arc::clone(snapshots),
+        })
+    }
+
+    /// Does on a fork what an upgrade would do. An error refuses it.
+    pub(crate) async fn rehearse(
+        &self,
+        (name, group): (&str, GroupId),
+        plugin: Digest,
+        deadline: Instant,
+    ) -> Result<Verification, ApiError> {
+        self.router.catch_up(deadline).await?;
+        let allowed = self.known.directory().check_upgrade(name, plugin);
+        allowed.map_err(|refusal| Failure::from(Why::Directory(refusal)))?;
+        if self.known.worker(group).is_none() {
+            // The client goes on to a node that can rehearse it.
+            let text = format!(
+                "{name} does not run on {}, so no upgrade can be rehearsed here",
+                self.node
+            );
+            let hint = "ask a node on which it runs; `coracle upgrade --force` needs no rehearsal";
+            return Err(ApiError::new(Code::Unavailable, text).with_hint(hint));
+        }
+        let _held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
+        let nodes = self.known.all_nodes();
+        self.library.stage_here(plugin, &nodes).await?;
+        let (finding, _) = self.check_running(group, Some(plugin), deadline).await?;
+        // Force would only have a call that fails here fail in the log.
+        let differs = matches!(finding, Err(Objection::Differs { .. }));
+        judge(finding).map_err(|failure| match differs {
+            true => failure.of(name).with_hint(FORCE_UPGRADE),
+            false => failure.of(name),
+        })
+    }
+
+    /// Checks the state before its export is proposed. An error refuses that.
+    pub(crate) async fn before_export(
+        &self,
+        (name, group): (&str, GroupId),
+        deadline: Instant,
+    ) -> Result<Foreseen, ApiError> {
+        let (finding, after) = self.check_running(group, None, deadline).await?;
+        let verification = judge(finding).map_err(|failure| refused_export(name, failure))?;
+        Ok(Foreseen {
+            verification,
+            after,
+        })
+    }
+
+    /// Checks the export at this index too, if entries have come in between.
+    pub(crate) async fn after_export(
+        &self,
+        name: &str,
+        (foreseen, index): (Foreseen, Index),
+        deadline: Instant,
+    ) -> Result<Verification, ApiError> {
+        if foreseen.after.is_none_or(|after| after + 1 == index) {
+            return Ok(foreseen.verification);
+        }
+        let finding = self.check_file(name, Some(index), deadline).await;
+        let finding = finding.unwrap_or_else(|gone| Err(unchecked(&gone)));
+        judge(finding).map_err(|failure| refused_export(name, failure))
+    }
+
+    /// Checks a snapshot that is here, for somebody who may only read the fsm.
+    pub(crate) async fn verify_file(
+        &self,
+        name: &str,
+        index: Option<Index>,
+        deadline: Instant,
+    ) -> Result<Verification, ApiError> {
+        self.router.group_of(name, deadline).await?;
+        if let Err(throttled) = self.known.usage.check(tenant_of(name)) {
+            return Ok(Verification::not_verified(
+                Failure::from(throttled).to_string(),
+            ));
+        }
+        judge(self.check_file(name, index, deadline).await?).map_err(|failure| {
+            // What the guest has written into its log is not for him.
+            let detail = None;
+            refused_export(name, Failure { detail, ..failure })
+        })
+    }
+
+    /// With all that was acknowledged by now. Says too how far the log was applied before the check, if there was one.
+    async fn check_running(
+        &self,
+        group: GroupId,
+        successor: Option<Digest>,
+        deadline: Instant,
+    ) -> Result<(Finding, Option<Index>), Failure> {
+        let runs = || {
+            let status = self.known.worker(group);
+            status.filter(|it| matches!(it.state, WorkerState::Starting | WorkerState::Running))
+        };
+        if runs().is_some() {
+            let acknowledged = self.router.confirm(group, false, deadline).await?;
+            if let Err(behind) = self
+                .replicas
+                .wait_applied(group, acknowledged, halfway(deadline))
+                .await
+            {
+                return Ok((Err(unchecked(&behind)), None));
+            }
+        }
+        Ok(match runs() {
+            None => (Err(Unverified::NotRunning.into()), None),
+            Some(status) if status.mode == Mode::Logical => {
+                (Err(Unverified::NoImages.into()), None)
+            }
+            Some(status) => {
+                let subject = Subject::Running(successor);
+                let finding = self.checks.check(group, subject, halfway(deadline)).await;
+                (finding, Some(status.applied))
+            }
+        })
+    }
+
+    async fn check_file(
+        &self,
+        name: &str,
+        index: Option<Index>,
+        deadline: Instant,
+    ) -> Result<Finding, Failure> {
+        let file = self.snapshots.opened(name, index, deadline).await?;
+        let (group, subject) = (GroupId(file.info.group), Subject::File(file.reader));
+        let status = self.known.worker(group);
+        if status.is_some_and(|it| it.state == WorkerState::Running && it.mode == Mode::Logical) {
+            return Ok(Err(Unverified::NoImages.into()));
+        }
+        Ok(self.checks.check(group, subject, halfway(deadline)).await)
+    }
+}
+
+/// What is said of a state that was not checked, because the client did not want that.
+pub(super) fn forced() -> Verification {
+    Verification::not_verified("it was forced")
+}
+
+/// A check leaves half of the time to what was asked for.
+fn halfway(deadline: Instant) -> Instant {
+    deadline - deadline.saturating_duration_since(Instant::now()) / 2
+}
+
+fn unchecked(failure: &Failure) -> Objection {
+    Unverified::Host(failure.to_string()).into()
+}
+
+/// A call that fails is told as the log would tell it.
+fn judge(finding: Finding) -> Result<Verification, Failure> {
+    match finding {
+        Ok(()) => Ok(Verification::verified()),
+        Err(Objection::Unverified(why)) => Ok(Verification::not_verified(why.to_string())),
+        Err(Objection::Failed(call)) => Err(Failure {
+            detail: call.class.map(|_| Box::new(call.detail)),
+            ..Failure::from(Why::HostEntry {
+                step: call.step,
+                class: call.class,
+                message: call.message,
+            })
+        }),
+        Err(differs @ Objection::Differs { .. }) => Err(Failure::not_applied(
+            Code::RestoreFailed,
+            format!("{differs}; everything is as before"),
+        )),
+    }
+}
+
+fn refused_export(name: &str, failure: Failure) -> ApiError {
+    let is_written = !matches!(
+        failure.why,
+        Why::HostEntry {
+            step: Step::Snapshot,
+            ..
+        }
+    );
+    let error = failure.of(name);
+    match is_written && error.problem().hint.is_none() {
+        true => error.with_hint(FORCE_SAVE),
+        false => error,
+    }
+}

@@ -1,0 +1,12 @@
+//! The engine epochs that this node runs.
+
+use coracle_runtime::{EPOCHS, Epoch};
+
+/// The engine epochs that this node runs, oldest first.
+pub(crate) fn epochs() -> &'static [Epoch] {
+    #[cfg(feature = "failpoints")]
+    if crate::server::failpoints::runs_test_epoch() {
+        return coracle_runtime::TEST_EPOCHS;
+    }
+    EPOCHS
+}

@@ -1,0 +1,223 @@
+//! Reads the states that the metrics show.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use coracle_contract::MachineSpec;
+use coracle_driver::GroupStatus;
+use coracle_driver::directory::{DirectoryState, tenant_of};
+use coracle_proto::{GroupId, NodeId, PeerStatus, ProgressState, Status};
+use coracle_transport::identity::certificate_expiry;
+
+use crate::metrics::{GroupScene, Metrics, PeerScene, Scene, StoreScene};
+use crate::server::alarm::Alarm;
+use crate::server::consensus::Inbox;
+use crate::server::fsms::Fsms;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::membership::roster::tolerance;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::state_of;
+use crate::server::rpc::{Failure, Why};
+use crate::server::settings::Settings;
+
+/// The name of group 0 in metrics; no fsm can have it.
+const SYSTEM: &str = "_system";
+
+/// Answers `/metrics`.
+#[derive(Debug)]
+pub(crate) struct Scraper {
+    node: NodeId,
+    known: Arc<Known>,
+    inbox: Inbox,
+    peers: Arc<Peers>,
+    fsms: Arc<Fsms>,
+    library: Arc<Library>,
+    settings: Arc<Settings>,
+    metrics: Arc<Metrics>,
+    alarm: Alarm,
+}
+
+impl Scraper {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
+            fsms: Arc::clone(&parts.fsms),
+            library: Arc::clone(&parts.library),
+            settings: Arc::clone(&parts.settings),
+            metrics: Arc::clone(&parts.metrics),
+            alarm: parts.alarm.clone(),
+        })
+    }
+
+    pub(crate) async fn metrics_text(&self) -> Result<String, Failure> {
+        let statuses = self
+            .inbox
+            .look(|node| node.statuses())
+            .await
+            .ok_or(Why::Stopping)?;
+        let folder = self.settings.file.data_dir.clone();
+        let tls = &self.settings.file.tls;
+        let files = [("node", tls.cert.clone()), ("ca", tls.ca.clone())];
+        let on_disk = tokio::task::spawn_blocking(move || (sizes(&folder), ends(&files)));
+        let (store, certificates) = on_disk.await.unwrap_or_default();
+        let scene = self.scene(statuses, store, certificates);
+        Ok(self.metrics.encode(&scene))
+    }
+
+    fn scene(
+        &self,
+        statuses: Vec<GroupStatus>,
+        store: StoreScene,
+        certificates: Vec<(&'static str, i64)>,
+    ) -> Scene {
+        let directory = self.known.directory();
+        let hosted = statuses.len();
+        let quiet = statuses.iter().filter(|status| status.raft.quiet).count();
+        let transport = &self.peers.transport;
+        let peers = self.known.staying_nodes().into_iter();
+        let peers = peers.filter(|node| *node != self.node);
+        let most = usize::try_from(self.settings.get().metrics.max_fsms).unwrap_or(usize::MAX);
+        Scene {
+            groups: self.group_scenes(&directory, statuses, most),
+            tenants: self.known.usage.with(|shares, _, _| {
+                let first = shares.totals().take(most);
+                first
+                    .map(|(tenant, totals)| (tenant.to_owned(), totals))
+                    .collect()
+            }),
+            hosted,
+            quiet,
+            peers: peers
+                .map(|node| PeerScene {
+                    node: node.0,
+                    connected: self.peers.reaches(node),
+                    stats: transport.peer_stats(node).unwrap_or_default(),
+                })
+                .collect(),
+            transport: transport.stats(),
+            certificates,
+            store,
+            guest_memory: self.library.plugins.engine.memory(),
+            failed: self.alarm.is_raised(),
+            waiting: self.inbox.waiting(),
+        }
+    }
+
+    /// Group 0 and the first groups by the names of their fsms: one of each tenant, then a second one of each, and so
+    /// on, so that no tenant takes the places of others.
+    fn group_scenes(
+        &self,
+        directory: &DirectoryState,
+        statuses: Vec<GroupStatus>,
+        most: usize,
+    ) -> Vec<GroupScene> {
+        let mut all: BTreeMap<GroupId, GroupStatus> =
+            statuses.into_iter().map(|s| (s.group, s)).collect();
+        let system = std::iter::once((SYSTEM, GroupId::SYSTEM));
+        let mut before: BTreeMap<&str, usize> = BTreeMap::new();
+        let fsms = directory.fsms.iter().map(|(name, fsm)| {
+            let before = before.entry(tenant_of(name)).or_default();
+            *before += 1;
+            (*before, name.as_str(), fsm.group)
+        });
+        let mut fsms: Vec<_> = fsms.collect();
+        fsms.sort_unstable();
+        let fsms = fsms.into_iter().map(|(_, name, group)| (name, group));
+        let named = system.chain(fsms.take(most));
+        named
+            .filter_map(|(name, group)| {
+                let status = all.remove(&group)?;
+                Some(self.group_scene(directory, name, status))
+            })
+            .collect()
+    }
+
+    /// Whether a voter would store the next entry of a group that this node leads.
+    fn stores(&self, raft: &Status, node: NodeId) -> bool {
+        let peer = raft.peers.iter().find(|peer| peer.id.node == node);
+        // A group that has fallen silent hears from nobody, and remembers who answered before.
+        let follows = |peer: &PeerStatus| peer.active && peer.state != ProgressState::Snapshot;
+        node == self.node || (self.peers.reaches(node) && peer.is_some_and(follows))
+    }
+
+    fn group_scene(
+        &self,
+        directory: &DirectoryState,
+        name: &str,
+        status: GroupStatus,
+    ) -> GroupScene {
+        let worker = self.known.worker(status.group);
+        let digest = worker
+            .as_ref()
+            .and_then(|worker| worker.spec.as_ref())
+            .map(|spec| spec.plugin)
+            .filter(|plugin| *plugin != MachineSpec::NATIVE);
+        let plugin = digest.map(|digest| {
+            let known = directory.plugins.get(&digest);
+            let word = |text: Option<&String>| text.cloned().unwrap_or_default();
+            (
+                word(known.map(|plugin| &plugin.name)),
+                word(known.map(|plugin| &plugin.version)),
+                digest.to_string(),
+            )
+        });
+        GroupScene {
+            fsm: name.to_owned(),
+            state: worker
+                .as_ref()
+                .map_or_else(|| "starting".into(), |worker| state_of(worker).to_string()),
+            is_unexportable: self.fsms.flaw(status.group).is_some(),
+            tolerance: tolerance(&status.raft.configuration, |node| {
+                self.stores(&status.raft, node)
+            }),
+            status,
+            worker,
+            plugin,
+        }
+    }
+}
+
+/// When certificates end. Files that cannot be read have no series.
+fn ends(files: &[(&'static str, PathBuf)]) -> Vec<(&'static str, i64)> {
+    let ends = files.iter().filter_map(|(name, path)| {
+        let pem = crate::text::read(path).ok()?;
+        Some((*name, certificate_expiry(&pem).ok()?))
+    });
+    ends.collect()
+}
+
+fn sizes(folder: &Path) -> StoreScene {
+    let space = rustix::fs::statvfs(folder).ok();
+    let blocks = |count: u64, size: u64| count.saturating_mul(size);
+    StoreScene {
+        log: folder_bytes(&folder.join("log")),
+        snapshots: folder_bytes(&folder.join("snapshots")),
+        plugins: folder_bytes(&folder.join("plugins")),
+        free: space
+            .as_ref()
+            .map_or(0, |space| blocks(space.f_bavail, space.f_frsize)),
+        total: space
+            .as_ref()
+            .map_or(0, |space| blocks(space.f_blocks, space.f_frsize)),
+    }
+}
+
+/// Bytes of the files in a folder and in those below it. Files that go away meanwhile count as
+/// nothing.
+fn folder_bytes(folder: &Path) -> u64 {
+    let Ok(entries) = std::fs::read_dir(folder) else {
+        return 0;
+    };
+    let sizes = entries.flatten().map(|entry| match entry.metadata() {
+        Ok(data) if data.is_dir() => folder_bytes(&entry.path()),
+        Ok(data) => data.len(),
+        Err(_) => 0,
+    });
+    sizes.sum()
+}

@@ -1,0 +1,128 @@
+//! How this node sees the cluster.
+
+use std::sync::Arc;
+
+use coracle_client::{ChainHead, FsmState, FsmStatus, Status, StatusReport, Unexportable};
+use coracle_driver::GroupStatus;
+use coracle_driver::directory::{DirectoryState, Fsm};
+use coracle_proto::{GroupId, NodeId};
+
+use crate::metrics::Metrics;
+use crate::server::clocks::Clocks;
+use crate::server::consensus::Inbox;
+use crate::server::consensus::fitness::Fitness;
+use crate::server::fsms::Fsms;
+use crate::server::known::Known;
+use crate::server::membership::zones::zone_status;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::state_of;
+use crate::server::rpc::{Failure, Why};
+
+/// Answers `coracle status`.
+#[derive(Debug)]
+pub(crate) struct Reporter {
+    node: NodeId,
+    known: Arc<Known>,
+    inbox: Inbox,
+    peers: Arc<Peers>,
+    fsms: Arc<Fsms>,
+    fitness: Arc<Fitness>,
+    metrics: Arc<Metrics>,
+    clocks: Arc<Clocks>,
+}
+
+impl Reporter {
+    pub(crate) fn new(parts: &Parts, clocks: &Arc<Clocks>) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
+            fsms: Arc::clone(&parts.fsms),
+            fitness: Arc::clone(&parts.fitness),
+            metrics: Arc::clone(&parts.metrics),
+            clocks: Arc::clone(clocks),
+        })
+    }
+
+    /// Needs no leader.
+    pub(crate) async fn status(&self) -> Result<StatusReport, Failure> {
+        let statuses = self
+            .inbox
+            .look(|node| node.statuses())
+            .await
+            .ok_or(Why::Stopping)?;
+        let of = |group: GroupId| {
+            let at = statuses.binary_search_by_key(&group, |status| status.group);
+            statuses.get(at.ok()?)
+        };
+        let system = of(GroupId::SYSTEM);
+        let directory = self.known.directory();
+        let fsms = directory.fsms.iter();
+        let status = Status {
+            node: self.node.0,
+            leader: system.and_then(leader),
+            term: system.map_or(0, |status| status.raft.hard_state.term),
+            fsms: fsms
+                .map(|(name, fsm)| self.fsm_status(&directory, (name, fsm), of(fsm.group)))
+                .collect(),
+            fsyncs: Some(self.metrics.store.commits.get()),
+            recovered: self.known.recovered.clone(),
+        };
+        let unexportable = directory.fsms.iter().filter_map(|(name, fsm)| {
+            let flaw = self.fsms.flaw(fsm.group)?;
+            Some(Unexportable::new(name.to_owned(), flaw.index, flaw.reason))
+        });
+        let mut report = StatusReport::new(status, unexportable.collect());
+        report.unfit = self.fitness.reasons();
+        report.clock = self.clocks.clock_info();
+        report.zones = zone_status(&self.inbox, &self.known, &self.peers, &statuses).await;
+        Ok(report)
+    }
+
+    fn fsm_status(
+        &self,
+        directory: &DirectoryState,
+        (name, fsm): (&str, &Fsm),
+        group: Option<&GroupStatus>,
+    ) -> FsmStatus {
+        let worker = self.known.worker(fsm.group);
+        let plugin = worker.as_ref().and_then(|status| status.spec.as_ref());
+        let state = match &worker {
+            _ if fsm.retiring => FsmState::Retired,
+            None if self.known.is_elsewhere(directory, fsm) => FsmState::Elsewhere,
+            None => FsmState::Starting,
+            Some(status) => state_of(status),
+        };
+        FsmStatus {
+            name: name.to_owned(),
+            group: fsm.group.0,
+            state,
+            leader: group.and_then(leader),
+            term: group.map_or(0, |status| status.raft.hard_state.term),
+            plugin: plugin.map_or(fsm.plugin, |spec| spec.plugin).to_string(),
+            applied_index: worker.as_ref().map_or(0, |status| status.applied),
+            stuck_index: worker.as_ref().and_then(|status| status.stuck),
+            first_index: group.map_or(0, |status| status.floor.index + 1),
+            snapshot_index: group
+                .and_then(|status| status.snapshot.as_ref())
+                .map_or(0, |snapshot| snapshot.last.index),
+            chain: worker
+                .as_ref()
+                .map_or_else(String::new, |status| status.chain.to_string()),
+            chains: worker
+                .iter()
+                .flat_map(|status| &status.chains)
+                .map(|head| ChainHead {
+                    index: head.index,
+                    head: head.head.to_string(),
+                })
+                .collect(),
+        }
+    }
+}
+
+fn leader(status: &GroupStatus) -> Option<u64> {
+    status.raft.leader.map(|replica| replica.node.0)
+}

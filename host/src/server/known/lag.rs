@@ -1,0 +1,172 @@
+//! Which replicas of this node are behind.
+//!
+//! A follower cannot see that in its own log, so it asks its leader how far that has applied. It is behind while it lacks
+//! what the leader had [`TOLERANCE`] ago. An fsm that is slow everywhere is therefore behind nowhere, and does not take all
+//! nodes away from a load balancer. After the start a replica is behind until it has shown that it is not.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use coracle_driver::fsm::{WorkerState, WorkerStatus};
+use coracle_proto::{GroupId, Index};
+use tokio::time::Instant;
+
+/// For so long a replica may lack what its leader has applied.
+const TOLERANCE: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Default)]
+pub(crate) struct Lag {
+    has_begun: AtomicBool,
+    groups: Mutex<BTreeMap<GroupId, Replica>>,
+}
+
+#[derive(Debug, Default)]
+struct Replica {
+    /// Since the start nobody has said how far the group is.
+    is_unconfirmed: bool,
+    /// Since the start it has not been seen to run.
+    is_loading: bool,
+    /// What it has to apply, and by when.
+    target: Option<(Index, Instant)>,
+}
+
+/// Why a replica counts as behind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Behind {
+    #[error("it has not run since the start: its plugin is compiled, or its state is loaded")]
+    Loading,
+    #[error("since the start its leader has not said how far it is")]
+    Unconfirmed,
+    #[error(
+        "it is behind: it has applied entry {applied} of at least {wanted}, and catches up by the log or a snapshot"
+    )]
+    Lacks { applied: Index, wanted: Index },
+}
+
+/// Whether a worker has no state machine yet.
+pub(crate) fn loads(status: &WorkerStatus) -> bool {
+    matches!(
+        status.state,
+        WorkerState::Starting | WorkerState::WaitingForPlugin { .. }
+    )
+}
+
+impl Lag {
+    /// The directory is up to date for the first time, and these groups are to run here.
+    pub(crate) fn begin(&self, groups: impl Iterator<Item = GroupId>) {
+        let mut all = self.groups();
+        for group in groups {
+            let replica = all.entry(group).or_default();
+            (replica.is_unconfirmed, replica.is_loading) = (true, true);
+        }
+        self.has_begun.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn has_begun(&self) -> bool {
+        self.has_begun.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn is_unconfirmed(&self, group: GroupId) -> bool {
+        self.groups()
+            .get(&group)
+            .is_some_and(|it| it.is_unconfirmed)
+    }
+
+    /// The group has come as far as `index`, while its replica here has `applied`.
+    pub(crate) fn confirm(&self, group: GroupId, (index, applied): (Index, Index), now: Instant) {
+        let mut all = self.groups();
+        let replica = all.entry(group).or_default();
+        let unmet = replica.target.filter(|(wanted, _)| applied < *wanted);
+        replica.target = Some(match unmet {
+            Some((_, due)) if now < due => return,
+            // One that is behind stays so until it has something recent.
+            Some((wanted, due)) => (index.max(wanted), due),
+            None if replica.is_unconfirmed => (index, now),
+            None => (index, now + TOLERANCE),
+        });
+        replica.is_unconfirmed = false;
+    }
+
+    /// A snapshot up to `index` is on its way to the replica.
+    pub(crate) fn awaits_snapshot(&self, group: GroupId, index: Index) {
+        self.groups().entry(group).or_default().target = Some((index, Instant::now()));
+    }
+
+    /// The replica runs, or has nothing that it could run.
+    pub(crate) fn has_loaded(&self, group: GroupId) {
+        if let Some(replica) = self.groups().get_mut(&group) {
+            replica.is_loading = false;
+        }
+    }
+
+    pub(crate) fn behind(&self, status: &WorkerStatus, now: Instant) -> Option<Behind> {
+        self.judge(status.group, status.applied, loads(status), now)
+    }
+
+    fn judge(&self, group: GroupId, applied: Index, loads: bool, now: Instant) -> Option<Behind> {
+        let all = self.groups();
+        let replica = all.get(&group)?;
+        match replica.target {
+            _ if replica.is_loading && loads => Some(Behind::Loading),
+            Some((wanted, due)) if applied < wanted && due <= now => {
+                Some(Behind::Lacks { applied, wanted })
+            }
+            _ => replica.is_unconfirmed.then_some(Behind::Unconfirmed),
+        }
+    }
+
+    /// A group is gone from this node.
+    pub(crate) fn forget(&self, group: GroupId) {
+        self.groups().remove(&group);
+    }
+
+    fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, Replica>> {
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GROUP: GroupId = GroupId(3);
+
+    fn lacks(applied: Index, wanted: Index) -> Option<Behind> {
+        Some(Behind::Lacks { applied, wanted })
+    }
+
+    #[test]
+    fn after_the_start_a_replica_is_behind_until_it_runs_and_has_what_the_leader_had() {
+        let (lag, now) = (Lag::default(), Instant::now());
+        lag.begin([GROUP].into_iter());
+        assert_eq!(lag.judge(GROUP, 9, true, now), Some(Behind::Loading));
+        assert_eq!(lag.judge(GROUP, 5, false, now), Some(Behind::Unconfirmed));
+        lag.confirm(GROUP, (9, 5), now);
+        assert_eq!(lag.judge(GROUP, 5, false, now), lacks(5, 9));
+        assert_eq!(lag.judge(GROUP, 9, false, now), None);
+    }
+
+    #[test]
+    fn a_replica_that_follows_closely_is_never_behind() {
+        let (lag, mut now) = (Lag::default(), Instant::now());
+        for applied in (0..1000).step_by(100) {
+            lag.confirm(GROUP, (applied + 50, applied), now);
+            assert_eq!(lag.judge(GROUP, applied, false, now), None);
+            now += TOLERANCE;
+        }
+    }
+
+    #[test]
+    fn one_that_falls_behind_stays_so_until_it_has_something_recent() {
+        let (lag, now) = (Lag::default(), Instant::now());
+        lag.confirm(GROUP, (10, 1), now);
+        lag.confirm(GROUP, (20, 2), now + TOLERANCE / 2);
+        let late = now + TOLERANCE;
+        assert_eq!(lag.judge(GROUP, 3, false, late), lacks(3, 10));
+        lag.confirm(GROUP, (30, 3), late);
+        assert_eq!(lag.judge(GROUP, 10, false, late), lacks(10, 30));
+        assert_eq!(lag.judge(GROUP, 30, false, late), None);
+    }
+}

@@ -1,0 +1,368 @@
+//! What an operator does with leadership: hands it over, takes it, spreads it.
+
+pub(super) mod spread;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use coracle_client::{Code, Drained, Happening, Leaders, Leadership};
+use coracle_driver::{Event, GroupStatus};
+use coracle_proto::{Configuration, DEFAULT_PRIORITY, GroupId, NodeId, Role};
+use tokio::task::JoinSet;
+use tokio::time::{Duration, Instant, sleep};
+
+use crate::api::{ApiError, LeaderAction};
+use crate::server::consensus::Inbox;
+use crate::server::consensus::fitness::Fitness;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::router::Router;
+use crate::server::rpc::reply::Unwilling;
+use crate::server::rpc::{Failure, Why, request};
+use crate::server::settings::Settings;
+
+/// Transfers under way at once, of a node that gives up all its leaderships.
+const TRANSFERS_AT_ONCE: usize = 8;
+
+/// Between two tries to hand over what could not be handed over at once.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// For another node to say whether it would lead, and between two such questions.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Election timeouts that a campaign on demand may take.
+const CAMPAIGN_TIMEOUTS: u32 = 2;
+
+/// A node that is drained stands for election after all the others.
+const DRAINED_PRIORITY: u8 = 0;
+
+/// Moves the leadership of groups.
+#[derive(Debug)]
+pub(crate) struct Leaderships {
+    node: NodeId,
+    known: Arc<Known>,
+    inbox: Inbox,
+    peers: Arc<Peers>,
+    router: Arc<Router>,
+    fitness: Arc<Fitness>,
+    settings: Arc<Settings>,
+}
+
+impl Leaderships {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
+            router: Arc::clone(&parts.router),
+            fitness: Arc::clone(&parts.fitness),
+            settings: Arc::clone(&parts.settings),
+        })
+    }
+
+    pub(crate) async fn leaders(
+        &self,
+        fsm: Option<String>,
+        deadline: Instant,
+    ) -> Result<Leaders, ApiError> {
+        let Some(name) = fsm else {
+            return Ok(self.all());
+        };
+        let group = self.router.group_of(&name, deadline).await?;
+        let groups = vec![self.leadership(Some(name), group)];
+        Ok(Leaders { groups })
+    }
+
+    pub(crate) async fn lead(
+        &self,
+        fsm: Option<String>,
+        action: LeaderAction,
+        deadline: Instant,
+    ) -> Result<Leadership, ApiError> {
+        let group = match &fsm {
+            Some(name) => self.router.group_of(name, deadline).await?,
+            None => GroupId::SYSTEM,
+        };
+        Ok(self.change_leader(fsm, group, action, deadline).await?)
+    }
+
+    /// Who leads, as this node knows.
+    fn all(&self) -> Leaders {
+        let directory = self.known.directory();
+        let system = std::iter::once((None, GroupId::SYSTEM));
+        let fsms = directory.fsms.iter();
+        let fsms = fsms.map(|(name, fsm)| (Some(name.clone()), fsm.group));
+        let groups = system.chain(fsms);
+        Leaders {
+            groups: groups
+                .map(|(fsm, group)| self.leadership(fsm, group))
+                .collect(),
+        }
+    }
+
+    /// Who leads one group, as this node knows.
+    fn leadership(&self, fsm: Option<String>, group: GroupId) -> Leadership {
+        Leadership {
+            fsm,
+            group: group.0,
+            leader: self.known.leader(group).map(|node| node.0),
+            term: self.known.term(group).unwrap_or(0),
+            index: None,
+        }
+    }
+
+    /// Does something with the leadership of a group.
+    async fn change_leader(
+        &self,
+        fsm: Option<String>,
+        group: GroupId,
+        action: LeaderAction,
+        deadline: Instant,
+    ) -> Result<Leadership, Failure> {
+        let mut index = None;
+        let leader = match action {
+            LeaderAction::Transfer { to } => self.transfer(group, to.map(NodeId), deadline).await?,
+            LeaderAction::StepDown => self.transfer(group, None, deadline).await?,
+            LeaderAction::Campaign => self.campaign(group, deadline).await?,
+            LeaderAction::Forget => return self.forget(fsm, group),
+            LeaderAction::Verify => {
+                index = Some(self.router.confirm(group, false, deadline).await?);
+                self.known.leader(group).ok_or(Why::NoLeader)?
+            }
+        };
+        Ok(Leadership {
+            leader: Some(leader.0),
+            index,
+            ..self.leadership(fsm, group)
+        })
+    }
+
+    /// Has the leader of a group hand it over, and says who leads then.
+    pub(crate) async fn transfer(
+        &self,
+        group: GroupId,
+        to: Option<NodeId>,
+        deadline: Instant,
+    ) -> Result<NodeId, Failure> {
+        let here = |_| self.transfer_here(group, to, deadline);
+        self.router
+            .at_leader(request::Transfer { group, to }, deadline, here)
+            .await
+    }
+
+    /// Hands a group that this node leads over.
+    pub(crate) async fn transfer_here(
+        &self,
+        group: GroupId,
+        to: Option<NodeId>,
+        deadline: Instant,
+    ) -> Result<NodeId, Failure> {
+        if to == Some(self.node) && self.known.leader(group) == Some(self.node) {
+            return Ok(self.node);
+        }
+
+        if to == Some(self.node) {
+            self.check_fit()?;
+        }
+        if let Some(to) = to {
+            let status = self.inbox.status(group).await;
+            let leads = |status: &&GroupStatus| status.raft.role == Role::Leader;
+            if let Some(status) = status.as_ref().filter(leads) {
+                check_may_lead(Some(&status.raft.configuration), to)?;
+                self.check_fit_at(to, group, deadline).await?;
+            }
+        }
+        self.inbox
+            .ask(deadline, |waiter| Event::Transfer { group, to, waiter })
+            .await
+    }
+
+    async fn campaign(&self, group: GroupId, deadline: Instant) -> Result<NodeId, Failure> {
+        let configuration = self
+            .inbox
+            .status(group)
+            .await
+            .map(|status| status.raft.configuration);
+        check_may_lead(configuration.as_ref(), self.node)?;
+        self.check_fit()?;
+        // Whoever has not won by then has lost.
+        let patience = self.settings.get().raft.election_timeout() * CAMPAIGN_TIMEOUTS;
+        let deadline = deadline.min(Instant::now() + patience);
+        if !self.inbox.offer(Event::Campaign { group }) {
+            return Err(Why::Busy.into());
+        }
+        let won = || {
+            self.known
+                .leader(group)
+                .filter(|leader| *leader == self.node)
+        };
+        self.known
+            .until(deadline, won)
+            .await
+            .ok_or_else(|| Failure {
+                leader: self.known.leader(group).map(|leader| leader.0),
+                ..Why::NotElected.into()
+            })
+    }
+
+    fn forget(&self, fsm: Option<String>, group: GroupId) -> Result<Leadership, Failure> {
+        if self.known.leader(group) == Some(self.node) {
+            return Err(Why::Leads.into());
+        }
+        if !self.inbox.offer(Event::ForgetLeader { group }) {
+            return Err(Why::Busy.into());
+        }
+        Ok(self.leadership(fsm, group))
+    }
+
+    /// Hands all leaderships over and takes no new ones, or does so no more.
+    pub(crate) async fn set_draining(self: &Arc<Self>, on: bool, deadline: Instant) -> Drained {
+        let before = self.fitness.set_draining(on);
+        let priority = if on {
+            DRAINED_PRIORITY
+        } else {
+            let directory = self.known.directory();
+            let node = directory.members.nodes.get(&self.node);
+            node.map_or(DEFAULT_PRIORITY, |node| node.priority)
+        };
+        self.inbox.push(Event::SetPriority(priority));
+        if before != on {
+            self.known.tell_all(Happening::Draining { on });
+        }
+        let (handed_over, still) = if on {
+            self.hand_over_all(deadline).await
+        } else {
+            (0, Vec::new())
+        };
+        Drained {
+            node: self.node.0,
+            draining: on,
+            handed_over,
+            still_leads: still.into_iter().map(|group| group.0).collect(),
+        }
+    }
+
+    /// Hands over the leadership of every group, a few at a time. Answers how many, and which it
+    /// still has: groups in which nobody could take over.
+    async fn hand_over_all(self: &Arc<Self>, deadline: Instant) -> (u64, Vec<GroupId>) {
+        let mut stuck = Vec::new();
+        let mut handed = 0;
+        loop {
+            let led = self.led(&stuck).await;
+            if led.is_empty() || Instant::now() >= deadline {
+                stuck.extend(led);
+                return (handed, stuck);
+            }
+            let mut transfers = JoinSet::new();
+            let mut pause = false;
+            for group in led.into_iter().take(TRANSFERS_AT_ONCE) {
+                let this = Arc::clone(self);
+                transfers
+                    .spawn(async move { (group, this.transfer_here(group, None, deadline).await) });
+            }
+            while let Some(Ok((group, result))) = transfers.join_next().await {
+                match result {
+                    Ok(_) => handed += 1,
+                    Err(failure) if is_hopeless(&failure) => stuck.push(group),
+                    Err(_) => pause = true,
+                }
+            }
+            if pause {
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    /// Groups that this node leads and others could lead.
+    async fn led(&self, without: &[GroupId]) -> Vec<GroupId> {
+        let statuses = self.inbox.look(|node| node.statuses()).await;
+        let led = statuses.into_iter().flatten().filter(|status| {
+            status.raft.role == Role::Leader
+                && status.raft.configuration.voters.len() > 1
+                && !without.contains(&status.group)
+        });
+        led.map(|status| status.group).collect()
+    }
+
+    /// While this node is unfit, tells consensus to whom it is no use to hand over.
+    pub(crate) async fn look_for_successors(self: Arc<Self>) {
+        loop {
+            self.fitness.until_unfit().await;
+            let mut asked = JoinSet::new();
+            let others = self.known.all_nodes().into_iter();
+            for node in others.filter(|node| *node != self.node) {
+                let peers = Arc::clone(&self.peers);
+                asked.spawn(async move {
+                    let deadline = Instant::now() + PATIENCE;
+                    let answer = peers.ask(node, request::Draining, deadline).await;
+                    (!matches!(answer, Ok(Unwilling(false)))).then_some(node)
+                });
+            }
+            let unwilling: BTreeSet<_> = asked.join_all().await.into_iter().flatten().collect();
+            self.inbox.push(Event::Unwilling(unwilling));
+            sleep(PATIENCE).await;
+        }
+    }
+
+    /// Refuses if this node is unfit.
+    fn check_fit(&self) -> Result<(), Failure> {
+        match self.fitness.reasons().first() {
+            None => Ok(()),
+            Some(reason) => {
+                let words = format!("{} must not lead: {}", self.node, reason.detail);
+                Err(Failure::not_applied(Code::Conflict, words))
+            }
+        }
+    }
+
+    /// Refuses if another node says that it is unfit. It is asked to hand the group over to itself: one that is fit, and
+    /// any of 944e5cb, only answers that it does not lead.
+    async fn check_fit_at(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let deadline = deadline.min(Instant::now() + PATIENCE);
+        let transfer = request::Transfer {
+            group,
+            to: Some(node),
+        };
+        match self.peers.ask(node, transfer, deadline).await {
+            Err(failure) if failure.code() == Code::Conflict => Err(failure),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Refuses who can never lead a group of this configuration.
+fn check_may_lead(configuration: Option<&Configuration>, node: NodeId) -> Result<(), Failure> {
+    let Some(set) = configuration else {
+        let words = "this node does not have that group";
+        return Err(Failure::not_applied(Code::Conflict, words));
+    };
+    let able: Vec<u64> = set
+        .voters
+        .difference(&set.witnesses)
+        .map(|replica| replica.node.0)
+        .collect();
+    if able.contains(&node.0) {
+        return Ok(());
+    }
+    let witness = set.witnesses.iter().any(|it| it.node == node);
+    let node = node.0;
+    Err(Why::CannotLead {
+        node,
+        witness,
+        able,
+    }
+    .into())
+}
+
+/// Whether trying again soon would end the same.
+fn is_hopeless(failure: &Failure) -> bool {
+    matches!(failure.code(), Code::Conflict | Code::Timeout)
+        || (failure.code() == Code::Unavailable && failure.leader().is_none())
+}

@@ -1,0 +1,205 @@
+//! This node's plugins as state machines, with their metrics.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use coracle_contract::{
+    Digest, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Pages, Reply, Sink,
+    Source,
+};
+use coracle_driver::directory::{DirectoryHandle, NativeMachines, tenant_of};
+use coracle_proto::GroupId;
+use coracle_runtime::{Instance, Plugin, Speaker};
+
+use crate::metrics::Metrics;
+use crate::server::library::plugins::Plugins;
+
+/// Starts instances of this node's plugins.
+#[derive(Debug, Clone)]
+pub(crate) struct Sandboxes {
+    plugins: Arc<Plugins>,
+    metrics: Arc<Metrics>,
+    speaker: Option<Arc<dyn Speaker>>,
+}
+
+/// An fsm as the log of the node names it.
+#[derive(Debug)]
+struct Named {
+    group: GroupId,
+    directory: DirectoryHandle,
+    name: OnceLock<String>,
+}
+
+impl Speaker for Named {
+    fn group(&self) -> u64 {
+        self.group.0
+    }
+
+    fn fsm(&self) -> Option<&str> {
+        if let Some(name) = self.name.get() {
+            return Some(name);
+        }
+        let directory = self.directory.state();
+        let (name, _) = directory.fsm_of(self.group)?;
+        Some(self.name.get_or_init(|| name.to_owned()))
+    }
+
+    fn tenant(&self) -> Option<&str> {
+        self.fsm().map(tenant_of)
+    }
+}
+
+impl Sandboxes {
+    pub(crate) fn new(plugins: Arc<Plugins>, metrics: Arc<Metrics>) -> Self {
+        Self {
+            plugins,
+            metrics,
+            speaker: None,
+        }
+    }
+
+    /// Those whose guests write into the log in the name of this group's fsm.
+    pub(crate) fn of(&self, group: GroupId) -> Self {
+        let named = Named {
+            group,
+            directory: self.plugins.directory.clone(),
+            name: OnceLock::new(),
+        };
+        Self {
+            speaker: Some(Arc::new(named)),
+            ..self.clone()
+        }
+    }
+
+    /// What a worker runs: the directory for group 0, and these for an fsm.
+    pub(crate) fn for_workers(self) -> Arc<dyn Machines> {
+        let directory = self.plugins.directory.clone();
+        let machines: Arc<dyn Machines> = Arc::new(NativeMachines::new(directory, Arc::new(self)));
+        #[cfg(feature = "failpoints")]
+        let machines: Arc<dyn Machines> =
+            Arc::new(crate::server::failpoints::FailingMachines(machines));
+        machines
+    }
+
+    fn measured(&self, instance: Instance, plugin: Arc<Plugin>) -> Box<dyn Machine> {
+        Box::new(Measured {
+            instance,
+            metrics: Arc::clone(&self.metrics),
+            _plugin: plugin,
+        })
+    }
+}
+
+impl Machines for Sandboxes {
+    fn has(&self, plugin: &Digest) -> bool {
+        self.plugins.has(plugin)
+    }
+
+    fn fork(
+        &self,
+        spec: &MachineSpec,
+        image: &dyn Image,
+        slack: bool,
+    ) -> Result<Box<dyn Machine>, Fault> {
+        let plugin = self.plugins.running(spec)?;
+        let named = plugin.speaking_for(self.speaker.clone());
+        Ok(self.measured(named.fork(spec, image, slack)?, plugin))
+    }
+
+    fn load(
+        &self,
+        spec: &MachineSpec,
+        outline: &[u8],
+        pages: &mut dyn Pages,
+    ) -> Result<Arc<dyn Image>, Fault> {
+        let (plugin, began) = (self.plugins.running(spec)?, Instant::now());
+        let image = plugin.load(spec, outline, pages)?;
+        let took = began.elapsed().as_secs_f64();
+        self.metrics.fsms.restore.observe(took);
+        Ok(image)
+    }
+
+    fn start(
+        &self,
+        spec: &MachineSpec,
+        environment: &Environment,
+        source: Option<&mut dyn Source>,
+        slack: bool,
+    ) -> Result<Box<dyn Machine>, Fault> {
+        let plugin = self.plugins.running(spec)?;
+        let restores = source.is_some();
+        let began = Instant::now();
+        let named = plugin.speaking_for(self.speaker.clone());
+        let instance = named.start(spec, environment, source, slack)?;
+        if restores {
+            let took = began.elapsed().as_secs_f64();
+            self.metrics.fsms.restore.observe(took);
+        }
+        Ok(self.measured(instance, plugin))
+    }
+}
+
+/// An instance whose snapshots and freezes are timed.
+#[derive(Debug)]
+struct Measured {
+    instance: Instance,
+    metrics: Arc<Metrics>,
+    /// Its code is in memory, and counted, for as long as the instance.
+    _plugin: Arc<Plugin>,
+}
+
+impl Machine for Measured {
+    fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
+        #[cfg(feature = "failpoints")]
+        let frame = &*crate::server::failpoints::misread(frame);
+        self.instance.apply(environment, frame)
+    }
+
+    fn query(&mut self, environment: &Environment, request: &[u8]) -> Result<Reply, Fault> {
+        self.instance.query(environment, request)
+    }
+
+    fn snapshot(&mut self, environment: &Environment, sink: &mut dyn Sink) -> Result<(), Fault> {
+        let began = Instant::now();
+        let result = self.instance.snapshot(environment, sink);
+        let took = began.elapsed().as_secs_f64();
+        self.metrics.fsms.snapshot.observe(took);
+        result
+    }
+
+    fn is_imaged(&self) -> bool {
+        self.instance.is_imaged()
+    }
+
+    fn touched_pages(&self) -> u64 {
+        self.instance.touched_pages()
+    }
+
+    fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {
+        let began = Instant::now();
+        let result = self.instance.freeze();
+        let took = began.elapsed().as_secs_f64();
+        self.metrics.fsms.freeze.observe(took);
+        result
+    }
+
+    fn set_limits(&mut self, limits: &Limits) {
+        self.instance.set_limits(limits);
+    }
+
+    fn asks_caller(&self) -> bool {
+        self.instance.asks_caller()
+    }
+
+    fn set_caller(&mut self, caller: Option<&[u8]>) {
+        self.instance.set_caller(caller);
+    }
+
+    fn fuel_used(&self) -> u64 {
+        self.instance.fuel_used()
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        self.instance.memory_bytes()
+    }
+}

@@ -1,0 +1,8 @@
+//! Which nodes belong to the cluster: who joins, who votes, and where fsms run.
+
+pub(super) mod addresses;
+pub(super) mod joins;
+pub(super) mod members;
+pub(super) mod roster;
+pub(super) mod tickets;
+pub(super) mod zones;

@@ -1,0 +1,84 @@
+//! Which addresses may enter the directory.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use coracle_client::Code;
+use coracle_driver::directory::DirectoryState;
+use coracle_driver::features::Feature;
+use coracle_transport::Address;
+use futures_util::future::{join, join_all};
+use tokio::time::{Instant, timeout};
+
+use crate::address::without_scheme;
+use crate::server::features::Features;
+use crate::server::rpc::{Failure, Why};
+
+/// For the names of the nodes to resolve, while a new one waits.
+const LOOKUP_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Others dial it: a host and a port, none of them left open.
+pub(crate) fn address(text: &str) -> Result<Address, Failure> {
+    let address = without_scheme(text).parse().ok();
+    address.filter(Address::can_be_dialled).ok_or_else(|| {
+        let text = text.chars().take(80).collect();
+        Why::NoAddress { text }.into()
+    })
+}
+
+/// Whether a member goes by a name, which only nodes with [`Feature::HostNames`] can dial.
+pub(super) fn has_names(state: &DirectoryState) -> bool {
+    let mut nodes = state.members.nodes.values();
+    nodes.any(|node| is_name(&node.quic) || is_name(&node.http))
+}
+
+fn is_name(text: &str) -> bool {
+    address(text).is_ok_and(|address| address.is_name())
+}
+
+/// Call this before a node gets these addresses. The first name needs the feature, unless the cluster was founded
+/// with names: then all its nodes have read them.
+pub(crate) async fn allow_names(
+    features: &Features,
+    state: &DirectoryState,
+    addresses: [&str; 2],
+    deadline: Instant,
+) -> Result<(), Failure> {
+    match addresses.into_iter().any(is_name) && !has_names(state) {
+        true => features.use_feature(Feature::HostNames, deadline).await,
+        false => Ok(()),
+    }
+}
+
+/// Refuses a new node that has no address family in common with a member. A name that does not resolve yet may have any.
+pub(super) async fn check_family(state: &DirectoryState, new: &Address) -> Result<(), Failure> {
+    let mut members = Vec::new();
+    for (id, node) in state.members.nodes.iter().filter(|(_, it)| !it.leaving) {
+        members.extend(address(&node.quic).ok().map(|at| (*id, at)));
+    }
+    let theirs: Vec<_> = members.iter().map(|(_, at)| families(at)).collect();
+    let (own, theirs) = join(families(new), join_all(theirs)).await;
+    for ((id, at), theirs) in members.iter().zip(theirs) {
+        if let Some((its, other)) = own.first().zip(theirs.first())
+            && own.is_disjoint(&theirs)
+        {
+            let words = format!(
+                "{id} at {at} could never reach the new node at {new}, which is of another address family \
+                 ({its}): give it an {other} address with --quic or --announce"
+            );
+            return Err(Failure::not_applied(Code::Conflict, words));
+        }
+    }
+    Ok(())
+}
+
+async fn families(address: &Address) -> BTreeSet<&'static str> {
+    let Ok(Ok(found)) = timeout(LOOKUP_PATIENCE, address.resolve()).await else {
+        return BTreeSet::new();
+    };
+    let families = found.iter().map(|at| match at.is_ipv4() {
+        true => "IPv4",
+        false => "IPv6",
+    });
+    families.collect()
+}

@@ -1,0 +1,209 @@
+//! Lets new nodes in: the answering side of a join.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coracle_client::{Code, node_id};
+use coracle_driver::directory::{DirectoryCommand, DirectoryState, NewNode};
+use coracle_driver::features::Feature;
+use coracle_proto::{GroupId, NodeId, ReadMode};
+use coracle_transport::STOP_ALL;
+use coracle_transport::identity::request_key;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::address::{hosts, recorded};
+use crate::join::wire::{Admission, Fields, Refused, Request, encode_answer, key_digest};
+use crate::metrics::{Joined, Metrics};
+use crate::server::features::Features;
+use crate::server::known::Known;
+use crate::server::membership::addresses::{address, allow_names, check_family, has_names};
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Hidden, Why, request};
+use crate::server::security::certificates::Certificates;
+use crate::server::settings::Settings;
+
+/// Time for a new node's request.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Lets new nodes in.
+#[derive(Debug)]
+pub(crate) struct Joins {
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    settings: Arc<Settings>,
+    metrics: Arc<Metrics>,
+    features: Arc<Features>,
+    certificates: Arc<Certificates>,
+}
+
+impl Joins {
+    pub(crate) fn new(
+        parts: &Parts,
+        features: &Arc<Features>,
+        certificates: &Arc<Certificates>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            settings: Arc::clone(&parts.settings),
+            metrics: Arc::clone(&parts.metrics),
+            features: Arc::clone(features),
+            certificates: Arc::clone(certificates),
+        })
+    }
+
+    /// Answers a node that has nothing but a ticket.
+    pub(crate) async fn answer(&self, request: Bytes, exporter: [u8; 32], outdated: bool) -> Bytes {
+        let deadline = Instant::now() + JOIN_TIMEOUT;
+        let answer = match Request::decode(&request) {
+            Err(message) => Err(Refused {
+                message,
+                again: false,
+            }),
+            // What a node says of its release counts for more than how its connection looks.
+            Ok(request) if outdated && request.fields().is_ok_and(|it| it.features.is_none()) => {
+                Err(Refused {
+                    message: format!("the new node runs version 0.1.0 (461fb13); {STOP_ALL}"),
+                    again: false,
+                })
+            }
+            Ok(Request { proof, fields }) => {
+                let exporter = Hidden(exporter.to_vec());
+                let join = request::Join {
+                    proof,
+                    fields,
+                    exporter,
+                };
+                let admitted = self
+                    .router
+                    .at_leader(join, deadline, |it| self.admit_here(it, deadline));
+                admitted.await.map_err(refused)
+            }
+        };
+        if let Err(refused) = &answer {
+            warn!(
+                reason = refused.message,
+                "a node that wants to join is refused"
+            );
+        }
+        self.metrics.net.joined(match &answer {
+            Ok(_) => Joined::Admitted,
+            Err(refused) if refused.again => Joined::Failed,
+            Err(_) => Joined::Refused,
+        });
+        encode_answer(&answer).into()
+    }
+
+    /// Checks a ticket's proof, registers the node and signs its certificate. This node must lead
+    /// group 0.
+    pub(crate) async fn admit_here(
+        &self,
+        join: request::Join,
+        deadline: Instant,
+    ) -> Result<Admission, Failure> {
+        let (proof, fields, exporter) = (join.proof, join.fields, &join.exporter.0[..]);
+        let request = Request { proof, fields };
+        // A token that was made a moment ago may be known to the log only.
+        self.replicas.check_leads(GroupId::SYSTEM)?;
+        self.replicas
+            .read_point(GroupId::SYSTEM, ReadMode::Index, deadline)
+            .await?;
+        let bad = |reason: String| Failure::not_applied(Code::BadRequest, reason);
+        let fields = request.fields().map_err(bad)?;
+        let exporter = exporter
+            .try_into()
+            .map_err(|_| bad("malformed call".into()))?;
+        let state = self.known.directory();
+        if let Some(token) = state.members.tokens.get(&fields.token)
+            && !request.is_proven(&token.verifier, exporter)
+        {
+            return Err(Why::BadProof.into());
+        }
+        if let Some(name) = fields
+            .name
+            .as_deref()
+            .filter(|name| node_id(name).is_some())
+        {
+            let name = name.to_owned();
+            return Err(Why::NameLikeId { name }.into());
+        }
+        check_features(&state, &fields)?;
+        let authority = self.certificates.signing_authority()?;
+        let key = request_key(&fields.csr).map_err(|error| bad(error.to_string()))?;
+        let (quic, http) = (address(&fields.quic)?, address(&fields.http)?);
+        // Without a ticket nobody has names looked up or a feature used; the directory refuses it next.
+        if state.members.tokens.contains_key(&fields.token) {
+            check_family(&state, &quic).await?;
+            let (directory, named) = (self.known.directory(), [&*fields.quic, &*fields.http]);
+            allow_names(&self.features, &directory, named, deadline).await?;
+        }
+        let new = NewNode {
+            token: fields.token,
+            key: key_digest(&key),
+            name: fields.name,
+            quic: quic.to_string(),
+            http: recorded(&http),
+        };
+        let command = DirectoryCommand::AddNode(new);
+        let added = self.replicas.directory_here(&command, deadline).await?;
+        let node = node_of(&added.reply)?;
+        #[cfg(feature = "failpoints")]
+        crate::server::failpoints::pass(crate::server::failpoints::Place::BeforeAdmission);
+        let certificate = authority
+            .sign_csr_for(node, &fields.csr, &hosts(Some(&http)))
+            .map_err(|error| bad(error.to_string()))?;
+        info!(%node, quic = fields.quic, version = fields.version, "a new node joins");
+        Ok(Admission {
+            node: node.0,
+            certificate,
+            authority: self.certificates.trusted()?.concat(),
+            cluster: self.settings.file.cluster.clone(),
+            members: members(&self.known.directory()),
+        })
+    }
+}
+
+fn refused(failure: Failure) -> Refused {
+    let again = matches!(
+        failure.code(),
+        Code::Unavailable | Code::Timeout | Code::OutcomeUnknown | Code::NotLeader | Code::Busy
+    );
+    Refused {
+        message: failure.to_string(),
+        again,
+    }
+}
+
+/// Refuses a node that nobody would speak with, before it is a member.
+fn check_features(state: &DirectoryState, fields: &Fields) -> Result<(), Failure> {
+    let named = fields.features.clone().unwrap_or_default();
+    let mut needed = state.features.clone();
+    needed.extend(has_names(state).then(|| Feature::HostNames.name().to_owned()));
+    let Some(feature) = needed.difference(&named).next() else {
+        return Ok(());
+    };
+    let words = format!(
+        "the version that the new node runs lacks the feature {feature}, which the cluster uses: start it \
+         with the release that the other nodes run"
+    );
+    Err(Failure::not_applied(Code::Conflict, words))
+}
+
+fn node_of(reply: &[u8]) -> Result<NodeId, Failure> {
+    let id = reply.try_into().map(u64::from_le_bytes);
+    Ok(NodeId(id.map_err(|_| Why::Nonsense)?))
+}
+
+fn members(state: &DirectoryState) -> Vec<(u64, String, String)> {
+    let nodes = state.members.nodes.iter();
+    nodes
+        .filter(|(_, node)| address(&node.quic).is_ok())
+        .map(|(id, node)| (id.0, node.quic.clone(), node.http.clone()))
+        .collect()
+}

@@ -1,0 +1,258 @@
+//! Changing the members on behalf of an operator.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::{ChangeMember, MemberChange, MemberChanged, PlaceFsm, Placed};
+use coracle_driver::GroupStatus;
+use coracle_driver::directory::{DirectoryCommand, DirectoryState, NodeRole, Placement};
+use coracle_driver::steward::is_active;
+use coracle_proto::quorum::majority;
+use coracle_proto::{GroupId, NodeId, ReadMode, Role};
+use tokio::time::Instant;
+
+use crate::address::recorded;
+use crate::api::ApiError;
+use crate::server::consensus::Inbox;
+use crate::server::features::Features;
+use crate::server::known::Known;
+use crate::server::membership::addresses::{address, allow_names};
+use crate::server::membership::roster::{node_role, tolerance};
+use crate::server::membership::zones::check_zones;
+use crate::server::parts::Parts;
+use crate::server::replicas::{Replicas, directory_refusal};
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why, reply, request};
+
+/// For voters who have not answered a leader yet to do so.
+const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Between two looks at them.
+const QUORUM_PAUSE: Duration = Duration::from_millis(50);
+
+fn command(node: NodeId, change: &ChangeMember) -> Result<DirectoryCommand, Failure> {
+    let expected = change.if_index;
+    Ok(match &change.change {
+        MemberChange::Promote { role } => DirectoryCommand::SetNodeRole {
+            node,
+            role: node_role(*role),
+            expected,
+        },
+        MemberChange::Demote => DirectoryCommand::SetNodeRole {
+            node,
+            role: NodeRole::Learner,
+            expected,
+        },
+        MemberChange::Remove => DirectoryCommand::RemoveNode { node, expected },
+        MemberChange::Replace { by } => DirectoryCommand::ReplaceNode {
+            old: node,
+            new: NodeId(*by),
+            expected,
+        },
+        MemberChange::Address { quic, http } => DirectoryCommand::SetNodeAddress {
+            node,
+            quic: address(quic)?.to_string(),
+            http: recorded(&address(http)?),
+            expected,
+        },
+        MemberChange::Priority { priority } => DirectoryCommand::SetPriority {
+            node,
+            priority: *priority,
+            expected,
+        },
+    })
+}
+
+/// Changes members, and where fsms run.
+#[derive(Debug)]
+pub(crate) struct Members {
+    known: Arc<Known>,
+    inbox: Inbox,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    features: Arc<Features>,
+}
+
+impl Members {
+    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            features: Arc::clone(features),
+        })
+    }
+
+    pub(crate) async fn change(
+        &self,
+        node: u64,
+        change: ChangeMember,
+        deadline: Instant,
+    ) -> Result<MemberChanged, ApiError> {
+        let command = command(NodeId(node), &change)?;
+        if let DirectoryCommand::SetNodeAddress { quic, http, .. } = &command {
+            let directory = self.known.directory();
+            allow_names(&self.features, &directory, [quic, http], deadline).await?;
+        }
+        let change = request::Member {
+            command: command.encode(),
+            force: change.force,
+        };
+        let changed = self
+            .router
+            .at_leader(change, deadline, |it| self.change_here(it, deadline));
+        let changed = changed.await.map_err(directory_refusal)?;
+        Ok(MemberChanged {
+            index: changed.index,
+            tolerance_before: Some(changed.before),
+            tolerance_after: Some(changed.after),
+        })
+    }
+
+    pub(crate) async fn place_fsm(
+        &self,
+        name: String,
+        place: PlaceFsm,
+        deadline: Instant,
+    ) -> Result<Placed, ApiError> {
+        let placement = match place.nodes.clone() {
+            None => Placement::All,
+            Some(mut nodes) => {
+                nodes.sort_unstable();
+                nodes.dedup();
+                Placement::Nodes(nodes.into_iter().map(NodeId).collect())
+            }
+        };
+        let command = DirectoryCommand::PlaceFsm {
+            name: name.clone(),
+            placement,
+        };
+        check_zones(&self.inbox, &self.known, &command).await?;
+        self.router.submit(&command, deadline).await?;
+        let nodes = place.nodes;
+        Ok(Placed { name, nodes })
+    }
+
+    /// Changes a member; this node must lead group 0, since it knows who can be reached.
+    pub(crate) async fn change_here(
+        &self,
+        request::Member { command, force }: request::Member,
+        deadline: Instant,
+    ) -> Result<reply::MemberChanged, Failure> {
+        let command = DirectoryCommand::decode(&command).map_err(Why::Directory)?;
+        self.led_system().await?;
+        self.know_members(deadline).await?;
+        let state = self.known.directory();
+        let voters = voters_after(&state, &command);
+        if let DirectoryCommand::SetNodeRole { node, .. } = &command {
+            let staying = state.members.check_staying(*node);
+            staying.map_err(Why::Directory)?;
+        }
+        check_zones(&self.inbox, &self.known, &command).await?;
+        let system = match takes_vote(&command) && !force {
+            true => self.with_quorum(&voters).await?,
+            false => self.led_system().await?,
+        };
+        let before = tolerance(&system.raft.configuration, |node| {
+            is_active(&system.raft, node)
+        });
+        self.replicas.directory_here(&command, deadline).await?;
+        let index = self.known.directory().members.index;
+        let alive = voters.iter().filter(|node| is_active(&system.raft, **node));
+        let after = alive.count().saturating_sub(majority(voters.len())) as u64;
+        Ok(reply::MemberChanged {
+            index,
+            before,
+            after,
+        })
+    }
+
+    /// Group 0, if this node leads it.
+    async fn led_system(&self) -> Result<GroupStatus, Failure> {
+        let system = self.inbox.system_status().await.ok_or(Why::Stopping)?;
+        let system = system.filter(|system| system.raft.role == Role::Leader);
+        system.ok_or_else(|| Failure {
+            leader: self.known.leader(GroupId::SYSTEM).map(|leader| leader.0),
+            ..Why::NotLeader.into()
+        })
+    }
+
+    /// Group 0, if a majority of these answers. Who has just begun to lead has not heard everybody.
+    async fn with_quorum(&self, voters: &BTreeSet<NodeId>) -> Result<GroupStatus, Failure> {
+        let patience = Instant::now() + QUORUM_PATIENCE;
+        loop {
+            let system = self.led_system().await?;
+            match check_quorum(&system, voters) {
+                Ok(()) => return Ok(system),
+                Err(failure) if Instant::now() > patience => return Err(failure),
+                Err(_) => tokio::time::sleep(QUORUM_PAUSE).await,
+            }
+        }
+    }
+
+    /// Waits until this node, which has begun to lead group 0, has the members its predecessors
+    /// left, or in a new cluster the founders.
+    async fn know_members(&self, deadline: Instant) -> Result<(), Failure> {
+        self.replicas
+            .read_point(GroupId::SYSTEM, ReadMode::Index, deadline)
+            .await?;
+        let known = || {
+            let directory = self.known.directory();
+            (!directory.members.nodes.is_empty()).then_some(())
+        };
+        let known = self.known.until(deadline, known).await;
+        Ok(known.ok_or(Why::NoMembers)?)
+    }
+}
+
+fn takes_vote(command: &DirectoryCommand) -> bool {
+    match command {
+        DirectoryCommand::RemoveNode { .. } => true,
+        DirectoryCommand::SetNodeRole { role, .. } => *role != NodeRole::Voter,
+        _ => false,
+    }
+}
+
+/// The nodes with a vote once the command is carried out.
+fn voters_after(state: &DirectoryState, command: &DirectoryCommand) -> BTreeSet<NodeId> {
+    let nodes = state.members.nodes.iter();
+    let votes = nodes.filter(|(_, node)| !node.leaving && node.role.votes());
+    let mut voters: BTreeSet<NodeId> = votes.map(|(id, _)| *id).collect();
+    match command {
+        DirectoryCommand::RemoveNode { node, .. } => {
+            voters.remove(node);
+        }
+        DirectoryCommand::SetNodeRole { node, role, .. } if role.votes() => {
+            voters.insert(*node);
+        }
+        DirectoryCommand::SetNodeRole { node, .. } => {
+            voters.remove(node);
+        }
+        DirectoryCommand::ReplaceNode { old, new, .. } => {
+            voters.remove(old);
+            voters.insert(*new);
+        }
+        _ => {}
+    }
+    voters
+}
+
+fn check_quorum(system: &GroupStatus, voters: &BTreeSet<NodeId>) -> Result<(), Failure> {
+    let silent = voters
+        .iter()
+        .filter(|node| !is_active(&system.raft, **node));
+    let silent: Vec<u64> = silent.map(|node| node.0).collect();
+    let alive = voters.len() - silent.len();
+    if voters.is_empty() || alive >= majority(voters.len()) {
+        return Ok(());
+    }
+    Err(Why::NoQuorum {
+        alive: alive as u64,
+        voters: voters.len() as u64,
+        majority: majority(voters.len()) as u64,
+        silent,
+    }
+    .into())
+}

@@ -1,0 +1,102 @@
+//! Zones for the operator: how the rule for commits stands, and changes of members that it forbids.
+
+use std::collections::BTreeSet;
+
+use coracle_client::{Code, VoterZone, ZoneStatus};
+use coracle_driver::GroupStatus;
+use coracle_driver::directory::{DirectoryCommand, DirectoryState, NodeRole, Placement};
+use coracle_proto::{Configuration, GroupId, NodeId, Zones};
+
+use crate::server::consensus::Inbox;
+use crate::server::known::Known;
+use crate::server::peers::Peers;
+use crate::server::rpc::{Failure, Why};
+
+/// Nothing if zones play no part here.
+pub(crate) async fn zone_status(
+    inbox: &Inbox,
+    known: &Known,
+    peers: &Peers,
+    groups: &[GroupStatus],
+) -> Option<ZoneStatus> {
+    let (zones, directory) = (zones(inbox).await.ok()?, known.directory());
+    let system = groups.iter().find(|it| it.group == GroupId::SYSTEM);
+    let zone_of = |node| zones.of(node).map(str::to_owned);
+    let voters = system.map(|it| full_voters(&it.raft.configuration));
+    let voters = voters.into_iter().flatten();
+    let is_stalled = |group: &GroupStatus| {
+        !zones.are_spanned(&group.raft.configuration, |node| peers.reaches(node))
+    };
+    let stalled = groups.iter().filter(|group| is_stalled(group));
+    let stalled = stalled.filter_map(|it| Some(directory.fsm_of(it.group)?.0.to_owned()));
+
+    let mut status = ZoneStatus::default();
+    status.zone = zone_of(known.node);
+    status.commit_zones = zones.needed() as u64;
+    status.voters = voters.map(|it| VoterZone::new(it.0, zone_of(it))).collect();
+    status.directory_stalled = system.is_some_and(is_stalled);
+    status.stalled_fsms = stalled.collect();
+    status.stalled_fsms.sort_unstable();
+    let is_named = status.zone.is_some() || status.voters.iter().any(|it| it.zone.is_some());
+    (is_named || zones.are_awaited()).then_some(status)
+}
+
+/// Refuses a command of the directory that would leave a group with voters in too few zones. Its leader would never
+/// make that change, so the command would stay half done.
+pub(super) async fn check_zones(
+    inbox: &Inbox,
+    known: &Known,
+    command: &DirectoryCommand,
+) -> Result<(), Failure> {
+    let zones = zones(inbox).await?;
+    if !zones.are_awaited() {
+        return Ok(());
+    }
+    let Some(voters) = voters_after(&known.directory(), command) else {
+        return Ok(());
+    };
+    if zones.are_spanned(&Configuration::initial(voters), |_| true) {
+        return Ok(());
+    }
+    let words = format!(
+        "the voters would stand in fewer than {} zones, for which commits wait: keep or add a voter in \
+         another zone, or first run `coracle config set raft.commit_zones 0 --all-nodes`",
+        zones.needed()
+    );
+    Err(Failure::not_applied(Code::Conflict, words))
+}
+
+async fn zones(inbox: &Inbox) -> Result<Zones, Failure> {
+    let zones = inbox.look(|node| node.zones().clone()).await;
+    Ok(zones.ok_or(Why::Stopping)?)
+}
+
+fn full_voters(configuration: &Configuration) -> BTreeSet<NodeId> {
+    let voters = configuration.all_voters();
+    let full = voters.difference(&configuration.witnesses);
+    full.map(|id| id.node).collect()
+}
+
+/// The voters with data that a command leaves to the cluster or to its fsm, if it may take one away.
+fn voters_after(state: &DirectoryState, command: &DirectoryCommand) -> Option<BTreeSet<NodeId>> {
+    let mut voters = state.members.with_role(NodeRole::Voter);
+    let takes = match command {
+        DirectoryCommand::RemoveNode { node, .. } => voters.remove(node),
+        DirectoryCommand::SetNodeRole { node, role, .. } => {
+            *role != NodeRole::Voter && voters.remove(node)
+        }
+        DirectoryCommand::ReplaceNode { old, new, .. } => {
+            voters.insert(*new);
+            voters.remove(old)
+        }
+        DirectoryCommand::PlaceFsm {
+            placement: Placement::Nodes(nodes),
+            ..
+        } => {
+            voters.retain(|node| nodes.contains(node));
+            true
+        }
+        _ => false,
+    };
+    takes.then_some(voters)
+}

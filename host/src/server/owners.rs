@@ -1,0 +1,120 @@
+//! All that a node does for clients, peers and operators, each with its owner. Here they are only put together.
+
+use std::sync::Arc;
+
+use crate::server::clocks::Clocks;
+use crate::server::clocks::rewind::Rewinds;
+use crate::server::configurator::Configurator;
+use crate::server::data::commands::Commands;
+use crate::server::data::queries::Queries;
+use crate::server::data::throttle::Throttle;
+use crate::server::deploy::catalog::Catalog;
+use crate::server::deploy::checkpoints::Checkpoints;
+use crate::server::deploy::lifecycle::Lifecycle;
+use crate::server::deploy::restores::Restores;
+use crate::server::deploy::snapshots::Snapshots;
+use crate::server::deploy::turns::Turns;
+use crate::server::deploy::upgrades::Upgrades;
+use crate::server::deploy::verifier::Verifier;
+use crate::server::features::Features;
+use crate::server::health::Monitor;
+use crate::server::health::scrape::Scraper;
+use crate::server::health::status::Reporter;
+use crate::server::leadership::Leaderships;
+use crate::server::leadership::spread::Spreader;
+use crate::server::membership::joins::Joins;
+use crate::server::membership::members::Members;
+use crate::server::membership::roster::Roster;
+use crate::server::membership::tickets::Tickets;
+use crate::server::parts::Parts;
+use crate::server::repair::divergence::Divergence;
+use crate::server::repair::skips::Skips;
+use crate::server::security::audit::Audit;
+use crate::server::security::certificates::Certificates;
+use crate::server::security::rotation::Rotation;
+use crate::server::security::tenants::Tenants;
+use crate::server::security::tokenless::Tokenless;
+use crate::server::security::tokens::Tokens;
+
+#[derive(Debug)]
+pub(crate) struct Owners {
+    pub(crate) parts: Parts,
+    pub(crate) features: Arc<Features>,
+    pub(crate) clocks: Arc<Clocks>,
+    pub(crate) rewinds: Arc<Rewinds>,
+    pub(crate) commands: Arc<Commands>,
+    pub(crate) queries: Arc<Queries>,
+    pub(crate) certificates: Arc<Certificates>,
+    pub(crate) rotation: Arc<Rotation>,
+    pub(crate) tokenless: Arc<Tokenless>,
+    pub(crate) tokens: Arc<Tokens>,
+    pub(crate) tenants: Arc<Tenants>,
+    pub(crate) audit: Arc<Audit>,
+    pub(crate) roster: Arc<Roster>,
+    pub(crate) members: Arc<Members>,
+    pub(crate) tickets: Arc<Tickets>,
+    pub(crate) joins: Arc<Joins>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) verifier: Arc<Verifier>,
+    pub(crate) checkpoints: Arc<Checkpoints>,
+    pub(crate) upgrades: Arc<Upgrades>,
+    pub(crate) restores: Arc<Restores>,
+    pub(crate) skips: Arc<Skips>,
+    pub(crate) divergence: Arc<Divergence>,
+    pub(crate) configurator: Arc<Configurator>,
+    pub(crate) monitor: Arc<Monitor>,
+    pub(crate) reporter: Arc<Reporter>,
+    pub(crate) scraper: Arc<Scraper>,
+    pub(crate) leaderships: Arc<Leaderships>,
+    pub(crate) spreader: Arc<Spreader>,
+}
+
+impl Owners {
+    pub(crate) fn new(parts: Parts) -> Arc<Self> {
+        let turns = Arc::new(Turns::default());
+        let features = Features::new(&parts);
+        let clocks = Clocks::new(&parts);
+        let throttle = Throttle::new(&parts);
+        let certificates = Certificates::new(&parts);
+        let tokenless = Tokenless::new(&parts, &features);
+        let snapshots = Snapshots::new(&parts);
+        let verifier = Verifier::new(&parts, &snapshots);
+        let monitor = Monitor::new(&parts, &clocks);
+        let leaderships = Leaderships::new(&parts);
+        Arc::new(Self {
+            rewinds: Rewinds::new(&parts, &features, &clocks),
+            commands: Commands::new(&parts, &throttle),
+            queries: Queries::new(&parts, &throttle),
+            rotation: Rotation::new(&parts, &certificates, &tokenless),
+            tokens: Tokens::new(&parts, &features, &certificates, &tokenless),
+            tenants: Tenants::new(&parts, &tokenless),
+            audit: Audit::new(&parts, &tokenless),
+            roster: Roster::new(&parts),
+            members: Members::new(&parts, &features),
+            tickets: Tickets::new(&parts, &certificates),
+            joins: Joins::new(&parts, &features, &certificates),
+            catalog: Catalog::new(&parts, &tokenless),
+            lifecycle: Lifecycle::new(&parts, &features),
+            checkpoints: Checkpoints::new(&parts, &verifier),
+            upgrades: Upgrades::new(&parts, &turns, &verifier),
+            restores: Restores::new(&parts, &turns),
+            skips: Skips::new(&parts),
+            divergence: Divergence::new(&parts),
+            configurator: Configurator::new(&parts),
+            reporter: Reporter::new(&parts, &clocks),
+            scraper: Scraper::new(&parts),
+            spreader: Spreader::new(&parts, &monitor, &leaderships),
+            features,
+            clocks,
+            certificates,
+            tokenless,
+            snapshots,
+            verifier,
+            monitor,
+            leaderships,
+            parts,
+        })
+    }
+}

@@ -1,0 +1,4 @@
+//! Brings replicas back that stand still or have diverged.
+
+pub(super) mod divergence;
+pub(super) mod skips;

@@ -1,0 +1,309 @@
+//! Compares the chains of the fsms that this node leads with those of the other replicas, and brings them the rulings.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::{Code, Trust, Trusted};
+use coracle_driver::Event;
+use coracle_driver::divergence::{
+    self, Comparisons, Finding, Ruling, Testimonies, Testimony, compared_nodes,
+};
+use coracle_driver::task::{HostEntry, Task};
+use coracle_proto::{GroupId, Index, NodeId};
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+use crate::api::ApiError;
+use crate::server::clock::Clock;
+use crate::server::consensus::Inbox;
+use crate::server::fsms::Fsms;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why, request};
+
+/// Groups that one call asks about.
+const MAX_QUESTIONS: usize = 1024;
+/// For a node to answer. The next round asks again.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// While nothing happens, one round in so many is held: it costs something for every group that this node leads.
+const CALM_ROUNDS: usize = 5;
+/// With many groups, one round for so many of them is left out instead.
+const GROUPS_PER_CALM_ROUND: usize = 16;
+/// Rounds that are held after something has happened. The second compares what the first has seen applied.
+const ROUNDS_AFTER: usize = 2;
+
+/// Counts the rounds since anything has happened.
+#[derive(Debug, Default)]
+struct Calm(usize);
+
+impl Calm {
+    fn disturb(&mut self) {
+        self.0 = 0;
+    }
+
+    fn skips_round(&mut self, groups: usize) -> bool {
+        self.0 += 1;
+        let rounds = CALM_ROUNDS.max(groups / GROUPS_PER_CALM_ROUND);
+        self.0 > ROUNDS_AFTER && !self.0.is_multiple_of(rounds)
+    }
+}
+
+/// Which nodes are asked about which groups, at which index.
+type Questions = BTreeMap<NodeId, Vec<(GroupId, Index)>>;
+
+/// Finds replicas that have diverged, and has them follow the rulings.
+#[derive(Debug)]
+pub(crate) struct Divergence {
+    node: NodeId,
+    known: Arc<Known>,
+    inbox: Inbox,
+    peers: Arc<Peers>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    fsms: Arc<Fsms>,
+}
+
+impl Divergence {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            fsms: Arc::clone(&parts.fsms),
+        })
+    }
+
+    /// Compares again and again, until the node stops.
+    pub(crate) async fn compare_chains(self: Arc<Self>) {
+        let (clock, mut comparisons, mut reached) =
+            (Clock::start(), Comparisons::default(), Vec::new());
+        let (mut calm, mut groups) = (Calm::default(), 0);
+        loop {
+            sleep(Comparisons::INTERVAL).await;
+            let mut reaches = self.peers.transport.peers();
+            reaches.retain(|node| self.peers.reaches(*node));
+            if std::mem::replace(&mut reached, reaches) != reached {
+                comparisons.peers_changed();
+                calm.disturb();
+            }
+            if self.known.take_stirred() {
+                calm.disturb();
+            }
+            if calm.skips_round(groups) {
+                continue;
+            }
+            let led = self.known.led_workers();
+            groups = led.len();
+            let due = comparisons.due(clock.now(), led.iter().map(AsRef::as_ref));
+            for due in due.chunks(MAX_QUESTIONS) {
+                if !self.compare(&mut comparisons, clock, due.to_vec()).await {
+                    calm.disturb();
+                }
+            }
+        }
+    }
+
+    /// Returns whether all that answered have agreed.
+    async fn compare(
+        &self,
+        comparisons: &mut Comparisons,
+        clock: Clock,
+        due: Vec<(GroupId, Index)>,
+    ) -> bool {
+        let with_members = self.inbox.look(|node| {
+            let add = |(group, index)| Some((group, index, node.status(group)?.raft.configuration));
+            due.into_iter().filter_map(add).collect::<Vec<_>>()
+        });
+        let due = with_members.await.unwrap_or_default();
+        let mut questions = Questions::new();
+        for (group, index, configuration) in &due {
+            for node in compared_nodes(configuration) {
+                questions.entry(node).or_default().push((*group, *index));
+            }
+        }
+        let (mut answers, mut told) = (self.hear(questions).await, Vec::new());
+        let agreed = answers.values().all(agree);
+        for (group, index, configuration) in due {
+            let (Some(own), Some(said)) = (self.known.worker(group), answers.remove(&group)) else {
+                continue;
+            };
+            if comparisons.heard(clock.now(), &own, index, &said) {
+                self.inbox.push(Event::ProposeHost {
+                    group,
+                    entry: HostEntry::Checkpoint,
+                    waiter: None,
+                });
+            }
+            let rulings = divergence::judge(index, &configuration, &said).into_iter();
+            told.extend(
+                rulings.map(|(node, ruling)| {
+                    self.bring(node, group, ruling, Instant::now() + PATIENCE)
+                }),
+            );
+        }
+        // The next round finds out who was not reached.
+        join_all(told).await;
+        agreed
+    }
+
+    async fn hear(&self, questions: Questions) -> BTreeMap<GroupId, Testimonies> {
+        let ask = |(node, at): (NodeId, Vec<_>)| async move {
+            if node == self.node {
+                return (node, self.testify(&at));
+            }
+            match self
+                .peers
+                .ask(node, request::Testify { at }, Instant::now() + PATIENCE)
+                .await
+            {
+                Ok(said) => (node, said),
+                // It is down, or runs an older release.
+                Err(_) => (node, Vec::new()),
+            }
+        };
+        let reached = questions
+            .into_iter()
+            .filter(|(node, _)| self.peers.reaches(*node));
+        let mut answers = BTreeMap::<_, Testimonies>::new();
+        for (node, said) in join_all(reached.map(ask)).await {
+            for (group, testimony) in said {
+                answers.entry(group).or_default().insert(node, testimony);
+            }
+        }
+        answers
+    }
+
+    pub(crate) fn testify(&self, at: &[(GroupId, Index)]) -> Vec<(GroupId, Testimony)> {
+        let say = |&(group, index)| Some((group, self.fsms.testimony(group, index)?));
+        at.iter().take(MAX_QUESTIONS).filter_map(say).collect()
+    }
+
+    async fn bring(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        ruling: Ruling,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let follows = match ruling.finding {
+            Finding::Right | Finding::Reinstated => "may go on",
+            Finding::Outvoted(_) => "is outvoted",
+            Finding::Undecided => "has to stop",
+        };
+        warn!(%group, index = ruling.index, "the replicas of an fsm have diverged, and {node} {follows}");
+        match node == self.node {
+            true => self.rule_here(group, ruling, deadline).await,
+            false => {
+                self.peers
+                    .ask(node, request::Rule { group, ruling }, deadline)
+                    .await
+            }
+        }
+    }
+
+    /// Gives the worker a ruling, and waits until that has taken effect.
+    pub(crate) async fn rule_here(
+        &self,
+        group: GroupId,
+        ruling: Ruling,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        if group == GroupId::SYSTEM || self.fsms.tell(group, Task::Rule(ruling)).is_some() {
+            return Err(Why::NotHosted.into());
+        }
+        let overruled = || {
+            Failure::not_applied(
+                Code::Conflict,
+                "another state was chosen at the same time: see `coracle status`",
+            )
+        };
+        let ended = || match (
+            ruling.finding,
+            self.known.quarantine(group).map(|it| it.is_outvoted()),
+        ) {
+            (Finding::Right | Finding::Reinstated, None)
+            | (Finding::Outvoted(_), Some(true))
+            | (Finding::Undecided, Some(_)) => Some(Ok(())),
+            (Finding::Right, Some(true)) => Some(Err(overruled())),
+            (Finding::Outvoted(_), None) if ruling.own.is_none() => Some(Err(overruled())),
+            _ => None,
+        };
+        self.known.until(deadline, ended).await.ok_or(Why::Late)?
+    }
+
+    pub(crate) async fn trust(
+        &self,
+        name: String,
+        trust: Trust,
+        deadline: Instant,
+    ) -> Result<Trusted, ApiError> {
+        let group = self.router.group_of(&name, deadline).await?;
+        let outvoted = self.choose(group, NodeId(trust.node), deadline).await?;
+        Ok(Trusted { outvoted })
+    }
+
+    /// Has the state of one node count, and says which replicas give theirs up. It needs no leader.
+    async fn choose(
+        &self,
+        group: GroupId,
+        chosen: NodeId,
+        deadline: Instant,
+    ) -> Result<Vec<u64>, Failure> {
+        let configuration = self
+            .inbox
+            .status(group)
+            .await
+            .ok_or_else(|| self.replicas.not_hosted(group))?
+            .raft
+            .configuration;
+        let nodes = compared_nodes(&configuration).into_iter();
+        let mut answers = self
+            .hear(nodes.map(|node| (node, vec![(group, 0)])).collect())
+            .await;
+        let said = answers.remove(&group).unwrap_or_default();
+        let rulings = divergence::trust(chosen, &configuration, &said);
+        let rulings =
+            rulings.map_err(|error| Failure::not_applied(Code::Conflict, error.to_string()))?;
+        for (node, ruling) in &rulings {
+            self.bring(*node, group, *ruling, deadline).await?;
+        }
+        Ok(rulings
+            .iter()
+            .map(|(node, _)| node.0)
+            .filter(|node| *node != chosen.0)
+            .collect())
+    }
+}
+
+fn agree(said: &Testimonies) -> bool {
+    let head = said.values().find_map(|it| it.head);
+    said.values()
+        .all(|it| it.head == head && it.quarantine.is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_are_rare_only_while_nothing_happens() {
+        let held = |calm: &mut Calm| Vec::from_iter((1..=11).filter(|_| !calm.skips_round(3)));
+        let mut calm = Calm::default();
+        assert_eq!(held(&mut calm), [1, 2, 5, 10]);
+        assert_eq!(held(&mut calm), [4, 9]);
+        calm.disturb();
+        assert_eq!(held(&mut calm), [1, 2, 5, 10]);
+        calm.disturb();
+        let of_many = (1..=250).filter(|_| !calm.skips_round(1600));
+        assert_eq!(Vec::from_iter(of_many), [1, 2, 100, 200]);
+    }
+}

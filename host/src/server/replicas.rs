@@ -1,0 +1,320 @@
+//! The replicas on this node: what is proposed to them, and what is waited for. No other node is asked here.
+
+use std::sync::Arc;
+
+use coracle_client::{Code, FsmState, Outcome};
+use coracle_driver::directory::{DirectoryCommand, Refusal};
+use coracle_driver::fsm::{MAX_FAILURES, WorkerState, WorkerStatus};
+use coracle_driver::task::{Command, HostEntry};
+use coracle_driver::{Event, Proposal};
+use coracle_proto::{GroupId, Index, NodeId, ReadMode};
+use tokio::time::{Instant, timeout_at};
+
+use crate::metrics::{Ended, Metrics};
+use crate::server::consensus::Inbox;
+use crate::server::known::Known;
+use crate::server::rpc::reply::{Applied, CallReply, Entered, RunReply};
+use crate::server::rpc::{Failure, Reply, Why, request};
+
+const RETIRED: &str = "the fsm is retired";
+
+/// The replicas of all groups that this node hosts.
+#[derive(Debug)]
+pub(crate) struct Replicas {
+    node: NodeId,
+    known: Arc<Known>,
+    inbox: Inbox,
+    metrics: Arc<Metrics>,
+}
+
+impl Replicas {
+    pub(crate) fn new(
+        node: NodeId,
+        known: Arc<Known>,
+        inbox: Inbox,
+        metrics: Arc<Metrics>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node,
+            known,
+            inbox,
+            metrics,
+        })
+    }
+
+    /// Refuses what only the leader can do.
+    pub(crate) fn check_leads(&self, group: GroupId) -> Result<(), Failure> {
+        let leader = self.known.leader(group);
+        if leader == Some(self.node) {
+            return Ok(());
+        }
+        Err(Failure {
+            leader: leader.map(|leader| leader.0),
+            ..Why::NotLeader.into()
+        })
+    }
+
+    /// Refuses early what an fsm that does not serve would never answer.
+    pub(crate) fn check_serving(&self, group: GroupId) -> Result<(), Failure> {
+        let status = self.known.worker(group);
+        let cause = match status.as_ref().map(|it| &it.state) {
+            Some(state @ (WorkerState::Halted { .. } | WorkerState::Quarantined(_))) => {
+                describe(state)
+            }
+            Some(WorkerState::Retired) => RETIRED.into(),
+            _ => return Ok(()),
+        };
+        match self.known.leader(group) == Some(self.node) {
+            true => Err(Why::Ended { cause }.into()),
+            false => Ok(()),
+        }
+    }
+
+    /// The replicas of a retired fsm go at any moment. A further entry might never be applied, and its client would be
+    /// left in doubt.
+    fn check_not_retired(&self, group: GroupId) -> Result<(), Failure> {
+        let status = self.known.worker(group);
+        if status.is_some_and(|it| it.state == WorkerState::Retired) {
+            let cause = RETIRED.into();
+            return Err(Why::Ended { cause }.into());
+        }
+        Ok(())
+    }
+
+    /// Why a group has no worker here.
+    pub(crate) fn not_hosted(&self, group: GroupId) -> Failure {
+        let directory = self.known.directory();
+        let fsm = directory.fsm_of(group);
+        let Some((name, fsm)) = fsm.filter(|(_, fsm)| self.known.is_elsewhere(&directory, fsm))
+        else {
+            return Why::NotHosted.into();
+        };
+        let wanted = directory.wanted(fsm);
+        let nodes = wanted.voters.iter().chain(&wanted.learners);
+        Why::Elsewhere {
+            fsm: name.to_owned(),
+            node: self.node.0,
+            nodes: nodes.map(|node| node.0).collect(),
+        }
+        .into()
+    }
+
+    /// Puts commands into a group's log and waits for their outcome.
+    pub(crate) async fn propose<T: Reply>(
+        &self,
+        group: GroupId,
+        proposal: Proposal,
+        deadline: Instant,
+    ) -> Result<T, Failure> {
+        let (commands, began) = (proposal.bodies().len(), std::time::Instant::now());
+        let proposed = self.inbox.ask(deadline, |waiter| Event::Propose {
+            group,
+            proposal,
+            waiter,
+        });
+        let result = proposed.await;
+        self.count(&result, commands, began);
+        T::from_wire(result?)
+    }
+
+    fn count(
+        &self,
+        result: &Result<CallReply, Failure>,
+        mut commands: usize,
+        began: std::time::Instant,
+    ) {
+        let (ended, replayed) = match result {
+            Ok(CallReply::Applied { replayed, .. }) => (Ended::Applied, usize::from(*replayed)),
+            Ok(CallReply::Run { each, .. }) => {
+                let count = |is: fn(&&RunReply) -> bool| each.iter().filter(is).count();
+                let failed = count(|it| matches!(it, RunReply::Failed(..)));
+                self.metrics.raft.proposed(Ended::NotApplied, failed);
+                commands = each.len() - failed;
+                (
+                    Ended::Applied,
+                    count(|it| matches!(it, RunReply::Ok { replayed: true, .. })),
+                )
+            }
+            Ok(_) => (Ended::Applied, 0),
+            Err(failure) if failure.code() == Code::NotLeader => return,
+            Err(failure) => {
+                let ended = match failure.outcome() {
+                    Outcome::Applied => Ended::Applied,
+                    Outcome::NotApplied => Ended::NotApplied,
+                    Outcome::Unknown => Ended::Unknown,
+                };
+                (ended, usize::from(failure.replayed))
+            }
+        };
+        self.metrics.raft.proposed(ended, commands);
+        self.metrics.api.replays.inc_by(replayed as u64);
+        // One that has failed in the guest was committed too.
+        let was_committed = result.as_ref().err().is_none_or(|it| it.index.is_some());
+        if ended == Ended::Applied || was_committed {
+            let took = began.elapsed().as_secs_f64();
+            self.metrics.raft.commit_latency.observe(took);
+        }
+    }
+
+    /// Applies a command of the directory; this node must lead group 0.
+    pub(crate) async fn directory_here(
+        &self,
+        command: &DirectoryCommand,
+        deadline: Instant,
+    ) -> Result<Applied, Failure> {
+        let command = command.encode();
+        let applied = self.encoded_here(request::Directory { command }, deadline);
+        applied.await.map_err(directory_refusal)
+    }
+
+    /// Applies a command of the directory as it travels. A refusal stays the bytes that the directory has answered.
+    pub(crate) async fn encoded_here(
+        &self,
+        request: request::Directory,
+        deadline: Instant,
+    ) -> Result<Applied, Failure> {
+        self.check_serving(GroupId::SYSTEM)?;
+        let command = Command {
+            body: request.command.into(),
+            key: None,
+            caller: None,
+        };
+        self.propose(GroupId::SYSTEM, Proposal::Command(command), deadline)
+            .await
+    }
+
+    /// Puts a host entry into a group's log and waits for its outcome.
+    pub(crate) async fn host_entry(
+        &self,
+        group: GroupId,
+        entry: HostEntry,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        if entry != HostEntry::Retire {
+            self.check_not_retired(group)?;
+        }
+        self.inbox
+            .ask(deadline, |waiter| Event::ProposeHost {
+                group,
+                entry,
+                waiter: Some(waiter),
+            })
+            .await
+    }
+
+    /// Confirms that this node leads, and waits until what was committed by then is applied.
+    pub(crate) async fn read_point(
+        &self,
+        group: GroupId,
+        mode: ReadMode,
+        deadline: Instant,
+    ) -> Result<Index, Failure> {
+        let read = self.inbox.ask(deadline, |waiter| Event::Read {
+            group,
+            mode,
+            waiter,
+        });
+        read.await
+    }
+
+    /// Answers a request for a read point.
+    pub(crate) async fn read_point_here(
+        &self,
+        request: request::ReadPoint,
+        deadline: Instant,
+    ) -> Result<Index, Failure> {
+        let mode = match request.lease {
+            true => ReadMode::Lease,
+            false => ReadMode::Index,
+        };
+        self.read_point(request.group, mode, deadline).await
+    }
+
+    /// Waits until this node has applied `index` of a group.
+    pub(crate) async fn wait_applied(
+        &self,
+        group: GroupId,
+        index: Index,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let status = self.known.watch_worker(group);
+        let mut status = status.ok_or_else(|| self.not_hosted(group))?;
+        let ready = status.wait_for(|status| {
+            let waits = matches!(status.state, WorkerState::Starting | WorkerState::Running);
+            let waits = waits || is_waiting(&status.state);
+            !waits || status.applied >= index
+        });
+        let (applied, state) = match timeout_at(deadline, ready).await {
+            Ok(Ok(status)) => (status.applied, status.state.clone()),
+            Ok(Err(_)) => return Err(Why::NotHosted.into()),
+            Err(_) => return Err(Why::Behind { index }.into()),
+        };
+        if applied < index {
+            let cause = describe(&state);
+            return Err(Why::Stuck { applied, cause }.into());
+        }
+        Ok(())
+    }
+}
+
+/// Reads what the directory says when it refuses a command.
+pub(crate) fn directory_refusal(failure: Failure) -> Failure {
+    let why = match failure.why {
+        Why::Refused { reply } => {
+            Refusal::decode(&reply).map_or(Why::Refused { reply }, Why::Directory)
+        }
+        why => why,
+    };
+    Failure { why, ..failure }
+}
+
+fn is_waiting(state: &WorkerState) -> bool {
+    matches!(
+        state,
+        WorkerState::WaitingForPlugin { .. }
+            | WorkerState::WaitingForSnapshot { .. }
+            | WorkerState::WaitingForRoom { .. }
+    )
+}
+
+/// What keeps a worker from applying, for people.
+pub(crate) fn describe(state: &WorkerState) -> String {
+    match state {
+        WorkerState::Starting => "it is starting".to_owned(),
+        WorkerState::Running => "it runs".to_owned(),
+        WorkerState::Failed { reason } => {
+            let reason = reason.lines().next().unwrap_or_default();
+            format!("it never started: {reason}")
+        }
+        WorkerState::Halted { reason } => format!("it is halted on this node: {reason}"),
+        WorkerState::Quarantined(why) => format!("it is quarantined: {why}"),
+        WorkerState::Retired => "it is retired".to_owned(),
+        WorkerState::WaitingForPlugin { plugin } => format!("it waits for the plugin {plugin}"),
+        WorkerState::WaitingForRoom { reason } => {
+            format!("it waits for room on this node: {reason}")
+        }
+        WorkerState::WaitingForSnapshot { reason, .. } => {
+            format!("it waits for another node's snapshot: {reason}")
+        }
+        WorkerState::WaitingForUpgrade { reason } => {
+            format!("it waits for a newer build of the node: {reason}")
+        }
+    }
+}
+
+/// The state of a worker in the words of the interface.
+pub(crate) fn state_of(status: &WorkerStatus) -> FsmState {
+    match &status.state {
+        WorkerState::Running if status.failures >= MAX_FAILURES => FsmState::Suspended,
+        WorkerState::Starting => FsmState::Starting,
+        WorkerState::Running => FsmState::Running,
+        WorkerState::WaitingForPlugin { .. } => FsmState::AwaitingPlugin,
+        WorkerState::WaitingForRoom { .. }
+        | WorkerState::WaitingForSnapshot { .. }
+        | WorkerState::WaitingForUpgrade { .. } => FsmState::Waiting,
+        WorkerState::Failed { .. } | WorkerState::Halted { .. } => FsmState::Halted,
+        WorkerState::Quarantined(it) if it.is_outvoted() => FsmState::Quarantined,
+        WorkerState::Quarantined(_) => FsmState::Diverged,
+        WorkerState::Retired => FsmState::Retired,
+    }
+}

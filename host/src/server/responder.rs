@@ -1,0 +1,264 @@
+//! What this node does when a peer speaks.
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use coracle_client::{Code, Happening};
+use coracle_contract::Digest;
+use coracle_driver::steward::has_left;
+use coracle_driver::timekeeper::Timekeeper;
+use coracle_driver::{Event, SnapshotError, SnapshotStore as _};
+use coracle_proto::{Envelope, GroupId, NodeId};
+use coracle_transport::{BoxFuture, BulkReader, BulkSource, BytesSource, Handler, Refusal};
+use tokio::time::Instant;
+use tracing::{debug, info};
+
+use crate::server::consensus::Inbox;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::library::plugins::PluginError;
+use crate::server::library::transfers::{SnapshotSource, blocking};
+use crate::server::owners::Owners;
+use crate::server::parts::Parts;
+use crate::server::rpc::bulk::Bulk;
+use crate::server::rpc::reply::{CallReply, Certificate, Unwilling};
+use crate::server::rpc::wire::encode_result;
+use crate::server::rpc::{Call, Failure, Reply as _, Request, Why, request};
+
+/// Time a peer's call may take here. The peer's own deadline is usually earlier.
+const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Receives what peers send.
+#[derive(Debug)]
+pub(crate) struct Responder {
+    inbox: Inbox,
+    known: Arc<Known>,
+    /// They are there a moment later, since they call peers themselves.
+    owners: OnceLock<Weak<Owners>>,
+    /// The runtime that serves clients, also those whose requests a peer brings.
+    clients: tokio::runtime::Handle,
+}
+
+impl Responder {
+    pub(crate) fn new(inbox: Inbox, known: Arc<Known>) -> Arc<Self> {
+        Arc::new(Self {
+            inbox,
+            known,
+            owners: OnceLock::new(),
+            clients: tokio::runtime::Handle::current(),
+        })
+    }
+
+    /// From now on requests are served. Only the first call counts.
+    pub(crate) fn serve_with(&self, owners: &Arc<Owners>) {
+        self.owners.get_or_init(|| Arc::downgrade(owners));
+    }
+
+    fn owners(&self) -> Option<Arc<Owners>> {
+        self.owners.get()?.upgrade()
+    }
+}
+
+impl Handler for Responder {
+    fn received(&self, from: NodeId, envelopes: Vec<Envelope>) {
+        if !self.inbox.receive(envelopes) {
+            debug!(%from, "messages dropped: the node is overloaded");
+        }
+    }
+
+    fn peer_zone(&self, node: NodeId, zone: Option<String>) {
+        self.inbox.push(Event::Zone { node, zone });
+    }
+
+    fn peer_up(&self, node: NodeId) {
+        info!(peer = %node, "connected");
+        self.known.tell_all(Happening::PeerUp { peer: node.0 });
+        self.inbox.push(Event::PeerUp(node));
+        self.known.announce();
+    }
+
+    fn peer_down(&self, node: NodeId) {
+        info!(peer = %node, "connection lost");
+        self.known.tell_all(Happening::PeerDown { peer: node.0 });
+        self.inbox.push(Event::PeerDown(node));
+    }
+
+    fn accepts(&self, node: NodeId) -> Result<(), Refusal> {
+        let directory = self.known.latest_directory();
+        let system = self.known.worker(GroupId::SYSTEM);
+        match system.is_some_and(|system| has_left(node, &directory, &system)) {
+            true => Err(Refusal::Removed),
+            false => Ok(()),
+        }
+    }
+
+    fn join(&self, request: Bytes, exporter: [u8; 32], outdated: bool) -> BoxFuture<Bytes> {
+        let owners = self.owners();
+        Box::pin(async move {
+            let Some(owners) = owners else {
+                return Bytes::new();
+            };
+            let stopped = owners.parts.alarm.stopped();
+            tokio::select! {
+                answer = owners.joins.answer(request, exporter, outdated) => answer,
+                () = stopped => Bytes::new(),
+            }
+        })
+    }
+
+    fn request(&self, from: NodeId, body: Bytes) -> BoxFuture<Bytes> {
+        let owners = self.owners();
+        let mut task = tokio::task::JoinSet::new();
+        let answer = async move {
+            let result = match (owners, Call::decode(&body)) {
+                (Some(owners), Ok(call)) => {
+                    let stopped = owners.parts.alarm.stopped();
+                    tokio::select! {
+                        result = execute(&owners, from, call) => result,
+                        () = stopped => Err(Why::Stopped.into()),
+                    }
+                }
+                (None, _) => Err(Why::Stopping.into()),
+                (_, Err(reason)) => {
+                    let detail = format!("a call of {from}: {reason}");
+                    Err(Failure::not_applied(Code::BadRequest, detail))
+                }
+            };
+            encode_result(&result)
+        };
+        task.spawn_on(answer, &self.clients);
+        Box::pin(async move {
+            let answer = task.join_next().await.and_then(Result::ok);
+            answer.unwrap_or_else(|| encode_result(&Err(Why::Stopped.into())))
+        })
+    }
+
+    fn bulk(
+        &self,
+        from: NodeId,
+        header: Bytes,
+        reader: BulkReader,
+    ) -> BoxFuture<Result<Bytes, String>> {
+        let owners = self.owners();
+        Box::pin(async move {
+            let owners = owners.ok_or("the node is stopping")?;
+            match Bulk::decode(&header)? {
+                Bulk::Snapshot(offer) => {
+                    let stopped = owners.parts.alarm.stopped();
+                    tokio::select! {
+                        result = owners.parts.transfers.receive(from, offer, reader) => result,
+                        () = stopped => Err("the node is stopping".to_owned()),
+                    }
+                }
+                Bulk::Plugin { .. } | Bulk::Newest { .. } | Bulk::Image { .. } => {
+                    Err("this is fetched, not sent".to_owned())
+                }
+            }
+        })
+    }
+
+    fn bulk_fetch(
+        &self,
+        _from: NodeId,
+        header: Bytes,
+    ) -> BoxFuture<Result<Box<dyn BulkSource>, String>> {
+        let owners = self.owners();
+        Box::pin(async move {
+            let owners = owners.ok_or("the node is stopping")?;
+            match Bulk::decode(&header)? {
+                Bulk::Newest { group, at_least } => {
+                    owners.parts.transfers.give(GroupId(group), at_least).await
+                }
+                Bulk::Plugin { digest } => {
+                    blocking(move || give_plugin(&owners.parts.library, digest)).await
+                }
+                Bulk::Image { digest } => {
+                    blocking(move || give_image(&owners.parts.library, digest)).await
+                }
+                Bulk::Snapshot(_) => Err("snapshots are sent, not fetched".to_owned()),
+            }
+        })
+    }
+}
+
+/// Gives a request of the node `from` to its owner. `NotLeader` if another node should have it.
+async fn execute(owners: &Owners, from: NodeId, call: Call) -> Result<CallReply, Failure> {
+    /// Like `match`, and each arm has to give the reply of its request.
+    macro_rules! reply {
+        ($($name:ident($request:pat) => $reply:expr,)*) => {
+            match call {
+                $(Call::$name($request) => <request::$name as Request>::Reply::into_wire($reply),)*
+            }
+        };
+    }
+    let (parts, deadline) = (&owners.parts, Instant::now() + CALL_TIMEOUT);
+    Ok(reply! {
+        Apply(it) => owners.commands.apply_here(it, deadline).await?,
+        Run(it) => owners.commands.run_here(it, deadline).await?,
+        OpenSession(it) => owners.commands.open_here(it, deadline).await?,
+        Query(it) => owners.queries.query_here(it, deadline).await?,
+        ReadPoint(it) => parts.replicas.read_point_here(it, deadline).await?,
+        Directory(it) => parts.replicas.encoded_here(it, deadline).await?,
+
+        CreateFsm(it) => owners.lifecycle.create_here(it, 0, deadline).await?,
+        CreateFsmAbove(it) => owners.lifecycle.create_here(it.fsm, it.base, deadline).await?,
+        RemoveFsm(it) => owners.lifecycle.remove_here(it, deadline).await?,
+        Upgrade(it) => owners.upgrades.upgrade_here(it, deadline).await?,
+        SetLimits(it) => owners.upgrades.limit_here(it, deadline).await?,
+        Checkpoint(it) => owners.checkpoints.checkpoint_here(it.group, deadline).await?,
+        Export(it) => owners.checkpoints.export_here(it.group, deadline).await?,
+        Restore(it) => owners.restores.restore_here(it, deadline).await?,
+        StageImage(it) => parts.library.image_here(it.image, &[it.from]).await.map(drop)?,
+        Stage(it) => owners.catalog.stage_here(it, deadline).await?,
+        Staging(it) => owners.catalog.staged_here(&it.plugin),
+
+        Member(it) => owners.members.change_here(it, deadline).await?,
+        Join(it) => owners.joins.admit_here(it, deadline).await?,
+        Moved(it) => moved(parts, from, &it.quic)?,
+
+        Identity(_) => owners.certificates.identity()?,
+        AuthorityKey(_) => owners.certificates.share_authority(from)?,
+        Certify(it) => Certificate(owners.certificates.certify(from, &it.csr)?),
+        CertifyClient(it) => owners.certificates.certify_client_here(&it.csr)?,
+        ReplaceAuthority(_) => owners.rotation.replace_authority_here(deadline).await?,
+        FinishAuthority(it) => owners.rotation.finish_authority_here(it.force, deadline).await?,
+
+        Skip(it) => owners.skips.skip_here(it, deadline).await?,
+        IsStuck(it) => owners.skips.check_stuck(it.group, it.index).await?,
+        Testify(it) => owners.divergence.testify(&it.at),
+        Rule(it) => owners.divergence.rule_here(it.group, it.ruling, deadline).await?,
+
+        Clock(_) => parts.known.time.with(Timekeeper::tell),
+        AcceptClock(it) => owners.rewinds.accept_here(it.back_only),
+        Rewind(it) => owners.rewinds.rewind_here(it, deadline).await?,
+
+        Transfer(it) => owners.leaderships.transfer_here(it.group, it.to, deadline).await?,
+        Draining(_) => Unwilling(parts.fitness.is_unwilling()),
+        Health(_) => owners.monitor.tell_health(),
+        Configure(it) => owners.configurator.configure_here(&it.set).await?,
+    })
+}
+
+/// A peer says where it is reached. Its certificate proves that it is the one; the
+/// directory follows.
+fn moved(parts: &Parts, node: NodeId, quic: &str) -> Result<(), Failure> {
+    let address = quic.parse().map_err(|_| {
+        let detail = format!("{quic:?} is not an address");
+        Failure::not_applied(Code::BadRequest, detail)
+    })?;
+    parts.peers.note_told(node, address);
+    parts.known.announce();
+    Ok(())
+}
+
+fn give_plugin(library: &Library, digest: Digest) -> Result<Box<dyn BulkSource>, PluginError> {
+    let bytes = library.plugins.read(digest)?;
+    Ok(Box::new(BytesSource::new(bytes)))
+}
+
+fn give_image(library: &Library, digest: Digest) -> Result<Box<dyn BulkSource>, SnapshotError> {
+    let image = library.files.image(&digest)?;
+    let reader = library.files.open_image(&digest)?;
+    Ok(Box::new(SnapshotSource::new(reader, image.last, digest)))
+}

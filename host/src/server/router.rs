@@ -1,0 +1,296 @@
+//! Decides where a request is carried out: here, or by one hop at the leader of its group. Whoever brings a request also brings
+//! the function that carries it out here, so the router knows nothing of what is above it.
+
+mod retry;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant as StdInstant};
+
+use coracle_client::{Code, Outcome};
+use coracle_driver::directory::{DirectoryCommand, Fsm};
+use coracle_proto::{GroupId, Index, NodeId};
+use tokio::time::{Instant, timeout_at};
+
+use self::retry::{may_retry, no_leader, settle};
+use crate::metrics::Metrics;
+use crate::server::known::Known;
+use crate::server::peers::Peers;
+use crate::server::replicas::{Replicas, directory_refusal};
+use crate::server::rpc::reply::{Applied, CallReply};
+use crate::server::rpc::{Call, Failure, Reply as _, Request, Why, request};
+
+/// Between two tries while no leader is known or none can be reached.
+const RETRY_PAUSE: Duration = Duration::from_millis(30);
+
+/// An attempt that is begun with less time than this would more likely end in doubt than in an
+/// answer.
+const SHORTEST_ATTEMPT: Duration = Duration::from_millis(250);
+
+/// Without any leader for so long, a client is told, however long it would wait: the nodes need
+/// their operator more than patience.
+const LEADERLESS_PATIENCE: Duration = Duration::from_secs(15);
+
+/// Brings requests to the leaders of their groups, and looks up what has to be current.
+#[derive(Debug)]
+pub(crate) struct Router {
+    node: NodeId,
+    known: Arc<Known>,
+    peers: Arc<Peers>,
+    replicas: Arc<Replicas>,
+    metrics: Arc<Metrics>,
+}
+
+impl Router {
+    pub(crate) fn new(
+        node: NodeId,
+        known: Arc<Known>,
+        peers: Arc<Peers>,
+        replicas: Arc<Replicas>,
+        metrics: Arc<Metrics>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node,
+            known,
+            peers,
+            replicas,
+            metrics,
+        })
+    }
+
+    /// Runs a request at the leader of its group, trying again for as long as it has certainly not happened and there is time.
+    /// `here` carries it out on this node, and fails with `NotLeader` if another should.
+    pub(crate) async fn at_leader<R, F>(
+        &self,
+        request: R,
+        deadline: Instant,
+        here: impl Fn(R) -> F,
+    ) -> Result<R::Reply, Failure>
+    where
+        R: Request,
+        F: Future<Output = Result<R::Reply, Failure>>,
+    {
+        self.go_on(request, None, deadline, here).await
+    }
+
+    /// [`at_leader`](Self::at_leader) for commands. Nearly all come to the leader and succeed at once, and need no more than that.
+    pub(crate) async fn propose<R, F>(
+        &self,
+        group: GroupId,
+        request: R,
+        deadline: Instant,
+        here: impl Fn(R) -> F,
+    ) -> Result<R::Reply, Failure>
+    where
+        R: Request,
+        F: Future<Output = Result<R::Reply, Failure>>,
+    {
+        let mut first = None;
+        if self.known.leader(group) == Some(self.node) {
+            match here(request.clone()).await {
+                Ok(reply) => return Ok(reply),
+                Err(failure) => first = Some(failure),
+            }
+        }
+        Box::pin(self.go_on(request, first, deadline, here)).await
+    }
+
+    /// `first`: how an attempt has failed that was made already.
+    async fn go_on<R, F>(
+        &self,
+        request: R,
+        mut first: Option<Failure>,
+        deadline: Instant,
+        here: impl Fn(R) -> F,
+    ) -> Result<R::Reply, Failure>
+    where
+        R: Request,
+        F: Future<Output = Result<R::Reply, Failure>>,
+    {
+        let call: Call = request.clone().into();
+        let attempt = || async {
+            match here(request.clone()).await {
+                Ok(reply) => Ok(reply.into_wire()),
+                Err(failure) => self.forward(&call, failure, deadline).await,
+            }
+        };
+        let mut last = None;
+        let mut open = None;
+        let patience = Instant::now() + LEADERLESS_PATIENCE;
+        loop {
+            let attempt = match first.take() {
+                Some(failure) => Ok(Err(failure)),
+                None => timeout_at(deadline, attempt()).await,
+            };
+            let failure = match attempt {
+                Ok(Ok(reply)) => return R::Reply::from_wire(reply),
+                Ok(Err(failure)) if may_retry(&call, &failure) => failure,
+                // What the log says of a run is in its answers, never in its failure.
+                Ok(Err(failure)) if matches!(call, Call::Run(_)) => {
+                    return Err(open.unwrap_or(failure));
+                }
+                Ok(Err(failure)) => return Err(settle(failure, open)),
+                Err(_) if call.is_read() => return Err(no_leader(last)),
+                Err(_) => return Err(Why::TooLong.into()),
+            };
+            if !call.is_read() && failure.outcome() == Outcome::Unknown {
+                open.get_or_insert(failure.clone());
+            }
+            if Instant::now() + RETRY_PAUSE + SHORTEST_ATTEMPT >= deadline.min(patience) {
+                return Err(settle(no_leader(Some(failure)), open));
+            }
+            last = Some(failure);
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Brings a call that has failed here to a node where it may succeed, if there is one.
+    async fn forward(
+        &self,
+        call: &Call,
+        failure: Failure,
+        deadline: Instant,
+    ) -> Result<CallReply, Failure> {
+        let is_not_leader = failure.code() == Code::NotLeader;
+        match failure.leader().filter(|_| is_not_leader) {
+            None => self.ask_member(call, failure, deadline).await,
+            Some(leader) if leader == self.node => Err(failure),
+            Some(leader) => {
+                self.metrics.api.forwarded.inc();
+                self.ask_leader(leader, call, deadline).await
+            }
+        }
+    }
+
+    /// An fsm that does not run on this node is served by those on which it does: one of them is
+    /// asked, or the leader that it names.
+    async fn ask_member(
+        &self,
+        call: &Call,
+        failure: Failure,
+        deadline: Instant,
+    ) -> Result<CallReply, Failure> {
+        let elsewhere = call.group().filter(|group| {
+            matches!(failure.code(), Code::Unavailable | Code::NotLeader)
+                && failure.outcome() == Outcome::NotApplied
+                && self.known.worker(*group).is_none()
+        });
+        let Some(member) = elsewhere.and_then(|group| self.member_of(group)) else {
+            return Err(failure);
+        };
+        match self.peers.send(member, call, deadline).await {
+            Err(failure) if failure.code() == Code::NotLeader => match failure.leader() {
+                Some(leader) if leader != member && leader != self.node => {
+                    self.peers.send(leader, call, deadline).await
+                }
+                _ => Err(failure),
+            },
+            result => result,
+        }
+    }
+
+    /// A node that runs the fsm of this group and can be reached.
+    fn member_of(&self, group: GroupId) -> Option<NodeId> {
+        let state = self.known.directory();
+        let (_, fsm) = state.fsm_of(group)?;
+        let members = fsm.members.as_ref();
+        let voters = members.map(|members| members.voters.iter().map(|id| id.node).collect());
+        let voters: Vec<NodeId> = voters.unwrap_or_else(|| fsm.nodes.clone());
+        let mut others = voters.into_iter().filter(|node| *node != self.node);
+        others.find(|node| self.peers.reaches(*node))
+    }
+
+    /// Asks the leader. A dead one is noticed by its silence, which takes seconds; what may be
+    /// asked twice does not wait for that once another leads.
+    async fn ask_leader(
+        &self,
+        leader: NodeId,
+        call: &Call,
+        deadline: Instant,
+    ) -> Result<CallReply, Failure> {
+        let asked = self.peers.send(leader, call, deadline);
+        match call.group().filter(|_| call.is_idempotent()) {
+            None => asked.await,
+            Some(group) => {
+                let another = || self.known.leader(group).filter(|next| *next != leader);
+                tokio::select! {
+                    result = asked => result,
+                    Some(next) = self.known.until(deadline, another) => {
+                        let (asked, leads) = (leader.0, next.0);
+                        Err(Why::Succeeded { asked, leads }.into())
+                    }
+                }
+            }
+        }
+    }
+
+    /// Has the leader of group 0 change the directory.
+    pub(crate) async fn submit(
+        &self,
+        command: &DirectoryCommand,
+        deadline: Instant,
+    ) -> Result<Applied, Failure> {
+        let command = command.encode();
+        let here = |it| self.replicas.encoded_here(it, deadline);
+        let result = self
+            .at_leader(request::Directory { command }, deadline, here)
+            .await;
+        result.map_err(directory_refusal)
+    }
+
+    /// Changes the directory, and waits until this node's copy of it says so.
+    pub(crate) async fn record(
+        &self,
+        command: DirectoryCommand,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let index = self.submit(&command, deadline).await?.index;
+        self.replicas
+            .wait_applied(GroupId::SYSTEM, index, deadline)
+            .await
+    }
+
+    /// A read point of the group: what was committed when its leader confirmed that it leads.
+    pub(crate) async fn confirm(
+        &self,
+        group: GroupId,
+        lease: bool,
+        deadline: Instant,
+    ) -> Result<Index, Failure> {
+        let (asked, began) = (self.known.freshness.now(), StdInstant::now());
+        let here = |it| self.replicas.read_point_here(it, deadline);
+        let index = self
+            .at_leader(request::ReadPoint { group, lease }, deadline, here)
+            .await?;
+        self.known.freshness.confirmed(group, index, asked);
+        let took = began.elapsed().as_secs_f64();
+        self.metrics.raft.read_index.observe(took);
+        Ok(index)
+    }
+
+    /// Waits until this node's copy of the directory holds all that was acknowledged by now.
+    pub(crate) async fn catch_up(&self, deadline: Instant) -> Result<(), Failure> {
+        let index = self.confirm(GroupId::SYSTEM, false, deadline).await?;
+        self.replicas
+            .wait_applied(GroupId::SYSTEM, index, deadline)
+            .await
+    }
+
+    /// An fsm by its name; asks the leader of group 0 before it says that there is none.
+    pub(crate) async fn resolve(&self, name: &str, deadline: Instant) -> Result<Fsm, Failure> {
+        if let Some(fsm) = self.known.directory().fsm(name) {
+            return Ok(fsm.clone());
+        }
+        self.catch_up(deadline).await?;
+        let fsm = self.known.directory().fsm(name).cloned();
+        let name = name.to_owned();
+        fsm.ok_or(Why::NoFsm { name }.into())
+    }
+
+    /// The group of an fsm, which is found as in [`resolve`](Self::resolve).
+    pub(crate) async fn group_of(&self, name: &str, deadline: Instant) -> Result<GroupId, Failure> {
+        match self.known.directory().fsm(name) {
+            Some(fsm) => Ok(fsm.group),
+            None => Ok(Box::pin(self.resolve(name, deadline)).await?.group),
+        }
+    }
+}

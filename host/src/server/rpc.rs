@@ -1,0 +1,25 @@
+//! What nodes ask of each other: requests, their replies and failures, and their bytes. Nothing here sends or serves them.
+
+pub(super) mod bulk;
+pub(super) mod failure;
+pub(super) mod reply;
+pub(super) mod request;
+pub(super) mod wire;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub(super) use self::failure::{Failure, Why};
+pub(super) use self::reply::Reply;
+pub(super) use self::request::{Call, Request};
+
+/// Bytes that no log may show.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Hidden(pub(crate) Vec<u8>);
+
+impl fmt::Debug for Hidden {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("hidden")
+    }
+}

@@ -1,0 +1,663 @@
+//! Why a call fails, as data: nodes send it to each other, and decide by it what is tried again. The
+//! sentences are made where a person reads them; nothing depends on their words.
+
+use std::fmt;
+
+use coracle_client::{Code, Outcome};
+use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, Limits, printable};
+use coracle_driver::directory::{Quota, Refusal};
+use coracle_driver::shares::Throttled;
+use coracle_driver::task::{Doubt, Step};
+use coracle_proto::{Index, NodeId};
+use serde::{Deserialize, Serialize};
+
+use crate::api::ApiError;
+
+/// A failed call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "Told", from = "Told")]
+pub(crate) struct Failure {
+    pub(crate) why: Why,
+    /// Who leads, where that matters and is known.
+    pub(crate) leader: Option<u64>,
+    /// The entry, where it was applied.
+    pub(crate) index: Option<Index>,
+    /// It is the outcome of an earlier command with the same key.
+    pub(crate) replayed: bool,
+    /// If the state machine failed: what its author should know.
+    pub(crate) detail: Option<Box<Explanation>>,
+}
+
+/// A failure on its way to another node. A node that is older than the reason cannot read it; it goes
+/// by the code and passes the sentence on.
+#[derive(Serialize, Deserialize)]
+struct Told {
+    why: Vec<u8>,
+    code: Code,
+    words: String,
+    leader: Option<u64>,
+    index: Option<Index>,
+    replayed: bool,
+}
+
+impl From<Failure> for Told {
+    fn from(failure: Failure) -> Self {
+        let why = postcard::to_allocvec(&failure.why);
+        Self {
+            why: why.expect("owned values always encode"),
+            code: failure.code(),
+            words: failure.to_string(),
+            leader: failure.leader,
+            index: failure.index,
+            replayed: failure.replayed,
+        }
+    }
+}
+
+impl From<Told> for Failure {
+    fn from(told: Told) -> Self {
+        let Told { code, words, .. } = told;
+        Self {
+            why: postcard::from_bytes(&told.why).unwrap_or(Why::Other { code, words }),
+            leader: told.leader,
+            index: told.index,
+            replayed: told.replayed,
+            detail: None,
+        }
+    }
+}
+
+/// A reason inside another one travels as its code and its sentence. If it travelled whole, a peer
+/// could put one into the other without end, and reading them would exhaust the stack.
+mod inner {
+    use super::{Deserialize, Serialize, Why};
+
+    pub(crate) fn serialize<S: serde::Serializer>(why: &Why, to: S) -> Result<S::Ok, S::Error> {
+        (why.code(), why.to_string()).serialize(to)
+    }
+
+    pub(crate) fn deserialize<'de, D>(from: D) -> Result<Box<Why>, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        let (code, words) = Deserialize::deserialize(from)?;
+        Ok(Box::new(Why::Other { code, words }))
+    }
+}
+
+/// What went wrong. New variants are added at the end.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub(crate) enum Why {
+    #[error("this node does not lead the group")]
+    NotLeader,
+    #[error("no leader: a majority of the nodes must be up and able to reach each other")]
+    NoLeader,
+    #[error("the leader is handing its leadership over")]
+    Transferring,
+    #[error("leadership was lost before the command was committed")]
+    Overwritten,
+    #[error("too many requests are waiting on this node")]
+    Busy,
+    #[error("the leader's log has too many uncommitted bytes: its followers are behind")]
+    Uncommitted,
+    #[error("the leader's disk is nearly full: free some space, commands are taken again then")]
+    DiskFull,
+    #[error("the command has {bytes} bytes, the limit is {limit}")]
+    TooLarge { bytes: u64, limit: u64 },
+    #[error("the idempotency key was used before with another body")]
+    KeyReused,
+    #[error("the fsm is suspended until its next checkpoint (`coracle snapshot take`): {cause}")]
+    Suspended { cause: String },
+    /// Waiting will not help: the group is retired, or its state machine never started.
+    #[error("{cause}")]
+    Ended { cause: String },
+
+    #[error("{}", refused(.reply))]
+    Refused { reply: Vec<u8> },
+    #[error("the call into the state machine failed: {}; it has no effect", how(*.class))]
+    Failed { class: FailureClass },
+    #[error("{}; everything is as before", host_entry(*.step, *.class, .message))]
+    HostEntry {
+        step: Step,
+        class: Option<FailureClass>,
+        message: Vec<u8>,
+    },
+    #[error("{0}")]
+    Directory(Refusal),
+
+    #[error("the node is stopping")]
+    Stopping,
+    #[error("this node does not host the fsm yet")]
+    NotHosted,
+    #[error(
+        "{fsm} does not run on {}, which has no state of it: ask one of {}, or ask for a \
+         linearizable answer",
+        names(&[*.node]), names(.nodes)
+    )]
+    Elsewhere {
+        fsm: String,
+        node: u64,
+        nodes: Vec<u64>,
+    },
+    #[error("this node has not applied index {index} yet")]
+    Behind { index: Index },
+    #[error("this node applied up to {applied} and no further: {cause}")]
+    Stuck { applied: Index, cause: String },
+    #[error("the state here is {}, and no more than {most} ms are allowed{}", old(*.age), because(.why))]
+    TooStale {
+        /// Milliseconds.
+        age: Option<u64>,
+        most: u64,
+        /// Why the leader could not be asked. It stays on this node.
+        #[serde(skip)]
+        why: Option<Box<Self>>,
+    },
+
+    #[error("{0}")]
+    Unknown(Doubt),
+    #[error("no answer within the time that was given")]
+    Late,
+    #[error("the call took too long")]
+    TooLong,
+    #[error("{} was asked, and now {} leads", names(&[*.asked]), names(&[*.leads]))]
+    Succeeded { asked: u64, leads: u64 },
+    #[error("the node stopped meanwhile")]
+    Stopped,
+    #[error("the answer is not one to what was asked")]
+    Nonsense,
+    #[error(
+        "it is recorded, but not yet done on this node: `coracle status` shows what it waits for"
+    )]
+    Unfinished,
+    #[error("{first}; tried again: {last}")]
+    Again {
+        #[serde(with = "inner")]
+        first: Box<Self>,
+        #[serde(with = "inner")]
+        last: Box<Self>,
+    },
+
+    #[error("there is no fsm {name}; see `coracle fsm list`")]
+    NoFsm { name: String },
+    #[error("this node has no snapshot of {fsm}{}: `coracle snapshot take {fsm}`", at(*.index))]
+    NoSnapshot { fsm: String, index: Option<Index> },
+    #[error("{what} is not here and could not be fetched: {}", list(.tried))]
+    NotFetched {
+        what: String,
+        tried: Vec<String>,
+        /// Every node was asked and does not have it.
+        nowhere: bool,
+    },
+    #[error("{what} is on {have} of {nodes} nodes, a majority is needed: {}", list(.missing))]
+    NoMajority {
+        what: String,
+        have: u64,
+        nodes: u64,
+        missing: Vec<String>,
+    },
+    #[error("{} cannot stage the plugin: {why}", names(&[*.node]))]
+    CannotStage {
+        node: u64,
+        #[serde(with = "inner")]
+        why: Box<Self>,
+    },
+    #[error("imports what a state machine may not use: {}", .imports.join(", "))]
+    Imports { imports: Vec<String> },
+
+    #[error("there is no voter that leadership could be handed over to")]
+    NoTarget,
+    #[error("the node did not take leadership over in time; the leader is as before")]
+    NotTakenOver,
+    #[error("{} {}", names(&[*.node]), cannot_lead(*.witness, .able))]
+    CannotLead {
+        node: u64,
+        witness: bool,
+        able: Vec<u64>,
+    },
+    #[error(
+        "this node was not elected: it may be behind, or a majority follows a leader that it hears; \
+         a leader hands over to it with `coracle leader transfer`"
+    )]
+    NotElected,
+    #[error("this node leads the group: there is nobody to forget; see `coracle leader step-down`")]
+    Leads,
+
+    #[error("plugin {plugin} is not known: upload it first")]
+    NoPlugin { plugin: Digest },
+    #[error("the state machine did not start: {cause}")]
+    NotStarted { cause: String },
+    #[error("the fsm was created but halted on this node: {cause}")]
+    HaltedAtOnce { cause: String },
+    #[error("fsm {fsm} has not started yet")]
+    Starting { fsm: String },
+    #[error("this is for peers only")]
+    ForPeers,
+
+    #[error("the members are not known yet: this node has only begun to lead")]
+    NoMembers,
+    #[error(
+        "would leave {alive} of {voters} voters that answer, a majority is {majority}; silent: {}. \
+         Bring them back or remove them first; `coracle members remove --force` records a removal, which is \
+         carried out as soon as a majority answers",
+        names(.silent)
+    )]
+    NoQuorum {
+        alive: u64,
+        voters: u64,
+        majority: u64,
+        silent: Vec<u64>,
+    },
+    #[error("{text:?} is no address to dial: want HOST:PORT, as db4:7400 or 10.0.0.4:7400")]
+    NoAddress { text: String },
+    #[error("{name:?} reads like the id of a node: choose another with --name")]
+    NameLikeId { name: String },
+    #[error(
+        "the ticket's secret is not that of its token: copy the ticket again, whole, or make a new \
+         one with `coracle token create join`"
+    )]
+    BadProof,
+    #[error("{} is no voter: it gets no key of the authority", names(&[*.node]))]
+    NoVoter { node: u64 },
+    #[error("a token is good for at most {most} s, and for more than nothing")]
+    BadTtl { most: u64 },
+
+    /// In the words of whoever found it: a disk, a compiler, a parser, the transport.
+    #[error("{words}")]
+    Other { code: Code, words: String },
+
+    #[error("an operator had it skipped, because the fsm stood still at it; it has no effect")]
+    Skipped,
+    #[error("entry {index} is not skipped: {}", stands(*.applied, *.stuck))]
+    NotStuck {
+        index: Index,
+        applied: Index,
+        /// Where it stands still, if that can be skipped.
+        stuck: Option<Index>,
+    },
+    #[error(
+        "entry {index} is not skipped: {} has applied it, and clients may have seen that. Let that node \
+         lead (`coracle leader transfer`); the others go on from its next snapshot",
+        names(.nodes)
+    )]
+    Passed { index: Index, nodes: Vec<u64> },
+    #[error(
+        "entry {index} is not skipped: clients may have seen its effect on {}. A node that does not answer may do \
+         so later; one that was restarted since does not know. With --force the entry is undone there",
+        names(.nodes)
+    )]
+    MayPass { index: Index, nodes: Vec<u64> },
+    #[error("the leader has no room for the fsm, and tries again every second: {cause}")]
+    Starved { cause: String },
+    #[error(
+        "tenant {tenant} may use {most} {quota} and has used {used} lately: it may go on in {wait} s"
+    )]
+    Throttled {
+        tenant: String,
+        quota: Quota,
+        used: u64,
+        most: u64,
+        /// Seconds.
+        wait: u64,
+    },
+    #[error("an earlier command of the session has not been applied: send that one first")]
+    OutOfOrder,
+    #[error(
+        "one of its commands failed, it had to make room for newer sessions, or it belongs to another fsm"
+    )]
+    SessionEnded,
+}
+
+impl Why {
+    pub(crate) fn code(&self) -> Code {
+        match self {
+            Self::NotLeader => Code::NotLeader,
+            Self::Transferring => Code::Transferring,
+            Self::Busy => Code::Busy,
+            Self::Uncommitted => Code::Uncommitted,
+            Self::DiskFull => Code::DiskFull,
+            Self::TooLarge { .. } => Code::TooLarge,
+            Self::OutOfOrder => Code::OutOfOrder,
+            Self::SessionEnded => Code::SessionEnded,
+            Self::KeyReused => Code::KeyReused,
+            Self::Suspended { .. } => Code::Suspended,
+            Self::Refused { .. } => Code::Refused,
+            Self::Failed { class } => match class {
+                FailureClass::Trap => Code::Trap,
+                FailureClass::Fuel => Code::Fuel,
+                FailureClass::Memory => Code::Memory,
+                FailureClass::Stack => Code::Stack,
+                FailureClass::BadResult => Code::BadResult,
+            },
+            Self::HostEntry { step, .. } => match step {
+                Step::Init => Code::InitFailed,
+                Step::Restore | Step::Begin => Code::RestoreFailed,
+                Step::Apply | Step::Snapshot => Code::CheckpointFailed,
+            },
+            Self::Skipped => Code::Skipped,
+            Self::Directory(refusal) => refusal_code(refusal),
+            Self::TooStale { .. } => Code::TooStale,
+            Self::Late => Code::Timeout,
+            Self::Throttled { .. } => Code::Throttled,
+            Self::Unknown(_)
+            | Self::TooLong
+            | Self::Succeeded { .. }
+            | Self::Stopped
+            | Self::Nonsense
+            | Self::Unfinished
+            | Self::HaltedAtOnce { .. }
+            | Self::Again { .. } => Code::OutcomeUnknown,
+            Self::NoFsm { .. } | Self::NoSnapshot { .. } | Self::NoPlugin { .. } => Code::NotFound,
+            Self::NotStarted { .. } => Code::InitFailed,
+            Self::NoQuorum { .. } => Code::WouldLoseQuorum,
+            Self::BadProof | Self::NoVoter { .. } => Code::Forbidden,
+            Self::ForPeers
+            | Self::NoAddress { .. }
+            | Self::NameLikeId { .. }
+            | Self::BadTtl { .. } => Code::BadRequest,
+            Self::NotFetched { nowhere: true, .. } => Code::NotFound,
+            Self::CannotStage { why, .. } => why.code(),
+            Self::Imports { .. } => Code::InvalidPlugin,
+            Self::NoTarget
+            | Self::CannotLead { .. }
+            | Self::NotElected
+            | Self::Leads
+            | Self::NotStuck { .. }
+            | Self::Passed { .. }
+            | Self::MayPass { .. } => Code::Conflict,
+            Self::NoLeader
+            | Self::Overwritten
+            | Self::Ended { .. }
+            | Self::Starved { .. }
+            | Self::Stopping
+            | Self::Starting { .. }
+            | Self::NoMembers
+            | Self::NotHosted
+            | Self::Elsewhere { .. }
+            | Self::Behind { .. }
+            | Self::Stuck { .. }
+            | Self::NotFetched { .. }
+            | Self::NoMajority { .. }
+            | Self::NotTakenOver => Code::Unavailable,
+            Self::Other { code, .. } => *code,
+        }
+    }
+}
+
+fn refusal_code(refusal: &Refusal) -> Code {
+    use Refusal as R;
+    match refusal {
+        R::UnknownPlugin { .. }
+        | R::UnknownFsm { .. }
+        | R::UnknownGroup { .. }
+        | R::UnknownNode { .. }
+        | R::UnknownTenant { .. } => Code::NotFound,
+        R::BadName { .. }
+        | R::BadNodes
+        | R::BadConfig
+        | R::Malformed
+        | R::ReplacesItself { .. }
+        | R::BadNodeText { .. }
+        | R::BadUses { .. }
+        | R::BadWeight { .. } => Code::BadRequest,
+        R::LastVoter { .. } | R::NoVoterPlaced { .. } | R::OnlyPlace { .. } => {
+            Code::WouldLoseQuorum
+        }
+        R::NameTaken { .. }
+        | R::Retiring { .. }
+        | R::SameEntry { .. }
+        | R::NotRetiring { .. }
+        | R::OtherIndex { .. }
+        | R::RemovedNode { .. }
+        | R::Leaving { .. }
+        | R::NotLeaving { .. }
+        | R::TooManyVoters
+        | R::ClusterFull
+        | R::NodeNameTaken { .. }
+        | R::AddressTaken { .. }
+        | R::UnknownToken
+        | R::TokenExpired
+        | R::TokenUsed
+        | R::TokenExists
+        | R::TooManyTokens
+        | R::TooManyAccess
+        | R::LastAdmin
+        | R::TenantInUse { .. }
+        | R::TooManyTenants
+        | R::TooManySigners
+        | R::AuthorityInUse
+        | R::AuthorityUnused
+        | R::BadPlacement { .. } => Code::Conflict,
+        R::OverQuota { .. } => Code::Quota,
+        R::UnknownAccess => Code::Unauthorized,
+        R::MoreAccess | R::Unsigned { .. } => Code::Forbidden,
+        R::NotFounded => Code::Unavailable,
+    }
+}
+
+impl Failure {
+    /// It has not happened and will not, for a reason that somebody else has put into words.
+    pub(crate) fn not_applied(code: Code, words: impl Into<String>) -> Self {
+        let words = words.into();
+        Why::Other { code, words }.into()
+    }
+
+    /// The leader refuses for lack of room, and says who it is.
+    pub(crate) fn disk_full(leader: NodeId) -> Self {
+        let words = format!(
+            "the disk of {leader} is nearly full, and no other node can lead: free some space there, take a snapshot or \
+             remove an fsm; commands are taken again then"
+        );
+        Self::not_applied(Code::DiskFull, words)
+    }
+
+    /// It may have happened.
+    pub(crate) fn unknown(words: impl Into<String>) -> Self {
+        Self::not_applied(Code::OutcomeUnknown, words)
+    }
+
+    pub(crate) fn code(&self) -> Code {
+        self.why.code()
+    }
+
+    /// Whether it has happened.
+    pub(crate) fn outcome(&self) -> Outcome {
+        match self.code() {
+            Code::Refused => Outcome::Applied,
+            Code::Timeout | Code::OutcomeUnknown => Outcome::Unknown,
+            _ => Outcome::NotApplied,
+        }
+    }
+
+    /// Whether waiting will not help.
+    pub(crate) fn is_final(&self) -> bool {
+        matches!(self.why, Why::Ended { .. } | Why::Stuck { .. })
+    }
+
+    /// The error for a client of this fsm, with the command that raises the limit which was too small.
+    pub(crate) fn of(self, fsm: &str) -> ApiError {
+        let limit = self.detail.as_ref().and_then(|it| it.limit.as_ref());
+        let remedy = match self.why {
+            Why::TooLarge { bytes, limit } => {
+                let hit = HitLimit {
+                    name: "command_bytes".into(),
+                    value: limit,
+                    needed: Some(bytes),
+                };
+                Some(raise(fsm, &hit))
+            }
+            _ => limit.map(|limit| raise(fsm, limit)),
+        };
+        let error = ApiError::from(self);
+        match remedy {
+            Some(remedy) => error.with_hint(remedy),
+            None => error,
+        }
+    }
+
+    /// Where the client's call may go instead.
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        self.leader.map(NodeId)
+    }
+}
+
+impl From<Why> for Failure {
+    fn from(why: Why) -> Self {
+        Self {
+            why,
+            leader: None,
+            index: None,
+            replayed: false,
+            detail: None,
+        }
+    }
+}
+
+impl From<Throttled> for Failure {
+    fn from(throttled: Throttled) -> Self {
+        Self::from(Why::Throttled {
+            tenant: throttled.tenant,
+            quota: throttled.quota,
+            used: throttled.average,
+            most: throttled.rate,
+            wait: throttled.retry_seconds,
+        })
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.why.fmt(f)
+    }
+}
+
+/// Here a person begins to read.
+impl From<Failure> for ApiError {
+    fn from(failure: Failure) -> Self {
+        // What a plugin says when it is staged or started has more lines than one.
+        let text = failure.to_string();
+        let mut lines = text.lines().map(str::to_owned);
+        let detail = lines.next().unwrap_or_default();
+        let mut details: Vec<String> = lines.collect();
+        if let Some(detail) = &failure.detail {
+            details.extend(detail.to_string().lines().map(str::to_owned));
+        }
+        let error = Self::new(failure.code(), detail)
+            .with_details(details)
+            .with_outcome(failure.outcome())
+            .with_leader(failure.leader)
+            .with_replayed(failure.replayed);
+        let error = match failure.index {
+            Some(index) => error.with_index(index),
+            None => error,
+        };
+        match failure.why {
+            Why::Refused { reply } => error.with_reply(reply),
+            Why::HostEntry { message, .. } if !message.is_empty() => error.with_reply(message),
+            Why::Imports { imports } => error.with_details(imports),
+            Why::Throttled { wait, .. } => error.with_retry_after(wait),
+            Why::NotStarted { .. } => error.with_hint(
+                "if it needs more than a limit allows, `coracle fsm create --limit NAME=NUMBER` gives it more",
+            ),
+            _ => error,
+        }
+    }
+}
+
+/// The command that gives an fsm more: what it needed, or twice of what it has, and at least the default.
+fn raise(fsm: &str, limit: &HitLimit) -> String {
+    let HitLimit {
+        name,
+        value,
+        needed,
+    } = limit;
+    let default = HitLimit::new(&Limits::default(), name, None).value;
+    let more = value.saturating_mul(2).max(needed.unwrap_or(0));
+    let more = more.max(default);
+    format!("give it more with `coracle fsm limits {fsm} {name}={more}`")
+}
+
+fn refused(reply: &[u8]) -> String {
+    match std::str::from_utf8(reply) {
+        Ok(text) => format!("the state machine refused it: {}", printable(text)),
+        Err(_) => format!("the state machine refused it with {} bytes", reply.len()),
+    }
+}
+
+fn how(class: FailureClass) -> &'static str {
+    match class {
+        FailureClass::Trap => "it trapped",
+        FailureClass::Fuel => "it ran out of fuel",
+        FailureClass::Memory => {
+            "it asked for more memory than its limit (`memory_bytes`, `table_elements`)"
+        }
+        FailureClass::Stack => "it recursed too deep",
+        FailureClass::BadResult => {
+            "its result was malformed or too large (`reply_bytes`, `group_reply_bytes`)"
+        }
+    }
+}
+
+fn stands(applied: Index, stuck: Option<Index>) -> String {
+    match stuck {
+        Some(stuck) => format!("the fsm stands still at entry {stuck}"),
+        None => format!(
+            "the leader's state machine has applied entry {applied}, and does not stand still at an \
+             entry that can be skipped"
+        ),
+    }
+}
+
+fn host_entry(step: Step, class: Option<FailureClass>, message: &[u8]) -> String {
+    // In an upgrade there are two.
+    let plugin = match step {
+        Step::Snapshot => "the plugin that runs now",
+        _ => "the plugin",
+    };
+    match (step, class) {
+        (Step::Begin, _) => "commands were applied before it could begin from the snapshot".into(),
+        (Step::Snapshot, Some(FailureClass::BadResult)) => {
+            "the snapshot is too large: it may have `snapshot_bytes`, and four times the fsm's memory".into()
+        }
+        (step, Some(class)) => format!("`{step}` of {plugin} failed: {}", how(class)),
+        (step, None) => {
+            let message = String::from_utf8_lossy(message);
+            let message = printable(&message);
+            format!("`{step}` of {plugin} refused: {message}")
+        }
+    }
+}
+
+fn names(nodes: &[u64]) -> String {
+    let names: Vec<String> = nodes.iter().map(|node| NodeId(*node).to_string()).collect();
+    names.join(", ")
+}
+
+fn list(reasons: &[String]) -> String {
+    match reasons.is_empty() {
+        true => "no other node is known".to_owned(),
+        false => reasons.join("; "),
+    }
+}
+
+fn at(index: Option<Index>) -> String {
+    index.map_or_else(String::new, |index| format!(" at {index}"))
+}
+
+fn old(age: Option<u64>) -> String {
+    age.map_or_else(|| "of unknown age".into(), |age| format!("{age} ms old"))
+}
+
+fn because(why: &Option<Box<Why>>) -> String {
+    let why = why.as_ref();
+    why.map_or_else(String::new, |why| {
+        format!("; the leader could not be asked: {why}")
+    })
+}
+
+fn cannot_lead(witness: bool, able: &[u64]) -> String {
+    let why = match witness {
+        true => "is a witness there and never leads",
+        false => "has no vote there",
+    };
+    format!("{why}; {} can lead", names(able))
+}

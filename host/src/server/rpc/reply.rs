@@ -1,0 +1,380 @@
+//! What requests are answered with, and how the driver's answers become that.
+
+use coracle_client::{Code, Stage};
+use coracle_contract::Explanation;
+use coracle_driver::divergence::Testimony;
+use coracle_driver::task::{Answer, NotApplied, Outcome};
+use coracle_driver::timekeeper::Told;
+use coracle_proto::{GroupId, Index, LogId, NodeId};
+use serde::{Deserialize, Serialize};
+
+use crate::join::wire::Admission;
+use crate::server::rpc::{Failure, Hidden, Why};
+
+/// What a [`Request`](super::Request) is answered with.
+pub(crate) trait Reply: Sized {
+    fn into_wire(self) -> CallReply;
+
+    /// Fails if this is the reply to another kind of request.
+    fn from_wire(reply: CallReply) -> Result<Self, Failure>;
+}
+
+/// Each line is a value and its form on the wire, and is read in both directions.
+macro_rules! replies {
+    ($($reply:ty: $([$($value:tt)*] = [$($wire:tt)*]),+;)*) => {$(
+        impl Reply for $reply {
+            fn into_wire(self) -> CallReply {
+                match self {
+                    $($($value)* => CallReply::$($wire)*,)+
+                }
+            }
+
+            fn from_wire(reply: CallReply) -> Result<Self, Failure> {
+                match reply {
+                    $(CallReply::$($wire)* => Ok($($value)*),)+
+                    _ => Err(Why::Nonsense.into()),
+                }
+            }
+        }
+    )*};
+}
+
+replies! {
+    Applied: [Self { index, term, reply, replayed }] = [Applied { index, term, reply, replayed }];
+    Ran: [Self { each, withheld }] = [Run { each, withheld }];
+    Queried: [Self { index, reply }] = [Queried { index, reply }];
+    Index: [index] = [At { index }];
+    Option<Index>: [Some(index)] = [At { index }], [None] = [Done];
+    Entered: [Self { index, unsaved: None }] = [At { index }],
+        [Self { index, unsaved: Some(unsaved) }] = [Repeated { index, unsaved }];
+    GroupId: [Self(group)] = [Group { group }];
+    NodeId: [Self(node)] = [Leader { node }];
+    MemberChanged: [Self { index, before, after }] = [Member { index, before, after }];
+    Admission: [admission] = [Admitted(admission)];
+    Hidden: [key] = [AuthorityKey(key)];
+    Unwilling: [Self(on)] = [Draining { on }];
+    Certificate: [Self(pem)] = [Certificate { pem }];
+    Identity: [identity] = [Identity(identity)];
+    Staged: [Self { stage, seconds }] = [Staging { stage, seconds }];
+    Vec<(GroupId, Testimony)>: [said] = [Testimonies(said)];
+    Told: [told] = [Clock(told)];
+    WasHeld: [Self(was_held)] = [Accepted { was_held }];
+    TimeIfAhead: [Self(time)] = [Ahead { time }];
+    HealthJson: [Self(json)] = [Health { json }];
+}
+
+/// Whoever only wants to know that it is done takes any reply.
+impl Reply for () {
+    fn into_wire(self) -> CallReply {
+        CallReply::Done
+    }
+
+    fn from_wire(_: CallReply) -> Result<Self, Failure> {
+        Ok(())
+    }
+}
+
+/// Whoever handles replies of several kinds takes them as they are.
+impl Reply for CallReply {
+    fn into_wire(self) -> CallReply {
+        self
+    }
+
+    fn from_wire(reply: CallReply) -> Result<Self, Failure> {
+        Ok(reply)
+    }
+}
+
+/// A command was applied at `index`.
+#[derive(Debug)]
+pub(crate) struct Applied {
+    pub(crate) index: Index,
+    pub(crate) term: u64,
+    pub(crate) reply: Vec<u8>,
+    pub(crate) replayed: bool,
+}
+
+/// What became of the first commands of a run.
+#[derive(Debug)]
+pub(crate) struct Ran {
+    pub(crate) each: Vec<RunReply>,
+    pub(crate) withheld: bool,
+}
+
+/// A query was answered by a state that had applied `index`.
+#[derive(Debug)]
+pub(crate) struct Queried {
+    pub(crate) index: Index,
+    pub(crate) reply: Vec<u8>,
+}
+
+/// An entry of the host was applied at `index`.
+#[derive(Debug)]
+pub(crate) struct Entered {
+    pub(crate) index: Index,
+    /// In an upgrade: why the old plugin could not be saved, so that the new one has repeated the latest commands.
+    pub(crate) unsaved: Option<Box<Explanation>>,
+}
+
+/// A member was changed, with the tolerance of failures before and after.
+#[derive(Debug)]
+pub(crate) struct MemberChanged {
+    pub(crate) index: Index,
+    pub(crate) before: u64,
+    pub(crate) after: u64,
+}
+
+/// How far a node is with a plugin, and for how long it waits or compiles.
+#[derive(Debug)]
+pub(crate) struct Staged {
+    pub(crate) stage: Stage,
+    pub(crate) seconds: u64,
+}
+
+/// Whether a node wants no leadership.
+#[derive(Debug)]
+pub(crate) struct Unwilling(pub(crate) bool);
+
+/// A certificate, in PEM.
+#[derive(Debug)]
+pub(crate) struct Certificate(pub(crate) String);
+
+/// Whether a node had held a jump of its clock back.
+#[derive(Debug)]
+pub(crate) struct WasHeld(pub(crate) bool);
+
+/// The time of a group, if it was far ahead.
+#[derive(Debug)]
+pub(crate) struct TimeIfAhead(pub(crate) Option<u64>);
+
+/// How a node is. It travels as JSON, so that it can grow.
+#[derive(Debug)]
+pub(crate) struct HealthJson(pub(crate) String);
+
+/// What a node shows and trusts, in PEM. Its key is its own affair.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Identity {
+    /// The certificates of authorities, the older first.
+    pub(crate) trusted: Vec<String>,
+    pub(crate) certificate: String,
+    /// Those authorities whose keys the node has.
+    pub(crate) signs_for: Vec<String>,
+}
+
+/// Any reply, as it travels. New variants are added at the end.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum CallReply {
+    /// Applied at `index`.
+    Applied {
+        index: Index,
+        term: u64,
+        reply: Vec<u8>,
+        replayed: bool,
+    },
+    /// Answered by a state that had applied `index`.
+    Queried { index: Index, reply: Vec<u8> },
+    /// A read point, or where a host entry was applied.
+    At { index: Index },
+    /// A group.
+    Group { group: u64 },
+    /// Who leads now.
+    Leader { node: u64 },
+    /// A member was changed; the tolerance of failures before and after.
+    Member {
+        index: Index,
+        before: u64,
+        after: u64,
+    },
+    /// A new node is let in.
+    Admitted(Admission),
+    /// The key of the cluster's authority.
+    AuthorityKey(Hidden),
+    /// Done.
+    Done,
+    /// Whether it is drained.
+    Draining { on: bool },
+    /// A certificate, in PEM.
+    Certificate { pem: String },
+    /// What a node shows and trusts.
+    Identity(Identity),
+    /// How far a node is with a plugin, and for how long it waits or compiles.
+    Staging { stage: Stage, seconds: u64 },
+    /// An upgrade is in force whose new plugin has repeated the latest commands, because the old one could not be saved.
+    Repeated {
+        index: u64,
+        unsaved: Box<Explanation>,
+    },
+    /// What became of the first commands of a run.
+    Run { each: Vec<RunReply>, withheld: bool },
+    /// What replicas say of their chains.
+    Testimonies(Vec<(GroupId, Testimony)>),
+    /// What a node says of its time.
+    Clock(Told),
+    /// A node was told to go by its clock.
+    Accepted { was_held: bool },
+    /// The time of a group, if it was far ahead.
+    Ahead { time: Option<u64> },
+    /// How a node is.
+    Health { json: String },
+}
+
+/// What became of one command of a run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RunReply {
+    Ok {
+        index: Index,
+        reply: Vec<u8>,
+        replayed: bool,
+    },
+    Refused {
+        index: Index,
+        reply: Vec<u8>,
+    },
+    /// A failure travels without its detail, which is therefore beside it.
+    Failed(Box<Failure>, Option<Box<Explanation>>),
+    Forgotten {
+        below: u64,
+    },
+}
+
+impl RunReply {
+    /// `entry`: the index of the run.
+    fn of(answer: Answer, entry: Index) -> Self {
+        match answer {
+            Answer::Applied {
+                position,
+                outcome: Outcome::Ok(reply),
+                replayed,
+                ..
+            } => Self::Ok {
+                index: position.index,
+                reply,
+                replayed,
+            },
+            Answer::Applied {
+                position,
+                outcome: Outcome::Refused(reply),
+                ..
+            } => Self::Refused {
+                index: position.index,
+                reply,
+            },
+            Answer::Forgotten { below } => Self::Forgotten { below },
+            other => {
+                let mut failure = from_answer(other)
+                    .err()
+                    .unwrap_or_else(|| Why::Nonsense.into());
+                // By the index a client knows that the command had its turn.
+                failure.index.get_or_insert(entry);
+                let detail = failure.detail.take();
+                Self::Failed(Box::new(failure), detail)
+            }
+        }
+    }
+}
+
+/// Turns an answer of the driver into the answer to a call.
+pub(crate) fn from_answer(answer: Answer) -> Result<CallReply, Failure> {
+    match answer {
+        Answer::Applied {
+            position: LogId { term, index },
+            outcome,
+            replayed,
+            detail,
+        } => {
+            let why = match outcome {
+                Outcome::Ok(reply) => {
+                    return Ok(CallReply::Applied {
+                        index,
+                        term,
+                        reply,
+                        replayed,
+                    });
+                }
+                Outcome::Done => {
+                    return Ok(match detail {
+                        Some(unsaved) => CallReply::Repeated { index, unsaved },
+                        None => CallReply::At { index },
+                    });
+                }
+                Outcome::Refused(reply) => Why::Refused { reply },
+                Outcome::Failed(class) => Why::Failed { class },
+                Outcome::Skipped => Why::Skipped,
+                Outcome::HostEntryFailed {
+                    step,
+                    class,
+                    message,
+                } => Why::HostEntry {
+                    step,
+                    class,
+                    message,
+                },
+            };
+            Err(Failure {
+                index: Some(index),
+                replayed,
+                detail,
+                ..why.into()
+            })
+        }
+        Answer::Run {
+            index,
+            answers,
+            withheld,
+        } => Ok(CallReply::Run {
+            each: answers
+                .into_iter()
+                .map(|it| RunReply::of(it, index))
+                .collect(),
+            withheld,
+        }),
+        Answer::Forgotten { .. } => Err(Why::Nonsense.into()),
+        Answer::ReadAt { index } | Answer::Changed { index } => Ok(CallReply::At { index }),
+        Answer::Transferred { leader } => Ok(CallReply::Leader {
+            node: leader.node.0,
+        }),
+        Answer::NotApplied(NotApplied::NotLeader { leader }) => Err(Failure {
+            leader: leader.map(|replica| replica.node.0),
+            ..Why::NotLeader.into()
+        }),
+        Answer::NotApplied(why) => Err(not_applied(why).into()),
+        Answer::Unknown { reason } => Err(Why::Unknown(reason).into()),
+    }
+}
+
+fn not_applied(why: NotApplied) -> Why {
+    match why {
+        NotApplied::NotLeader { .. } => Why::NotLeader,
+        NotApplied::Busy => Why::Busy,
+        NotApplied::Uncommitted => Why::Uncommitted,
+        NotApplied::Transferring => Why::Transferring,
+        NotApplied::Change(refusal) => Why::Other {
+            code: Code::Conflict,
+            words: refusal.to_string(),
+        },
+        NotApplied::NoTarget => Why::NoTarget,
+        NotApplied::TransferTimedOut => Why::NotTakenOver,
+        NotApplied::Suspended { reason } => Why::Suspended { cause: reason },
+        NotApplied::DiskFull => Why::DiskFull,
+        NotApplied::Starved { reason } => Why::Starved { cause: reason },
+        NotApplied::Overwritten => Why::Overwritten,
+        NotApplied::NoGroup => Why::NotHosted,
+        NotApplied::OutOfOrder => Why::OutOfOrder,
+        NotApplied::SessionEnded => Why::SessionEnded,
+        NotApplied::KeyReused => Why::KeyReused,
+        NotApplied::Unavailable { reason } => Why::Ended { cause: reason },
+        NotApplied::TooLarge { bytes, limit } => Why::TooLarge { bytes, limit },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reply_to_another_request_leaves_the_outcome_unknown() {
+        let wire = GroupId(7).into_wire();
+        assert_eq!(GroupId::from_wire(wire.clone()), Ok(GroupId(7)));
+        assert_eq!(NodeId::from_wire(wire), Err(Why::Nonsense.into()));
+    }
+}

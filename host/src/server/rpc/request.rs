@@ -1,0 +1,439 @@
+//! What one node can ask of another, and what it gets for each.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coracle_contract::{Digest, Limits};
+use coracle_driver::Sequence;
+use coracle_driver::divergence::{Ruling, Testimony};
+use coracle_driver::timekeeper::Told;
+use coracle_proto::{GroupId, Index, NodeId};
+use serde::{Deserialize, Serialize};
+
+use crate::join::wire::Admission;
+use crate::server::rpc::Hidden;
+use crate::server::rpc::reply::{
+    self, Applied, Certificate, Entered, HealthJson, MemberChanged, Queried, Ran, Reply, Staged,
+    TimeIfAhead, Unwilling, WasHeld,
+};
+
+/// Something that one node asks of another.
+pub(crate) trait Request: Clone + Into<Call> {
+    type Reply: Reply;
+}
+
+macro_rules! calls {
+    ($($request:ident -> $reply:ty,)*) => {
+        /// Any request, as it travels.
+        #[derive(Debug, Clone, Serialize, Deserialize)]
+        pub(crate) enum Call {
+            $($request($request),)*
+        }
+
+        $(
+            impl Request for $request {
+                type Reply = $reply;
+            }
+
+            impl From<$request> for Call {
+                fn from(request: $request) -> Self {
+                    Self::$request(request)
+                }
+            }
+        )*
+    };
+}
+
+// The place in this list is the number on the wire: a new request goes at the end.
+calls! {
+    Apply -> Applied,
+    Query -> Queried,
+    Directory -> Applied,
+    ReadPoint -> Index,
+    CreateFsm -> GroupId,
+    RemoveFsm -> (),
+    Upgrade -> Entered,
+    Checkpoint -> Entered,
+    Member -> MemberChanged,
+    Join -> Admission,
+    AuthorityKey -> Hidden,
+    Moved -> (),
+    Restore -> Entered,
+    StageImage -> (),
+    Stage -> (),
+    Transfer -> NodeId,
+    Configure -> (),
+    Draining -> Unwilling,
+    Skip -> Index,
+    IsStuck -> (),
+    Named -> (),
+    Certify -> Certificate,
+    CertifyClient -> Certificate,
+    Identity -> reply::Identity,
+    ReplaceAuthority -> (),
+    FinishAuthority -> (),
+    SetLimits -> Entered,
+    Staging -> Staged,
+    OpenSession -> Option<Index>,
+    Run -> Ran,
+    Testify -> Vec<(GroupId, Testimony)>,
+    Rule -> (),
+    Export -> Entered,
+    CreateFsmAbove -> GroupId,
+    Clock -> Told,
+    AcceptClock -> WasHeld,
+    Rewind -> TimeIfAhead,
+    Health -> HealthJson,
+}
+
+/// Apply a command at the leader of the group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Apply {
+    pub(crate) group: GroupId,
+    pub(crate) key: Option<[u8; 16]>,
+    /// Travels before the request, see [`Named`].
+    #[serde(skip)]
+    pub(crate) caller: Option<String>,
+    #[serde(skip)]
+    pub(crate) body: Bytes,
+}
+
+/// Answer a linearizable query at the leader of the group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Query {
+    pub(crate) group: GroupId,
+    pub(crate) min_index: Index,
+    #[serde(skip)]
+    pub(crate) caller: Option<String>,
+    #[serde(skip)]
+    pub(crate) body: Bytes,
+}
+
+/// Apply a command of the directory at the leader of group 0.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Directory {
+    pub(crate) command: Vec<u8>,
+}
+
+/// Confirm the read point of a group at its leader.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ReadPoint {
+    pub(crate) group: GroupId,
+    /// By the leader's lease, if it has one.
+    pub(crate) lease: bool,
+}
+
+/// Create an fsm: at the leader of group 0.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct CreateFsm {
+    pub(crate) name: String,
+    pub(crate) plugin: Digest,
+    pub(crate) config: BTreeMap<String, String>,
+    pub(crate) limits: Limits,
+}
+
+/// Remove an fsm: at the leader of group 0.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct RemoveFsm {
+    pub(crate) name: String,
+}
+
+/// Upgrade: at the leader of the group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Upgrade {
+    pub(crate) group: GroupId,
+    pub(crate) name: String,
+    pub(crate) plugin: Digest,
+}
+
+/// Take a checkpoint: at the leader of the group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Checkpoint {
+    pub(crate) group: GroupId,
+}
+
+/// A directory's command about a member: at the leader of group 0, which knows who is there.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Member {
+    pub(crate) command: Vec<u8>,
+    pub(crate) force: bool,
+}
+
+/// A node with a ticket wants to join: at the leader of group 0.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Join {
+    pub(crate) proof: [u8; 32],
+    pub(crate) fields: Vec<u8>,
+    pub(crate) exporter: Hidden,
+}
+
+/// The key of the cluster's authority, for a voter that has none.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct AuthorityKey;
+
+/// The node that asks is at another address from now on. It says so itself.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Moved {
+    pub(crate) quic: String,
+}
+
+/// Restore from an image: at the leader of the group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Restore {
+    pub(crate) group: GroupId,
+    pub(crate) image: Digest,
+    pub(crate) fresh: bool,
+}
+
+/// Have this image durable here; fetch it from the node `from` if need be.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct StageImage {
+    pub(crate) image: Digest,
+    pub(crate) from: NodeId,
+}
+
+/// Have this plugin's bytes durable and compiled here; fetch them from the node `from` if need be.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Stage {
+    pub(crate) plugin: Digest,
+    pub(crate) from: NodeId,
+}
+
+/// Hand the group's leadership over: at its leader.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Transfer {
+    pub(crate) group: GroupId,
+    pub(crate) to: Option<NodeId>,
+}
+
+/// Change settings of the node that is asked. Values are JSON.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Configure {
+    pub(crate) set: BTreeMap<String, String>,
+}
+
+/// Whether the node that is asked wants no leadership: it is drained or unfit.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Draining;
+
+/// Skip an entry at which the fsm stands still: at the leader of the group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Skip {
+    pub(crate) group: GroupId,
+    pub(crate) index: Index,
+    pub(crate) force: bool,
+}
+
+/// Whether the fsm stands still at this entry on the node that is asked.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct IsStuck {
+    pub(crate) group: GroupId,
+    pub(crate) index: Index,
+}
+
+/// The place of the caller's name on the wire. It is no request: reading puts it into the command or query that follows.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum Named {}
+
+/// The node that asks needs a new certificate for this key: at the leader of group 0.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Certify {
+    pub(crate) csr: Vec<u8>,
+}
+
+/// Sign the certificate of a client: at the leader of group 0.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct CertifyClient {
+    pub(crate) csr: Vec<u8>,
+}
+
+/// What the node that is asked shows and trusts.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Identity;
+
+/// Have another authority sign the certificates of all nodes: at the leader of group 0.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ReplaceAuthority;
+
+/// Trust the one before no more: at the leader of group 0.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct FinishAuthority {
+    pub(crate) force: bool,
+}
+
+/// Change limits of an fsm, by name: at the leader of the group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct SetLimits {
+    pub(crate) group: GroupId,
+    pub(crate) name: String,
+    pub(crate) limits: BTreeMap<String, u64>,
+}
+
+/// How far the node that is asked is with this plugin.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Staging {
+    pub(crate) plugin: Digest,
+}
+
+/// Since which index a new session exists: at the leader of the group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct OpenSession {
+    pub(crate) group: GroupId,
+}
+
+/// Apply commands of a session at the leader of the group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Run {
+    pub(crate) group: GroupId,
+    pub(crate) sequence: Sequence,
+    pub(crate) caller: Option<String>,
+    #[serde(skip)]
+    pub(crate) bodies: Arc<[Bytes]>,
+}
+
+/// What the replicas of the node that is asked say of their chains at these indexes.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Testify {
+    pub(crate) at: Vec<(GroupId, Index)>,
+}
+
+/// What follows from a comparison for the replica of the node that is asked.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Rule {
+    pub(crate) group: GroupId,
+    pub(crate) ruling: Ruling,
+}
+
+/// Take a checkpoint that has the logical form: at the leader of the group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Export {
+    pub(crate) group: GroupId,
+}
+
+/// Like `CreateFsm`, with a log that begins right above `base`. Only with the feature `index-above`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct CreateFsmAbove {
+    pub(crate) fsm: CreateFsm,
+    pub(crate) base: Index,
+}
+
+/// What the clock of the node that is asked shows. Only to one that names the feature `clocks`, like the next.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Clock;
+
+/// The node that is asked is to go by its clock if it holds a jump back, or only if that was a jump back.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct AcceptClock {
+    pub(crate) back_only: bool,
+}
+
+/// Whether the group's time is far ahead, and with `write` bring it back: at its leader. Only with the feature `clocks`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Rewind {
+    pub(crate) group: GroupId,
+    pub(crate) write: bool,
+}
+
+/// How the node that is asked is. Only to one that names the feature `monitor`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Health;
+
+impl Call {
+    /// Whether it changes nothing.
+    pub(crate) fn is_read(&self) -> bool {
+        matches!(
+            self,
+            Self::Query(_) | Self::ReadPoint(_) | Self::OpenSession(_)
+        )
+    }
+
+    /// The group whose leader it is for, if it names one.
+    pub(crate) fn group(&self) -> Option<GroupId> {
+        match self {
+            Self::Apply(Apply { group, .. })
+            | Self::Run(Run { group, .. })
+            | Self::OpenSession(OpenSession { group })
+            | Self::Query(Query { group, .. })
+            | Self::ReadPoint(ReadPoint { group, .. })
+            | Self::Transfer(Transfer { group, .. })
+            | Self::Upgrade(Upgrade { group, .. })
+            | Self::SetLimits(SetLimits { group, .. })
+            | Self::Restore(Restore { group, .. })
+            | Self::Skip(Skip { group, .. })
+            | Self::IsStuck(IsStuck { group, .. })
+            | Self::Rewind(Rewind { group, .. })
+            | Self::Export(Export { group })
+            | Self::Checkpoint(Checkpoint { group }) => Some(*group),
+            Self::Directory(_)
+            | Self::CreateFsm(_)
+            | Self::CreateFsmAbove(_)
+            | Self::RemoveFsm(_)
+            | Self::Member(_)
+            | Self::Join(_)
+            | Self::AuthorityKey(_)
+            | Self::Certify(_)
+            | Self::CertifyClient(_)
+            | Self::Identity(_)
+            | Self::ReplaceAuthority(_)
+            | Self::FinishAuthority(_)
+            | Self::Draining(_)
+            | Self::Clock(_)
+            | Self::AcceptClock(_)
+            | Self::Health(_)
+            | Self::Testify(_)
+            | Self::Rule(_)
+            | Self::Staging(_)
+            | Self::Moved(_)
+            | Self::Configure(_)
+            | Self::StageImage(_)
+            | Self::Named(_)
+            | Self::Stage(_) => None,
+        }
+    }
+
+    /// Whether it may be sent again when nobody knows what became of it.
+    pub(crate) fn is_idempotent(&self) -> bool {
+        match self {
+            Self::Apply(Apply { key, .. }) => key.is_some(),
+            Self::Query(_)
+            | Self::ReadPoint(_)
+            | Self::Run(_)
+            | Self::OpenSession(_)
+            | Self::Export(_)
+            | Self::Checkpoint(_)
+            | Self::Configure(_)
+            | Self::StageImage(_)
+            | Self::Stage(_)
+            | Self::Member(_)
+            | Self::Join(_)
+            | Self::AuthorityKey(_)
+            | Self::Certify(_)
+            | Self::CertifyClient(_)
+            | Self::Identity(_)
+            | Self::ReplaceAuthority(_)
+            | Self::FinishAuthority(_)
+            | Self::Draining(_)
+            | Self::Clock(_)
+            | Self::AcceptClock(_)
+            | Self::Health(_)
+            | Self::Testify(_)
+            | Self::Rule(_)
+            | Self::Staging(_)
+            | Self::IsStuck(_)
+            | Self::Rewind(_)
+            | Self::Named(_)
+            | Self::Moved(_)
+            // Those that are sent on their own: registering, reporting, dropping.
+            | Self::Directory(_) => true,
+            Self::CreateFsm(_)
+            | Self::CreateFsmAbove(_)
+            | Self::RemoveFsm(_)
+            | Self::Transfer(_)
+            | Self::Restore(_)
+            | Self::Skip(_)
+            | Self::SetLimits(_)
+            | Self::Upgrade(_) => false,
+        }
+    }
+}

@@ -1,0 +1,301 @@
+//! The audit trail: writes records into the directory, tells them as events, and keeps them in a file, because the directory has
+//! only the latest.
+
+use std::collections::BTreeMap;
+use std::fs::{DirBuilder, File, OpenOptions, rename};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::{AuditTrail, Code, Deed, Happening};
+use coracle_driver::directory::{
+    self, DEFAULT_TENANT, DirectoryCommand, DirectoryState, Role, Written,
+};
+use tokio::time::Instant;
+use tracing::warn;
+
+use crate::api::{ApiError, Caller};
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::router::Router;
+use crate::server::security::tenants::is_known;
+use crate::server::security::tokenless::Tokenless;
+use crate::server::settings::Settings;
+use crate::server::storage::fill_random;
+
+/// Its name in the data folder. A line is one [`Deed`] as JSON; a deed has a second line once its outcome is known.
+const FILE: &str = "audit.jsonl";
+
+/// In this folder each tenant has a file of its own, so that nobody pushes others out.
+const TENANTS: &str = "audit";
+
+/// The file before a file is `audit.old.jsonl`, for instance.
+const OLD: &str = "old.jsonl";
+
+/// A file that is longer makes room for a new one. There may be many tenants.
+const MAX_BYTES: u64 = 32 << 20;
+const MAX_TENANT_BYTES: u64 = 256 << 10;
+
+/// Longer than any line.
+const LAST_BYTES: u64 = 64 << 10;
+
+/// For a new cluster to get its first token, before which it keeps no trail.
+const ARRIVAL: Duration = Duration::from_millis(500);
+
+/// Keeps the audit trail.
+#[derive(Debug)]
+pub(crate) struct Audit {
+    known: Arc<Known>,
+    router: Arc<Router>,
+    settings: Arc<Settings>,
+    tokenless: Arc<Tokenless>,
+}
+
+impl Audit {
+    pub(crate) fn new(parts: &Parts, tokenless: &Arc<Tokenless>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            router: Arc::clone(&parts.router),
+            settings: Arc::clone(&parts.settings),
+            tokenless: Arc::clone(tokenless),
+        })
+    }
+
+    pub(crate) async fn begin(
+        &self,
+        deed: directory::Deed,
+        deadline: Instant,
+    ) -> Result<Option<u64>, ApiError> {
+        let soon = deadline.min(Instant::now() + ARRIVAL);
+        if self.tokenless.founded(soon).await.is_err() {
+            return Ok(None);
+        }
+        let mut id = [0; 8];
+        let drawn = fill_random(&mut id);
+        drawn.map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
+        let id = u64::from_le_bytes(id);
+        self.router
+            .submit(&DirectoryCommand::BeginDeed { id, deed }, deadline)
+            .await?;
+        Ok(Some(id))
+    }
+
+    pub(crate) async fn end(
+        &self,
+        id: u64,
+        outcome: String,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let command = DirectoryCommand::EndDeed { id, outcome };
+        self.router.submit(&command, deadline).await?;
+        Ok(())
+    }
+
+    pub(crate) async fn trail(
+        &self,
+        caller: Caller,
+        deadline: Instant,
+    ) -> Result<AuditTrail, ApiError> {
+        self.router.catch_up(deadline).await?;
+        let directory = self.known.directory();
+        let deeds = directory.trail.deeds.iter();
+        let deeds = deeds.filter(|it| caller.access.allows(Role::Admin, &it.deed.place));
+        Ok(AuditTrail {
+            deeds: deeds.map(told).collect(),
+        })
+    }
+
+    /// Follows the trail until the node stops.
+    pub(crate) async fn follow(self: Arc<Self>) {
+        let (known, folder) = (&self.known, &self.settings.file.data_dir);
+        let mut changes = known.changes();
+        let mut last = last_number(folder);
+        loop {
+            let news = after(&known.directory(), last);
+            if let Some((_, newest)) = news.last() {
+                last = newest.number;
+                for (_, deed) in &news {
+                    known.tell_all(Happening::Administered(deed.clone()));
+                }
+                let folder = folder.clone();
+                let written = tokio::task::spawn_blocking(move || append(&folder, &news)).await;
+                if let Ok(Err(error)) = written {
+                    warn!(%error, file = FILE, "a part of the audit trail is not in the file");
+                }
+            }
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// What was written down after this number, each with the tenant that it belongs to, if there is such a one.
+fn after(directory: &DirectoryState, last: u64) -> Vec<(Option<String>, Deed)> {
+    let trail = &directory.trail;
+    if trail.last <= last {
+        return Vec::new();
+    }
+    let news = trail.deeds.iter().filter(|written| written.number > last);
+    let owned = |written: &Written| {
+        let tenant = written.deed.place.tenant();
+        let tenant = tenant.filter(|tenant| is_known(directory, tenant));
+        (tenant.map(str::to_owned), told(written))
+    };
+    let mut news: Vec<_> = news.map(owned).collect();
+    news.sort_by_key(|(_, deed)| deed.number);
+    news
+}
+
+/// A deed as clients read it.
+fn told(written: &Written) -> Deed {
+    let deed = &written.deed;
+    Deed {
+        number: written.number,
+        time_ms: written.time / 1_000_000,
+        principal: deed.principal.clone(),
+        token: format!("{:016x}", deed.token),
+        from: deed.from.clone(),
+        operation: deed.operation.clone(),
+        target: deed.target.clone(),
+        outcome: deed.outcome.clone().map(|code| match code.is_empty() {
+            true => "ok".to_owned(),
+            false => code,
+        }),
+    }
+}
+
+fn append(folder: &Path, deeds: &[(Option<String>, Deed)]) -> io::Result<()> {
+    let mut texts: BTreeMap<_, Vec<u8>> = BTreeMap::new();
+    for (tenant, deed) in deeds {
+        let text = texts.entry(tenant).or_default();
+        serde_json::to_writer(&mut *text, deed)?;
+        text.push(b'\n');
+    }
+    // One that cannot be written keeps no other from it.
+    let written = texts
+        .into_iter()
+        .map(|(tenant, text)| add(folder, tenant.as_deref(), &text));
+    written.fold(Ok(()), Result::and)
+}
+
+/// Adds lines to the file of a tenant, or of the cluster.
+fn add(folder: &Path, tenant: Option<&str>, text: &[u8]) -> io::Result<()> {
+    let (path, most) = match tenant {
+        None => (folder.join(FILE), MAX_BYTES),
+        Some(tenant) => {
+            let folder = folder.join(TENANTS);
+            let mut private = DirBuilder::new();
+            private.recursive(true).mode(0o700).create(&folder)?;
+            let most = match tenant {
+                DEFAULT_TENANT => MAX_BYTES,
+                _ => MAX_TENANT_BYTES,
+            };
+            (folder.join(format!("{tenant}.jsonl")), most)
+        }
+    };
+    let mut file = open(&path)?;
+    if file.metadata()?.len() + text.len() as u64 > most {
+        rename(&path, path.with_extension(OLD))?;
+        file = open(&path)?;
+    }
+    file.write_all(text)
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    options.create(true).append(true).mode(0o600).open(path)
+}
+
+/// The highest number that is in a file; 0 if there is none.
+fn last_number(folder: &Path) -> u64 {
+    let tenants = std::fs::read_dir(folder.join(TENANTS));
+    let tenants = tenants.into_iter().flatten().flatten();
+    let files = tenants.map(|entry| entry.path()).chain([folder.join(FILE)]);
+    let numbers = files.filter_map(|path| last_number_in(&path));
+    numbers.max().unwrap_or_default()
+}
+
+fn last_number_in(path: &Path) -> Option<u64> {
+    let mut file = File::open(path).ok()?;
+    let length = file.metadata().ok()?.len();
+    file.seek(SeekFrom::Start(length.saturating_sub(LAST_BYTES)))
+        .ok()?;
+    let mut end = Vec::new();
+    file.take(LAST_BYTES).read_to_end(&mut end).ok()?;
+    number_at(&end)
+}
+
+/// That of the last whole line in the end of a file.
+pub(crate) fn number_at(end: &[u8]) -> Option<u64> {
+    let mut lines = end.split(|byte| *byte == b'\n').rev();
+    let deed = lines.find_map(|line| serde_json::from_slice::<Deed>(line).ok())?;
+    Some(deed.number)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn deed(number: u64) -> Deed {
+        Deed {
+            number,
+            time_ms: 1,
+            principal: "alice".into(),
+            token: "00".into(),
+            from: "127.0.0.1:1".into(),
+            operation: "removeFsm".into(),
+            target: "/v1/fsms/kv".into(),
+            outcome: None,
+        }
+    }
+
+    #[test]
+    fn a_file_goes_on_where_it_ended_also_after_half_a_line() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let folder = folder.path();
+        assert_eq!(last_number(folder), 0);
+        append(folder, &[(None, deed(1)), (None, deed(2))]).expect("is written");
+        assert_eq!(last_number(folder), 2);
+        let mut file = open(&folder.join(FILE)).expect("opens");
+        file.write_all(br#"{"number":3,"#).expect("half a line");
+        assert_eq!(last_number(folder), 2);
+        append(folder, &[(Some("shop".into()), deed(3))]).expect("is written");
+        assert_eq!(last_number(folder), 3);
+    }
+
+    #[test]
+    fn a_file_that_is_full_makes_room() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let full = open(&folder.path().join(FILE)).expect("opens");
+        full.set_len(MAX_BYTES).expect("is long");
+        append(folder.path(), &[(None, deed(1))]).expect("is written");
+        let length = |name| folder.path().join(name).metadata().expect("is there").len();
+        assert_eq!(length("audit.old.jsonl"), MAX_BYTES);
+        assert!(length(FILE) < 1000);
+    }
+
+    #[test]
+    fn what_a_tenant_does_pushes_only_his_own_deeds_out() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mallory = Some("mallory".to_owned());
+        append(
+            folder.path(),
+            &[(None, deed(1)), (Some("alice".into()), deed(2))],
+        )
+        .expect("is written");
+        let many: Vec<_> = (3..2000)
+            .map(|number| (mallory.clone(), deed(number)))
+            .collect();
+        for _ in 0..3 {
+            append(folder.path(), &many).expect("is written");
+        }
+        let last = |name| last_number_in(&folder.path().join(name));
+        assert_eq!((last(FILE), last("audit/alice.jsonl")), (Some(1), Some(2)));
+        let kept = std::fs::read_dir(folder.path().join(TENANTS)).expect("is there");
+        let bytes = kept.map(|file| file.expect("is there").metadata().expect("is there").len());
+        assert!(bytes.sum::<u64>() < 3 * MAX_TENANT_BYTES);
+    }
+}

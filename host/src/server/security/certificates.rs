@@ -1,0 +1,342 @@
+//! Keeps the certificate of this node, and whose certificates it trusts.
+//!
+//! A certificate is renewed long before it ends, and when the cluster has got another authority. The node's own key stays
+//! what it is. Connections that are open go on, unless the authority behind them is trusted no more.
+//! With one that is not valid a node reaches no leader, so it signs that one itself if it can.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use coracle_client::Code;
+use coracle_contract::Digest;
+use coracle_driver::directory::Authorities;
+use coracle_driver::timekeeper::Standing;
+use coracle_proto::{GroupId, NodeId};
+use coracle_transport::identity::{
+    Authority, CertificateRequest, Credentials, IdentityError, Validity, authorities,
+    certificate_has_host, is_fresh, request_key,
+};
+use sha2::{Digest as _, Sha256};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::access;
+use crate::address::{hosts, of_member};
+use crate::files::{PRIVATE_FILE, PUBLIC_FILE, replace};
+use crate::renewal::Renewal;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::Replicas;
+use crate::server::rpc::reply::{Certificate, Identity};
+use crate::server::rpc::{Failure, Hidden, Why, request};
+use crate::server::settings::Settings;
+
+/// Between two looks at a certificate that was fresh.
+const LOOK: Duration = Duration::from_secs(3600);
+
+/// Between two tries to get a new one.
+const RETRY: Duration = Duration::from_secs(2);
+
+/// Time for a peer to hand over the authority's key.
+const KEY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// For the leader to sign.
+const SIGNING: Duration = Duration::from_secs(5);
+
+/// The certificate of this node, and the keys of the cluster's authorities.
+#[derive(Debug)]
+pub(crate) struct Certificates {
+    node: NodeId,
+    known: Arc<Known>,
+    peers: Arc<Peers>,
+    replicas: Arc<Replicas>,
+    settings: Arc<Settings>,
+}
+
+impl Certificates {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            peers: Arc::clone(&parts.peers),
+            replicas: Arc::clone(&parts.replicas),
+            settings: Arc::clone(&parts.settings),
+        })
+    }
+
+    /// Looks after the certificate for as long as the node runs.
+    pub(crate) async fn keep(self: Arc<Self>) {
+        let (mut shown, mut said) = (None, None);
+        loop {
+            let failure = self.stay_valid(&mut shown).err();
+            if let Some(failure) = failure.as_ref().filter(|_| failure != said) {
+                warn!(reason = %failure, "no other node takes the certificate of this one");
+            }
+            said = failure;
+            // A node that is behind would trust those again that were replaced.
+            let in_touch = || self.known.is_in_touch().then_some(());
+            if self
+                .known
+                .until(Instant::now() + RETRY, in_touch)
+                .await
+                .is_none()
+            {
+                continue;
+            }
+            let wanted = self.known.directory().authorities.clone();
+            let announced = self.hosts_of(self.node);
+            let pause = match self.renew(&wanted).await {
+                Ok(()) => LOOK,
+                Err(failure) => {
+                    warn!(reason = %failure, "the certificate of this node cannot be renewed now");
+                    RETRY
+                }
+            };
+            let standing = self.known.time.read().standing;
+            let changed = || {
+                let is_same = self.known.directory().authorities == wanted
+                    && self.known.time.read().standing == standing
+                    && self.hosts_of(self.node) == announced;
+                (!is_same).then_some(())
+            };
+            self.known.until(Instant::now() + pause, changed).await;
+        }
+    }
+
+    /// What this node shows and trusts, by its files.
+    pub(crate) fn identity(&self) -> Result<Identity, Failure> {
+        let tls = &self.settings.file.tls;
+        let trusted = authorities(&read(&tls.ca)?).map_err(internal)?;
+        let signs_for = trusted.iter().filter(|it| self.authority_of(it).is_ok());
+        Ok(Identity {
+            certificate: read(&tls.cert)?,
+            signs_for: signs_for.cloned().collect(),
+            trusted,
+        })
+    }
+
+    /// The certificates of the authorities that the cluster trusts, in PEM, the older first.
+    pub(crate) fn trusted(&self) -> Result<Vec<String>, Failure> {
+        let trusted = &self.known.directory().authorities.trusted;
+        match trusted.is_empty() {
+            true => authorities(&read(&self.settings.file.tls.ca)?).map_err(internal),
+            false => Ok(trusted.clone()),
+        }
+    }
+
+    /// The one of them that signs certificates of nodes.
+    pub(crate) fn signer(&self) -> Result<String, Failure> {
+        if let Some(signer) = self.known.directory().authorities.signer() {
+            return Ok(signer.clone());
+        }
+        Ok(self.trusted()?.into_iter().next().unwrap_or_default())
+    }
+
+    /// The authority that signs certificates of nodes and clients. Nodes that vote have its key.
+    pub(crate) fn signing_authority(&self) -> Result<Authority, Failure> {
+        self.check_clock(&[Standing::Comparing, Standing::Wrong])?;
+        let authority = self.authority_of(&self.signer()?)?;
+        Ok(authority.at(self.known.time.date()))
+    }
+
+    /// Whether this authority has signed a certificate that will do for long.
+    pub(crate) fn is_fresh(&self, certificate: &str, authority: &str) -> bool {
+        is_fresh(certificate, authority, self.known.time.date())
+    }
+
+    /// Renews a certificate that is not valid now, and takes up one that an operator has. `shown`: the last that was seen.
+    fn stay_valid(&self, shown: &mut Option<String>) -> Result<(), Failure> {
+        let (config, now) = (&self.settings.file, self.known.time.date());
+        let mut certificate = read(&config.tls.cert)?;
+        let before = shown.get_or_insert_with(|| certificate.clone());
+        if !Validity::of(&certificate).map_err(internal)?.covers(now) {
+            self.check_clock(&[Standing::Wrong])?;
+            certificate = Renewal::of(config).run(now).map_err(|error| {
+                internal(format!(
+                    "it is not valid by the clock of this node, and cannot be renewed here ({error}): set the \
+                     clock, or see `coracle authority renew --help`"
+                ))
+            })?;
+            warn!(
+                "the certificate of this node was not valid by its clock: it has signed a new one"
+            );
+        }
+        if *before != certificate {
+            let own = Credentials::from_pem(&certificate, &read(&config.tls.key)?);
+            self.trust(&own.map_err(internal)?, &read(&config.tls.ca)?)?;
+            *before = certificate;
+        }
+        Ok(())
+    }
+
+    /// The authority with this certificate.
+    pub(crate) fn authority_of(&self, certificate: &str) -> Result<Authority, Failure> {
+        let path = self.settings.file.authority_key();
+        let keys = crate::text::read(&path).map_err(|error| {
+            let detail = format!(
+                "the leader has no key to sign with, {} ({error}): copy `ca.key` of the folder that \
+                 `coracle init` made there, for its owner only",
+                path.display()
+            );
+            Failure::not_applied(Code::Internal, detail)
+        })?;
+        Authority::find(certificate, &keys).map_err(internal)
+    }
+
+    /// Whether this node lacks the key of an authority that the cluster trusts.
+    pub(crate) fn lacks_authority(&self) -> bool {
+        let trusted = &self.known.directory().authorities.trusted;
+        !self.settings.file.authority_key().exists()
+            || !trusted.iter().all(|it| self.authority_of(it).is_ok())
+    }
+
+    /// Keeps the keys of these authorities, and no others; some are in `more`.
+    pub(crate) fn keep_authority_keys(
+        &self,
+        trusted: &[String],
+        more: &str,
+    ) -> Result<(), Failure> {
+        static WRITER: Mutex<()> = Mutex::new(());
+        let _only = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
+        let path = self.settings.file.authority_key();
+        let old = crate::text::read(&path).unwrap_or_default();
+        let all = format!("{old}\n{more}");
+        let keys = trusted
+            .iter()
+            .filter_map(|it| Authority::find(it, &all).ok());
+        let keys: String = keys.map(|it| it.key_pem().to_owned()).collect();
+        if keys != old && !keys.is_empty() {
+            replace(&path, &keys, PRIVATE_FILE).map_err(internal)?;
+        }
+        Ok(())
+    }
+
+    /// Trusts whom the cluster trusts, and gets a new certificate if the old one will not do for long.
+    async fn renew(&self, wanted: &Authorities) -> Result<(), Failure> {
+        let tls = &self.settings.file.tls;
+        let before = self.identity()?;
+        let own = Credentials::from_pem(&before.certificate, &read(&tls.key)?).map_err(internal)?;
+        let mut trust = before.trusted.concat();
+        if !wanted.trusted.is_empty() {
+            trust = wanted.trusted.concat();
+            self.keep_authority_keys(&wanted.trusted, "")?;
+        }
+        if trust != before.trusted.concat() {
+            replace(&tls.ca, &trust, PUBLIC_FILE).map_err(internal)?;
+            self.trust(&own, &trust)?;
+            info!("the cluster's authorities have changed");
+        }
+        if self.is_fresh(own.cert_pem(), &self.signer()?) && self.serves_clients(own.cert_pem()) {
+            return Ok(());
+        }
+        let request = CertificateRequest::from_key_pem(own.key_pem()).map_err(internal)?;
+        let certificate = self.ask_for_certificate(request.csr()).await?;
+        let own = request.complete(&certificate).map_err(internal)?;
+        if !self.is_fresh(own.cert_pem(), &self.signer()?) {
+            // The leader has not heard yet which authority signs.
+            let detail = "the leader does not know yet which authority signs";
+            return Err(Failure::not_applied(Code::Unavailable, detail));
+        }
+        self.trust(&own, &trust)?;
+        replace(&tls.cert, own.cert_pem(), PUBLIC_FILE).map_err(internal)?;
+        info!("this node has a new certificate");
+        Ok(())
+    }
+
+    /// Whether clients are shown a certificate with this node's host. Without the authority's key that is its own.
+    fn serves_clients(&self, certificate: &str) -> bool {
+        let has = |host: &String| certificate_has_host(certificate, host);
+        self.settings.file.authority_key().exists() || self.hosts_of(self.node).iter().all(has)
+    }
+
+    /// The hosts at which clients reach a node, by the directory.
+    fn hosts_of(&self, node: NodeId) -> Vec<String> {
+        let directory = self.known.directory();
+        let http = directory.members.nodes.get(&node).and_then(of_member);
+        hosts(http.as_ref())
+    }
+
+    fn trust(&self, own: &Credentials, trust: &str) -> Result<(), Failure> {
+        let transport = &self.peers.transport;
+        transport.set_credentials(own, trust).map_err(internal)
+    }
+
+    async fn ask_for_certificate(&self, csr: &[u8]) -> Result<String, Failure> {
+        let leader = self.known.leader(GroupId::SYSTEM).ok_or(Why::NoLeader)?;
+        if leader == self.node {
+            return self.certify(self.node, csr);
+        }
+        let certify = request::Certify { csr: csr.to_vec() };
+        let signed = self.peers.ask(leader, certify, Instant::now() + SIGNING);
+        Ok(signed.await?.0)
+    }
+
+    /// Signs a certificate for the key of a node, which asks for itself.
+    pub(crate) fn certify(&self, node: NodeId, csr: &[u8]) -> Result<String, Failure> {
+        let authority = self.signing_authority()?;
+        let refused =
+            |error: IdentityError| Failure::not_applied(Code::BadRequest, error.to_string());
+        info!(peer = %node, "it gets a new certificate");
+        let signed = authority.sign_csr_for(node, csr, &self.hosts_of(node));
+        signed.map_err(refused)
+    }
+
+    /// Signs a certificate for a client's key. Its name says nothing: the cluster knows the key.
+    pub(crate) fn certify_client_here(&self, csr: &[u8]) -> Result<Certificate, Failure> {
+        self.replicas.check_leads(GroupId::SYSTEM)?;
+        let bad = |e: IdentityError| Failure::not_applied(Code::BadRequest, e.to_string());
+        let key = request_key(csr).map_err(bad)?;
+        let name = access::id(&Digest(Sha256::digest(key).into()));
+        let signed = self.signing_authority()?.sign_client(&name, csr);
+        signed.map(Certificate).map_err(bad)
+    }
+
+    /// Hands the authority's key to a peer that votes and may therefore have to let nodes in.
+    pub(crate) fn share_authority(&self, from: NodeId) -> Result<Hidden, Failure> {
+        let state = self.known.directory();
+        let voter = state
+            .members
+            .nodes
+            .get(&from)
+            .is_some_and(|node| node.role.votes() && !node.leaving);
+        if !voter {
+            return Err(Why::NoVoter { node: from.0 }.into());
+        }
+        let keys = crate::text::read(&self.settings.file.authority_key()).map_err(internal)?;
+        info!(peer = %from, "it gets the key of the cluster's authority");
+        Ok(Hidden(keys.into_bytes()))
+    }
+
+    /// Gets the authority's key from a peer and keeps it.
+    pub(crate) async fn fetch_authority(&self, peer: NodeId) -> Result<(), Failure> {
+        let deadline = Instant::now() + KEY_TIMEOUT;
+        let Hidden(key) = self
+            .peers
+            .ask(peer, request::AuthorityKey, deadline)
+            .await?;
+        self.keep_authority_keys(&self.trusted()?, &String::from_utf8_lossy(&key))?;
+        info!("this node votes: it keeps the key of the cluster's authority");
+        Ok(())
+    }
+
+    /// Refuses to sign while the clock stands like one of these. Who asks tries again, and soon another node leads.
+    pub(crate) fn check_clock(&self, bad: &[Standing]) -> Result<(), Failure> {
+        let reading = self.known.time.read();
+        if !bad.contains(&reading.standing) {
+            return Ok(());
+        }
+        let words = format!("{} issues no certificate: {reading}", self.node);
+        Err(Failure::not_applied(Code::Unavailable, words))
+    }
+}
+
+fn read(path: &Path) -> Result<String, Failure> {
+    let failed = |error| internal(format!("cannot read {}: {error}", path.display()));
+    crate::text::read(path).map_err(failed)
+}
+
+fn internal(error: impl std::fmt::Display) -> Failure {
+    Failure::not_applied(Code::Internal, error.to_string())
+}

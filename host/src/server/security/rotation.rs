@@ -1,0 +1,248 @@
+//! Replaces the cluster's authority, in the steps of [`AuthorityStep`], each once all nodes have followed the last one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::{AuthorityInfo, Code, FinishAuthority};
+use coracle_driver::directory::{AuthorityStep, DirectoryCommand};
+use coracle_driver::timekeeper::Standing;
+use coracle_proto::{GroupId, NodeId, ReadMode};
+use coracle_transport::identity::{Authority, IdentityError};
+use tokio::time::{Instant, sleep};
+use tracing::info;
+
+use crate::api::ApiError;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::reply::Identity;
+use crate::server::rpc::{Failure, Why, request};
+use crate::server::security::certificates::Certificates;
+use crate::server::security::tokenless::Tokenless;
+use crate::server::settings::Settings;
+
+/// Between two looks at how far the nodes are.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// For a node to say how far it is.
+const ANSWER: Duration = Duration::from_secs(2);
+
+/// Replaces the cluster's authority.
+#[derive(Debug)]
+pub(crate) struct Rotation {
+    node: NodeId,
+    known: Arc<Known>,
+    peers: Arc<Peers>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    settings: Arc<Settings>,
+    certificates: Arc<Certificates>,
+    tokenless: Arc<Tokenless>,
+}
+
+impl Rotation {
+    pub(crate) fn new(
+        parts: &Parts,
+        certificates: &Arc<Certificates>,
+        tokenless: &Arc<Tokenless>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            peers: Arc::clone(&parts.peers),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            settings: Arc::clone(&parts.settings),
+            certificates: Arc::clone(certificates),
+            tokenless: Arc::clone(tokenless),
+        })
+    }
+
+    pub(crate) async fn replace_authority(
+        &self,
+        deadline: Instant,
+    ) -> Result<AuthorityInfo, ApiError> {
+        let here = |_| self.replace_authority_here(deadline);
+        self.router
+            .at_leader(request::ReplaceAuthority, deadline, here)
+            .await?;
+        self.has_changed(true, deadline).await
+    }
+
+    pub(crate) async fn finish_authority(
+        &self,
+        finish: FinishAuthority,
+        deadline: Instant,
+    ) -> Result<AuthorityInfo, ApiError> {
+        let FinishAuthority { force } = finish;
+        let here = |_| self.finish_authority_here(force, deadline);
+        self.router
+            .at_leader(request::FinishAuthority { force }, deadline, here)
+            .await?;
+        self.has_changed(false, deadline).await
+    }
+
+    pub(crate) fn authority_info(&self) -> Result<AuthorityInfo, Failure> {
+        let trusted = self.certificates.identity()?.trusted;
+        Ok(AuthorityInfo {
+            certificates: trusted.concat(),
+            replacing: trusted.len() > 1,
+        })
+    }
+
+    /// What this node says once it has followed as well.
+    async fn has_changed(
+        &self,
+        replacing: bool,
+        deadline: Instant,
+    ) -> Result<AuthorityInfo, ApiError> {
+        loop {
+            let info = self.authority_info()?;
+            if info.replacing == replacing {
+                return Ok(info);
+            }
+            if Instant::now() + PAUSE >= deadline {
+                return Err(Failure::from(Why::Unfinished).into());
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Goes on with the replacement until all nodes have certificates of the new authority; this node must lead group 0.
+    pub(crate) async fn replace_authority_here(&self, deadline: Instant) -> Result<(), Failure> {
+        self.begin_step(deadline).await?;
+        // Whoever answers knows the commands that follow.
+        self.await_all(deadline, |_, _| true).await?;
+        let authorities = self.known.directory().authorities.clone();
+        let goes_on = |new: &&String| {
+            // Whoever had made it may have lost its key before anybody else had it.
+            authorities.newest_signs || self.certificates.authority_of(new).is_ok()
+        };
+        let begun = authorities
+            .trusted
+            .last()
+            .filter(|_| authorities.is_changing());
+        let new = match begun.filter(goes_on) {
+            Some(new) => new.clone(),
+            None => self.make_authority(deadline).await?,
+        };
+        self.await_all(deadline, |votes, identity| is_ready(votes, identity, &new))
+            .await?;
+        let step = AuthorityStep::Sign { new: new.clone() };
+        self.step(step, deadline).await?;
+        self.await_all(deadline, |_, identity| {
+            self.certificates.is_fresh(&identity.certificate, &new)
+        })
+        .await?;
+        Ok(())
+    }
+
+    /// Trusts the old authority no more; this node must lead group 0.
+    pub(crate) async fn finish_authority_here(
+        &self,
+        force: bool,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        self.begin_step(deadline).await?;
+        let signer = self.certificates.signer()?;
+        if !force {
+            let soon = deadline.min(Instant::now() + 2 * ANSWER);
+            self.await_all(soon, |votes, identity| {
+                is_ready(votes, identity, &signer)
+                    && self.certificates.is_fresh(&identity.certificate, &signer)
+            })
+            .await?;
+        }
+        self.step(AuthorityStep::Finish, deadline).await?;
+        info!("the old authority is trusted no more");
+        Ok(())
+    }
+
+    async fn begin_step(&self, deadline: Instant) -> Result<(), Failure> {
+        self.replicas.check_leads(GroupId::SYSTEM)?;
+        self.replicas
+            .read_point(GroupId::SYSTEM, ReadMode::Index, deadline)
+            .await?;
+        self.tokenless.founded(deadline).await
+    }
+
+    async fn make_authority(&self, deadline: Instant) -> Result<String, Failure> {
+        let internal =
+            |error: IdentityError| Failure::not_applied(Code::Internal, error.to_string());
+        // It is dated by the clock.
+        self.certificates
+            .check_clock(&[Standing::Comparing, Standing::Wrong, Standing::Held])?;
+        let new = Authority::generate(&self.settings.file.cluster).map_err(internal)?;
+        let (old, certificate) = (self.certificates.signer()?, new.cert_pem().to_owned());
+        self.certificates
+            .keep_authority_keys(&[old.clone(), certificate.clone()], new.key_pem())?;
+        let new = certificate.clone();
+        self.step(AuthorityStep::Trust { old, new }, deadline)
+            .await?;
+        info!("the cluster gets another authority");
+        Ok(certificate)
+    }
+
+    async fn step(&self, step: AuthorityStep, deadline: Instant) -> Result<(), Failure> {
+        let command = DirectoryCommand::ReplaceAuthority(step);
+        self.replicas
+            .directory_here(&command, deadline)
+            .await
+            .map(drop)
+    }
+
+    /// Waits until that is so on all nodes that stay in the cluster; `is_so` is told whether the node votes.
+    async fn await_all(
+        &self,
+        deadline: Instant,
+        is_so: impl Fn(bool, &Identity) -> bool,
+    ) -> Result<(), Failure> {
+        // Whoever asks is to hear which nodes are behind before his time is over.
+        let deadline = deadline - ANSWER / 4;
+        loop {
+            let mut behind = Vec::new();
+            // Somebody may join meanwhile.
+            for node in self.known.staying_nodes() {
+                let directory = self.known.directory();
+                let known = directory.members.nodes.get(&node);
+                let votes = known.is_some_and(|known| known.role.votes());
+                let identity = self.identity_of(node, deadline).await;
+                if !identity.is_ok_and(|identity| is_so(votes, &identity)) {
+                    behind.push(node);
+                }
+            }
+            if behind.is_empty() {
+                return Ok(());
+            }
+            if Instant::now() + PAUSE >= deadline {
+                return Err(are_behind(&behind));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn identity_of(&self, node: NodeId, deadline: Instant) -> Result<Identity, Failure> {
+        if node == self.node {
+            return self.certificates.identity();
+        }
+        let deadline = deadline.min(Instant::now() + ANSWER);
+        self.peers.ask(node, request::Identity, deadline).await
+    }
+}
+
+/// Whether a node could go on if all others had certificates of this authority. Those that vote need its key as well.
+fn is_ready(votes: bool, identity: &Identity, authority: &String) -> bool {
+    identity.trusted.contains(authority) && (!votes || identity.signs_for.contains(authority))
+}
+
+fn are_behind(nodes: &[NodeId]) -> Failure {
+    let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    let detail = format!(
+        "these nodes do not answer, or have no certificate of the new authority yet: {}. Start them and try again, or \
+         remove them with `coracle members remove`",
+        nodes.join(", ")
+    );
+    Failure::not_applied(Code::Conflict, detail)
+}

@@ -1,0 +1,190 @@
+//! Tenants on behalf of clients.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use coracle_client::{Code, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
+use coracle_driver::directory::{
+    DEFAULT_TENANT, DirectoryCommand, DirectoryState, Quota, Quotas, Role, Scope, Signer,
+};
+use data_encoding::HEXLOWER;
+use tokio::time::Instant;
+
+use crate::api::{ApiError, Caller};
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::router::Router;
+use crate::server::security::tokenless::Tokenless;
+
+/// The tenants, their quotas and their signers.
+#[derive(Debug)]
+pub(crate) struct Tenants {
+    known: Arc<Known>,
+    router: Arc<Router>,
+    tokenless: Arc<Tokenless>,
+}
+
+impl Tenants {
+    pub(crate) fn new(parts: &Parts, tokenless: &Arc<Tokenless>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            router: Arc::clone(&parts.router),
+            tokenless: Arc::clone(tokenless),
+        })
+    }
+
+    pub(crate) async fn set(
+        &self,
+        name: String,
+        tenant: SetTenant,
+        deadline: Instant,
+    ) -> Result<TenantInfo, ApiError> {
+        let quotas = read(&tenant.quotas)?;
+        let command = DirectoryCommand::SetTenant {
+            name: name.clone(),
+            quotas,
+        };
+        self.tokenless.founded(deadline).await?;
+        self.router.record(command, deadline).await?;
+        Ok(self.tenant_info(&self.known.directory(), &name))
+    }
+
+    pub(crate) async fn set_signers(
+        &self,
+        name: String,
+        signers: SetSigners,
+        deadline: Instant,
+    ) -> Result<TenantInfo, ApiError> {
+        let signers = signers.signers.iter().map(|key| {
+            let decoded = HEXLOWER.decode(key.as_bytes()).ok();
+            let signer = decoded.and_then(|key| key.try_into().ok()).map(Signer);
+            signer.ok_or_else(|| {
+                let detail = format!("{key:?} is no public ed25519 key: want 64 hex digits");
+                ApiError::new(Code::BadRequest, detail)
+            })
+        });
+        let command = DirectoryCommand::SetSigners {
+            tenant: name.clone(),
+            signers: signers.collect::<Result<_, _>>()?,
+        };
+        self.tokenless.founded(deadline).await?;
+        self.router.record(command, deadline).await?;
+        Ok(self.tenant_info(&self.known.directory(), &name))
+    }
+
+    pub(crate) async fn list(
+        &self,
+        caller: Caller,
+        deadline: Instant,
+    ) -> Result<TenantList, ApiError> {
+        self.router.catch_up(deadline).await?;
+        let directory = self.known.directory();
+        let may_read = |name: &str| {
+            let place = Scope::Tenant(name.to_owned());
+            caller.access.allows(Role::Read, &place)
+        };
+        let mut names: Vec<&str> = directory.tenants.keys().map(String::as_str).collect();
+        if !names.contains(&DEFAULT_TENANT) {
+            names.push(DEFAULT_TENANT);
+            names.sort_unstable();
+        }
+        let names = names.into_iter().filter(|name| may_read(name));
+        Ok(TenantList {
+            tenants: names
+                .map(|name| self.tenant_info(&directory, name))
+                .collect(),
+        })
+    }
+
+    pub(crate) async fn get(
+        &self,
+        name: String,
+        deadline: Instant,
+    ) -> Result<TenantInfo, ApiError> {
+        self.router.catch_up(deadline).await?;
+        let directory = self.known.directory();
+        match is_known(&directory, &name) {
+            true => Ok(self.tenant_info(&directory, &name)),
+            false => Err(unknown(&name)),
+        }
+    }
+
+    pub(crate) async fn remove(
+        &self,
+        name: String,
+        deadline: Instant,
+    ) -> Result<TenantRemoved, ApiError> {
+        self.router.catch_up(deadline).await?;
+        if !is_known(&self.known.directory(), &name) {
+            return Err(unknown(&name));
+        }
+        let command = DirectoryCommand::RemoveTenant { name: name.clone() };
+        self.tokenless.founded(deadline).await?;
+        self.router.record(command, deadline).await?;
+        Ok(TenantRemoved { name })
+    }
+
+    fn tenant_info(&self, directory: &DirectoryState, name: &str) -> TenantInfo {
+        let mut used = directory.usage(name);
+        used.extend(
+            self.known
+                .usage
+                .with(|shares, now, _| shares.usage(now, directory, name)),
+        );
+        let quotas = directory.tenants.get(name);
+        let signers = directory.signers.get(name).into_iter().flatten();
+        TenantInfo {
+            name: name.to_owned(),
+            quotas: quotas.map(words).unwrap_or_default(),
+            used: words(&used),
+            signers: signers.map(Signer::to_string).collect(),
+        }
+    }
+}
+
+/// Whether there is such a tenant; the default one is always there.
+pub(super) fn is_known(directory: &DirectoryState, tenant: &str) -> bool {
+    tenant == DEFAULT_TENANT || directory.tenants.contains_key(tenant)
+}
+
+fn unknown(name: &str) -> ApiError {
+    let detail = format!("there is no tenant {name:?}");
+    ApiError::new(Code::NotFound, detail).with_hint("see `coracle tenant list`")
+}
+
+fn words(quotas: &Quotas) -> BTreeMap<String, u64> {
+    let words = quotas.iter();
+    words
+        .map(|(quota, most)| (quota.word().to_owned(), *most))
+        .collect()
+}
+
+fn read(words: &BTreeMap<String, u64>) -> Result<Quotas, ApiError> {
+    let quotas = words.iter().map(|(word, most)| {
+        let quota = Quota::from_word(word).ok_or_else(|| {
+            let known = Quota::ALL.map(Quota::word).join(", ");
+            let detail = format!("{word:?} is no quota: want {known}");
+            ApiError::new(Code::BadRequest, detail)
+        })?;
+        Ok((quota, *most))
+    });
+    quotas.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_description_of_the_interface_names_every_quota() {
+        let schema = schemars::schema_for!(SetTenant);
+        let words = &schema.as_value()["properties"]["quotas"]["propertyNames"]["enum"];
+        let words: Vec<&str> = words
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|it| it.as_str())
+            .collect();
+        assert_eq!(words, Quota::ALL.map(Quota::word));
+    }
+}

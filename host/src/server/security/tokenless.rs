@@ -1,0 +1,283 @@
+//! A cluster without access tokens: lets in whom [`coracle_driver::tokenless`] allows, warns, and turns tokens on.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use coracle_client::{Code, TokensEnabled};
+use coracle_contract::Digest;
+use coracle_driver::Disk;
+use coracle_driver::directory::{
+    AccessToken, DirectoryCommand, DirectoryState, Refusal, Role, Scope,
+};
+use coracle_driver::features::Feature;
+use coracle_driver::tokenless::{Entry, Own, came_by_migration, entry};
+use coracle_proto::{GroupId, NodeId};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout_at};
+use tracing::{debug, info, warn};
+
+use crate::api::admission::unauthorized;
+use crate::api::{ApiError, Caller};
+use crate::config::Config;
+use crate::server::features::Features;
+use crate::server::kept_file::{self, KeptFileError};
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why};
+use crate::server::settings::Settings;
+use crate::{access, recover};
+
+/// The file that a migration leaves in the data folder, and what it says.
+const MARKER: (&str, &[u8]) = ("migrated-from", b"461fb13");
+
+/// For so long a node relies on a majority's word that there is no token. Whoever turns tokens on waits it out, twice over
+/// for clocks that differ in pace.
+const LEASE: Duration = Duration::from_millis(500);
+
+/// For the hellos of the other voters, and for a new leader to register the members.
+const ARRIVAL: Duration = Duration::from_millis(500);
+
+/// After the start, for a leader to be elected before the node says that nobody gets in.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// Between two looks of the task that watches, and for what it asks of the leader.
+const PAUSE: Duration = Duration::from_millis(250);
+const STEP: Duration = Duration::from_secs(1);
+
+/// What lets an operator into a cluster that has no token.
+const REMEDY: &str = "draw a token with `T=cra1$(openssl rand -hex 16)`, set `admin` under `[access]` in the \
+     configuration of every node to what `printf %s $T | sha256sum` prints, start the nodes again, and set \
+     CORACLE_TOKEN=$T";
+
+/// Whether a data folder came by migration.
+pub(in crate::server) fn is_migrated(disk: &dyn Disk) -> Result<bool, KeptFileError> {
+    let text = kept_file::read(disk, MARKER.0)?;
+    Ok(text.is_some_and(|text| text.trim_ascii() == MARKER.1))
+}
+
+/// What this node's own files say about it.
+fn own(config: &Config) -> Own {
+    // A recovery by 461fb13 cannot have lost a token.
+    let recovered = recover::marker(&config.data_dir).is_some_and(|it| it.release.is_some());
+    let admin = config.access.admin.is_some();
+    Own { admin, recovered }
+}
+
+/// Whether programs on this machine get in without a token.
+#[derive(Debug)]
+pub(crate) struct Tokenless {
+    node: NodeId,
+    known: Arc<Known>,
+    peers: Arc<Peers>,
+    router: Arc<Router>,
+    settings: Arc<Settings>,
+    features: Arc<Features>,
+    own: Own,
+    /// A majority has said that the cluster came by migration, which stays true when they go down.
+    confirmed: AtomicBool,
+    /// When this node last began to learn all that was committed, and succeeded. One request renews it for all.
+    current: Mutex<Option<Instant>>,
+}
+
+impl Tokenless {
+    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            peers: Arc::clone(&parts.peers),
+            router: Arc::clone(&parts.router),
+            settings: Arc::clone(&parts.settings),
+            features: Arc::clone(features),
+            own: own(&parts.settings.file),
+            confirmed: AtomicBool::new(false),
+            current: Mutex::new(None),
+        })
+    }
+
+    /// Whether this node serves programs on its machine without a token, as far as it last knew.
+    pub(crate) fn is_tokenless(&self) -> bool {
+        self.entry() == Entry::Tokenless
+    }
+
+    /// Waits until the directory has the first token. Whatever else is about tokens, tenants or the audit trail must not
+    /// come before it: until then, nodes of an older release may be left that could not apply it. A migrated
+    /// cluster has none of those.
+    pub(crate) async fn founded(&self, deadline: Instant) -> Result<(), Failure> {
+        let has_token = || !self.known.directory().access.is_empty();
+        let founded = || (has_token() || self.is_tokenless()).then_some(());
+        let founded = self.known.until(deadline, founded).await;
+        founded.ok_or(Why::Directory(Refusal::NotFounded).into())
+    }
+
+    fn entry(&self) -> Entry {
+        let confirmed = self.confirmed.load(Ordering::SeqCst);
+        entry(self.own, &self.known.directory(), confirmed)
+    }
+
+    /// Who a program on this machine is that has sent no token. Unlike a token, that is never judged by this node alone.
+    pub(crate) async fn local_caller(&self, deadline: Instant) -> Result<Caller, ApiError> {
+        let mut current = Ok(());
+        if self.entry() != Entry::Tokens {
+            current = self.renew_lease(deadline).await;
+        }
+        if current.is_ok() {
+            let settled = || {
+                self.confirm_migration();
+                (self.entry() != Entry::Nobody).then_some(())
+            };
+            self.known
+                .until(deadline.min(Instant::now() + ARRIVAL), settled)
+                .await;
+        }
+        match (self.entry(), current) {
+            (Entry::Tokens, _) => Err(unauthorized("no access token came")),
+            (_, Err(_)) => Err(ApiError::new(
+                Code::Unavailable,
+                "no access token came, and this node hears from no majority that could say whether one is needed",
+            )
+            .with_hint("start a majority of the nodes; /readyz shows what this one lacks")),
+            (Entry::Nobody, Ok(())) => {
+                Err(unauthorized("no access token came, and the cluster has none").with_hint(REMEDY))
+            }
+            // Idempotency keys and sessions go on under the first token.
+            (Entry::Tokenless, Ok(())) => Ok(Caller {
+                token: Caller::LOCAL,
+                access: Arc::new(AccessToken::first()),
+            }),
+        }
+    }
+
+    /// Sees to it that the directory has all that was committed a [`LEASE`] before now.
+    async fn renew_lease(&self, deadline: Instant) -> Result<(), Failure> {
+        let asked = Instant::now();
+        let current = timeout_at(deadline, self.current.lock()).await;
+        let mut current = current.map_err(|_| Why::NoLeader)?;
+        if current.is_none_or(|since| since + LEASE <= asked) {
+            let began = Instant::now();
+            self.router.catch_up(deadline).await?;
+            *current = Some(began);
+        }
+        Ok(())
+    }
+
+    /// Counts the voters that came by migration. Only after [`renew_lease`](Self::renew_lease): an older directory has other voters.
+    fn confirm_migration(&self) {
+        let confirmed = &self.confirmed;
+        if !confirmed.load(Ordering::SeqCst) && self.seems_migrated(&self.known.directory()) {
+            confirmed.store(true, Ordering::SeqCst);
+        }
+    }
+
+    fn seems_migrated(&self, directory: &DirectoryState) -> bool {
+        let says_so = |node: &NodeId| self.peers.introduction(*node).is_some_and(|it| it.migrated);
+        let nodes = directory.members.nodes.keys().copied();
+        let migrated: BTreeSet<NodeId> = nodes.filter(says_so).collect();
+        came_by_migration(directory, &migrated)
+    }
+
+    /// Makes this the token of the first admin. When it returns, no node lets anybody in without a token.
+    pub(crate) async fn turn_tokens_on(
+        &self,
+        token: &str,
+        deadline: Instant,
+    ) -> Result<TokensEnabled, ApiError> {
+        if !access::is_token(token) {
+            let detail = "the token must be `cra1` and 32 random hex digits";
+            return Err(ApiError::new(Code::BadRequest, detail));
+        }
+        let token = access::digest(token);
+        self.router
+            .record(DirectoryCommand::FoundAccess { token }, deadline)
+            .await?;
+        let directory = self.known.directory();
+        let found = directory.access.get(&token);
+        if !found.is_some_and(|it| it.allows(Role::Admin, &Scope::Cluster)) {
+            let error = ApiError::new(
+                Code::Conflict,
+                "tokens are on already, and this is no admin's",
+            );
+            return Err(error.with_hint("`coracle token create access` makes others"));
+        }
+        sleep(2 * LEASE).await;
+        Ok(TokensEnabled::new(access::id(&token)))
+    }
+
+    /// Until the cluster has a token: says in the log who gets in, and has the directory remember the migration.
+    pub(crate) async fn watch_tokenless(self: Arc<Self>) {
+        let began = Instant::now();
+        let mut said: Option<(Entry, bool)> = None;
+        while self.known.directory().access.is_empty() {
+            if let Err(failure) = self.record_migration().await {
+                debug!(%failure, "the migration is not recorded yet");
+            }
+            let now = (self.entry(), self.known.is_in_touch());
+            let is_news = said.is_none_or(|(entry, sure)| entry != now.0 || now.1 && !sure);
+            if is_news && (now.0 != Entry::Nobody || began.elapsed() >= GRACE) {
+                announce(now);
+                said = Some(now);
+            }
+            sleep(PAUSE).await;
+        }
+        if said.is_some_and(|(entry, _)| entry != Entry::Tokens) {
+            info!("the cluster has access tokens: every request needs one");
+        }
+    }
+
+    async fn record_migration(&self) -> Result<(), Failure> {
+        let (directory, deadline) = (self.known.directory(), Instant::now() + STEP);
+        if !self.confirmed.load(Ordering::SeqCst) {
+            if !self.seems_migrated(&directory) {
+                return Ok(());
+            }
+            self.renew_lease(deadline).await?;
+            self.confirm_migration();
+            return Ok(());
+        }
+        // The steward would do it only as the leader; until then the other nodes would stay open.
+        if let Some(admin) = self.settings.file.access.admin {
+            let token = Digest(admin.0);
+            return self
+                .router
+                .record(DirectoryCommand::FoundAccess { token }, deadline)
+                .await;
+        }
+        let leads = self.known.leader(GroupId::SYSTEM) == Some(self.node);
+        // A node that stays away for days is no reason to keep a majority busy.
+        let all_there = directory
+            .members
+            .nodes
+            .keys()
+            .all(|it| self.peers.reaches(*it));
+        match leads && all_there && self.is_tokenless() {
+            true => {
+                self.features
+                    .use_feature(Feature::Tokenless, deadline)
+                    .await
+            }
+            false => Ok(()),
+        }
+    }
+}
+
+/// `sure`: whether the node has heard from a majority.
+fn announce((entry, sure): (Entry, bool)) {
+    match (entry, sure) {
+        (Entry::Tokens, _) => {}
+        (Entry::Tokenless, _) => warn!(
+            "access tokens are off, because this cluster was migrated from 461fb13: every program on this machine \
+             may do everything. `coracle token enable` turns them on for good"
+        ),
+        (Entry::Nobody, true) => warn!(
+            "nobody can get in: the cluster has no access token, and the configuration has no access.admin. To \
+             get in, {REMEDY}"
+        ),
+        (Entry::Nobody, false) => warn!(
+            "nobody can get in yet: this node knows no access token, has no access.admin, and waits for a majority. \
+             If the cluster neither has a token nor came by migration, {REMEDY}"
+        ),
+    }
+}

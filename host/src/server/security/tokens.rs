@@ -1,0 +1,305 @@
+//! Who may do what: looks callers up, and makes and revokes their tokens.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::{AccessCreated, AccessInfo, AccessRevoked, AccessRole, Code, Grant};
+use coracle_contract::Digest;
+use coracle_driver::directory::{AccessToken, DirectoryCommand, Refusal, Role, Scope};
+use coracle_driver::features::Feature;
+use coracle_driver::timekeeper::Standing;
+use coracle_transport::identity::{IdentityError, request_from_pem, spki_pin};
+
+use tokio::time::{Instant, sleep};
+
+use crate::access;
+use crate::api::access::{AccessList, ListedAccess};
+use crate::api::admission::unauthorized;
+use crate::api::{ApiError, Caller};
+use crate::server::features::Features;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why, request};
+use crate::server::security::certificates::Certificates;
+use crate::server::security::tokenless::Tokenless;
+use crate::server::settings::Settings;
+
+/// For a token to arrive that another node has made a moment ago.
+const ARRIVAL: Duration = Duration::from_millis(500);
+
+/// For one try to learn, after the start, what was revoked meanwhile; and between two of them.
+const CATCH_UP: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(50));
+
+const NANOS: u64 = 1_000_000_000;
+
+/// The most seconds that a token may be good for, if it ends at all: a hundred years.
+const MAX_TTL: u64 = 100 * 365 * 24 * 3600;
+
+/// The access tokens.
+#[derive(Debug)]
+pub(crate) struct Tokens {
+    known: Arc<Known>,
+    router: Arc<Router>,
+    settings: Arc<Settings>,
+    features: Arc<Features>,
+    certificates: Arc<Certificates>,
+    tokenless: Arc<Tokenless>,
+}
+
+impl Tokens {
+    pub(crate) fn new(
+        parts: &Parts,
+        features: &Arc<Features>,
+        certificates: &Arc<Certificates>,
+        tokenless: &Arc<Tokenless>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            router: Arc::clone(&parts.router),
+            settings: Arc::clone(&parts.settings),
+            features: Arc::clone(features),
+            certificates: Arc::clone(certificates),
+            tokenless: Arc::clone(tokenless),
+        })
+    }
+
+    pub(crate) async fn caller(
+        &self,
+        token: Digest,
+        alone: bool,
+        deadline: Instant,
+    ) -> Result<Caller, ApiError> {
+        if token == Caller::LOCAL {
+            // Boxed, or every request would allocate room for it.
+            return Box::pin(self.tokenless.local_caller(deadline)).await;
+        }
+        let current = || self.known.is_in_touch().then_some(());
+        if !alone && self.known.until(deadline, current).await.is_none() {
+            return Err(cut_off());
+        }
+        let access = self.find(token, deadline).await;
+        let access = access.ok_or_else(|| {
+            let id = access::id(&token);
+            match self.known.is_in_touch() {
+                true => unauthorized(&format!(
+                    "the access token {id} is unknown here, or was revoked"
+                )),
+                false => ApiError::new(
+                    Code::Unavailable,
+                    format!("this node has not heard from a majority of the cluster, and does not know the access token {id} yet"),
+                )
+                .with_hint("start the other nodes, or ask one of them"),
+            }
+        })?;
+        match access.expires.is_some() && access.has_ended(self.known.time.now()) {
+            true => Err(unauthorized("the access token has ended")),
+            false => Ok(Caller {
+                token,
+                access: Arc::new(access),
+            }),
+        }
+    }
+
+    pub(crate) async fn create(
+        &self,
+        caller: Caller,
+        wanted: Grant,
+        deadline: Instant,
+    ) -> Result<AccessCreated, ApiError> {
+        if caller.token == Caller::LOCAL {
+            let error = ApiError::new(Code::Conflict, "access tokens are off in this cluster");
+            return Err(error.with_hint("turn them on first, with `coracle token enable`"));
+        }
+        if wanted
+            .ttl_seconds
+            .is_some_and(|ttl| ttl == 0 || ttl > MAX_TTL)
+        {
+            return Err(Failure::from(Why::BadTtl { most: MAX_TTL }).into());
+        }
+        let (role, scope) = (role(wanted.role)?, scope(wanted.fsm, wanted.tenant)?);
+        if role == Role::Monitor {
+            if scope != Scope::Cluster {
+                let detail = "the role monitor is for the whole cluster: name no fsm and no tenant";
+                return Err(ApiError::new(Code::BadRequest, detail));
+            }
+            // Who may not have it must not end the way back to an earlier release by asking.
+            if !caller.access.allows(role, &scope) || caller.access.parent.is_some() {
+                return Err(Failure::from(Why::Directory(Refusal::MoreAccess)).into());
+            }
+            self.features
+                .use_feature_soon(Feature::Monitor, deadline)
+                .await?;
+        }
+        let internal = |error: std::io::Error| ApiError::new(Code::Internal, error.to_string());
+        let (digest, token, certificate) = match &wanted.csr {
+            None => {
+                let token = access::draw().map_err(internal)?;
+                (access::digest(&token), Some(token), None)
+            }
+            Some(csr) => {
+                let certificate = self.client_certificate(csr, deadline).await?;
+                let key = spki_pin(&certificate).map_err(|e| malformed(&e))?;
+                (Digest(key), None, Some(certificate))
+            }
+        };
+        let ttl = wanted.ttl_seconds.map(|ttl| ttl * NANOS);
+        let command = DirectoryCommand::CreateAccess {
+            digest,
+            by: caller.token,
+            token: AccessToken {
+                principal: wanted.principal,
+                role,
+                scope,
+                expires: ttl.map(|ttl| self.known.time.now().saturating_add(ttl)),
+                parent: None,
+            },
+        };
+        self.tokenless.founded(deadline).await?;
+        self.router.record(command, deadline).await?;
+        let id = access::id(&digest);
+        Ok(AccessCreated {
+            id,
+            token,
+            certificate,
+        })
+    }
+
+    pub(crate) async fn list(
+        &self,
+        caller: Caller,
+        deadline: Instant,
+    ) -> Result<AccessList, ApiError> {
+        let tokens = self.revocable(&caller, deadline).await?;
+        let tokens = tokens.iter().map(|(digest, token)| info(digest, token));
+        Ok(AccessList {
+            tokens: tokens.collect(),
+        })
+    }
+
+    pub(crate) async fn revoke(
+        &self,
+        caller: Caller,
+        id: String,
+        deadline: Instant,
+    ) -> Result<AccessRevoked, ApiError> {
+        let tokens = self.revocable(&caller, deadline).await?;
+        let found = tokens.iter().find(|(digest, _)| access::id(digest) == id);
+        let Some((digest, _)) = found else {
+            let detail = format!("there is no access token {id:?} that you may revoke");
+            let error = ApiError::new(Code::NotFound, detail);
+            return Err(error.with_hint("see `coracle token list`"));
+        };
+        let command = DirectoryCommand::RevokeAccess { digest: *digest };
+        self.router.record(command, deadline).await?;
+        Ok(AccessRevoked { id })
+    }
+
+    async fn client_certificate(&self, csr: &str, deadline: Instant) -> Result<String, ApiError> {
+        let csr = request_from_pem(csr).map_err(|e| malformed(&e))?;
+        let here =
+            |it: request::CertifyClient| ready(self.certificates.certify_client_here(&it.csr));
+        let signed = self
+            .router
+            .at_leader(request::CertifyClient { csr }, deadline, here);
+        Ok(signed.await?.0)
+    }
+
+    /// After the start, learns from a majority what was revoked while the node was down, and what time it is.
+    /// Until then it lets nobody in.
+    pub(crate) async fn learn_access(self: Arc<Self>) {
+        while self
+            .router
+            .catch_up(Instant::now() + CATCH_UP.0)
+            .await
+            .is_err()
+            || self.known.time.read().standing == Standing::Comparing
+        {
+            sleep(CATCH_UP.1).await;
+        }
+        self.known.set_current();
+    }
+
+    async fn find(&self, token: Digest, deadline: Instant) -> Option<AccessToken> {
+        let access = || self.known.directory().access.get(&token).cloned();
+        // A new cluster registers the first token as soon as somebody leads it.
+        let first = self.settings.file.access.admin.map(|admin| Digest(admin.0));
+        if first == Some(token) && self.known.directory().access.is_empty() {
+            return Some(AccessToken::first());
+        }
+        let patience = deadline.min(Instant::now() + ARRIVAL);
+        self.known.until(patience, access).await
+    }
+
+    /// The tokens that a caller may revoke, sorted by digest: an admin of the cluster all, others their own
+    /// and what they have made with it.
+    async fn revocable(
+        &self,
+        caller: &Caller,
+        deadline: Instant,
+    ) -> Result<Vec<(Digest, AccessToken)>, Failure> {
+        self.router.catch_up(deadline).await?;
+        let all = caller.access.allows(Role::Admin, &Scope::Cluster);
+        let directory = self.known.directory();
+        let tokens = directory.access.iter().filter(|(digest, token)| {
+            all || **digest == caller.token || token.parent == Some(caller.token)
+        });
+        let tokens = tokens.map(|(digest, token)| (*digest, token.clone()));
+        Ok(tokens.collect())
+    }
+}
+
+fn malformed(error: &IdentityError) -> ApiError {
+    ApiError::new(Code::BadRequest, error.to_string())
+}
+
+fn cut_off() -> ApiError {
+    ApiError::new(
+        Code::Unavailable,
+        "this node has not heard from a majority of the cluster, so it does not know which access tokens \
+         were revoked",
+    )
+    .with_hint("ask another node; `coracle status` shows what this one sees")
+}
+
+fn scope(fsm: Option<String>, tenant: Option<String>) -> Result<Scope, ApiError> {
+    match (fsm, tenant) {
+        (None, None) => Ok(Scope::Cluster),
+        (Some(fsm), None) => Ok(Scope::Fsm(fsm)),
+        (None, Some(tenant)) => Ok(Scope::Tenant(tenant)),
+        (Some(_), Some(_)) => Err(ApiError::new(
+            Code::BadRequest,
+            "a token is good for an fsm or for a tenant: name one of them",
+        )),
+    }
+}
+
+fn info(digest: &Digest, token: &AccessToken) -> ListedAccess {
+    let (fsm, tenant) = match token.scope.clone() {
+        Scope::Cluster => (None, None),
+        Scope::Fsm(name) => (Some(name), None),
+        Scope::Tenant(name) => (None, Some(name)),
+    };
+    let info = AccessInfo {
+        id: access::id(digest),
+        principal: token.principal.clone(),
+        role: match token.role {
+            Role::Monitor | Role::Read => coracle_client::Role::Read,
+            Role::Write => coracle_client::Role::Write,
+            Role::Deploy => coracle_client::Role::Deploy,
+            Role::Admin => coracle_client::Role::Admin,
+        },
+        fsm,
+        tenant,
+        expires: token.expires.map(|expires| expires / NANOS),
+    };
+    let exact_role = Some(token.role.word()).filter(|word| *word != info.role.word());
+    ListedAccess { info, exact_role }
+}
+
+/// The word of the interface in the directory's.
+fn role(role: AccessRole) -> Result<Role, ApiError> {
+    let found = Role::ALL.into_iter().find(|it| it.word() == role.word());
+    found.ok_or_else(|| ApiError::new(Code::BadRequest, format!("there is no role {role} here")))
+}

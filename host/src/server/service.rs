@@ -1,0 +1,242 @@
+//! The node as its clients see it: which owner serves each method of [`Service`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coracle_client::wire::{Answers, Run};
+use coracle_client::{
+    AccessCreated, AccessRevoked, AuditTrail, AuthorityInfo, Barrier, ChangeMember, Check, Checked,
+    ClocksAccepted, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, CreateToken,
+    DigestHex, Drained, EnableTokens, EventFilter, FinishAuthority, FsmInfo, Grant, Health,
+    ImageReceived, Leaders, Leadership, LimitsSet, MemberChanged, MemberList, PlaceFsm, Placed,
+    PluginInfo, QueryOptions, Releases, Removed, Restore, Restored, Rewound, SessionId, SetSigners,
+    SetTenant, SignPlugin, Skip, Skipped, SnapshotList, Snapshotted, Spread, Staging, StatusReport,
+    TakeSnapshot, TenantInfo, TenantList, TenantRemoved, TokenCreated, TokenList, TokenRevoked,
+    TokensEnabled, Trust, Trusted, Upgraded, Verification, Version,
+};
+use coracle_contract::Digest;
+use coracle_driver::directory::Deed;
+use coracle_driver::shares::weight;
+use coracle_runtime::CONTRACTS;
+use tokio::time::Instant;
+
+use crate::api::access::AccessList;
+use crate::api::{
+    AccessService, ApiError, Applied, AuthorityService, Caller, Connected, Future, LeaderAction,
+    MemberService, Message, OpenSnapshot, Queried, Service, SnapshotService, TenantService,
+    TimeService,
+};
+use crate::events::Subscriber;
+use crate::server::epochs::epochs;
+use crate::server::owners::Owners;
+use crate::server::rpc::{Failure, Why};
+
+/// Methods of a service, each with the call of its owner.
+macro_rules! serve {
+    ($(fn $name:ident($($argument:ident: $kind:ty),*) -> $reply:ty = $owner:ident.$method:ident($($given:expr),*);)*) => {$(
+        fn $name(self: Arc<Self>, $($argument: $kind),*) -> Future<$reply> {
+            Box::pin(async move { self.$owner.$method($($given),*).await.map_err(ApiError::from) })
+        }
+    )*};
+}
+
+impl Service for Owners {
+    serve! {
+        fn apply(fsm: String, command: Message, key: Option<String>, deadline: Instant) -> Applied
+            = commands.apply(&fsm, command, key, deadline);
+        fn open_session(caller: Caller, fsm: String, deadline: Instant) -> Option<SessionId>
+            = commands.open_session(&caller, &fsm, deadline);
+        fn apply_run(caller: Caller, fsm: String, run: Run, deadline: Instant) -> Answers
+            = commands.apply_run(&caller, &fsm, run, deadline);
+        fn query_all(
+            caller: Caller, fsm: String, queries: Arc<[Bytes]>, options: QueryOptions, deadline: Instant
+        ) -> Answers = queries.query_all(&caller, &fsm, queries, options, deadline);
+        fn query(fsm: String, query: Message, options: QueryOptions, deadline: Instant) -> Queried
+            = queries.query(&fsm, query, options, deadline);
+        fn barrier(fsm: String, deadline: Instant) -> Barrier = queries.barrier(fsm, deadline);
+        fn put_plugin(
+            caller: Caller, digest: DigestHex, bytes: Bytes, deadline: Instant
+        ) -> PluginInfo = catalog.put(caller, digest, bytes, deadline);
+        fn sign_plugin(
+            caller: Caller, digest: DigestHex, signature: SignPlugin, deadline: Instant
+        ) -> PluginInfo = catalog.sign(caller, digest, signature, deadline);
+        fn list_plugins(caller: Caller, deadline: Instant) -> Vec<PluginInfo>
+            = catalog.list(caller, deadline);
+        fn plugin_file(caller: Caller, digest: DigestHex, deadline: Instant) -> Bytes
+            = catalog.file(caller, digest, deadline);
+        fn staging(caller: Caller, digest: DigestHex) -> Staging = catalog.staging(caller, digest);
+        fn create_fsm(name: String, spec: CreateFsm, base: u64, deadline: Instant) -> FsmInfo
+            = lifecycle.create(name, spec, base, deadline);
+        fn remove_fsm(name: String, deadline: Instant) -> Removed
+            = lifecycle.remove(name, deadline);
+        fn list_fsms(caller: Caller, deadline: Instant) -> Vec<FsmInfo>
+            = lifecycle.list(caller, deadline);
+        fn get_fsm(name: String, deadline: Instant) -> FsmInfo = lifecycle.get(name, deadline);
+        fn upgrade(
+            name: String, plugin: DigestHex, force: bool, deadline: Instant
+        ) -> Checked<Upgraded> = upgrades.upgrade(name, plugin, force, deadline);
+        fn set_limits(name: String, limits: BTreeMap<String, u64>, deadline: Instant) -> LimitsSet
+            = upgrades.set_limits(name, limits, deadline);
+        fn snapshot(
+            name: String, wanted: TakeSnapshot, force: bool, deadline: Instant
+        ) -> Checked<Snapshotted> = checkpoints.take(name, wanted, force, deadline);
+        fn skip(name: String, skip: Skip, deadline: Instant) -> Skipped
+            = skips.skip(name, skip, deadline);
+        fn trust(name: String, trust: Trust, deadline: Instant) -> Trusted
+            = divergence.trust(name, trust, deadline);
+        fn set_config(change: ConfigChange, deadline: Instant) -> ConfigChanged
+            = configurator.configure(change, deadline);
+        fn scrape() -> String = scraper.metrics_text();
+        fn status() -> StatusReport = reporter.status();
+        fn leaders(fsm: Option<String>, deadline: Instant) -> Leaders
+            = leaderships.leaders(fsm, deadline);
+        fn lead(fsm: Option<String>, action: LeaderAction, deadline: Instant) -> Leadership
+            = leaderships.lead(fsm, action, deadline);
+    }
+
+    fn spread(self: Arc<Self>, deadline: Instant) -> Future<Spread> {
+        Box::pin(async move { Ok(self.spreader.spread_leaders(deadline).await) })
+    }
+
+    fn drain(self: Arc<Self>, on: bool, deadline: Instant) -> Future<Drained> {
+        Box::pin(async move { Ok(self.leaderships.set_draining(on, deadline).await) })
+    }
+
+    fn config(self: Arc<Self>) -> Future<ConfigView> {
+        Box::pin(async move { Ok(self.configurator.config_view()) })
+    }
+
+    fn follow(&self, filter: EventFilter, from: Option<u64>) -> Result<Subscriber, ApiError> {
+        let followed = self.parts.known.events.subscribe(filter, from);
+        followed.map_err(|error| ApiError::new(Code::Busy, error.to_string()))
+    }
+
+    fn version(self: Arc<Self>) -> Future<Version> {
+        Box::pin(async move {
+            Ok(Version {
+                node: self.parts.node.0,
+                version: env!("CARGO_PKG_VERSION").to_owned(),
+                contracts: CONTRACTS.iter().copied().map(String::from).collect(),
+                epochs: epochs().iter().map(|epoch| epoch.number).collect(),
+            })
+        })
+    }
+
+    fn releases(self: Arc<Self>) -> Future<Releases> {
+        Box::pin(async move { Ok(self.features.releases(self.tokenless.is_tokenless())) })
+    }
+
+    fn health(self: Arc<Self>, deadline: Instant) -> Future<Health> {
+        Box::pin(async move { Ok(self.monitor.cluster_health(deadline).await) })
+    }
+
+    fn live(&self) -> Vec<Check> {
+        self.monitor.live()
+    }
+
+    fn ready(&self) -> Vec<Check> {
+        self.monitor.readiness()
+    }
+}
+
+impl SnapshotService for Owners {
+    serve! {
+        fn add_to_image(caller: Caller, image: DigestHex, offset: u64, part: Bytes) -> ImageReceived
+            = restores.add_to_upload(caller, image, offset, part);
+        fn finish_image(image: DigestHex) -> ImageReceived = restores.finish_upload(image);
+        fn restore(fsm: String, restore: Restore, deadline: Instant) -> Restored
+            = restores.restore(fsm, restore, deadline);
+        fn snapshots(fsm: String, deadline: Instant) -> SnapshotList
+            = snapshots.list(fsm, deadline);
+        fn open_snapshot(
+            fsm: String, index: Option<u64>, deadline: Instant
+        ) -> Box<dyn OpenSnapshot> = snapshots.open(fsm, index, deadline);
+        fn verify_snapshot(fsm: String, index: Option<u64>, deadline: Instant) -> Verification
+            = verifier.verify_file(&fsm, index, deadline);
+        fn entries(fsm: String, from: u64, deadline: Instant) -> Bytes
+            = snapshots.recorded(&fsm, from, deadline);
+    }
+}
+
+impl MemberService for Owners {
+    serve! {
+        fn members() -> MemberList = roster.members();
+        fn create_token(token: CreateToken, deadline: Instant) -> TokenCreated
+            = tickets.create(&token, deadline);
+        fn change_member(node: u64, change: ChangeMember, deadline: Instant) -> MemberChanged
+            = members.change(node, change, deadline);
+        fn place_fsm(name: String, place: PlaceFsm, deadline: Instant) -> Placed
+            = members.place_fsm(name, place, deadline);
+        fn tokens(deadline: Instant) -> TokenList = tickets.list(deadline);
+        fn revoke_token(id: u64, deadline: Instant) -> TokenRevoked = tickets.revoke(id, deadline);
+    }
+}
+
+impl AccessService for Owners {
+    serve! {
+        fn enable_tokens(wanted: EnableTokens, deadline: Instant) -> TokensEnabled
+            = tokenless.turn_tokens_on(&wanted.token, deadline);
+        fn begin_deed(deed: Deed, deadline: Instant) -> Option<u64> = audit.begin(deed, deadline);
+        fn end_deed(id: u64, outcome: String, deadline: Instant) -> ()
+            = audit.end(id, outcome, deadline);
+        fn audit_trail(caller: Caller, deadline: Instant) -> AuditTrail
+            = audit.trail(caller, deadline);
+        fn caller(token: Digest, alone: bool, deadline: Instant) -> Caller
+            = tokens.caller(token, alone, deadline);
+        fn create_access(caller: Caller, wanted: Grant, deadline: Instant) -> AccessCreated
+            = tokens.create(caller, wanted, deadline);
+        fn list_access(caller: Caller, deadline: Instant) -> AccessList
+            = tokens.list(caller, deadline);
+        fn revoke_access(caller: Caller, id: String, deadline: Instant) -> AccessRevoked
+            = tokens.revoke(caller, id, deadline);
+    }
+}
+
+impl TenantService for Owners {
+    serve! {
+        fn set_tenant(name: String, tenant: SetTenant, deadline: Instant) -> TenantInfo
+            = tenants.set(name, tenant, deadline);
+        fn set_signers(name: String, signers: SetSigners, deadline: Instant) -> TenantInfo
+            = tenants.set_signers(name, signers, deadline);
+        fn list_tenants(caller: Caller, deadline: Instant) -> TenantList
+            = tenants.list(caller, deadline);
+        fn get_tenant(name: String, deadline: Instant) -> TenantInfo = tenants.get(name, deadline);
+        fn remove_tenant(name: String, deadline: Instant) -> TenantRemoved
+            = tenants.remove(name, deadline);
+    }
+
+    fn weight(&self, tenant: &str) -> u64 {
+        weight(&self.parts.known.directory(), tenant)
+    }
+
+    fn connect(&self, tenant: &str) -> Result<Connected, ApiError> {
+        let connection = self.parts.known.connect(tenant);
+        Ok(Box::new(
+            connection.map_err(|it| Failure::from(Why::Directory(it)))?,
+        ))
+    }
+}
+
+impl AuthorityService for Owners {
+    serve! {
+        fn replace_authority(deadline: Instant) -> AuthorityInfo
+            = rotation.replace_authority(deadline);
+        fn finish_authority(finish: FinishAuthority, deadline: Instant) -> AuthorityInfo
+            = rotation.finish_authority(finish, deadline);
+    }
+
+    fn authority(self: Arc<Self>) -> Future<AuthorityInfo> {
+        Box::pin(async move { Ok(self.rotation.authority_info()?) })
+    }
+}
+
+impl TimeService for Owners {
+    serve! {
+        fn rewind(deadline: Instant) -> Rewound = rewinds.rewind_all(deadline);
+    }
+
+    fn accept_clocks(self: Arc<Self>, deadline: Instant) -> Future<ClocksAccepted> {
+        Box::pin(async move { Ok(self.rewinds.accept_everywhere(false, deadline).await) })
+    }
+}

@@ -1,0 +1,39 @@
+//! The features that the data folder needs. A release that lacks one must not start with it: it would misread the directory,
+//! and delete replicas that it does not find there.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use coracle_driver::features::Feature;
+
+use crate::server::settings::file::SettingsFile;
+
+#[derive(Debug)]
+pub(crate) struct RequiredFeatures {
+    file: Arc<SettingsFile>,
+    features: BTreeSet<String>,
+}
+
+impl RequiredFeatures {
+    /// Refuses a folder that needs a feature which this release lacks.
+    pub(crate) fn open(file: Arc<SettingsFile>) -> anyhow::Result<Self> {
+        let features = file.contents().features;
+        if let Some(feature) = features.difference(&Feature::names()).next() {
+            anyhow::bail!(
+                "the data folder needs the feature {feature:?}, which this release lacks: start the newer release again"
+            );
+        }
+        Ok(Self { file, features })
+    }
+
+    /// The folder needs these features from now on.
+    pub(crate) fn add(&mut self, features: &BTreeSet<String>) -> io::Result<()> {
+        if !features.is_subset(&self.features) {
+            let all = &self.features | features;
+            self.file.update(|it| it.features.clone_from(&all))?;
+            self.features = all;
+        }
+        Ok(())
+    }
+}
