@@ -181,7 +181,7 @@ const SLICES: &[Slice] = &[
         name: "zones",
         about: "commits wait for two zones, while the one voter of the second is replaced and there is an election",
         zones: &["a", "a", "b", "b"],
-        flights: 4,
+        flights: 5,
         slow_disk: false,
         campaigners: &[2],
         change: &[Change::Voter(NodeId(4)), Change::Remove(NodeId(3))],

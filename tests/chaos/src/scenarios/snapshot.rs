@@ -73,7 +73,12 @@ fn faults(run: &mut Run) -> Result<(), Failure> {
         }
         run.caught_up(victim)?;
     }
-    Ok(())
+    // The victim may need several more snapshots, which at this rate take longer than the end of a run waits.
+    run.eventually("transfers at full speed", |run| {
+        let set = ["config", "set", "snapshot.rate_bytes", "0", "--all-nodes"];
+        let set = run.cluster.coracle(&set);
+        set.map(drop).map_err(|failure| failure.to_string())
+    })
 }
 
 fn letter(run: &mut Run) -> char {
