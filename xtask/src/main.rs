@@ -31,7 +31,7 @@ const USAGE: &str = "usage: cargo xtask VERB
   test                        the quick tier of the tests
   test --long [SLICE ...]     the rest of them, or some slices of it; `test --list` names the slices
   test --turn                 the slices whose turn it is with this commit, as in CI
-  verify                      format, lints, docs, rules of the house, dependencies
+  verify                      format, lints, docs, repository checks, dependencies
   lint                        only the lints and type checks of the languages beside Rust
   fix                         format, and apply what clippy suggests
   plugins                     build the components into plugins/NAME.wasm of cargo's target folder

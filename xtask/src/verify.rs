@@ -40,7 +40,7 @@ pub(crate) fn run() -> Result<(), Failure> {
             .env("RUSTDOCFLAGS", "-D warnings"),
     )?;
     step(
-        "checking the rules of the house",
+        "running the repository checks",
         &mut cargo("test --quiet -p xtask --test house"),
     )?;
     lint::run()?;

@@ -14,8 +14,6 @@ const UPGRADING: &str = "docs/upgrading.md";
 
 /// Texts in which a flag on its own is that of another program.
 const OF_OTHER_PROGRAMS: &[&str] = &[
-    "docs/fuzzing.md",
-    "docs/modules.md",
     "docs/testing.md",
     "guest-sdk/",
     "host/crates/plugin-build/",

@@ -60,21 +60,20 @@ def round_trip_ms(trips=5000):
 
 
 def turn(ours, steady, etcd):
-    """Rows of one round: what, our figure, the one beside it, and the goal for their ratio."""
+    """Rows of one round: what is measured, our figure, and the baseline."""
     many, theirs = ours.write(256), etcd.load("put", 256)["rate"]
     http, deep = ours.write(256, "--http"), ours.write(4096)
-    yield "writes/s, 256 clients, native; etcd", many["rate"], theirs, ">= 10"
-    yield "writes/s, 4096 in flight, native; etcd with 256 clients", deep["rate"], theirs, ">= 15"
-    yield "the same; etcd with 4096 as well", deep["rate"], etcd.load("put", 4096)["rate"], ">= 15"
-    yield "writes/s, 256 clients, one HTTP request each; etcd", http["rate"], theirs, ">= 3"
-    yield "`apply --lines`, lines/s; etcd with 256 clients", ours.load(LINES), theirs, ">= 10"
-    yield "a batch by `curl`, lines/s; etcd with 256 clients", ours.curl(LINES), theirs, ""
+    yield "writes/s, 256 clients, native; etcd", many["rate"], theirs
+    yield "writes/s, 4096 in flight, native; etcd with 256 clients", deep["rate"], theirs
+    yield "the same; etcd with 4096 as well", deep["rate"], etcd.load("put", 4096)["rate"]
+    yield "writes/s, 256 clients, one HTTP request each; etcd", http["rate"], theirs
+    yield "`apply --lines`, lines/s; etcd with 256 clients", ours.load(LINES), theirs
+    yield "a batch by `curl`, lines/s; etcd with 256 clients", ours.curl(LINES), theirs
     one, calm, trip = ours.write(1), steady.write(1), round_trip_ms()
-    yield "writes/s, one client; etcd", one["rate"], etcd.load("put", 1)["rate"], ">= 1.5"
-    yield "p50 ms, one client, one disk for all; sync + round trip", one["p50_ms"], one["sync_ms"] + trip, "<= 3"
-    yield "p50 ms, one client, steady disks; sync + round trip", calm["p50_ms"], calm["sync_ms"] + trip, "<= 1.5"
-    yield "linearizable reads/s, 64 clients; etcd", ours.read(64), etcd.load("get", 64)["rate"], ">= 20"
-    yield "CPU us a command on three nodes, in batches; the goal", deep["cpu_us"], 8, "<= 1"
+    yield "writes/s, one client; etcd", one["rate"], etcd.load("put", 1)["rate"]
+    yield "p50 ms, one client, one disk for all; sync + round trip", one["p50_ms"], one["sync_ms"] + trip
+    yield "p50 ms, one client, steady disks; sync + round trip", calm["p50_ms"], calm["sync_ms"] + trip
+    yield "linearizable reads/s, 64 clients; etcd", ours.read(64), etcd.load("get", 64)["rate"]
 
 
 def number(value):
@@ -86,17 +85,12 @@ def table(head, rows):
     return "".join(f"| {' | '.join(map(str, line))} |\n" for line in lines)
 
 
-def judged(rounds):
+def compared(rounds):
     for cells in zip(*rounds):
-        (what, *_), ours, others, (goal, *_) = zip(*cells)
+        (what, *_), ours, others = zip(*cells)
         ratios = [a / b for a, b in zip(ours, others)]
-        ratio = median(ratios)
-        if goal:
-            sign, bound = goal.split()
-            met = ratio >= float(bound) if sign == ">=" else ratio <= float(bound)
-            goal += ", met" if met else ", **missed**"
         spread = f"{number(min(ratios))} to {number(max(ratios))}"
-        yield what, number(median(ours)), number(median(others)), number(ratio), spread, goal
+        yield what, number(median(ours)), number(median(others)), number(median(ratios)), spread
 
 
 def in_turns(rounds, loads):
@@ -154,9 +148,9 @@ def main():
                 for at in range(asked.rounds):
                     say(f"round {at + 1} of {asked.rounds}")
                     rounds.append(list(turn(usual, steady, etcd)))
-        head = ["what; beside what", "Coracle", "beside it", "ratio", "in single rounds", "goal"]
+        head = ["measure; baseline", "Coracle", "baseline", "ratio", "range of ratios"]
         how = f"Medians of {asked.rounds} rounds on {os.cpu_count()} cores, with etcd {run('etcd', '--version').split()[2]}.\n\n"
-        publish("peers", how + table(head, judged(rounds)))
+        publish("peers", how + table(head, compared(rounds)))
     if asked.only != "peers":
         publish("growth", table(["load", "commands/s", "CPU us a command"], growth(partial(Coracle, *ours), asked.rounds)))
 

@@ -92,12 +92,13 @@ fn what_goes_wrong_is_what_the_test_catches() {
 #[test]
 fn commands_lead_from_nothing_to_a_machine_that_answers() {
     let cluster = Cluster::start(3);
+    let shared = fs::read_to_string(root().join("docs/authors/README.md")).expect("the page");
     for language in LANGUAGES {
         let Some(project) = Project::new("counter", language, "counter") else {
             continue;
         };
         println!("{language}");
-        let page = page(language);
+        let page = page(language) + &shared;
         let consoles = blocks(&page)
             .into_iter()
             .filter(|(kind, _)| *kind == "console");

@@ -1,4 +1,4 @@
-//! The bugs of other implementations that docs/mutants.md lists have the mutants and tests that it names.
+//! The bugs of other implementations that tests/mutants/README.md lists have the mutants and tests that it names.
 
 use std::path::{Path, PathBuf};
 
@@ -32,7 +32,7 @@ fn quoted(cell: &str) -> impl Iterator<Item = &str> {
 
 #[test]
 fn each_bug_of_others_is_a_mutant_that_exists_or_has_a_reason_and_is_tested_in_the_core() {
-    let text = std::fs::read_to_string(root().join("docs/mutants.md")).expect("docs/mutants.md");
+    let text = std::fs::read_to_string(root().join("tests/mutants/README.md")).expect("the page");
     let (_, rest) = text.split_once("<!-- bugs -->\n").expect("the bugs");
     let (bugs, _) = rest.split_once("<!-- end of bugs -->").expect("their end");
     let tests = sources(&root().join("proto"));

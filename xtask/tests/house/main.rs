@@ -1,4 +1,4 @@
-//! The rules of the house, as tests.
+//! The repository checks.
 
 mod arrows; // who may use whom
 mod decoders; // what is fuzzed
@@ -7,8 +7,9 @@ mod files; // what every file must be
 mod formats; // what is stored, replicated or sent
 mod imports; // how the modules of the worker hang together
 mod layers; // which part of the server may use which
+mod limits; // what the manual says of limits
+mod manual; // its length and its links
 mod metadata; // the packages and what they use
-mod modules; // the list of modules
 
 use std::path::Path;
 

@@ -48,7 +48,7 @@ fn the_interaction_vectors_are_reproduced_by_meaning() {
         let outcome = check(&file);
         let known = match page::is_known(&outcome.name) {
             true => "",
-            false => " (not in docs/vectors.md)",
+            false => " (not in the README)",
         };
         println!("{}: {}{known}", outcome.name, outcome.summary());
         wrong.extend(outcome.wrong);

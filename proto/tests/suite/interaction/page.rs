@@ -1,4 +1,4 @@
-//! The page of the documentation on these vectors holds the tables of files and of differences.
+//! The README of this folder holds the tables of files and of differences.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -99,7 +99,7 @@ pub(crate) fn is_known(file: &str) -> bool {
 
 #[test]
 fn the_page_on_vectors_lists_every_file_and_difference() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/vectors.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/suite/interaction/README.md");
     let text = fs::read_to_string(&page).expect("a readable page");
     let (before, rest) = text.split_once(BEGIN).expect("where the tables begin");
     let (table, after) = rest.split_once(END).expect("where they end");

@@ -1,0 +1,138 @@
+//! The numbers in the table of `docs/limits.md` are those of the code.
+
+use std::fs;
+
+use crate::files::{File, files, none};
+
+/// The fixed limits: how a row begins, and the name of its constant or field, by the folder in which that is set.
+#[rustfmt::skip]
+const FIXED: &[(&str, &[(&str, &str)])] = &[
+    ("host/crates/driver/src/", &[
+        ("commands in a batch", "MAX_GROUP_COMMANDS"),
+        ("bytes in a batch", "MAX_GROUP_BYTES"),
+        ("idempotency keys", "SESSION_COMMANDS"),
+        ("bytes of their outcomes", "SESSION_BYTES"),
+        ("sessions", "MAX_SESSIONS"),
+        ("failed commands", "MAX_FAILURES"),
+        ("fuel between", "checkpoint_fuel"),
+        ("unused plugins", "MAX_UNUSED_PLUGIN_BYTES"),
+        ("layers", "MAX_LAYERS"),
+        ("time for which an unused upload", "UPLOAD_REST"),
+        ("nesting of JSON", "MAX_DEPTH"),
+        ("nodes", "MAX_CLUSTER_NODES"),
+        ("voters", "MAX_CLUSTER_VOTERS"),
+        ("tenants", "MAX_TENANTS"),
+        ("access tokens", "MAX_ACCESS_TOKENS"),
+        ("tokens made", "MAX_MADE_TOKENS"),
+        ("audit records", "MAX_DEEDS"),
+    ]),
+    ("host/crates/runtime/src/", &[
+        ("guest stack", "stack_bytes"),
+        ("output of a failed call", "KEPT_BYTES"),
+        ("size of a plugin", "component_bytes"),
+        ("core modules", "modules"),
+        ("instances of core modules", "instances"),
+        ("instances of components", "component_instances"),
+        ("nesting of components", "nesting"),
+        ("memories", "memories"),
+        ("functions", "functions"),
+        ("size of one function", "body_bytes"),
+        ("data for globals", "instance_bytes"),
+        ("memory to compile", "MEMORY_BYTES"),
+        ("processor seconds", "PROCESSOR_SECONDS"),
+        ("log output of a plugin", "MAX_BYTES"),
+    ]),
+    ("host/crates/transport/src/", &[
+        ("concurrent requests from one node", "MAX_INBOUND_REQUESTS"),
+        ("bytes of those requests", "MAX_INBOUND_REQUEST_BYTES"),
+    ]),
+    ("host/src/", &[
+        ("concurrent compilations", "MAX_COMPILATIONS"),
+        ("concurrent verifications", "MAX_CHECKS"),
+        ("concurrent conversions", "MAX_CONVERSIONS"),
+        ("bundles", "MAX_BUNDLES"),
+        ("log output that a node", "MAX_WAITING_BYTES"),
+    ]),
+    ("host/src/api/", &[
+        ("time for the head", "HEAD_TIMEOUT"),
+        ("silence", "SILENCE"),
+        ("time for which an answer", "GONE"),
+        ("buffered requests", "HELD_BYTES"),
+        ("unread answers", "UNTAKEN_BYTES"),
+        ("concurrent requests on an HTTP/2", "MAX_REQUESTS"),
+        ("concurrent requests on a native", "MAX_REQUESTS"),
+    ]),
+];
+
+/// Where the limits of an fsm have their defaults, and where their ceilings.
+const DEFAULTS: &str = "host/crates/contract/src/limits.rs";
+const CEILINGS: &str = "host/src/config/ceilings.rs";
+
+/// The ceiling that the code computes from the size of a frame.
+const MAX_MESSAGE: &str = "16,711,680";
+
+/// A quantity of the page, such as `1,024` or `16 MiB`, in bytes or seconds.
+fn quantity(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_once(' ').unwrap_or((text, ""));
+    let unit = match unit {
+        "" | "seconds" => 1,
+        "minutes" => 60,
+        "KiB" => 1 << 10,
+        "MiB" => 1 << 20,
+        "GiB" => 1 << 30,
+        _ => return None,
+    };
+    Some(number.replace(',', "").parse::<u64>().ok()? * unit)
+}
+
+/// The value of an expression such as `16 << 20` or `Duration::from_secs(20 * 60)`.
+fn evaluate(text: &str) -> Option<u64> {
+    let text = text.trim_start_matches("Duration::from_secs(");
+    let text = text.trim_end_matches([')', ',', ';']).replace('_', "");
+    let (factors, shift) = text.split_once(" << ").unwrap_or((&text, "0"));
+    let product: Option<u64> = factors
+        .split(" * ")
+        .map(|it| it.parse::<u64>().ok())
+        .product();
+    Some(product? << shift.parse::<u32>().ok()?)
+}
+
+/// Whether a source below `place` gives the constant or field `name` this quantity.
+fn is_set(sources: &[File], place: &str, name: &str, shown: &str) -> bool {
+    let sources = sources.iter().filter(|file| file.path.starts_with(place));
+    let lines = sources.flat_map(|file| file.text.lines());
+    let mut values = lines.filter_map(|line| {
+        let line = line.split_once("const ").map_or(line.trim(), |it| it.1);
+        let rest = line.strip_prefix(name)?;
+        let rest = rest.strip_prefix(": ").or(rest.strip_prefix(" = "))?;
+        evaluate(rest.rsplit(" = ").next()?)
+    });
+    values.any(|value| Some(value) == quantity(shown))
+}
+
+#[test]
+fn each_row_of_the_table_of_limits_has_the_value_of_the_code() {
+    let page = fs::read_to_string(crate::root().join("docs/limits.md")).expect("the page");
+    let sources = files(&[".rs"]);
+    let is_right = |what: &str, shown: &str| {
+        if let Some((default, ceiling)) = shown.split_once(", up to ") {
+            let name = what.split('`').nth(1).unwrap_or(what);
+            return is_set(&sources, DEFAULTS, name, default)
+                && (ceiling == MAX_MESSAGE || is_set(&sources, CEILINGS, name, ceiling));
+        }
+        FIXED.iter().any(|(place, rows)| {
+            let mut rows = rows.iter().filter(|(row, _)| what.starts_with(row));
+            rows.any(|(_, name)| is_set(&sources, place, name, shown))
+        })
+    };
+    let rows = page.lines().filter_map(|line| {
+        let cells = line.strip_prefix("| ")?.strip_suffix(" |")?;
+        cells.split_once(" | ")
+    });
+    let rows: Vec<_> = rows.skip(1).collect();
+    assert!(!rows.is_empty(), "the page has a table");
+    let wrong = rows.iter().filter(|(what, shown)| !is_right(what, shown));
+    let wrong =
+        wrong.map(|(what, shown)| format!("docs/limits.md: {what}: not {shown} in the code"));
+    none(wrong.collect());
+}
