@@ -205,7 +205,9 @@ impl State {
     ) -> bool {
         let spans = |half: &BTreeSet<ReplicaId>| {
             let holders = half.iter().filter(|id| has(id));
-            let zones: BTreeSet<_> = holders.map(|id| self.zones[id.node.0 as usize - 1]).collect();
+            let zones: BTreeSet<_> = holders
+                .map(|id| self.zones[id.node.0 as usize - 1])
+                .collect();
             half.is_empty() || zones.len() > 1
         };
         self.zones.is_empty() || (spans(&configuration.voters) && spans(&configuration.outgoing))

@@ -4,7 +4,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use coracle_proto::{Config, Configuration, GroupId, Instant, NodeId, Raft, ReplicaId, Role, Zones};
+use coracle_proto::{
+    Config, Configuration, GroupId, Instant, NodeId, Raft, ReplicaId, Role, Zones,
+};
 
 use crate::disk::{Disk, Write};
 use crate::network::fingerprint;
@@ -33,7 +35,8 @@ pub(crate) struct Replica {
 
 impl Replica {
     pub(crate) fn new(id: ReplicaId, disk: Disk, slice: &Slice, now: Instant) -> Self {
-        let raft = Raft::new(config(id, slice), disk.initial(), now, 0).in_zones(zones(slice.zones));
+        let raft =
+            Raft::new(config(id, slice), disk.initial(), now, 0).in_zones(zones(slice.zones));
         let mut replica = Self {
             raft,
             disk,
@@ -80,7 +83,9 @@ pub(crate) fn initial_configuration(voters: u64) -> Configuration {
 
 /// The rule for nodes from 1 on that stand in these zones.
 pub(crate) fn zones(names: &[&str]) -> Zones {
-    let named = (1..).zip(names).map(|(node, it)| (NodeId(node), (*it).to_owned()));
+    let named = (1..)
+        .zip(names)
+        .map(|(node, it)| (NodeId(node), (*it).to_owned()));
     Zones::new(names.len().min(2), named)
 }
 
