@@ -32,6 +32,7 @@ mod fsm;
 #[path = "../../../tests/fuzz/entries/http.rs"]
 pub mod fuzzing;
 mod gate;
+mod half_closed;
 mod leader;
 mod members;
 mod metrics;

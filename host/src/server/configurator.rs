@@ -36,6 +36,8 @@ pub(crate) struct Configurator {
     inbox: Inbox,
     peers: Arc<Peers>,
     settings: Arc<Settings>,
+    /// Held while a change is written. Others wait here and not on a thread, so that they end with their requests.
+    writing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Configurator {
@@ -46,6 +48,7 @@ impl Configurator {
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             settings: Arc::clone(&parts.settings),
+            writing: Arc::default(),
         })
     }
 
@@ -144,8 +147,13 @@ impl Configurator {
     ) -> Result<(), Failure> {
         let wanted = wanted(set)?;
         let (settings, changes) = (Arc::clone(&self.settings), wanted.clone());
-        let changed = tokio::task::spawn_blocking(move || settings.change(&changes)).await;
+        let turn = Arc::clone(&self.writing).lock_owned().await;
+        let changed = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            settings.change(&changes)
+        });
         let config = changed
+            .await
             .map_err(|error| Failure::unknown(error.to_string()))?
             .map_err(refused)?;
         self.put_in_force(&config, wanted.into_keys());

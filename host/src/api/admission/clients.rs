@@ -204,6 +204,11 @@ impl Client {
         self.waits();
     }
 
+    /// Whether it does not have all of the answer yet.
+    pub(crate) fn has_asked(&self) -> bool {
+        self.state.now().asked
+    }
+
     /// It has the whole answer.
     pub(crate) fn is_answered(&self) {
         self.state.now().asked = false;

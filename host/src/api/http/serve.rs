@@ -30,6 +30,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::bodies::{Coming, Going};
+use super::half_closed::HalfClosed;
 use super::stream::{MAX_REQUESTS, RECEIVE_BYTES, SEND_BYTES, Shared};
 use super::{HttpLimits, Routes, apply};
 use crate::api::admission::clients::{Client, Clients, HEAD_TIMEOUT, PIECE_BYTES, closed};
@@ -192,10 +193,10 @@ impl Connection {
         // `must_leave` watches the time for a head, without a timer for each request.
         builder
             .header_read_timeout(None)
-            .half_close(true)
             .writev(false)
             .max_buf_size(HEAD_BYTES);
         let client = Arc::clone(&self.came.client);
+        let stream = HalfClosed::new(stream, Arc::clone(&client));
         let service = service_fn(|request| {
             let client = Arc::clone(&self.came.client);
             self.answer(request, client)

@@ -216,3 +216,30 @@ fn what_has_no_entity_tag_matches_none_and_is_left_alone() {
     assert_eq!(ask("DELETE /v1/fsms/kv", "\"x\"", b""), 412);
     assert_eq!(cluster.coracle_ok(&["query", "kv", "get", "a"]).trim(), "1");
 }
+
+#[test]
+fn a_client_that_hangs_up_keeps_no_slot_for_all_of_its_timeout() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "kv", &[]);
+    let address = cluster.http(1).trim_start_matches("http://");
+    let mut stream = TcpStream::connect(address).unwrap();
+    let request = format!(
+        "POST /v1/fsms/kv/query HTTP/1.1\r\nHost: {address}\r\nAuthorization: Bearer {TOKEN}\r\n\
+         Coracle-Timeout: 10m\r\nCoracle-Min-Index: 999999999\r\nContent-Length: 5\r\n\r\nget a"
+    );
+    stream.write_all(request.as_bytes()).unwrap();
+    // The request for the metrics is one of them.
+    let in_progress = |count: u64| {
+        let line = format!("\ncoracle_http_inflight {count}\n");
+        coracle_it::eventually(&line, || {
+            let metrics = cluster.run(cluster.client().metrics()).unwrap();
+            metrics
+                .contains(&line)
+                .then_some(())
+                .ok_or_else(String::new)
+        });
+    };
+    in_progress(2);
+    drop(stream);
+    in_progress(1);
+}

@@ -1,0 +1,77 @@
+//! A client that has closed its sending side may still wait for its answer, or be gone: only writing tells which.
+//!
+//! So the end of its stream is held back while it has a request in progress, but not for long without a write. Otherwise
+//! clients that hang up would keep their slots for as long as their timeouts allow.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
+
+use crate::api::admission::clients::Client;
+
+/// For the next bytes of the answer. It is twice the usual time of a request.
+const GRACE: Duration = Duration::from_secs(10);
+
+pub(super) struct HalfClosed<S> {
+    stream: S,
+    client: Arc<Client>,
+    /// Runs since the end of the stream, or since the last write after it.
+    grace: Option<Pin<Box<Sleep>>>,
+}
+
+impl<S> HalfClosed<S> {
+    pub(super) fn new(stream: S, client: Arc<Client>) -> Self {
+        Self {
+            stream,
+            client,
+            grace: None,
+        }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for HalfClosed<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let (this, room) = (self.get_mut(), buffer.remaining());
+        let read = ready!(Pin::new(&mut this.stream).poll_read(context, buffer));
+        if read.is_err() || buffer.remaining() < room || !this.client.has_asked() {
+            return Poll::Ready(read);
+        }
+        let grace = this.grace.get_or_insert_with(|| {
+            // Its connection may go when another needs the room.
+            this.client.is_waited_for();
+            Box::pin(sleep(GRACE))
+        });
+        grace.as_mut().poll(context).map(Ok)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for HalfClosed<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let wrote = ready!(Pin::new(&mut self.stream).poll_write(context, bytes));
+        if let Some(grace) = &mut self.grace {
+            grace.as_mut().reset(tokio::time::Instant::now() + GRACE);
+        }
+        Poll::Ready(wrote)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
