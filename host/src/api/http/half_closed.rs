@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Sleep, sleep};
 
 use crate::api::admission::clients::Client;
@@ -17,11 +18,15 @@ use crate::api::admission::clients::Client;
 /// For the next bytes of the answer. It is twice the usual time of a request.
 const GRACE: Duration = Duration::from_secs(10);
 
+/// Connections that are kept so at a time. Few clients half-close, but a crowd may hang up, and is not to be worked for.
+const MAX_KEPT: usize = 32;
+static KEPT: Semaphore = Semaphore::const_new(MAX_KEPT);
+
 pub(super) struct HalfClosed<S> {
     stream: S,
     client: Arc<Client>,
     /// Runs since the end of the stream, or since the last write after it.
-    grace: Option<Pin<Box<Sleep>>>,
+    grace: Option<(Pin<Box<Sleep>>, SemaphorePermit<'static>)>,
 }
 
 impl<S> HalfClosed<S> {
@@ -45,12 +50,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for HalfClosed<S> {
         if read.is_err() || buffer.remaining() < room || !this.client.has_asked() {
             return Poll::Ready(read);
         }
-        let grace = this.grace.get_or_insert_with(|| {
-            // Its connection may go when another needs the room.
-            this.client.is_waited_for();
-            Box::pin(sleep(GRACE))
-        });
-        grace.as_mut().poll(context).map(Ok)
+        if this.grace.is_none() {
+            let permit = KEPT.try_acquire().ok();
+            this.grace = permit.map(|permit| (Box::pin(sleep(GRACE)), permit));
+        }
+        match &mut this.grace {
+            Some((grace, _)) => grace.as_mut().poll(context).map(Ok),
+            None => Poll::Ready(Ok(())),
+        }
     }
 }
 
@@ -61,7 +68,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for HalfClosed<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let wrote = ready!(Pin::new(&mut self.stream).poll_write(context, bytes));
-        if let Some(grace) = &mut self.grace {
+        if let Some((grace, _)) = &mut self.grace {
             grace.as_mut().reset(tokio::time::Instant::now() + GRACE);
         }
         Poll::Ready(wrote)
