@@ -85,9 +85,15 @@ fn replies() {
         chunked("200 OK", "coracle-index: 9\r\n", b"the reply", 4),
         response("422 no", PROBLEM, &refused),
         chunked("422 no", PROBLEM, refused.as_bytes(), 7),
-        response("503 no", "", "{\"ready\":false}"),
+        response(
+            "503 no",
+            "content-type: application/json\r\n",
+            "{\"ready\":false}",
+        ),
         response("500 no", "", "<html>"),
         response("302 no", "location: /there\r\n", ""),
+        // A proxy's own answer: the request may have got through.
+        response("503 no", "", "<html>"),
     ];
     let seen = Cell::new(0_u64);
     fuzz!(4_000, 300, |tape: &[u8]| {
@@ -105,7 +111,9 @@ fn replies() {
                 assert_eq!(*heard, Ok((Some(9), Bytes::from_static(b"the reply"))));
             }
             (Some(2 | 3), Err(ClientError::Problem(heard))) => assert_eq!(**heard, problem()),
-            (Some(4), Ok(_)) | (Some(5 | 6), Err(ClientError::Protocol(_))) => {}
+            (Some(4), Ok(_))
+            | (Some(5 | 6), Err(ClientError::Protocol(_)))
+            | (Some(7), Err(ClientError::Unknown(_))) => {}
             (Some(which), heard) => panic!("response {which} was read as {heard:?}"),
             (None, Err(error)) => assert!(!error.to_string().is_empty(), "it says why"),
             (None, Ok(_)) => seen.set(seen.get() + 1),
