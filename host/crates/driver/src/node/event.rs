@@ -198,4 +198,7 @@ pub enum Event {
     Unwilling(BTreeSet<NodeId>),
     /// Whether the node is still [comparing](crate::timekeeper::Standing::Comparing) its clock: for so long, commands wait.
     Comparing(bool),
+    /// What earlier releases had for [`Unfit::Disk`].
+    #[doc(hidden)]
+    LowSpace(bool),
 }

@@ -141,6 +141,7 @@ impl Groups<'_> {
                 self.with(turn, group, Group::campaign);
             }
             Event::Unfit(why, on) => self.unfit(turn, why, on),
+            Event::LowSpace(on) => self.unfit(turn, Unfit::Disk, on),
             Event::Unwilling(nodes) => turn.shared.fitness.unwilling = nodes,
             Event::Comparing(on) => turn.shared.is_comparing = on,
         }
