@@ -229,7 +229,6 @@ fn failed(path: &Path, error: impl std::fmt::Display) -> Failure {
 #[cfg(test)]
 mod tests {
     use coracle_driver::payload::encode_host;
-    use coracle_driver::task::HostEntry;
 
     use super::*;
 
@@ -241,9 +240,9 @@ mod tests {
             payload: match index == restored {
                 true => {
                     let (image, fresh) = (Digest([1; 32]), false);
-                    encode_host(0, [0; 32], &HostEntry::Restore { image, fresh })
+                    encode_host(0, [0; 32], &Body::Restore { image, fresh })
                 }
-                false => encode_host(0, [0; 32], &HostEntry::Checkpoint),
+                false => encode_host(0, [0; 32], &Body::Checkpoint),
             },
         };
         indexes.map(entry).collect()
@@ -279,7 +278,7 @@ mod tests {
             contract: String::new(),
             epoch: 1,
         };
-        high[0].payload = encode_host(0, [0; 32], &HostEntry::Create(spec));
+        high[0].payload = encode_host(0, [0; 32], &Body::Create(spec));
         assert_eq!(begin(&high), Some(0), "with an fsm whose log begins high");
     }
 }

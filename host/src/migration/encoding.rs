@@ -8,8 +8,7 @@ use coracle_driver::directory::{
     ClusterMembers, DirectoryCommand, Fsm, GroupMembers, NewFsm, Placement, Plugin,
 };
 use coracle_driver::fsm::SnapshotHeader;
-use coracle_driver::payload;
-use coracle_driver::task::HostEntry;
+use coracle_driver::payload::{self, Body};
 use coracle_proto::{Configuration, GroupId, LogId, NodeId};
 use serde::Deserialize;
 
@@ -105,8 +104,8 @@ pub(super) fn payload_with_spec(old: &[u8]) -> Option<Bytes> {
         return None;
     };
     let entry = match kind {
-        2 => HostEntry::Create,
-        3 => HostEntry::Activate,
+        2 => Body::Create,
+        3 => Body::Activate,
         _ => return None,
     };
     let (time, rest) = rest.split_first_chunk()?;

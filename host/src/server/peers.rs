@@ -122,8 +122,8 @@ impl Peers {
         };
         let encoded = call.encode_for(epochs);
         let party = Party::of(call, &self.directory.state());
-        let place = timeout_at(deadline, self.ways.enter(node, party, encoded.len())).await;
-        let place = place.map_err(|_| {
+        let permit = timeout_at(deadline, self.ways.enter(node, party, encoded.len())).await;
+        let permit = permit.map_err(|_| {
             let words = format!(
                 "too many calls for the same fsm or tenant wait for {node}: send fewer at a time"
             );
@@ -132,7 +132,7 @@ impl Peers {
         let patience = deadline.saturating_duration_since(Instant::now());
         let asked = self
             .transport
-            .request_keeping(node, encoded, patience, place);
+            .request_keeping(node, encoded, patience, permit);
         match asked.await {
             Ok(bytes) => decode_result(&bytes),
             Err(error @ RequestError::NotSent { .. }) => {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use coracle_client::{Code, FsmState, Outcome};
 use coracle_driver::directory::{DirectoryCommand, Refusal};
 use coracle_driver::fsm::{MAX_FAILURES, WorkerState, WorkerStatus};
-use coracle_driver::task::{Command, HostEntry};
+use coracle_driver::payload::Body;
+use coracle_driver::task::Command;
 use coracle_driver::{Event, Proposal};
 use coracle_proto::{GroupId, Index, NodeId, ReadMode};
 use tokio::time::{Instant, timeout_at};
@@ -187,10 +188,10 @@ impl Replicas {
     pub(crate) async fn host_entry(
         &self,
         group: GroupId,
-        entry: HostEntry,
+        entry: Body,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
-        if entry != HostEntry::Retire {
+        if entry != Body::Retire {
             self.check_not_retired(group)?;
         }
         self.inbox

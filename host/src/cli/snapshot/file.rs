@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use coracle_client::{Client, ClientError, Code, DigestHex, PROXY_BODY_BYTES, SnapshotInfo};
-use coracle_contract::Limits;
+use coracle_contract::{Limits, is_first_epoch};
 use coracle_log::inspect_snapshot;
 use serde::Serialize;
 
@@ -147,7 +147,7 @@ impl Image {
     /// Lower ones, if a cluster may refuse those: the first engine epoch had far higher ceilings.
     pub(in super::super) fn lower_limits(&self) -> Option<BTreeMap<String, u64>> {
         let lower = within_ceilings(self.limits);
-        (self.epoch == 1 && lower != self.limits).then(|| by_name(lower))
+        (is_first_epoch(self.epoch) && lower != self.limits).then(|| by_name(lower))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use coracle_client::{ClocksAccepted, Code, Rewound};
 use coracle_driver::directory::DirectoryCommand;
 use coracle_driver::features::Feature;
-use coracle_driver::task::HostEntry;
+use coracle_driver::payload::Body;
 use coracle_proto::{GroupId, NodeId, ReadMode};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -196,7 +196,7 @@ impl Rewinds {
         let time = (logged > self.clocks.far_ahead_of(self.known.time.now())).then_some(logged);
         if time.is_some() && write {
             self.replicas
-                .host_entry(group, HostEntry::Rewind, deadline)
+                .host_entry(group, Body::Rewind, deadline)
                 .await?;
             warn!(%group, "an operator has brought its time back");
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use coracle_client::{Checked, Code, Snapshotted, TakeSnapshot};
 use coracle_contract::Gate;
 use coracle_driver::fsm::{WorkerState, WorkerStatus};
-use coracle_driver::task::HostEntry;
+use coracle_driver::payload::Body;
 use coracle_proto::{GroupId, Index};
 use tokio::time::{Duration, Instant, sleep, timeout_at};
 
@@ -91,8 +91,7 @@ impl Checkpoints {
         group: GroupId,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
-        self.snapshot_here(group, HostEntry::Checkpoint, deadline)
-            .await
+        self.snapshot_here(group, Body::Checkpoint, deadline).await
     }
 
     pub(crate) async fn export_here(
@@ -102,8 +101,8 @@ impl Checkpoints {
     ) -> Result<Entered, Failure> {
         // Only nodes that can take images can read the other entry.
         let entry = match self.known.fsm_has(group, Gate::Images) {
-            Some(true) => HostEntry::Export,
-            _ => HostEntry::Checkpoint,
+            Some(true) => Body::Export,
+            _ => Body::Checkpoint,
         };
         self.snapshot_here(group, entry, deadline).await
     }
@@ -112,7 +111,7 @@ impl Checkpoints {
     async fn snapshot_here(
         &self,
         group: GroupId,
-        entry: HostEntry,
+        entry: Body,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
         let waits = |it: Arc<WorkerStatus>| matches!(it.state, WorkerState::WaitingForRoom { .. });

@@ -10,8 +10,7 @@ use coracle_client::{Code, DigestHex, ImageReceived, Restore, Restored};
 use coracle_contract::{Digest, MachineSpec};
 use coracle_driver::directory::{DirectoryState, tenant_of};
 use coracle_driver::fsm::{Mode, SnapshotHeader};
-use coracle_driver::payload::Attachment;
-use coracle_driver::task::HostEntry;
+use coracle_driver::payload::{Attachment, Body};
 use coracle_proto::{GroupId, ReadMode};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
@@ -114,7 +113,7 @@ impl Restores {
         };
         let _held = library.uses.hold(Attachment::Image(image)).await;
         library.image_everywhere(image, deadline).await?;
-        let entry = HostEntry::Restore { image, fresh };
+        let entry = Body::Restore { image, fresh };
         let restored = self.replicas.host_entry(group, entry, deadline).await;
         if restored.is_ok() {
             info!(%group, %image, after = point, "an fsm was restored from an image");

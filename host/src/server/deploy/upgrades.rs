@@ -7,7 +7,7 @@ use std::sync::Arc;
 use coracle_client::{Checked, Code, DigestHex, LimitsSet, Outcome, Upgraded};
 use coracle_contract::{Digest, Limits, MachineSpec};
 use coracle_driver::directory::DirectoryCommand;
-use coracle_driver::task::HostEntry;
+use coracle_driver::payload::Body;
 use coracle_proto::{GroupId, Index, ReadMode};
 use tokio::time::{Duration, Instant, timeout_at};
 use tracing::warn;
@@ -131,7 +131,7 @@ impl Upgrades {
         self.library.stage_everywhere(plugin, deadline).await?;
         let this = Arc::clone(self);
         let upgrade = move |current, _, deadline| async move {
-            let entry = HostEntry::Activate(MachineSpec { plugin, ..current });
+            let entry = Body::Activate(MachineSpec { plugin, ..current });
             this.replicas.host_entry(group, entry, deadline).await
         };
         self.change(group, &name, deadline, upgrade).await
@@ -225,7 +225,7 @@ impl Upgrades {
         };
         note(either).await?;
         let spec = MachineSpec { limits, ..current };
-        let entry = HostEntry::Activate(spec);
+        let entry = Body::Activate(spec);
         let activated = self.replicas.host_entry(group, entry, deadline).await;
         let has = match &activated {
             Ok(_) => limits,

@@ -1,7 +1,7 @@
 //! Shares the way to each peer among tenants and their fsms.
 //!
-//! A peer handles a limited number of this node's calls, and a command for a slow fsm keeps its place for long. So a tenant
-//! may have no more places than are free, times its weight, and an fsm no more than its tenant may still take. One fsm gets a
+//! A peer handles a limited number of this node's calls, and a command for a slow fsm keeps its permit for long. So a tenant
+//! may have no more permits than are free, times its weight, and an fsm no more than its tenant may still take. One fsm gets a
 //! third, a tenant half at most, and whoever comes next finds room. A call beyond that waits, behind those of its own fsm only.
 //! Each fsm of the default tenant counts for itself.
 
@@ -16,15 +16,15 @@ use tokio::sync::Notify;
 
 use crate::server::rpc::{Call, request};
 
-const PLACES: usize = MAX_INBOUND_REQUESTS;
+const PERMITS: usize = MAX_INBOUND_REQUESTS;
 
-/// A call takes one place, and one more for each so many bytes. So the peer has memory for all that have their places.
-const BYTES_PER_PLACE: usize = MAX_INBOUND_REQUEST_BYTES / PLACES;
+/// A call takes one permit, and one more for each so many bytes. So the peer has memory for all that have their permits.
+const BYTES_PER_PERMIT: usize = MAX_INBOUND_REQUEST_BYTES / PERMITS;
 
-/// Places that only the node's own calls get: the calls of tenants may be waiting for those.
+/// Permits that only the node's own calls get: the calls of tenants may be waiting for those.
 const OWN: usize = 64;
 
-/// Places that only fsms with few get, and how many are few.
+/// Permits that only fsms with few get, and how many are few.
 const KEPT: usize = 128;
 const FEW: usize = 4;
 
@@ -89,14 +89,14 @@ struct Taken {
 struct Line {
     /// Those that wait, and those that are on their way.
     calls: usize,
-    places: usize,
+    permits: usize,
     /// Held by the one that is next.
     head: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// A call's places, or none yet; free again when dropped.
+/// A call's permits, or none yet; free again when dropped.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct Permit {
     way: Arc<Way>,
     party: Party,
     count: usize,
@@ -104,21 +104,21 @@ pub(super) struct Place {
 
 impl Ways {
     /// Waits until a call of so many bytes may go to a peer.
-    pub(super) async fn enter(&self, peer: NodeId, party: Party, bytes: usize) -> Place {
+    pub(super) async fn enter(&self, peer: NodeId, party: Party, bytes: usize) -> Permit {
         let way = Arc::clone(lock(&self.0).entry(peer).or_default());
         let head = lock(&way.taken).join(&party);
-        let mut place = Place {
+        let mut permit = Permit {
             way: Arc::clone(&way),
             party,
             count: 0,
         };
-        let count = 1 + bytes / BYTES_PER_PLACE;
+        let count = 1 + bytes / BYTES_PER_PERMIT;
         let _next = head.lock().await;
         loop {
             let freed = way.freed.notified();
-            if lock(&way.taken).take(&place.party, count) {
-                place.count = count;
-                return place;
+            if lock(&way.taken).take(&permit.party, count) {
+                permit.count = count;
+                return permit;
             }
             freed.await;
         }
@@ -137,18 +137,18 @@ impl Taken {
             return false;
         };
         let owned = self.by_owner.get(&party.owner).copied().unwrap_or(0);
-        let free_of = |places: usize| places.saturating_sub(self.all);
-        let free = free_of(PLACES - OWN - KEPT);
+        let free_of = |permits: usize| permits.saturating_sub(self.all);
+        let free = free_of(PERMITS - OWN - KEPT);
         let is_within =
-            count <= free && line.places + owned < free.saturating_mul(party.weight.max(1));
+            count <= free && line.permits + owned < free.saturating_mul(party.weight.max(1));
         let has_few = match party.fsm.is_empty() {
-            true => line.places + count <= OWN && count <= free_of(PLACES),
-            false => line.places + count <= FEW && owned + count <= free_of(PLACES - OWN),
+            true => line.permits + count <= OWN && count <= free_of(PERMITS),
+            false => line.permits + count <= FEW && owned + count <= free_of(PERMITS - OWN),
         };
         if !is_within && !has_few {
             return false;
         }
-        line.places += count;
+        line.permits += count;
         self.all += count;
         self.by_owner.insert(party.owner.clone(), owned + count);
         true
@@ -163,7 +163,7 @@ impl Taken {
             }
         }
         if let Some(line) = self.by_fsm.get_mut(&party.fsm) {
-            line.places -= count;
+            line.permits -= count;
             line.calls -= 1;
             if line.calls == 0 {
                 self.by_fsm.remove(&party.fsm);
@@ -172,7 +172,7 @@ impl Taken {
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         lock(&self.way.taken).leave(&self.party, self.count);
         if self.count > 0 {
@@ -197,7 +197,7 @@ mod tests {
     const PEER: NodeId = NodeId(2);
 
     /// All that an fsm gets without waiting.
-    fn fill(ways: &Ways, fsm: &str, bytes: usize) -> Vec<Place> {
+    fn fill(ways: &Ways, fsm: &str, bytes: usize) -> Vec<Permit> {
         let enter = || ways.enter(PEER, Party::named(fsm, 1), bytes).now_or_never();
         std::iter::from_fn(enter).collect()
     }
@@ -218,7 +218,7 @@ mod tests {
             let ways = Ways::default();
             let many = (0..1000).flat_map(|it| fill(&ways, &format!("mallory/f{it}"), bytes));
             let many: Vec<_> = many.collect();
-            assert!(many.len() <= PLACES / 2, "{}", many.len());
+            assert!(many.len() <= PERMITS / 2, "{}", many.len());
             assert!(many.len() * bytes <= MAX_INBOUND_REQUEST_BYTES / 2);
             assert_eq!(fill(&ways, "alice/kv", MAX_REQUEST_BYTES).len(), 1);
         }

@@ -9,7 +9,8 @@ use coracle_driver::Event;
 use coracle_driver::divergence::{
     self, Comparisons, Finding, Ruling, Testimonies, Testimony, compared_nodes,
 };
-use coracle_driver::task::{HostEntry, Task};
+use coracle_driver::payload::Body;
+use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index, NodeId};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -139,7 +140,7 @@ impl Divergence {
             if comparisons.heard(clock.now(), &own, index, &said) {
                 self.inbox.push(Event::ProposeHost {
                     group,
-                    entry: HostEntry::Checkpoint,
+                    entry: Body::Checkpoint,
                     waiter: None,
                 });
             }

@@ -6,8 +6,9 @@ use std::time::Duration;
 use coracle_client::Code;
 use coracle_driver::Event;
 use coracle_driver::directory::DirectoryCommand;
+use coracle_driver::payload::Body;
 use coracle_driver::steward::{Errand, Fetch, Stop};
-use coracle_driver::task::{HostEntry, Task};
+use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index, NodeId};
 use tokio::time::Instant;
 use tracing::{debug, info};
@@ -90,7 +91,7 @@ impl Executor {
                 handed.await
             }
             Errand::Retire(group) => {
-                let retired = self.replicas.host_entry(group, HostEntry::Retire, deadline);
+                let retired = self.replicas.host_entry(group, Body::Retire, deadline);
                 retired.await.map(drop)
             }
             Errand::Epoch { group, epoch } => {
@@ -102,7 +103,7 @@ impl Executor {
                 let deadline = Instant::now() + STEP_TIMEOUT;
                 let moved = self
                     .replicas
-                    .host_entry(group, HostEntry::Epoch(epoch), deadline);
+                    .host_entry(group, Body::Epoch(epoch), deadline);
                 moved.await.map(drop)
             }
             Errand::Command(command) => {
