@@ -85,9 +85,9 @@ uint64_t coracle_index(void);
 // A setting that was given when the machine was created, or NULL; free it.
 char *coracle_config(const char *key);
 
-// The name of the client's access token, or NULL; free it. A machine that asks gets its commands one by one, which
+// The name of the caller's access token, or NULL; free it. A machine that asks gets its commands one by one, which
 // takes longer.
-char *coracle_client(void);
+char *coracle_caller(void);
 
 #define CORACLE_PRINTS(text) __attribute__((format(printf, text, text + 1)))
 void coracle_log(int level, const char *format, ...) CORACLE_PRINTS(2);
@@ -187,11 +187,14 @@ char *coracle_config(const char *key) {
     return value.is ? value.value.at : NULL;
 }
 
-char *coracle_client(void) {
+char *coracle_caller(void) {
     coracle_option name;
     coracle_get_client(&name);
     return name.is ? name.value.at : NULL;
 }
+
+// The former name.
+#define coracle_client coracle_caller
 
 void coracle_log(int level, const char *format, ...) {
     char text[1024];

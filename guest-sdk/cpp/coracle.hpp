@@ -74,8 +74,8 @@ std::uint64_t index();
 // A setting that was given when the machine was created.
 std::optional<std::string> config(std::string_view key);
 
-// The name of the client's access token. A machine that asks gets its commands one by one, which takes longer.
-std::optional<std::string> client();
+// The name of the caller's access token. A machine that asks gets its commands one by one, which takes longer.
+std::optional<std::string> caller();
 
 enum class Level { trace, debug, info, warn, error };
 void log(Level level, std::string_view text);
@@ -123,11 +123,14 @@ inline std::optional<std::string> config(std::string_view key) {
     return value.is ? std::optional(value.value.take()) : std::nullopt;
 }
 
-inline std::optional<std::string> client() {
+inline std::optional<std::string> caller() {
     Option name;
     host_client(&name);
     return name.is ? std::optional(name.value.take()) : std::nullopt;
 }
+
+// The former name.
+inline std::optional<std::string> client() { return caller(); }
 
 inline void log(Level level, std::string_view text) {
     host_log(level, text.data(), text.size());

@@ -67,7 +67,7 @@ export function index(): number;
 /** A setting that was given when the machine was created. */
 export function config(name: string): string | undefined;
 
-/** The name of the client's access token. With it a machine gets its commands one by one, which takes longer. */
+/** The name of the caller's access token. With it a machine gets its commands one by one, which takes longer. */
 export function caller(): string | undefined;
 
 /** What `apply` gets: `apply({ name }: Wanted<typeof Register.command>)`. */

@@ -47,12 +47,15 @@ pub fn config(key: []const u8) ?[]const u8 {
     return value.get();
 }
 
-/// The name of the client's access token. A machine that asks gets its commands one by one, which takes longer.
-pub fn client() ?[]const u8 {
+/// The name of the caller's access token. A machine that asks gets its commands one by one, which takes longer.
+pub fn caller() ?[]const u8 {
     var name: Option = undefined;
-    caller.client(&name);
+    callers.client(&name);
     return name.get();
 }
+
+/// Deprecated: the former name of `caller`.
+pub const client = caller;
 
 /// Time and random numbers, which are the same on all replicas, and output, which goes to the log of the node.
 pub const io: std.Io = .{ .userdata = null, .vtable = &vtable };
@@ -154,7 +157,7 @@ const environment = struct {
     extern "coracle:fsm/environment@0.1.0" fn random(len: u32, bytes: *Slice) void;
     extern "coracle:fsm/environment@0.1.0" fn config(key: [*]const u8, len: usize, value: *Option) void;
 };
-const caller = struct {
+const callers = struct {
     extern "coracle:fsm/caller@0.1.0" fn client(name: *Option) void;
 };
 const node = struct {

@@ -38,6 +38,7 @@ mod start;
 mod status;
 mod tenant;
 mod test;
+mod ticket;
 mod time;
 mod times;
 mod token;
@@ -219,9 +220,12 @@ enum Command {
     /// Choose the cluster that commands use, and who you are there
     #[command(subcommand)]
     Context(context::Contexts),
-    /// Make, list and revoke access tokens for clients, and tickets for new nodes
+    /// Make, list and revoke access tokens for clients
     #[command(subcommand)]
     Token(token::Token),
+    /// Make, list and revoke tickets, with which new nodes join
+    #[command(subcommand)]
+    Ticket(ticket::Ticket),
     /// Create tenants, who own fsms, and choose how much each may have
     #[command(subcommand)]
     Tenant(tenant::Tenant),
@@ -405,6 +409,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Members(command) => command.run(global).await,
         Command::Context(command) => command.run(global).await,
         Command::Token(command) => command.run(global).await,
+        Command::Ticket(command) => command.run(global).await,
         Command::Tenant(command) => command.run(global).await,
         Command::Audit(command) => command.run(global).await,
         Command::Authority(command) => command.run(global).await,
@@ -472,9 +477,9 @@ mod tests {
             "coracle status --endpoint ftp://a",
             "coracle init",
             "coracle init d --nodes three",
-            "coracle token create join --ttl 0s",
-            "coracle token create join --uses 0",
-            "coracle token create join --uses 65",
+            "coracle ticket create --ttl 0s",
+            "coracle ticket create --uses 0",
+            "coracle ticket create --uses 65",
             "coracle recover",
             "coracle recover d --survivors x",
             "coracle start",

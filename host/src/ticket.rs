@@ -61,15 +61,13 @@ struct Fields {
 /// Errors of tickets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TicketError {
-    #[error(
-        "this is no ticket: one begins with {PREFIX}; make one with `coracle token create join`"
-    )]
+    #[error("this is no ticket: one begins with {PREFIX}; make one with `coracle ticket create`")]
     NoTicket,
     #[error("the ticket is damaged: copy it again, whole; it is one word")]
     Damaged,
     #[error(
         "the ticket expired {ago:?} ago by this machine's clock: make a new one with `coracle \
-         token create join`, or set the clock"
+         ticket create`, or set the clock"
     )]
     Expired { ago: Duration },
 }

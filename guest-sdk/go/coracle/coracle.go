@@ -45,14 +45,19 @@ func Config(key string) string {
 	return string(lent[:value[2]])
 }
 
-// Client returns the name of the access token with which the command was given, or "".
-func Client() string {
+// Caller returns the name of the access token with which the command was given, or "".
+func Caller() string {
 	var name [3]uint32
 	if hosted {
 		client(&name)
 	}
 	return string(lent[:name[2]])
 }
+
+// Client is the former name of [Caller].
+//
+// Deprecated: Use [Caller].
+func Client() string { return Caller() }
 
 // hosted is false in tests, which run without Coracle.
 const hosted = runtime.GOARCH == "wasm"

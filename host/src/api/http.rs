@@ -27,6 +27,7 @@ use crate::metrics::Metrics;
 
 mod conditional;
 mod events;
+mod former;
 mod fsm;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../tests/fuzz/entries/http.rs"]
@@ -107,7 +108,9 @@ fn operations() -> Vec<Operation> {
         leader::operations(),
         node::operations(),
     ];
-    parts.into_iter().flatten().collect()
+    let today: Vec<_> = parts.into_iter().flatten().collect();
+    let former: Vec<_> = today.iter().filter_map(former::operation).collect();
+    today.into_iter().chain(former).collect()
 }
 
 /// Everything that a node serves on its port for clients.
@@ -133,7 +136,7 @@ pub(crate) fn router(
     let mut all = Router::new().route(DESCRIPTION, get(describe));
     let mut paths = vec![DESCRIPTION];
     for operation in operations {
-        paths.push(operation.path);
+        paths.extend(operation.successor.is_none().then_some(operation.path));
         let state = (api.clone(), operation.entrance);
         let admit = middleware::from_fn_with_state(state, gate::admit);
         let handler = match operation.admits_itself {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use coracle_client::{
-    ChangeMember, CreateToken, MemberChanged, MemberList, PlaceFsm, Placed, TokenCreated,
-    TokenList, TokenRevoked,
+    ChangeMember, CreateTicket, MemberChanged, MemberList, PlaceFsm, Placed, TicketCreated,
+    TicketRevoked, TokenList,
 };
 use tokio::time::Instant;
 
@@ -42,9 +42,9 @@ pub trait MemberService: Send + Sync {
     /// Makes a join token.
     fn create_token(
         self: Arc<Self>,
-        token: CreateToken,
+        token: CreateTicket,
         deadline: Instant,
-    ) -> Future<TokenCreated> {
+    ) -> Future<TicketCreated> {
         not_served()
     }
 
@@ -54,7 +54,7 @@ pub trait MemberService: Send + Sync {
     }
 
     /// Lets nobody join with this token any more.
-    fn revoke_token(self: Arc<Self>, id: u64, deadline: Instant) -> Future<TokenRevoked> {
+    fn revoke_token(self: Arc<Self>, id: u64, deadline: Instant) -> Future<TicketRevoked> {
         not_served()
     }
 }

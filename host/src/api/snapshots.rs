@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_client::{
-    DigestHex, ImageReceived, Restore, Restored, SnapshotInfo, SnapshotList, Verification,
+    DigestHex, Restore, Restored, SnapshotInfo, SnapshotList, UploadReceived, Verification,
 };
 use tokio::time::Instant;
 
@@ -65,12 +65,12 @@ pub trait SnapshotService: Send + Sync {
         image: DigestHex,
         offset: u64,
         part: Bytes,
-    ) -> Future<ImageReceived> {
+    ) -> Future<UploadReceived> {
         not_served()
     }
 
     /// Verifies an image that was brought in full.
-    fn finish_image(self: Arc<Self>, image: DigestHex) -> Future<ImageReceived> {
+    fn finish_image(self: Arc<Self>, image: DigestHex) -> Future<UploadReceived> {
         not_served()
     }
 

@@ -1,7 +1,7 @@
-//! Flags of release 461fb13 that have become arguments. They keep working, and the help does not show them.
+//! What earlier releases called otherwise. It keeps working, and the help does not show it.
 //!
-//! Each is a hidden option that conflicts with its argument. The argument stays required, so that the usage line
-//! says so: a conflict excuses it.
+//! A flag of 461fb13 that has become an argument is a hidden option that conflicts with it. The argument stays required, so
+//! that the usage line says so: a conflict excuses it.
 
 use std::path::{Path, PathBuf};
 
@@ -9,4 +9,12 @@ use std::path::{Path, PathBuf};
 pub(super) fn either<'a>(argument: &'a Option<PathBuf>, flag: &'a Option<PathBuf>) -> &'a Path {
     let given = argument.as_deref().or(flag.as_deref());
     given.expect("invariant: the parser requires one of them")
+}
+
+/// What people read for a check of `coracle test`. Reports for programs keep its name.
+pub(super) fn title(check: &str) -> &str {
+    match check {
+        "groups" => "batches",
+        name => name,
+    }
 }

@@ -1,5 +1,6 @@
 //! `coracle fsm` and `coracle upgrade`: state machines and the plugins that they run.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -7,6 +8,7 @@ use coracle_client::{
     Checked, Client, ClientError, Code, CreateFsm, DigestHex, FsmInfo, MAX_INDEX_ABOVE, Outcome,
     PlaceFsm, Restore, Skip, Upgraded,
 };
+use coracle_contract as contract;
 
 use super::failure::Exit;
 use super::{Failure, Global, console, members, plugin, progress, snapshot, verification};
@@ -116,6 +118,12 @@ pub(super) struct Limits {
     limits: Vec<(String, u64)>,
 }
 
+/// Limits of the command line, under the names that a node of any release knows.
+pub(super) fn given_limits(given: &[(String, u64)]) -> Result<BTreeMap<String, u64>, Failure> {
+    let limits = contract::Limits::with_stored_names(given.iter().cloned());
+    limits.map_err(|twice| Failure::usage(twice.to_string()))
+}
+
 impl Limits {
     async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
         let Self { name, limits } = self;
@@ -124,6 +132,9 @@ impl Limits {
             if global.json() {
                 return console::json(&limits);
             }
+            let shown = |name: &str| contract::Limits::public_name(name).to_owned();
+            let limits = limits.iter().map(|(name, value)| (shown(name), value));
+            let limits: BTreeMap<_, _> = limits.collect();
             let rows = limits
                 .into_iter()
                 .map(|(name, value)| vec![name, value.to_string()]);
@@ -132,7 +143,7 @@ impl Limits {
             return console::data(&console::table(&rows));
         }
         let label = format!("changing the limits of {name}");
-        let set = client.set_limits(name, limits.iter().cloned().collect());
+        let set = client.set_limits(name, given_limits(limits)?);
         let set = progress::during(&label, set).await?;
         if global.json() {
             console::json(&set)
@@ -311,7 +322,7 @@ impl Create {
         let spec = CreateFsm {
             plugin: DigestHex([0; 32]),
             config: self.settings.iter().cloned().collect(),
-            limits: self.limits.iter().cloned().collect(),
+            limits: given_limits(&self.limits)?,
         };
         let plugin = self.plugin.as_deref().or(self.former_plugin.as_deref());
         match (&self.from_snapshot, plugin) {

@@ -15,7 +15,7 @@ use crate::init::{InitError, Node, host_addresses, init, init_for, local_address
 Writes the folders DIR/n1, DIR/n2, ... With --hosts, carry each to its machine and start it
 there; without, all nodes are on this machine and listen on 127.0.0.1. Keep the files
 ca.key secret: whoever has one can act as any node. More nodes can join later, see
-`coracle token create join --help`.
+`coracle ticket create --help`.
 
 DIR/admin.token is the access token of the first admin (the one in CORACLE_TOKEN, or a new one). This
 machine's `coracle` uses it from now on: see `coracle context --help`.

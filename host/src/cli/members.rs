@@ -9,7 +9,7 @@ use coracle_client::{
 use tokio::time::sleep;
 
 use super::failure::Exit;
-use super::{Failure, Global, console, token};
+use super::{Failure, Global, console, ticket};
 
 /// Time between two looks at the members while the command waits.
 const POLL: Duration = Duration::from_millis(200);
@@ -22,8 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(300);
 pub(super) enum Members {
     /// List the nodes, as one of them sees the cluster; needs no leader
     List,
-    /// Make a ticket for a new node: the same as `coracle token create join`
-    Add(token::Join),
+    /// Make a ticket for a new node: the same as `coracle ticket create`
+    Add(ticket::Create),
     /// Give a node a vote, once it has caught up
     Promote(Promote),
     /// Take the vote of a node, which goes on following as a learner
@@ -82,7 +82,7 @@ pub(super) struct Remove {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-NEW must have joined already: `coracle token create join --role learner` makes its ticket. As soon
+NEW must have joined already: `coracle ticket create --role learner` makes its ticket. As soon
 as it has caught up it takes the role of OLD, which is removed for good.
 
 Example:

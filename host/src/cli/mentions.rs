@@ -9,7 +9,7 @@ use clap::{Arg, Command, CommandFactory as _};
 
 use super::Cli;
 
-/// The page that lists the former flags. No other text may recommend one.
+/// The page that lists the former flags and commands. No other text may recommend one.
 const UPGRADING: &str = "docs/upgrading.md";
 
 /// Texts in which a flag on its own is that of another program.
@@ -157,6 +157,9 @@ impl Quote {
         let mut command = parser;
         for word in &words {
             match command.find_subcommand(word) {
+                Some(below) if below.is_hide_set() && !may_be_hidden => {
+                    return Some(format!("`{word}` is a former command"));
+                }
                 Some(below) => command = below,
                 // It stands for any command.
                 None if command.is_subcommand_required_set() && is_placeholder(word) => {
@@ -244,7 +247,7 @@ fn a_help_page_names_only_flags_of_its_own_command() {
     while let Some(mut command) = waiting.pop() {
         let below = command
             .get_subcommands()
-            .filter(|it| it.get_name() != "help");
+            .filter(|it| it.get_name() != "help" && !it.is_hide_set());
         waiting.extend(below.cloned());
         let page = command.render_long_help().to_string();
         let usage = command.render_usage().to_string();
@@ -290,6 +293,7 @@ fn each_kind_of_wrong_mention_is_found() {
             "run `coracle start --config FILE`",
             "--config is a former flag",
         ),
+        ("run `coracle token create join`", "a former command"),
         ("add --quickly to it", "there is no --quickly"),
         ("add `--quickly`", "there is no --quickly"),
         (

@@ -223,7 +223,7 @@ fn closing(report: &Report) -> String {
     }
     format!(
         "recovered: start {} with `coracle start`; other nodes join with a new ticket \
-         (`coracle token create join`)",
+         (`coracle ticket create`)",
         names(&report.survivors)
     )
 }

@@ -12,7 +12,7 @@ use coracle_runtime::{CONTRACTS, Engine, EngineOptions, STACK_BYTES};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::{Failure, Global, build, console, fsm, plugin, progress};
+use super::{Failure, Global, build, console, former, fsm, plugin, progress};
 
 /// The script that is looked for beside a plugin.
 const SCRIPT: &str = "script.txt";
@@ -34,7 +34,7 @@ An indented line is what is expected: = an answer, ! a refusal; `...` at its end
 be anything. `fill` lets the state grow, `wait 30` lets 30 seconds pass, `snapshot` shows the state, and `restore` goes on from it.
 JSON is sent and expected as it stands. Elsewhere \\n, \\r, \\t, \\\\ and \\xNN stand for bytes; a blank at the end of a line is \\x20.
 
-Then it gives the same commands again as a cluster might: after a restore at every point, in groups, with ten times the state.
+Then it gives the same commands again as a cluster might: after a restore at every point, in batches, with ten times the state.
 
 Examples:
   coracle test                              build the project in this folder, and test it
@@ -76,7 +76,7 @@ impl Test {
             true => build::build(&given, build::For::Test)?,
             false => given,
         };
-        let limits = Limits::default().with(&self.limits.iter().cloned().collect());
+        let limits = Limits::default().with(&fsm::given_limits(&self.limits)?);
         let subject = Subject {
             bytes: plugin::read(&file)?,
             older: self.from.as_deref().map(plugin::read).transpose()?,
@@ -159,7 +159,7 @@ fn show(check: &Check, json: bool) -> Result<(), Failure> {
     if json {
         return console::json(&document(check));
     }
-    let name = check.name;
+    let name = former::title(check.name);
     match &check.finding {
         Finding::Good(what) => console::data(&format!("ok       {name}: {what}")),
         Finding::Skipped(why) => console::data(&format!("skipped  {name}: {why}")),

@@ -1,7 +1,8 @@
 //! Moments and spans as people read them; `-o json` has seconds.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use coracle_client::parse_duration;
 use humantime::{format_duration, format_rfc3339_seconds};
 
 /// The last second that RFC 3339 can write: the end of the year 9999.
@@ -20,6 +21,35 @@ pub(super) fn span(time: Duration) -> String {
     format_duration(Duration::from_secs(time.as_secs())).to_string()
 }
 
+/// Parses the time for which a token or a ticket is good.
+pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
+    // Long ones are written in hours or days.
+    let long = [("h", 3600), ("d", 24 * 3600)].into_iter();
+    let mut long = long.filter_map(|(unit, seconds)| {
+        let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
+        Some(Duration::from_secs(seconds).saturating_mul(count))
+    });
+    let time = match long.next() {
+        Some(time) => time,
+        None => parse_duration(text).map_err(|e| e.to_string())?,
+    };
+    match time.as_secs() {
+        0 => Err("must be 1s or more".to_owned()),
+        _ => Ok(time),
+    }
+}
+
+/// When it ends, seen from now.
+pub(super) fn ends(expires: Option<u64>) -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let Some(expires) = expires else {
+        return "never".to_owned();
+    };
+    match Duration::from_secs(expires).checked_sub(now.unwrap_or_default()) {
+        None => "has ended".to_owned(),
+        Some(left) => format!("in {}", span(left)),
+    }
+}
 #[cfg(test)]
 mod tests {
     use super::*;

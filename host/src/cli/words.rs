@@ -59,7 +59,7 @@ fn unusual(limits: &Limits) -> String {
     let both = limits.by_name().zip(Limits::default().by_name());
     let unusual = both.filter(|(limit, default)| limit != default);
     unusual
-        .map(|((name, value), _)| format!(" {name}={value}"))
+        .map(|((name, value), _)| format!(" {}={value}", Limits::public_name(name)))
         .collect()
 }
 

@@ -35,7 +35,18 @@ pub(crate) fn within_ceilings(limits: Limits) -> Limits {
     limits.with(&lowered.collect()).unwrap_or(CEILINGS)
 }
 
+/// A section of limits, under their stored names.
+fn stored(section: &BTreeMap<String, u64>) -> Result<BTreeMap<String, u64>, String> {
+    Limits::with_stored_names(section.clone()).map_err(|error| error.to_string())
+}
+
 impl super::Config {
+    /// The limits of an fsm whose creator asks for none.
+    pub(crate) fn default_limits(&self) -> Result<Limits, String> {
+        let limits = Limits::default().with(&stored(&self.fsm)?);
+        limits.map_err(|error| error.to_string())
+    }
+
     /// The most that may be asked for.
     pub(super) fn ceilings(&self) -> Result<Limits, String> {
         let most = Limits {
@@ -46,14 +57,14 @@ impl super::Config {
             ..CEILINGS
         };
         // Who makes a limit the default allows it, unless a ceiling is written down as well.
-        let defaults = CEILINGS.with(&self.fsm).unwrap_or(CEILINGS);
+        let defaults = self.default_limits().unwrap_or(CEILINGS);
         let raised = above(&defaults, &CEILINGS).map(|(name, value, _)| (name.to_owned(), value));
         let mut raised: BTreeMap<_, _> = raised.collect();
         above(&defaults, &most).for_each(|(name, ..)| _ = raised.remove(name));
-        raised.extend(self.ceilings.clone());
+        raised.extend(stored(&self.ceilings)?);
         let ceilings = CEILINGS.with(&raised).map_err(|error| error.to_string())?;
         match above(&ceilings, &most).next() {
-            Some((name, value, most)) => Err(format!("{name}: {value} is more than {most}")),
+            Some(excess) => Err(too_much(excess)),
             None => Ok(ceilings),
         }
     }
@@ -61,7 +72,8 @@ impl super::Config {
     /// Says which default limit is above a ceiling that is written down. One that no fsm can have is refused when an fsm is
     /// created: a node whose file has it has always started.
     pub(super) fn check_defaults(&self, defaults: &Limits) -> Result<(), String> {
-        let is_free = |(name, _): &(&str, u64)| !self.ceilings.contains_key(*name);
+        let written = stored(&self.ceilings)?;
+        let is_free = |(name, _): &(&str, u64)| !written.contains_key(*name);
         let free = defaults.by_name().filter(is_free);
         let free = free.map(|(name, _)| (name.to_owned(), 0)).collect();
         let bound = defaults.with(&free).map_err(|error| error.to_string())?;
@@ -87,12 +99,17 @@ fn may_have(limits: &Limits, had: Option<&Limits>, ceilings: &Limits) -> Result<
     let had: BTreeMap<_, _> = had.into_iter().flat_map(|had| had.by_name()).collect();
     let is_new = |name: &str, value| had.get(name).is_none_or(|had| value > *had);
     match above(limits, ceilings).find(|(name, value, _)| is_new(name, *value)) {
-        Some((name, value, most)) => Err(format!(
-            "{name}: {value} is more than {most}, which an operator may raise in the configuration of the nodes \
-             (`ceilings.{name}`)"
+        Some(excess) => Err(format!(
+            "{}, which an operator may raise in the configuration of the nodes (`ceilings.{}`)",
+            too_much(excess),
+            Limits::public_name(excess.0)
         )),
         None => Ok(()),
     }
+}
+
+fn too_much((name, value, most): (&str, u64, u64)) -> String {
+    format!("{}: {value} is more than {most}", Limits::public_name(name))
 }
 
 /// The limits that are more than `most`: name, value and the most.
@@ -135,9 +152,29 @@ mod tests {
     #[test]
     fn a_default_limit_that_no_fsm_can_have_is_refused_when_one_is_created() {
         let config = kept("memory_bytes = 8589934592\n").unwrap();
-        let defaults = Limits::default().with(&config.fsm).unwrap();
+        let defaults = config.default_limits().unwrap();
         let refused = config.check_limits(&defaults, None).unwrap_err();
         assert!(refused.starts_with("memory_bytes: 8589934592"), "{refused}");
+    }
+
+    #[test]
+    fn a_renamed_limit_is_read_by_either_name_but_not_by_both() {
+        let (new, old) = ("batch_reply_bytes", "group_reply_bytes");
+        for (default, ceiling) in [(new, old), (old, new)] {
+            let with =
+                |most: u64| kept(&format!("{default} = 7\n[ceilings]\n{ceiling} = {most}\n"));
+            let limits = with(7).unwrap().default_limits().unwrap();
+            assert_eq!(limits.group_reply_bytes, 7);
+            let refused = with(6).unwrap_err();
+            assert!(
+                refused.contains("batch_reply_bytes: 7 is more than 6"),
+                "{refused}"
+            );
+        }
+        for section in ["", "[ceilings]\n"] {
+            let refused = kept(&format!("{section}{new} = 7\n{old} = 7\n")).unwrap_err();
+            assert!(refused.contains("give only one of them"), "{refused}");
+        }
     }
 
     #[test]

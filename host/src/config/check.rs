@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::RangeInclusive;
 
-use coracle_contract::Limits;
 use coracle_transport::MIN_BULK_RATE;
 
 use super::{Config, Listen};
@@ -65,11 +64,10 @@ pub(super) fn check(config: &Config) -> Result<(), Wrong> {
 }
 
 fn fsm_limits(config: &Config) -> Result<(), Wrong> {
-    let limits = Limits::default().with(&config.fsm);
     if let Err(reason) = config.ceilings() {
         return wrong("ceilings", reason);
     }
-    let limits = limits.map_err(|error| error.to_string());
+    let limits = config.default_limits();
     match limits.and_then(|limits| config.check_defaults(&limits)) {
         Ok(()) => Ok(()),
         Err(reason) => wrong("fsm", reason),

@@ -143,7 +143,7 @@ fn explain(error: &JoinError) -> String {
         }
         JoinError::WrongAuthority { .. } => {
             "the ticket is of another cluster: make one on a node of the cluster to join, with \
-             `coracle token create join`"
+             `coracle ticket create`"
         }
         JoinError::Untrusted { .. } => "check the clocks of both machines",
         JoinError::Busy { .. }

@@ -13,6 +13,12 @@ use prometheus_client::registry::{Metric, Registry};
 use super::labels::Labels;
 use super::per_group::PerGroup;
 
+/// Metrics that are also served under the name that they had in an earlier release: today's, and that one.
+const FORMER: [(&str, &str); 2] = [
+    ("fsm_keys", "fsm_sessions"),
+    ("fsm_keys_forgotten", "fsm_sessions_forgotten"),
+];
+
 /// A number with a fraction.
 pub(super) type Fraction = Gauge<f64, AtomicU64>;
 
@@ -57,6 +63,10 @@ impl Catalogue {
             "info" => format!("{}_{name}_info", self.prefix),
             _ => format!("{}_{name}", self.prefix),
         };
+        if let Some((_, former)) = FORMER.iter().find(|(today, _)| *today == name) {
+            let help = format!("Deprecated: the former name of {full}");
+            self.registry.register(*former, help, metric.clone());
+        }
         let before = self.names.insert(full, kind.to_owned());
         debug_assert!(before.is_none(), "{name} is registered twice");
         self.registry.register(name, help, metric.clone());

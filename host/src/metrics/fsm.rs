@@ -20,7 +20,7 @@ pub(crate) struct Fsms {
     fuel: Family<Fsm, Counter>,
     memory: Family<Fsm, Gauge>,
     all_memory: Family<Part, Gauge>,
-    sessions: Family<Fsm, Gauge>,
+    keys: Family<Fsm, Gauge>,
     forgotten: Family<Fsm, Counter>,
     failures: Family<Fsm, Gauge>,
     snapshot_index: Family<Fsm, Gauge>,
@@ -65,9 +65,9 @@ impl Fsms {
                 "guest_memory_bytes",
                 "Memory for all fsms: what is used, and the limit",
             ),
-            sessions: c.gauges("fsm_sessions", "Remembered commands with a key"),
+            keys: c.gauges("fsm_keys", "Remembered commands with a key"),
             forgotten: c.counters(
-                "fsm_sessions_forgotten",
+                "fsm_keys_forgotten",
                 "Commands with a key that were forgotten to make room for newer ones",
             ),
             failures: c.gauges(
@@ -127,7 +127,7 @@ impl Fsms {
     pub(super) fn show(&self, scene: &Scene) {
         for family in [
             &self.memory,
-            &self.sessions,
+            &self.keys,
             &self.failures,
             &self.snapshot_index,
             &self.unexportable,
@@ -184,7 +184,7 @@ impl Fsms {
         }
         show(&self.fuel, &fsm, totals.fuel + totals.fuel_of_failed);
         set(&self.memory, &fsm, worker.memory_bytes);
-        set(&self.sessions, &fsm, worker.sessions as u64);
+        set(&self.keys, &fsm, worker.sessions as u64);
         show(&self.forgotten, &fsm, totals.forgotten);
         set(
             &self.failures,

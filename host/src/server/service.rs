@@ -7,13 +7,13 @@ use bytes::Bytes;
 use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     AccessCreated, AccessRevoked, AuditTrail, AuthorityInfo, Barrier, ChangeMember, Check, Checked,
-    ClocksAccepted, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, CreateToken,
+    ClocksAccepted, Code, ConfigChange, ConfigChanged, ConfigView, CreateFsm, CreateTicket,
     DigestHex, Drained, EnableTokens, EventFilter, FinishAuthority, FsmInfo, Grant, Health,
-    ImageReceived, Leaders, Leadership, LimitsSet, MemberChanged, MemberList, PlaceFsm, Placed,
-    PluginInfo, QueryOptions, Releases, Removed, Restore, Restored, Rewound, SessionId, SetSigners,
-    SetTenant, SignPlugin, Skip, Skipped, SnapshotList, Snapshotted, Spread, Staging, StatusReport,
-    TakeSnapshot, TenantInfo, TenantList, TenantRemoved, TokenCreated, TokenList, TokenRevoked,
-    TokensEnabled, Trust, Trusted, Upgraded, Verification, Version,
+    Leaders, Leadership, LimitsSet, MemberChanged, MemberList, PlaceFsm, Placed, PluginInfo,
+    QueryOptions, Releases, Removed, Restore, Restored, Rewound, SessionId, SetSigners, SetTenant,
+    SignPlugin, Skip, Skipped, SnapshotList, Snapshotted, Spread, Staging, StatusReport,
+    TakeSnapshot, TenantInfo, TenantList, TenantRemoved, TicketCreated, TicketRevoked, TokenList,
+    TokensEnabled, Trust, Trusted, Upgraded, UploadReceived, Verification, Version,
 };
 use coracle_contract::Digest;
 use coracle_driver::directory::Deed;
@@ -142,9 +142,9 @@ impl Service for Owners {
 
 impl SnapshotService for Owners {
     serve! {
-        fn add_to_image(caller: Caller, image: DigestHex, offset: u64, part: Bytes) -> ImageReceived
+        fn add_to_image(caller: Caller, image: DigestHex, offset: u64, part: Bytes) -> UploadReceived
             = restores.add_to_upload(caller, image, offset, part);
-        fn finish_image(image: DigestHex) -> ImageReceived = restores.finish_upload(image);
+        fn finish_image(image: DigestHex) -> UploadReceived = restores.finish_upload(image);
         fn restore(fsm: String, restore: Restore, deadline: Instant) -> Restored
             = restores.restore(fsm, restore, deadline);
         fn snapshots(fsm: String, deadline: Instant) -> SnapshotList
@@ -162,14 +162,14 @@ impl SnapshotService for Owners {
 impl MemberService for Owners {
     serve! {
         fn members() -> MemberList = roster.members();
-        fn create_token(token: CreateToken, deadline: Instant) -> TokenCreated
+        fn create_token(token: CreateTicket, deadline: Instant) -> TicketCreated
             = tickets.create(&token, deadline);
         fn change_member(node: u64, change: ChangeMember, deadline: Instant) -> MemberChanged
             = members.change(node, change, deadline);
         fn place_fsm(name: String, place: PlaceFsm, deadline: Instant) -> Placed
             = members.place_fsm(name, place, deadline);
         fn tokens(deadline: Instant) -> TokenList = tickets.list(deadline);
-        fn revoke_token(id: u64, deadline: Instant) -> TokenRevoked = tickets.revoke(id, deadline);
+        fn revoke_token(id: u64, deadline: Instant) -> TicketRevoked = tickets.revoke(id, deadline);
     }
 }
 

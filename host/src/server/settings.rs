@@ -152,7 +152,7 @@ impl Settings {
 
     /// Limits of an fsm whose creator asks for none.
     pub(super) fn default_limits(&self) -> Limits {
-        let limits = Limits::default().with(&self.file.fsm);
+        let limits = self.file.default_limits();
         limits.expect("invariant: the names were checked when the file was read")
     }
 

@@ -119,7 +119,7 @@ fn close_to_others(folder: &Path) {
 /// How a new node takes the place of one that must not come back.
 fn another_instead(node: u64) -> String {
     format!(
-        "Let a new one join: `coracle token create join --role learner` on another node, `coracle \
+        "Let a new one join: `coracle ticket create --role learner` on another node, `coracle \
          start NEW_FOLDER --join TICKET`, then `coracle members replace n{node} NEW`"
     )
 }

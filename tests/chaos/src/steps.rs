@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Duration;
 
-use coracle_client::{CreateToken, MemberRole};
+use coracle_client::{CreateTicket, MemberRole};
 
 use crate::cluster::client_of;
 use crate::ends::End;
@@ -147,7 +147,7 @@ impl Run {
         } else {
             MemberRole::Voter
         };
-        let token = CreateToken {
+        let token = CreateTicket {
             role,
             ttl_seconds: TICKET_SECONDS,
             uses: 1,
@@ -155,7 +155,7 @@ impl Run {
         let made = self.eventually("a ticket", |run| {
             let client = client_of(&run.cluster.running(), REQUEST, true);
             let client = client.map_err(|failure| failure.to_string())?;
-            let made = run.runtime.block_on(client.create_token(&token));
+            let made = run.runtime.block_on(client.create_ticket(&token));
             made.map_err(|error| error.to_string())
         })?;
         let id = self.cluster.join(&made.ticket)?;

@@ -34,9 +34,9 @@ pub fn limits() -> Vec<Case> {
         above("commands without end", "command_bytes", "command_bytes"),
         above("replies without end", "reply_bytes", "reply_bytes"),
         above(
-            "replies of a group without end",
-            "group_reply_bytes",
-            "group_reply_bytes",
+            "replies of a batch without end",
+            "batch_reply_bytes",
+            "batch_reply_bytes",
         ),
         above("snapshots without end", "snapshot_bytes", "snapshot_bytes"),
         above("log lines without end", "log_bytes", "log_bytes"),
@@ -98,11 +98,11 @@ pub fn limits() -> Vec<Case> {
             .step("apply h a", Fails("too-large", "the limit is 0"))
             .step("apply h a", Fails("too-large", " command_bytes=1048576`")),
         limited("no reply", "reply_bytes=0", Fails("init-failed", "trap")),
-        limited("no reply of a group", "group_reply_bytes=0", Works)
+        limited("no reply of a batch", "batch_reply_bytes=0", Works)
             .step("apply h a", BAD_RESULT)
             .step(
                 "apply h a",
-                Fails("bad-result", " group_reply_bytes=4194304`"),
+                Fails("bad-result", " batch_reply_bytes=4194304`"),
             ),
         limited("a snapshot of a byte", "snapshot_bytes=1", Works)
             .step(

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use coracle_client::{CreateToken, MemberInfo, MemberList, MemberRole};
+use coracle_client::{CreateTicket, MemberInfo, MemberList, MemberRole};
 
 use crate::cluster::Node;
 use crate::wait::eventually;
@@ -13,13 +13,13 @@ use crate::{Cluster, binary};
 impl Cluster {
     /// A ticket that is good once, for an hour.
     pub fn ticket(&self, role: MemberRole) -> String {
-        let token = CreateToken {
+        let token = CreateTicket {
             role,
             ttl_seconds: 3600,
             uses: 1,
         };
         let made = eventually("a ticket", || {
-            let made = self.run(self.client().create_token(&token));
+            let made = self.run(self.client().create_ticket(&token));
             made.map_err(|error| error.to_string())
         });
         made.ticket

@@ -9,7 +9,10 @@ import (
 type Witness struct{}
 
 func (*Witness) Apply(key string) (string, error) {
-	return fmt.Sprintf("%s %s %t", coracle.Config(key), coracle.Client(), rand.Int() != rand.Int()), nil
+	if coracle.Client() != coracle.Caller() {
+		panic("the former name has another caller")
+	}
+	return fmt.Sprintf("%s %s %t", coracle.Config(key), coracle.Caller(), rand.Int() != rand.Int()), nil
 }
 
 func (*Witness) Query(string) (any, error) { return nil, nil }

@@ -117,6 +117,8 @@ fn each_row_of_the_table_of_limits_has_the_value_of_the_code() {
     let is_right = |what: &str, shown: &str| {
         if let Some((default, ceiling)) = shown.split_once(", up to ") {
             let name = what.split('`').nth(1).unwrap_or(what);
+            // The field has the name under which the limit is stored.
+            let name = &name.replace("batch_", "group_");
             return is_set(&sources, DEFAULTS, name, default)
                 && (ceiling == MAX_MESSAGE || is_set(&sources, CEILINGS, name, ceiling));
         }

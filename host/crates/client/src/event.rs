@@ -143,7 +143,7 @@ pub enum Happening {
     },
 }
 
-/// Groups of events that can be selected.
+/// Kinds of events that can be selected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum EventKind {
     /// Leaders and terms.
@@ -194,7 +194,7 @@ impl fmt::Display for EventKind {
     }
 }
 
-/// Error for a text that names no group of events.
+/// Error for a text that names no kind of events.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{text:?} is no kind of event: want leader, membership, snapshot, fsm, peer, node or audit"
@@ -215,7 +215,7 @@ impl FromStr for EventKind {
 }
 
 impl Happening {
-    /// The group of the event; none for events that everybody receives.
+    /// The kind of the event; none for events that everybody receives.
     pub fn kind(&self) -> Option<EventKind> {
         Some(match self {
             Self::LeaderChanged { .. } => EventKind::Leader,
@@ -242,7 +242,7 @@ impl Happening {
 /// A selection of events.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct EventFilter {
-    /// Groups of events; all if it is empty.
+    /// Kinds of events; all if it is empty.
     pub kinds: BTreeSet<EventKind>,
     /// Name of an fsm, to receive only its events.
     pub fsm: Option<String>,

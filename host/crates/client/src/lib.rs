@@ -47,6 +47,7 @@ mod endpoint;
 mod error;
 mod event;
 mod exact;
+mod former;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../tests/fuzz/entries/client.rs"]
 pub mod fuzzing;
@@ -85,15 +86,17 @@ pub use endpoint::{Endpoint, InvalidEndpoint};
 pub use error::{AttemptError, ClientError};
 pub use event::{Event, EventFilter, EventKind, Happening, InvalidKind};
 pub use exact::Exact;
+#[allow(deprecated, reason = "programs of earlier releases use them")]
+pub use former::{CreateToken, ImageReceived, TokenCreated, TokenInfo, TokenList, TokenRevoked};
 pub use grant::{AccessRole, Grant, UnknownAccessRole};
 pub use health::{Condition, Finding, Health};
 pub use key::random_key;
 #[allow(deprecated, reason = "programs of the first release use it")]
 pub use limit_overrides::LimitOverrides;
 pub use members::{
-    ChangeMember, ChangeParameters, CreateToken, InvalidRole, MemberChange, MemberChanged,
-    MemberInfo, MemberList, MemberRole, PlaceFsm, Placed, TokenCreated, TokenInfo, TokenList,
-    TokenRevoked, node_id,
+    ChangeMember, ChangeParameters, CreateTicket, InvalidRole, MemberChange, MemberChanged,
+    MemberInfo, MemberList, MemberRole, PlaceFsm, Placed, TicketCreated, TicketInfo, TicketList,
+    TicketRevoked, node_id,
 };
 pub use model::{
     ChainHead, Check, CreateFsm, DigestHex, FSM_NAME_PATTERN, FsmInfo, FsmList, FsmState,
@@ -105,8 +108,8 @@ pub use problem::{Code, Outcome, Problem};
 pub use releases::{EnableTokens, FeatureInfo, NodeRelease, Releases, TokensEnabled};
 pub use session_id::{InvalidSession, SessionId};
 pub use snapshots::{
-    ImageReceived, MAX_INDEX_ABOVE, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo,
-    SnapshotList, TakeSnapshot,
+    MAX_INDEX_ABOVE, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo, SnapshotList,
+    TakeSnapshot, UploadReceived,
 };
 pub use tenants::{SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
 pub use time::{ClockInfo, ClocksAccepted, Rewound, TimeAhead};

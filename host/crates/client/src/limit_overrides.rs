@@ -47,7 +47,7 @@ overrides! {
     command_bytes,
     /// Bytes of reply to one command or query.
     reply_bytes,
-    /// Bytes of reply to one group of commands.
+    /// Bytes of reply to one batch of commands.
     group_reply_bytes,
     /// Bytes of one snapshot's state.
     snapshot_bytes,

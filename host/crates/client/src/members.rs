@@ -276,10 +276,10 @@ pub struct MemberChanged {
     pub tolerance_after: Option<u64>,
 }
 
-/// Body of `POST /v1/tokens`: a token with which new nodes join.
+/// Body of `POST /v1/tickets`: a ticket with which new nodes join.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct CreateToken {
+pub struct CreateTicket {
     /// The role of nodes that join with it.
     #[serde(default = "voter")]
     pub role: MemberRole,
@@ -305,9 +305,9 @@ fn once() -> u32 {
     1
 }
 
-/// Reply of `POST /v1/tokens`: the new token. Its ticket is not shown again.
+/// Reply of `POST /v1/tickets`: the new ticket. It is not shown again.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct TokenCreated {
+pub struct TicketCreated {
     /// Its id, 16 hex digits.
     pub id: String,
     /// The ticket for `coracle start --join`. Secret: whoever has it can become a node.
@@ -321,15 +321,15 @@ pub struct TokenCreated {
     pub uses: u32,
 }
 
-impl fmt::Debug for TokenCreated {
+impl fmt::Debug for TicketCreated {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "TokenCreated({}, ticket redacted)", self.id)
+        write!(f, "TicketCreated({}, ticket redacted)", self.id)
     }
 }
 
-/// A token, without its secret.
+/// A ticket, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct TokenInfo {
+pub struct TicketInfo {
     /// Its id, 16 hex digits.
     pub id: String,
     /// The role of nodes that join with it.
@@ -341,17 +341,18 @@ pub struct TokenInfo {
     pub uses_left: u32,
 }
 
-/// Reply of `GET /v1/tokens`.
+/// Reply of `GET /v1/tickets`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct TokenList {
-    /// The tokens, sorted by id.
-    pub tokens: Vec<TokenInfo>,
+#[non_exhaustive]
+pub struct TicketList {
+    /// The tickets, sorted by id.
+    pub tickets: Vec<TicketInfo>,
 }
 
-/// Reply of `DELETE /v1/tokens/{id}`.
+/// Reply of `DELETE /v1/tickets/{id}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct TokenRevoked {
-    /// The id of the token that is revoked.
+pub struct TicketRevoked {
+    /// The id of the ticket that is revoked.
     pub id: String,
 }
 
@@ -416,7 +417,7 @@ mod tests {
 
     #[test]
     fn a_ticket_is_not_printed_by_accident() {
-        let made = TokenCreated {
+        let made = TicketCreated {
             id: "01".into(),
             ticket: "crc1secret".into(),
             role: MemberRole::Voter,

@@ -50,9 +50,9 @@ pub struct SnapshotList {
     pub snapshots: Vec<SnapshotInfo>,
 }
 
-/// Reply to an uploaded part of an image.
+/// Reply to a part of an upload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ImageReceived {
+pub struct UploadReceived {
     /// Number of bytes that the node has; the next part begins there.
     pub received: u64,
 }
@@ -61,7 +61,7 @@ pub struct ImageReceived {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Restore {
-    /// Digest of a saved snapshot that was uploaded.
+    /// Digest of the upload, a saved snapshot. It is sent under this former name, which nodes of every release know.
     pub image: DigestHex,
     /// Whether to refuse if any command was applied before.
     #[serde(default)]

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::{Buf as _, BytesMut};
 use coracle_client::wire::{Answer, Answers, Ask, Head, PREFACE, Request, Response};
 use coracle_client::{
-    Client, ClientBuilder, ClientError, Code, CreateAccess, CreateToken, Deed, DigestHex, Event,
+    Client, ClientBuilder, ClientError, Code, CreateAccess, CreateTicket, Deed, DigestHex, Event,
     EventFilter, FsmState, Happening, MemberRole, Outcome, Problem, Role, SessionId, Stage,
 };
 use serde_json::{Value, json};
@@ -166,7 +166,7 @@ async fn unknown_states_and_roles_are_the_nearest_ones_and_keep_their_words() {
     );
     assert_eq!(client.access().await.unwrap().tokens[0].role, Role::Read);
     assert_eq!(
-        client.tokens().await.unwrap().tokens[0].role,
+        client.tickets().await.unwrap().tickets[0].role,
         MemberRole::Learner
     );
     let members = client.exact().members().await.unwrap();
@@ -196,7 +196,7 @@ async fn unknown_states_and_roles_are_the_nearest_ones_and_keep_their_words() {
 
 #[test]
 fn an_unknown_role_in_a_request_is_refused() {
-    assert!(serde_json::from_value::<CreateToken>(json!({"role": "archive"})).is_err());
+    assert!(serde_json::from_value::<CreateTicket>(json!({"role": "archive"})).is_err());
     let access = json!({"principal": "ops", "role": "auditor"});
     assert!(serde_json::from_value::<CreateAccess>(access).is_err());
 }

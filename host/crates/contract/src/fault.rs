@@ -67,7 +67,8 @@ impl HitLimit {
 
 impl fmt::Display for HitLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the limit `{}` is {}", self.name, self.value)?;
+        let name = Limits::public_name(&self.name);
+        write!(f, "the limit `{name}` is {}", self.value)?;
         match self.needed {
             Some(needed) => write!(f, ", and {needed} were needed"),
             None => Ok(()),

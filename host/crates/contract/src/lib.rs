@@ -21,6 +21,6 @@ pub use fault::{Explanation, FailureClass, Fault, HitLimit};
 pub use frame::{FrameError, OUTCOME_HEADER, read_commands, read_outcomes, write_commands};
 pub use gate::{Gate, is_first_epoch};
 pub use image::{Generation, Image, PAGE_BYTES, Page, Pages};
-pub use limits::{Limits, UnknownLimit};
+pub use limits::{LimitGivenTwice, Limits, UnknownLimit};
 pub use machine::{Machine, MachineSpec, Machines, Reply, Sink, Source};
 pub use printable::printable;

@@ -52,12 +52,24 @@ limits! {
     command_bytes = 1 << 20,
     /// Bytes of reply to one command or query.
     reply_bytes = 1 << 20,
-    /// Bytes of reply to one group.
+    /// Bytes of reply to one batch, the commands of one entry. People know it as `batch_reply_bytes`.
     group_reply_bytes = 4 << 20,
     /// Bytes of one snapshot's state.
     snapshot_bytes = 1 << 30,
     /// Bytes of log output per call; what is beyond is dropped. A single line that is longer than a reply may be fails the call.
     log_bytes = 64 << 10,
+}
+
+/// Limits that people know by another name than the one that is stored and sent: that one, and theirs.
+const RENAMED: [(&str, &str); 1] = [("group_reply_bytes", "batch_reply_bytes")];
+
+/// A limit that is given under both of its names.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{former} is the former name of {name}: give only one of them")]
+#[non_exhaustive]
+pub struct LimitGivenTwice {
+    pub name: &'static str,
+    pub former: &'static str,
 }
 
 /// A name that no limit has.
@@ -87,9 +99,33 @@ impl Limits {
         Ok(self)
     }
 
+    /// The name by which people know a limit of [`by_name`](Self::by_name).
+    pub fn public_name(stored: &str) -> &str {
+        let renamed = RENAMED.iter().find(|(former, _)| *former == stored);
+        renamed.map_or(stored, |(_, name)| name)
+    }
+
+    /// What somebody has given by either name, under the names that [`with`](Self::with) and every release know.
+    ///
+    /// # Errors
+    /// If a limit is there under both.
+    pub fn with_stored_names<T>(
+        given: impl IntoIterator<Item = (String, T)>,
+    ) -> Result<BTreeMap<String, T>, LimitGivenTwice> {
+        let mut given = BTreeMap::from_iter(given);
+        for (former, name) in RENAMED {
+            if let Some(value) = given.remove(name)
+                && given.insert(former.to_owned(), value).is_some()
+            {
+                return Err(LimitGivenTwice { name, former });
+            }
+        }
+        Ok(given)
+    }
+
     fn names(self) -> String {
-        let names: Vec<&str> = self.by_name().map(|(name, _)| name).collect();
-        names.join(", ")
+        let names = self.by_name().map(|(name, _)| Self::public_name(name));
+        names.collect::<Vec<_>>().join(", ")
     }
 }
 

@@ -70,7 +70,7 @@ impl fmt::Display for Attachment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Plugin(digest) => write!(f, "plugin {digest}"),
-            Self::Image(digest) => write!(f, "image {digest}"),
+            Self::Image(digest) => write!(f, "upload {digest}"),
         }
     }
 }

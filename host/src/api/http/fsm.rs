@@ -212,11 +212,12 @@ impl TryFrom<NewFsm> for CreateFsm {
     type Error = ApiError;
 
     fn try_from(new: NewFsm) -> Result<Self, ApiError> {
-        let unset = new.limits.iter().filter(|(_, value)| value.is_none());
+        let limits = with_stored_names(new.limits)?;
+        let unset = limits.iter().filter(|(_, value)| value.is_none());
         let unset = unset.map(|(name, _)| (name.clone(), 0)).collect();
         let known = Limits::default().with(&unset);
         known.map_err(|unknown| request::bad_request(format!("limits: {unknown}")))?;
-        let limits = new.limits.into_iter();
+        let limits = limits.into_iter();
         Ok(Self {
             plugin: new.plugin,
             config: new.config,
@@ -225,6 +226,12 @@ impl TryFrom<NewFsm> for CreateFsm {
                 .collect(),
         })
     }
+}
+
+/// Limits under the names that a leader of any release knows.
+fn with_stored_names<T>(limits: BTreeMap<String, T>) -> Result<BTreeMap<String, T>, ApiError> {
+    Limits::with_stored_names(limits)
+        .map_err(|twice| request::bad_request(format!("limits: {twice}")))
 }
 
 async fn create(
@@ -305,6 +312,7 @@ async fn set_limits(
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
     let SetLimits { limits } = request::json(&body)?;
+    let limits = with_stored_names(limits)?;
     let set = api.service().set_limits(name, limits, time.deadline());
     time.act(set).await.map(Json)
 }

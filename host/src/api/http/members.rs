@@ -1,4 +1,4 @@
-//! `/v1/members` and `/v1/tokens`.
+//! `/v1/members` and `/v1/tickets`.
 
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -6,8 +6,8 @@ use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use bytes::Bytes;
 use coracle_client::{
-    ChangeMember, ChangeParameters, Code, CreateToken, MemberChanged, MemberInfo, MemberList,
-    PlaceFsm, Placed, TokenCreated, TokenList, TokenRevoked,
+    ChangeMember, ChangeParameters, Code, CreateTicket, MemberChanged, MemberInfo, MemberList,
+    PlaceFsm, Placed, TicketCreated, TicketList, TicketRevoked,
 };
 
 use super::operation::{ADMIN, CLUSTER_ADMIN, MONITOR, Operation, delete, get, post, put};
@@ -64,29 +64,29 @@ pub(super) fn operations() -> Vec<Operation> {
         .answers::<Placed>(),
         get(
             ADMIN,
-            "/v1/tokens",
-            tokens,
-            "listTokens",
-            "The tokens with which new nodes can join.",
+            "/v1/tickets",
+            tickets,
+            "listTickets",
+            "The tickets with which new nodes can join.",
         )
-        .answers::<TokenList>(),
+        .answers::<TicketList>(),
         post(
             ADMIN,
-            "/v1/tokens",
-            create_token,
-            "createToken",
+            "/v1/tickets",
+            create_ticket,
+            "createTicket",
             "Makes a ticket for new nodes.",
         )
-        .takes::<CreateToken>()
-        .answers::<TokenCreated>(),
+        .takes::<CreateTicket>()
+        .answers::<TicketCreated>(),
         delete(
             ADMIN,
-            "/v1/tokens/{id}",
-            revoke_token,
-            "revokeToken",
-            "Revokes a token.",
+            "/v1/tickets/{id}",
+            revoke_ticket,
+            "revokeTicket",
+            "Revokes a ticket.",
         )
-        .answers::<TokenRevoked>(),
+        .answers::<TicketRevoked>(),
     ]
 }
 
@@ -155,32 +155,31 @@ async fn place(
     time.act(placed).await.map(Json)
 }
 
-async fn create_token(
+async fn create_ticket(
     State(api): State<Api>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<Json<TokenCreated>, ApiError> {
+) -> Result<Json<TicketCreated>, ApiError> {
     let time = api.time(&headers)?;
-    let token: CreateToken = request::json(&body)?;
-    let created = api.service().create_token(token, time.deadline());
+    let ticket: CreateTicket = request::json(&body)?;
+    let created = api.service().create_token(ticket, time.deadline());
     time.act(created).await.map(Json)
 }
 
-async fn tokens(State(api): State<Api>, headers: HeaderMap) -> Result<Json<TokenList>, ApiError> {
+async fn tickets(State(api): State<Api>, headers: HeaderMap) -> Result<Json<TicketList>, ApiError> {
     let time = api.time(&headers)?;
-    time.read(api.service().tokens(time.deadline()))
-        .await
-        .map(Json)
+    let list = time.read(api.service().tokens(time.deadline())).await?;
+    Ok(Json(list.into()))
 }
 
-async fn revoke_token(
+async fn revoke_ticket(
     State(api): State<Api>,
     id: Given<String>,
     headers: HeaderMap,
-) -> Result<Json<TokenRevoked>, ApiError> {
+) -> Result<Json<TicketRevoked>, ApiError> {
     let Path(text) = id.map_err(|e| bad(e.to_string()))?;
     let id = u64::from_str_radix(&text, 16)
-        .map_err(|_| bad(format!("{text:?} is no token: want 16 hex digits")))?;
+        .map_err(|_| bad(format!("{text:?} is no id of a ticket: want 16 hex digits")))?;
     let time = api.time(&headers)?;
     let revoked = api.service().revoke_token(id, time.deadline());
     time.act(revoked).await.map(Json)

@@ -8,6 +8,7 @@ use schemars::transform::RecursiveTransform;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
+use super::former;
 use super::operation::{Content, OCTETS, Operation};
 use crate::api::admission::Needs;
 
@@ -28,6 +29,8 @@ pub(super) fn describe(operations: &[Operation]) -> Value {
         path.insert(operation.method.to_owned(), described);
     }
     let problem = schemas.subschema_for::<Problem>();
+    let mut schemas = schemas.take_definitions(true);
+    former::add_schemas(&mut schemas);
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -40,7 +43,7 @@ pub(super) fn describe(operations: &[Operation]) -> Value {
         "security": [{ "token": [] }],
         "paths": paths,
         "components": {
-            "schemas": schemas.take_definitions(true),
+            "schemas": schemas,
             "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
             "responses": { "Problem": {
                 "description": "It was not done, or nobody knows whether it was: see `outcome`.",
@@ -97,6 +100,11 @@ fn one(operation: &Operation, schemas: &mut SchemaGenerator) -> Value {
             "required": matches!(operation.body, Content::Json(_)),
             "content": content(&operation.body, schemas),
         });
+    }
+    if let Some(successor) = operation.successor {
+        described["deprecated"] = json!(true);
+        described["summary"] = json!(format!("The former name of `{successor}`."));
+        former::refer_back(&mut described);
     }
     described
 }

@@ -20,10 +20,11 @@ pub(super) const SOMEWHERE: Needs = Needs::Somewhere(Role::Read);
 /// What is shown is no secret to anybody who has a token.
 pub(super) const ANY_TOKEN: Needs = Needs::Somewhere(Role::Monitor);
 pub(super) const ADMIN_SOMEWHERE: Needs = Needs::Somewhere(Role::Admin);
-/// Plugins and images belong to no fsm until one uses them.
+/// Plugins and uploads belong to no fsm until one uses them.
 pub(super) const UPLOAD: Needs = Needs::Somewhere(Role::Deploy);
 
 /// One operation.
+#[derive(Clone)]
 pub(super) struct Operation {
     /// In lower case.
     pub(super) method: &'static str,
@@ -40,12 +41,15 @@ pub(super) struct Operation {
     pub(super) headers: &'static [&'static str],
     pub(super) body: Content,
     pub(super) answer: Content,
+    /// The path to use instead, if this is a [former](super::former) one.
+    pub(super) successor: Option<&'static str>,
 }
 
 /// Draws the schema of a type.
 pub(super) type Draw = fn(&mut SchemaGenerator) -> Schema;
 
 /// What a request or an answer carries.
+#[derive(Clone, Copy)]
 pub(super) enum Content {
     Nothing,
     Json(Draw),
@@ -86,6 +90,7 @@ macro_rules! methods {
                 headers: &[],
                 body: Content::Nothing,
                 answer: Content::Nothing,
+                successor: None,
             }
         }
     )*};

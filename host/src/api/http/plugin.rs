@@ -8,8 +8,8 @@ use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Code, DigestHex, ImageReceived, PluginInfo, PluginList, SNAPSHOT_PART_BYTES, SignPlugin,
-    Staging,
+    Code, DigestHex, PluginInfo, PluginList, SNAPSHOT_PART_BYTES, SignPlugin, Staging,
+    UploadReceived,
 };
 use coracle_contract::Digest;
 use schemars::JsonSchema;
@@ -76,7 +76,7 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .unrecorded()
         .takes_bytes(|_| SNAPSHOT_PART_BYTES)
-        .answers::<ImageReceived>(),
+        .answers::<UploadReceived>(),
         post(
             UPLOAD,
             "/v1/plugins/{sha256}/signatures",
@@ -128,13 +128,13 @@ async fn add_part(
     Extension(caller): Extension<Caller>,
     path: Result<Path<(String, usize)>, PathRejection>,
     body: Bytes,
-) -> Result<Json<ImageReceived>, ApiError> {
+) -> Result<Json<UploadReceived>, ApiError> {
     let Path((plugin, offset)) = path.map_err(|e| request::bad_request(e.to_string()))?;
     let key = (caller.token, Digest(digest(Ok(Path(plugin)))?.0));
     let limit = api.limits().plugin_bytes;
     let slot = || api.admission.upload_slot(&caller);
     let received = api.parts.add(key, (offset, &body), limit, slot)? as u64;
-    Ok(Json(ImageReceived { received }))
+    Ok(Json(UploadReceived { received }))
 }
 
 async fn staging(

@@ -1,4 +1,4 @@
-//! `/v1/fsms/{fsm}/snapshots`, `/v1/fsms/{fsm}/restore` and `/v1/images`.
+//! `/v1/fsms/{fsm}/snapshots`, `/v1/fsms/{fsm}/restore` and `/v1/uploads`.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -12,11 +12,13 @@ use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Code, DigestHex, ImageReceived, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotList,
+    Code, DigestHex, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotList, UploadReceived,
     Verification,
 };
 use coracle_contract::Digest;
 use futures_util::stream;
+use schemars::JsonSchema;
+use serde::Deserialize;
 
 use super::conditional::{self, Selected};
 use super::operation::{DEPLOY, Operation, READ, UPLOAD, get, post, put};
@@ -70,28 +72,28 @@ pub(super) fn operations() -> Vec<Operation> {
             "/v1/fsms/{fsm}/restore",
             restore,
             "restore",
-            "Replaces the state by that of an image.",
+            "Replaces the state by that of an upload.",
         )
-        .takes::<Restore>()
+        .takes::<RestoreBody>()
         .answers::<Restored>(),
         post(
             UPLOAD,
-            "/v1/images/{digest}",
-            finish_image,
-            "finishImage",
-            "Verifies an image that was uploaded.",
+            "/v1/uploads/{digest}",
+            finish_upload,
+            "finishUpload",
+            "Completes the upload of a saved snapshot, and verifies it.",
         )
-        .answers::<ImageReceived>(),
+        .answers::<UploadReceived>(),
         put(
             UPLOAD,
-            "/v1/images/{digest}/{offset}",
-            add_to_image,
-            "uploadImage",
-            "Adds to an image.",
+            "/v1/uploads/{digest}/{offset}",
+            add_to_upload,
+            "addToUpload",
+            "Adds a part of a saved snapshot to its upload.",
         )
         .unrecorded()
         .takes_bytes(|_| SNAPSHOT_PART_BYTES)
-        .answers::<ImageReceived>(),
+        .answers::<UploadReceived>(),
     ]
 }
 
@@ -244,33 +246,62 @@ fn read(
     Ok((file, bytes.into()))
 }
 
-async fn add_to_image(
+async fn add_to_upload(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
     path: Given<(String, String)>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<Json<ImageReceived>, ApiError> {
-    let Path((image, offset)) = path.map_err(|e| bad(e.to_string()))?;
-    let image = digest(&image)?;
+) -> Result<Json<UploadReceived>, ApiError> {
+    let Path((upload, offset)) = path.map_err(|e| bad(e.to_string()))?;
+    let upload = digest(&upload)?;
     let offset = offset
         .parse()
         .map_err(|_| bad(format!("offset {offset:?}: want a number")))?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
-    let added = api.service().add_to_image(caller, image, offset, body);
+    let added = api.service().add_to_image(caller, upload, offset, body);
     time.act(added).await.map(Json)
 }
 
-async fn finish_image(
+async fn finish_upload(
     State(api): State<Api>,
     path: Given<String>,
     headers: HeaderMap,
-) -> Result<Json<ImageReceived>, ApiError> {
-    let Path(image) = path.map_err(|e| bad(e.to_string()))?;
-    let image = digest(&image)?;
+) -> Result<Json<UploadReceived>, ApiError> {
+    let Path(upload) = path.map_err(|e| bad(e.to_string()))?;
+    let upload = digest(&upload)?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
-    let finished = api.service().finish_image(image);
+    let finished = api.service().finish_image(upload);
     time.act(finished).await.map(Json)
+}
+
+/// Body of `POST /v1/fsms/{fsm}/restore`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "Restore")]
+struct RestoreBody {
+    /// Digest of a saved snapshot that was uploaded. Required, unless `image` stands for it.
+    upload: Option<DigestHex>,
+    /// The former name of `upload`.
+    #[schemars(extend("deprecated" = true))]
+    image: Option<DigestHex>,
+    /// Whether to refuse if any command was applied before.
+    #[serde(default)]
+    fresh: bool,
+}
+
+impl TryFrom<RestoreBody> for Restore {
+    type Error = ApiError;
+
+    fn try_from(body: RestoreBody) -> Result<Self, ApiError> {
+        let fresh = body.fresh;
+        let wrong = match (body.upload, body.image) {
+            (Some(image), None) | (None, Some(image)) => return Ok(Self { image, fresh }),
+            (None, None) => "missing field `upload`",
+            (Some(_), Some(_)) => "`image` is the former name of `upload`: give only one of them",
+        };
+        Err(bad(format!("the body: {wrong}")))
+    }
 }
 
 async fn restore(
@@ -281,14 +312,14 @@ async fn restore(
 ) -> Result<Json<Restored>, ApiError> {
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
-    let restore: Restore = request::json(&body)?;
+    let restore = request::json::<RestoreBody>(&body)?.try_into()?;
     let restored = api.service().restore(name, restore, time.deadline());
     time.act(restored).await.map(Json)
 }
 
 fn digest(text: &str) -> Result<DigestHex, ApiError> {
     text.parse()
-        .map_err(|e| bad(format!("image {text:?}: {e}")))
+        .map_err(|e| bad(format!("upload {text:?}: {e}")))
 }
 
 fn bad(detail: String) -> ApiError {

@@ -240,7 +240,7 @@ pub(in super::super) async fn bring(
         let mut part = vec![0; count as usize];
         file.seek(SeekFrom::Start(done)).map_err(failed)?;
         file.read_exact(&mut part).map_err(failed)?;
-        let put = client.put_image_part(image.digest, done, Bytes::from(part));
+        let put = client.put_upload_part(image.digest, done, Bytes::from(part));
         let received = put.await?.received;
         // Another node answers than before: it has less, or nothing.
         if received < done + count {
@@ -254,7 +254,7 @@ pub(in super::super) async fn bring(
         progress.set(done);
     }
     progress.finish();
-    match client.finish_image(image.digest).await {
+    match client.finish_upload(image.digest).await {
         Err(ClientError::Problem(problem)) if problem.code == Code::DigestMismatch => {
             let text = "what arrived is not the file that was sent; try again";
             Err(Failure::other(text).at(&problem.detail))

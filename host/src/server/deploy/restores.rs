@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_client::{Code, DigestHex, ImageReceived, Restore, Restored};
+use coracle_client::{Code, DigestHex, Restore, Restored, UploadReceived};
 use coracle_contract::{Digest, MachineSpec};
 use coracle_driver::directory::{DirectoryState, tenant_of};
 use coracle_driver::fsm::{Mode, SnapshotHeader};
@@ -54,17 +54,17 @@ impl Restores {
         image: DigestHex,
         offset: u64,
         part: Bytes,
-    ) -> Result<ImageReceived, ApiError> {
+    ) -> Result<UploadReceived, ApiError> {
         let tenant = caller.access.scope.tenant();
         let image = Digest(image.0);
         let added = self.library.add_to_image(tenant, image, offset, part);
         let received = added.await?;
-        Ok(ImageReceived { received })
+        Ok(UploadReceived { received })
     }
 
-    pub(crate) async fn finish_upload(&self, image: DigestHex) -> Result<ImageReceived, ApiError> {
+    pub(crate) async fn finish_upload(&self, image: DigestHex) -> Result<UploadReceived, ApiError> {
         let received = self.library.finish_image(Digest(image.0)).await?.bytes;
-        Ok(ImageReceived { received })
+        Ok(UploadReceived { received })
     }
 
     pub(crate) async fn restore(
@@ -116,7 +116,7 @@ impl Restores {
         let entry = Body::Restore { image, fresh };
         let restored = self.replicas.host_entry(group, entry, deadline).await;
         if restored.is_ok() {
-            info!(%group, %image, after = point, "an fsm was restored from an image");
+            info!(%group, %image, after = point, "an fsm was restored from an upload");
             if point < file.last.index {
                 let saved_at = file.last.index;
                 warn!(%group, saved_at, "the fsm's index is below that of the restored state, so fencing tokens may repeat");

@@ -110,7 +110,7 @@ impl Library {
             Ok(Some(found)) => Ok(found),
             Ok(None) => {
                 let detail =
-                    format!("nothing of the image {image} is on this node: upload it first");
+                    format!("nothing of the upload {image} is on this node: send it first");
                 Err(Failure::not_applied(Code::NotFound, detail))
             }
             Err(reason) => Err(Failure::not_applied(Code::DigestMismatch, reason)),
@@ -138,13 +138,13 @@ impl Library {
         for source in self.others(sources) {
             match self.fetch_image(source, image).await {
                 Ok(found) => {
-                    info!(%image, from = %source, "an image was fetched");
+                    info!(%image, from = %source, "an upload was fetched");
                     return Ok(found);
                 }
                 Err(reason) => tried.push((source, reason)),
             }
         }
-        Err(nobody_gave(format!("image {image}"), &tried))
+        Err(nobody_gave(format!("upload {image}"), &tried))
     }
 
     /// The image that an entry names for one that is here: another one, if it is of an earlier release.
@@ -171,8 +171,8 @@ impl Library {
         };
         let asked = self.peers.ask_all(&all, stage, deadline, |_| false).await;
         let asked = asked.map_err(|(_, failure)| failure)?;
-        for reason in asked.by_a_majority(&format!("the image {image}"))? {
-            warn!(%image, reason, "a node has no copy of the image; it fetches one when it is back");
+        for reason in asked.by_a_majority(&format!("the upload {image}"))? {
+            warn!(%image, reason, "a node has no copy of the upload; it fetches one when it is back");
         }
         Ok(())
     }

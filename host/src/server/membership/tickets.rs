@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_client::{Code, CreateToken, TokenCreated, TokenInfo, TokenList, TokenRevoked};
+use coracle_client::{Code, CreateTicket, TicketCreated, TicketInfo, TicketRevoked, TokenList};
 use coracle_driver::directory::{DirectoryCommand, JoinToken};
 use coracle_proto::{GroupId, NodeId};
 use coracle_transport::Address;
@@ -50,9 +50,9 @@ impl Tickets {
 
     pub(crate) async fn create(
         &self,
-        wanted: &CreateToken,
+        wanted: &CreateTicket,
         deadline: Instant,
-    ) -> Result<TokenCreated, Failure> {
+    ) -> Result<TicketCreated, Failure> {
         let ttl = Duration::from_secs(wanted.ttl_seconds);
         if ttl.is_zero() || ttl > MAX_TOKEN_TTL {
             let most = MAX_TOKEN_TTL.as_secs();
@@ -89,7 +89,7 @@ impl Tickets {
             role: wanted.role,
             expires: expires.as_secs(),
         };
-        Ok(TokenCreated {
+        Ok(TicketCreated {
             id: ticket.token_id(),
             ticket: ticket.to_string(),
             role: wanted.role,
@@ -112,7 +112,7 @@ impl Tickets {
     pub(crate) async fn list(&self, deadline: Instant) -> Result<TokenList, ApiError> {
         self.router.catch_up(deadline).await?;
         let state = self.known.directory();
-        let tokens = state.members.tokens.iter().map(|(id, token)| TokenInfo {
+        let tokens = state.members.tokens.iter().map(|(id, token)| TicketInfo {
             id: format!("{id:016x}"),
             role: role(token.role),
             expires: token.expires / NANOS,
@@ -127,16 +127,16 @@ impl Tickets {
         &self,
         id: u64,
         deadline: Instant,
-    ) -> Result<TokenRevoked, ApiError> {
+    ) -> Result<TicketRevoked, ApiError> {
         self.router.catch_up(deadline).await?;
         let token = format!("{id:016x}");
         if !self.known.directory().members.tokens.contains_key(&id) {
-            let detail = format!("there is no token {token}; see `coracle token list`");
+            let detail = format!("there is no ticket {token}; see `coracle ticket list`");
             return Err(ApiError::new(Code::NotFound, detail));
         }
         let command = DirectoryCommand::RevokeToken { id };
         self.router.submit(&command, deadline).await?;
-        Ok(TokenRevoked { id: token })
+        Ok(TicketRevoked { id: token })
     }
 }
 

@@ -252,8 +252,8 @@ pub(crate) enum Why {
     #[error("{name:?} reads like the id of a node: choose another with --name")]
     NameLikeId { name: String },
     #[error(
-        "the ticket's secret is not that of its token: copy the ticket again, whole, or make a new \
-         one with `coracle token create join`"
+        "the ticket's secret is wrong: copy the ticket again, whole, or make a new \
+         one with `coracle ticket create`"
     )]
     BadProof,
     #[error("{} is no voter: it gets no key of the authority", names(&[*.node]))]
@@ -572,7 +572,7 @@ fn raise(fsm: &str, limit: &HitLimit) -> String {
     } = limit;
     let default = HitLimit::new(&Limits::default(), name, None).value;
     let more = value.saturating_mul(2).max(needed.unwrap_or(0));
-    let more = more.max(default);
+    let (name, more) = (Limits::public_name(name), more.max(default));
     format!("give it more with `coracle fsm limits {fsm} {name}={more}`")
 }
 
@@ -592,7 +592,7 @@ fn how(class: FailureClass) -> &'static str {
         }
         FailureClass::Stack => "it recursed too deep",
         FailureClass::BadResult => {
-            "its result was malformed or too large (`reply_bytes`, `group_reply_bytes`)"
+            "its result was malformed or too large (`reply_bytes`, `batch_reply_bytes`)"
         }
     }
 }

@@ -192,7 +192,7 @@ pub(crate) fn removed_message(node: NodeId, stop: Stop) -> String {
     };
     format!(
         "{node} was removed from the cluster{said}, for good: its data folder may be deleted. To use \
-         this machine again, join as a new node: `coracle token create join` on a member, then \
+         this machine again, join as a new node: `coracle ticket create` on a member, then \
          `coracle start NEW_FOLDER --join TICKET` here"
     )
 }

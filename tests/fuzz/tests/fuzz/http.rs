@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use coracle::api::http::fuzzing;
 use coracle_client::{
-    ChangeParameters, ConfigChange, CreateAccess, CreateFsm, CreateToken, Event, LeaderOrder,
+    ChangeParameters, ConfigChange, CreateAccess, CreateFsm, CreateTicket, Event, LeaderOrder,
     PlaceFsm, Problem, Restore, Status, Upgrade,
 };
 use coracle_fuzz::{Tape, input, within};
@@ -103,7 +103,7 @@ fn bodies() {
                     1 => fuzzing::read_json::<Upgrade>(&body).is_some(),
                     2 => fuzzing::read_json::<Restore>(&body).is_some(),
                     3 => fuzzing::read_json::<ChangeParameters>(&body).is_some(),
-                    4 => fuzzing::read_json::<CreateToken>(&body).is_some(),
+                    4 => fuzzing::read_json::<CreateTicket>(&body).is_some(),
                     5 => fuzzing::read_json::<ConfigChange>(&body).is_some(),
                     6 => fuzzing::read_json::<LeaderOrder>(&body).is_some(),
                     7 => fuzzing::read_json::<PlaceFsm>(&body).is_some(),

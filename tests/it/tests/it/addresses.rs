@@ -156,7 +156,7 @@ fn a_node_joins_by_a_name_or_on_all_interfaces_and_serves_other_machines_as_a_le
     }
     hosts.until("init c --hosts 192.0.2.1");
     hosts.start("db1", "c/n1");
-    let ticket = hosts.until("token create join --role learner --uses 2");
+    let ticket = hosts.until("ticket create --role learner --uses 2");
 
     hosts.start("db2", &format!("n2 --join {ticket} --quic 127.0.0.1:7400"));
     hosts.wait_for_log("db2", "could never reach this node");
@@ -187,7 +187,7 @@ fn a_node_is_reached_through_a_router_and_a_context_outlives_its_only_endpoint()
     hosts.until("init c --hosts db1");
     hosts.name("db1", 1);
     hosts.start("db1", "c/n1");
-    let ticket = hosts.until("token create join --uses 2");
+    let ticket = hosts.until("ticket create --uses 2");
     // Its ports are others from outside.
     hosts.shell(
         "nsenter --net=/run/netns/db2 nft 'add table ip nat; \

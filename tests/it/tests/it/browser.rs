@@ -134,7 +134,7 @@ fn a_page_that_an_operator_looks_at_commands_no_node_and_reads_nothing() {
         Ok("."),
         "the page has read something"
     );
-    let tokens = cluster.run(cluster.client().tokens()).unwrap().tokens;
+    let tokens = cluster.run(cluster.client().tickets()).unwrap().tickets;
     assert!(tokens.is_empty(), "{tokens:?}");
     assert!(cluster.coracle(&["query", "kv", "get", "a"]).status.code() != Some(0));
     let metrics = cluster.run(cluster.client_of(&[1]).metrics()).unwrap();

@@ -164,7 +164,7 @@ fn an_image_longer_than_any_snapshot_is_refused_with_the_figure() {
     let cluster = Cluster::start(1);
     let client = cluster.client();
     let image = DigestHex([1; 32]);
-    let part = client.put_image_part(image, 65 << 30, b"part".to_vec().into());
+    let part = client.put_upload_part(image, 65 << 30, b"part".to_vec().into());
     let refused = cluster.run(part).unwrap_err();
     assert_eq!(refused.code(), Some(Code::TooLarge), "{refused}");
     assert!(refused.to_string().contains("68719476736"), "{refused}");
@@ -181,7 +181,7 @@ fn nothing_is_uploaded_to_a_disk_that_is_nearly_full() {
     assert_eq!(refused.code(), Some(Code::DiskFull), "{refused}");
     assert!(refused.to_string().contains("bytes free"), "{refused}");
 
-    let part = client.put_image_part(DigestHex([1; 32]), 0, b"part".to_vec().into());
+    let part = client.put_upload_part(DigestHex([1; 32]), 0, b"part".to_vec().into());
     let refused = cluster.run(part).unwrap_err();
     assert_eq!(refused.code(), Some(Code::DiskFull), "{refused}");
     assert_eq!(files(&cluster, 1, "snapshots", "image-").0, 0);

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Output};
 
-use coracle_client::{CreateToken, MemberRole};
+use coracle_client::{CreateTicket, MemberRole};
 use coracle_it::{Cluster, binary, eventually};
 
 fn stderr(output: &Output) -> String {
@@ -20,11 +20,11 @@ fn a_ticket_lets_one_node_in_and_the_next_is_told_that_it_is_used() {
 
     assert_eq!(output.status.code(), Some(4));
     assert!(
-        stderr(&output).contains("token used"),
+        stderr(&output).contains("ticket used"),
         "{}",
         stderr(&output)
     );
-    assert!(stderr(&output).contains("coracle token create join"));
+    assert!(stderr(&output).contains("coracle ticket create"));
     let metrics = cluster.run(cluster.client_of(&[1]).metrics()).unwrap();
     for count in ["{result=\"admitted\"} 1", "{result=\"refused\"} 1"] {
         let sample = format!("coracle_join_requests_total{count}\n");
@@ -62,12 +62,12 @@ fn tickets_that_are_no_good_say_which_way() {
     assert_eq!(output.status.code(), Some(2));
     assert!(stderr(&output).contains("damaged"), "{}", stderr(&output));
 
-    let token = CreateToken {
+    let token = CreateTicket {
         role: MemberRole::Voter,
         ttl_seconds: 1,
         uses: 1,
     };
-    let short = cluster.run(cluster.client().create_token(&token)).unwrap();
+    let short = cluster.run(cluster.client().create_ticket(&token)).unwrap();
     eventually("the ticket to expire", || {
         let shown = cluster.coracle_ok(&["token", "show", &short.ticket, "-o", "json"]);
         match shown.contains("\"expired\":true") {
@@ -78,7 +78,7 @@ fn tickets_that_are_no_good_say_which_way() {
     let output = cluster.join_fails(&short.ticket, 2);
     assert!(stderr(&output).contains("expired"), "{}", stderr(&output));
 
-    let revoked = cluster.run(cluster.client().create_token(&CreateToken {
+    let revoked = cluster.run(cluster.client().create_ticket(&CreateTicket {
         ttl_seconds: 60,
         ..token
     }));

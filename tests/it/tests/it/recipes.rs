@@ -1,7 +1,7 @@
 //! The commands of `docs/operating.md` and `docs/security.md` work as they are written.
 //!
-//! A script in `tests/it/recipes` sets the scene and checks what comes out. It has no copy of a command: `{{token create join}}`
-//! stands for the one on the pages that is, or begins with, `coracle token create join`. It runs in a network of its own, where the
+//! A script in `tests/it/recipes` sets the scene and checks what comes out. It has no copy of a command: `{{ticket create}}`
+//! stands for the one on the pages that is, or begins with, `coracle ticket create`. It runs in a network of its own, where the
 //! ports and addresses of the pages are free.
 
 use std::collections::BTreeSet;

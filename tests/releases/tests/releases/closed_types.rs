@@ -13,6 +13,15 @@ const CRATES: [(&str, &str); 2] = [
     ("guest", "../../guest-sdk/rust/src"),
 ];
 
+/// Types whose name in 944e5cb is an alias today: that one, and their own. `former_names.rs` uses the aliases.
+const RENAMED: [(&str, &str); 5] = [
+    ("CreateToken", "CreateTicket"),
+    ("TokenCreated", "TicketCreated"),
+    ("TokenInfo", "TicketInfo"),
+    ("TokenRevoked", "TicketRevoked"),
+    ("ImageReceived", "UploadReceived"),
+];
+
 /// The closed types of a formatted source, each on one line with all its fields or variants.
 fn closed(source: &str) -> Vec<String> {
     let lines = source.lines().map(str::trim);
@@ -70,6 +79,8 @@ fn new_types_are_non_exhaustive_and_old_ones_keep_their_shape() {
         .filter(|it| !it.contains(" LimitOverrides "))
         .collect();
     let released = fs::read_to_string(kept("944e5cb").join("closed-types.txt")).unwrap();
+    let renamed = |text: String, (old, new): &(&str, &str)| text.replace(old, new);
+    let released = RENAMED.iter().fold(released, renamed);
     let released: BTreeSet<_> = released.lines().map(str::to_owned).collect();
     let changed: Vec<_> = released.difference(&today).collect();
     assert!(

@@ -6,6 +6,7 @@
 mod closed_types;
 mod folder_944e5cb;
 mod former_flags;
+mod former_names;
 mod image_only;
 mod migration;
 mod programs;

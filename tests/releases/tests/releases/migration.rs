@@ -97,7 +97,7 @@ fn a_cluster_of_461fb13_that_was_killed_gives_its_answers_and_goes_on() {
         let marker = fs::read_to_string(cluster.data(id).join("migrated-from"));
         assert_eq!(marker.unwrap(), "461fb13\n");
     }
-    assert!(cluster.log(3).contains("an image was fetched"));
+    assert!(cluster.log(3).contains("an upload was fetched"));
 
     // The node that was far behind has all of it now.
     cluster.kill(1);
@@ -170,8 +170,10 @@ fn saved_snapshots_of_461fb13_restore_with_their_keys() {
     let client = cluster.client();
     let image = inspected["digest"].as_str().unwrap().parse().unwrap();
     let bytes = fs::read(&file).unwrap().into();
-    cluster.run(client.put_image_part(image, 0, bytes)).unwrap();
-    cluster.run(client.finish_image(image)).unwrap();
+    cluster
+        .run(client.put_upload_part(image, 0, bytes))
+        .unwrap();
+    cluster.run(client.finish_upload(image)).unwrap();
     let restore = Restore {
         image,
         fresh: false,

@@ -3,6 +3,7 @@
 #[allow(deprecated, reason = "it was not when the program was written")]
 #[path = "../../461fb13/programs/client.rs"]
 mod client_461fb13;
+#[allow(deprecated, reason = "it was not when the program was written")]
 #[path = "../../944e5cb/programs/client.rs"]
 mod client_944e5cb;
 

@@ -8,7 +8,7 @@ use std::net::TcpStream;
 use std::process::Output;
 use std::time::Duration;
 
-use coracle_client::{Client, ClientBuilder, Code, CreateToken, MemberRole};
+use coracle_client::{Client, ClientBuilder, Code, CreateTicket, MemberRole};
 use coracle_it::{Cluster, eventually, plugin};
 use serde_json::{Value, json};
 
@@ -324,12 +324,12 @@ fn a_first_token_in_one_configuration_turns_tokens_on_everywhere() {
 fn it_outlasts_all_nodes_that_were_migrated() {
     let mut cluster = started(1, &[1]);
     until_feature(&cluster, &in_use());
-    let wanted = CreateToken {
+    let wanted = CreateTicket {
         role: MemberRole::Voter,
         ttl_seconds: 3600,
         uses: 1,
     };
-    let made = cluster.run(without_token(&cluster, 1).create_token(&wanted));
+    let made = cluster.run(without_token(&cluster, 1).create_ticket(&wanted));
     let new = cluster.start_joining(&made.expect("a ticket").ticket);
     until_logged(&cluster, new, "is a voter now");
     eventually("the first node to be removed", || {

@@ -3,7 +3,7 @@
 use super::{Client, fsm_path};
 use crate::{
     AccessList, ClientError, DigestHex, Exact, FsmInfo, FsmList, MemberList, Staging, Status,
-    TokenList,
+    TicketList, TokenList,
 };
 
 /// Asks as the methods of [`Client`] with the same names do, and fails as they do. Each reply is [`Exact`].
@@ -52,7 +52,20 @@ impl ExactClient<'_> {
         self.0.get("/v1/members".into()).await
     }
 
-    /// See [`Client::tokens`].
+    /// See [`Client::tickets`].
+    pub async fn tickets(self) -> Result<Exact<TicketList>, ClientError> {
+        let Exact::<TokenList> { known, mut json } = self.0.get("/v1/tokens".into()).await?;
+        if let Some(fields) = json.as_object_mut()
+            && let Some(tickets) = fields.remove("tokens")
+        {
+            fields.insert("tickets".into(), tickets);
+        }
+        let known = known.into();
+        Ok(Exact { known, json })
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.2.0", note = "use `tickets`")]
     pub async fn tokens(self) -> Result<Exact<TokenList>, ClientError> {
         self.0.get("/v1/tokens".into()).await
     }

@@ -1,12 +1,13 @@
-//! Nodes of the cluster, and tokens for new ones.
+//! Nodes of the cluster, and tickets for new ones. Those are asked for under their former path, which nodes of every
+//! release serve.
 
 use http::Method;
 
 use super::send::Call;
 use super::{Client, ClientError, fsm_path};
 use crate::members::{
-    ChangeMember, CreateToken, MemberChange, MemberChanged, MemberList, PlaceFsm, Placed,
-    TokenCreated, TokenList, TokenRevoked,
+    ChangeMember, CreateTicket, MemberChange, MemberChanged, MemberList, PlaceFsm, Placed,
+    TicketCreated, TicketList, TicketRevoked,
 };
 
 impl Client {
@@ -43,13 +44,13 @@ impl Client {
             .await
     }
 
-    /// Makes a token with which new nodes join.
+    /// Makes a ticket with which new nodes join.
     ///
     /// # Errors
     ///
     /// See [`ClientError`].
-    pub async fn create_token(&self, token: &CreateToken) -> Result<TokenCreated, ClientError> {
-        self.send_json(Method::POST, "/v1/tokens".into(), token)
+    pub async fn create_ticket(&self, ticket: &CreateTicket) -> Result<TicketCreated, ClientError> {
+        self.send_json(Method::POST, "/v1/tokens".into(), ticket)
             .await
     }
 
@@ -64,21 +65,21 @@ impl Client {
         self.send_json(Method::PUT, path, place).await
     }
 
-    /// Lists the tokens.
+    /// Lists the tickets that can still be used.
     ///
     /// # Errors
     ///
     /// See [`ClientError`].
-    pub async fn tokens(&self) -> Result<TokenList, ClientError> {
-        self.get("/v1/tokens".into()).await
+    pub async fn tickets(&self) -> Result<TicketList, ClientError> {
+        Ok(self.exact().tickets().await?.into_known())
     }
 
-    /// Revokes a token, so that no node can join with it any more.
+    /// Revokes a ticket, so that no node can join with it any more.
     ///
     /// # Errors
     ///
     /// See [`ClientError`].
-    pub async fn revoke_token(&self, id: &str) -> Result<TokenRevoked, ClientError> {
+    pub async fn revoke_ticket(&self, id: &str) -> Result<TicketRevoked, ClientError> {
         let path = format!("/v1/tokens/{id}");
         let call = Call::new(Method::DELETE, path, self.inner.timeout);
         self.send(&call).await?.json()

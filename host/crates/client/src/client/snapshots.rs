@@ -1,4 +1,5 @@
-//! SnapshotStore: taken, fetched and uploaded in parts, because they may be larger than the memory.
+//! Snapshots: taken, fetched and uploaded in parts, because they may be larger than the memory. Uploads go to their former
+//! path, which nodes of every release serve.
 
 use bytes::Bytes;
 use http::Method;
@@ -7,7 +8,7 @@ use serde::Serialize;
 use super::send::Call;
 use super::{Client, ClientError, fsm_path};
 use crate::snapshots::{
-    ImageReceived, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo, SnapshotList,
+    Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo, SnapshotList, UploadReceived,
 };
 use crate::{CreateFsm, DigestHex, FsmInfo};
 
@@ -71,31 +72,31 @@ impl Client {
         Ok(self.send(&call).await?.body)
     }
 
-    /// Uploads a part of a saved snapshot, called an image there.
+    /// Uploads a part of a saved snapshot. The digest in its trailer names the upload.
     ///
     /// # Errors
     ///
     /// See [`ClientError`].
-    pub async fn put_image_part(
+    pub async fn put_upload_part(
         &self,
-        image: DigestHex,
+        upload: DigestHex,
         offset: u64,
         part: Bytes,
-    ) -> Result<ImageReceived, ClientError> {
-        let path = format!("/v1/images/{image}/{offset}");
+    ) -> Result<UploadReceived, ClientError> {
+        let path = format!("/v1/images/{upload}/{offset}");
         let mut call = Call::new(Method::PUT, path, self.inner.timeout);
         call.body = part;
         call.repeatable = true;
         self.send(&call).await?.json()
     }
 
-    /// Completes the upload of an image, which is then verified.
+    /// Completes an upload, which is then verified.
     ///
     /// # Errors
     ///
     /// See [`ClientError`].
-    pub async fn finish_image(&self, image: DigestHex) -> Result<ImageReceived, ClientError> {
-        let path = format!("/v1/images/{image}");
+    pub async fn finish_upload(&self, upload: DigestHex) -> Result<UploadReceived, ClientError> {
+        let path = format!("/v1/images/{upload}");
         let mut call = Call::new(Method::POST, path, self.inner.admin_timeout);
         call.repeatable = true;
         self.send(&call).await?.json()
@@ -132,7 +133,7 @@ impl Client {
             .await
     }
 
-    /// Replaces the state of an fsm by that of an image; returns when the leader has done it.
+    /// Replaces the state of an fsm by that of an upload; returns when the leader has done it.
     ///
     /// # Errors
     ///

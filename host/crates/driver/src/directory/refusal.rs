@@ -59,7 +59,7 @@ pub enum Refusal {
     /// The node is gone for good.
     #[error(
         "node {node} was removed, and ids are never used again: let it join as a new \
-         node, with an empty data folder and a ticket of `coracle token create join`"
+         node, with an empty data folder and a ticket of `coracle ticket create`"
     )]
     RemovedNode { node: u64 },
     #[error("node {node} is being removed")]
@@ -97,24 +97,24 @@ pub enum Refusal {
     BadNodeText { text: String },
     /// No such token: revoked, or expired long ago.
     #[error(
-        "token unknown: it was revoked, or it is no token of this cluster: make a new one with \
-         `coracle token create join`"
+        "ticket unknown: it was revoked, or it is no ticket of this cluster: make a new one with \
+         `coracle ticket create`"
     )]
     UnknownToken,
-    #[error("token expired: make a new one with `coracle token create join`")]
+    #[error("ticket expired: make a new one with `coracle ticket create`")]
     TokenExpired,
     #[error(
-        "token used: as many nodes as it was made for have joined with it: make a new one \
-             with `coracle token create join`"
+        "ticket used: as many nodes as it was made for have joined with it: make a new one \
+             with `coracle ticket create`"
     )]
     TokenUsed,
-    #[error("there is a token with this id: try again")]
+    #[error("there is a token or a ticket with this id: try again")]
     TokenExists,
-    #[error("a token is for 1 to {MAX_TOKEN_USES} nodes, not {uses}")]
+    #[error("a ticket is for 1 to {MAX_TOKEN_USES} nodes, not {uses}")]
     BadUses { uses: u32 },
     #[error(
-        "{MAX_TOKENS} tokens are waiting, the most there may be: revoke some with \
-         `coracle token revoke`"
+        "{MAX_TOKENS} tickets are waiting, the most there may be: revoke some with \
+         `coracle ticket revoke`"
     )]
     TooManyTokens,
     /// Nobody could vote.

@@ -49,14 +49,14 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
                 call: Some(event.call.clone()),
                 values: Some(Values {
                     first: ("alone", first),
-                    second: ("in a group", second),
+                    second: ("in a batch", second),
                 }),
                 detail: None,
             }]));
         }
     }
     Ok(Finding::Good(format!(
-        "{} commands have the same answers in groups of 2, 3, 7 and more",
+        "{} commands have the same answers in batches of 2, 3, 7 and more",
         commands.len()
     )))
 }

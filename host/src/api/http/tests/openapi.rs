@@ -38,8 +38,13 @@ async fn the_page_about_http_names_each_path_of_the_description() {
     let page = include_str!("../../../../../docs/http.md");
     let described = described().await;
     let paths = described["paths"].as_object().expect("paths");
+    let is_former = |path: &Value| {
+        let mut operations = path.as_object().expect("methods").values();
+        operations.all(|it| it["deprecated"] == true)
+    };
     let missing: Vec<&String> = paths
         .keys()
+        .filter(|path| !is_former(&paths[*path]))
         .filter(|path| !page.contains(path.as_str()))
         .collect();
     assert!(missing.is_empty(), "docs/http.md lacks {missing:?}");

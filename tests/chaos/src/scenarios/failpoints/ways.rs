@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use coracle_client::{CreateToken, MemberRole};
+use coracle_client::{CreateTicket, MemberRole};
 
 use super::places::{Point, Way};
 use crate::cluster::{HTTP_PORT, QUIC_PORT, address, client_of};
@@ -166,13 +166,13 @@ impl Ways {
 
     /// Starts a node that asks `target` to let it in.
     fn join(&mut self, run: &mut Run, target: u64) -> Result<(), Failure> {
-        let token = CreateToken {
+        let token = CreateTicket {
             role: MemberRole::Learner,
             ttl_seconds: TICKET_SECONDS,
             uses: 1,
         };
         let client = client_of(&[target], REQUEST, false)?;
-        let Ok(made) = run.runtime.block_on(client.create_token(&token)) else {
+        let Ok(made) = run.runtime.block_on(client.create_ticket(&token)) else {
             return Ok(());
         };
         self.joined += 1;

@@ -1,0 +1,80 @@
+//! The paths and schemas of earlier releases, in which a ticket was a token and an upload an image. They are served as before,
+//! and described as deprecated.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::routing::get;
+use coracle_client::TokenList;
+use serde_json::{Map, Value};
+
+use super::Api;
+use super::operation::Operation;
+use crate::api::ApiError;
+
+/// Today's name of an operation, and the name and the path that it had.
+const OPERATIONS: [(&str, &str, &str); 5] = [
+    ("listTickets", "listTokens", "/v1/tokens"),
+    ("createTicket", "createToken", "/v1/tokens"),
+    ("revokeTicket", "revokeToken", "/v1/tokens/{id}"),
+    ("finishUpload", "finishImage", "/v1/images/{digest}"),
+    ("addToUpload", "uploadImage", "/v1/images/{digest}/{offset}"),
+];
+
+/// Today's name of a schema, and the one that it had. Program generators make types of them.
+const SCHEMAS: [(&str, &str); 5] = [
+    ("CreateTicket", "CreateToken"),
+    ("TicketCreated", "TokenCreated"),
+    ("TicketInfo", "TokenInfo"),
+    ("TicketRevoked", "TokenRevoked"),
+    ("UploadReceived", "ImageReceived"),
+];
+
+/// The same operation as it was, if it has been renamed.
+pub(super) fn operation(today: &Operation) -> Option<Operation> {
+    let mut renamed = OPERATIONS.into_iter();
+    let (_, name, path) = renamed.find(|(name, ..)| *name == today.entrance.name)?;
+    let mut former = today.clone();
+    (former.entrance.name, former.path) = (name, path);
+    former.successor = Some(today.path);
+    // Only this one has a field of another name.
+    if name == "listTokens" {
+        former.handler = get(tokens);
+        former = former.answers::<TokenList>();
+    }
+    Some(former)
+}
+
+async fn tokens(State(api): State<Api>, headers: HeaderMap) -> Result<Json<TokenList>, ApiError> {
+    let time = api.time(&headers)?;
+    let list = api.service().tokens(time.deadline());
+    time.read(list).await.map(Json)
+}
+
+/// Adds the renamed schemas under their former names.
+pub(super) fn add_schemas(schemas: &mut Map<String, Value>) {
+    for (today, former) in SCHEMAS {
+        if let Some(mut schema) = schemas.get(today).cloned() {
+            schema["deprecated"] = true.into();
+            schemas.insert(former.to_owned(), schema);
+        }
+    }
+    schemas
+        .get_mut("TokenList")
+        .into_iter()
+        .for_each(refer_back);
+}
+
+/// Has a part of the description refer to schemas by their former names.
+pub(super) fn refer_back(part: &mut Value) {
+    match part {
+        Value::Object(members) => members.values_mut().for_each(refer_back),
+        Value::String(reference) => {
+            let name = reference.strip_prefix("#/components/schemas/");
+            if let Some((_, former)) = SCHEMAS.iter().find(|(today, _)| name == Some(today)) {
+                *reference = format!("#/components/schemas/{former}");
+            }
+        }
+        _ => {}
+    }
+}
