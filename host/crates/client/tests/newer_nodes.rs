@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::{Buf as _, BytesMut};
 use coracle_client::wire::{Answer, Answers, Ask, Head, PREFACE, Request, Response};
@@ -136,6 +137,34 @@ async fn an_unknown_code_does_not_say_that_a_lost_attempt_had_no_effect() {
     let client = node.await.native(false).build().unwrap();
     let error = client.apply("kv", "".into()).await.unwrap_err();
     assert!(matches!(error, ClientError::Unknown(_)), "{error}");
+}
+
+#[tokio::test]
+async fn an_upload_is_not_tried_again_without_the_time_for_it() {
+    let (second, has_answered) = (Duration::from_secs(1), Arc::new(AtomicBool::new(false)));
+    let node = node(move |connection| {
+        let (status, outcome) = match has_answered.swap(true, Ordering::SeqCst) {
+            false => (503, "not_applied"),
+            true => (504, "unknown"),
+        };
+        async move {
+            tokio::time::sleep(second).await;
+            answer(
+                connection,
+                status,
+                problem(status, outcome, true).to_string(),
+            )
+            .await;
+        }
+    });
+    let client = node.await.admin_timeout(3 * second).build().unwrap();
+
+    let refused = client
+        .put_plugin(Default::default(), |_| {})
+        .await
+        .unwrap_err();
+
+    assert_eq!(refused.outcome(), Outcome::NotApplied);
 }
 
 #[tokio::test]

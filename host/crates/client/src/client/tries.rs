@@ -36,6 +36,8 @@ pub(super) struct Tries<'a> {
     client: &'a Inner,
     began: Instant,
     deadline: Instant,
+    /// When the last attempt began.
+    attempted: Instant,
     pause: Duration,
     attempts: Vec<AttemptError>,
     /// Consecutive endpoints that took no connection.
@@ -55,6 +57,7 @@ impl<'a> Tries<'a> {
             client,
             began: Instant::now(),
             deadline,
+            attempted: Instant::now(),
             pause: BACKOFF.0,
             attempts: Vec::new(),
             unreachable: 0,
@@ -93,12 +96,18 @@ impl<'a> Tries<'a> {
             true => self.pause,
             false => Duration::ZERO,
         };
-        let too_late = Instant::now() + wait >= self.deadline;
+        // An attempt that runs out of time would turn a node's clear answer into doubt.
+        let needed = match self.long && problem.is_some() && !self.in_doubt {
+            true => 2 * self.attempted.elapsed() + GRACE,
+            false => Duration::ZERO,
+        };
+        let too_late = Instant::now() + wait + needed >= self.deadline;
         if next == Next::GiveUp || exhausted || too_late {
             return Err(self.give_up(problem));
         }
         self.client.move_on(at);
         sleep(wait).await;
+        self.attempted = Instant::now();
         self.pause = (self.pause * 2).min(BACKOFF.1);
         Ok(())
     }
