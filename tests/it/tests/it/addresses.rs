@@ -71,6 +71,12 @@ fn a_node_that_was_down_while_all_others_moved_is_found_by_them() {
             let member = cluster.member(id)?;
             (member.quic == to).then_some(()).ok_or(member.quic)
         });
+        // The other one moves next, and has only its file to go by.
+        eventually("the other node to keep the address", || {
+            let file = cluster.data(3 - id).join("members.json");
+            let kept = fs::read_to_string(file).map_err(|error| error.to_string())?;
+            kept.contains(&to).then_some(()).ok_or(kept)
+        });
     }
 
     cluster.start_node(3);

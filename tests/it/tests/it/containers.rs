@@ -69,7 +69,8 @@ fn serves(cluster: &Cluster) {
 fn assert_named_and_not_blamed(cluster: &Cluster, limit: &str) {
     cluster.wait_for_leader();
     let kv = plugin("kv");
-    let output = cluster.coracle(&["plugin", "add", kv.to_str().unwrap(), "-o", "json"]);
+    let add = ["plugin", "add", kv.to_str().unwrap(), "-o", "json"];
+    let output = cluster.coracle(&[&add[..], &["--timeout", "30s"]].concat());
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(
         said.contains(limit) && !said.contains("invalid-plugin"),
