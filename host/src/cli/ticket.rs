@@ -19,7 +19,7 @@ use crate::ticket::TicketError;
 pub(super) enum Ticket {
     /// Make a ticket with which new nodes join the cluster
     Create(Create),
-    /// List the tickets that can still be used
+    /// List the tickets that have not expired
     List,
     /// Revoke a ticket: no node can join with it any more
     Revoke {

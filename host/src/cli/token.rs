@@ -24,7 +24,7 @@ pub(super) enum Token {
     Enable(enable::Enable),
     /// Get a new token for an admin when the last one is lost; takes the folder of a node
     Recover(recover::Recover),
-    /// List access tokens, and the tickets that can still be used
+    /// List access tokens, and the tickets that have not expired
     List,
     /// Revoke a token: no request comes in with it any more
     Revoke {
@@ -61,7 +61,8 @@ Example:
   coracle token create access alice --role write --fsm kv --ttl 30d
   CORACLE_TOKEN=cra1... coracle apply kv put boat coracle")]
 pub(super) struct Access {
-    /// Whom it names, for instance a program
+    /// The caller whom it names, for instance a program
+    #[arg(value_name = "CALLER")]
     principal: String,
     /// What it lets its bearer do: monitor, read, write, deploy or admin
     #[arg(long)]
@@ -141,18 +142,23 @@ fn place(fsm: Option<&str>, tenant: Option<&str>) -> String {
 async fn revoke(id: &str, global: &Global) -> Result<(), Failure> {
     let client = global.client()?;
     let id = &id_of(&client, id).await?;
-    let id = match client.revoke_access(id).await {
-        Err(error) if error.code() == Some(Code::NotFound) => client.revoke_ticket(id).await?.id,
-        revoked => revoked?.id,
+    let (what, id) = match client.revoke_access(id).await {
+        Err(no_token) if no_token.code() == Some(Code::NotFound) => {
+            match client.revoke_ticket(id).await {
+                Err(error) if error.code() == Some(Code::NotFound) => return Err(no_token.into()),
+                revoked => ("ticket", revoked?.id),
+            }
+        }
+        revoked => ("token", revoked?.id),
     };
     if global.json() {
         return console::json(&TicketRevoked { id });
     }
-    console::say(&format!("token {id} is revoked"));
+    console::say(&format!("{what} {id} is revoked"));
     Ok(())
 }
 
-/// The id of the one token that names this principal, or the text itself.
+/// The id of the one token that names this caller, or the text itself if it is an id.
 async fn id_of(client: &Client, text: &str) -> Result<String, Failure> {
     if text.len() == 16 && text.bytes().all(|it| it.is_ascii_hexdigit()) {
         return Ok(text.to_owned());
@@ -163,7 +169,10 @@ async fn id_of(client: &Client, text: &str) -> Result<String, Failure> {
         .map(|it| it.id)
         .collect();
     match ids.as_slice() {
-        [] => Ok(text.to_owned()),
+        [] => Err(
+            Failure::usage(format!("no token has the id or the caller {text:?}"))
+                .hint("see `coracle token list`"),
+        ),
         [id] => Ok(id.clone()),
         _ => Err(
             Failure::usage(format!("several tokens name {text}: {}", ids.join(", ")))

@@ -49,7 +49,7 @@ fn of_body(body: Body) -> Content {
         Body::Epoch(epoch) => format!("(snapshot, and on in engine epoch {epoch})"),
         Body::Retire => "(removed)".into(),
         Body::Rewind => "(time is brought back)".into(),
-        Body::Restore { image, .. } => format!("(restored from snapshot {})", short(&image)),
+        Body::Restore { image, .. } => format!("(asked to restore snapshot {})", short(&image)),
         Body::Skip { index } => format!("(entry {index} is skipped)"),
     })
 }

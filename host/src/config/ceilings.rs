@@ -27,7 +27,20 @@ const CEILINGS: Limits = Limits {
 };
 
 /// What an operator may raise them to.
+const HIGHEST: Limits = Limits {
+    command_fuel: MAX_FUEL,
+    query_fuel: MAX_FUEL,
+    start_fuel: MAX_FUEL,
+    state_fuel_per_mib: MAX_FUEL,
+    ..CEILINGS
+};
+
 const MAX_FUEL: u64 = 1_000_000_000_000;
+
+fn highest(name: &str) -> u64 {
+    let found = HIGHEST.by_name().find(|(known, _)| *known == name);
+    found.map_or(0, |(_, most)| most)
+}
 
 /// These limits, as far as a node that sets no ceilings allows them.
 pub(crate) fn within_ceilings(limits: Limits) -> Limits {
@@ -49,21 +62,14 @@ impl super::Config {
 
     /// The most that may be asked for.
     pub(super) fn ceilings(&self) -> Result<Limits, String> {
-        let most = Limits {
-            command_fuel: MAX_FUEL,
-            query_fuel: MAX_FUEL,
-            start_fuel: MAX_FUEL,
-            state_fuel_per_mib: MAX_FUEL,
-            ..CEILINGS
-        };
         // Who makes a limit the default allows it, unless a ceiling is written down as well.
         let defaults = self.default_limits().unwrap_or(CEILINGS);
         let raised = above(&defaults, &CEILINGS).map(|(name, value, _)| (name.to_owned(), value));
         let mut raised: BTreeMap<_, _> = raised.collect();
-        above(&defaults, &most).for_each(|(name, ..)| _ = raised.remove(name));
+        above(&defaults, &HIGHEST).for_each(|(name, ..)| _ = raised.remove(name));
         raised.extend(stored(&self.ceilings)?);
         let ceilings = CEILINGS.with(&raised).map_err(|error| error.to_string())?;
-        match above(&ceilings, &most).next() {
+        match above(&ceilings, &HIGHEST).next() {
             Some(excess) => Err(too_much(excess)),
             None => Ok(ceilings),
         }
@@ -99,6 +105,11 @@ fn may_have(limits: &Limits, had: Option<&Limits>, ceilings: &Limits) -> Result<
     let had: BTreeMap<_, _> = had.into_iter().flat_map(|had| had.by_name()).collect();
     let is_new = |name: &str, value| had.get(name).is_none_or(|had| value > *had);
     match above(limits, ceilings).find(|(name, value, _)| is_new(name, *value)) {
+        Some(excess) if excess.1 > highest(excess.0) => Err(format!(
+            "{}, and no node allows more than {}",
+            too_much(excess),
+            highest(excess.0)
+        )),
         Some(excess) => Err(format!(
             "{}, which an operator may raise in the configuration of the nodes (`ceilings.{}`)",
             too_much(excess),
@@ -137,6 +148,20 @@ mod tests {
             command_fuel,
             ..Limits::default()
         }
+    }
+
+    #[test]
+    fn only_a_ceiling_that_can_be_raised_is_named_as_the_remedy() {
+        let refusal = |limits| kept("").unwrap().check_limits(&limits, None).unwrap_err();
+        assert!(refusal(fuel(MAX_FUEL)).contains("`ceilings.command_fuel`"));
+        let refused = refusal(Limits {
+            memory_bytes: 5 << 30,
+            ..Limits::default()
+        });
+        assert!(
+            refused.ends_with("no node allows more than 4294967296"),
+            "{refused}"
+        );
     }
 
     #[test]

@@ -8,7 +8,7 @@ use data_encoding::HEXLOWER;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// SHA-256 of a plugin's bytes, as 64 lower-case hex digits on the wire.
+/// SHA-256 of a plugin's bytes, or the digest in a snapshot file's trailer, as 64 lower-case hex digits on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(into = "String", try_from = "String")]
 #[schemars(with = "String", extend("pattern" = "^[0-9a-f]{64}$"))]

@@ -179,7 +179,7 @@ async fn revoke_ticket(
 ) -> Result<Json<TicketRevoked>, ApiError> {
     let Path(text) = id.map_err(|e| bad(e.to_string()))?;
     let id = u64::from_str_radix(&text, 16)
-        .map_err(|_| bad(format!("{text:?} is no id of a ticket: want 16 hex digits")))?;
+        .map_err(|_| bad(format!("{text:?} is no id: want 16 hex digits")))?;
     let time = api.time(&headers)?;
     let revoked = api.service().revoke_token(id, time.deadline());
     time.act(revoked).await.map(Json)

@@ -195,6 +195,11 @@ fn a_monitor_sees_how_the_cluster_is_and_no_data() {
         assert_eq!(output.status.code(), DENIED, "{line}");
     }
     cluster.coracle_ok(&["token", "revoke", "prom"]);
+    for unknown in ["prom", "0123456789abcdef"] {
+        let said = cluster.coracle(&["token", "revoke", unknown]).stderr;
+        let said = String::from_utf8_lossy(&said);
+        assert!(said.contains("token") && !said.contains("ticket"), "{said}");
+    }
     assert_eq!(
         run_as(&cluster, &monitor, &["status"]).status.code(),
         DENIED

@@ -65,7 +65,7 @@ impl Client {
         self.send_json(Method::PUT, path, place).await
     }
 
-    /// Lists the tickets that can still be used.
+    /// Lists the tickets that have not expired.
     ///
     /// # Errors
     ///
