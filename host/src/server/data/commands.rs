@@ -124,7 +124,7 @@ impl Commands {
     ) -> Result<Answers, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
         if sealed(caller, run.session) != run.session {
-            let words = "no such session was given to this principal: check its name, and use the token that has begun it";
+            let words = "no such session was given to this caller: check its name, and use the token that has begun it";
             return Err(Failure::not_applied(Code::BadRequest, words));
         }
         if group.0 != run.session.group {

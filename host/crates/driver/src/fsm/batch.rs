@@ -1,4 +1,4 @@
-//! The calls for a batch of commands: one; if it fails, one for each command (docs/design.md, "Groups and traps").
+//! The calls for a batch of commands: one; if it fails, one for each command (docs/design.md, "Batches and traps").
 
 use coracle_contract::Environment;
 
