@@ -56,6 +56,23 @@ pub enum FrameError {
         /// The limit.
         limit: u64,
     },
+    /// An effect is of a kind that this build does not know.
+    #[error("frame: outcome {ordinal} has an effect of kind {kind}")]
+    Effect {
+        /// The place of its outcome in the frame.
+        ordinal: usize,
+        /// Its kind.
+        kind: u8,
+    },
+    /// A topic is empty, too long, or no printable text.
+    #[error(
+        "frame: outcome {ordinal} has a topic that is not printable text of 1 to {} bytes",
+        crate::MAX_TOPIC_BYTES
+    )]
+    Topic {
+        /// The place of its outcome in the frame.
+        ordinal: usize,
+    },
 }
 
 /// Appends the frame of these commands, each below 4 GiB.
@@ -119,19 +136,29 @@ pub fn read_outcomes(
     Ok(replies)
 }
 
-fn within(bytes: u64, limit: u64) -> Result<(), FrameError> {
+pub(crate) fn within(bytes: u64, limit: u64) -> Result<(), FrameError> {
     if bytes > limit {
         return Err(FrameError::TooLarge { bytes, limit });
     }
     Ok(())
 }
 
-struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     frame: &'a [u8],
     at: usize,
 }
 
 impl<'a> Reader<'a> {
+    pub(crate) fn new(frame: &'a [u8]) -> Self {
+        Self { frame, at: 0 }
+    }
+
+    /// Bytes behind their length.
+    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], FrameError> {
+        let len = self.u32()?;
+        self.take(len as usize)
+    }
+
     fn rest(&self) -> &'a [u8] {
         &self.frame[self.at..]
     }
@@ -143,7 +170,7 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], FrameError> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], FrameError> {
         let offset = self.at;
         let taken = self
             .rest()
@@ -153,11 +180,11 @@ impl<'a> Reader<'a> {
         Ok(*taken)
     }
 
-    fn u32(&mut self) -> Result<u32, FrameError> {
+    pub(crate) fn u32(&mut self) -> Result<u32, FrameError> {
         self.array().map(u32::from_le_bytes)
     }
 
-    fn end(&self) -> Result<(), FrameError> {
+    pub(crate) fn end(&self) -> Result<(), FrameError> {
         match self.rest().len() {
             0 => Ok(()),
             extra => Err(FrameError::Trailing { extra }),

@@ -13,7 +13,9 @@ mod gate;
 mod image;
 mod limits;
 mod machine;
+mod method;
 mod printable;
+mod schema;
 
 pub use digest::Digest;
 pub use environment::Environment;
@@ -23,4 +25,11 @@ pub use gate::{Gate, is_first_epoch};
 pub use image::{Generation, Image, PAGE_BYTES, Page, Pages};
 pub use limits::{LimitGivenTwice, Limits, UnknownLimit};
 pub use machine::{Machine, MachineSpec, Machines, Reply, Sink, Source};
+pub use method::{
+    Effect, Ending, MAX_TOPIC_BYTES, Origin, Returned, is_topic, method_of, read_returns,
+};
 pub use printable::printable;
+pub use schema::{
+    BadCall, MAX_SCHEMA_BYTES, Method, MethodKind, Mismatch, ON_MEMBERS, ON_START, Parameter,
+    Primitive, Schema, SchemaError, Topic, Type,
+};

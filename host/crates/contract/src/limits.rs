@@ -58,7 +58,14 @@ limits! {
     snapshot_bytes = 1 << 30,
     /// Bytes of log output per call; what is beyond is dropped. A single line that is longer than a reply may be fails the call.
     log_bytes = 64 << 10,
+    /// Bytes of all timers, 128 for each included.
+    timer_bytes = 32 << 20,
+    /// Bytes of the newest events that are kept, 96 for each included.
+    event_bytes = 4 << 20,
 }
+
+/// How many limits every release knows. The others are stored only if one of them is not at its default.
+const FIRST_LIMITS: usize = 11;
 
 /// Limits that people know by another name than the one that is stored and sent: that one, and theirs.
 const RENAMED: [(&str, &str); 1] = [("group_reply_bytes", "batch_reply_bytes")];
@@ -123,6 +130,12 @@ impl Limits {
         Ok(given)
     }
 
+    /// Whether nodes without the feature `methods` can read them.
+    pub fn suit_older_nodes(self) -> bool {
+        let later = |limits: Self| limits.by_name().skip(FIRST_LIMITS);
+        later(self).eq(later(Self::default()))
+    }
+
     fn names(self) -> String {
         let names = self.by_name().map(|(name, _)| Self::public_name(name));
         names.collect::<Vec<_>>().join(", ")
@@ -131,7 +144,11 @@ impl Limits {
 
 impl From<Limits> for Vec<u64> {
     fn from(limits: Limits) -> Self {
-        limits.by_name().map(|(_, value)| value).collect()
+        let mut numbers: Self = limits.by_name().map(|(_, value)| value).collect();
+        if limits.suit_older_nodes() {
+            numbers.truncate(FIRST_LIMITS);
+        }
+        numbers
     }
 }
 
@@ -139,10 +156,9 @@ impl TryFrom<Vec<u64>> for Limits {
     type Error = String;
 
     fn try_from(numbers: Vec<u64>) -> Result<Self, String> {
-        // Every one of them is overwritten.
         let mut limits = Self::default();
         let fields = limits.fields();
-        if numbers.len() != fields.len() {
+        if ![FIRST_LIMITS, fields.len()].contains(&numbers.len()) {
             return Err(format!(
                 "{} limits, this build knows {}",
                 numbers.len(),
@@ -173,6 +189,21 @@ mod tests {
             |limits| postcard::to_stdvec(limits).expect("numbers encode"),
             |bytes| postcard::from_bytes(bytes).expect("limits"),
         );
+    }
+
+    #[test]
+    fn the_later_limits_are_stored_only_if_one_is_set() {
+        let limits = Limits {
+            event_bytes: 1 << 20,
+            ..Limits::default()
+        };
+        coracle_golden::check(
+            "golden/limits.v2.hex",
+            &[("fewer events", limits)],
+            |limits| postcard::to_stdvec(limits).expect("numbers encode"),
+            |bytes| postcard::from_bytes(bytes).expect("limits"),
+        );
+        assert_eq!(Vec::from(Limits::default()).len(), FIRST_LIMITS);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Digest, Environment, Fault, Gate, Image, Limits, Pages};
+use crate::{Digest, Environment, Fault, Gate, Image, Limits, Origin, Pages, Returned, Schema};
 
 /// Everything that a state machine can observe or a verdict depends on, beside its commands.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -94,6 +94,28 @@ pub trait Machine: Send + fmt::Debug {
     /// [`Fault::Failed`] or [`Fault::Host`]; a refusal is a [`Reply`].
     fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault>;
 
+    /// Its methods, if it has any. Then it is given commands by [`call`](Self::call), and never by `apply`.
+    fn schema(&self) -> Option<Arc<Schema>> {
+        None
+    }
+
+    /// Applies a frame of commands to a machine with methods, up to the first that needs to be undone.
+    ///
+    /// # Errors
+    /// [`Fault::Failed`] or [`Fault::Host`].
+    fn call(
+        &mut self,
+        environment: &Environment,
+        frame: &[u8],
+        origin: Origin,
+    ) -> Result<Vec<Returned>, Fault> {
+        let _ = (environment, frame, origin);
+        Err(Fault::Host("this state machine has no methods".into()))
+    }
+
+    /// Its last call is to be undone, and it is only good for being dropped. The next fork may take its memory over.
+    fn abandon(&mut self) {}
+
     /// Answers a query. Never on an instance that applies: a query may change its memory, and then
     /// its history would differ from those of the other replicas.
     ///
@@ -131,7 +153,7 @@ pub trait Machine: Send + fmt::Debug {
         let _ = limits;
     }
 
-    /// Whether it wants to know who gives a command. Then it gets one in each call. The same on every replica.
+    /// Whether it wants to know who gives a command. Unless it has methods, it then gets one in each call. The same on every replica.
     fn asks_caller(&self) -> bool {
         false
     }
@@ -155,6 +177,15 @@ pub trait Machine: Send + fmt::Debug {
 pub trait Machines: Send + Sync + fmt::Debug {
     /// Whether this node has the plugin, compiled or ready to be.
     fn has(&self, plugin: &Digest) -> bool;
+
+    /// The methods of a plugin, if it has any: what [`Machine::schema`] says of its instances.
+    ///
+    /// # Errors
+    /// Only this host's.
+    fn schema(&self, spec: &MachineSpec) -> Result<Option<Arc<Schema>>, Fault> {
+        let _ = spec;
+        Ok(None)
+    }
 
     /// A fresh instance after `init`, or after `restore` if a source is given. `slack` is for a
     /// reader twin: its limits are wider, so that it never fails where the live instance did not.

@@ -26,13 +26,14 @@ world adapter {
 /// The name under which core modules know the functions of the adapter.
 const WASI: &str = "wasi_snapshot_preview1";
 
-/// The contract for a toolchain that imports all of it. Whoever imports `caller` gets commands one by one, so only those do
-/// who use it.
-pub(crate) fn contract(with_caller: bool) -> String {
-    match with_caller {
-        true => CONTRACT.to_owned(),
-        false => CONTRACT.replace("  import caller;\n", ""),
-    }
+/// The contract for a toolchain that imports all of it. Whoever imports `caller` gets commands one by one, and whoever
+/// imports `methods` runs only on newer nodes, so only those do who use them.
+pub(crate) fn contract(with_caller: bool, with_methods: bool) -> String {
+    let imports = [("caller", with_caller), ("methods", with_methods)];
+    let unused = imports.into_iter().filter(|(_, is_used)| !is_used);
+    unused.fold(CONTRACT.to_owned(), |contract, (name, _)| {
+        contract.replace(&format!("  import {name};\n"), "")
+    })
 }
 
 /// The component of a core module.

@@ -100,7 +100,9 @@ impl Cache {
             tracing::warn!(path = %path.display(), "compiled code is not this node's; compiling");
             return Ok(None);
         }
-        Ok(postcard::from_bytes(code).ok())
+        // A file of a release without methods ends before the schema.
+        let without_schema = |_| postcard::from_bytes(&[code, &[0]].concat());
+        Ok(postcard::from_bytes(code).or_else(without_schema).ok())
     }
 
     /// Removes what was compiled under this key, if there is such a file.

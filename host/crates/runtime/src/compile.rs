@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::thread;
 
-use coracle_contract::{Limits, printable};
+use coracle_contract::{Limits, Schema, printable};
 use serde::{Deserialize, Serialize};
 use wasmtime::component::Component;
 use wasmtime::{Config, OptLevel};
@@ -46,6 +46,24 @@ pub(crate) struct Compiled {
     pub(crate) lines: Lines,
     /// How many globals its images have, or why it has none.
     pub(crate) globals: Result<u32, Obstacle>,
+    /// What it has declared of its methods.
+    pub(crate) schema: Option<Vec<u8>>,
+}
+
+impl Compiled {
+    /// Its methods, if it has any.
+    pub(crate) fn schema(&self, epoch: &Epoch) -> Result<Option<Schema>, StageError> {
+        let Some(bytes) = &self.schema else {
+            return Ok(None);
+        };
+        if let Some(obstacle) = self.globals.err().filter(|_| epoch.images) {
+            return Err(StageError::Contract(format!(
+                "a plugin with methods must allow images, by which refusals are undone, but {obstacle}"
+            )));
+        }
+        let wrong = |error| StageError::Contract(format!("its schema: {error}"));
+        Schema::decode(bytes).map(Some).map_err(wrong)
+    }
 }
 
 /// Compiles a component on a thread with such a stack. What was compiled of `functions` is not compiled
@@ -104,19 +122,22 @@ fn compile_here(
         Lines::default(),
         globals,
     )?;
-    let Description { name, version } = guest.describe(&Limits::default())?;
+    let (Description { name, version }, schema) = guest.describe(&Limits::default())?;
     let code = component.serialize().map_err(not_compiled)?;
     if converts_strings(&code) {
         return Err(StageError::Composed);
     }
-    Ok(Compiled {
+    let compiled = Compiled {
         name: label("name", name)?,
         version: label("version", version)?,
         code,
         instance_bytes: inspection.instance_bytes,
         lines,
         globals,
-    })
+        schema,
+    };
+    compiled.schema(&order.epoch)?;
+    Ok(compiled)
 }
 
 /// Compiles with the optimiser, unless it keeps so many values that the code has forgotten that the frames

@@ -315,7 +315,8 @@ fn load(
     let component = unsafe { Component::deserialize(engine, &compiled.code) };
     let component = component
         .map_err(|error| StageError::Compiler(format!("its code cannot be loaded: {error:#}")))?;
-    let guest = Guest::link(
+    let schema = compiled.schema(&epoch)?;
+    let mut guest = Guest::link(
         epoch,
         &component,
         budgets,
@@ -323,6 +324,7 @@ fn load(
         compiled.lines,
         compiled.globals,
     )?;
+    guest.schema = schema.map(Arc::new);
     Ok(Plugin::new(compiled.name, compiled.version, guest))
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coracle_contract::{Fault, Limits};
+use coracle_contract::{Fault, Limits, MAX_SCHEMA_BYTES, Schema};
 use wasmtime::component::{
     Component, ComponentExportIndex, ComponentType, Func, Instance as Bound, InstancePre, Lift,
     Resource,
@@ -16,7 +16,7 @@ use crate::epoch::Epoch;
 use crate::fault::classify;
 use crate::image::{Body, Memory, Obstacle, with_memories};
 use crate::imports::{SinkHandle, SourceHandle, linker};
-use crate::inspect::{CALLER, MACHINE};
+use crate::inspect::{CALLER, MACHINE, METHODS};
 use crate::lines::Lines;
 use crate::stage::StageError;
 use crate::store::{Data, Settings};
@@ -121,6 +121,10 @@ pub(crate) struct Guest {
     pub(crate) epoch: Epoch,
     /// Whether it wants to know who gives a command.
     pub(crate) asks_caller: bool,
+    /// Whether it imports what only nodes with the feature `methods` have.
+    pub(crate) imports_methods: bool,
+    /// Its methods, if it has declared any.
+    pub(crate) schema: Option<Arc<Schema>>,
     /// How many globals its images have, or why it has none.
     pub(crate) globals: Result<u32, Obstacle>,
     pre: InstancePre<Data>,
@@ -154,10 +158,15 @@ impl Guest {
         let memories = parts.map_or(0, |parts| u64::from(parts.num_memories));
         let linked = linker(component).and_then(|linker| linker.instantiate_pre(component));
         let ty = component.component_type();
-        let mut imports = ty.imports(component.engine());
+        let imports = |interface| {
+            let mut all = ty.imports(component.engine());
+            all.any(|(name, _)| name.starts_with(interface))
+        };
         Ok(Self {
             epoch,
-            asks_caller: imports.any(|(name, _)| name.starts_with(CALLER)),
+            asks_caller: imports(CALLER),
+            imports_methods: imports(METHODS),
+            schema: None,
             pre: linked.map_err(|error| StageError::Contract(format!("{error:#}")))?,
             globals,
             exports: Exports::find(component, globals.is_ok())?,
@@ -223,21 +232,30 @@ impl Guest {
         Data::new(self.epoch, limits, settings, memory, taken, voice, lines)
     }
 
-    /// Checks the types of the exports and asks the plugin what it is.
-    pub(crate) fn describe(&self, limits: &Limits) -> Result<Description, StageError> {
+    /// Checks the types of the exports and asks the plugin what it is, and for its schema, if it has one.
+    pub(crate) fn describe(
+        &self,
+        limits: &Limits,
+    ) -> Result<(Description, Option<Vec<u8>>), StageError> {
         let (mut store, functions, _) = self
             .instantiate(limits, Settings::default(), false, Vec::new(), None)
             .map_err(|fault| StageError::of(fault, StageError::Instantiate))?;
         functions
             .check(&store)
             .map_err(|error| StageError::Contract(format!("{error:#}")))?;
-        store.set_hostcall_fuel(DESCRIPTION_BYTES);
+        // What the guest gives to an import counts too.
+        let schema_bytes = usize::from(self.imports_methods) * 4 * MAX_SCHEMA_BYTES;
+        store.set_hostcall_fuel(DESCRIPTION_BYTES + schema_bytes);
+        store.data_mut().declared = Some(Vec::new());
         let described = functions
             .describe
             .typed::<(), Described>(&store)
             .and_then(|describe| describe.call(store.as_context_mut(), ()));
         match described {
-            Ok((description,)) => Ok(description),
+            Ok((description,)) => {
+                let schema = store.data_mut().declared.take();
+                Ok((description, schema.filter(|it| !it.is_empty())))
+            }
             Err(error) => {
                 let fault = classify(&error, store.data_mut());
                 Err(StageError::of(fault, StageError::Describe))

@@ -25,9 +25,13 @@ const SHADOW_ALIGN: i32 = 16;
 /// The interface that says who gives a command. A plugin that imports it gets one in each call.
 pub(crate) const CALLER: &str = "coracle:fsm/caller";
 
+/// The interface of machines with methods. Nodes without the feature `methods` refuse a plugin that imports it.
+pub(crate) const METHODS: &str = "coracle:fsm/methods";
+
 /// Interfaces of the contract that a plugin may import, of any patch version.
 const CONTRACT_IMPORTS: &[&str] = &[
     CALLER,
+    METHODS,
     "coracle:fsm/environment",
     "coracle:fsm/log",
     "coracle:fsm/state",

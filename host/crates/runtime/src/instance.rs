@@ -3,9 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use coracle_contract::{
     Environment, Explanation, FailureClass, Fault, FrameError, HitLimit, Image, Limits, Machine,
-    MachineSpec, OUTCOME_HEADER, Reply, Sink, Source, read_commands, read_outcomes,
+    MachineSpec, OUTCOME_HEADER, Origin, Reply, Returned, Schema, Sink, Source, read_commands, read_outcomes, read_returns,
 };
 use wasmtime::Store;
 use wasmtime::component::TypedFunc;
@@ -173,13 +174,20 @@ impl Instance {
         result.map_err(Fault::Refused)
     }
 
-    fn call_apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
+    /// One call of `apply`. `origin`: only for a machine with methods. `read` decodes what the guest has answered.
+    fn call_apply<T>(
+        &mut self,
+        environment: &Environment,
+        frame: &[u8],
+        origin: Option<Origin>,
+        read: fn(&Bytes, usize, &Limits) -> Result<T, FrameError>,
+    ) -> Result<T, Fault> {
         let commands = read_commands(frame).map_err(|error| Fault::Host(error.to_string()))?;
         let count = commands.len() as u64;
-        let ordinal = if self.last.0 == environment.index {
-            self.last.1
-        } else {
-            0
+        let ordinal = match &origin {
+            Some(origin) => origin.stream,
+            None if self.last.0 == environment.index => self.last.1,
+            None => 0,
         };
         let paid = count.clamp(1, self.store.data().epoch.group_commands);
         let fuel = self.limits().command_fuel.saturating_mul(paid);
@@ -187,6 +195,9 @@ impl Instance {
         let copied = self.limits().group_reply_bytes.saturating_add(framing);
         let random = Random::new(environment, Call::Apply, ordinal);
         self.begin(environment, random, ("command_fuel", fuel), copied)?;
+        if let Some(origin) = origin {
+            self.store.data_mut().origin = origin;
+        }
         let apply = self.functions.apply;
         let called = self.finish(|store| {
             apply
@@ -195,13 +206,29 @@ impl Instance {
         });
         self.fuel_used += fuel - self.store.get_fuel().map_err(host)?.min(fuel);
         let (outcomes,) = called?;
-        let replies =
-            read_outcomes(&outcomes.into(), commands.len(), self.limits()).map_err(|error| {
-                self.poisoned = true;
-                bad_outcomes(&error, self.limits())
-            })?;
-        self.last = (environment.index, ordinal + 1);
+        let replies = read(&outcomes.into(), commands.len(), self.limits()).map_err(|error| {
+            self.poisoned = true;
+            bad_outcomes(&error, self.limits())
+        })?;
+        self.last = (environment.index, ordinal.saturating_add(1));
         Ok(replies)
+    }
+
+    /// Makes a call that applies commands, and counts the pages that it touches.
+    fn counting<T>(
+        &mut self,
+        call: impl FnOnce(&mut Self) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
+        self.usable()?;
+        let before = (self.is_imaged() && !self.slack).then(page_faults);
+        let replies = call(self);
+        if let (Some(body), Some(before)) = (&mut self.body, before) {
+            body.faults += page_faults().saturating_sub(before);
+            if self.poisoned {
+                body.leave();
+            }
+        }
+        replies
     }
 
     fn call_snapshot(&mut self, environment: &Environment) -> Result<(), Fault> {
@@ -276,16 +303,27 @@ impl Instance {
 
 impl Machine for Instance {
     fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
-        self.usable()?;
-        let before = (self.is_imaged() && !self.slack).then(page_faults);
-        let replies = self.call_apply(environment, frame);
-        if let (Some(body), Some(before)) = (&mut self.body, before) {
-            body.faults += page_faults().saturating_sub(before);
-            if self.poisoned {
-                body.leave();
-            }
+        self.counting(|it| it.call_apply(environment, frame, None, read_outcomes))
+    }
+
+    fn schema(&self) -> Option<Arc<Schema>> {
+        self.guest.schema.clone()
+    }
+
+    fn call(
+        &mut self,
+        environment: &Environment,
+        frame: &[u8],
+        origin: Origin,
+    ) -> Result<Vec<Returned>, Fault> {
+        self.counting(|it| it.call_apply(environment, frame, Some(origin), read_returns))
+    }
+
+    fn abandon(&mut self) {
+        let was_sound = !std::mem::replace(&mut self.poisoned, true);
+        if let Some(body) = self.body.as_mut().filter(|_| was_sound && !self.slack) {
+            body.leave();
         }
-        replies
     }
 
     /// Randomness is constant, time is that of `environment`.
@@ -298,6 +336,10 @@ impl Machine for Instance {
             ("query_fuel", query_fuel),
             self.limits().reply_bytes,
         )?;
+        if self.guest.schema.is_some() {
+            let data = self.store.data_mut();
+            data.origin = Origin::of_clients(0, [data.caller.as_deref()]);
+        }
         let query = match self.query {
             Some(query) => query,
             None => *self

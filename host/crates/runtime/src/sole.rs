@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use coracle_contract::{
-    Digest, Environment, Fault, Image, Machine, MachineSpec, Machines, Pages, Source,
+    Digest, Environment, Fault, Image, Machine, MachineSpec, Machines, Pages, Schema, Source,
 };
 use sha2::{Digest as _, Sha256};
 
@@ -50,6 +50,10 @@ impl SolePlugin {
 impl Machines for SolePlugin {
     fn has(&self, _: &Digest) -> bool {
         true
+    }
+
+    fn schema(&self, spec: &MachineSpec) -> Result<Option<Arc<Schema>>, Fault> {
+        Ok(self.staged_for(spec)?.schema().cloned())
     }
 
     fn start(

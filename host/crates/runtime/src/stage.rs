@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use coracle_contract::Fault;
+use coracle_contract::{Fault, Schema};
 use serde::{Deserialize, Serialize};
 use wasmparser::WasmFeatures;
 
@@ -257,6 +257,16 @@ impl Plugin {
     /// Why the host cannot take images of it; none if it can.
     pub fn obstacle(&self) -> Option<Obstacle> {
         self.guest.globals.err()
+    }
+
+    /// Its methods, if it has any.
+    pub fn schema(&self) -> Option<&Arc<Schema>> {
+        self.guest.schema.as_ref()
+    }
+
+    /// Whether it runs only on nodes with the feature `methods`.
+    pub fn imports_methods(&self) -> bool {
+        self.guest.imports_methods
     }
 
     /// The version it gives itself.

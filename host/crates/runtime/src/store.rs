@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coracle_contract::{Environment, Limits};
+use coracle_contract::{Environment, Limits, Origin};
 use wasmtime::{Result, StoreContextMut, Trap};
 
 use crate::budget::Share;
@@ -32,6 +32,10 @@ pub(crate) struct Data {
     /// Who gives the command or query of this call, and of the next one.
     pub(crate) caller: Option<Vec<u8>>,
     pub(crate) next_caller: Option<Vec<u8>>,
+    /// Where the commands of this call come from, if the machine has methods.
+    pub(crate) origin: Origin,
+    /// Only during `describe`: the schema, empty until the guest gives one.
+    pub(crate) declared: Option<Vec<u8>>,
     pub(crate) random: Random,
     /// The limit that gives this call its fuel.
     pub(crate) fuel_from: &'static str,
@@ -64,6 +68,8 @@ impl Data {
             environment: CONSTANT,
             caller: None,
             next_caller: None,
+            origin: Origin::default(),
+            declared: None,
             random: Random::new(&CONSTANT, Call::Instantiate, 0),
             fuel_from: "start_fuel",
             sink: None,
@@ -92,6 +98,7 @@ impl Data {
         }
         self.environment = *environment;
         self.caller = self.next_caller.take();
+        self.origin = Origin::default();
         self.random = random;
         self.fuel_from = fuel_from;
     }

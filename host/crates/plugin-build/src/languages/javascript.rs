@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::component::{CONTRACT, finished};
+use crate::component::{self, finished};
 use crate::languages::{files, templates};
 use crate::project::write;
 use crate::tool::{Tool, release, run};
@@ -90,7 +90,9 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
         scratch.path().join("contract.wit"),
         scratch.path().join("out.wasm"),
     );
-    write(&contract, CONTRACT)?;
+    // The script of a newer project takes out what the machine does not use.
+    let script = std::fs::read_to_string(folder.join("build.js")).unwrap_or_default();
+    write(&contract, component::contract(true, script.contains("methods")))?;
     let mut node = NODE.command(folder)?;
     run(NODE.name, node.arg("build.js").arg(contract).arg(&output))?;
     finished(&output)

@@ -59,7 +59,9 @@ pub(crate) const PYTHON: Language = Language {
 fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
     let scratch = crate::tool::scratch()?;
     let output = scratch.path().join("out.wasm");
-    let contract = contract(asks_for_caller(folder)?);
+    let has_sdk = folder.join("coracle/methods.py").is_file();
+    let has_methods = has_sdk && mentions(folder, &["@command", "@query", "@coracle.command", "@coracle.query"])?;
+    let contract = contract(mentions(folder, &["caller"])?, has_methods);
     write(&scratch.path().join("wit/fsm.wit"), contract)?;
     let mut componentize = COMPONENTIZE.command(folder)?;
     componentize
@@ -115,15 +117,15 @@ fn for_the_author(said: &str) -> String {
     }
 }
 
-/// Whether a module of the author's has the word `caller`. What is imported must be known before the code runs.
-fn asks_for_caller(folder: &Path) -> Result<bool, BuildError> {
+/// Whether a module of the author's has one of these words. What is imported must be known before the code runs.
+fn mentions(folder: &Path, words: &[&str]) -> Result<bool, BuildError> {
     for entry in std::fs::read_dir(folder).map_err(BuildError::file("read", folder))? {
         let path = entry.map_err(BuildError::file("read", folder))?.path();
         let asks = if path.join("__init__.py").is_file() {
-            path.file_name() != Some("coracle".as_ref()) && asks_for_caller(&path)?
+            path.file_name() != Some("coracle".as_ref()) && mentions(&path, words)?
         } else {
             let python = path.extension() == Some("py".as_ref());
-            python && std::fs::read_to_string(&path).is_ok_and(|text| text.contains("caller"))
+            python && std::fs::read_to_string(&path).is_ok_and(|text| words.iter().any(|word| text.contains(word)))
         };
         if asks {
             return Ok(true);

@@ -1,6 +1,6 @@
-//! `coracle:fsm/{environment,caller,log,state}@0.1.0`.
+//! `coracle:fsm/{environment,caller,methods,log,state}@0.1.0`.
 
-use coracle_contract::FailureClass;
+use coracle_contract::{FailureClass, MAX_SCHEMA_BYTES};
 use wasmtime::Result;
 use wasmtime::component::{Linker, Resource, ResourceType, WasmList};
 
@@ -27,6 +27,7 @@ pub(crate) struct SourceHandle;
 pub(super) fn define(linker: &mut Linker<Data>) -> Result<()> {
     environment(linker)?;
     caller(linker)?;
+    methods(linker)?;
     log(linker)?;
     state(linker)
 }
@@ -68,6 +69,33 @@ fn caller(linker: &mut Linker<Data>) -> Result<()> {
             caller.as_ref().map_or(0, |name| name.len() as u64),
         )?;
         Ok((caller,))
+    })
+}
+
+fn methods(linker: &mut Linker<Data>) -> Result<()> {
+    let mut instance = linker.instance("coracle:fsm/methods@0.1.0")?;
+    instance.func_wrap(
+        "declare",
+        |mut store: Context<'_>, (schema,): (WasmList<u8>,)| {
+            charge(&mut store, schema.len() as u64)?;
+            if store.data().declared.is_some() {
+                // One byte too many is enough to refuse it.
+                let kept = schema.len().min(MAX_SCHEMA_BYTES + 1);
+                let schema = schema.as_le_slice(&store)[..kept].to_vec();
+                store.data_mut().declared = Some(schema);
+            }
+            Ok(())
+        },
+    )?;
+    instance.func_wrap("due", |mut store: Context<'_>, (): ()| {
+        charge(&mut store, 0)?;
+        Ok((store.data().origin.due.unwrap_or(0),))
+    })?;
+    instance.func_wrap("client", |mut store: Context<'_>, (position,): (u32,)| {
+        let client = store.data().origin.client(position as usize);
+        let client = client.map(<[u8]>::to_vec);
+        charge(&mut store, client.as_ref().map_or(0, Vec::len) as u64)?;
+        Ok((client,))
     })
 }
 

@@ -1,6 +1,6 @@
 //! What a guest may call.
 
-/// `coracle:fsm/{environment,caller,log,state}`.
+/// `coracle:fsm/{environment,caller,methods,log,state}`.
 mod contract;
 /// The deterministic stub of WASI 0.2.
 mod wasi;

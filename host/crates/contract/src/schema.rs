@@ -1,0 +1,332 @@
+//! The schema of a machine with methods: what can be called, with which arguments, and what it gives (docs/contract.md).
+
+mod types;
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+pub use self::types::{Mismatch, Primitive, Type};
+use crate::{is_topic, printable};
+
+/// The most bytes that a schema may have.
+pub const MAX_SCHEMA_BYTES: usize = 256 << 10;
+
+/// The most bytes that the name of a method or parameter may have.
+const MAX_NAME_BYTES: usize = 64;
+
+/// The timer method that the host calls after the creation of an fsm and after each upgrade.
+pub const ON_START: &str = "on_start";
+
+/// The timer method that the host calls with the members of the fsm's group, at first and after each change.
+pub const ON_MEMBERS: &str = "on_members";
+
+/// What a plugin with methods says of them. Members that this build does not know are passed over.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Schema {
+    pub methods: Vec<Method>,
+    /// The topics that the machine declares. It may use others.
+    #[serde(default)]
+    pub events: Vec<Topic>,
+}
+
+/// One method.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Method {
+    pub name: String,
+    pub kind: MethodKind,
+    /// For people.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub doc: String,
+    /// None if the machine does not say: it gets any arguments then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub params: Option<Vec<Parameter>>,
+    #[serde(default)]
+    pub result: Type,
+    /// It changes nothing before it refuses or waits, so that nothing has to be undone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub checks_first: bool,
+}
+
+/// Who calls a method.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MethodKind {
+    /// Clients through the log, and timers.
+    Command,
+    /// Clients; it changes nothing.
+    Query,
+    /// Only timers.
+    Timer,
+}
+
+/// One named parameter.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Parameter {
+    pub name: String,
+    #[serde(rename = "type", default)]
+    pub shape: Type,
+    /// It may be left out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub optional: bool,
+}
+
+/// A topic, or the beginning of several, and the type of their events.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Topic {
+    pub topic: String,
+    #[serde(rename = "type", default)]
+    pub shape: Type,
+}
+
+/// Why bytes are no schema.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SchemaError {
+    #[error("it has {0} bytes, at most {MAX_SCHEMA_BYTES} are allowed")]
+    TooLarge(usize),
+    #[error("{}", printable(.0))]
+    Malformed(String),
+    #[error(
+        "{0:?} is no name for a method or parameter: want 1 to {MAX_NAME_BYTES} of `a-z A-Z 0-9 _`, and no digit first"
+    )]
+    Name(String),
+    #[error("{0:?} stands twice: give each method, and each parameter of a method, its own name")]
+    Twice(String),
+    #[error("{0:?} is no topic: want printable text of 1 to {max} bytes", max = crate::MAX_TOPIC_BYTES)]
+    Topic(String),
+    #[error("only the host calls `{0}`: declare it as a timer's method, or give it another name")]
+    Hook(String),
+}
+
+/// Why a call does not fit the schema.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum BadCall {
+    #[error("there is no method {name:?}; there are {}", .known.join(", "))]
+    UnknownMethod { name: String, known: Vec<String> },
+    #[error("{method} has no parameter {name:?}; it has {}", listed(.known))]
+    UnknownParameter {
+        method: String,
+        name: String,
+        known: Vec<String>,
+    },
+    #[error("{method} needs the argument `{name}`, of type {wanted}")]
+    Missing {
+        method: String,
+        name: String,
+        wanted: String,
+    },
+    #[error("{method}: {mismatch}")]
+    Argument { method: String, mismatch: Mismatch },
+}
+
+fn listed(names: &[String]) -> String {
+    match names {
+        [] => "none".into(),
+        names => names.join(", "),
+    }
+}
+
+/// So much of a name that nobody knows is repeated in an error.
+fn shortened(name: &str) -> String {
+    name.chars().take(2 * MAX_NAME_BYTES).collect()
+}
+
+impl Schema {
+    /// Reads what a plugin has declared.
+    ///
+    /// # Errors
+    /// [`SchemaError`] says what is wrong with it.
+    pub fn decode(bytes: &[u8]) -> Result<Self, SchemaError> {
+        if bytes.len() > MAX_SCHEMA_BYTES {
+            return Err(SchemaError::TooLarge(bytes.len()));
+        }
+        let schema: Self =
+            serde_json::from_slice(bytes).map_err(|it| SchemaError::Malformed(it.to_string()))?;
+        check_names(schema.methods.iter().map(|it| &it.name))?;
+        for method in &schema.methods {
+            check_names(method.params.iter().flatten().map(|it| &it.name))?;
+            if [ON_START, ON_MEMBERS].contains(&&*method.name) && method.kind != MethodKind::Timer {
+                return Err(SchemaError::Hook(method.name.clone()));
+            }
+        }
+        match schema.events.iter().find(|it| !is_topic(it.topic.as_bytes())) {
+            Some(event) => Err(SchemaError::Topic(shortened(&event.topic))),
+            None => Ok(schema),
+        }
+    }
+
+    /// The method of this name, of any kind.
+    pub fn method(&self, name: &[u8]) -> Option<&Method> {
+        self.methods.iter().find(|it| it.name.as_bytes() == name)
+    }
+
+    /// The commands and queries.
+    pub fn public(&self) -> impl Iterator<Item = &Method> {
+        self.methods.iter().filter(|it| it.kind != MethodKind::Timer)
+    }
+
+    /// The command or query of this name.
+    ///
+    /// # Errors
+    /// Names those that there are.
+    pub fn find(&self, name: &str) -> Result<&Method, BadCall> {
+        let found = self.public().find(|it| it.name == name);
+        found.ok_or_else(|| BadCall::UnknownMethod {
+            name: shortened(name),
+            known: self.public().map(|it| it.name.clone()).collect(),
+        })
+    }
+}
+
+fn check_names<'a>(names: impl Iterator<Item = &'a String>) -> Result<(), SchemaError> {
+    let mut seen = BTreeSet::new();
+    for name in names {
+        let is_word = name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
+        let begins_well = name.starts_with(|it: char| !it.is_ascii_digit());
+        if !is_word || !begins_well || name.len() > MAX_NAME_BYTES {
+            return Err(SchemaError::Name(shortened(name)));
+        }
+        if !seen.insert(name) {
+            return Err(SchemaError::Twice(name.clone()));
+        }
+    }
+    Ok(())
+}
+
+impl Method {
+    /// Checks the arguments of a call.
+    ///
+    /// # Errors
+    /// The first that is unknown, missing or of another type.
+    pub fn check(&self, arguments: &Map<String, Value>) -> Result<(), BadCall> {
+        let Some(params) = &self.params else {
+            return Ok(());
+        };
+        let method = || self.name.clone();
+        let is_unknown = |name: &&String| params.iter().all(|it| it.name != **name);
+        if let Some(name) = arguments.keys().find(is_unknown) {
+            return Err(BadCall::UnknownParameter {
+                method: method(),
+                name: shortened(name),
+                known: params.iter().map(|it| it.name.clone()).collect(),
+            });
+        }
+        for Parameter {
+            name,
+            shape,
+            optional,
+        } in params
+        {
+            match arguments.get(name).map(|value| shape.check(value)) {
+                Some(Ok(())) => {}
+                Some(Err(mismatch)) => {
+                    let (method, mismatch) = (method(), mismatch.within(name));
+                    return Err(BadCall::Argument { method, mismatch });
+                }
+                None if *optional => {}
+                None => {
+                    return Err(BadCall::Missing {
+                        method: method(),
+                        name: name.clone(),
+                        wanted: shape.to_string(),
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Its signature, such as `push(job: string, tries?: integer) -> integer`.
+impl std::fmt::Display for Method {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let shown = |it: &Parameter| {
+            let mark = if it.optional { "?" } else { "" };
+            format!("{}{mark}: {}", it.name, it.shape)
+        };
+        let Some(params) = &self.params else {
+            return write!(f, "{}(...)", self.name);
+        };
+        let params: Vec<_> = params.iter().map(shown).collect();
+        write!(f, "{}({})", self.name, params.join(", "))?;
+        match self.result.primitive {
+            Some(Primitive::Null) => Ok(()),
+            _ => write!(f, " -> {}", self.result),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn decode(schema: &Value) -> Result<Schema, SchemaError> {
+        Schema::decode(schema.to_string().as_bytes())
+    }
+
+    fn shop() -> Schema {
+        let line = json!({"type": "object", "required": ["count"], "properties": {
+            "count": {"type": "integer", "minimum": 0}, "size": {"enum": ["s", "m"]}}});
+        let params = json!([
+            {"name": "lines", "type": {"type": "array", "items": line}},
+            {"name": "note", "optional": true, "type": {"anyOf": [{"type": "string"}, {"type": "null"}]}},
+        ]);
+        let methods = json!([
+            {"name": "order", "kind": "command", "params": params, "result": {"type": "integer"}},
+            {"name": "expire", "kind": "timer"},
+        ]);
+        decode(&json!({"methods": methods, "later": 1})).expect("a schema")
+    }
+
+    fn refusal(arguments: &Value) -> Option<String> {
+        let schema = shop();
+        let checked = schema.methods[0].check(arguments.as_object().expect("an object"));
+        checked.err().map(|it| it.to_string())
+    }
+
+    #[test]
+    fn a_wrong_argument_is_named_with_its_place_and_value() {
+        assert_eq!(refusal(&json!({"lines": [{"count": 1}], "note": null})), None);
+        for (arguments, said) in [
+            (json!({"line": []}), "order has no parameter \"line\"; it has lines, note"),
+            (json!({"lines": [{"count": -1}]}), "order: `lines[0].count` is -1: want integer of at least 0"),
+            (json!({"lines": [{"count": 1.5}]}), "order: `lines[0].count` is 1.5: want integer of at least 0"),
+            (json!({"lines": [{}]}), "order: `lines[0].count` is missing: want integer of at least 0"),
+            (json!({"lines": [{"count": 1, "size": "x"}]}), "order: `lines[0].size` is \"x\": want \"s\" | \"m\""),
+            (json!({"lines": [], "note": 3}), "order: `note` is 3: want string | null"),
+        ] {
+            assert_eq!(refusal(&arguments).as_deref(), Some(said));
+        }
+        assert!(refusal(&json!({})).is_some_and(|it| it.contains("needs the argument `lines`")));
+    }
+
+    #[test]
+    fn clients_do_not_find_the_methods_of_timers() {
+        let said = shop().find("expire").expect_err("not public").to_string();
+        assert_eq!(said, "there is no method \"expire\"; there are order");
+    }
+
+    #[test]
+    fn a_wrong_schema_is_refused() {
+        let with = |methods: Value| decode(&json!({ "methods": methods })).expect_err("wrong");
+        let command = |name: &str| json!({"name": name, "kind": "command"});
+        for name in ["", "1st", "a b", "a/b", &"a".repeat(65)] {
+            assert!(matches!(with(json!([command(name)])), SchemaError::Name(_)));
+        }
+        let twice = with(json!([command("a"), command("a")]));
+        assert_eq!(twice, SchemaError::Twice("a".into()));
+        assert!(matches!(with(json!([command(ON_START)])), SchemaError::Hook(_)));
+        assert!(matches!(with(json!(3)), SchemaError::Malformed(_)));
+        let large = Schema::decode(&vec![b' '; MAX_SCHEMA_BYTES + 1]);
+        assert!(matches!(large, Err(SchemaError::TooLarge(_))));
+    }
+}

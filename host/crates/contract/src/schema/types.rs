@@ -1,0 +1,238 @@
+//! Types of arguments, results and events: a small part of JSON Schema.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Number, Value};
+
+use crate::printable;
+
+/// Characters of a wrong value that an error repeats.
+const SHOWN: usize = 80;
+
+/// Parts of a value that one check looks at. Alternatives multiply the work, and a tenant writes both the type and the
+/// value. What is left unchecked is the machine's to refuse.
+const MAX_STEPS: u32 = 100_000;
+
+/// A set of JSON values; all of them if nothing is said.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Type {
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    pub primitive: Option<Primitive>,
+    /// The author's name for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
+    /// One of these values.
+    #[serde(rename = "enum", skip_serializing_if = "Vec::is_empty")]
+    pub values: Vec<Value>,
+    /// A value of one of these types.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub any_of: Vec<Self>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub minimum: Option<Number>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub maximum: Option<Number>,
+    /// The items of a list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub items: Option<Box<Self>>,
+    /// The items of a tuple, which has no others.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub prefix_items: Vec<Self>,
+    /// The fields of a record.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub properties: BTreeMap<String, Self>,
+    /// Those of them that must be there.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub required: Vec<String>,
+    /// The values of a map.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub additional_properties: Option<Box<Self>>,
+}
+
+/// The kinds of JSON values.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Primitive {
+    Null,
+    Boolean,
+    Integer,
+    Number,
+    String,
+    Array,
+    Object,
+}
+
+/// A value that is not of its type.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("`{}` is {found}: want {wanted}", printable(.path))]
+#[non_exhaustive]
+pub struct Mismatch {
+    /// The way to it, such as `lines[0].count`.
+    pub path: String,
+    pub found: String,
+    pub wanted: String,
+}
+
+impl Mismatch {
+    /// The same, as seen from what has the value under this name or index.
+    pub(super) fn within(mut self, step: &str) -> Self {
+        let is_field = !self.path.is_empty() && !self.path.starts_with('[');
+        let step: String = step.chars().take(SHOWN).collect();
+        self.path = format!("{step}{}{}", if is_field { "." } else { "" }, self.path);
+        self
+    }
+}
+
+/// A mismatch before it is put into words: most are those of alternatives, and are dropped.
+struct Miss<'a> {
+    wanted: &'a Type,
+    found: Option<&'a Value>,
+    /// From the value outwards.
+    steps: Vec<String>,
+}
+
+impl Miss<'_> {
+    fn within(mut self, step: String) -> Self {
+        self.steps.push(step);
+        self
+    }
+}
+
+impl Type {
+    /// Checks a value.
+    ///
+    /// # Errors
+    /// The first part of it that does not fit.
+    pub fn check(&self, value: &Value) -> Result<(), Mismatch> {
+        let mut left = MAX_STEPS;
+        self.walk(value, &mut left).map_err(|miss| {
+            let shown = |it: &Value| it.to_string().chars().take(SHOWN).collect();
+            let mismatch = Mismatch {
+                path: String::new(),
+                found: miss.found.map_or_else(|| "missing".into(), shown),
+                wanted: format!("{}{}", miss.wanted, miss.wanted.bounds()),
+            };
+            miss.steps.iter().fold(mismatch, |it, step| it.within(step))
+        })
+    }
+
+    fn walk<'a>(&'a self, value: &'a Value, left: &mut u32) -> Result<(), Miss<'a>> {
+        let cost = 1 + self.values.len() + self.required.len();
+        *left = left.saturating_sub(u32::try_from(cost).unwrap_or(u32::MAX));
+        if *left == 0 {
+            return Ok(());
+        }
+        let fits = self.primitive.is_none_or(|it| it.has(value))
+            && (self.values.is_empty() || self.values.contains(value))
+            && self.is_within_bounds(value)
+            && (self.any_of.is_empty() || self.any_of.iter().any(|it| it.walk(value, left).is_ok()));
+        match value {
+            _ if !fits => Err(self.miss(Some(value))),
+            Value::Array(items) if ![0, items.len()].contains(&self.prefix_items.len()) => {
+                Err(self.miss(Some(value)))
+            }
+            Value::Array(items) => self.walk_items(items, left),
+            Value::Object(fields) => self.walk_fields(fields, left),
+            _ => Ok(()),
+        }
+    }
+
+    fn walk_items<'a>(&'a self, items: &'a [Value], left: &mut u32) -> Result<(), Miss<'a>> {
+        let shapes = self.prefix_items.iter().chain(self.items.as_deref().into_iter().cycle());
+        for (at, (shape, item)) in shapes.zip(items).enumerate() {
+            let walked = shape.walk(item, left);
+            walked.map_err(|miss| miss.within(format!("[{at}]")))?;
+        }
+        Ok(())
+    }
+
+    fn walk_fields<'a>(
+        &'a self,
+        fields: &'a Map<String, Value>,
+        left: &mut u32,
+    ) -> Result<(), Miss<'a>> {
+        if let Some(name) = self.required.iter().find(|it| !fields.contains_key(*it)) {
+            let shape = self.properties.get(name).unwrap_or(self);
+            return Err(shape.miss(None).within(name.clone()));
+        }
+        *left = left.saturating_sub(u32::try_from(fields.len()).unwrap_or(u32::MAX));
+        for (name, field) in fields {
+            let shape = self.properties.get(name);
+            if let Some(shape) = shape.or(self.additional_properties.as_deref()) {
+                let walked = shape.walk(field, left);
+                walked.map_err(|miss| miss.within(name.clone()))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn miss<'a>(&'a self, found: Option<&'a Value>) -> Miss<'a> {
+        Miss {
+            wanted: self,
+            found,
+            steps: Vec::new(),
+        }
+    }
+
+    fn is_within_bounds(&self, value: &Value) -> bool {
+        let float = |bound: &Option<Number>| bound.as_ref().and_then(Number::as_f64);
+        value.as_f64().is_none_or(|number| {
+            float(&self.minimum).is_none_or(|least| number >= least)
+                && float(&self.maximum).is_none_or(|most| number <= most)
+        })
+    }
+
+    fn bounds(&self) -> String {
+        match (&self.minimum, &self.maximum) {
+            (Some(least), Some(most)) => format!(" from {least} to {most}"),
+            (Some(least), None) => format!(" of at least {least}"),
+            (None, Some(most)) => format!(" of at most {most}"),
+            (None, None) => String::new(),
+        }
+    }
+}
+
+impl Primitive {
+    fn has(self, value: &Value) -> bool {
+        match self {
+            Self::Null => value.is_null(),
+            Self::Boolean => value.is_boolean(),
+            // One beyond 64 bits is read as a float.
+            Self::Integer => value.as_f64().is_some_and(|it| it.fract() == 0.0),
+            Self::Number => value.is_number(),
+            Self::String => value.is_string(),
+            Self::Array => value.is_array(),
+            Self::Object => value.is_object(),
+        }
+    }
+}
+
+/// In a short notation like that of TypeScript, on one line.
+impl fmt::Display for Type {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fn joined<T: ToString>(all: impl IntoIterator<Item = T>, by: &str) -> String {
+            let all: Vec<_> = all.into_iter().map(|it| it.to_string()).collect();
+            all.join(by)
+        }
+        let field = |(name, shape): (&String, &Self)| {
+            let mark = if self.required.contains(name) { "" } else { "?" };
+            format!("{name}{mark}: {shape}")
+        };
+        let text = match (self.primitive, &self.items, &self.additional_properties) {
+            _ if !self.values.is_empty() => joined(&self.values, " | "),
+            _ if !self.any_of.is_empty() => joined(&self.any_of, " | "),
+            _ if !self.prefix_items.is_empty() => format!("[{}]", joined(&self.prefix_items, ", ")),
+            _ if !self.properties.is_empty() => {
+                format!("{{{}}}", joined(self.properties.iter().map(field), ", "))
+            }
+            (_, Some(item), _) => format!("list<{item}>"),
+            (.., Some(value)) => format!("map<{value}>"),
+            (Some(primitive), ..) => format!("{primitive:?}").to_lowercase(),
+            (None, ..) => "any".into(),
+        };
+        f.write_str(&printable(&text))
+    }
+}
