@@ -333,7 +333,7 @@ mutants! {
             "The session table is lost when a snapshot is installed."
             "host/crates/driver/src/fsm/replicated.rs":
                 "read_header(context, group, snapshot)?"
-                    => "(read_header(context, group, snapshot)?.0, Sessions::default())"
+                    => "read_header(context, group, snapshot).map(|(header, (_, tables))| (header, (Sessions::default(), tables)))?"
         SnapshotWithoutChain "snapshot-without-chain"
             "The outcome chain begins anew when a snapshot is installed."
             "host/crates/driver/src/fsm/replicated.rs":

@@ -45,6 +45,9 @@ features! {
     Monitor = "monitor",
     /// The directory may have a host name as the address of a node.
     HostNames = "host-names",
+    /// Plugins that import the interface `methods`, and with them timers, events and waiting; the limits `timer_bytes` and
+    /// `event_bytes`.
+    Methods = "methods",
 }
 
 impl Feature {

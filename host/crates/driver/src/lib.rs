@@ -10,6 +10,7 @@ pub mod addresses;
 pub mod directory;
 mod disk;
 pub mod divergence;
+pub mod events;
 pub mod features;
 pub mod fsm;
 mod hasher;
@@ -25,6 +26,7 @@ pub mod task;
 pub mod timekeeper;
 pub mod tokenless;
 mod trace;
+pub mod wakeups;
 
 // The first release had these here.
 #[doc(hidden)]

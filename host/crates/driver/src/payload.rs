@@ -3,6 +3,7 @@
 //! ```text
 //! kind u8 | version u8 | time u64 | seed [32] | body           all little-endian, unpadded
 //! Commands:          n u32 | n x (flags u8 | key [16] if 1 | caller if 2 | run if 4) | frame
+//!                    the flag 8 marks a tentative command
 //! caller:            len u8 | name
 //! run:               commands u32 | session [16] | since u64 | first u64 | acknowledged u64 | strict u8
 //! frame:             see `coracle_contract::write_commands`
@@ -11,6 +12,7 @@
 //! Epoch:             epoch u32
 //! Restore:           digest of the image [32] | fresh u8
 //! Skip:              index u64
+//! Timers:            n u8 | n x node u64
 //! ```
 //!
 //! The frame is built once, here, and goes unchanged to the wire, the log and the guest.
@@ -20,7 +22,7 @@ use std::fmt;
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes};
-use coracle_proto::Index;
+use coracle_proto::{Index, NodeId};
 
 use crate::task::Command;
 use crate::{Proposal, Run, Sequence};
@@ -51,10 +53,12 @@ const EPOCH: u8 = 7;
 const SKIP: u8 = 8;
 const EXPORT: u8 = 9;
 const REWIND: u8 = 10;
+const TIMERS: u8 = 11;
 
 const HAS_KEY: u8 = 1;
 const HAS_CALLER: u8 = 2;
 const BEGINS_RUN: u8 = 4;
+const IS_TENTATIVE: u8 = 8;
 
 /// Something large that an entry names by its digest. It is on a majority of the nodes before the entry
 /// is, and a replica without it stands still there.
@@ -117,6 +121,13 @@ pub enum Body {
     Export,
     /// The time of the group is that of this entry, also if it was later before. Only with the feature `clocks`.
     Rewind,
+    /// Fire the first of the timers that are due at the time of this entry. Each replica finds them in its own table, so
+    /// a leader that is behind or deposed can fire none twice. Only with the feature `methods`.
+    Timers {
+        /// The first members of the group, unless its log has changed them. No other entry names them, and a replica
+        /// that joins later must tell the machine the same.
+        founders: Vec<NodeId>,
+    },
 }
 
 impl Body {
@@ -135,6 +146,8 @@ impl Body {
 pub struct Batch {
     headers: Vec<CommandHeader>,
     runs: Vec<RunHeader>,
+    /// The ordinals of the tentative commands, ascending.
+    tentative: Vec<usize>,
     bodies: Vec<Range<usize>>,
     frame: Bytes,
 }
@@ -184,6 +197,11 @@ impl Batch {
         self.runs
             .get(at)
             .filter(|run| run.ordinals.start <= ordinal)
+    }
+
+    /// Whether the command at `ordinal` is [tentative](Proposal::Tentative).
+    pub fn is_tentative(&self, ordinal: usize) -> bool {
+        self.tentative.binary_search(&ordinal).is_ok()
     }
 
     /// Who gave the command at `ordinal`.
@@ -291,13 +309,12 @@ pub fn encode_proposals(time: u64, seed: [u8; 32], proposals: &[Proposal]) -> By
     out.put_u32_le(bodies.len() as u32);
     for proposal in proposals {
         match proposal {
-            Proposal::Command(it) => {
-                put_header(
-                    &mut out,
-                    it.key,
-                    it.caller.as_deref().map(str::as_bytes),
-                    None,
-                );
+            Proposal::Command(it) | Proposal::Tentative(it) => {
+                let (flags, caller) = (out.len(), it.caller.as_deref().map(str::as_bytes));
+                put_header(&mut out, it.key, caller, None);
+                if matches!(proposal, Proposal::Tentative(_)) {
+                    out[flags] |= IS_TENTATIVE;
+                }
             }
             Proposal::Run(run) => put_run(&mut out, run),
         }
@@ -350,7 +367,11 @@ fn put_batch(out: &mut Vec<u8>, batch: &Batch) {
             .run_of(ordinal)
             .filter(|run| run.ordinals.start == ordinal);
         let run = run.map(|run| (run.ordinals.len(), &run.sequence));
+        let flags = out.len();
         put_header(out, header.key, header.caller.as_deref(), run);
+        if batch.is_tentative(ordinal) {
+            out[flags] |= IS_TENTATIVE;
+        }
     }
     out.put_slice(&batch.frame);
 }
@@ -368,6 +389,7 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         Body::Skip { .. } => SKIP,
         Body::Export => EXPORT,
         Body::Rewind => REWIND,
+        Body::Timers { .. } => TIMERS,
     };
     let mut out = Vec::with_capacity(HEAD);
     put_head(&mut out, kind, time, seed);
@@ -382,6 +404,12 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
             out.put_u8(u8::from(*fresh));
         }
         Body::Skip { index } => out.put_u64_le(*index),
+        Body::Timers { founders } => {
+            let count = u8::try_from(founders.len()).unwrap_or(u8::MAX);
+            out.put_u8(count);
+            let nodes = founders.iter().take(count.into());
+            nodes.for_each(|node| out.put_u64_le(node.0));
+        }
         Body::Checkpoint | Body::Retire | Body::Export | Body::Rewind => {}
     }
     out.into()
@@ -457,6 +485,7 @@ pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
         REWIND => Body::Rewind,
         EPOCH => Body::Epoch(reader.u32()?),
         RETIRE => Body::Retire,
+        TIMERS => reader.timers()?,
         RESTORE => reader.restore()?,
         SKIP => Body::Skip {
             index: reader.u64()?,
@@ -475,7 +504,8 @@ fn put_head(out: &mut Vec<u8>, kind: u8, time: u64, seed: [u8; 32]) {
 }
 
 fn batch(payload: &Bytes, reader: &mut Reader<'_>) -> Result<Batch, PayloadError> {
-    let (headers, runs) = reader.headers()?;
+    let mut tentative = Vec::new();
+    let (headers, runs) = reader.headers(&mut tentative)?;
     let frame = payload.slice(reader.at..);
     reader.at = payload.len();
     let bodies = read_commands(&frame)?;
@@ -488,6 +518,7 @@ fn batch(payload: &Bytes, reader: &mut Reader<'_>) -> Result<Batch, PayloadError
     Ok(Batch {
         headers,
         runs,
+        tentative,
         bodies,
         frame,
     })
@@ -536,14 +567,15 @@ impl<'a> Reader<'a> {
         Ok((kind, self.u64()?, self.array()?))
     }
 
-    fn headers(&mut self) -> Result<(Vec<CommandHeader>, Vec<RunHeader>), PayloadError> {
+    fn headers(&mut self, tentative: &mut Vec<usize>) -> Result<(Vec<CommandHeader>, Vec<RunHeader>), PayloadError> {
         let count = self.u32()? as usize;
         // A count that cannot be true must not reserve memory.
         let mut headers = Vec::with_capacity(count.min(self.left() / MIN_COMMAND));
         let (mut runs, mut run_end) = (Vec::new(), 0);
         for ordinal in 0..count {
-            let (header, begins_run) = self.header()?;
-            if begins_run {
+            let (header, flags) = self.header()?;
+            tentative.extend((flags & IS_TENTATIVE != 0).then_some(ordinal));
+            if flags & BEGINS_RUN != 0 {
                 let run = self.run(ordinal)?;
                 if ordinal < run_end || run.ordinals.is_empty() || run.ordinals.end > count {
                     return Err(PayloadError::Run { ordinal });
@@ -572,11 +604,11 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// The header of a command, and whether a run begins with it.
-    fn header(&mut self) -> Result<(CommandHeader, bool), PayloadError> {
+    /// The header of a command, and its flags.
+    fn header(&mut self) -> Result<(CommandHeader, u8), PayloadError> {
         let offset = self.at;
         let [flags] = self.array()?;
-        if flags & !(HAS_KEY | HAS_CALLER | BEGINS_RUN) != 0 {
+        if flags & !(HAS_KEY | HAS_CALLER | BEGINS_RUN | IS_TENTATIVE) != 0 {
             return Err(PayloadError::Flags { flags, offset });
         }
         let mut header = CommandHeader::default();
@@ -587,7 +619,7 @@ impl<'a> Reader<'a> {
             let [length] = self.array()?;
             header.caller = Some(self.take(usize::from(length))?.to_vec());
         }
-        Ok((header, flags & BEGINS_RUN != 0))
+        Ok((header, flags))
     }
 
     fn spec(&mut self) -> Result<MachineSpec, PayloadError> {
@@ -603,6 +635,13 @@ impl<'a> Reader<'a> {
     fn restore(&mut self) -> Result<Body, PayloadError> {
         let (image, fresh) = (Digest(self.array()?), self.flag()?);
         Ok(Body::Restore { image, fresh })
+    }
+
+    fn timers(&mut self) -> Result<Body, PayloadError> {
+        let [count] = self.array()?;
+        let founders = (0..count).map(|_| self.u64().map(NodeId));
+        let founders = founders.collect::<Result<_, _>>()?;
+        Ok(Body::Timers { founders })
     }
 
     fn flag(&mut self) -> Result<bool, PayloadError> {

@@ -41,13 +41,16 @@ pub enum Proposal {
     Command(Command),
     /// Commands of a session.
     Run(Run),
+    /// A command that a node tries for a client that waits. If it comes to [`NotYet`](crate::task::Outcome::NotYet), its
+    /// key is not used up. Only with the feature `methods`.
+    Tentative(Command),
 }
 
 impl Proposal {
     /// What the guest gets.
     pub fn bodies(&self) -> &[Bytes] {
         match self {
-            Self::Command(command) => std::slice::from_ref(&command.body),
+            Self::Command(command) | Self::Tentative(command) => std::slice::from_ref(&command.body),
             Self::Run(run) => &run.bodies,
         }
     }
@@ -59,7 +62,7 @@ impl Proposal {
 
     pub(crate) fn session(&self) -> Option<[u8; 16]> {
         match self {
-            Self::Command(_) => None,
+            Self::Command(_) | Self::Tentative(_) => None,
             Self::Run(run) => Some(run.sequence.session),
         }
     }

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use coracle_contract::{Digest, Explanation, FailureClass, Reply};
+use coracle_contract::{Digest, Ending, Explanation, FailureClass, Reply};
 use coracle_proto::{ChangeRefusal, Index, LogId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
@@ -190,6 +190,10 @@ pub enum Outcome {
     },
     /// An operator had the entry skipped; it has no effect.
     Skipped,
+    /// A method has refused it for now: it may succeed after an event on this topic.
+    NotYet(Vec<u8>),
+    /// A machine with methods has no such method, or the arguments do not fit; in its own words.
+    BadCall(Vec<u8>),
 }
 
 /// A step of a host entry that can fail.
@@ -224,6 +228,17 @@ impl From<Reply> for Outcome {
         match reply {
             Reply::Ok(bytes) => Self::Ok(bytes.into()),
             Reply::Refused(bytes) => Self::Refused(bytes.into()),
+        }
+    }
+}
+
+impl From<&Ending> for Outcome {
+    fn from(ending: &Ending) -> Self {
+        match ending {
+            Ending::Ok(bytes) => Self::Ok(bytes.to_vec()),
+            Ending::Refused(bytes) => Self::Refused(bytes.to_vec()),
+            Ending::NotYet(topic) => Self::NotYet(topic.to_vec()),
+            Ending::BadCall(bytes) => Self::BadCall(bytes.to_vec()),
         }
     }
 }
@@ -327,4 +342,7 @@ pub enum Progress {
     Halted(String),
     /// As [`Halted`](Self::Halted), and no other replica may be given its snapshots.
     Quarantined(Quarantine),
+    /// When the next timer is due, in nanoseconds since the Unix epoch, if there is one. A leader then proposes
+    /// [`Body::Timers`](crate::payload::Body::Timers).
+    NextTimer(Option<u64>),
 }

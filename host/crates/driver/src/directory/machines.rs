@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coracle_contract::{
-    Digest, Environment, Fault, Image, Machine, MachineSpec, Machines, Pages, Source,
+    Digest, Environment, Fault, Image, Machine, MachineSpec, Machines, Pages, Schema, Source,
 };
 
 use super::machine::{Directory, DirectoryHandle};
@@ -25,6 +25,13 @@ impl NativeMachines {
 impl Machines for NativeMachines {
     fn has(&self, plugin: &Digest) -> bool {
         *plugin == MachineSpec::NATIVE || self.others.has(plugin)
+    }
+
+    fn schema(&self, spec: &MachineSpec) -> Result<Option<Arc<Schema>>, Fault> {
+        match spec.plugin {
+            MachineSpec::NATIVE => Ok(None),
+            _ => self.others.schema(spec),
+        }
     }
 
     fn fork(

@@ -4,18 +4,20 @@
 //! stops half way is simply applied again.
 
 use coracle_contract::{Environment, MachineSpec};
-use coracle_proto::{Entry, EntryKind, GroupId, Index, LogId};
+use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId, NodeId};
 
 use super::base::Base;
 use super::batch;
 use super::chain::Link;
 use super::checkpoint::{Checkpoint, Conclusion};
-use super::effects::Effects;
+use super::effects::{Change, Effects};
 use super::entries::{configuration, decode, environment, read};
+use super::firing;
 use super::guest::Guest;
 use super::instance::Instance;
 use super::lookahead::{Lookahead, can_be_skipped, skipped_by};
-use super::options::{WorkerContext, WorkerOptions};
+use super::methods;
+use super::options::{UNSHELVED_BYTES, WorkerContext, WorkerOptions};
 use super::outbox::Outbox;
 use super::replicated::{Phase, Replicated};
 use super::runs::EntryResult;
@@ -25,7 +27,9 @@ use super::status::{Mode, WorkerState, WorkerStatus};
 use super::stop::{Stop, Trouble};
 use super::totals::Totals;
 use super::trail::Unpublished;
-use super::verdict::Verdict;
+use super::state_file::read_header;
+use super::tables::Tables;
+use super::verdict::{Detour, Verdict};
 use crate::payload::{Batch, Body};
 use crate::task::{Answer, Doubt, Progress};
 use crate::{Floor, SnapshotRef};
@@ -45,6 +49,20 @@ pub(super) struct Applier {
     stuck: Option<Index>,
     totals: Totals,
     unpublished: Unpublished,
+    /// What the last entry has done to timers and events.
+    changes: Vec<Change>,
+}
+
+/// An entry whose calls are made and recorded.
+#[derive(Debug, Default)]
+struct Applied {
+    result: EntryResult,
+    /// None: a plain one.
+    link: Option<Link>,
+    /// The fuel of its calls, if the instance cannot tell.
+    fuel: Option<u64>,
+    /// What a rebuild needs for it beside the log.
+    extra_bytes: usize,
 }
 
 impl Applier {
@@ -64,6 +82,7 @@ impl Applier {
             stuck: None,
             totals: Totals::default(),
             unpublished: Unpublished::default(),
+            changes: Vec::new(),
             context,
         }
     }
@@ -94,6 +113,17 @@ impl Applier {
 
     pub(super) fn applied(&self) -> Index {
         self.replicated.applied()
+    }
+
+    /// What the last entry has done to timers and events, once.
+    pub(super) fn take_changes(&mut self) -> Vec<Change> {
+        std::mem::take(&mut self.changes)
+    }
+
+    /// When the next timer is due, and how many entries were to fire timers so far.
+    pub(super) fn next_timer(&self) -> (Option<u64>, u64) {
+        let tables = self.replicated.tables();
+        (tables.and_then(|it| it.timers().next()), self.totals.firings)
     }
 
     pub(super) fn is_stuck(&self) -> bool {
@@ -149,6 +179,8 @@ impl Applier {
             memory_bytes: guest.live().map_or(0, Instance::memory_bytes),
             asks_caller: guest.asks_caller(),
             mode: guest.mode(),
+            schema: guest.schema(),
+            tables: replicated.tables().map(Tables::status),
         }
     }
 
@@ -161,6 +193,8 @@ impl Applier {
         );
         let published = self.guest.published();
         published.publish_chain(&mut self.unpublished, commit, skipped);
+        let events = self.replicated.tables().map(Tables::events);
+        published.feed().publish(self.group, self.applied(), events);
         self.guest.publish(self.applied(), state);
     }
 
@@ -205,7 +239,20 @@ impl Applier {
         self.guest.rebuild(applied, link)
     }
 
+    /// Brings the events back that a sleep has left on the disk.
+    fn unshelve(&mut self) -> Result<(), Stop> {
+        let is_awake = self.guest.mode() != Mode::Asleep;
+        let events = self.replicated.events_mut();
+        let events = events.filter(|it| is_awake && it.are_shelved());
+        if let (Some(events), Some(snapshot)) = (events, self.snapshots.newest()) {
+            let (_, (_, tables)) = read_header(&self.context, self.group, snapshot)?;
+            events.unshelve(std::mem::take(tables.unwrap_or_default().events_mut()));
+        }
+        Ok(())
+    }
+
     fn ensure_live(&mut self) -> Result<(), Stop> {
+        self.unshelve()?;
         let revived = self.revive();
         revived.map_err(|trouble| trouble.unexpected(self.applied()))
     }
@@ -237,11 +284,12 @@ impl Applier {
 
     fn apply(&mut self, entry: &Entry, outbox: &mut Outbox) -> Result<(), Stop> {
         let mut time = self.replicated.time();
-        let (result, link) = match entry.kind {
-            EntryKind::Noop => (EntryResult::default(), Link::Plain),
+        self.changes.clear();
+        let applied = match entry.kind {
+            EntryKind::Noop => Applied::default(),
             EntryKind::Configuration => {
                 self.replicated.configure(configuration(entry)?);
-                (EntryResult::default(), Link::Plain)
+                Applied::default()
             }
             EntryKind::Normal => {
                 let payload = decode(entry)?;
@@ -250,10 +298,11 @@ impl Applier {
                 self.apply_body(entry.id(), &environment, &payload.body, outbox)?
             }
         };
-        let (index, bytes) = (entry.index, entry.payload.len());
+        let (index, bytes) = (entry.index, entry.payload.len() + applied.extra_bytes);
+        let (result, link) = (applied.result, applied.link.unwrap_or(Link::Plain));
         let head = self.replicated.settle(index, time, &result.verdicts, link);
         self.unpublished.heads.extend(head);
-        let fuel = self.guest.settle(index, time, bytes);
+        let fuel = self.guest.settle(index, time, bytes, applied.fuel);
         self.snapshots.count_entry(bytes, fuel);
         self.totals.count(&result.verdicts);
         self.totals.fuel += fuel;
@@ -271,11 +320,10 @@ impl Applier {
         environment: &Environment,
         body: &Body,
         outbox: &mut Outbox,
-    ) -> Result<(EntryResult, Link), Stop> {
+    ) -> Result<Applied, Stop> {
         let conclusion: Conclusion = match body {
-            Body::Commands(batch) => {
-                return Ok((self.apply_batch(position, environment, batch)?, Link::Plain));
-            }
+            Body::Commands(batch) => return self.apply_batch(position, environment, batch),
+            Body::Timers { founders } => return self.fire_timers(environment, founders),
             Body::Create(spec) => self.create(environment, spec)?.into(),
             Body::Checkpoint | Body::Export | Body::Epoch(_) | Body::Restore { .. } => {
                 self.checkpoint(position, environment, outbox).apply(body)?
@@ -295,10 +343,11 @@ impl Applier {
         let link = conclusion
             .saved
             .unwrap_or_else(|| self.replicated.link_of(body));
-        Ok((
-            EntryResult::single(conclusion.verdict, conclusion.explanation),
-            link,
-        ))
+        Ok(Applied {
+            result: EntryResult::single(conclusion.verdict, conclusion.explanation),
+            link: Some(link),
+            ..Applied::default()
+        })
     }
 
     /// The replicated state decides what is called, the guest makes the calls, and the state records their effects.
@@ -307,22 +356,83 @@ impl Applier {
         position: LogId,
         environment: &Environment,
         batch: &Batch,
-    ) -> Result<EntryResult, Stop> {
-        let plan = self.replicated.plan(batch);
-        let effects = if self.lookahead.skips(position.index) {
+    ) -> Result<Applied, Stop> {
+        let (plan, failures) = (self.replicated.plan(batch), self.replicated.failures());
+        let mut effects = if self.lookahead.skips(position.index) {
             // Whoever comes later should not have to know.
             self.snapshots.make_urgent();
             Effects::skipped(batch.len())
+        } else if let Some((tables, spec)) = self.replicated.tables().zip(self.replicated.spec()) {
+            let (commands, timers) = ((batch, &plan.calls()[..]), (tables.timers(), &spec.limits));
+            methods::call(&mut self.guest, environment, commands, timers, failures)?
         } else {
-            let failures = self.replicated.failures();
             batch::call(&mut self.guest, environment, batch, &plan.calls(), failures)?
         };
-        self.totals.fuel_of_failed += effects.fuel_of_failed;
+        let applied = self.record_changes(environment, &mut effects);
         let recorded = self.replicated.record(position, batch, plan, effects);
         self.totals.forgotten += recorded.forgotten as u64;
         self.guest
             .note_calls(position.index, recorded.detour, recorded.failed);
-        match (recorded.failed, self.guest.mode(), self.replicated.spec()) {
+        self.count_failures(recorded.failed);
+        Ok(Applied {
+            result: recorded.result,
+            ..applied
+        })
+    }
+
+    /// Fires the timers that are due at an entry which has named these founders.
+    fn fire_timers(&mut self, environment: &Environment, founders: &[NodeId]) -> Result<Applied, Stop> {
+        self.totals.firings += 1;
+        let Some((tables, spec)) = self.replicated.tables().zip(self.replicated.spec()) else {
+            return Ok(Applied::default());
+        };
+        let mut effects = if self.lookahead.skips(environment.index) {
+            self.snapshots.make_urgent();
+            firing::skip(environment, tables.timers())
+        } else {
+            let first = Configuration::initial(founders.iter().copied());
+            let logged = Some(self.replicated.configuration()).filter(|it| it.index > 0);
+            let timers = (tables.timers(), &spec.limits);
+            firing::fire(&mut self.guest, environment, timers, logged.unwrap_or(&first))?
+        };
+        let applied = self.record_changes(environment, &mut effects);
+        let extra_bytes = effects.fired.iter().map(|it| size_of_val(it) + it.frame.len()).sum();
+        let detour = Detour {
+            fired: (!effects.fired.is_empty()).then(|| effects.fired.into()),
+            ..Detour::default()
+        };
+        self.guest.note_calls(environment.index, detour, 0);
+        self.count_failures(effects.explained.len() as u32);
+        let result = EntryResult {
+            verdicts: effects.verdicts.into_iter().flatten().collect(),
+            explained: effects.explained,
+            runs: Vec::new(),
+        };
+        Ok(Applied {
+            result,
+            extra_bytes,
+            ..applied
+        })
+    }
+
+    /// Takes what the calls of an entry have done into the tables, and counts what they have cost.
+    fn record_changes(&mut self, environment: &Environment, effects: &mut Effects) -> Applied {
+        let wasted = effects.spent.map_or(0, |it| it.wasted);
+        self.totals.fuel_of_failed += effects.fuel_of_failed;
+        self.totals.fuel_of_undone += wasted;
+        self.totals.undone += effects.undone.len() as u64;
+        // A restart goes through these calls again.
+        self.snapshots.count_fuel(wasted);
+        self.changes = std::mem::take(&mut effects.changes);
+        Applied {
+            link: Some(self.replicated.record_changes(environment, &self.changes)),
+            fuel: effects.spent.map(|it| it.kept),
+            ..Applied::default()
+        }
+    }
+
+    fn count_failures(&mut self, failed: u32) {
+        match (failed, self.guest.mode(), self.replicated.spec()) {
             (0, ..) | (.., None) => {}
             (failed, Mode::Logical, _) => {
                 self.replicated.count_failures(failed);
@@ -334,7 +444,6 @@ impl Applier {
                 self.snapshots.count_fuel(fuel);
             }
         }
-        Ok(recorded.result)
     }
 
     fn create(&mut self, environment: &Environment, spec: &MachineSpec) -> Result<Verdict, Stop> {
@@ -344,6 +453,7 @@ impl Applier {
         match self.guest.begin(Base::new(spec, environment, None)) {
             Ok(_) => {
                 self.replicated.run(spec);
+                self.replicated.begin(environment, self.guest.schema().as_deref());
                 Ok(Verdict::DONE)
             }
             Err(Trouble::Guest(failure)) => {
@@ -428,8 +538,17 @@ impl Applier {
 
     /// Has an imaged guest that is idle give up its memory, or else asks for the checkpoint that this takes.
     pub(super) fn sleep(&mut self, outbox: &mut Outbox) {
-        if self.snapshots.unsaved() == 0 && !self.guest.sleep(self.snapshots.backlog()) {
+        if self.snapshots.unsaved() > 0 {
+            return;
+        }
+        self.changes = Vec::new();
+        let events = self.replicated.events_mut();
+        let large = events.filter(|it| it.bytes() > UNSHELVED_BYTES);
+        let is_saved = large.as_ref().is_none_or(|it| it.are_saved_at(self.snapshots.index()));
+        if !is_saved || !self.guest.sleep(self.snapshots.backlog()) {
             outbox.progress(Progress::CheckpointDue { urgent: false });
+        } else if let Some(events) = large {
+            events.shelve();
         }
     }
 

@@ -44,6 +44,8 @@ pub(super) enum Link {
     Image,
     /// Nothing, and a failure is hashed as engine epoch 1 has it.
     FirstEpoch,
+    /// The digest of what it has done to timers and events.
+    Effects(u64),
 }
 
 impl Link {
@@ -85,6 +87,10 @@ impl Chain {
         match link {
             Link::Plain => self.push(index, verdicts, None),
             Link::State(digest) => self.push(index, verdicts, Some(&digest)),
+            Link::Effects(digest) => {
+                let digest = Hasher::digest(&[&digest.to_le_bytes()]);
+                self.push(index, verdicts, Some(&digest));
+            }
             Link::Image => self.push_history_point(index),
             Link::FirstEpoch => self.push_in_first_epoch(index, verdicts),
         }
@@ -213,6 +219,8 @@ fn hash_outcome(hasher: &mut Hasher, outcome: &Outcome) {
             hash_bytes(hasher, 0, message);
         }
         Outcome::Skipped => hasher.update([5]),
+        Outcome::NotYet(topic) => hash_bytes(hasher, 6, topic),
+        Outcome::BadCall(bytes) => hash_bytes(hasher, 7, bytes),
     }
 }
 

@@ -8,6 +8,7 @@ use coracle_contract::{Digest, Environment, Explanation, MachineSpec};
 use coracle_proto::{GroupId, LogId};
 
 use super::ancestry::Ancestry;
+use super::attempts;
 use super::base::{Base, Made};
 use super::chain::Link;
 use super::guest::Guest;
@@ -151,14 +152,26 @@ impl Checkpoint<'_> {
         if !self.context.machines.has(&new.plugin) {
             return Err(Stop::PluginMissing(new.plugin).into());
         }
+        let mut next = self.replicated.clone();
         if self.changes_only_limits(old, new) {
+            next.activate(self.position.index, new);
             let frozen = Frozen::behind(self.environment, self.guest.freeze()?);
-            let save = self.save_of(new, frozen, self.replicated.clone(), self.guest.ancestry());
+            let save = self.save_of(new, frozen, next, self.guest.ancestry());
             return self.begin_from_image(save).map(Into::into);
         }
-        match self.save_logical(new) {
+        let schema = self.context.machines.schema(new);
+        let schema = schema.map_err(|fault| Trouble::of(Step::Restore, fault))?;
+        let timers = next.tables().map_or(0, |it| it.timers().len());
+        if schema.is_none() && timers > 0 {
+            return Err(has_timers(timers).into());
+        }
+        // The commands of a machine with methods mean nothing without its tables.
+        let may_replay = schema.is_none() && next.tables().is_none();
+        next.begin(self.environment, schema.as_deref());
+        next.activate(self.position.index, new);
+        match self.save_logical_with(new, next) {
             // New limits are good for nothing if not for a checkpoint.
-            Err(Trouble::Guest(it)) if it.step == Step::Snapshot && old.limits == new.limits => {
+            Err(Trouble::Guest(it)) if it.step == Step::Snapshot && old.limits == new.limits && may_replay => {
                 self.activate_by_tail(new, it)
             }
             saved => saved.map(Into::into),
@@ -206,7 +219,14 @@ impl Checkpoint<'_> {
         let mut upload = Upload::open(&*self.context.snapshots, digest, spec)?;
         self.save_until(0)?;
         let mut next = self.replicated.clone();
-        next.replace_keys(upload.keys()?);
+        let (keys, tables) = upload.remembered(next.tables().is_some())?;
+        let needed = tables.as_ref().map_or(0, |it| it.timers().bytes());
+        if needed > spec.limits.timer_bytes {
+            return Err(too_many_timers(spec, needed).into());
+        }
+        next.replace_keys(keys);
+        next.replace_tables(self.position.index, tables);
+        next.begin(self.environment, self.guest.schema().as_deref());
         let is_imaged = self.guest.mode() != Mode::Logical;
         if let Some(image) = upload.only_image(&*self.context.machines, spec, is_imaged)? {
             let frozen = Frozen::behind(self.environment, image);
@@ -217,32 +237,37 @@ impl Checkpoint<'_> {
         let snapshot = self
             .snapshots
             .write(&header, &next, |file| upload.copy_state(limit, file))?;
-        let link = self.begin_from_logical(&header, snapshot)?;
-        *self.replicated = next;
-        Ok(link)
+        self.begin_from_logical(&header, snapshot, next)
     }
 
     /// Saves the logical form and goes on from it, as `spec`.
     pub(super) fn save_logical(&mut self, spec: &MachineSpec) -> Result<Link, Trouble> {
+        self.save_logical_with(spec, self.replicated.clone())
+    }
+
+    /// The same, with this in the place of what is replicated.
+    fn save_logical_with(&mut self, spec: &MachineSpec, next: Replicated) -> Result<Link, Trouble> {
         // Whether images are written yet is this replica's own affair, and must decide nothing.
         self.save_until(0)?;
-        let header = self.header(self.replicated, spec);
-        let snapshot = self.snapshots.write(&header, self.replicated, |file| {
+        let header = self.header(&next, spec);
+        let snapshot = self.snapshots.write(&header, &next, |file| {
             self.guest.write_state(self.environment, spec, file)
         })?;
-        self.begin_from_logical(&header, snapshot)
+        self.begin_from_logical(&header, snapshot, next)
     }
 
     fn begin_from_logical(
         &mut self,
         header: &SnapshotHeader,
         snapshot: SnapshotRef,
+        next: Replicated,
     ) -> Result<Link, Trouble> {
         let begun = self.guest.begin(Base::of(header, &snapshot));
         let Made::Restored(digest) = begun.inspect_err(|_| self.snapshots.discard(&snapshot))?
         else {
             unreachable!("invariant: it was restored from the logical form");
         };
+        *self.replicated = next;
         self.replicated.run(&header.spec);
         self.snapshots.accept(header, snapshot, self.outbox);
         Ok(Link::State(digest))
@@ -300,6 +325,27 @@ impl Checkpoint<'_> {
             is_export: false,
             ancestry,
         }
+    }
+}
+
+/// The refusal of a plugin without methods, which no timer could call.
+fn has_timers(count: usize) -> GuestFailure {
+    let words = format!("it has no methods, and the fsm has {count} timers: have the machine cancel them first");
+    GuestFailure {
+        step: Step::Restore,
+        class: None,
+        detail: (&*words).into(),
+        message: words.into_bytes(),
+    }
+}
+
+fn too_many_timers(spec: &MachineSpec, needed: u64) -> GuestFailure {
+    let failure = attempts::too_many_timers(&spec.limits, needed);
+    GuestFailure {
+        step: Step::Restore,
+        class: Some(failure.class),
+        message: Vec::new(),
+        detail: failure.detail,
     }
 }
 

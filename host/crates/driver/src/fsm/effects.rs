@@ -1,9 +1,10 @@
 //! What comes of calls into the guest, as values. A call changes nothing of the host by itself: its [`Output`] counts only
 //! if it is added to the [`Effects`] of its entry, and a call that is repeated drops it.
 
-use coracle_contract::{Explanation, FailureClass, Reply};
+use bytes::Bytes;
+use coracle_contract::{Effect, Ending, Explanation, FailureClass, Reply, Returned};
 
-use super::verdict::{Explained, Verdict};
+use super::verdict::{Call, Explained, Verdict};
 use crate::task::Outcome;
 
 /// What came of one call that succeeded.
@@ -23,7 +24,33 @@ pub(super) struct Failure {
     pub(super) fuel: u64,
 }
 
-/// What came of all calls for one batch.
+/// What an entry does to the tables of a machine with methods.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Change {
+    /// A timer has fired. The effects of its method follow.
+    Fired {
+        command: Bytes,
+        /// What its time was set to, in nanoseconds since the Unix epoch.
+        due: u64,
+        outcome: Outcome,
+    },
+    /// An effect of the command or timer with this ordinal in the entry.
+    Effect(usize, Effect),
+}
+
+/// What the calls of an entry into a machine with methods have cost. The same on every replica.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Spent {
+    /// The fuel of the calls that were kept.
+    pub(super) kept: u64,
+    /// The fuel of those that were undone.
+    pub(super) wasted: u64,
+    /// How many were undone or have failed.
+    pub(super) undone: u32,
+}
+
+/// What came of all calls for one entry.
 #[derive(Debug)]
 pub(super) struct Effects {
     /// One for each command of the batch; `None`: it was in no call.
@@ -32,6 +59,15 @@ pub(super) struct Effects {
     /// Each command had a call of its own, although the guest takes several at once.
     pub(super) one_by_one: bool,
     pub(super) fuel_of_failed: u64,
+    /// The rest is only of machines with methods: what their tables are to take in, in its order.
+    pub(super) changes: Vec<Change>,
+    /// The commands whose calls were undone, though they have not failed; ascending.
+    pub(super) undone: Vec<usize>,
+    /// The first command of each call that was kept.
+    pub(super) calls: Vec<usize>,
+    /// The calls for timers that were kept.
+    pub(super) fired: Vec<Call>,
+    pub(super) spent: Option<Spent>,
 }
 
 impl Effects {
@@ -42,6 +78,11 @@ impl Effects {
             explained: Explained::new(),
             one_by_one: false,
             fuel_of_failed: 0,
+            changes: Vec::new(),
+            undone: Vec::new(),
+            calls: Vec::new(),
+            fired: Vec::new(),
+            spent: None,
         }
     }
 
@@ -57,6 +98,22 @@ impl Effects {
         for (&ordinal, reply) in ordinals.iter().zip(output.replies) {
             self.verdicts[ordinal] = Some(Verdict::Applied(reply.into()));
         }
+    }
+
+    /// Adds what a machine with methods has returned for these commands, in a call that is kept.
+    pub(super) fn add_returned(&mut self, ordinals: &[usize], returned: Vec<Returned>) {
+        self.calls.extend(ordinals.first());
+        for (&ordinal, returned) in ordinals.iter().zip(returned) {
+            self.verdicts[ordinal] = Some(Verdict::Applied((&returned.ending).into()));
+            let effects = returned.effects.into_iter();
+            self.changes.extend(effects.map(|it| Change::Effect(ordinal, it)));
+        }
+    }
+
+    /// Adds a command that has ended like this in a call that was undone.
+    pub(super) fn add_undone(&mut self, ordinal: usize, ending: &Ending) {
+        self.verdicts[ordinal] = Some(Verdict::Applied(ending.into()));
+        self.undone.push(ordinal);
     }
 
     /// Adds a command that has failed in a call of its own.

@@ -7,19 +7,19 @@
 
 use std::sync::Arc;
 
-use coracle_contract::{Digest, Environment, Image, MachineSpec};
+use coracle_contract::{Digest, Environment, Image, MachineSpec, Returned, Schema};
 use coracle_proto::{GroupId, Index};
 
 use super::ancestry::Ancestry;
 use super::base::{Base, Made};
 use super::effects::{Failure, Output};
 use super::instance::{Frozen, Instance};
-use super::options::{Backlog, SMALL_BYTES, WorkerContext, WorkerOptions};
+use super::options::{Backlog, MAX_CALM_FREEZES, SMALL_BYTES, WorkerContext, WorkerOptions};
 use super::shared::Published;
 use super::state_file::StateSource;
 use super::status::{Mode, WorkerState};
 use super::stop::{GuestFailure, Stop, Trouble};
-use super::verdict::{Detour, Detours};
+use super::verdict::{Call, Detour, Detours};
 use crate::payload::Batch;
 use crate::task::Step;
 use crate::{SnapshotRef, SnapshotWriter};
@@ -38,10 +38,13 @@ pub(super) struct Guest {
     frozen: Option<Frozen>,
     /// What was applied since that image.
     unfrozen: Backlog,
+    /// How many freezes were due since a call last failed or was undone.
+    calm_freezes: u32,
     ancestry: Ancestry,
     mode: Mode,
     /// `None` before there was an instance.
     asks_caller: Option<bool>,
+    schema: Option<Arc<Schema>>,
     /// How many histories it has begun itself.
     beginnings: u64,
     published: Published,
@@ -57,9 +60,11 @@ impl Guest {
             live: None,
             frozen: None,
             unfrozen: Backlog::default(),
+            calm_freezes: 0,
             ancestry: Ancestry::default(),
             mode: Mode::Logical,
             asks_caller: None,
+            schema: None,
             beginnings: 0,
             published: Published::default(),
         }
@@ -88,6 +93,11 @@ impl Guest {
 
     pub(super) fn asks_caller(&self) -> Option<bool> {
         self.asks_caller
+    }
+
+    /// The methods of its last instance, if that had any.
+    pub(super) fn schema(&self) -> Option<Arc<Schema>> {
+        self.schema.clone()
     }
 
     pub(super) fn beginnings(&self) -> u64 {
@@ -182,6 +192,7 @@ impl Guest {
             false => Mode::Logical,
         };
         self.asks_caller = Some(instance.asks_caller());
+        self.schema = instance.schema().cloned();
         self.live = Some(instance);
     }
 
@@ -241,7 +252,7 @@ impl Guest {
     ) -> Result<Result<Output, Failure>, Stop> {
         let live = self.live_to("call")?;
         let before = live.fuel_used();
-        let GuestFailure { class, detail, .. } = match live.apply(environment, batch, ordinals) {
+        let failure = match live.apply(environment, batch, ordinals) {
             Ok(output) if output.replies.len() == ordinals.len() => return Ok(Ok(output)),
             Ok(Output { replies }) => {
                 let detail = format!("{} replies to {} commands", replies.len(), ordinals.len());
@@ -250,17 +261,48 @@ impl Guest {
             Err(Trouble::Guest(failure)) => failure,
             Err(Trouble::Stop(stop)) => return Err(stop),
         };
+        let fuel = live.fuel_used().saturating_sub(before);
+        self.lose(failure, fuel).map(Err)
+    }
+
+    /// One call into a machine with methods: what it has returned, and its fuel. The instance is gone if it fails.
+    pub(super) fn call_methods(
+        &mut self,
+        environment: &Environment,
+        call: &Call,
+    ) -> Result<Result<(Vec<Returned>, u64), Failure>, Stop> {
+        let live = self.live_to("call")?;
+        let before = live.fuel_used();
+        let called = live.call_methods(environment, call);
+        let fuel = live.fuel_used().saturating_sub(before);
+        match called {
+            Ok(returned) => Ok(Ok((returned, fuel))),
+            Err(Trouble::Guest(failure)) => self.lose(failure, fuel).map(Err),
+            Err(Trouble::Stop(stop)) => Err(stop),
+        }
+    }
+
+    /// Drops the instance that a failed call has poisoned.
+    fn lose(&mut self, failure: GuestFailure, fuel: u64) -> Result<Failure, Stop> {
+        let GuestFailure { class, detail, .. } = failure;
         let Some(class) = class else {
             return Err(Stop::Host(format!("apply: unclassified error: {detail}")));
         };
-        let fuel = live.fuel_used().saturating_sub(before);
-        // The failure has poisoned it.
         drop(self.live.take());
-        Ok(Err(Failure {
+        self.calm_freezes = 0;
+        Ok(Failure {
             class,
             detail,
             fuel,
-        }))
+        })
+    }
+
+    /// Drops the instance, whose last call is to be undone.
+    pub(super) fn abandon(&mut self) {
+        self.calm_freezes = 0;
+        if let Some(live) = self.live.take() {
+            live.abandon();
+        }
     }
 
     fn live_to(&mut self, what: &str) -> Result<&mut Instance, Stop> {
@@ -290,12 +332,14 @@ impl Guest {
         }
     }
 
-    /// Ends the entry at `index`, which has so many bytes. Answers the fuel that it has used.
-    pub(super) fn settle(&mut self, index: Index, time: u64, bytes: usize) -> u64 {
+    /// Ends the entry at `index`, which has so many bytes. Answers the fuel that it has used. `kept`: that fuel, if its
+    /// calls were made on several instances.
+    pub(super) fn settle(&mut self, index: Index, time: u64, bytes: usize, kept: Option<u64>) -> u64 {
         let fuel = self.live.as_mut().map_or(0, |live| {
             live.reach(index, time);
             live.take_fuel()
         });
+        let fuel = kept.unwrap_or(fuel);
         self.unfrozen.add_entry(bytes, fuel);
         fuel
     }
@@ -344,11 +388,13 @@ impl Guest {
             return Ok(());
         };
         let options = self.context.options.for_memory(live.memory_bytes());
+        let options = options.after_calm(self.calm_freezes);
         if self.frozen.is_none()
             || options.freezes_after(&self.unfrozen)
             || live.touched_pages() > options.freeze_pages
         {
             self.freeze()?;
+            self.calm_freezes = MAX_CALM_FREEZES.min(self.calm_freezes + 1);
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coracle_contract::{
-    Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Reply, Sink, Source,
+    Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Reply, Returned, Schema, Sink, Source,
 };
 use coracle_proto::{Entry, EntryKind, GroupId, Index};
 
@@ -11,8 +11,8 @@ use super::effects::Output;
 use super::entries::{decode, environment, read};
 use super::options::WorkerContext;
 use super::state_file::StateSink;
-use super::stop::{Stop, Trouble};
-use super::verdict::{Detour, Detours};
+use super::stop::{GuestFailure, Stop, Trouble};
+use super::verdict::{Call, Detour, Detours};
 use crate::SnapshotWriter;
 use crate::payload::{Batch, Body};
 use crate::task::Step;
@@ -26,6 +26,7 @@ pub(super) struct Instance {
     time: u64,
     /// Fuel that it had used when that was last taken.
     fuel_taken: u64,
+    schema: Option<Arc<Schema>>,
 }
 
 /// An image, and where in the log it was taken.
@@ -82,6 +83,7 @@ impl Instance {
 
     fn new(machine: Box<dyn Machine>, at: Index, time: u64) -> Self {
         Self {
+            schema: machine.schema(),
             machine,
             at,
             time,
@@ -113,8 +115,13 @@ impl Instance {
         self.machine.is_imaged()
     }
 
+    /// Its methods, if it has any.
+    pub(super) fn schema(&self) -> Option<&Arc<Schema>> {
+        self.schema.as_ref()
+    }
+
     pub(super) fn asks_caller(&self) -> bool {
-        self.machine.asks_caller()
+        self.machine.asks_caller() || self.schema.is_some()
     }
 
     pub(super) fn memory_bytes(&self) -> u64 {
@@ -161,6 +168,21 @@ impl Instance {
         Ok(Output { replies })
     }
 
+    /// One call into a machine with methods.
+    pub(super) fn call_methods(
+        &mut self,
+        environment: &Environment,
+        call: &Call,
+    ) -> Result<Vec<Returned>, Trouble> {
+        let returned = self.machine.call(environment, &call.frame, call.origin.clone());
+        returned.map_err(|fault| Trouble::of(Step::Apply, fault))
+    }
+
+    /// Ends it, because its last call is to be undone.
+    pub(super) fn abandon(mut self) {
+        self.machine.abandon();
+    }
+
     /// Repeats the calls for the entries up to `through` that succeeded the first time, and drops their output.
     pub(super) fn replay(
         &mut self,
@@ -185,6 +207,9 @@ impl Instance {
             if let Body::Commands(batch) = &payload.body {
                 self.repeat_batch(&environment, batch, detour)?;
             }
+            for call in detour.and_then(|it| it.fired.as_deref()).unwrap_or_default() {
+                self.repeat_call(&environment, call)?;
+            }
         }
         self.at = entry.index;
         Ok(())
@@ -205,12 +230,24 @@ impl Instance {
         let ordinals: Vec<_> = (0..batch.len())
             .filter(|ordinal| detour.left_out.binary_search(ordinal).is_err())
             .collect();
+        if self.schema.is_some() {
+            let mut calls = ordinals.chunk_by(|_, next| detour.breaks.binary_search(next).is_err());
+            return calls.try_for_each(|it| self.repeat_call(environment, &Call::of_clients(batch, it)));
+        }
         let per_call = match detour.one_by_one || asks_caller {
             true => 1,
             false => batch.len(),
         };
         let mut calls = ordinals.chunks(per_call);
         calls.try_for_each(|ordinals| self.apply(environment, batch, ordinals).map(drop))
+    }
+
+    fn repeat_call(&mut self, environment: &Environment, call: &Call) -> Result<(), Trouble> {
+        match self.call_methods(environment, call)?.iter().any(|it| it.needs_undo) {
+            // Only another plugin does that, which is given the commands of the one before.
+            true => Err(GuestFailure::bad_result(Step::Apply, "it refuses a command that was applied").into()),
+            false => Ok(()),
+        }
     }
 
     /// Answers a query, which may change its memory: never on the instance that applies.

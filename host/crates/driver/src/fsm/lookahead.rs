@@ -116,6 +116,7 @@ pub(super) fn can_be_skipped(entry: &Entry) -> bool {
     let payload = decode(entry).ok();
     payload.is_some_and(|payload| match payload.body {
         Body::Commands(_)
+        | Body::Timers { .. }
         | Body::Checkpoint
         | Body::Export
         | Body::Epoch(_)

@@ -17,6 +17,7 @@
 
 mod ancestry;
 mod applier;
+mod attempts;
 mod base;
 mod batch;
 mod chain;
@@ -24,6 +25,7 @@ mod checkpoint;
 mod convert;
 mod effects;
 mod entries;
+mod firing;
 mod freshness;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../../tests/fuzz/entries/driver.rs"]
@@ -36,6 +38,7 @@ mod keys;
 mod label;
 mod lock;
 mod lookahead;
+mod methods;
 mod options;
 mod outbox;
 mod plan;
@@ -52,6 +55,8 @@ mod solo;
 mod state_file;
 mod status;
 mod stop;
+mod tables;
+mod timers;
 mod totals;
 mod trail;
 mod upload;
@@ -60,6 +65,7 @@ mod worker;
 
 pub use chain::{CHAIN_INTERVAL, CHAIN_KEPT, ChainHead};
 pub use convert::{ConvertError, convert};
+pub use effects::Change;
 pub use freshness::Freshness;
 pub use header::{HeaderError, ImageSummary, SNAPSHOT_FORMAT, SessionSummary, SnapshotHeader};
 pub use label::Label;
@@ -74,6 +80,8 @@ pub use shared::Published;
 pub use solo::{Applied, Solo, SoloError};
 pub use state_file::read_label;
 pub use status::{Mode, WorkerState, WorkerStatus};
+pub use tables::TableStatus;
+pub use timers::{TimerFailure, TimerStatus};
 pub use totals::Totals;
 pub use worker::Worker;
 

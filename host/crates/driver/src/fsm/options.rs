@@ -38,6 +38,33 @@ pub const MAX_FAILURES: u32 = 64;
 /// Bytes of a guest's own error that are replicated; the rest is cut off. Part of the semantics.
 pub(super) const MAX_MESSAGE_BYTES: usize = 4 << 10;
 
+/// What one timer counts beside the bytes of its command. Part of the semantics, like the next five.
+pub(super) const TIMER_OVERHEAD: u64 = 128;
+
+/// Timers that one entry fires at most. It also ends once they have used the fuel of one command.
+pub(super) const FIRED_AT_ONCE: usize = 2048;
+
+/// Or once their commands, results and effects have so many bytes.
+pub(super) const FIRED_BYTES: usize = 1 << 20;
+
+/// Or once so many of them were undone.
+pub(super) const FIRED_UNDONE: u32 = 16;
+
+/// The last so many timers that have fired without success are remembered.
+pub(super) const KEPT_TIMER_FAILURES: usize = 8;
+
+/// With so many bytes of the method's name, and of the machine's words.
+pub(super) const TIMER_TEXT_BYTES: usize = 200;
+
+/// An fsm sleeps with so many bytes of events in memory, rather than take a checkpoint for them.
+pub(super) const UNSHELVED_BYTES: u64 = 16 << 10;
+
+/// While no call fails or is undone, each of so many freezes doubles the pages that may be touched until the next.
+pub(super) const MAX_CALM_FREEZES: u32 = 6;
+
+/// The first so many of them also double the work that a failed call may have to repeat.
+const MAX_CALM_WORK: u32 = 2;
+
 /// History points that may wait for their files. At a further one the worker stands still, and writes.
 pub(super) const MAX_SAVES: usize = 2;
 
@@ -136,6 +163,21 @@ impl WorkerOptions {
             freeze_bytes: self.freeze_bytes.saturating_mul(steps),
             freeze_fuel: self.freeze_fuel.saturating_mul(steps),
             freeze_pages: self.freeze_pages.saturating_mul(steps),
+            ..self
+        }
+    }
+
+    /// Those for an instance that was frozen so many times since a call last failed or was undone. Pages are copied only
+    /// for the sake of the next such call.
+    pub(super) fn after_calm(self, freezes: u32) -> Self {
+        // The first freeze comes with the instance.
+        let doublings = freezes.saturating_sub(1);
+        let work = 1 << doublings.min(MAX_CALM_WORK);
+        Self {
+            freeze_entries: self.freeze_entries.saturating_mul(work),
+            freeze_bytes: self.freeze_bytes.saturating_mul(work),
+            freeze_fuel: self.freeze_fuel.saturating_mul(work.min(2)),
+            freeze_pages: self.freeze_pages.saturating_mul(1 << doublings),
             ..self
         }
     }

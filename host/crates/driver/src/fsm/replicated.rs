@@ -1,11 +1,11 @@
 //! What all replicas have alike at an index, beside the guest's own state. It follows from the log and the effects of
 //! calls alone, and a snapshot saves and installs it as one value.
 
-use coracle_contract::{Digest, Environment, MachineSpec, is_first_epoch};
+use coracle_contract::{Digest, Environment, MachineSpec, Schema, is_first_epoch};
 use coracle_proto::{Configuration, GroupId, Index, LogId};
 
 use super::chain::{Chain, ChainHead, Link};
-use super::effects::Effects;
+use super::effects::{Change, Effects};
 use super::header::{SessionSummary, SnapshotHeader};
 use super::keys::{Keyed, Keys};
 use super::label::Label;
@@ -15,7 +15,9 @@ use super::runs::EntryResult;
 use super::sessions::Sessions;
 use super::state_file::{read_header, write_sessions};
 use super::stop::{GuestFailure, Stop};
+use super::tables::Tables;
 use super::verdict::{Detour, Verdict};
+use crate::events::Events;
 use crate::payload::{Batch, Body};
 use crate::task::Outcome;
 use crate::{SnapshotRef, SnapshotWriter};
@@ -30,6 +32,8 @@ pub(super) struct Replicated {
     time: u64,
     configuration: Configuration,
     sessions: Sessions,
+    /// Only if the machine has methods.
+    tables: Option<Tables>,
     chain: Chain,
     /// The last entry of a snapshot, whose link the chain lacks until the logical form was read.
     unlinked: Option<Index>,
@@ -74,6 +78,7 @@ impl Replicated {
             time: 0,
             configuration,
             sessions: Sessions::default(),
+            tables: None,
             chain: Chain::new(),
             unlinked: None,
             failures: 0,
@@ -87,7 +92,7 @@ impl Replicated {
         group: GroupId,
         snapshot: &SnapshotRef,
     ) -> Result<(Self, SnapshotHeader), Stop> {
-        let (header, sessions) = read_header(context, group, snapshot)?;
+        let (header, (sessions, tables)) = read_header(context, group, snapshot)?;
         let (applied, mut chain) = (header.last.index, header.chain.clone());
         if header.image.is_some() {
             chain.push_history_point(applied);
@@ -98,6 +103,7 @@ impl Replicated {
             time: header.environment.time,
             configuration: header.configuration.clone(),
             sessions,
+            tables,
             chain,
             unlinked: header.image.is_none().then_some(applied),
             failures: 0,
@@ -135,7 +141,7 @@ impl Replicated {
         writer: &mut dyn SnapshotWriter,
         label: Option<Label>,
     ) -> Result<(), Stop> {
-        write_sessions(writer, &self.sessions, label)
+        write_sessions(writer, (&self.sessions, self.tables()), label)
     }
 
     pub(super) fn phase(&self) -> &Phase {
@@ -181,7 +187,49 @@ impl Replicated {
 
     /// Memory that the tables take.
     pub(super) fn bytes(&self) -> usize {
-        self.sessions.bytes()
+        self.sessions.bytes() + self.tables().map_or(0, Tables::bytes) as usize
+    }
+
+    /// The timers and events, if the machine has methods.
+    pub(super) fn tables(&self) -> Option<&Tables> {
+        self.tables.as_ref()
+    }
+
+    /// For a sleep, in which they are not in memory.
+    pub(super) fn events_mut(&mut self) -> Option<&mut Events> {
+        self.tables.as_mut().map(Tables::events_mut)
+    }
+
+    /// A plugin with this schema, or without methods, begins at the entry with this environment.
+    pub(super) fn begin(&mut self, entry: &Environment, schema: Option<&Schema>) {
+        match schema {
+            Some(schema) => self.tables.get_or_insert_default().begin(entry, schema),
+            None => self.tables = None,
+        }
+    }
+
+    /// The entry at `index` has the fsm go on as `spec`: with another plugin or other limits.
+    pub(super) fn activate(&mut self, index: Index, spec: &MachineSpec) {
+        if let Some(tables) = &mut self.tables {
+            tables.go_on(index, &spec.limits);
+        }
+    }
+
+    /// Takes the timers of a snapshot that a user has brought, at the entry `index`.
+    pub(super) fn replace_tables(&mut self, index: Index, saved: Option<Tables>) {
+        if let Some(tables) = &mut self.tables {
+            tables.replace(index, saved);
+        }
+    }
+
+    /// Takes what the entry with this environment has done into the tables. Answers its link in the chain.
+    pub(super) fn record_changes(&mut self, entry: &Environment, changes: &[Change]) -> Link {
+        match (&mut self.tables, &self.phase) {
+            (Some(tables), Phase::Running(spec)) if !changes.is_empty() => {
+                Link::Effects(tables.record(entry, changes, &spec.limits))
+            }
+            _ => Link::Plain,
+        }
     }
 
     /// What everything gets while no state machine runs.
@@ -219,7 +267,7 @@ impl Replicated {
 
     /// From here on all replicas are equal again, also one that has passed over what it stood still at.
     pub(super) fn retire(&mut self) {
-        (self.phase, self.chain) = (Phase::Retired, Chain::new());
+        (self.phase, self.chain, self.tables) = (Phase::Retired, Chain::new(), None);
     }
 
     /// Goes past an entry of an fsm that is to be removed, without applying it.
@@ -228,6 +276,9 @@ impl Replicated {
     }
 
     pub(super) fn configure(&mut self, configuration: Configuration) {
+        if let Some(tables) = &mut self.tables {
+            tables.configure(&configuration, self.time);
+        }
         self.configuration = configuration;
     }
 
@@ -260,7 +311,9 @@ impl Replicated {
         plan: Plan,
         effects: Effects,
     ) -> Recorded {
-        let verdicts = plan.conclude(position, batch, effects.verdicts);
+        let mut verdicts = plan.conclude(position, batch, effects.verdicts);
+        verdicts.left_out.extend(effects.undone);
+        verdicts.left_out.sort_unstable();
         let forgotten = self.remember(position, batch, &verdicts);
         self.mark_used();
         Recorded {
@@ -272,6 +325,8 @@ impl Replicated {
             detour: Detour {
                 left_out: verdicts.left_out,
                 one_by_one: effects.one_by_one,
+                breaks: effects.calls.into_iter().skip(1).collect(),
+                fired: None,
             },
             failed: verdicts.failed,
             forgotten,
@@ -286,9 +341,15 @@ impl Replicated {
         }
         self.sessions.make_room();
         let mut forgotten = 0;
-        for (header, verdict) in batch.headers().iter().zip(&verdicts.all) {
-            if let (Some(key), Verdict::Applied(outcome)) = (header.key, verdict)
+        for (ordinal, (header, verdict)) in batch.headers().iter().zip(&verdicts.all).enumerate() {
+            // A last try may have repeated a tentative one of the same batch.
+            let outcome = match verdict {
+                Verdict::Applied(outcome) | Verdict::Replayed { outcome: outcome @ Outcome::NotYet(_), .. } => outcome,
+                _ => continue,
+            };
+            if let Some(key) = header.key
                 && let Some(&(body, _)) = verdicts.keys.get(&key)
+                && !(batch.is_tentative(ordinal) && matches!(outcome, Outcome::NotYet(_)))
             {
                 forgotten += self.sessions.keys.insert(Keyed {
                     key,

@@ -12,10 +12,11 @@ use super::status::WorkerState;
 use super::trail::{Trail, Unpublished};
 use super::verdict::Detours;
 use crate::divergence::Testimony;
+use crate::events::Feed;
 
 /// A handle on what a worker publishes; cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub struct Published(Arc<(Mutex<Shared>, Condvar)>);
+pub struct Published(Arc<(Mutex<Shared>, Condvar)>, Feed);
 
 /// As of the last `run` or freeze of the worker.
 #[derive(Debug, Default)]
@@ -105,6 +106,11 @@ impl Published {
         shared.is_freezing = true;
         drop(shared);
         drop((unused, frozen));
+    }
+
+    /// The events of the fsm.
+    pub fn feed(&self) -> &Feed {
+        &self.1
     }
 
     /// Whether there is an image, so that a further reader costs little.

@@ -8,6 +8,7 @@ use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId};
 
 use super::applier::Applier;
 use super::base::Base;
+use super::effects::Change;
 use super::entries::decode;
 use super::lock::locked;
 use super::options::{WorkerContext, WorkerOptions};
@@ -37,7 +38,7 @@ pub struct Solo {
 pub struct Applied {
     /// The entry.
     pub entry: Entry,
-    /// One answer for each of its commands, or one for an entry of the host.
+    /// One answer for each of its commands, or one for an entry of the host. What timers have done is among the [`Change`]s.
     pub answers: Vec<Answer>,
 }
 
@@ -155,6 +156,11 @@ impl Solo {
         Ok(Some(Applied { entry, answers }))
     }
 
+    /// What the last entry has done to timers and events, once.
+    pub fn take_changes(&mut self) -> Vec<Change> {
+        self.applier.take_changes()
+    }
+
     /// Saves the logical form of the state as it is now, and goes on from what was saved, as after any checkpoint.
     ///
     /// # Errors
@@ -195,8 +201,10 @@ fn proposals(entry: &Entry) -> Result<Vec<usize>, Stop> {
     if entry.kind != EntryKind::Normal {
         return Ok(Vec::new());
     }
-    let Body::Commands(batch) = decode(entry)?.body else {
-        return Ok(vec![1]);
+    let batch = match decode(entry)?.body {
+        Body::Commands(batch) => batch,
+        Body::Timers { .. } => return Ok(Vec::new()),
+        _ => return Ok(vec![1]),
     };
     let begun = |ordinal| match batch.run_of(ordinal) {
         Some(run) => (run.ordinals.start == ordinal).then(|| run.ordinals.len()),

@@ -7,6 +7,7 @@ use super::header::{HeaderError, SnapshotHeader};
 use super::label::Label;
 use super::options::{CHUNK_BYTES, MAX_SESSION_RECORD_BYTES, WorkerContext};
 use super::sessions::Sessions;
+use super::tables::Tables;
 use super::stop::{GuestFailure, Stop, Trouble};
 use crate::task::Step;
 use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotWriter};
@@ -126,17 +127,22 @@ impl Source for StateSource {
 }
 
 /// Writes the session section: records in postcard, each behind its length (u32, little-endian). The keys come first.
-/// If there is a label or there are sessions, an empty record follows, and then theirs.
+/// If there is a label or there are sessions, an empty record follows, and then theirs. For a machine with methods, an
+/// empty record is there in any case, and a second one before the records of its tables.
 pub(super) fn write_sessions(
     writer: &mut dyn SnapshotWriter,
-    sessions: &Sessions,
+    (sessions, tables): (&Sessions, Option<&Tables>),
     label: Option<Label>,
 ) -> Result<(), Stop> {
     let mut buffer = Vec::with_capacity(CHUNK_BYTES);
     let keys = sessions.keys.iter().map(postcard::to_stdvec);
     let label = label.iter().map(|it| Ok(it.encode()));
     let records = sessions.records().map(|it| postcard::to_stdvec(&it));
-    let mut records = label.chain(records).peekable();
+    let tables = tables.into_iter().flat_map(|tables| {
+        let records = tables.records().map(|it| postcard::to_stdvec(&it));
+        std::iter::once(Ok(Vec::new())).chain(records)
+    });
+    let mut records = label.chain(records).chain(tables).peekable();
     let border = records.peek().map(|_| Ok(Vec::new()));
     for record in keys.chain(border).chain(records) {
         let record = record.expect("invariant: plain data encodes");
@@ -153,12 +159,15 @@ pub(super) fn write_sessions(
     Ok(())
 }
 
-/// Reads header and sessions of a snapshot.
+/// What the session section holds: the sessions, and the tables of a machine with methods.
+pub(super) type Remembered = (Sessions, Option<Tables>);
+
+/// Reads the header and the session section of a snapshot.
 pub(super) fn read_header(
     context: &WorkerContext,
     group: GroupId,
     snapshot: &SnapshotRef,
-) -> Result<(SnapshotHeader, Sessions), Stop> {
+) -> Result<(SnapshotHeader, Remembered), Stop> {
     let mut reader = context
         .snapshots
         .open(group, snapshot.last, &snapshot.digest)?;
@@ -169,7 +178,8 @@ pub(super) fn read_header(
         let reason = format!("is of {} at {}, not of {group}", header.group, header.last);
         return Err(damaged(reason));
     }
-    let sessions = read_sessions(reader.as_mut())?.map_err(|error| damaged(error.to_string()))?;
+    let read = read_sessions(reader.as_mut())?;
+    let (sessions, tables) = read.map_err(|error| damaged(error.to_string()))?;
     if sessions.keys.len() as u64 != header.sessions.commands {
         let reason = format!(
             "{} sessions, its header says {}",
@@ -178,15 +188,20 @@ pub(super) fn read_header(
         );
         return Err(damaged(reason));
     }
-    Ok((header, sessions))
+    Ok((header, (sessions, tables)))
 }
 
 pub(super) fn read_sessions(
     reader: &mut dyn SnapshotReader,
-) -> Result<Result<Sessions, SessionsError>, Stop> {
+) -> Result<Result<Remembered, SessionsError>, Stop> {
     let (mut sessions, mut behind_keys) = (Sessions::default(), false);
+    let mut tables: Option<Tables> = None;
     let read = read_records(reader, &mut |record| {
-        if behind_keys {
+        if let Some(tables) = &mut tables {
+            tables.restore(postcard::from_bytes(record)?);
+        } else if behind_keys && record.is_empty() {
+            tables = Some(Tables::default());
+        } else if behind_keys {
             sessions.restore(postcard::from_bytes(record)?);
         } else if record.is_empty() {
             behind_keys = true;
@@ -195,7 +210,7 @@ pub(super) fn read_sessions(
         }
         Ok(())
     })?;
-    Ok(read.map(|()| sessions))
+    Ok(read.map(|()| (sessions, tables)))
 }
 
 /// The label of a file that was just opened; none if an earlier release has written it.
@@ -203,11 +218,11 @@ pub(super) fn read_sessions(
 /// # Errors
 /// If the file cannot be read.
 pub fn read_label(reader: &mut dyn SnapshotReader) -> Result<Option<Label>, SnapshotError> {
-    let (mut label, mut is_next) = (None, false);
+    let (mut label, mut is_next, mut is_past) = (None, false, false);
     // Whoever restores the file says what is wrong with its sessions.
     let _malformed = read_records(reader, &mut |record| {
-        if std::mem::replace(&mut is_next, record.is_empty()) {
-            label = Label::decode(record);
+        if std::mem::replace(&mut is_next, record.is_empty() && !is_past) {
+            (label, is_next, is_past) = (Label::decode(record), false, true);
         }
         Ok(())
     })?;

@@ -1,9 +1,12 @@
 //! What a worker says of itself.
 
-use coracle_contract::{Digest, MachineSpec};
+use std::sync::Arc;
+
+use coracle_contract::{Digest, MachineSpec, Schema};
 use coracle_proto::{Configuration, GroupId, Index};
 
 use super::chain::ChainHead;
+use super::tables::TableStatus;
 use super::totals::Totals;
 use crate::divergence::Quarantine;
 
@@ -99,6 +102,10 @@ pub struct WorkerStatus {
     pub asks_caller: Option<bool>,
     /// How its state is kept.
     pub mode: Mode,
+    /// Its methods, if it has any and has run.
+    pub schema: Option<Arc<Schema>>,
+    /// Its timers and events, if it has methods.
+    pub tables: Option<TableStatus>,
 }
 
 impl WorkerStatus {

@@ -30,6 +30,11 @@ pub struct Totals {
     pub failed_at_snapshot: u64,
     /// Time of the last entry, nanoseconds since the Unix epoch.
     pub time: u64,
+    /// Entries that were to fire timers.
+    pub firings: u64,
+    /// Calls that were undone, though they have not failed, and their fuel.
+    pub undone: u64,
+    pub fuel_of_undone: u64,
 }
 
 impl Totals {
@@ -39,7 +44,7 @@ impl Totals {
         for verdict in verdicts {
             match verdict {
                 Verdict::Applied(Outcome::Ok(_)) => self.ok += 1,
-                Verdict::Applied(Outcome::Refused(_)) => self.refused += 1,
+                Verdict::Applied(Outcome::Refused(_) | Outcome::NotYet(_) | Outcome::BadCall(_)) => self.refused += 1,
                 Verdict::Applied(Outcome::Failed(_)) => self.failed += 1,
                 Verdict::Replayed { .. } => self.replayed += 1,
                 Verdict::OutOfOrder => self.commands -= 1,

@@ -11,6 +11,7 @@ use super::keys::Keys;
 use super::options::CHUNK_BYTES;
 use super::state_file::read_sessions;
 use super::stop::{GuestFailure, Stop, Trouble};
+use super::tables::Tables;
 use crate::task::Step;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
 
@@ -45,10 +46,17 @@ impl Upload {
         })
     }
 
-    pub(super) fn keys(&mut self) -> Result<Keys, Trouble> {
+    /// Its keys and tables. `has_methods`: whether the fsm has.
+    pub(super) fn remembered(&mut self, has_methods: bool) -> Result<(Keys, Option<Tables>), Trouble> {
         let read = read_sessions(self.reader.as_mut());
-        let sessions = read.map_err(|_| missing(self.digest, "it is damaged"))?;
-        Ok(sessions.map_err(unreadable)?.keys)
+        let read = read.map_err(|_| missing(self.digest, "it is damaged"))?;
+        match read.map_err(unreadable)? {
+            // A replica without the feature `methods` cannot read them, and fails in the same way.
+            (_, Some(_)) if !has_methods => Err(unreadable(
+                "the file is of a machine with methods, and the fsm has none: upgrade it first",
+            )),
+            (sessions, tables) => Ok((sessions.keys, tables)),
+        }
     }
 
     /// Its image, if it has no logical form. `is_imaged`: whether the fsm with this spec is.

@@ -1,11 +1,14 @@
 //! What became of a command at apply, and what a rebuild must leave out.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use coracle_contract::Explanation;
+use bytes::Bytes;
+use coracle_contract::{Explanation, Origin, write_commands};
 use coracle_proto::{Index, LogId};
 use serde::{Deserialize, Serialize};
 
+use crate::payload::Batch;
 use crate::task::{Answer, NotApplied, Outcome};
 
 /// What became of one command or host entry: a function of the log. Snapshots hold it: new variants go to the end.
@@ -121,7 +124,7 @@ impl Verdict {
 /// Bytes an outcome holds.
 pub(super) fn outcome_len(outcome: &Outcome) -> usize {
     match outcome {
-        Outcome::Ok(bytes) | Outcome::Refused(bytes) => bytes.len(),
+        Outcome::Ok(bytes) | Outcome::Refused(bytes) | Outcome::NotYet(bytes) | Outcome::BadCall(bytes) => bytes.len(),
         Outcome::HostEntryFailed { message, .. } => message.len(),
         Outcome::Failed(_) | Outcome::Done | Outcome::Skipped => 0,
     }
@@ -138,6 +141,40 @@ pub(super) struct Detour {
     pub(super) left_out: Vec<usize>,
     /// The others were applied each in a call of its own.
     pub(super) one_by_one: bool,
+    /// For a machine with methods: the ordinals at which a further call began, ascending.
+    pub(super) breaks: Vec<usize>,
+    /// For an entry that fires timers: its calls, which the log does not have.
+    pub(super) fired: Option<Arc<[Call]>>,
+}
+
+/// One call into a machine with methods.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Call {
+    pub(super) frame: Bytes,
+    pub(super) origin: Origin,
+}
+
+impl Call {
+    /// That for these commands of a batch, at least one, in ascending order.
+    pub(super) fn of_clients(batch: &Batch, ordinals: &[usize]) -> Self {
+        let stream = ordinals.first().map_or(0, |first| *first as u32);
+        Self {
+            frame: match ordinals.len() == batch.len() {
+                true => batch.frame().clone(),
+                false => batch.frame_of(ordinals).into(),
+            },
+            origin: Origin::of_clients(stream, ordinals.iter().map(|it| batch.caller(*it))),
+        }
+    }
+
+    pub(super) fn of_timer(stream: u32, due: u64, command: &[u8]) -> Self {
+        let mut frame = Vec::with_capacity(8 + command.len());
+        write_commands(&mut frame, std::iter::once(command));
+        Self {
+            frame: frame.into(),
+            origin: Origin::of_timer(stream, due),
+        }
+    }
 }
 
 /// The entries since the last checkpoint that a rebuild must treat specially.

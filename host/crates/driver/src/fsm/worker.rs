@@ -31,6 +31,8 @@ pub struct Worker {
     quarantine: Option<Quarantine>,
     /// It stood still after its last run, and the group's consensus goes by that.
     stood_still: bool,
+    /// What it has last said of the next timer, and after how many entries that fire timers.
+    timer: (Option<u64>, u64),
 }
 
 /// Why a worker stands still for now.
@@ -56,6 +58,7 @@ impl Worker {
             waiting: None,
             quarantine: None,
             stood_still: false,
+            timer: (None, 0),
         };
         if floor.snapshot.is_none() && floor.base().is_none() {
             worker.halt(format!("the floor at {} names no snapshot", floor.last));
@@ -137,6 +140,10 @@ impl Worker {
         let stands_still = advanced.is_err() || self.waiting.is_some() || !is_free;
         // What it waited for may have been an instance, with no entry left to apply.
         let goes_on = self.stood_still && !stands_still;
+        let timer = self.applier.next_timer();
+        if std::mem::replace(&mut self.timer, timer) != timer {
+            self.outbox.progress(Progress::NextTimer(timer.0));
+        }
         if is_free && (place(&self.applier) != before || goes_on) {
             self.report_progress();
         }
@@ -168,7 +175,7 @@ impl Worker {
         self.outbox.take()
     }
 
-    /// Memory that it keeps beside the instance, for outcomes that are remembered.
+    /// Memory that it keeps beside the instance, for outcomes that are remembered, timers and events.
     pub fn remembered_bytes(&self) -> u64 {
         (self.applier.replicated().bytes() + self.outbox.recent_bytes()) as u64
     }

@@ -55,6 +55,8 @@ pub struct NodeConfig {
     /// How far the time of the last entry may be ahead of this node's clock; a leader further
     /// behind refuses commands, because time would stand still for them.
     pub max_clock_lag: Duration,
+    /// The least time between two entries that fire timers of one fsm.
+    pub timer_interval: Duration,
 }
 
 impl NodeConfig {
@@ -79,6 +81,7 @@ impl NodeConfig {
             max_tail_entries: 1_000_000,
             applied_hint_entries: 256,
             max_clock_lag: Duration::from_secs(24 * 3600),
+            timer_interval: Duration::from_millis(5),
         }
     }
 

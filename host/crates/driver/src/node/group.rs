@@ -1,5 +1,6 @@
 //! One replica of one group: its core, and what the core's effects mean for the rest of the node.
 
+mod alarm;
 mod availability;
 mod changes;
 mod checkpoint;
@@ -29,6 +30,7 @@ use super::queue::CommandQueue;
 use super::tail::Tail;
 use super::turn::Turn;
 use super::{GroupStatus, LeaderChange};
+use alarm::Alarm;
 use availability::Availability;
 use changes::Changes;
 use checkpoint::Checkpoint;
@@ -87,6 +89,7 @@ pub(super) struct Group {
     /// The highest time stamped into an entry that this node has seen, as far as it knows that entry to count.
     time: u64,
     checkpoint: Checkpoint,
+    alarm: Alarm,
     create: Option<MachineSpec>,
     /// The worker found no `Create` in the log.
     uncreated: bool,
@@ -186,6 +189,7 @@ impl Group {
             founding: None,
             time: 0,
             checkpoint: Checkpoint::default(),
+            alarm: Alarm::default(),
             create: (id == GroupId::SYSTEM).then(native),
             uncreated: false,
             create_at: None,
@@ -212,6 +216,7 @@ impl Group {
             self.founding_deadline(),
             gathered,
             self.notices.deadline(),
+            self.alarm.deadline().filter(|_| self.leads()),
         ];
         own.into_iter().flatten().chain(core).min()
     }
@@ -265,6 +270,7 @@ impl Group {
         self.give_up_changes(turn);
         self.hand_over(turn);
         self.found_again(turn);
+        self.propose_timers(turn);
         let due = self.raft.deadline().filter(|(at, _)| *at <= turn.now);
         if let Some((_, kind)) = due {
             let jitter = turn.shared.jitter.next();
@@ -318,6 +324,7 @@ impl Group {
         self.applied = index;
         self.gathering.applied(turn.now, index);
         self.checkpoint.reached(index);
+        self.alarm.reached(turn.now, index, turn.config.timer_interval);
         // If there is still none, the worker says so again.
         self.uncreated = false;
         self.create_at = self.create_at.filter(|at| *at > index);
@@ -555,6 +562,7 @@ impl Group {
         self.checkpoint.leader_changed();
         let timeout = turn.config.raft.election_timeout;
         self.changes.leader_changed(self.leads(), turn.now, timeout);
+        self.alarm.leader_changed(turn.now + timeout);
         if self.should_hand_over(turn) {
             self.want_hand_over(turn);
         }

@@ -117,6 +117,30 @@ impl Group {
             && let Some(position) = self.propose_host(turn, &Body::Create(spec), None)
         {
             self.create_at = Some(position.index);
+            self.alarm.release(turn.now);
+        }
+    }
+
+    /// The worker says when the next timer is due.
+    pub(in super::super) fn next_timer(&mut self, turn: &Turn<'_>, due: Option<u64>) {
+        self.alarm.set(turn.now, due);
+    }
+
+    /// Proposes an entry that fires timers, if one is due.
+    pub(super) fn propose_timers(&mut self, turn: &mut Turn<'_>) {
+        let (time, interval) = (self.time.max(turn.wall), turn.config.timer_interval);
+        if !self.leads() || !self.alarm.rings(turn.now, time, interval) {
+            return;
+        }
+        // They wait for whatever commands wait for.
+        if self.refusal().is_some() || self.stamp(turn).is_none() {
+            return;
+        }
+        let first = Some(self.raft.configuration()).filter(|it| it.index == 0);
+        let voters = first.into_iter().flat_map(|it| &it.voters);
+        let founders = voters.map(|voter| voter.node).collect();
+        if let Some(position) = self.propose_host(turn, &Body::Timers { founders }, None) {
+            self.alarm.proposed(turn.now, position.index);
         }
     }
 

@@ -1,0 +1,63 @@
+//! A watcher's position among the events of an fsm.
+
+use std::fmt;
+use std::str::FromStr;
+
+use coracle_proto::{GroupId, Index};
+use serde::{Deserialize, Serialize};
+
+/// Characters of a wrong cursor that an error repeats.
+const SHOWN: usize = 80;
+
+/// The place between two events. It means the same on every replica, and clients treat its text as opaque.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cursor {
+    pub(super) group: GroupId,
+    pub(super) index: Index,
+    pub(super) number: u64,
+    pub(super) digest: u64,
+}
+
+/// Text that is no cursor.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is no cursor: give the id of an event or heartbeat of this fsm, whole")]
+pub struct BadCursor(String);
+
+impl Cursor {
+    /// The last entry that the replica had applied which gave it out, or that of the event before it.
+    pub fn index(&self) -> Index {
+        self.index
+    }
+
+    /// The number of the event behind it.
+    pub fn number(&self) -> u64 {
+        self.number
+    }
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (group, index, number) = (self.group.0, self.index, self.number);
+        write!(f, "{group}-{index}-{number}-{:016x}", self.digest)
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = BadCursor;
+
+    fn from_str(text: &str) -> Result<Self, BadCursor> {
+        let read = || {
+            let mut parts = text.split('-');
+            let mut next = |radix| u64::from_str_radix(parts.next()?, radix).ok();
+            Some(Self {
+                group: GroupId(next(10)?),
+                index: next(10)?,
+                number: next(10)?,
+                digest: next(16)?,
+            })
+        };
+        // One that is cut off would look like that of another history.
+        let whole = read().filter(|cursor| cursor.to_string() == text);
+        whole.ok_or_else(|| BadCursor(text.chars().take(SHOWN).collect()))
+    }
+}

@@ -1,0 +1,221 @@
+//! The events that a worker has published, for any number of readers on other threads.
+
+use std::sync::{Arc, PoisonError, RwLock};
+
+use coracle_proto::{GroupId, Index};
+use serde::{Deserialize, Serialize};
+
+use super::{Cursor, Event, Events};
+
+/// A page ends once it has so many bytes.
+const PAGE_BYTES: u64 = 64 << 10;
+
+/// Or once so many events were looked at, for the worker may be waiting to publish.
+const PAGE_EVENTS: usize = 1024;
+
+/// A handle on the published events of one fsm; cheap to clone.
+#[derive(Debug, Clone, Default)]
+pub struct Feed(Arc<RwLock<Option<Shown>>>);
+
+/// The events as of one entry.
+#[derive(Debug)]
+struct Shown {
+    group: GroupId,
+    applied: Index,
+    events: Events,
+}
+
+/// Where a reader begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Start {
+    /// Behind all that this replica has.
+    Now,
+    /// Behind the events of all entries up to this one, which a query may have seen.
+    Index(Index),
+    After(Cursor),
+}
+
+/// Some events in their order.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Page {
+    /// Each with the cursor behind it.
+    #[serde(with = "shared")]
+    pub events: Vec<(Cursor, Arc<Event>)>,
+    /// Where it begins.
+    pub begin: Cursor,
+    /// Where to go on. Events on other topics may lie before it.
+    pub next: Cursor,
+    /// There are events behind that already.
+    pub has_more: bool,
+    /// The last entry after which a command that waits may succeed without any event.
+    pub stirred: Index,
+}
+
+/// Why there is no page.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Unread {
+    /// What the reader has heard is not of this history: it must query again.
+    Reset,
+    /// The next events are no longer kept: it must query again.
+    Compacted,
+    /// This replica has not applied that entry yet.
+    Behind(Index),
+    /// The events are on the disk until the fsm is woken.
+    Asleep,
+    /// No machine with methods runs here.
+    NoMethods,
+}
+
+impl Feed {
+    /// Shows the events as of the entry `applied`. It takes as long as there are new ones.
+    pub(crate) fn publish(&self, group: GroupId, applied: Index, events: Option<&Events>) {
+        let mut shown = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        match (shown.as_mut(), events) {
+            (Some(shown), Some(events)) if events.go_on_from(&shown.events) => {
+                shown.applied = applied;
+                shown.events.follow(events);
+            }
+            (_, events) => {
+                *shown = events.cloned().map(|events| Shown {
+                    group,
+                    applied,
+                    events,
+                });
+            }
+        }
+    }
+
+    /// The next events whose topics begin with one of these texts; of all topics if there is none.
+    ///
+    /// # Errors
+    /// See [`Unread`].
+    pub fn read(&self, start: Start, topics: &[String]) -> Result<Page, Unread> {
+        let shown = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let shown = shown.as_ref().ok_or(Unread::NoMethods)?;
+        let begin = shown.cursor(start)?;
+        let mut page = Page {
+            events: Vec::new(),
+            begin,
+            next: begin,
+            has_more: false,
+            stirred: shown.events.marks.stirred,
+        };
+        let (events, mut bytes) = (&shown.events, 0);
+        let behind = events.kept.range((page.next.number - events.first()) as usize..);
+        for (seen, event) in behind.enumerate() {
+            if seen == PAGE_EVENTS || bytes >= PAGE_BYTES {
+                page.has_more = true;
+                return Ok(page);
+            }
+            page.next = Cursor {
+                index: event.index,
+                number: page.next.number + 1,
+                digest: event.digest,
+                ..page.next
+            };
+            if topics.is_empty() || topics.iter().any(|it| event.topic.starts_with(it)) {
+                bytes += event.size();
+                page.events.push((page.next, Arc::clone(event)));
+            }
+        }
+        page.next.index = shown.applied;
+        Ok(page)
+    }
+}
+
+impl Shown {
+    /// The place at which a reader begins, which is among the events in memory or behind the last.
+    fn cursor(&self, start: Start) -> Result<Cursor, Unread> {
+        let (events, marks) = (&self.events, &self.events.marks);
+        let (index, number) = match start {
+            Start::After(cursor) => return self.check(cursor).map(|()| cursor),
+            Start::Now => (self.applied, marks.next),
+            Start::Index(index) if index > self.applied => return Err(Unread::Behind(index)),
+            Start::Index(index) if index >= marks.last_index => (index, marks.next),
+            Start::Index(index) if index < marks.reset.1 => return Err(Unread::Reset),
+            Start::Index(index) if index < marks.dropped.1 => return Err(Unread::Compacted),
+            Start::Index(_) if events.is_shelved => return Err(Unread::Asleep),
+            Start::Index(index) => {
+                let before = events.kept.partition_point(|it| it.index <= index);
+                (index, events.first() + before as u64)
+            }
+        };
+        Ok(Cursor {
+            group: self.group,
+            index,
+            number,
+            digest: events.digest_before(number).ok_or(Unread::Compacted)?,
+        })
+    }
+
+    fn check(&self, cursor: Cursor) -> Result<(), Unread> {
+        let (events, marks) = (&self.events, &self.events.marks);
+        if cursor.group != self.group {
+            return Err(Unread::Reset);
+        }
+        if cursor.index > self.applied {
+            return Err(Unread::Behind(cursor.index));
+        }
+        if cursor.number > marks.next || cursor.number < marks.reset.0 {
+            return Err(Unread::Reset);
+        }
+        let digest = events.digest_before(cursor.number).ok_or(match events.is_shelved {
+            true => Unread::Asleep,
+            false => Unread::Compacted,
+        })?;
+        // The replica that gave it out was past the entry of the next event, and lacked that event.
+        let next = events.kept.get((cursor.number - events.first()) as usize);
+        let has_missed = next.is_some_and(|it| it.index < cursor.index);
+        match digest == cursor.digest && !has_missed {
+            true => Ok(()),
+            false => Err(Unread::Reset),
+        }
+    }
+}
+
+impl Events {
+    /// The digest of all events below this number, if that is known without the disk.
+    fn digest_before(&self, number: u64) -> Option<u64> {
+        if number == self.marks.next {
+            return Some(self.marks.digest);
+        }
+        match number.checked_sub(self.first())?.checked_sub(1) {
+            Some(last) => self.kept.get(last as usize).map(|it| it.digest),
+            None => Some(self.marks.dropped.0),
+        }
+    }
+
+    /// Whether these are the older ones, with more at the end and fewer at the beginning.
+    fn go_on_from(&self, older: &Self) -> bool {
+        self.is_shelved == older.is_shelved
+            && self.first() >= older.first()
+            && self.digest_before(older.marks.next) == Some(older.marks.digest)
+    }
+
+    /// Becomes what the newer ones are, which [go on from](Self::go_on_from) these.
+    fn follow(&mut self, newer: &Self) {
+        let (gone, known) = (newer.first() - self.first(), self.marks.next - newer.first());
+        self.kept.drain(..gone as usize);
+        self.kept.extend(newer.kept.range(known as usize..).cloned());
+        (self.marks, self.bytes) = (newer.marks, newer.bytes);
+    }
+}
+
+/// Events travel without their `Arc`.
+mod shared {
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    use super::{Arc, Cursor, Event};
+
+    type All = Vec<(Cursor, Arc<Event>)>;
+
+    pub(super) fn serialize<S: Serializer>(all: &All, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(all.iter().map(|(cursor, event)| (cursor, &**event)))
+    }
+
+    pub(super) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<All, D::Error> {
+        let all = Vec::<(Cursor, Event)>::deserialize(from)?.into_iter();
+        Ok(all.map(|(cursor, event)| (cursor, Arc::new(event))).collect())
+    }
+}

@@ -1,0 +1,117 @@
+//! The calls of one entry into a machine with methods. A call counts only if it is kept; any other is undone, by making
+//! the instance again from an image and the calls that were kept since.
+
+use coracle_contract::{Environment, Explanation, FailureClass, HitLimit, Limits, Returned};
+
+use super::effects::{Failure, Spent};
+use super::guest::Guest;
+use super::instance::Frozen;
+use super::stop::Stop;
+use super::verdict::Call;
+
+/// The guest in the middle of an entry.
+#[derive(Debug)]
+pub(super) struct Attempts<'a> {
+    guest: &'a mut Guest,
+    environment: &'a Environment,
+    /// The instance behind some of the calls that were kept, so that each is repeated once at most.
+    savepoint: Option<Frozen>,
+    /// The calls that were kept since.
+    kept: Vec<Call>,
+    /// The fuel of the last call.
+    fuel: u64,
+    spent: Spent,
+}
+
+impl<'a> Attempts<'a> {
+    pub(super) fn new(guest: &'a mut Guest, environment: &'a Environment) -> Self {
+        Self {
+            guest,
+            environment,
+            savepoint: None,
+            kept: Vec::new(),
+            fuel: 0,
+            spent: Spent::default(),
+        }
+    }
+
+    pub(super) fn spent(&self) -> Spent {
+        self.spent
+    }
+
+    /// Makes a call. Unless it fails, it must be [kept](Self::keep) or [undone](Self::undo).
+    pub(super) fn call(&mut self, call: &Call) -> Result<Result<Vec<Returned>, Failure>, Stop> {
+        self.recover()?;
+        let called = self.guest.call_methods(self.environment, call)?;
+        self.spent.undone += u32::from(called.is_err());
+        Ok(called.map(|(returned, fuel)| {
+            self.fuel = fuel;
+            returned
+        }))
+    }
+
+    pub(super) fn keep(&mut self, call: Call) {
+        self.spent.kept += self.fuel;
+        self.kept.push(call);
+    }
+
+    pub(super) fn undo(&mut self) {
+        self.spent.wasted += self.fuel;
+        self.spent.undone += 1;
+        self.guest.abandon();
+    }
+
+    /// Leaves the guest behind the calls that were kept.
+    pub(super) fn finish(mut self) -> Result<Spent, Stop> {
+        if self.guest.live().is_none() {
+            self.repeat()?;
+        }
+        Ok(self.spent)
+    }
+
+    /// Makes an instance that is gone again, so that the next call can be undone as quickly.
+    fn recover(&mut self) -> Result<(), Stop> {
+        if self.guest.live().is_some() {
+            return Ok(());
+        }
+        self.repeat()?;
+        if !self.kept.is_empty() {
+            // First, or every page that changes would be copied for the older one.
+            self.savepoint = None;
+            self.savepoint = self.guest.savepoint()?;
+            self.kept.retain(|_| self.savepoint.is_none());
+        }
+        Ok(())
+    }
+
+    fn repeat(&mut self) -> Result<(), Stop> {
+        let index = self.environment.index;
+        let rebuilt = match &self.savepoint {
+            Some(savepoint) => self.guest.roll_back(savepoint),
+            None => self.guest.rebuild(index - 1, drop),
+        };
+        rebuilt.map_err(|trouble| trouble.unexpected(index - 1))?;
+        for call in &self.kept {
+            // The effects have its output from the first time.
+            if let Err(failure) = self.guest.call_methods(self.environment, call)? {
+                let class = failure.class;
+                return Err(Stop::Host(format!(
+                    "rebuild at index {index} differs: a call failed: {class:?}"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The failure of a command whose timers would have so many bytes together with the others.
+pub(super) fn too_many_timers(limits: &Limits, needed: u64) -> Failure {
+    Failure {
+        class: FailureClass::Memory,
+        detail: Explanation {
+            limit: Some(HitLimit::new(limits, "timer_bytes", Some(needed))),
+            .."the fsm has no room for another timer".into()
+        },
+        fuel: 0,
+    }
+}

@@ -1,0 +1,135 @@
+//! The calls for an entry that fires timers: one for each, since one may cancel the next. An entry fires only so many
+//! that the commands behind it do not wait long, and none that it has set itself.
+
+use bytes::Bytes;
+use coracle_contract::{Effect, Ending, Environment, Limits, ON_MEMBERS, Returned};
+use coracle_proto::Configuration;
+
+use super::attempts::{Attempts, too_many_timers};
+use super::effects::{Change, Effects};
+use super::guest::Guest;
+use super::options::{FIRED_AT_ONCE, FIRED_BYTES, FIRED_UNDONE};
+use super::stop::Stop;
+use super::tables::members_call;
+use super::timers::{Draft, Timers};
+use super::verdict::{Call, Verdict};
+use crate::task::Outcome;
+
+/// An entry that fires timers, on its way through the guest.
+#[derive(Debug)]
+struct Firing<'a> {
+    attempts: Attempts<'a>,
+    limits: &'a Limits,
+    draft: Draft<'a>,
+    effects: Effects,
+    /// Bytes of the commands, their results and their effects.
+    bytes: usize,
+}
+
+/// Fires the first timers that are due. The effects have a verdict for each. `members`: those of the group now.
+pub(super) fn fire(
+    guest: &mut Guest,
+    environment: &Environment,
+    (timers, limits): (&Timers, &Limits),
+    members: &Configuration,
+) -> Result<Effects, Stop> {
+    let mut firing = Firing {
+        attempts: Attempts::new(guest, environment),
+        limits,
+        draft: Draft::new(timers, limits.timer_bytes),
+        effects: Effects::new(0),
+        bytes: 0,
+    };
+    for (command, due) in timers.due_at(environment.time) {
+        if firing.draft.has_changed(command) {
+            continue;
+        }
+        let stream = firing.effects.verdicts.len() as u32;
+        let call = match command == ON_MEMBERS.as_bytes() {
+            true => Call::of_timer(stream, due, &members_call(members)),
+            false => Call::of_timer(stream, due, command),
+        };
+        if !firing.fire(command, due, call)? || firing.is_full() {
+            break;
+        }
+    }
+    firing.effects.spent = Some(firing.attempts.finish()?);
+    Ok(firing.effects)
+}
+
+/// The effects of such an entry that is skipped: whichever timer has stopped the host must not come again at once.
+pub(super) fn skip(environment: &Environment, timers: &Timers) -> Effects {
+    let due = timers.due_at(environment.time).take(FIRED_AT_ONCE);
+    let changes = due.map(|(command, due)| Change::Fired {
+        command: command.clone(),
+        due,
+        outcome: Outcome::Skipped,
+    });
+    let changes: Vec<_> = changes.collect();
+    let skipped = Effects::skipped(changes.len());
+    Effects { changes, ..skipped }
+}
+
+impl Firing<'_> {
+    /// Answers whether another may follow. None follows a failed call, whose fuel differs between replicas.
+    fn fire(&mut self, command: &Bytes, due: u64, call: Call) -> Result<bool, Stop> {
+        let ordinal = self.effects.verdicts.len();
+        self.effects.verdicts.push(None);
+        // First, so that it has room to set itself again.
+        self.draft.put(command, false);
+        let first_change = self.effects.changes.len();
+        let called = self.attempts.call(&call)?.and_then(|returned| {
+            let effects = returned.iter().map(|it| &it.effects[..]);
+            let Some((_, bytes)) = self.draft.first_beyond(effects) else {
+                return Ok(returned);
+            };
+            self.attempts.undo();
+            Err(too_many_timers(self.limits, bytes))
+        });
+        let goes_on = called.is_ok();
+        match called {
+            Ok(returned) => self.take(ordinal, call, returned),
+            Err(failure) => self.effects.add_failure(ordinal, failure),
+        }
+        if let Some(Verdict::Applied(outcome)) = &self.effects.verdicts[ordinal] {
+            if matches!(outcome, Outcome::BadCall(_)) {
+                // It stays, dormant.
+                self.draft.put(command, true);
+            }
+            let (command, outcome) = (command.clone(), outcome.clone());
+            let fired = Change::Fired {
+                command,
+                due,
+                outcome,
+            };
+            self.effects.changes.insert(first_change, fired);
+        }
+        Ok(goes_on)
+    }
+
+    fn take(&mut self, ordinal: usize, call: Call, returned: Vec<Returned>) {
+        if let Some(undone) = returned.iter().find(|it| it.needs_undo) {
+            self.attempts.undo();
+            return self.effects.add_undone(ordinal, &undone.ending);
+        }
+        self.bytes += call.frame.len() + returned.iter().map(size).sum::<usize>();
+        self.effects.fired.push(call.clone());
+        self.attempts.keep(call);
+        returned.iter().for_each(|it| self.draft.take(&it.effects));
+        self.effects.add_returned(&[ordinal], returned);
+    }
+
+    fn is_full(&self) -> bool {
+        let spent = self.attempts.spent();
+        self.effects.verdicts.len() >= FIRED_AT_ONCE
+            || self.bytes >= FIRED_BYTES
+            || spent.undone >= FIRED_UNDONE
+            || spent.kept + spent.wasted >= self.limits.command_fuel
+    }
+}
+
+fn size(returned: &Returned) -> usize {
+    let (Ending::Ok(bytes) | Ending::Refused(bytes) | Ending::NotYet(bytes) | Ending::BadCall(bytes)) =
+        &returned.ending;
+    bytes.len() + returned.effects.iter().map(Effect::size).sum::<usize>()
+}

@@ -1,0 +1,161 @@
+//! The calls for a batch of commands to a machine with methods (docs/design.md, "A refusal is undone").
+//!
+//! All commands go in one call. If one of them must be undone, so is the call. Those before it are called again, and
+//! those behind it in calls of 1, 2, 4, ... commands, because where one is refused the next often is too. Which calls
+//! are made follows from the outcomes alone, so it is the same on every replica.
+
+use coracle_contract::{Ending, Environment, Limits, Returned};
+
+use super::attempts::{Attempts, too_many_timers};
+use super::effects::{Effects, Failure};
+use super::guest::Guest;
+use super::options::MAX_FAILURES;
+use super::runs::Cutoff;
+use super::stop::Stop;
+use super::timers::{Draft, Timers};
+use super::verdict::{Call, Verdict};
+use crate::payload::Batch;
+
+/// A batch on its way through the guest.
+#[derive(Debug)]
+struct Pass<'a> {
+    attempts: Attempts<'a>,
+    batch: &'a Batch,
+    limits: &'a Limits,
+    draft: Draft<'a>,
+    effects: Effects,
+    cutoff: Cutoff,
+    /// Commands that have failed.
+    failures: u32,
+    /// How many commands the next call has at most.
+    width: usize,
+    /// The commands below this ordinal get a call each: one of them has failed, and nobody knows which.
+    single_below: usize,
+    /// Commands that were undone, and get their verdict when those before them have been called again. The last is next.
+    undone: Vec<(usize, Undone)>,
+}
+
+/// Why a command was undone.
+#[derive(Debug)]
+enum Undone {
+    Ended(Ending),
+    Failed(Failure),
+}
+
+/// Calls the guest for these commands of a batch. `failures`: how many have failed since the last checkpoint.
+pub(super) fn call(
+    guest: &mut Guest,
+    environment: &Environment,
+    (batch, ordinals): (&Batch, &[usize]),
+    (timers, limits): (&Timers, &Limits),
+    failures: u32,
+) -> Result<Effects, Stop> {
+    let mut pass = Pass {
+        attempts: Attempts::new(guest, environment),
+        batch,
+        limits,
+        draft: Draft::new(timers, limits.timer_bytes),
+        effects: Effects::new(batch.len()),
+        cutoff: Cutoff::default(),
+        failures,
+        width: ordinals.len(),
+        single_below: 0,
+        undone: Vec::new(),
+    };
+    let mut rest = ordinals;
+    while !rest.is_empty() {
+        rest = &rest[pass.step(rest)?..];
+    }
+    pass.effects.spent = Some(pass.attempts.finish()?);
+    Ok(pass.effects)
+}
+
+impl Pass<'_> {
+    /// Goes on with these commands. Answers how many of them have got their verdict, which may be none.
+    fn step(&mut self, rest: &[usize]) -> Result<usize, Stop> {
+        let first = rest[0];
+        let undone = self.undone.pop_if(|(ordinal, _)| *ordinal == first);
+        match undone {
+            _ if self.cutoff.leaves_out(first) => {
+                self.effects.verdicts[first] = Some(Verdict::OutOfOrder);
+            }
+            Some((_, Undone::Ended(ending))) => {
+                self.effects.add_undone(first, &ending);
+                self.note(first);
+                self.width = 1;
+            }
+            Some((_, Undone::Failed(failure))) => self.fail(first, failure),
+            None if self.failures >= MAX_FAILURES => {
+                self.effects.verdicts[first] = Some(Verdict::Suspended);
+            }
+            None => return self.call(self.next_call(rest)),
+        }
+        Ok(1)
+    }
+
+    /// The commands of the next call.
+    fn next_call<'o>(&self, rest: &'o [usize]) -> &'o [usize] {
+        let end = self.undone.last().map_or(usize::MAX, |(ordinal, _)| *ordinal);
+        let width = if rest[0] < self.single_below { 1 } else { self.width };
+        &rest[..rest.partition_point(|it| *it < end).min(width)]
+    }
+
+    fn call(&mut self, ordinals: &[usize]) -> Result<usize, Stop> {
+        let call = Call::of_clients(self.batch, ordinals);
+        let returned = match (self.attempts.call(&call)?, ordinals) {
+            (Ok(returned), _) => returned,
+            (Err(failure), &[only]) => {
+                self.fail(only, failure);
+                return Ok(1);
+            }
+            (Err(_), _) => {
+                self.single_below = ordinals[ordinals.len() - 1] + 1;
+                return Ok(0);
+            }
+        };
+        if let Some((at, why)) = self.first_to_undo(ordinals, &returned) {
+            self.attempts.undo();
+            self.undone.push((ordinals[at], why));
+            return Ok(0);
+        }
+        self.attempts.keep(call);
+        returned.iter().for_each(|it| self.draft.take(&it.effects));
+        self.effects.add_returned(ordinals, returned);
+        ordinals.iter().for_each(|ordinal| self.note(*ordinal));
+        self.width = self.width.saturating_mul(2);
+        Ok(ordinals.len())
+    }
+
+    /// The position in a call of the first command behind which the instance is of no use.
+    fn first_to_undo(&self, ordinals: &[usize], returned: &[Returned]) -> Option<(usize, Undone)> {
+        // The guest has gone on with commands of a session that ends here.
+        let ends_its_run = |at: usize| {
+            let run = self.batch.run_of(ordinals[at]);
+            let next = ordinals.get(at + 1);
+            run.is_some_and(|it| it.sequence.strict && next.is_some_and(|next| it.ordinals.contains(next)))
+        };
+        let is_wrong = |(at, it): &(usize, &Returned)| {
+            it.needs_undo || !matches!(it.ending, Ending::Ok(_)) && ends_its_run(*at)
+        };
+        let ended = returned.iter().enumerate().find(is_wrong);
+        let before = &returned[..ended.map_or(returned.len(), |(at, _)| at)];
+        match self.draft.first_beyond(before.iter().map(|it| &it.effects[..])) {
+            Some((at, bytes)) => Some((at, Undone::Failed(too_many_timers(self.limits, bytes)))),
+            None => ended.map(|(at, it)| (at, Undone::Ended(it.ending.clone()))),
+        }
+    }
+
+    fn fail(&mut self, ordinal: usize, failure: Failure) {
+        self.effects.add_failure(ordinal, failure);
+        self.note(ordinal);
+        (self.failures, self.width) = (self.failures + 1, 1);
+    }
+
+    /// A command has its verdict.
+    fn note(&mut self, ordinal: usize) {
+        let verdict = self.effects.verdicts[ordinal].as_ref();
+        if let Some((run, verdict)) = self.batch.run_of(ordinal).zip(verdict) {
+            self.cutoff.note(run, verdict);
+        }
+    }
+}

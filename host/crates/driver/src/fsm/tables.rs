@@ -1,0 +1,192 @@
+//! What the host keeps for a machine with methods: its timers and its events. They are replicated, outlast upgrades, and
+//! change only by the effects of commands that have succeeded.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use coracle_contract::{Effect, Environment, Limits, ON_MEMBERS, ON_START, Schema};
+use coracle_proto::{Configuration, Index, NodeId, ReplicaId};
+use serde::{Deserialize, Serialize};
+
+use super::effects::Change;
+use super::timers::{Place, TimerLog, TimerStatus, Timers};
+use crate::events::{Event, Events, Marks, mixed};
+
+/// The tables of one fsm.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Tables {
+    timers: Timers,
+    events: Events,
+    /// The machine has the method [`ON_MEMBERS`].
+    hears_members: bool,
+}
+
+/// A part of the tables in a snapshot. New variants go to the end.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum TableRecord {
+    /// The first one.
+    Head {
+        log: TimerLog,
+        marks: Marks,
+        hears_members: bool,
+    },
+    Timer {
+        command: Vec<u8>,
+        place: Place,
+        is_dormant: bool,
+    },
+    /// The next of the events that are kept.
+    Event(Event),
+}
+
+/// A picture of the tables of a machine with methods.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TableStatus {
+    pub timers: TimerStatus,
+    /// The number of the next event.
+    pub events: u64,
+}
+
+impl Tables {
+    pub(super) fn timers(&self) -> &Timers {
+        &self.timers
+    }
+
+    pub(super) fn events(&self) -> &Events {
+        &self.events
+    }
+
+    pub(super) fn events_mut(&mut self) -> &mut Events {
+        &mut self.events
+    }
+
+    /// Memory that they take.
+    pub(super) fn bytes(&self) -> u64 {
+        self.timers.bytes() + self.events.bytes()
+    }
+
+    pub(super) fn status(&self) -> TableStatus {
+        TableStatus {
+            timers: self.timers.status(),
+            events: self.events.next(),
+        }
+    }
+
+    /// Takes in what the calls of the entry with this environment have done. Answers a digest of that, for the chain.
+    pub(super) fn record(&mut self, entry: &Environment, changes: &[Change], limits: &Limits) -> u64 {
+        let mut digest = 0;
+        for change in changes {
+            match change {
+                Change::Fired {
+                    command,
+                    due,
+                    outcome,
+                } => self.timers.fired(command, *due, outcome),
+                Change::Effect(_, Effect::Emit { topic, data }) => {
+                    self.events.push((entry.index, entry.time), topic, data);
+                    self.events.trim(limits.event_bytes);
+                }
+                Change::Effect(_, Effect::Set { due, command }) => {
+                    digest = mixed(digest, &[command, &due.to_le_bytes()]);
+                    self.timers.set(command, *due, entry.time);
+                }
+                Change::Effect(_, Effect::Cancel { command }) => {
+                    digest = mixed(digest, &[command]);
+                    self.timers.cancel(command);
+                }
+            }
+        }
+        mixed(digest, &[&self.events.digest().to_le_bytes()])
+    }
+
+    /// A plugin with this schema begins at the entry with this environment: by a creation, an upgrade or a restore.
+    pub(super) fn begin(&mut self, entry: &Environment, schema: &Schema) {
+        self.hears_members = schema.method(ON_MEMBERS.as_bytes()).is_some();
+        for hook in [ON_START, ON_MEMBERS].map(str::as_bytes) {
+            match schema.method(hook) {
+                Some(_) => self.timers.set(hook, entry.time.max(1), entry.time),
+                None => self.timers.cancel(hook),
+            }
+        }
+    }
+
+    /// The fsm goes on with another plugin or other limits from the entry at `index`.
+    pub(super) fn go_on(&mut self, index: Index, limits: &Limits) {
+        self.timers.revive();
+        self.events.stir(index);
+        self.events.trim(limits.event_bytes);
+    }
+
+    /// The entry at `index` has replaced the state by one that had these timers. Events follow the log and not the state.
+    pub(super) fn replace(&mut self, index: Index, saved: Option<Self>) {
+        self.timers = saved.map(|it| it.timers).unwrap_or_default();
+        self.timers.revive();
+        self.events.reset(index);
+    }
+
+    /// The group has these members from an entry on, at which its time is `now`.
+    pub(super) fn configure(&mut self, configuration: &Configuration, now: u64) {
+        if self.hears_members && configuration.outgoing.is_empty() {
+            self.timers.cancel(ON_MEMBERS.as_bytes());
+            self.timers.set(&members_call(configuration), now.max(1), now);
+        }
+    }
+
+    /// For a snapshot.
+    pub(super) fn records(&self) -> impl Iterator<Item = TableRecord> {
+        let head = TableRecord::Head {
+            log: self.timers.log().clone(),
+            marks: self.events.marks(),
+            hears_members: self.hears_members,
+        };
+        let timers = self.timers.all();
+        let timers = timers.map(|(command, place, is_dormant)| TableRecord::Timer {
+            command: command.to_vec(),
+            place,
+            is_dormant,
+        });
+        let events = self.events.kept().cloned().map(TableRecord::Event);
+        std::iter::once(head).chain(timers).chain(events)
+    }
+
+    /// Takes the next record of a snapshot in.
+    pub(super) fn restore(&mut self, record: TableRecord) {
+        match record {
+            TableRecord::Head {
+                log,
+                marks,
+                hears_members,
+            } => {
+                *self = Self {
+                    timers: Timers::with_log(log),
+                    events: Events::with_marks(marks),
+                    hears_members,
+                };
+            }
+            TableRecord::Timer {
+                command,
+                place,
+                is_dormant,
+            } => self.timers.restore(&command, place, is_dormant),
+            TableRecord::Event(event) => self.events.restore(event),
+        }
+    }
+}
+
+/// The call that tells a machine of these members. The bare name [`ON_MEMBERS`] in the table stands for that of the
+/// members at the time when it fires.
+pub(super) fn members_call(configuration: &Configuration) -> Bytes {
+    let list = |replicas: &BTreeSet<ReplicaId>| {
+        let nodes: BTreeSet<NodeId> = replicas.iter().map(|it| it.node).collect();
+        let nodes: Vec<_> = nodes.iter().map(|node| node.0.to_string()).collect();
+        nodes.join(",")
+    };
+    let voters = list(&(&configuration.voters - &configuration.witnesses));
+    let (learners, witnesses) = (list(&configuration.learners), list(&configuration.witnesses));
+    let index = configuration.index;
+    format!(
+        r#"{ON_MEMBERS} {{"index":{index},"learners":[{learners}],"voters":[{voters}],"witnesses":[{witnesses}]}}"#
+    )
+    .into()
+}

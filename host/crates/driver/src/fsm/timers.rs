@@ -1,0 +1,262 @@
+//! The timers of an fsm: commands with a due time. The bytes of its command name a timer, so to set it again moves it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use coracle_contract::{Effect, method_of};
+use serde::{Deserialize, Serialize};
+
+use super::options::{KEPT_TIMER_FAILURES, TIMER_OVERHEAD, TIMER_TEXT_BYTES};
+use crate::task::Outcome;
+
+/// The table. It is bounded in bytes by whoever [drafts](Draft) its changes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Timers {
+    by_command: BTreeMap<Bytes, Place>,
+    /// All but the dormant ones.
+    pending: BTreeMap<Place, Bytes>,
+    bytes: u64,
+    log: TimerLog,
+}
+
+/// A timer's place in the order of firing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Place {
+    /// Its due time, or when it was set if that is later: one that sets itself into the past cannot overtake others.
+    ready: u64,
+    pub(super) due: u64,
+    /// Of timers that are due together, that which was set first comes first.
+    number: u64,
+}
+
+/// What is known of timers beside those in the table.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct TimerLog {
+    /// How many were ever set.
+    set: u64,
+    /// How many have fired without success since the last upgrade, and the last of them.
+    failed: u64,
+    failures: VecDeque<TimerFailure>,
+}
+
+/// A timer that has fired without success.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TimerFailure {
+    /// Only its name: the arguments are for those who may read the fsm's log.
+    pub method: String,
+    /// What its time was set to, in nanoseconds since the Unix epoch.
+    pub due: u64,
+    /// With the beginning of the machine's words.
+    pub outcome: Outcome,
+}
+
+/// A picture of the timers of an fsm.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TimerStatus {
+    pub pending: u64,
+    /// When the first of them is due.
+    pub next: Option<u64>,
+    /// Those whose method has trapped or is gone. They are due again after an upgrade or new limits.
+    pub dormant: u64,
+    /// How many have fired without success since then.
+    pub failed: u64,
+    /// The last of those.
+    pub failures: Vec<TimerFailure>,
+}
+
+fn size(command: &[u8]) -> u64 {
+    TIMER_OVERHEAD + command.len() as u64
+}
+
+impl Timers {
+    /// Those of a snapshot, before its timers are [restored](Self::restore).
+    pub(super) fn with_log(log: TimerLog) -> Self {
+        Self {
+            log,
+            ..Self::default()
+        }
+    }
+
+    /// Takes a timer of a snapshot in.
+    pub(super) fn restore(&mut self, command: &[u8], place: Place, is_dormant: bool) {
+        // A file that a user has brought may give one place twice.
+        if is_dormant || !self.pending.contains_key(&place) {
+            self.log.set = self.log.set.max(place.number.saturating_add(1));
+            self.insert(command, place, is_dormant);
+        }
+    }
+
+    pub(super) fn log(&self) -> &TimerLog {
+        &self.log
+    }
+
+    /// Each with its place, and whether it is dormant.
+    pub(super) fn all(&self) -> impl Iterator<Item = (&Bytes, Place, bool)> {
+        let all = self.by_command.iter();
+        all.map(|(command, place)| (command, *place, self.pending.get(place) != Some(command)))
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.by_command.len()
+    }
+
+    /// Memory that they take.
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// When the first is due.
+    pub(super) fn next(&self) -> Option<u64> {
+        self.pending.keys().next().map(|place| place.ready)
+    }
+
+    /// The commands that are due at this time with their due times, in their order.
+    pub(super) fn due_at(&self, time: u64) -> impl Iterator<Item = (&Bytes, u64)> {
+        let due = self.pending.iter();
+        let due = due.take_while(move |(place, _)| place.ready <= time);
+        due.map(|(place, command)| (command, place.due))
+    }
+
+    /// Sets or moves a timer, in an entry with the time `now`.
+    pub(super) fn set(&mut self, command: &[u8], due: u64, now: u64) {
+        let (ready, number) = (due.max(now), self.log.set);
+        self.log.set = number.wrapping_add(1);
+        self.insert(command, Place { ready, due, number }, false);
+    }
+
+    fn insert(&mut self, command: &[u8], place: Place, is_dormant: bool) {
+        self.cancel(command);
+        // A copy, or it would keep all that the guest has answered.
+        let command = Bytes::copy_from_slice(command);
+        self.bytes += size(&command);
+        if !is_dormant {
+            self.pending.insert(place, command.clone());
+        }
+        self.by_command.insert(command, place);
+    }
+
+    pub(super) fn cancel(&mut self, command: &[u8]) {
+        if let Some(place) = self.by_command.remove(command) {
+            self.bytes -= size(command);
+            self.pending.remove(&place);
+        }
+    }
+
+    /// A timer has fired. One that a method has refused is used up too; one that no method could judge stays, dormant.
+    pub(super) fn fired(&mut self, command: &[u8], due: u64, outcome: &Outcome) {
+        match (outcome, self.by_command.get(command)) {
+            (Outcome::Failed(_) | Outcome::BadCall(_) | Outcome::Skipped, Some(place)) => {
+                self.pending.remove(place);
+            }
+            _ => self.cancel(command),
+        }
+        let short = |bytes: &[u8]| bytes[..bytes.len().min(TIMER_TEXT_BYTES)].to_vec();
+        let outcome = match outcome {
+            Outcome::Ok(_) => return,
+            Outcome::Refused(words) => Outcome::Refused(short(words)),
+            Outcome::BadCall(words) => Outcome::BadCall(short(words)),
+            other => other.clone(),
+        };
+        let log = &mut self.log;
+        log.failed = log.failed.saturating_add(1);
+        log.failures.push_back(TimerFailure {
+            method: String::from_utf8_lossy(&short(method_of(command))).into_owned(),
+            due,
+            outcome,
+        });
+        let older = log.failures.len().saturating_sub(KEPT_TIMER_FAILURES);
+        log.failures.drain(..older);
+    }
+
+    /// Another plugin or other limits may mend what has failed: the dormant timers are due again.
+    pub(super) fn revive(&mut self) {
+        if self.pending.len() < self.by_command.len() {
+            let all = self.by_command.iter();
+            self.pending = all.map(|(command, place)| (*place, command.clone())).collect();
+        }
+        self.log.failed = 0;
+        self.log.failures.clear();
+    }
+
+    pub(super) fn status(&self) -> TimerStatus {
+        TimerStatus {
+            pending: self.pending.len() as u64,
+            next: self.next(),
+            dormant: self.by_command.len().saturating_sub(self.pending.len()) as u64,
+            failed: self.log.failed,
+            failures: self.log.failures.iter().cloned().collect(),
+        }
+    }
+}
+
+/// The table as it will be once the calls of an entry so far are recorded, as far as further calls depend on it.
+#[derive(Debug, Clone)]
+pub(super) struct Draft<'a> {
+    table: &'a Timers,
+    limit: u64,
+    /// Whether each timer that was set or cancelled is there now.
+    changed: BTreeMap<Bytes, bool>,
+    bytes: u64,
+}
+
+impl<'a> Draft<'a> {
+    /// `limit`: the bytes that all timers may have.
+    pub(super) fn new(table: &'a Timers, limit: u64) -> Self {
+        Self {
+            table,
+            limit,
+            changed: BTreeMap::new(),
+            bytes: table.bytes,
+        }
+    }
+
+    /// Whether this entry has moved or cancelled it.
+    pub(super) fn has_changed(&self, command: &[u8]) -> bool {
+        self.changed.contains_key(command)
+    }
+
+    /// Notes that a timer is there, or is gone.
+    pub(super) fn put(&mut self, command: &Bytes, is_there: bool) {
+        let was_there = self.changed.insert(command.clone(), is_there);
+        let was_there = was_there.unwrap_or_else(|| self.table.by_command.contains_key(command));
+        match (was_there, is_there) {
+            (false, true) => self.bytes += size(command),
+            (true, false) => self.bytes -= size(command),
+            _ => {}
+        }
+    }
+
+    /// Notes the effects of a command.
+    pub(super) fn take(&mut self, effects: &[Effect]) {
+        for effect in effects {
+            match effect {
+                Effect::Set { command, .. } => self.put(command, true),
+                Effect::Cancel { command } => self.put(command, false),
+                Effect::Emit { .. } => {}
+            }
+        }
+    }
+
+    /// The first of these commands whose effects make the table grow beyond its limit, with the bytes that it would have.
+    pub(super) fn first_beyond<'e>(
+        &self,
+        commands: impl Iterator<Item = &'e [Effect]> + Clone,
+    ) -> Option<(usize, u64)> {
+        let most = commands.clone().flatten().map(|effect| match effect {
+            Effect::Set { command, .. } => size(command),
+            _ => 0,
+        });
+        let most: u64 = most.sum();
+        if most == 0 || self.bytes + most <= self.limit {
+            return None;
+        }
+        let mut trial = self.clone();
+        commands.enumerate().find_map(|(at, effects)| {
+            let before = trial.bytes;
+            trial.take(effects);
+            (trial.bytes > self.limit.max(before)).then_some((at, trial.bytes))
+        })
+    }
+}
