@@ -6,6 +6,7 @@ mod audit;
 mod authority;
 mod bench;
 mod build;
+mod call;
 mod config;
 mod console;
 mod context;
@@ -24,6 +25,7 @@ mod leader;
 mod local;
 mod log;
 mod members;
+mod methods;
 #[cfg(test)]
 mod mentions;
 mod panic_hook;
@@ -43,6 +45,7 @@ mod time;
 mod times;
 mod token;
 mod verification;
+mod watch;
 mod words;
 
 use std::error::Error;
@@ -181,6 +184,10 @@ enum Command {
     Apply(apply::Apply),
     /// Read from an fsm without changing it
     Query(query::Query),
+    /// Call a method of an fsm
+    Call(call::Call),
+    /// Follow the events of an fsm
+    Watch(watch::Watch),
     /// Upload and list plugins
     #[command(subcommand)]
     Plugin(plugin::Plugin),
@@ -392,6 +399,8 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Start(command) => command.run().await,
         Command::Apply(command) => command.run(global).await,
         Command::Query(command) => command.run(global).await,
+        Command::Call(command) => command.run(global).await,
+        Command::Watch(command) => command.run(global).await,
         Command::Plugin(command) => command.run(global).await,
         Command::Fsm(command) => command.run(global).await,
         Command::Upgrade(command) => command.run(global).await,

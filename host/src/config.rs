@@ -46,6 +46,9 @@ pub struct Config {
     /// Who may ask this node for anything before the cluster knows its access tokens.
     #[serde(default)]
     pub access: Access,
+    /// Web pages that may use this node, each as `https://HOST` or `https://HOST:PORT`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allowed_origins: Vec<String>,
     /// Every node of the initial cluster, this one included; on a node that joined later, where
     /// the others were then. Where they are now is in the replicated directory.
     pub peers: Vec<Peer>,
@@ -247,6 +250,8 @@ pub struct NodeLimits {
     pub http_requests: u64,
     /// Open HTTP connections.
     pub http_connections: u64,
+    /// Streams of events and commands that wait.
+    pub watchers: u64,
     /// Time for a request that names none.
     pub request_timeout_ms: u64,
     /// Commands that wait to be proposed, per fsm.
@@ -337,6 +342,7 @@ impl Default for NodeLimits {
             plugin_bytes: 64 << 20,
             http_requests: 1024,
             http_connections: 2048,
+            watchers: 4096,
             request_timeout_ms: 5000,
             queued_commands: 8192,
             queued_bytes: 16 << 20,

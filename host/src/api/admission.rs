@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use self::denials::Denials;
 use self::slots::Slots;
-use crate::api::{ApiError, Caller, Service};
+use crate::api::{ApiError, Caller, Connected, Service};
 use crate::metrics::Metrics;
 
 pub(crate) use self::caller::{Came, Needs, Way, unauthorized};
@@ -36,7 +36,7 @@ const JSON_BYTES: usize = 16 << 10;
 const BYTES_PER_COMMAND: usize = 1 << 10;
 
 /// A token that was good so long ago still is, as far as anybody promises.
-const SOON: Duration = Duration::from_millis(100);
+pub(crate) const SOON: Duration = Duration::from_millis(100);
 
 /// For a node that has just started to know again whose tokens are good.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -96,6 +96,19 @@ pub(crate) struct Permit {
     _slot: Option<Arc<Slot>>,
 }
 
+impl Permit {
+    /// Gives the slot back, for a request that goes on to wait.
+    pub(crate) fn leave(self) -> (Caller, Time) {
+        (self.caller, self.time)
+    }
+}
+
+/// What a client has while it watches or waits, instead of a slot among the requests.
+pub(crate) struct WatcherPlace {
+    _slot: Slot,
+    _connection: Option<Connected>,
+}
+
 /// What a request brings.
 pub(crate) trait Payload {
     /// The memory that it counts for.
@@ -143,6 +156,7 @@ pub(crate) struct Admission {
     requests: Arc<Slots>,
     uploads: Arc<Slots>,
     downloads: Arc<Slots>,
+    watchers: Arc<Slots>,
     denials: Denials,
 }
 
@@ -168,6 +182,7 @@ impl Admission {
             requests: Arc::default(),
             uploads: Arc::default(),
             downloads: Arc::default(),
+            watchers: Arc::default(),
             denials: Denials::default(),
         }
     }
@@ -241,8 +256,13 @@ impl Admission {
 
     /// Whether a token that was good still is. Answers that take long ask now and then.
     pub(crate) async fn is_still_good(&self, token: Digest) -> bool {
+        self.check_again(token).await.is_ok()
+    }
+
+    /// The same with the reason, which tells a revoked token from a node that is cut off.
+    pub(crate) async fn check_again(&self, token: Digest) -> Result<(), ApiError> {
         let deadline = Instant::now() + PATIENCE;
-        self.service().caller(token, false, deadline).await.is_ok()
+        self.service().caller(token, false, deadline).await.map(drop)
     }
 
     /// A slot for a plugin that this caller brings.
@@ -258,6 +278,22 @@ impl Admission {
                 let detail = format!("too many snapshots of fsm {fsm} are being fetched");
                 ApiError::new(Code::Busy, detail)
             })
+    }
+
+    /// A place for a stream of this fsm's events, or for a command of so many bytes that waits. It counts as one more
+    /// connection of the caller's tenant.
+    pub(crate) fn watcher_place(&self, caller: &Caller, fsm: &str, bytes: usize) -> Result<WatcherPlace, ApiError> {
+        let limit = self.service.max_watchers();
+        let slot = self.take(&self.watchers, fsm, bytes, limit).ok_or_else(|| {
+            let detail = format!("too many clients watch or wait for fsm {fsm} on this node");
+            let hint = format!("use another node, or raise `limits.watchers`, which is {limit}");
+            ApiError::new(Code::Busy, detail).with_hint(hint)
+        })?;
+        let tenant = caller.access.scope.tenant();
+        Ok(WatcherPlace {
+            _slot: slot,
+            _connection: tenant.map(|it| self.service.connect(it)).transpose()?,
+        })
     }
 
     /// The bearer of a token, if that is good for what is asked.

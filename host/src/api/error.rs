@@ -49,6 +49,13 @@ impl ApiError {
         self
     }
 
+    /// Gives it a code that [`Code`] does not have.
+    #[must_use]
+    pub fn with_exact_code(mut self, word: &str) -> Self {
+        *self.problem = self.problem.with_exact_code(word);
+        self
+    }
+
     /// What to do about it.
     #[must_use]
     pub fn with_hint(mut self, hint: impl Into<String>) -> Self {

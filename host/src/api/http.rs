@@ -18,14 +18,16 @@ use axum::routing::get;
 use axum::{Router, middleware};
 use bytes::Bytes;
 use coracle_client::Code;
-use tokio::sync::watch;
+use tokio::sync::watch::Receiver;
 
 use self::operation::Operation;
 use crate::api::admission::{Admission, Time};
 use crate::api::{ApiError, Service};
 use crate::metrics::Metrics;
 
+mod call;
 mod conditional;
+mod cors;
 mod events;
 mod former;
 mod fsm;
@@ -36,6 +38,7 @@ mod gate;
 mod half_closed;
 mod leader;
 mod members;
+mod methods;
 mod metrics;
 
 mod node;
@@ -53,6 +56,8 @@ mod tenants;
 #[cfg(test)]
 mod tests;
 mod time;
+mod waiting;
+mod watch;
 
 pub use super::admission::HttpLimits;
 pub use serve::serve;
@@ -98,6 +103,7 @@ const DESCRIPTION: &str = "/openapi.json";
 fn operations() -> Vec<Operation> {
     let parts = [
         fsm::operations(),
+        methods::operations(),
         snapshots::operations(),
         plugin::operations(),
         members::operations(),
@@ -123,7 +129,7 @@ pub struct Routes {
 /// All paths. The limits may change while it serves.
 pub(crate) fn router(
     service: Arc<dyn Service>,
-    limits: watch::Receiver<HttpLimits>,
+    limits: Receiver<HttpLimits>,
     metrics: Arc<Metrics>,
 ) -> Routes {
     let api = Arc::new(Shared {
@@ -154,6 +160,7 @@ pub(crate) fn router(
         .method_not_allowed_fallback(wrong_method)
         .fallback(unknown)
         .layer(middleware::from_fn(page::refuse))
+        .layer(middleware::from_fn_with_state(api.clone(), cors::allow))
         .layer(middleware::from_fn_with_state(metrics, metrics::measure))
         .layer(DefaultBodyLimit::disable())
         .with_state(api.clone());

@@ -16,7 +16,7 @@ use coracle_client::{
 use tokio::time::Instant;
 
 use super::{
-    AccessService, ApiError, AuthorityService, Caller, MemberService, SnapshotService,
+    AccessService, ApiError, AuthorityService, Caller, MemberService, MethodService, SnapshotService,
     TenantService, TimeService,
 };
 use crate::events::Subscriber;
@@ -100,6 +100,7 @@ pub trait Service:
     AccessService
     + AuthorityService
     + MemberService
+    + MethodService
     + SnapshotService
     + TenantService
     + TimeService

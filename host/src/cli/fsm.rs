@@ -19,7 +19,7 @@ pub(super) enum Fsm {
     Create(Create),
     /// List the fsms
     List,
-    /// Show one fsm
+    /// Show one fsm, with its methods and timers
     Show {
         /// The fsm
         name: String,
@@ -292,14 +292,7 @@ impl Fsm {
                     print(&list.fsms)
                 }
             }
-            Self::Show { name } => {
-                let info = client.get_fsm(name).await?;
-                if global.json() {
-                    console::json(&info)
-                } else {
-                    print(&[info])
-                }
-            }
+            Self::Show { name } => show(&client, name, global).await,
             Self::Limits(limits) => limits.run(&client, global).await,
             Self::Place(place) => place.run(&client, global).await,
             Self::Trust(trust) => trust.run(&client, global).await,
@@ -518,6 +511,29 @@ pub(super) async fn upgrade(
         ));
     }
     Ok(upgraded)
+}
+
+async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failure> {
+    /// For the leader to say what the methods are. The rest is shown without one.
+    const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3);
+    let info = client.get_fsm(name).await?;
+    let found = tokio::time::timeout(PATIENCE, super::methods::of(client, name)).await;
+    let found = found.ok().flatten();
+    if global.json() {
+        let mut shown = serde_json::json!(info);
+        if let Some((schema, timers)) = found {
+            (shown["schema"], shown["timers"]) = (serde_json::json!(schema), serde_json::json!(timers));
+        }
+        return console::json(&shown);
+    }
+    print(&[info])?;
+    let Some((schema, timers)) = found else {
+        return Ok(());
+    };
+    let mut lines = super::methods::lines(&schema);
+    lines.push(super::methods::summary(&timers));
+    lines.extend(super::methods::warning(&timers).map(|it| format!("warning: {it}")));
+    console::data(&format!("\n{}", lines.join("\n")))
 }
 
 fn print(fsms: &[FsmInfo]) -> Result<(), Failure> {

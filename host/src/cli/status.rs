@@ -199,6 +199,9 @@ pub(super) fn text(views: &[View]) -> String {
         for line in super::time::warnings(report) {
             text = format!("{text}\nwarning: {line}");
         }
+        for line in report.timers.iter().filter_map(super::methods::warning) {
+            text = format!("{text}\nwarning: {line}");
+        }
         for it in &report.unexportable {
             let (fsm, node, index) = (&it.fsm, report.node, it.index);
             let line = format!(

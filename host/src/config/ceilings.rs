@@ -24,6 +24,8 @@ const CEILINGS: Limits = Limits {
     group_reply_bytes: 1 << 30,
     snapshot_bytes: 64 << 30,
     log_bytes: 16 << 20,
+    timer_bytes: 1 << 30,
+    event_bytes: 256 << 20,
 };
 
 /// What an operator may raise them to.

@@ -203,6 +203,7 @@ fn limits(config: &Config) -> Result<(), Wrong> {
         ("limits.plugin_bytes", l.plugin_bytes, MAX_PLUGIN_BYTES),
         ("limits.http_requests", l.http_requests, 1 << 20),
         ("limits.http_connections", l.http_connections, 1 << 20),
+        ("limits.watchers", l.watchers, 1 << 20),
         ("limits.request_timeout_ms", l.request_timeout_ms, 600_000),
         ("limits.queued_commands", l.queued_commands, 1 << 20),
         ("limits.queued_bytes", l.queued_bytes, 1 << 30),

@@ -1,5 +1,8 @@
 //! What clients give to fsms and ask of them.
 
 pub(super) mod commands;
+pub(super) mod feeds;
+pub(super) mod methods;
 pub(super) mod queries;
 pub(super) mod throttle;
+pub(super) mod waits;

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use coracle_client::Code;
 use coracle_contract::Reply;
 use coracle_driver::divergence::Testimony;
+use coracle_driver::events::Feed;
 use coracle_driver::fsm::{Published, QueryError};
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index};
@@ -154,6 +155,11 @@ impl Fsms {
     /// What the replica of a group says of its chain at this index.
     pub(super) fn testimony(&self, group: GroupId, index: Index) -> Option<Testimony> {
         self.hosted().get(&group)?.published.testimony(index)
+    }
+
+    /// The events of the fsm of a group.
+    pub(super) fn feed(&self, group: GroupId) -> Option<Feed> {
+        Some(self.hosted().get(&group)?.published.feed().clone())
     }
 
     /// Why the fsm of a group cannot be exported, if this node has found that.

@@ -6,6 +6,9 @@ use crate::server::clocks::Clocks;
 use crate::server::clocks::rewind::Rewinds;
 use crate::server::configurator::Configurator;
 use crate::server::data::commands::Commands;
+use crate::server::data::feeds::Feeds;
+use crate::server::data::methods::Methods;
+use crate::server::data::waits::Waits;
 use crate::server::data::queries::Queries;
 use crate::server::data::throttle::Throttle;
 use crate::server::deploy::catalog::Catalog;
@@ -44,6 +47,9 @@ pub(crate) struct Owners {
     pub(crate) rewinds: Arc<Rewinds>,
     pub(crate) commands: Arc<Commands>,
     pub(crate) queries: Arc<Queries>,
+    pub(crate) methods: Arc<Methods>,
+    pub(crate) feeds: Arc<Feeds>,
+    pub(crate) waits: Arc<Waits>,
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) rotation: Arc<Rotation>,
     pub(crate) tokenless: Arc<Tokenless>,
@@ -77,6 +83,7 @@ impl Owners {
         let features = Features::new(&parts);
         let clocks = Clocks::new(&parts);
         let throttle = Throttle::new(&parts);
+        let feeds = Feeds::new(&parts);
         let certificates = Certificates::new(&parts);
         let tokenless = Tokenless::new(&parts, &features);
         let snapshots = Snapshots::new(&parts);
@@ -87,6 +94,8 @@ impl Owners {
             rewinds: Rewinds::new(&parts, &features, &clocks),
             commands: Commands::new(&parts, &throttle),
             queries: Queries::new(&parts, &throttle),
+            methods: Methods::new(&parts),
+            waits: Waits::new(&parts, &feeds),
             rotation: Rotation::new(&parts, &certificates, &tokenless),
             tokens: Tokens::new(&parts, &features, &certificates, &tokenless),
             tenants: Tenants::new(&parts, &tokenless),
@@ -95,10 +104,10 @@ impl Owners {
             members: Members::new(&parts, &features),
             tickets: Tickets::new(&parts, &certificates),
             joins: Joins::new(&parts, &features, &certificates),
-            catalog: Catalog::new(&parts, &tokenless),
+            catalog: Catalog::new(&parts, &features, &tokenless),
             lifecycle: Lifecycle::new(&parts, &features),
             checkpoints: Checkpoints::new(&parts, &verifier),
-            upgrades: Upgrades::new(&parts, &turns, &verifier),
+            upgrades: Upgrades::new(&parts, &features, &turns, &verifier),
             restores: Restores::new(&parts, &turns),
             skips: Skips::new(&parts),
             divergence: Divergence::new(&parts),
@@ -108,6 +117,7 @@ impl Owners {
             spreader: Spreader::new(&parts, &monitor, &leaderships),
             features,
             clocks,
+            feeds,
             certificates,
             tokenless,
             snapshots,

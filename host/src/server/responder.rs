@@ -195,6 +195,9 @@ async fn execute(owners: &Owners, from: NodeId, call: Call) -> Result<CallReply,
     let (parts, deadline) = (&owners.parts, Instant::now() + CALL_TIMEOUT);
     Ok(reply! {
         Apply(it) => owners.commands.apply_here(it, deadline).await?,
+        Try(it) => owners.commands.try_here(it, deadline).await?,
+        Events(it) => owners.feeds.read_at_leader(it, deadline).await?,
+        Describe(it) => owners.methods.describe_here(it, deadline).await?,
         Run(it) => owners.commands.run_here(it, deadline).await?,
         OpenSession(it) => owners.commands.open_here(it, deadline).await?,
         Query(it) => owners.queries.query_here(it, deadline).await?,

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant as StdInstant};
 
 use coracle_client::{Code, Outcome};
 use coracle_driver::directory::{DirectoryCommand, Fsm};
+use coracle_driver::features::Feature;
 use coracle_proto::{GroupId, Index, NodeId};
 use tokio::time::{Instant, timeout_at};
 
@@ -273,6 +274,14 @@ impl Router {
         self.replicas
             .wait_applied(GroupId::SYSTEM, index, deadline)
             .await
+    }
+
+    /// Whether a feature is in use; asks the leader of group 0 before it says no.
+    pub(crate) async fn uses(&self, feature: Feature, deadline: Instant) -> Result<bool, Failure> {
+        if !self.known.directory().uses(feature) {
+            self.catch_up(deadline).await?;
+        }
+        Ok(self.known.directory().uses(feature))
     }
 
     /// An fsm by its name; asks the leader of group 0 before it says that there is none.

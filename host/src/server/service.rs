@@ -18,13 +18,16 @@ use coracle_client::{
 use coracle_contract::Digest;
 use coracle_driver::directory::Deed;
 use coracle_driver::shares::weight;
+use coracle_client::FsmTimers;
+use coracle_contract::Schema;
+use coracle_driver::events::Page;
 use coracle_runtime::CONTRACTS;
 use tokio::time::Instant;
 
 use crate::api::access::AccessList;
 use crate::api::{
     AccessService, ApiError, Applied, AuthorityService, Caller, Connected, Future, LeaderAction,
-    MemberService, Message, OpenSnapshot, Queried, Service, SnapshotService, TenantService,
+    MemberService, MethodService, Wanted, Message, OpenSnapshot, Queried, Service, SnapshotService, TenantService,
     TimeService,
 };
 use crate::events::Subscriber;
@@ -44,7 +47,7 @@ macro_rules! serve {
 impl Service for Owners {
     serve! {
         fn apply(fsm: String, command: Message, key: Option<String>, deadline: Instant) -> Applied
-            = commands.apply(&fsm, command, key, deadline);
+            = commands.apply(&fsm, command, (key, false), deadline);
         fn open_session(caller: Caller, fsm: String, deadline: Instant) -> Option<SessionId>
             = commands.open_session(&caller, &fsm, deadline);
         fn apply_run(caller: Caller, fsm: String, run: Run, deadline: Instant) -> Answers
@@ -137,6 +140,29 @@ impl Service for Owners {
 
     fn ready(&self) -> Vec<Check> {
         self.monitor.readiness()
+    }
+}
+
+impl MethodService for Owners {
+    serve! {
+        fn schema(fsm: String, current: bool, deadline: Instant) -> Arc<Schema>
+            = methods.schema(&fsm, current, deadline);
+        fn timers(fsm: String, deadline: Instant) -> FsmTimers = methods.timers(&fsm, deadline);
+        fn try_apply(fsm: String, command: Message, key: Option<String>, deadline: Instant) -> Applied
+            = commands.apply(&fsm, command, (key, true), deadline);
+        fn events(fsm: String, wanted: Wanted, deadline: Instant) -> Page
+            = feeds.events(&fsm, wanted, deadline);
+        fn wait(fsm: String, awaited: (String, u64), until: Instant, deadline: Instant) -> bool
+            = waits.wait(&fsm, awaited, until, deadline);
+    }
+
+    fn max_watchers(&self) -> usize {
+        usize::try_from(self.parts.settings.file.limits.watchers).unwrap_or(usize::MAX)
+    }
+
+    fn allows_origin(&self, origin: &str) -> bool {
+        let mut allowed = self.parts.settings.file.allowed_origins.iter();
+        allowed.any(|it| it.trim_end_matches('/').eq_ignore_ascii_case(origin))
     }
 }
 

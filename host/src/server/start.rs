@@ -214,6 +214,7 @@ impl Handle {
             "leaderships handed over"
         );
         self.owners.parts.known.events.close();
+        self.owners.feeds.close();
         self.stop_http.send_replace(true);
         // Past the time, those who still wait are told that the outcome is unknown.
         let _ = tokio::time::timeout(DRAIN, &mut self.serving).await;
@@ -236,6 +237,7 @@ impl Handle {
     async fn end(mut self, abrupt: bool) {
         self.owners.parts.alarm.stop();
         self.owners.parts.known.events.close();
+        self.owners.feeds.close();
         self.serving.abort();
         for task in &self.tasks {
             task.abort();

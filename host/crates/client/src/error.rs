@@ -63,6 +63,11 @@ impl ClientError {
         }
     }
 
+    /// The node's own word for what is wrong, if it has answered: a [`Code`], or one of [`exact_code`](crate::exact_code).
+    pub fn exact_code(&self) -> Option<&str> {
+        self.problem().map(Problem::exact_code)
+    }
+
     /// The node's problem, if a node has answered.
     pub fn problem(&self) -> Option<&Problem> {
         match self {
@@ -79,7 +84,9 @@ fn list(attempts: &[AttemptError]) -> String {
 
 fn describe(problem: &Problem) -> String {
     let mut text = problem.title.clone();
-    if let Some(reply) = &problem.reply {
+    if problem.exact_code() == crate::exact_code::NOT_YET {
+        text.clone_from(&problem.detail);
+    } else if let Some(reply) = &problem.reply {
         text = format!("{text}: {reply}");
     } else if problem.detail.starts_with(&format!("{text}: ")) {
         text.clone_from(&problem.detail);

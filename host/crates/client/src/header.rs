@@ -21,6 +21,9 @@ pub const MIN_INDEX: &str = "coracle-min-index";
 /// Request: how long the server may take, e.g. `500ms`, `5s`, `1m`.
 pub const TIMEOUT: &str = "coracle-timeout";
 
+/// Request: if the method says "not yet", the node tries the command again for so long, e.g. `30s`.
+pub const WAIT: &str = "coracle-wait";
+
 /// Reply to a batch: its session. Request: go on with that session.
 pub const SESSION: &str = "coracle-session";
 /// Request that goes on with a session: so many of its first commands are not in the body.

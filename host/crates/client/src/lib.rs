@@ -57,6 +57,7 @@ mod health;
 mod key;
 mod limit_overrides;
 mod members;
+mod methods;
 mod model;
 mod nearest;
 mod policy;
@@ -78,7 +79,7 @@ pub use audit::{AuditTrail, Deed};
 pub use authority::{AuthorityInfo, FinishAuthority};
 pub use client::operate::*;
 pub use client::{
-    Applied, Client, ClientBuilder, Consistency, EventStream, ExactClient, PROXY_BODY_BYTES,
+    Applied, Called, Client, ClientBuilder, Fsm, Watch, WatchFrom, Consistency, EventStream, ExactClient, PROXY_BODY_BYTES,
     Queried, QueryOptions, Session, SessionOptions,
 };
 pub use duration::{InvalidDuration, parse_duration};
@@ -98,6 +99,7 @@ pub use members::{
     MemberInfo, MemberList, MemberRole, PlaceFsm, Placed, TicketCreated, TicketInfo, TicketList,
     TicketRevoked, node_id,
 };
+pub use methods::{FailedTimer, FsmEvent, FsmTimers, Woken, exact_code};
 pub use model::{
     ChainHead, Check, CreateFsm, DigestHex, FSM_NAME_PATTERN, FsmInfo, FsmList, FsmState,
     FsmStatus, InvalidDigest, InvalidName, LimitsSet, NAME_PATTERN, NodeStaging, PluginInfo,

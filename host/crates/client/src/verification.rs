@@ -52,6 +52,9 @@ pub struct StatusReport {
     /// Missing if the node knows of no zone and waits for none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zones: Option<ZoneStatus>,
+    /// The fsms on this node that have timers, or whose timers have failed, sorted by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub timers: Vec<crate::FsmTimers>,
 }
 
 /// An fsm whose state cannot be written, or does not come back.
@@ -100,6 +103,7 @@ impl StatusReport {
             unfit: Vec::new(),
             clock: None,
             zones: None,
+            timers: Vec::new(),
         }
     }
 }

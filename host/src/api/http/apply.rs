@@ -8,13 +8,14 @@ use std::time::Instant;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::http::Method;
+use axum::http::header::ORIGIN;
 use axum::response::{IntoResponse as _, Response};
 use coracle_client::{check_fsm_name, header};
 use coracle_driver::directory::Scope;
 
 use super::gate::{self, Refusal};
 use super::operation::{Content, Operation, post};
-use super::{Api, batch, page, request};
+use super::{Api, batch, page, request, waiting};
 use crate::api::admission::{Came, Inflight};
 use crate::api::exchange::APPLY;
 
@@ -28,6 +29,7 @@ pub(super) fn operation() -> Operation {
         headers: &[
             header::TIMEOUT,
             header::IDEMPOTENCY_KEY,
+            header::WAIT,
             header::SESSION,
             header::OMITTED,
         ],
@@ -44,7 +46,9 @@ pub(super) fn addressee(request: &Request) -> Option<String> {
         .strip_suffix("/apply")
         .filter(|name| !name.contains('/'))?;
     let name = name.replace("%2F", "/");
-    (request.method() == Method::POST && check_fsm_name(&name).is_ok()).then_some(name)
+    // The router knows which web pages are allowed.
+    let is_plain = request.method() == Method::POST && !request.headers().contains_key(ORIGIN);
+    (is_plain && check_fsm_name(&name).is_ok()).then_some(name)
 }
 
 /// Does what the router's layers would, and serves the request.
@@ -81,6 +85,10 @@ async fn serve(api: &Api, came: &Came, fsm: String, request: Request) -> Result<
     if let Some((format, token)) = named
         && !batch::is_one_command(format, headers, token)
     {
+        if headers.contains_key(header::WAIT) {
+            let error = request::bad_request(format!("header {}: only a single command can wait", header::WAIT));
+            return Err(gate::refuse(headers, body, error).await);
+        }
         return Box::pin(batch::serve(api, (applicant, fsm), format, &parts, body)).await;
     }
     let command = async {
@@ -95,6 +103,10 @@ async fn serve(api: &Api, came: &Came, fsm: String, request: Request) -> Result<
         Ok(admitted) => admitted,
         Err(error) => return Err(gate::refuse(headers, body, error).await),
     };
+    if headers.contains_key(header::WAIT) {
+        let applied = waiting::apply(api, (came, headers), fsm, (permit, command));
+        return Ok(Box::pin(applied).await?.into_response());
+    }
     let (caller, time) = (&permit.caller, permit.time);
     let key = request::key(headers)?.map(|key| caller.own_key(key));
     // The next request can use this memory while it is still in the cache.

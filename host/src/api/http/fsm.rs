@@ -10,7 +10,7 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
     Barrier, Checked, CreateFsm, DigestHex, FsmInfo, FsmList, LimitsSet, MAX_INDEX_ABOVE,
-    QueryOptions, Removed, SetLimits, Skip, Skipped, Snapshotted, TakeSnapshot, Trust, Trusted,
+    Removed, SetLimits, Skip, Skipped, Snapshotted, TakeSnapshot, Trust, Trusted,
     Upgrade, Upgraded, header,
 };
 use coracle_contract::Limits;
@@ -19,7 +19,7 @@ use serde::Deserialize;
 
 use super::operation::{DEPLOY, Operation, READ, SOMEWHERE, delete, get, patch, post, put};
 use super::{Api, request};
-use crate::api::{ApiError, Caller, Queried, exchange};
+use crate::api::{ApiError, Caller, Queried};
 
 /// Time for creation, upgrade, snapshot and removal that name none: plugins are compiled.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(300);
@@ -160,12 +160,7 @@ async fn query(
     body: Bytes,
 ) -> Result<Queried, ApiError> {
     let name = request::fsm_name(name)?;
-    let options = QueryOptions {
-        consistency: request::consistency(&headers)?,
-        min_index: request::min_index(&headers)?,
-        max_staleness: request::max_staleness(&headers)?,
-    };
-    exchange::check_options(options)?;
+    let options = request::query_options(&headers)?;
     let time = api.time(&headers)?;
     let query = caller.message(body);
     let service = api.service();

@@ -1,7 +1,8 @@
 //! Brings a request over HTTP to the admission: its token, what it is about, and its body.
 
 use axum::body::Body;
-use axum::extract::{FromRequestParts as _, RawPathParams, Request, State};
+use axum::extract::rejection::PathRejection;
+use axum::extract::{FromRequestParts as _, Path, RawPathParams, Request, State};
 use axum::http::header::{AUTHORIZATION, CONNECTION};
 use axum::http::request::Parts;
 use axum::http::{Extensions, HeaderMap};
@@ -13,7 +14,7 @@ use coracle_driver::directory::Scope;
 
 use super::{Api, audit, conditional, request};
 use crate::api::ApiError;
-use crate::api::admission::{Applicant, Came, Entrance, Needs};
+use crate::api::admission::{Applicant, Came, Entrance, Needs, Permit};
 
 /// The layer before a handler: admits the request, and has the audit trail say what came of it.
 pub(super) async fn admit(
@@ -49,6 +50,24 @@ pub(super) async fn admit(
         audit::end(&api, id, audit::outcome(&response)).await;
     }
     Ok(response)
+}
+
+/// Admits a request about one fsm for a handler that gives its slot back itself. Answers the name and the body too.
+pub(super) async fn admit_for_fsm(
+    api: &Api,
+    parts: &Parts,
+    name: Result<Path<String>, PathRejection>,
+    entrance: Entrance,
+    mut body: Body,
+) -> Result<(String, Permit, Bytes), Refusal> {
+    // A name that is none is refused once it is known who asks.
+    let scope = Scope::Fsm(name.as_ref().map(|it| it.0.clone()).unwrap_or_default());
+    let applicant = applicant(api, came(&parts.extensions), &parts.headers, entrance, &scope);
+    let received = receive(api, &parts.headers, entrance, &mut body);
+    match api.admission.admit(applicant, received).await {
+        Ok((permit, body)) => Ok((request::fsm_name(name)?, permit, body)),
+        Err(error) => Err(refuse(&parts.headers, body, error).await),
+    }
 }
 
 /// How a request has come that the router has brought.

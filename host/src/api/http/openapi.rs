@@ -134,7 +134,14 @@ fn in_query(operation: &Operation, schemas: &mut SchemaGenerator) -> Vec<Value> 
     };
     let drawn = draw(schemas).to_value();
     let fields = drawn["properties"].as_object().into_iter().flatten();
-    let parameter = |(name, schema): (&String, &Value)| json!({ "name": name, "in": "query", "schema": schema });
+    let required = drawn["required"].as_array();
+    let parameter = |(name, schema): (&String, &Value)| {
+        let mut parameter = json!({ "name": name, "in": "query", "schema": schema });
+        if required.is_some_and(|all| all.iter().any(|it| it == name)) {
+            parameter["required"] = json!(true);
+        }
+        parameter
+    };
     fields.map(parameter).collect()
 }
 
@@ -142,6 +149,7 @@ fn in_path(name: &str) -> Value {
     let pattern = match name {
         "fsm" => FSM_NAME_PATTERN,
         "tenant" => NAME_PATTERN,
+        "method" => "^[A-Za-z_][A-Za-z0-9_]{0,63}$",
         "sha256" | "digest" => "^[0-9a-f]{64}$",
         "index" => "^(latest|[0-9]{1,18})$",
         "node" => "^n?[0-9]{1,15}$",
@@ -153,7 +161,7 @@ fn in_path(name: &str) -> Value {
     json!({ "type": "string", "pattern": pattern })
 }
 
-fn in_header(name: &str) -> Value {
+pub(super) fn in_header(name: &str) -> Value {
     match name {
         header::CONSISTENCY => {
             json!({ "type": "string", "enum": ["linearizable", "leader", "lease", "stale"] })
@@ -162,7 +170,7 @@ fn in_header(name: &str) -> Value {
         header::SESSION => {
             json!({ "type": "string", "pattern": "^[1-9][0-9]{0,15}-[1-9][0-9]{0,15}-[0-9a-f]{32}$" })
         }
-        header::TIMEOUT => {
+        header::TIMEOUT | header::WAIT => {
             json!({ "type": "string", "pattern": "^([1-9][0-9]{0,4}ms|[1-9][0-9]?s|[1-5][0-9]{2}s|[1-9]m)$" })
         }
         header::MAX_STALENESS => {

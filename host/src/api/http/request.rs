@@ -10,13 +10,13 @@ use axum::http::header::{
 };
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use bytes::{Bytes, BytesMut};
-use coracle_client::{Code, Consistency, check_fsm_name, header, parse_duration};
+use coracle_client::{Code, Consistency, QueryOptions, check_fsm_name, header, parse_duration};
 use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::HttpLimits;
-use crate::api::ApiError;
+use crate::api::{ApiError, exchange};
 use crate::api::admission::unauthorized;
 use crate::text::{self, TextError};
 
@@ -157,6 +157,26 @@ pub(super) fn time_limit(
         return Err(bad_header(header::TIMEOUT, text, &want));
     }
     Ok(limit)
+}
+
+/// `Coracle-Wait`; no time if it is missing.
+pub(super) fn wait(headers: &HeaderMap, limits: &HttpLimits) -> Result<Duration, ApiError> {
+    let Some(text) = single(headers, header::WAIT)? else {
+        return Ok(Duration::ZERO);
+    };
+    let wait = parse_duration(text).ok().filter(|it| *it <= limits.max_timeout);
+    let want = || format!("a time such as 30s, at most {:?}", limits.max_timeout);
+    wait.ok_or_else(|| bad_header(header::WAIT, text, &want()))
+}
+
+/// The headers that say how fresh the answer to a query must be.
+pub(super) fn query_options(headers: &HeaderMap) -> Result<QueryOptions, ApiError> {
+    let options = QueryOptions {
+        consistency: consistency(headers)?,
+        min_index: min_index(headers)?,
+        max_staleness: max_staleness(headers)?,
+    };
+    exchange::check_options(options).map(|()| options)
 }
 
 /// Refuses a body that is compressed: nothing here unpacks it, and an fsm would take it for a command.

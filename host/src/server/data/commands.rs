@@ -5,6 +5,7 @@ use std::sync::Arc;
 use coracle_client::wire::{Answer, Answers, Run};
 use coracle_client::{Code, SessionId};
 use coracle_contract::Gate;
+use coracle_driver::features::Feature;
 use coracle_driver::shares::Work;
 use coracle_driver::task::Command;
 use coracle_driver::{Proposal, Sequence};
@@ -47,7 +48,7 @@ impl Commands {
         &self,
         fsm: &str,
         command: Message,
-        key: Option<String>,
+        (key, is_tentative): (Option<String>, bool),
         deadline: Instant,
     ) -> Result<api::Applied, ApiError> {
         let group = self.router.group_of(fsm, deadline).await?;
@@ -57,8 +58,14 @@ impl Commands {
             caller: self.known.name_for(group, command.caller),
             body: command.body,
         };
-        let here = |it| self.apply_here(it, deadline);
-        let applied = self.router.propose(group, apply, deadline, here).await;
+        // Without the feature no method could say "not yet", and the leader may not know the request.
+        let applied = if is_tentative && Box::pin(self.router.uses(Feature::Methods, deadline)).await? {
+            let here = |it| self.try_here(it, deadline);
+            Box::pin(self.router.propose(group, request::Try(apply), deadline, here)).await
+        } else {
+            let here = |it| self.apply_here(it, deadline);
+            self.router.propose(group, apply, deadline, here).await
+        };
         let applied = applied.map_err(|failure| failure.of(fsm))?;
         Ok(api::Applied {
             index: applied.index,
@@ -159,6 +166,19 @@ impl Commands {
         apply: request::Apply,
         deadline: Instant,
     ) -> Result<Applied, Failure> {
+        self.propose_one(apply, Proposal::Command, deadline).await
+    }
+
+    pub(crate) async fn try_here(&self, request::Try(apply): request::Try, deadline: Instant) -> Result<Applied, Failure> {
+        self.propose_one(apply, Proposal::Tentative, deadline).await
+    }
+
+    async fn propose_one(
+        &self,
+        apply: request::Apply,
+        kind: fn(Command) -> Proposal,
+        deadline: Instant,
+    ) -> Result<Applied, Failure> {
         let request::Apply {
             group,
             key,
@@ -166,7 +186,7 @@ impl Commands {
             body,
         } = apply;
         let caller = self.if_asked(group, caller, deadline).await?;
-        let proposal = Proposal::Command(Command { body, key, caller });
+        let proposal = kind(Command { body, key, caller });
         self.propose(group, proposal, deadline).await
     }
 

@@ -6,12 +6,14 @@ use bytes::Bytes;
 use coracle_client::{Code, DigestHex, NodeStaging, PluginInfo, SignPlugin, Stage, Staging};
 use coracle_contract::Digest;
 use coracle_driver::directory::{DirectoryCommand, DirectoryState, Plugin, Signer};
+use coracle_driver::features::Feature;
 use coracle_driver::payload::Attachment;
 use coracle_proto::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant};
 
 use crate::api::{ApiError, Caller};
+use crate::server::features::Features;
 use crate::server::known::Known;
 use crate::server::library::Library;
 use crate::server::parts::Parts;
@@ -33,17 +35,19 @@ pub(crate) struct Catalog {
     peers: Arc<Peers>,
     router: Arc<Router>,
     library: Arc<Library>,
+    features: Arc<Features>,
     tokenless: Arc<Tokenless>,
 }
 
 impl Catalog {
-    pub(crate) fn new(parts: &Parts, tokenless: &Arc<Tokenless>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Parts, features: &Arc<Features>, tokenless: &Arc<Tokenless>) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
             known: Arc::clone(&parts.known),
             peers: Arc::clone(&parts.peers),
             router: Arc::clone(&parts.router),
             library: Arc::clone(&parts.library),
+            features: Arc::clone(features),
             tokenless: Arc::clone(tokenless),
         })
     }
@@ -65,6 +69,10 @@ impl Catalog {
         let _held = self.library.uses.hold(Attachment::Plugin(id)).await;
         let tenant = caller.access.scope.tenant();
         let added = self.library.add_plugin(id, bytes, tenant).await?;
+        if added.imports_methods() {
+            // An older node refuses to stage it, so no fsm gets such a plugin past this.
+            self.features.use_feature_soon(Feature::Methods, deadline).await?;
+        }
         let plugin = Plugin {
             name: added.name().to_owned(),
             version: added.version().to_owned(),

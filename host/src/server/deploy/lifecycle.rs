@@ -53,6 +53,9 @@ impl Lifecycle {
         let limits = self.settings.default_limits().with(&spec.limits);
         let bad = |error: UnknownLimit| ApiError::new(Code::BadRequest, format!("limits: {error}"));
         let (plugin, limits) = (Digest(spec.plugin.0), limits.map_err(bad)?);
+        if !limits.suit_older_nodes() {
+            self.features.use_feature_soon(Feature::Methods, deadline).await?;
+        }
         let fsm = request::CreateFsm {
             name: name.clone(),
             plugin,

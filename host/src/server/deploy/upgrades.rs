@@ -7,6 +7,7 @@ use std::sync::Arc;
 use coracle_client::{Checked, Code, DigestHex, LimitsSet, Outcome, Upgraded};
 use coracle_contract::{Digest, Limits, MachineSpec};
 use coracle_driver::directory::DirectoryCommand;
+use coracle_driver::features::Feature;
 use coracle_driver::payload::Body;
 use coracle_proto::{GroupId, Index, ReadMode};
 use tokio::time::{Duration, Instant, timeout_at};
@@ -15,6 +16,7 @@ use tracing::warn;
 use crate::api::ApiError;
 use crate::server::deploy::turns::Turns;
 use crate::server::deploy::verifier::{Verifier, forced};
+use crate::server::features::Features;
 use crate::server::known::Known;
 use crate::server::library::Library;
 use crate::server::parts::Parts;
@@ -35,18 +37,20 @@ pub(crate) struct Upgrades {
     router: Arc<Router>,
     library: Arc<Library>,
     settings: Arc<Settings>,
+    features: Arc<Features>,
     turns: Arc<Turns>,
     verifier: Arc<Verifier>,
 }
 
 impl Upgrades {
-    pub(crate) fn new(parts: &Parts, turns: &Arc<Turns>, verifier: &Arc<Verifier>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Parts, features: &Arc<Features>, turns: &Arc<Turns>, verifier: &Arc<Verifier>) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             library: Arc::clone(&parts.library),
             settings: Arc::clone(&parts.settings),
+            features: Arc::clone(features),
             turns: Arc::clone(turns),
             verifier: Arc::clone(verifier),
         })
@@ -207,6 +211,9 @@ impl Upgrades {
         let limits = had.with(changes).map_err(|error| bad(error.to_string()))?;
         let allowed = self.settings.file.check_limits(&limits, Some(&had));
         allowed.map_err(bad)?;
+        if !limits.suit_older_nodes() {
+            self.features.use_feature(Feature::Methods, deadline).await?;
+        }
         // Its tenant answers for the larger ones until it is known which it has.
         let either = Limits {
             memory_bytes: limits.memory_bytes.max(had.memory_bytes),

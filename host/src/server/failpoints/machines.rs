@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use coracle_contract::{
-    Digest, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Pages, Reply, Sink,
+    Digest, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Origin, Pages, Reply, Returned, Schema, Sink,
     Source,
 };
 use coracle_proto::Index;
@@ -34,6 +34,10 @@ fn check(place: Place) -> Result<(), Fault> {
 impl Machines for FailingMachines {
     fn has(&self, plugin: &Digest) -> bool {
         self.0.has(plugin)
+    }
+
+    fn schema(&self, spec: &MachineSpec) -> Result<Option<Arc<Schema>>, Fault> {
+        self.0.schema(spec)
     }
 
     fn fork(
@@ -96,6 +100,20 @@ impl Machine for FailingMachine {
         let replies = self.machine.apply(environment, frame)?;
         check(Place::AfterApply)?;
         Ok(replies)
+    }
+
+    fn schema(&self) -> Option<Arc<Schema>> {
+        self.machine.schema()
+    }
+
+    fn call(&mut self, environment: &Environment, frame: &[u8], origin: Origin) -> Result<Vec<Returned>, Fault> {
+        check(Place::BeforeApply)?;
+        let returned = self.machine.call(environment, frame, origin)?;
+        check(Place::AfterApply).map(|()| returned)
+    }
+
+    fn abandon(&mut self) {
+        self.machine.abandon();
     }
 
     fn query(&mut self, environment: &Environment, request: &[u8]) -> Result<Reply, Fault> {

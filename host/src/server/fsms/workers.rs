@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use coracle_client::Happening;
 use coracle_contract::{Digest, MachineSpec};
 use coracle_driver::Event;
+use coracle_driver::directory::tenant_of;
 use coracle_driver::fsm::{Published, Saver, Worker, WorkerState, WorkerStatus};
 use coracle_driver::task::{Progress, Report, Task};
 use coracle_proto::GroupId;
@@ -167,6 +168,10 @@ impl WorkerActor {
             Report::LogFailed(reason) => {
                 self.reports.alarm.raise(format!("group {group}: {reason}"));
             }
+            Report::Progress(Progress::NextTimer(Some(due))) => {
+                let progress = Progress::NextTimer(Some(due.max(self.throttled_until())));
+                self.reports.inbox.push(Event::Worker { group, progress });
+            }
             Report::Progress(progress) => {
                 match &progress {
                     Progress::Halted(reason) => {
@@ -186,6 +191,18 @@ impl WorkerActor {
         }
     }
 
+    /// Until when its timers wait because its tenant has used a rate up, in nanoseconds since the Unix epoch.
+    fn throttled_until(&self) -> u64 {
+        let known = &self.reports.known;
+        let directory = known.directory();
+        let tenant = directory.fsm_of(self.group).map(|(name, _)| tenant_of(name));
+        let throttled = tenant.and_then(|tenant| known.usage.check(tenant).err());
+        throttled.map_or(0, |it| {
+            let wait = it.retry_seconds.saturating_mul(1_000_000_000);
+            known.time.now().saturating_add(wait)
+        })
+    }
+
     /// Counts for its tenant what the fsm has used since `before`. What happened long ago and is only repeated does
     /// not count: the node has just started.
     fn count(&self, before: Option<&WorkerStatus>, now: &WorkerStatus, took: Duration) {
@@ -203,7 +220,7 @@ impl WorkerActor {
         let commands = now.commands.saturating_sub(before.commands);
         // Nobody knows what a call used that failed.
         let failed = now.failed.saturating_sub(before.failed);
-        let fuel = now.fuel.saturating_sub(before.fuel);
+        let fuel = (now.fuel + now.fuel_of_undone).saturating_sub(before.fuel + before.fuel_of_undone);
         let fuel = fuel.saturating_add(failed.saturating_mul(spec.limits.command_fuel));
         // Starts, snapshots and rebuilds have no fuel here. A nanosecond is worth a unit and more.
         let took = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);

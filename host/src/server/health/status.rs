@@ -5,12 +5,14 @@ use std::sync::Arc;
 use coracle_client::{ChainHead, FsmState, FsmStatus, Status, StatusReport, Unexportable};
 use coracle_driver::GroupStatus;
 use coracle_driver::directory::{DirectoryState, Fsm};
+use coracle_driver::fsm::TimerStatus;
 use coracle_proto::{GroupId, NodeId};
 
 use crate::metrics::Metrics;
 use crate::server::clocks::Clocks;
 use crate::server::consensus::Inbox;
 use crate::server::consensus::fitness::Fitness;
+use crate::server::data::methods::timers_of;
 use crate::server::fsms::Fsms;
 use crate::server::known::Known;
 use crate::server::membership::zones::zone_status;
@@ -75,6 +77,15 @@ impl Reporter {
             Some(Unexportable::new(name.to_owned(), flaw.index, flaw.reason))
         });
         let mut report = StatusReport::new(status, unexportable.collect());
+        let timers = directory.fsms.iter().filter_map(|(name, fsm)| {
+            let status = self.known.worker(fsm.group)?;
+            let timers = &status.tables.as_ref()?.timers;
+            let mut timers = (*timers != TimerStatus::default()).then(|| timers_of(name, timers))?;
+            // Whoever monitors a cluster may not read what its machines say.
+            timers.failures.iter_mut().for_each(|it| it.reason = None);
+            Some(timers)
+        });
+        report.timers = timers.collect();
         report.unfit = self.fitness.reasons();
         report.clock = self.clocks.clock_info();
         report.zones = zone_status(&self.inbox, &self.known, &self.peers, &statuses).await;

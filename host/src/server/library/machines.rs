@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use coracle_contract::{
-    Digest, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Pages, Reply, Sink,
+    Digest, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Origin, Pages, Reply, Returned, Schema, Sink,
     Source,
 };
 use coracle_driver::directory::{DirectoryHandle, NativeMachines, tenant_of};
@@ -95,6 +95,10 @@ impl Machines for Sandboxes {
         self.plugins.has(plugin)
     }
 
+    fn schema(&self, spec: &MachineSpec) -> Result<Option<Arc<Schema>>, Fault> {
+        Ok(self.plugins.running(spec)?.schema().cloned())
+    }
+
     fn fork(
         &self,
         spec: &MachineSpec,
@@ -153,6 +157,20 @@ impl Machine for Measured {
         #[cfg(feature = "failpoints")]
         let frame = &*crate::server::failpoints::misread(frame);
         self.instance.apply(environment, frame)
+    }
+
+    fn schema(&self) -> Option<Arc<Schema>> {
+        self.instance.schema()
+    }
+
+    fn call(&mut self, environment: &Environment, frame: &[u8], origin: Origin) -> Result<Vec<Returned>, Fault> {
+        #[cfg(feature = "failpoints")]
+        let frame = &*crate::server::failpoints::misread(frame);
+        self.instance.call(environment, frame, origin)
+    }
+
+    fn abandon(&mut self) {
+        self.instance.abandon();
     }
 
     fn query(&mut self, environment: &Environment, request: &[u8]) -> Result<Reply, Fault> {

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use coracle_client::{Code, Outcome};
+use coracle_client::{Code, Outcome, exact_code};
 use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, Limits, printable};
 use coracle_driver::directory::{Quota, Refusal};
 use coracle_driver::shares::Throttled;
@@ -305,6 +305,21 @@ pub(crate) enum Why {
         "one of its commands failed, it had to make room for newer sessions, or it belongs to another fsm"
     )]
     SessionEnded,
+    #[error("not yet: the command waits for an event on the topic {topic:?}")]
+    NotYet { topic: String },
+    #[error("the state machine cannot make this call: {}", printable(.words))]
+    BadCall { words: String },
+    #[error("this fsm has no methods, and so no schema, timers or events: use `apply` and `query`")]
+    NoMethods,
+    #[error(
+        "the fsm's history is not the one that this cursor or index is of: it was restored or replaced, or a replica \
+         had diverged. Query again, and watch from the index of that"
+    )]
+    Reset,
+    #[error(
+        "the next events are no longer kept (`event_bytes`): query again, and watch from the index of that"
+    )]
+    Compacted,
 }
 
 impl Why {
@@ -320,7 +335,9 @@ impl Why {
             Self::SessionEnded => Code::SessionEnded,
             Self::KeyReused => Code::KeyReused,
             Self::Suspended { .. } => Code::Suspended,
-            Self::Refused { .. } => Code::Refused,
+            Self::Refused { .. } | Self::NotYet { .. } => Code::Refused,
+            Self::BadCall { .. } | Self::NoMethods => Code::BadRequest,
+            Self::Reset | Self::Compacted => Code::Conflict,
             Self::Failed { class } => match class {
                 FailureClass::Trap => Code::Trap,
                 FailureClass::Fuel => Code::Fuel,
@@ -552,6 +569,11 @@ impl From<Failure> for ApiError {
         };
         match failure.why {
             Why::Refused { reply } => error.with_reply(reply),
+            Why::NotYet { topic } => error.with_reply(topic.into()).with_exact_code(exact_code::NOT_YET),
+            Why::BadCall { .. } => error.with_exact_code(exact_code::BAD_CALL),
+            Why::NoMethods => error.with_exact_code(exact_code::NO_METHODS),
+            Why::Reset => error.with_exact_code(exact_code::RESET),
+            Why::Compacted => error.with_exact_code(exact_code::COMPACTED),
             Why::HostEntry { message, .. } if !message.is_empty() => error.with_reply(message),
             Why::Imports { imports } => error.with_details(imports),
             Why::Throttled { wait, .. } => error.with_retry_after(wait),
@@ -588,7 +610,7 @@ fn how(class: FailureClass) -> &'static str {
         FailureClass::Trap => "it trapped",
         FailureClass::Fuel => "it ran out of fuel",
         FailureClass::Memory => {
-            "it asked for more memory than its limit (`memory_bytes`, `table_elements`)"
+            "it asked for more memory than its limit (`memory_bytes`, `table_elements`, `timer_bytes`)"
         }
         FailureClass::Stack => "it recursed too deep",
         FailureClass::BadResult => {

@@ -3,6 +3,8 @@
 use coracle_client::{Code, Stage};
 use coracle_contract::Explanation;
 use coracle_driver::divergence::Testimony;
+use coracle_driver::events::Page;
+use coracle_driver::fsm::TableStatus;
 use coracle_driver::task::{Answer, NotApplied, Outcome};
 use coracle_driver::timekeeper::Told;
 use coracle_proto::{GroupId, Index, LogId, NodeId};
@@ -61,6 +63,8 @@ replies! {
     WasHeld: [Self(was_held)] = [Accepted { was_held }];
     TimeIfAhead: [Self(time)] = [Ahead { time }];
     HealthJson: [Self(json)] = [Health { json }];
+    Page: [page] = [Events(page)];
+    Described: [Self { schema, tables }] = [Described { schema, tables }];
 }
 
 /// Whoever only wants to know that it is done takes any reply.
@@ -151,6 +155,13 @@ pub(crate) struct TimeIfAhead(pub(crate) Option<u64>);
 #[derive(Debug)]
 pub(crate) struct HealthJson(pub(crate) String);
 
+/// The methods of an fsm as JSON, and its timers.
+#[derive(Debug)]
+pub(crate) struct Described {
+    pub(crate) schema: String,
+    pub(crate) tables: TableStatus,
+}
+
 /// What a node shows and trusts, in PEM. Its key is its own affair.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
@@ -216,6 +227,10 @@ pub(crate) enum CallReply {
     Ahead { time: Option<u64> },
     /// How a node is.
     Health { json: String },
+    /// Events of an fsm.
+    Events(Page),
+    /// The methods and timers of an fsm.
+    Described { schema: String, tables: TableStatus },
 }
 
 /// What became of one command of a run.
@@ -300,6 +315,12 @@ pub(crate) fn from_answer(answer: Answer) -> Result<CallReply, Failure> {
                 Outcome::Refused(reply) => Why::Refused { reply },
                 Outcome::Failed(class) => Why::Failed { class },
                 Outcome::Skipped => Why::Skipped,
+                Outcome::NotYet(topic) => Why::NotYet {
+                    topic: String::from_utf8_lossy(&topic).into_owned(),
+                },
+                Outcome::BadCall(words) => Why::BadCall {
+                    words: String::from_utf8_lossy(&words).into_owned(),
+                },
                 Outcome::HostEntryFailed {
                     step,
                     class,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use coracle_contract::{Digest, Limits};
 use coracle_driver::Sequence;
 use coracle_driver::divergence::{Ruling, Testimony};
+use coracle_driver::events::{Page, Start};
 use coracle_driver::timekeeper::Told;
 use coracle_proto::{GroupId, Index, NodeId};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::join::wire::Admission;
 use crate::server::rpc::Hidden;
 use crate::server::rpc::reply::{
-    self, Applied, Certificate, Entered, HealthJson, MemberChanged, Queried, Ran, Reply, Staged,
+    self, Applied, Certificate, Described, Entered, HealthJson, MemberChanged, Queried, Ran, Reply, Staged,
     TimeIfAhead, Unwilling, WasHeld,
 };
 
@@ -85,6 +86,9 @@ calls! {
     AcceptClock -> WasHeld,
     Rewind -> TimeIfAhead,
     Health -> HealthJson,
+    Try -> Applied,
+    Events -> Page,
+    Describe -> Described,
 }
 
 /// Apply a command at the leader of the group.
@@ -339,12 +343,35 @@ pub(crate) struct Rewind {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Health;
 
+/// Like `Apply`, but "not yet" does not use the key up. Only with the feature `methods`, like the next two.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Try(pub(crate) Apply);
+
+/// The next events of an fsm: at its leader, for a node whose own replica cannot say.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Events {
+    pub(crate) group: GroupId,
+    pub(crate) start: Start,
+    /// Beginnings of topics; none for all.
+    pub(crate) topics: Vec<String>,
+    /// It also answers once the page's `stirred` is above this.
+    pub(crate) stirred: Index,
+    /// How long it waits if there are none.
+    pub(crate) wait_ms: u32,
+}
+
+/// The methods and timers of an fsm: at its leader.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Describe {
+    pub(crate) group: GroupId,
+}
+
 impl Call {
     /// Whether it changes nothing.
     pub(crate) fn is_read(&self) -> bool {
         matches!(
             self,
-            Self::Query(_) | Self::ReadPoint(_) | Self::OpenSession(_)
+            Self::Query(_) | Self::ReadPoint(_) | Self::OpenSession(_) | Self::Events(_) | Self::Describe(_)
         )
     }
 
@@ -352,6 +379,9 @@ impl Call {
     pub(crate) fn group(&self) -> Option<GroupId> {
         match self {
             Self::Apply(Apply { group, .. })
+            | Self::Try(Try(Apply { group, .. }))
+            | Self::Events(Events { group, .. })
+            | Self::Describe(Describe { group })
             | Self::Run(Run { group, .. })
             | Self::OpenSession(OpenSession { group })
             | Self::Query(Query { group, .. })
@@ -395,8 +425,10 @@ impl Call {
     /// Whether it may be sent again when nobody knows what became of it.
     pub(crate) fn is_idempotent(&self) -> bool {
         match self {
-            Self::Apply(Apply { key, .. }) => key.is_some(),
+            Self::Apply(Apply { key, .. }) | Self::Try(Try(Apply { key, .. })) => key.is_some(),
             Self::Query(_)
+            | Self::Events(_)
+            | Self::Describe(_)
             | Self::ReadPoint(_)
             | Self::Run(_)
             | Self::OpenSession(_)

@@ -6,7 +6,7 @@ use coracle_driver::payload::MAX_GROUP_COMMANDS;
 use serde::{Deserialize, Serialize};
 
 use crate::server::rpc::reply::CallReply;
-use crate::server::rpc::request::{Apply, Query, Run};
+use crate::server::rpc::request::{Apply, Query, Run, Try};
 use crate::server::rpc::{Call, Failure};
 
 /// Version of the encoding; a peer of another version is refused by name.
@@ -30,7 +30,7 @@ impl Call {
 
     fn caller(&self) -> Option<&String> {
         match self {
-            Self::Apply(Apply { caller, .. }) | Self::Query(Query { caller, .. }) => {
+            Self::Apply(Apply { caller, .. }) | Self::Try(Try(Apply { caller, .. })) | Self::Query(Query { caller, .. }) => {
                 caller.as_ref()
             }
             _ => None,
@@ -42,7 +42,7 @@ impl Call {
         let mut bytes = caller.map_or_else(Vec::new, |caller| encode(&(NAMED, caller)));
         bytes.extend(encode(self));
         match self {
-            Self::Apply(Apply { body, .. }) | Self::Query(Query { body, .. }) => {
+            Self::Apply(Apply { body, .. }) | Self::Try(Try(Apply { body, .. })) | Self::Query(Query { body, .. }) => {
                 bytes.extend_from_slice(body)
             }
             Self::Run(run) => write_commands(&mut bytes, run.bodies.iter().map(AsRef::as_ref)),
@@ -60,7 +60,7 @@ impl Call {
         };
         let (mut call, rest) = decode(rest)?;
         match &mut call {
-            Self::Apply(Apply { body, caller, .. }) | Self::Query(Query { body, caller, .. }) => {
+            Self::Apply(Apply { body, caller, .. }) | Self::Try(Try(Apply { body, caller, .. })) | Self::Query(Query { body, caller, .. }) => {
                 *body = bytes.slice_ref(rest);
                 *caller = name;
             }

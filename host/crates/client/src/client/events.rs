@@ -151,8 +151,7 @@ impl EventStream {
         &mut self,
         read: fn(&[u8]) -> serde_json::Result<T>,
     ) -> Result<Option<T>, ClientError> {
-        loop {
-            while let Some(line) = self.line()? {
+            while let Some(line) = self.next_line(SILENCE, MAX_LINE_BYTES).await? {
                 if line.as_ref() == b"event: goaway" {
                     return Ok(None);
                 }
@@ -169,7 +168,16 @@ impl EventStream {
                     self.is_foreign = false;
                 }
             }
-            match timeout(SILENCE, self.body.frame()).await {
+            Ok(None)
+    }
+
+    /// The next line; none if the stream has ended, or is silent for so long.
+    pub(super) async fn next_line(&mut self, silence: Duration, most: usize) -> Result<Option<Bytes>, ClientError> {
+        loop {
+            if let Some(line) = self.line(most)? {
+                return Ok(Some(line));
+            }
+            match timeout(silence, self.body.frame()).await {
                 Ok(Some(Ok(frame))) => {
                     if let Some(data) = frame.data_ref() {
                         self.buffer.extend_from_slice(data);
@@ -180,7 +188,7 @@ impl EventStream {
         }
     }
 
-    fn line(&mut self) -> Result<Option<Bytes>, ClientError> {
+    fn line(&mut self, most: usize) -> Result<Option<Bytes>, ClientError> {
         let new = &self.buffer[self.scanned..];
         match new.iter().position(|&byte| byte == b'\n') {
             Some(end) => {
@@ -189,8 +197,8 @@ impl EventStream {
                 self.scanned = 0;
                 Ok(Some(line))
             }
-            None if self.buffer.len() > MAX_LINE_BYTES => {
-                Err(self.nonsense(format!("a line of more than {MAX_LINE_BYTES} bytes")))
+            None if self.buffer.len() > most => {
+                Err(self.nonsense(format!("a line of more than {most} bytes")))
             }
             None => {
                 self.scanned = self.buffer.len();
@@ -199,7 +207,14 @@ impl EventStream {
         }
     }
 
-    fn nonsense(&self, reason: String) -> ClientError {
+    pub(super) fn ended(&self) -> ClientError {
+        ClientError::NoAnswer(vec![AttemptError {
+            endpoint: self.endpoint.clone(),
+            reason: "the stream has ended".into(),
+        }])
+    }
+
+    pub(super) fn nonsense(&self, reason: String) -> ClientError {
         ClientError::Protocol(AttemptError {
             endpoint: self.endpoint.clone(),
             reason,

@@ -1,0 +1,211 @@
+//! Calls of the methods of an fsm, and waiting for one that says "not yet".
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Method;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::send::Call;
+use super::{Client, QueryOptions, fsm_path};
+use crate::{AttemptError, ClientError, FsmTimers, Woken, exact_code, header};
+
+/// For so long one node is asked to wake a waiter; then it is asked again, or another one.
+const WAIT_SLICE: Duration = Duration::from_secs(20);
+
+/// Before a command is tried again because no node could wait for it.
+const BLIND_PAUSE: Duration = Duration::from_millis(250);
+
+/// An fsm with methods, as [`Client::fsm`] gives it. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Fsm {
+    pub(super) client: Client,
+    pub(super) name: String,
+    wait: Duration,
+}
+
+/// What a method has returned.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Called<T> {
+    /// Its result.
+    pub value: T,
+    /// The log index of the command, or that which the query has seen. A [watch](Fsm::watch) can go on from it.
+    pub index: u64,
+}
+
+impl Client {
+    /// The methods and events of an fsm.
+    pub fn fsm(&self, name: &str) -> Fsm {
+        Fsm {
+            client: self.clone(),
+            name: name.to_owned(),
+            wait: Duration::ZERO,
+        }
+    }
+}
+
+impl Fsm {
+    /// The same, whose commands wait for so long if their method says "not yet".
+    #[must_use]
+    pub fn waiting(&self, wait: Duration) -> Self {
+        Self {
+            wait,
+            ..self.clone()
+        }
+    }
+
+    /// Calls a command, exactly once. `arguments`: a struct or map with one member for each, or `()` for none.
+    ///
+    /// # Errors
+    /// As for [`Client::apply`]. [`ClientError::exact_code`] tells the refusals apart.
+    pub async fn command<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        arguments: impl Serialize,
+    ) -> Result<Called<T>, ClientError> {
+        let command = command(method, &encoded(arguments)?)?;
+        let until = Instant::now().checked_add(self.wait);
+        loop {
+            // Each try is a command of its own, so no node has one that it could send later.
+            let error = match self.client.apply(&self.name, command.clone()).await {
+                Ok(applied) => return self.called(&applied.reply, applied.index),
+                Err(error) => error,
+            };
+            let problem = error.problem().filter(|it| it.exact_code() == exact_code::NOT_YET);
+            let awaited = problem.and_then(|it| it.reply.as_deref().zip(it.index));
+            match awaited {
+                Some((topic, index)) if self.woken(topic, index, until).await? => {}
+                _ => return Err(error),
+            }
+        }
+    }
+
+    /// Calls a command under your own idempotency key. If it [waits](Self::waiting), the node tries it again, for at most
+    /// ten minutes, and records only the last outcome under the key.
+    ///
+    /// # Errors
+    /// As for [`Client::apply_with_key`].
+    pub async fn command_with_key<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        arguments: impl Serialize,
+        key: &str,
+    ) -> Result<Called<T>, ClientError> {
+        const LONGEST: Duration = Duration::from_secs(600);
+        let limit = self.client.inner.timeout.saturating_add(self.wait);
+        let mut call = self.call_of(method, arguments, limit.min(LONGEST))?;
+        (call.repeatable, call.long) = (true, !self.wait.is_zero());
+        call.set_header(header::IDEMPOTENCY_KEY, key)?;
+        let wait = self.wait.min(LONGEST.saturating_sub(self.client.inner.timeout));
+        call.set_header(header::WAIT, &format!("{}ms", wait.as_millis()))?;
+        let reply = self.client.send(&call).await?;
+        self.called(&reply.body, reply.index()?)
+    }
+
+    /// Calls a query.
+    ///
+    /// # Errors
+    /// As for [`Client::query`].
+    pub async fn query<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        arguments: impl Serialize,
+        options: QueryOptions,
+    ) -> Result<Called<T>, ClientError> {
+        let query = command(method, &encoded(arguments)?)?;
+        let queried = self.client.query(&self.name, query, options).await?;
+        self.called(&queried.reply, queried.index)
+    }
+
+    /// Its methods and topics, as `docs/contract.md` describes them.
+    ///
+    /// # Errors
+    /// [`exact_code::NO_METHODS`] if it has none.
+    pub async fn schema(&self) -> Result<Value, ClientError> {
+        self.client.get(fsm_path(&self.name, "/schema")?).await
+    }
+
+    /// How many timers it has, and which have failed.
+    ///
+    /// # Errors
+    /// [`exact_code::NO_METHODS`] if it has no methods.
+    pub async fn timers(&self) -> Result<FsmTimers, ClientError> {
+        self.client.get(fsm_path(&self.name, "/timers")?).await
+    }
+
+    fn call_of(&self, method: &str, arguments: impl Serialize, limit: Duration) -> Result<Call, ClientError> {
+        let path = fsm_path(&self.name, &format!("/call/{}", escaped(method)))?;
+        let mut call = Call::new(Method::POST, path, limit);
+        call.body = encoded(arguments)?.into();
+        call.set_header("content-type", "application/json")?;
+        Ok(call)
+    }
+
+    /// Whether the command that was told to wait at `index` is worth another try before the time is up.
+    async fn woken(&self, topic: &str, index: u64, until: Option<Instant>) -> Result<bool, ClientError> {
+        loop {
+            let left = until.map_or(WAIT_SLICE, |it| it.saturating_duration_since(Instant::now()));
+            if left.is_zero() {
+                return Ok(false);
+            }
+            let (slice, topic) = (left.min(WAIT_SLICE), escaped(topic));
+            let path = fsm_path(&self.name, &format!("/wait?topic={topic}&index={index}"))?;
+            let mut call = Call::new(Method::GET, path, slice + self.client.inner.timeout);
+            (call.repeatable, call.read_only, call.long) = (true, true, true);
+            call.set_header(header::WAIT, &format!("{}ms", slice.as_millis().max(1)))?;
+            match self.client.send(&call).await.and_then(|it| it.json::<Woken>()) {
+                Ok(Woken { woken: false }) => {}
+                Ok(_) => return Ok(true),
+                // The try says what is wrong, if anything still is.
+                Err(_) => {
+                    tokio::time::sleep(BLIND_PAUSE).await;
+                    return Ok(true);
+                }
+            }
+        }
+    }
+
+    fn called<T: DeserializeOwned>(&self, reply: &[u8], index: u64) -> Result<Called<T>, ClientError> {
+        let value = serde_json::from_slice(reply).map_err(|error| {
+            ClientError::Protocol(AttemptError {
+                endpoint: self.client.inner.endpoints[self.client.inner.current()].clone(),
+                reason: format!("the method has succeeded, but its result is not of the type asked for: {error}"),
+            })
+        })?;
+        Ok(Called { value, index })
+    }
+}
+
+/// The arguments as a JSON object.
+fn encoded(arguments: impl Serialize) -> Result<String, ClientError> {
+    let wrong = |why: String| ClientError::Request(format!("the arguments: {why}"));
+    match serde_json::to_string(&arguments).map_err(|it| wrong(it.to_string()))? {
+        none if none == "null" => Ok("{}".into()),
+        object if object.starts_with('{') => Ok(object),
+        _ => Err(wrong("want a struct or map with their names".into())),
+    }
+}
+
+fn command(method: &str, arguments: &str) -> Result<Bytes, ClientError> {
+    match !method.is_empty() && escaped(method) == method {
+        true => Ok(format!("{method} {arguments}").into()),
+        false => Err(ClientError::Request(format!("{method:?} is no name of a method"))),
+    }
+}
+
+/// Text as a part of a path or query.
+pub(super) fn escaped(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for byte in text.bytes() {
+        match byte {
+            b'_' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => escaped.push(byte.into()),
+            _ => _ = write!(escaped, "%{byte:02X}"),
+        }
+    }
+    escaped
+}

@@ -1,0 +1,94 @@
+//! `POST /v1/fsms/{fsm}/call/{method}`: a command or query by its name, checked against the schema before anything is
+//! written.
+
+use std::future::ready;
+
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, Request, State};
+use axum::http::HeaderValue;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use coracle_client::{Code, exact_code};
+use coracle_contract::{BadCall, MethodKind, Schema};
+use coracle_driver::directory::Scope;
+use serde_json::{Map, Value};
+
+use super::gate::{self, Refusal};
+use super::operation::READ;
+use super::{Api, request, waiting};
+use crate::api::ApiError;
+use crate::api::admission::{Entrance, Time};
+use crate::api::exchange::APPLY;
+use crate::text;
+
+/// Which role it takes is known only with the method, so a command is admitted once more, as any other.
+pub(super) const CALL: Entrance = Entrance {
+    body_bytes: APPLY.body_bytes,
+    ..Entrance::of("call", READ)
+};
+
+pub(super) async fn call(
+    State(api): State<Api>,
+    names: Result<Path<(String, String)>, PathRejection>,
+    request: Request,
+) -> Result<Response, Refusal> {
+    let (parts, body) = request.into_parts();
+    let (headers, came) = (&parts.headers, gate::came(&parts.extensions));
+    let method = names.as_ref().map(|it| it.1.clone()).unwrap_or_default();
+    let name = names.map(|Path((fsm, _))| Path(fsm));
+    let (fsm, permit, body) = gate::admit_for_fsm(&api, &parts, name, CALL, body).await?;
+    let (kind, command) = checked(&api, permit.time, (&fsm, &method), body).await?;
+    let mut response = if kind == MethodKind::Query {
+        let (options, time) = (request::query_options(headers)?, permit.time);
+        let query = permit.caller.message(command);
+        let queried = api.service().query(fsm.clone(), query, options, time.deadline());
+        let queried = time.read(queried).await;
+        queried.map_err(|it| permit.caller.may_see(&fsm, it))?.into_response()
+    } else {
+        drop(permit);
+        let scope = Scope::Fsm(fsm.clone());
+        let applicant = gate::applicant(&api, came, headers, APPLY, &scope);
+        let admitted = api.admission.admit(applicant, ready(Ok(command))).await?;
+        waiting::apply(&api, (came, headers), fsm, admitted).await?.into_response()
+    };
+    let json = HeaderValue::from_static("application/json");
+    response.headers_mut().insert(CONTENT_TYPE, json);
+    Ok(response)
+}
+
+/// The kind of the method, and what the machine gets.
+async fn checked(
+    api: &Api,
+    time: Time,
+    (fsm, method): (&str, &str),
+    body: Bytes,
+) -> Result<(MethodKind, Bytes), ApiError> {
+    let text = text::decode(&body).map_err(request::unreadable)?;
+    // The text goes on as it came, so that no number loses a digit.
+    let text = Some(text.trim_ascii()).filter(|it| !it.is_empty()).unwrap_or("{}");
+    let arguments: Map<String, Value> = serde_json::from_str(text).map_err(|error| {
+        let detail = format!("the body: want a JSON object with the arguments by name: {error}");
+        request::bad_request(detail).with_exact_code(exact_code::BAD_CALL)
+    })?;
+    let schema = |current| time.read(api.service().schema(fsm.to_owned(), current, time.deadline()));
+    let check = |schema: &Schema| {
+        let method = schema.find(method)?;
+        method.check(&arguments).map(|()| method.kind)
+    };
+    let kind = match check(&*schema(false).await?) {
+        Ok(kind) => kind,
+        // This node may not have applied an upgrade yet.
+        Err(_) => check(&*schema(true).await?).map_err(|wrong| refusal(fsm, &wrong))?,
+    };
+    Ok((kind, format!("{method} {text}").into()))
+}
+
+fn refusal(fsm: &str, wrong: &BadCall) -> ApiError {
+    let (code, word) = match wrong {
+        BadCall::UnknownMethod { .. } => (Code::NotFound, exact_code::UNKNOWN_METHOD),
+        _ => (Code::BadRequest, exact_code::BAD_CALL),
+    };
+    let hint = format!("`coracle fsm show {fsm}` lists the methods");
+    ApiError::new(code, wrong.to_string()).with_exact_code(word).with_hint(hint)
+}

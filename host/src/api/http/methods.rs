@@ -1,0 +1,135 @@
+//! The operations for fsms with methods, and what they say of themselves: schema, timers and OpenAPI.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::HeaderMap;
+use coracle_client::{FsmTimers, Problem, Woken, header};
+use coracle_contract::{Method, MethodKind, Schema};
+use schemars::generate::SchemaSettings;
+use serde_json::{Map, Value, json};
+
+use super::openapi::in_header;
+use super::operation::{Operation, READ, get, post};
+use super::{Api, call, request, waiting, watch};
+use crate::api::ApiError;
+
+type Name = Result<Path<String>, PathRejection>;
+
+const TIMEOUT: &[&str] = &[header::TIMEOUT];
+const OF_COMMANDS: &[&str] = &[header::TIMEOUT, header::IDEMPOTENCY_KEY, header::WAIT];
+const OF_QUERIES: &[&str] = &[header::TIMEOUT, header::CONSISTENCY, header::MIN_INDEX, header::MAX_STALENESS];
+const OF_CALLS: &[&str] = &[
+    header::TIMEOUT,
+    header::IDEMPOTENCY_KEY,
+    header::WAIT,
+    header::CONSISTENCY,
+    header::MIN_INDEX,
+    header::MAX_STALENESS,
+];
+
+pub(super) fn operations() -> Vec<Operation> {
+    let calls = "Calls a method with the arguments in the body. A command takes the role `write`.";
+    let waits = "Answers when a command that was told `not-yet` is worth another try.";
+    vec![
+        Operation {
+            entrance: call::CALL,
+            admits_itself: true,
+            ..post(READ, "/v1/fsms/{fsm}/call/{method}", call::call, call::CALL.name, calls)
+        }
+        .headers(OF_CALLS)
+        .may_take::<Map<String, Value>>()
+        .answers::<Value>(),
+        Operation {
+            entrance: waiting::WAIT,
+            admits_itself: true,
+            ..get(READ, "/v1/fsms/{fsm}/wait", waiting::wait, waiting::WAIT.name, waits)
+        }
+        .headers(&[header::TIMEOUT, header::WAIT])
+        .asks::<waiting::Awaited>()
+        .answers::<Woken>(),
+        get(READ, "/v1/fsms/{fsm}/watch", watch::watch, "watch", "The events of an fsm, as they happen.")
+            .headers(TIMEOUT)
+            .asks::<watch::Watched>()
+            .answers_text("text/event-stream"),
+        get(READ, "/v1/fsms/{fsm}/schema", schema, "getSchema", "The methods and topics of an fsm.")
+            .headers(TIMEOUT)
+            .answers::<Map<String, Value>>(),
+        get(READ, "/v1/fsms/{fsm}/openapi.json", openapi, "getFsmOpenApi", "The methods of an fsm in OpenAPI 3.1.")
+            .headers(TIMEOUT)
+            .answers::<Map<String, Value>>(),
+        get(READ, "/v1/fsms/{fsm}/timers", timers, "getTimers", "How many timers an fsm has, and which have failed.")
+            .headers(TIMEOUT)
+            .answers::<FsmTimers>(),
+    ]
+}
+
+async fn current(api: &Api, fsm: &str, headers: &HeaderMap) -> Result<Arc<Schema>, ApiError> {
+    let time = api.time(headers)?;
+    time.read(api.service().schema(fsm.to_owned(), true, time.deadline())).await
+}
+
+async fn schema(State(api): State<Api>, name: Name, headers: HeaderMap) -> Result<Json<Schema>, ApiError> {
+    let schema = current(&api, &request::fsm_name(name)?, &headers).await?;
+    Ok(Json(Arc::unwrap_or_clone(schema)))
+}
+
+async fn timers(State(api): State<Api>, name: Name, headers: HeaderMap) -> Result<Json<FsmTimers>, ApiError> {
+    let (fsm, time) = (request::fsm_name(name)?, api.time(&headers)?);
+    time.read(api.service().timers(fsm, time.deadline())).await.map(Json)
+}
+
+async fn openapi(State(api): State<Api>, name: Name, headers: HeaderMap) -> Result<Json<Value>, ApiError> {
+    let fsm = request::fsm_name(name)?;
+    let schema = current(&api, &fsm, &headers).await?;
+    let path = |method: &Method| format!("/v1/fsms/{}/call/{}", fsm.replace('/', "%2F"), method.name);
+    let paths: Map<_, _> = schema.public().map(|it| (path(it), json!({ "post": described(it) }))).collect();
+    let settings = SchemaSettings::draft2020_12().with(|it| (it.inline_subschemas, it.meta_schema) = (true, None));
+    let problem = settings.into_generator().into_root_schema_for::<Problem>();
+    Ok(Json(json!({
+        "openapi": "3.1.0",
+        "info": { "title": fsm, "version": "1" },
+        "servers": [{ "url": "/" }],
+        "security": [{ "token": [] }],
+        "paths": paths,
+        "components": {
+            "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
+            "responses": { "Problem": {
+                "description": "It was refused or not done, or nobody knows whether it was: see `outcome`.",
+                "content": { header::PROBLEM_MEDIA_TYPE: { "schema": problem } },
+            }},
+        },
+    })))
+}
+
+fn described(method: &Method) -> Value {
+    let (role, headers) = match method.kind {
+        MethodKind::Query => ("read", OF_QUERIES),
+        _ => ("write", OF_COMMANDS),
+    };
+    let header = |name: &&str| json!({ "name": name, "in": "header", "schema": in_header(name) });
+    let params = || method.params.iter().flatten();
+    let properties: Map<_, _> = params().map(|it| (it.name.clone(), json!(it.shape))).collect();
+    let required: Vec<_> = params().filter(|it| !it.optional).map(|it| &it.name).collect();
+    json!({
+        "operationId": method.name,
+        "summary": method.doc,
+        "description": format!("Takes the role `{role}`."),
+        "parameters": headers.iter().map(header).collect::<Vec<_>>(),
+        "requestBody": {
+            "required": !required.is_empty(),
+            "content": { "application/json": { "schema": {
+                "type": "object",
+                "properties": properties,
+                "required": required,
+                "additionalProperties": method.params.is_none(),
+            }}},
+        },
+        "responses": {
+            "200": { "description": "Its result.", "content": { "application/json": { "schema": method.result } } },
+            "default": { "$ref": "#/components/responses/Problem" },
+        },
+    })
+}

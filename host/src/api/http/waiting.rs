@@ -1,0 +1,136 @@
+//! Commands that are told "not yet": the node wakes a client that tries again itself, or tries again for it.
+
+use std::future::ready;
+use std::time::Duration;
+
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, Request, State};
+use axum::http::HeaderMap;
+use axum::Json;
+use bytes::Bytes;
+use coracle_client::{Woken, exact_code};
+use coracle_contract::{MAX_TOPIC_BYTES, is_topic};
+use coracle_driver::directory::Scope;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use tokio::time::{Instant, sleep_until};
+
+use super::gate::{self, Refusal};
+use super::operation::READ;
+use super::{Api, request};
+use crate::api::admission::{Came, Entrance, Permit, Time};
+use crate::api::exchange::APPLY;
+use crate::api::{ApiError, Applied, Caller};
+
+pub(super) const WAIT: Entrance = Entrance::of("wait", READ);
+
+/// A waiter's token is checked so often.
+const CHECK_AGAIN: Duration = Duration::from_secs(5);
+
+/// Before a command is tried again because nobody could wait for it.
+const BLIND_PAUSE: Duration = Duration::from_millis(250);
+
+/// What stands behind the question mark.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Awaited {
+    /// The `reply` of the problem `not-yet`.
+    topic: String,
+    /// Its `index`.
+    index: u64,
+}
+
+/// `GET /v1/fsms/{fsm}/wait`.
+pub(super) async fn wait(
+    State(api): State<Api>,
+    name: Result<Path<String>, PathRejection>,
+    awaited: Result<Query<Awaited>, QueryRejection>,
+    request: Request,
+) -> Result<Json<Woken>, Refusal> {
+    let (parts, body) = request.into_parts();
+    let (fsm, permit, _) = gate::admit_for_fsm(&api, &parts, name, WAIT, body).await?;
+    let Query(Awaited { topic, index }) = awaited.map_err(|it| request::bad_request(format!("the query: {it}")))?;
+    if !is_topic(topic.as_bytes()) {
+        let detail = format!("the topic: want printable text of 1 to {MAX_TOPIC_BYTES} bytes");
+        return Err(request::bad_request(detail).into());
+    }
+    let until = Instant::now() + request::wait(&parts.headers, &api.limits())?;
+    let (caller, time) = permit.leave();
+    let mut woken = Woken::default();
+    woken.woken = wait_for(&api, (&caller, time), &fsm, (topic, index), (until, 0)).await?;
+    Ok(Json(woken))
+}
+
+/// Applies a command that was admitted, and tries it again for as long as `Coracle-Wait` says.
+///
+/// Only the last try can use the key up with "not yet". After that no try with this key succeeds, also none of another
+/// node that the client has asked before and that still waits.
+pub(super) async fn apply(
+    api: &Api,
+    (came, headers): (&Came, &HeaderMap),
+    fsm: String,
+    mut admitted: (Permit, Bytes),
+) -> Result<Applied, ApiError> {
+    let until = Instant::now() + request::wait(headers, &api.limits())?;
+    let key = request::key(headers)?.map(|key| admitted.0.caller.own_key(key));
+    let (scope, mut copy) = (Scope::Fsm(fsm.clone()), None);
+    loop {
+        let (permit, command) = admitted;
+        let is_last = Instant::now() >= until;
+        let (message, deadline) = (permit.caller.message(command.clone()), permit.time.deadline());
+        let tried = match is_last {
+            true => api.service().apply(fsm.clone(), message, key.clone(), deadline),
+            false => api.service().try_apply(fsm.clone(), message, key.clone(), deadline),
+        };
+        let error = match permit.time.act(tried).await {
+            Ok(applied) => return Ok(applied),
+            Err(error) => permit.caller.may_see_in(&scope, error),
+        };
+        let Some(awaited) = awaited(&error).filter(|_| !is_last && !error.replayed()) else {
+            return Err(error);
+        };
+        // The command keeps its slot among the requests, and a copy does not.
+        let copy = copy.get_or_insert_with(|| Bytes::copy_from_slice(&command)).clone();
+        drop(command);
+        let (caller, time) = permit.leave();
+        match wait_for(api, (&caller, time), &fsm, awaited, (until, copy.len())).await {
+            Ok(false) if key.is_none() => return Err(error),
+            Ok(_) => {}
+            Err(error) if error.problem().code == coracle_client::Code::Unavailable => {
+                sleep_until(until.min(Instant::now() + BLIND_PAUSE)).await;
+            }
+            Err(error) => return Err(error),
+        }
+        let applicant = gate::applicant(api, came, headers, APPLY, &scope);
+        admitted = api.admission.admit(applicant, ready(Ok(copy))).await?;
+    }
+}
+
+/// The topic and the index to wait for, if the error says "not yet".
+fn awaited(error: &ApiError) -> Option<(String, u64)> {
+    let problem = Some(error.problem()).filter(|it| it.exact_code() == exact_code::NOT_YET)?;
+    problem.reply.clone().zip(problem.index)
+}
+
+/// Whether a waiter that keeps so many bytes is woken in time.
+async fn wait_for(
+    api: &Api,
+    (caller, time): (&Caller, Time),
+    fsm: &str,
+    awaited: (String, u64),
+    (until, bytes): (Instant, usize),
+) -> Result<bool, ApiError> {
+    let _place = api.admission.watcher_place(caller, fsm, bytes)?;
+    let revoked = async {
+        loop {
+            tokio::time::sleep(CHECK_AGAIN).await;
+            if let Err(error) = api.admission.check_again(caller.token).await {
+                return error;
+            }
+        }
+    };
+    tokio::select! {
+        woken = api.service().wait(fsm.to_owned(), awaited, until, time.deadline()) => woken,
+        error = revoked => Err(error),
+    }
+}

@@ -1,0 +1,189 @@
+//! `GET /v1/fsms/{fsm}/watch`: the events of an fsm as server-sent events.
+//!
+//! The next page is read only when the client has taken the last one, and heartbeats come from the same reader as events.
+
+use std::convert::Infallible;
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::HeaderMap;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse as _, Response};
+use coracle_client::header;
+use coracle_contract::{Digest, MAX_TOPIC_BYTES};
+use coracle_driver::events::{Cursor, Event, Page, Start};
+use data_encoding::BASE64;
+use futures_util::{StreamExt as _, stream};
+use schemars::JsonSchema;
+use serde::de::IgnoredAny;
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::request::{self, bad_request};
+use super::{Api, UNBUFFERED};
+use crate::api::admission::{SOON, Time, WatcherPlace};
+use crate::api::{ApiError, Caller, Wanted};
+
+/// Without an event for so long, a heartbeat says where the stream is.
+const HEARTBEAT: Duration = Duration::from_secs(5);
+
+/// Topics that one stream may name.
+const MAX_TOPICS: usize = 32;
+
+/// What may stand behind the question mark.
+#[derive(Debug, Default, JsonSchema)]
+#[schemars(default)]
+pub(super) struct Watched {
+    /// Only events whose topic begins with this. It may be given several times.
+    topic: Vec<String>,
+    /// Go on behind the event or heartbeat with this id. `Last-Event-ID` goes before it.
+    after: Option<String>,
+    /// Go on behind what a query with this `Coracle-Index` has seen.
+    index: Option<u64>,
+}
+
+impl Watched {
+    fn read(pairs: Vec<(String, String)>) -> Result<Self, ApiError> {
+        let mut watched = Self::default();
+        for (name, value) in pairs {
+            let is_first = watched.after.is_none() && watched.index.is_none();
+            match &*name {
+                "topic" if value.len() <= MAX_TOPIC_BYTES && watched.topic.len() < MAX_TOPICS => watched.topic.push(value),
+                "topic" => {
+                    return Err(bad_request(format!(
+                        "the query: want at most {MAX_TOPICS} topics of at most {MAX_TOPIC_BYTES} bytes"
+                    )));
+                }
+                "after" if is_first => watched.after = Some(value),
+                "index" if is_first => {
+                    let wrong = |_| bad_request(format!("the query: index {value:.80?}: want a log index"));
+                    watched.index = Some(value.parse().map_err(wrong)?);
+                }
+                "after" | "index" => return Err(bad_request("the query: give `after` or `index`, once".into())),
+                _ => return Err(bad_request(format!("the query: {name:.80?}: want topic, after or index"))),
+            }
+        }
+        Ok(watched)
+    }
+}
+
+/// A client that watches, for as long as its token is good.
+struct Watcher {
+    api: Api,
+    fsm: String,
+    topics: Arc<[String]>,
+    next: Cursor,
+    time: Time,
+    token: Digest,
+    /// When the token was last found good.
+    checked: Instant,
+    _place: WatcherPlace,
+}
+
+pub(super) async fn watch(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    name: Result<Path<String>, PathRejection>,
+    headers: HeaderMap,
+    query: Result<Query<Vec<(String, String)>>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let (fsm, time) = (request::fsm_name(name)?, api.time(&headers)?);
+    let watched = Watched::read(query.map_err(|it| bad_request(format!("the query: {it}")))?.0)?;
+    let after = request::single(&headers, header::LAST_EVENT_ID)?.or(watched.after.as_deref());
+    let start = match (after.map(str::parse::<Cursor>), watched.index) {
+        (Some(cursor), _) => Start::After(cursor.map_err(|it| bad_request(it.to_string()))?),
+        (None, Some(index)) => Start::Index(index),
+        (None, None) => Start::Now,
+    };
+    let place = api.admission.watcher_place(&caller, &fsm, 0)?;
+    let page = api.service().events(fsm.clone(), wanted(start), time.deadline());
+    let next = time.read(page).await?.begin;
+    let watcher = Watcher {
+        api,
+        fsm,
+        topics: watched.topic.into(),
+        next,
+        time,
+        token: caller.token,
+        checked: Instant::now(),
+        _place: place,
+    };
+    let first = stream::iter([Ok(heartbeat(next))]);
+    let body = Body::from_stream(first.chain(stream::unfold(Some(watcher), more)));
+    let kind = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")];
+    Ok((kind, [UNBUFFERED], body).into_response())
+}
+
+/// Whatever there is now, to find out where a stream begins.
+fn wanted(start: Start) -> Wanted {
+    Wanted {
+        start,
+        topics: Arc::default(),
+        until: Instant::now(),
+    }
+}
+
+/// What is to be said next; nothing after a problem.
+async fn more(watcher: Option<Watcher>) -> Option<(Result<String, Infallible>, Option<Watcher>)> {
+    let mut watcher = watcher?;
+    Some(match watcher.page().await {
+        Ok(page) if page.events.is_empty() => (Ok(heartbeat(page.next)), Some(watcher)),
+        Ok(page) => (Ok(frames(&page)), Some(watcher)),
+        Err(error) => {
+            let problem = json!(error.problem());
+            (Ok(format!("event: problem\ndata: {problem}\n\n")), None)
+        }
+    })
+}
+
+impl Watcher {
+    async fn page(&mut self) -> Result<Page, ApiError> {
+        let wanted = Wanted {
+            start: Start::After(self.next),
+            topics: Arc::clone(&self.topics),
+            until: Instant::now() + HEARTBEAT,
+        };
+        let time = Time(HEARTBEAT + self.time.0);
+        let page = self.api.service().events(self.fsm.clone(), wanted, time.deadline());
+        let page = time.read(page).await?;
+        if self.checked.elapsed() > SOON {
+            self.api.admission.check_again(self.token).await?;
+            self.checked = Instant::now();
+        }
+        self.next = page.next;
+        Ok(page)
+    }
+}
+
+fn heartbeat(cursor: Cursor) -> String {
+    let index = cursor.index();
+    format!("id: {cursor}\nevent: heartbeat\ndata: {{\"index\":{index},\"cursor\":\"{cursor}\"}}\n\n")
+}
+
+fn frames(page: &Page) -> String {
+    let mut text = String::new();
+    for (cursor, event) in &page.events {
+        let (topic, cursor) = (json!(event.topic), cursor.to_string());
+        let (index, time, data) = (event.index, event.time / 1_000_000, data(event));
+        // A string takes all that is written to it.
+        let _ = write!(
+            text,
+            "id: {cursor}\ndata: {{\"topic\":{topic},{data},\"index\":{index},\"time_ms\":{time},\"cursor\":\"{cursor}\"}}\n\n"
+        );
+    }
+    text
+}
+
+/// What the guest has given, as a member of an object on one line. In JSON a line break is only ever a blank.
+fn data(event: &Event) -> String {
+    let text = str::from_utf8(&event.data).ok();
+    match text.filter(|it| serde_json::from_str::<IgnoredAny>(it).is_ok()) {
+        Some(json) => format!("\"data\":{}", json.replace(['\n', '\r'], " ")),
+        None => format!("\"data_base64\":\"{}\"", BASE64.encode(&event.data)),
+    }
+}

@@ -1,0 +1,68 @@
+//! `coracle watch`: the events of an fsm, as they happen.
+
+use std::io::{self, Write as _};
+
+use clap::Args;
+use coracle_client::{FsmEvent, WatchFrom};
+use coracle_contract::printable;
+use serde_json::json;
+
+use super::{Failure, Global, console};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Prints a line for each event: its log index, its topic and its data. With -o json each line also has the
+cursor, for --after. It goes on at another node if one fails, without a gap or a repeat. Where that
+cannot be, it ends with `reset` or `compacted`. For what happens to nodes, see `coracle events`.
+
+Examples:
+  coracle watch jobs
+  coracle watch settings key/db. --index 0     all that is kept of the topics that begin so
+  coracle watch jobs dead --count 1 -o json")]
+pub(super) struct Watch {
+    /// The fsm
+    fsm: String,
+    /// Only events whose topic begins with one of these
+    #[arg(value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Go on behind the event with this cursor
+    #[arg(long, value_name = "CURSOR")]
+    after: Option<String>,
+    /// Go on behind this log index, which a query has seen
+    #[arg(long, value_name = "INDEX", conflicts_with = "after")]
+    index: Option<u64>,
+    /// End after so many events
+    #[arg(long, value_name = "NUMBER")]
+    count: Option<u64>,
+}
+
+impl Watch {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let from = match (&self.after, self.index) {
+            (Some(cursor), _) => WatchFrom::Cursor(cursor.clone()),
+            (None, Some(index)) => WatchFrom::Index(index),
+            (None, None) => WatchFrom::Now,
+        };
+        // A long watch outlives the node that it begins with.
+        global.refresh_context().await;
+        let topics: Vec<_> = self.topics.iter().map(String::as_str).collect();
+        let mut watch = global.client()?.fsm(&self.fsm).watch(&topics, from).await?;
+        console::say(&format!("watching {}", self.fsm));
+        for _ in 0..self.count.unwrap_or(u64::MAX) {
+            let event = watch.next().await?;
+            let line = if global.json() { json!(event).to_string() } else { line(&event) };
+            match writeln!(io::stdout(), "{line}") {
+                Ok(()) => {}
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
+                Err(error) => return Err(Failure::other(format!("cannot write to stdout: {error}"))),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// An event for people.
+pub(super) fn line(event: &FsmEvent) -> String {
+    let data = event.data_base64.clone().unwrap_or_else(|| event.data.to_string());
+    printable(&format!("{:<8} {} {data}", event.index, event.topic)).into_owned()
+}

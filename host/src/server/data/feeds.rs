@@ -1,0 +1,215 @@
+//! The events of fsms, page by page: from this node's replica, or from the leader if that cannot serve.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_driver::events::{Page, Start, Unread};
+use coracle_driver::features::Feature;
+use coracle_driver::fsm::{WorkerState, WorkerStatus};
+use coracle_driver::task::Task;
+use coracle_proto::{GroupId, Index};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, timeout_at};
+
+use crate::api::Wanted;
+use crate::server::fsms::Fsms;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why, request};
+
+/// Requests for events that this node has open at leaders. Further readers take turns with these.
+const MAX_REMOTE: usize = 128;
+
+/// For how long each of them waits there.
+const REMOTE_WAIT: Duration = Duration::from_millis(250);
+
+/// Serves the events of fsms.
+#[derive(Debug)]
+pub(crate) struct Feeds {
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    fsms: Arc<Fsms>,
+    remote: Semaphore,
+    /// The node is stopping, and its readers should go to another.
+    closed: watch::Sender<bool>,
+}
+
+/// What a reader of a group waits for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Reading<'a> {
+    pub(crate) group: GroupId,
+    pub(crate) start: Start,
+    pub(crate) topics: &'a [String],
+    /// A page without events will do once its `stirred` is above this.
+    pub(crate) stirred: Index,
+    /// Or at this time.
+    pub(crate) until: Instant,
+}
+
+impl Feeds {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            fsms: Arc::clone(&parts.fsms),
+            remote: Semaphore::new(MAX_REMOTE),
+            closed: watch::Sender::new(false),
+        })
+    }
+
+    /// Ends all streams and waits.
+    pub(crate) fn close(&self) {
+        self.closed.send_replace(true);
+    }
+
+    /// The next events of an fsm for a client.
+    pub(crate) async fn events(&self, fsm: &str, wanted: Wanted, deadline: Instant) -> Result<Page, Failure> {
+        let group = self.router.group_of(fsm, deadline).await?;
+        let start = match wanted.start {
+            // This replica may be far behind.
+            Start::Now => Start::Index(self.router.confirm(group, false, deadline).await?),
+            start => start,
+        };
+        let reading = Reading {
+            group,
+            start,
+            topics: &wanted.topics,
+            stirred: Index::MAX,
+            until: wanted.until,
+        };
+        self.read(reading, deadline).await
+    }
+
+    /// The next page. One without events also says that there were none: so the replica must know of a leader.
+    pub(crate) async fn read(&self, mut reading: Reading<'_>, deadline: Instant) -> Result<Page, Failure> {
+        let mut closed = self.closed.subscribe();
+        let read = async {
+            loop {
+                let page = match self.read_here(reading, deadline).await? {
+                    Some(page) => page,
+                    None => Box::pin(self.ask_leader(reading, deadline)).await?,
+                };
+                if reading.is_served_by(&page) {
+                    return Ok(page);
+                }
+                reading.start = Start::After(page.next);
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = closed.wait_for(|it| *it) => Err(Why::Stopping.into()),
+            page = read => page,
+        }
+    }
+
+    /// Answers another node; this one must lead.
+    pub(crate) async fn read_at_leader(&self, request: request::Events, deadline: Instant) -> Result<Page, Failure> {
+        self.replicas.check_leads(request.group)?;
+        let wait = Duration::from_millis(request.wait_ms.into()).min(REMOTE_WAIT);
+        let reading = Reading {
+            group: request.group,
+            start: request.start,
+            topics: &request.topics,
+            stirred: request.stirred,
+            until: Instant::now() + wait,
+        };
+        let page = self.read_here(reading, deadline).await?;
+        page.ok_or(Why::NotHosted.into())
+    }
+
+    async fn ask_leader(&self, reading: Reading<'_>, deadline: Instant) -> Result<Page, Failure> {
+        if !self.router.uses(Feature::Methods, deadline).await? {
+            return Err(Why::NoMethods.into());
+        }
+        let turn = timeout_at(deadline, self.remote.acquire()).await;
+        let _turn = turn.map_err(|_| Why::Busy)?;
+        let wait = reading.until.saturating_duration_since(Instant::now());
+        let request = request::Events {
+            group: reading.group,
+            start: reading.start,
+            topics: reading.topics.to_vec(),
+            stirred: reading.stirred,
+            wait_ms: wait.min(REMOTE_WAIT).as_millis() as u32,
+        };
+        let here = |it| self.read_at_leader(it, deadline);
+        self.router.at_leader(request, deadline, here).await
+    }
+
+    /// None if this node has no replica that runs.
+    async fn read_here(&self, mut reading: Reading<'_>, deadline: Instant) -> Result<Option<Page>, Failure> {
+        let group = reading.group;
+        let Some((mut status, feed)) = self.known.watch_worker(group).zip(self.fsms.feed(group)) else {
+            return Ok(None);
+        };
+        let mut is_current = false;
+        loop {
+            let seen = Arc::clone(&status.borrow_and_update());
+            if seen.state != WorkerState::Running {
+                return Ok(None);
+            }
+            let until = match feed.read(reading.start, reading.topics) {
+                Ok(page) if reading.is_served_by(&page) => {
+                    self.check_in_touch(group, &page, deadline).await?;
+                    return Ok(Some(page));
+                }
+                Ok(page) => {
+                    reading.start = Start::After(page.next);
+                    if page.has_more {
+                        tokio::task::yield_now().await;
+                        continue;
+                    }
+                    reading.until
+                }
+                Err(Unread::Asleep) if Instant::now() < deadline => {
+                    let _gone = self.fsms.tell(group, Task::Wake);
+                    deadline
+                }
+                Err(Unread::Behind(_) | Unread::NoMethods) if !is_current => {
+                    Box::pin(self.catch_up(group, deadline)).await?;
+                    is_current = true;
+                    continue;
+                }
+                Err(unread) => return Err(why(unread, &seen).into()),
+            };
+            if let Ok(Err(_)) = timeout_at(until, status.changed()).await {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Waits until this replica has applied whatever any other has.
+    async fn catch_up(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
+        let point = self.router.confirm(group, false, deadline).await?;
+        self.replicas.wait_applied(group, point, deadline).await
+    }
+
+    async fn check_in_touch(&self, group: GroupId, page: &Page, deadline: Instant) -> Result<(), Failure> {
+        if !page.events.is_empty() {
+            return Ok(());
+        }
+        let leader = self.known.until(deadline, || self.known.leader(group)).await;
+        leader.map(drop).ok_or(Why::NoLeader.into())
+    }
+}
+
+impl Reading<'_> {
+    fn is_served_by(&self, page: &Page) -> bool {
+        !page.events.is_empty() || page.stirred > self.stirred || Instant::now() >= self.until
+    }
+}
+
+fn why(unread: Unread, status: &WorkerStatus) -> Why {
+    match unread {
+        // An entry that the leader does not have is of another history.
+        Unread::Reset | Unread::Behind(_) => Why::Reset,
+        Unread::Compacted => Why::Compacted,
+        Unread::NoMethods => Why::NoMethods,
+        Unread::Asleep => Why::Behind {
+            index: status.applied,
+        },
+    }
+}

@@ -1,0 +1,107 @@
+//! What is known of an fsm with methods: its schema, and its timers.
+
+use std::sync::Arc;
+
+use coracle_client::{Code, FailedTimer, FsmTimers, exact_code};
+use coracle_contract::Schema;
+use coracle_driver::features::Feature;
+use coracle_driver::fsm::{TableStatus, TimerFailure, TimerStatus, WorkerState};
+use coracle_driver::task::Outcome;
+use coracle_proto::{GroupId, ReadMode};
+use tokio::time::Instant;
+
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::reply::Described;
+use crate::server::rpc::{Failure, Why, request};
+
+const NANOS_PER_MILLI: u64 = 1_000_000;
+
+/// Describes fsms with methods.
+#[derive(Debug)]
+pub(crate) struct Methods {
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+}
+
+impl Methods {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+        })
+    }
+
+    /// The schema of an fsm. Unless it must be `current`, that of this node's replica will do, which may lack an upgrade.
+    pub(crate) async fn schema(&self, fsm: &str, current: bool, deadline: Instant) -> Result<Arc<Schema>, Failure> {
+        let group = self.router.group_of(fsm, deadline).await?;
+        let status = self.known.worker(group);
+        let status = status.filter(|it| !current && it.state == WorkerState::Running);
+        if let Some(schema) = status.and_then(|it| it.schema.clone()) {
+            return Ok(schema);
+        }
+        let described = self.describe(group, deadline).await?;
+        let schema = serde_json::from_str(&described.schema).map_err(|_| Why::Nonsense)?;
+        Ok(Arc::new(schema))
+    }
+
+    pub(crate) async fn timers(&self, fsm: &str, deadline: Instant) -> Result<FsmTimers, Failure> {
+        let group = self.router.group_of(fsm, deadline).await?;
+        let TableStatus { timers, .. } = self.describe(group, deadline).await?.tables;
+        Ok(timers_of(fsm, &timers))
+    }
+
+    async fn describe(&self, group: GroupId, deadline: Instant) -> Result<Described, Failure> {
+        if !self.router.uses(Feature::Methods, deadline).await? {
+            return Err(Why::NoMethods.into());
+        }
+        let here = |it| self.describe_here(it, deadline);
+        self.router.at_leader(request::Describe { group }, deadline, here).await
+    }
+
+    /// This node must lead.
+    pub(crate) async fn describe_here(
+        &self,
+        request::Describe { group }: request::Describe,
+        deadline: Instant,
+    ) -> Result<Described, Failure> {
+        self.replicas.check_leads(group)?;
+        let point = self.replicas.read_point(group, ReadMode::Index, deadline).await?;
+        self.replicas.wait_applied(group, point, deadline).await?;
+        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        let tables = status.tables.clone().ok_or(Why::NoMethods)?;
+        let schema = status.schema.as_deref().ok_or(Why::NotHosted)?;
+        let schema = serde_json::to_string(schema);
+        let schema = schema.map_err(|it| Failure::not_applied(Code::Internal, it.to_string()))?;
+        Ok(Described { schema, tables })
+    }
+}
+
+/// The timers of an fsm in the words of the interface.
+pub(crate) fn timers_of(fsm: &str, status: &TimerStatus) -> FsmTimers {
+    let mut timers = FsmTimers::default();
+    fsm.clone_into(&mut timers.fsm);
+    (timers.pending, timers.dormant, timers.failed) = (status.pending, status.dormant, status.failed);
+    timers.next_ms = status.next.map(|due| due / NANOS_PER_MILLI);
+    timers.failures = status.failures.iter().map(failed_timer).collect();
+    timers
+}
+
+fn failed_timer(failure: &TimerFailure) -> FailedTimer {
+    let (code, words) = match &failure.outcome {
+        Outcome::Refused(words) => ("refused".to_owned(), Some(words)),
+        Outcome::NotYet(topic) => (exact_code::NOT_YET.to_owned(), Some(topic)),
+        Outcome::BadCall(words) => (exact_code::BAD_CALL.to_owned(), Some(words)),
+        Outcome::Failed(class) => (class.to_string(), None),
+        _ => ("skipped".to_owned(), None),
+    };
+    let mut failed = FailedTimer::default();
+    (failed.method, failed.code) = (failure.method.clone(), code);
+    failed.due_ms = failure.due / NANOS_PER_MILLI;
+    failed.reason = words.map(|it| String::from_utf8_lossy(it).into_owned());
+    failed
+}
