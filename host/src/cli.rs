@@ -25,9 +25,9 @@ mod leader;
 mod local;
 mod log;
 mod members;
-mod methods;
 #[cfg(test)]
 mod mentions;
+mod methods;
 mod panic_hook;
 mod plugin;
 mod progress;

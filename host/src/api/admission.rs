@@ -262,7 +262,10 @@ impl Admission {
     /// The same with the reason, which tells a revoked token from a node that is cut off.
     pub(crate) async fn check_again(&self, token: Digest) -> Result<(), ApiError> {
         let deadline = Instant::now() + PATIENCE;
-        self.service().caller(token, false, deadline).await.map(drop)
+        self.service()
+            .caller(token, false, deadline)
+            .await
+            .map(drop)
     }
 
     /// A slot for a plugin that this caller brings.
@@ -282,13 +285,21 @@ impl Admission {
 
     /// A place for a stream of this fsm's events, or for a command of so many bytes that waits. It counts as one more
     /// connection of the caller's tenant.
-    pub(crate) fn watcher_place(&self, caller: &Caller, fsm: &str, bytes: usize) -> Result<WatcherPlace, ApiError> {
-        let limit = self.service.max_watchers();
-        let slot = self.take(&self.watchers, fsm, bytes, limit).ok_or_else(|| {
-            let detail = format!("too many clients watch or wait for fsm {fsm} on this node");
-            let hint = format!("use another node, or raise `limits.watchers`, which is {limit}");
-            ApiError::new(Code::Busy, detail).with_hint(hint)
-        })?;
+    pub(crate) fn watcher_place(
+        &self,
+        caller: &Caller,
+        fsm: &str,
+        bytes: usize,
+    ) -> Result<WatcherPlace, ApiError> {
+        let limit = self.service().methods().max_watchers();
+        let slot = self
+            .take(&self.watchers, fsm, bytes, limit)
+            .ok_or_else(|| {
+                let detail = format!("too many clients watch or wait for fsm {fsm} on this node");
+                let hint =
+                    format!("use another node, or raise `limits.watchers`, which is {limit}");
+                ApiError::new(Code::Busy, detail).with_hint(hint)
+            })?;
         let tenant = caller.access.scope.tenant();
         Ok(WatcherPlace {
             _slot: slot,

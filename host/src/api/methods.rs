@@ -25,7 +25,12 @@ pub struct Wanted {
 #[expect(unused_variables, reason = "what is not served needs no arguments")]
 pub trait MethodService: Send + Sync {
     /// The methods of an fsm. Unless it must be `current`, it may be that before the last upgrade.
-    fn schema(self: Arc<Self>, fsm: String, current: bool, deadline: Instant) -> Future<Arc<Schema>> {
+    fn schema(
+        self: Arc<Self>,
+        fsm: String,
+        current: bool,
+        deadline: Instant,
+    ) -> Future<Arc<Schema>> {
         not_served()
     }
 
@@ -72,3 +77,8 @@ pub trait MethodService: Send + Sync {
         false
     }
 }
+
+/// That of a service which serves none of it.
+pub(super) struct NoMethods;
+
+impl MethodService for NoMethods {}

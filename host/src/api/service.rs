@@ -15,9 +15,10 @@ use coracle_client::{
 };
 use tokio::time::Instant;
 
+use super::methods::NoMethods;
 use super::{
-    AccessService, ApiError, AuthorityService, Caller, MemberService, MethodService, SnapshotService,
-    TenantService, TimeService,
+    AccessService, ApiError, AuthorityService, Caller, MemberService, MethodService,
+    SnapshotService, TenantService, TimeService,
 };
 use crate::events::Subscriber;
 
@@ -100,7 +101,6 @@ pub trait Service:
     AccessService
     + AuthorityService
     + MemberService
-    + MethodService
     + SnapshotService
     + TenantService
     + TimeService
@@ -163,6 +163,11 @@ pub trait Service:
         deadline: Instant,
     ) -> Future<Queried> {
         not_served()
+    }
+
+    /// What serves fsms with methods.
+    fn methods(self: Arc<Self>) -> Arc<dyn MethodService> {
+        Arc::new(NoMethods)
     }
 
     /// Answers once everything that was acknowledged before is applied here.

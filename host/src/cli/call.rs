@@ -70,7 +70,10 @@ pub(super) fn arguments(method: &Method, words: &[String]) -> Result<Map<String,
         let pair = word.split_once('=');
         let (name, text) = pair.ok_or_else(|| wrong(format!("{word:?}: want NAME=VALUE")))?;
         let (name, value) = match name.strip_suffix(':') {
-            Some(name) => (name, serde_json::from_str(text).map_err(|it| wrong(format!("{name}: {it}")))?),
+            Some(name) => (
+                name,
+                serde_json::from_str(text).map_err(|it| wrong(format!("{name}: {it}")))?,
+            ),
             None => {
                 let parameter = method.params.iter().flatten().find(|it| it.name == name);
                 (name, value(text, parameter.map(|it| &it.shape)))
@@ -80,7 +83,9 @@ pub(super) fn arguments(method: &Method, words: &[String]) -> Result<Map<String,
             return Err(wrong(format!("{name} is given twice")));
         }
     }
-    method.check(&arguments).map_err(|it| wrong(it.to_string()))?;
+    method
+        .check(&arguments)
+        .map_err(|it| wrong(it.to_string()))?;
     Ok(arguments)
 }
 
@@ -88,7 +93,10 @@ pub(super) fn arguments(method: &Method, words: &[String]) -> Result<Map<String,
 fn value(text: &str, shape: Option<&Type>) -> Value {
     let plain = Value::from(text);
     let takes_text = shape.is_some_and(|it| *it != Type::default() && it.check(&plain).is_ok());
-    serde_json::from_str(text).ok().filter(|_| !takes_text).unwrap_or(plain)
+    serde_json::from_str(text)
+        .ok()
+        .filter(|_| !takes_text)
+        .unwrap_or(plain)
 }
 
 #[cfg(test)]
@@ -105,7 +113,8 @@ mod tests {
         let method = serde_json::from_value(method).expect("a method");
         let words: Vec<_> = words.iter().map(|it| (*it).to_owned()).collect();
         let read = arguments(&method, &words);
-        read.map(Value::Object).map_err(|it| it.message().to_owned())
+        read.map(Value::Object)
+            .map_err(|it| it.message().to_owned())
     }
 
     #[test]
@@ -119,7 +128,10 @@ mod tests {
     #[test]
     fn wrong_words_are_named() {
         let said = |words| given(words).expect_err("wrong");
-        assert_eq!(said(&["id=1", "count=many"]), "add: `count` is \"many\": want integer");
+        assert_eq!(
+            said(&["id=1", "count=many"]),
+            "add: `count` is \"many\": want integer"
+        );
         assert_eq!(said(&["id=1", "id=2"]), "id is given twice");
         assert_eq!(said(&["7"]), "\"7\": want NAME=VALUE");
     }

@@ -522,7 +522,8 @@ async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failur
     if global.json() {
         let mut shown = serde_json::json!(info);
         if let Some((schema, timers)) = found {
-            (shown["schema"], shown["timers"]) = (serde_json::json!(schema), serde_json::json!(timers));
+            (shown["schema"], shown["timers"]) =
+                (serde_json::json!(schema), serde_json::json!(timers));
         }
         return console::json(&shown);
     }

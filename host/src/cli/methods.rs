@@ -3,8 +3,8 @@
 use coracle_client::{Client, FsmTimers};
 use coracle_contract::{MethodKind, Schema, printable};
 
-use super::times::moment;
 use super::call;
+use super::times::moment;
 
 /// The schema and the timers of an fsm; none if it has no methods, or nobody can say now.
 pub(super) async fn of(client: &Client, name: &str) -> Option<(Schema, FsmTimers)> {
@@ -20,7 +20,11 @@ pub(super) fn lines(schema: &Schema) -> Vec<String> {
             MethodKind::Query => "query",
             MethodKind::Timer => "timer",
         };
-        let doc = method.doc.lines().next().map(|it| format!("  # {}", printable(it)));
+        let doc = method
+            .doc
+            .lines()
+            .next()
+            .map(|it| format!("  # {}", printable(it)));
         format!("{kind:<8} {method}{}", doc.unwrap_or_default())
     });
     let topics = schema.events.iter();
@@ -30,14 +34,20 @@ pub(super) fn lines(schema: &Schema) -> Vec<String> {
 
 /// How many timers there are.
 pub(super) fn summary(timers: &FsmTimers) -> String {
-    let next = timers.next_ms.map(|due| format!(", the next at {}", moment(due / 1000)));
+    let next = timers
+        .next_ms
+        .map(|due| format!(", the next at {}", moment(due / 1000)));
     format!("timers: {}{}", timers.pending, next.unwrap_or_default())
 }
 
 /// What has gone wrong with timers, if anything has.
 pub(super) fn warning(timers: &FsmTimers) -> Option<String> {
     let (last, fsm) = (timers.failures.last()?, &timers.fsm);
-    let reason = last.reason.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+    let reason = last
+        .reason
+        .as_ref()
+        .map(|it| format!(": {it}"))
+        .unwrap_or_default();
     let mut text = format!(
         "timers of {fsm} that have failed: {}; the last was `{}`, due at {} ({}{reason})",
         timers.failed,
@@ -46,7 +56,10 @@ pub(super) fn warning(timers: &FsmTimers) -> Option<String> {
         last.code
     );
     if timers.dormant > 0 {
-        text += &format!("; {} will be tried again after an upgrade or a change of limits", timers.dormant);
+        text += &format!(
+            "; {} will be tried again after an upgrade or a change of limits",
+            timers.dormant
+        );
     }
     Some(printable(&text).into_owned())
 }

@@ -50,11 +50,17 @@ impl Watch {
         console::say(&format!("watching {}", self.fsm));
         for _ in 0..self.count.unwrap_or(u64::MAX) {
             let event = watch.next().await?;
-            let line = if global.json() { json!(event).to_string() } else { line(&event) };
+            let line = if global.json() {
+                json!(event).to_string()
+            } else {
+                line(&event)
+            };
             match writeln!(io::stdout(), "{line}") {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
-                Err(error) => return Err(Failure::other(format!("cannot write to stdout: {error}"))),
+                Err(error) => {
+                    return Err(Failure::other(format!("cannot write to stdout: {error}")));
+                }
             }
         }
         Ok(())
@@ -63,6 +69,9 @@ impl Watch {
 
 /// An event for people.
 pub(super) fn line(event: &FsmEvent) -> String {
-    let data = event.data_base64.clone().unwrap_or_else(|| event.data.to_string());
+    let data = event
+        .data_base64
+        .clone()
+        .unwrap_or_else(|| event.data.to_string());
     printable(&format!("{:<8} {} {data}", event.index, event.topic)).into_owned()
 }

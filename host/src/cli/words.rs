@@ -47,6 +47,7 @@ fn of_body(body: Body) -> Content {
         Body::Checkpoint => "(snapshot)".into(),
         Body::Export => "(snapshot, for an export)".into(),
         Body::Epoch(epoch) => format!("(snapshot, and on in engine epoch {epoch})"),
+        Body::Timers { .. } => "(timers)".into(),
         Body::Retire => "(removed)".into(),
         Body::Rewind => "(time is brought back)".into(),
         Body::Restore { image, .. } => format!("(asked to restore snapshot {})", short(&image)),
@@ -77,6 +78,8 @@ fn said(answer: &Answer) -> (String, &[u8]) {
         Outcome::Ok(reply) => ("ok".into(), reply),
         Outcome::Refused(reply) => ("refused".into(), reply),
         Outcome::Failed(class) => (class.to_string(), &[]),
+        Outcome::NotYet(topic) => ("not-yet".into(), topic),
+        Outcome::BadCall(words) => ("bad-call".into(), words),
         Outcome::Done => ("done".into(), &[]),
         Outcome::Skipped => ("skipped".into(), &[]),
         Outcome::HostEntryFailed {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coracle_client::FsmTimers;
 use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     AccessCreated, AccessRevoked, AuditTrail, AuthorityInfo, Barrier, ChangeMember, Check, Checked,
@@ -16,19 +17,18 @@ use coracle_client::{
     TokensEnabled, Trust, Trusted, Upgraded, UploadReceived, Verification, Version,
 };
 use coracle_contract::Digest;
-use coracle_driver::directory::Deed;
-use coracle_driver::shares::weight;
-use coracle_client::FsmTimers;
 use coracle_contract::Schema;
+use coracle_driver::directory::Deed;
 use coracle_driver::events::Page;
+use coracle_driver::shares::weight;
 use coracle_runtime::CONTRACTS;
 use tokio::time::Instant;
 
 use crate::api::access::AccessList;
 use crate::api::{
     AccessService, ApiError, Applied, AuthorityService, Caller, Connected, Future, LeaderAction,
-    MemberService, MethodService, Wanted, Message, OpenSnapshot, Queried, Service, SnapshotService, TenantService,
-    TimeService,
+    MemberService, Message, MethodService, OpenSnapshot, Queried, Service, SnapshotService,
+    TenantService, TimeService, Wanted,
 };
 use crate::events::Subscriber;
 use crate::server::epochs::epochs;
@@ -96,6 +96,10 @@ impl Service for Owners {
             = leaderships.leaders(fsm, deadline);
         fn lead(fsm: Option<String>, action: LeaderAction, deadline: Instant) -> Leadership
             = leaderships.lead(fsm, action, deadline);
+    }
+
+    fn methods(self: Arc<Self>) -> Arc<dyn MethodService> {
+        self
     }
 
     fn spread(self: Arc<Self>, deadline: Instant) -> Future<Spread> {

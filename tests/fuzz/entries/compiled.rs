@@ -32,6 +32,7 @@ impl Compiled {
             instance_bytes: 0,
             lines: crate::lines::Lines::default(),
             globals: Ok(1),
+            schema: None,
         };
         cache.store(&key, &code)?;
         let path = folder.join(key.file());

@@ -9,7 +9,7 @@ use super::header::{SessionSummary, SnapshotHeader};
 use super::keys::{Keyed, body_digest};
 use super::label::Label;
 use super::sessions::Sessions;
-use super::state_file::{read_label, read_sessions, write_sessions};
+use super::state_file::{Remembered, read_label, read_sessions, write_sessions};
 use super::verdict::Verdict;
 use crate::task::Outcome;
 use crate::{Section, Sequence, SnapshotError, SnapshotReader, SnapshotWriter};
@@ -120,7 +120,7 @@ pub fn sessions(replies: &[Vec<u8>]) -> Vec<u8> {
         cluster: "blue".into(),
         plugin: Some(("kv".into(), "1.2.3".into())),
     };
-    written(&table, Some(label))
+    written(&(table, None), Some(label))
 }
 
 /// Reads such a section; what it would be written as again.
@@ -134,9 +134,9 @@ pub fn read(section: Bytes) -> Option<Vec<u8>> {
     Some(written(&table, label))
 }
 
-fn written(table: &Sessions, label: Option<Label>) -> Vec<u8> {
+fn written((sessions, tables): &Remembered, label: Option<Label>) -> Vec<u8> {
     let mut writer = Memory::default();
-    match write_sessions(&mut writer, table, label) {
+    match write_sessions(&mut writer, (sessions, tables.as_ref()), label) {
         Ok(()) => writer.written,
         Err(_) => Vec::new(),
     }

@@ -36,6 +36,7 @@ pub fn compiler_answers() -> [Vec<u8>; 2] {
         instance_bytes: 0,
         lines: Lines::default(),
         globals: Ok(1),
+        schema: None,
     };
     let refused = StageError::Imports(vec!["env".into()]);
     [Ok(code), Err(refused)]

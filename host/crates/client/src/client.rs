@@ -47,11 +47,11 @@ use body::Body;
 pub use events::EventStream;
 pub use exact::ExactClient;
 pub use methods::{Called, Fsm};
-pub use watch::{Watch, WatchFrom};
 use native::{Lanes, Links};
 pub use proxy::PROXY_BODY_BYTES;
 use send::{Call, Reply};
 pub use session::{Session, SessionOptions};
+pub use watch::{Watch, WatchFrom};
 
 /// How long an idle connection is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);

@@ -79,8 +79,8 @@ pub use audit::{AuditTrail, Deed};
 pub use authority::{AuthorityInfo, FinishAuthority};
 pub use client::operate::*;
 pub use client::{
-    Applied, Called, Client, ClientBuilder, Fsm, Watch, WatchFrom, Consistency, EventStream, ExactClient, PROXY_BODY_BYTES,
-    Queried, QueryOptions, Session, SessionOptions,
+    Applied, Called, Client, ClientBuilder, Consistency, EventStream, ExactClient, Fsm,
+    PROXY_BODY_BYTES, Queried, QueryOptions, Session, SessionOptions, Watch, WatchFrom,
 };
 pub use duration::{InvalidDuration, parse_duration};
 pub use endpoint::{Endpoint, InvalidEndpoint};

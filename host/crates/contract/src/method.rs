@@ -109,7 +109,10 @@ impl Effect {
 
 /// The name of the method that a command or query calls: all before its first space.
 pub fn method_of(command: &[u8]) -> &[u8] {
-    command.split(|byte| *byte == b' ').next().unwrap_or(command)
+    command
+        .split(|byte| *byte == b' ')
+        .next()
+        .unwrap_or(command)
 }
 
 /// Whether these bytes may be a topic.

@@ -156,7 +156,11 @@ impl Schema {
                 return Err(SchemaError::Hook(method.name.clone()));
             }
         }
-        match schema.events.iter().find(|it| !is_topic(it.topic.as_bytes())) {
+        match schema
+            .events
+            .iter()
+            .find(|it| !is_topic(it.topic.as_bytes()))
+        {
             Some(event) => Err(SchemaError::Topic(shortened(&event.topic))),
             None => Ok(schema),
         }
@@ -169,7 +173,9 @@ impl Schema {
 
     /// The commands and queries.
     pub fn public(&self) -> impl Iterator<Item = &Method> {
-        self.methods.iter().filter(|it| it.kind != MethodKind::Timer)
+        self.methods
+            .iter()
+            .filter(|it| it.kind != MethodKind::Timer)
     }
 
     /// The command or query of this name.
@@ -188,7 +194,9 @@ impl Schema {
 fn check_names<'a>(names: impl Iterator<Item = &'a String>) -> Result<(), SchemaError> {
     let mut seen = BTreeSet::new();
     for name in names {
-        let is_word = name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
+        let is_word = name
+            .bytes()
+            .all(|it| it.is_ascii_alphanumeric() || it == b'_');
         let begins_well = name.starts_with(|it: char| !it.is_ascii_digit());
         if !is_word || !begins_well || name.len() > MAX_NAME_BYTES {
             return Err(SchemaError::Name(shortened(name)));
@@ -295,14 +303,35 @@ mod tests {
 
     #[test]
     fn a_wrong_argument_is_named_with_its_place_and_value() {
-        assert_eq!(refusal(&json!({"lines": [{"count": 1}], "note": null})), None);
+        assert_eq!(
+            refusal(&json!({"lines": [{"count": 1}], "note": null})),
+            None
+        );
         for (arguments, said) in [
-            (json!({"line": []}), "order has no parameter \"line\"; it has lines, note"),
-            (json!({"lines": [{"count": -1}]}), "order: `lines[0].count` is -1: want integer of at least 0"),
-            (json!({"lines": [{"count": 1.5}]}), "order: `lines[0].count` is 1.5: want integer of at least 0"),
-            (json!({"lines": [{}]}), "order: `lines[0].count` is missing: want integer of at least 0"),
-            (json!({"lines": [{"count": 1, "size": "x"}]}), "order: `lines[0].size` is \"x\": want \"s\" | \"m\""),
-            (json!({"lines": [], "note": 3}), "order: `note` is 3: want string | null"),
+            (
+                json!({"line": []}),
+                "order has no parameter \"line\"; it has lines, note",
+            ),
+            (
+                json!({"lines": [{"count": -1}]}),
+                "order: `lines[0].count` is -1: want integer of at least 0",
+            ),
+            (
+                json!({"lines": [{"count": 1.5}]}),
+                "order: `lines[0].count` is 1.5: want integer of at least 0",
+            ),
+            (
+                json!({"lines": [{}]}),
+                "order: `lines[0].count` is missing: want integer of at least 0",
+            ),
+            (
+                json!({"lines": [{"count": 1, "size": "x"}]}),
+                "order: `lines[0].size` is \"x\": want \"s\" | \"m\"",
+            ),
+            (
+                json!({"lines": [], "note": 3}),
+                "order: `note` is 3: want string | null",
+            ),
         ] {
             assert_eq!(refusal(&arguments).as_deref(), Some(said));
         }
@@ -324,7 +353,10 @@ mod tests {
         }
         let twice = with(json!([command("a"), command("a")]));
         assert_eq!(twice, SchemaError::Twice("a".into()));
-        assert!(matches!(with(json!([command(ON_START)])), SchemaError::Hook(_)));
+        assert!(matches!(
+            with(json!([command(ON_START)])),
+            SchemaError::Hook(_)
+        ));
         assert!(matches!(with(json!(3)), SchemaError::Malformed(_)));
         let large = Schema::decode(&vec![b' '; MAX_SCHEMA_BYTES + 1]);
         assert!(matches!(large, Err(SchemaError::TooLarge(_))));

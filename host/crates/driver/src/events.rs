@@ -72,7 +72,8 @@ pub(crate) fn mixed(digest: u64, parts: &[&[u8]]) -> u64 {
     let step = |digest: u64, word: u64| (digest ^ word).wrapping_mul(0x0100_0000_01b3);
     parts.iter().fold(digest, |digest, part| {
         let begun = step(digest, part.len() as u64 + 1);
-        part.iter().fold(begun, |it, byte| step(it, u64::from(*byte)))
+        part.iter()
+            .fold(begun, |it, byte| step(it, u64::from(*byte)))
     })
 }
 

@@ -567,7 +567,10 @@ impl<'a> Reader<'a> {
         Ok((kind, self.u64()?, self.array()?))
     }
 
-    fn headers(&mut self, tentative: &mut Vec<usize>) -> Result<(Vec<CommandHeader>, Vec<RunHeader>), PayloadError> {
+    fn headers(
+        &mut self,
+        tentative: &mut Vec<usize>,
+    ) -> Result<(Vec<CommandHeader>, Vec<RunHeader>), PayloadError> {
         let count = self.u32()? as usize;
         // A count that cannot be true must not reserve memory.
         let mut headers = Vec::with_capacity(count.min(self.left() / MIN_COMMAND));

@@ -50,7 +50,9 @@ impl Proposal {
     /// What the guest gets.
     pub fn bodies(&self) -> &[Bytes] {
         match self {
-            Self::Command(command) | Self::Tentative(command) => std::slice::from_ref(&command.body),
+            Self::Command(command) | Self::Tentative(command) => {
+                std::slice::from_ref(&command.body)
+            }
             Self::Run(run) => &run.bodies,
         }
     }

@@ -48,7 +48,11 @@ impl Wakeups {
     /// A command was told at the entry `since` to wait for this topic.
     pub fn add(&mut self, id: WaiterId, topic: &str, since: Index) {
         let (topic, due) = (topic.to_owned(), None);
-        self.topics.entry(topic.clone()).or_default().idle.insert(id);
+        self.topics
+            .entry(topic.clone())
+            .or_default()
+            .idle
+            .insert(id);
         self.waiters.insert(id, Waiter { topic, since, due });
     }
 
@@ -87,7 +91,9 @@ impl Wakeups {
     /// events are gone unread.
     pub fn stir(&mut self, now: Instant, index: Index) {
         let topics: Vec<_> = self.topics.keys().cloned().collect();
-        topics.iter().for_each(|topic| self.event(now, topic, index));
+        topics
+            .iter()
+            .for_each(|topic| self.event(now, topic, index));
     }
 
     /// When to [`poll`](Self::poll) at the latest.

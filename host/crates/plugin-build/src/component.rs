@@ -96,7 +96,13 @@ mod tests {
 
     #[test]
     fn only_those_who_ask_for_the_caller_import_it() {
-        assert!(contract(true).contains("import caller;"));
-        assert!(!contract(false).contains("import caller;"));
+        assert!(contract(true, false).contains("import caller;"));
+        assert!(!contract(false, true).contains("import caller;"));
+    }
+
+    #[test]
+    fn only_those_who_have_methods_import_them() {
+        assert!(contract(false, true).contains("import methods;"));
+        assert!(!contract(true, false).contains("import methods;"));
     }
 }

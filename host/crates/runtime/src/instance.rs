@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_contract::{
     Environment, Explanation, FailureClass, Fault, FrameError, HitLimit, Image, Limits, Machine,
-    MachineSpec, OUTCOME_HEADER, Origin, Reply, Returned, Schema, Sink, Source, read_commands, read_outcomes, read_returns,
+    MachineSpec, OUTCOME_HEADER, Origin, Reply, Returned, Schema, Sink, Source, read_commands,
+    read_outcomes, read_returns,
 };
 use wasmtime::Store;
 use wasmtime::component::TypedFunc;

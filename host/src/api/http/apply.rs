@@ -86,7 +86,10 @@ async fn serve(api: &Api, came: &Came, fsm: String, request: Request) -> Result<
         && !batch::is_one_command(format, headers, token)
     {
         if headers.contains_key(header::WAIT) {
-            let error = request::bad_request(format!("header {}: only a single command can wait", header::WAIT));
+            let error = request::bad_request(format!(
+                "header {}: only a single command can wait",
+                header::WAIT
+            ));
             return Err(gate::refuse(headers, body, error).await);
         }
         return Box::pin(batch::serve(api, (applicant, fsm), format, &parts, body)).await;

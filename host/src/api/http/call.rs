@@ -42,15 +42,21 @@ pub(super) async fn call(
     let mut response = if kind == MethodKind::Query {
         let (options, time) = (request::query_options(headers)?, permit.time);
         let query = permit.caller.message(command);
-        let queried = api.service().query(fsm.clone(), query, options, time.deadline());
+        let queried = api
+            .service()
+            .query(fsm.clone(), query, options, time.deadline());
         let queried = time.read(queried).await;
-        queried.map_err(|it| permit.caller.may_see(&fsm, it))?.into_response()
+        queried
+            .map_err(|it| permit.caller.may_see(&fsm, it))?
+            .into_response()
     } else {
         drop(permit);
         let scope = Scope::Fsm(fsm.clone());
         let applicant = gate::applicant(&api, came, headers, APPLY, &scope);
         let admitted = api.admission.admit(applicant, ready(Ok(command))).await?;
-        waiting::apply(&api, (came, headers), fsm, admitted).await?.into_response()
+        waiting::apply(&api, (came, headers), fsm, admitted)
+            .await?
+            .into_response()
     };
     let json = HeaderValue::from_static("application/json");
     response.headers_mut().insert(CONTENT_TYPE, json);
@@ -66,12 +72,20 @@ async fn checked(
 ) -> Result<(MethodKind, Bytes), ApiError> {
     let text = text::decode(&body).map_err(request::unreadable)?;
     // The text goes on as it came, so that no number loses a digit.
-    let text = Some(text.trim_ascii()).filter(|it| !it.is_empty()).unwrap_or("{}");
+    let text = Some(text.trim_ascii())
+        .filter(|it| !it.is_empty())
+        .unwrap_or("{}");
     let arguments: Map<String, Value> = serde_json::from_str(text).map_err(|error| {
         let detail = format!("the body: want a JSON object with the arguments by name: {error}");
         request::bad_request(detail).with_exact_code(exact_code::BAD_CALL)
     })?;
-    let schema = |current| time.read(api.service().schema(fsm.to_owned(), current, time.deadline()));
+    let schema = |current| {
+        time.read(
+            api.service()
+                .methods()
+                .schema(fsm.to_owned(), current, time.deadline()),
+        )
+    };
     let check = |schema: &Schema| {
         let method = schema.find(method)?;
         method.check(&arguments).map(|()| method.kind)
@@ -90,5 +104,7 @@ fn refusal(fsm: &str, wrong: &BadCall) -> ApiError {
         _ => (Code::BadRequest, exact_code::BAD_CALL),
     };
     let hint = format!("`coracle fsm show {fsm}` lists the methods");
-    ApiError::new(code, wrong.to_string()).with_exact_code(word).with_hint(hint)
+    ApiError::new(code, wrong.to_string())
+        .with_exact_code(word)
+        .with_hint(hint)
 }

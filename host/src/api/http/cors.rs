@@ -3,7 +3,8 @@
 use axum::extract::{Request, State};
 use axum::http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN, VARY,
+    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN,
+    VARY,
 };
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
@@ -16,14 +17,22 @@ const REMEMBERED: &str = "600";
 
 /// Answers a browser's question before a request, and passes the request on as a program's.
 pub(super) async fn allow(State(api): State<Api>, mut request: Request, next: Next) -> Response {
-    let is_allowed = |it: &&HeaderValue| it.to_str().is_ok_and(|it| api.service().allows_origin(it));
+    let is_allowed = |it: &&HeaderValue| {
+        it.to_str()
+            .is_ok_and(|it| api.service().methods().allows_origin(it))
+    };
     let Some(origin) = request.headers().get(ORIGIN).filter(is_allowed).cloned() else {
         return next.run(request).await;
     };
-    let is_preflight = request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
+    let is_preflight = request
+        .headers()
+        .contains_key(ACCESS_CONTROL_REQUEST_METHOD);
     let mut response = if request.method() == Method::OPTIONS && is_preflight {
         let allowed = [
-            (ACCESS_CONTROL_ALLOW_METHODS, "GET, POST, PUT, PATCH, DELETE"),
+            (
+                ACCESS_CONTROL_ALLOW_METHODS,
+                "GET, POST, PUT, PATCH, DELETE",
+            ),
             // The star does not stand for this one.
             (ACCESS_CONTROL_ALLOW_HEADERS, "authorization, *"),
             (ACCESS_CONTROL_MAX_AGE, REMEMBERED),

@@ -9,9 +9,8 @@ use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Barrier, Checked, CreateFsm, DigestHex, FsmInfo, FsmList, LimitsSet, MAX_INDEX_ABOVE,
-    Removed, SetLimits, Skip, Skipped, Snapshotted, TakeSnapshot, Trust, Trusted,
-    Upgrade, Upgraded, header,
+    Barrier, Checked, CreateFsm, DigestHex, FsmInfo, FsmList, LimitsSet, MAX_INDEX_ABOVE, Removed,
+    SetLimits, Skip, Skipped, Snapshotted, TakeSnapshot, Trust, Trusted, Upgrade, Upgraded, header,
 };
 use coracle_contract::Limits;
 use schemars::JsonSchema;

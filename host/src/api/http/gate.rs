@@ -62,7 +62,13 @@ pub(super) async fn admit_for_fsm(
 ) -> Result<(String, Permit, Bytes), Refusal> {
     // A name that is none is refused once it is known who asks.
     let scope = Scope::Fsm(name.as_ref().map(|it| it.0.clone()).unwrap_or_default());
-    let applicant = applicant(api, came(&parts.extensions), &parts.headers, entrance, &scope);
+    let applicant = applicant(
+        api,
+        came(&parts.extensions),
+        &parts.headers,
+        entrance,
+        &scope,
+    );
     let received = receive(api, &parts.headers, entrance, &mut body);
     match api.admission.admit(applicant, received).await {
         Ok((permit, body)) => Ok((request::fsm_name(name)?, permit, body)),

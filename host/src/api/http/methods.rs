@@ -20,7 +20,12 @@ type Name = Result<Path<String>, PathRejection>;
 
 const TIMEOUT: &[&str] = &[header::TIMEOUT];
 const OF_COMMANDS: &[&str] = &[header::TIMEOUT, header::IDEMPOTENCY_KEY, header::WAIT];
-const OF_QUERIES: &[&str] = &[header::TIMEOUT, header::CONSISTENCY, header::MIN_INDEX, header::MAX_STALENESS];
+const OF_QUERIES: &[&str] = &[
+    header::TIMEOUT,
+    header::CONSISTENCY,
+    header::MIN_INDEX,
+    header::MAX_STALENESS,
+];
 const OF_CALLS: &[&str] = &[
     header::TIMEOUT,
     header::IDEMPOTENCY_KEY,
@@ -37,7 +42,13 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation {
             entrance: call::CALL,
             admits_itself: true,
-            ..post(READ, "/v1/fsms/{fsm}/call/{method}", call::call, call::CALL.name, calls)
+            ..post(
+                READ,
+                "/v1/fsms/{fsm}/call/{method}",
+                call::call,
+                call::CALL.name,
+                calls,
+            )
         }
         .headers(OF_CALLS)
         .may_take::<Map<String, Value>>()
@@ -45,48 +56,102 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation {
             entrance: waiting::WAIT,
             admits_itself: true,
-            ..get(READ, "/v1/fsms/{fsm}/wait", waiting::wait, waiting::WAIT.name, waits)
+            ..get(
+                READ,
+                "/v1/fsms/{fsm}/wait",
+                waiting::wait,
+                waiting::WAIT.name,
+                waits,
+            )
         }
         .headers(&[header::TIMEOUT, header::WAIT])
         .asks::<waiting::Awaited>()
         .answers::<Woken>(),
-        get(READ, "/v1/fsms/{fsm}/watch", watch::watch, "watch", "The events of an fsm, as they happen.")
-            .headers(TIMEOUT)
-            .asks::<watch::Watched>()
-            .answers_text("text/event-stream"),
-        get(READ, "/v1/fsms/{fsm}/schema", schema, "getSchema", "The methods and topics of an fsm.")
-            .headers(TIMEOUT)
-            .answers::<Map<String, Value>>(),
-        get(READ, "/v1/fsms/{fsm}/openapi.json", openapi, "getFsmOpenApi", "The methods of an fsm in OpenAPI 3.1.")
-            .headers(TIMEOUT)
-            .answers::<Map<String, Value>>(),
-        get(READ, "/v1/fsms/{fsm}/timers", timers, "getTimers", "How many timers an fsm has, and which have failed.")
-            .headers(TIMEOUT)
-            .answers::<FsmTimers>(),
+        get(
+            READ,
+            "/v1/fsms/{fsm}/watch",
+            watch::watch,
+            "watch",
+            "The events of an fsm, as they happen.",
+        )
+        .headers(TIMEOUT)
+        .asks::<watch::Watched>()
+        .answers_text("text/event-stream"),
+        get(
+            READ,
+            "/v1/fsms/{fsm}/schema",
+            schema,
+            "getSchema",
+            "The methods and topics of an fsm.",
+        )
+        .headers(TIMEOUT)
+        .answers::<Map<String, Value>>(),
+        get(
+            READ,
+            "/v1/fsms/{fsm}/openapi.json",
+            openapi,
+            "getFsmOpenApi",
+            "The methods of an fsm in OpenAPI 3.1.",
+        )
+        .headers(TIMEOUT)
+        .answers::<Map<String, Value>>(),
+        get(
+            READ,
+            "/v1/fsms/{fsm}/timers",
+            timers,
+            "getTimers",
+            "How many timers an fsm has, and which have failed.",
+        )
+        .headers(TIMEOUT)
+        .answers::<FsmTimers>(),
     ]
 }
 
 async fn current(api: &Api, fsm: &str, headers: &HeaderMap) -> Result<Arc<Schema>, ApiError> {
     let time = api.time(headers)?;
-    time.read(api.service().schema(fsm.to_owned(), true, time.deadline())).await
+    time.read(
+        api.service()
+            .methods()
+            .schema(fsm.to_owned(), true, time.deadline()),
+    )
+    .await
 }
 
-async fn schema(State(api): State<Api>, name: Name, headers: HeaderMap) -> Result<Json<Schema>, ApiError> {
+async fn schema(
+    State(api): State<Api>,
+    name: Name,
+    headers: HeaderMap,
+) -> Result<Json<Schema>, ApiError> {
     let schema = current(&api, &request::fsm_name(name)?, &headers).await?;
     Ok(Json(Arc::unwrap_or_clone(schema)))
 }
 
-async fn timers(State(api): State<Api>, name: Name, headers: HeaderMap) -> Result<Json<FsmTimers>, ApiError> {
+async fn timers(
+    State(api): State<Api>,
+    name: Name,
+    headers: HeaderMap,
+) -> Result<Json<FsmTimers>, ApiError> {
     let (fsm, time) = (request::fsm_name(name)?, api.time(&headers)?);
-    time.read(api.service().timers(fsm, time.deadline())).await.map(Json)
+    time.read(api.service().methods().timers(fsm, time.deadline()))
+        .await
+        .map(Json)
 }
 
-async fn openapi(State(api): State<Api>, name: Name, headers: HeaderMap) -> Result<Json<Value>, ApiError> {
+async fn openapi(
+    State(api): State<Api>,
+    name: Name,
+    headers: HeaderMap,
+) -> Result<Json<Value>, ApiError> {
     let fsm = request::fsm_name(name)?;
     let schema = current(&api, &fsm, &headers).await?;
-    let path = |method: &Method| format!("/v1/fsms/{}/call/{}", fsm.replace('/', "%2F"), method.name);
-    let paths: Map<_, _> = schema.public().map(|it| (path(it), json!({ "post": described(it) }))).collect();
-    let settings = SchemaSettings::draft2020_12().with(|it| (it.inline_subschemas, it.meta_schema) = (true, None));
+    let path =
+        |method: &Method| format!("/v1/fsms/{}/call/{}", fsm.replace('/', "%2F"), method.name);
+    let paths: Map<_, _> = schema
+        .public()
+        .map(|it| (path(it), json!({ "post": described(it) })))
+        .collect();
+    let settings = SchemaSettings::draft2020_12()
+        .with(|it| (it.inline_subschemas, it.meta_schema) = (true, None));
     let problem = settings.into_generator().into_root_schema_for::<Problem>();
     Ok(Json(json!({
         "openapi": "3.1.0",
@@ -111,8 +176,13 @@ fn described(method: &Method) -> Value {
     };
     let header = |name: &&str| json!({ "name": name, "in": "header", "schema": in_header(name) });
     let params = || method.params.iter().flatten();
-    let properties: Map<_, _> = params().map(|it| (it.name.clone(), json!(it.shape))).collect();
-    let required: Vec<_> = params().filter(|it| !it.optional).map(|it| &it.name).collect();
+    let properties: Map<_, _> = params()
+        .map(|it| (it.name.clone(), json!(it.shape)))
+        .collect();
+    let required: Vec<_> = params()
+        .filter(|it| !it.optional)
+        .map(|it| &it.name)
+        .collect();
     json!({
         "operationId": method.name,
         "summary": method.doc,

@@ -16,8 +16,8 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::HttpLimits;
-use crate::api::{ApiError, exchange};
 use crate::api::admission::unauthorized;
+use crate::api::{ApiError, exchange};
 use crate::text::{self, TextError};
 
 pub(super) use crate::api::error::bad_request;
@@ -164,7 +164,9 @@ pub(super) fn wait(headers: &HeaderMap, limits: &HttpLimits) -> Result<Duration,
     let Some(text) = single(headers, header::WAIT)? else {
         return Ok(Duration::ZERO);
     };
-    let wait = parse_duration(text).ok().filter(|it| *it <= limits.max_timeout);
+    let wait = parse_duration(text)
+        .ok()
+        .filter(|it| *it <= limits.max_timeout);
     let want = || format!("a time such as 30s, at most {:?}", limits.max_timeout);
     wait.ok_or_else(|| bad_header(header::WAIT, text, &want()))
 }

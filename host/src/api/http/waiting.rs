@@ -3,10 +3,10 @@
 use std::future::ready;
 use std::time::Duration;
 
+use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, Request, State};
 use axum::http::HeaderMap;
-use axum::Json;
 use bytes::Bytes;
 use coracle_client::{Woken, exact_code};
 use coracle_contract::{MAX_TOPIC_BYTES, is_topic};
@@ -49,7 +49,8 @@ pub(super) async fn wait(
 ) -> Result<Json<Woken>, Refusal> {
     let (parts, body) = request.into_parts();
     let (fsm, permit, _) = gate::admit_for_fsm(&api, &parts, name, WAIT, body).await?;
-    let Query(Awaited { topic, index }) = awaited.map_err(|it| request::bad_request(format!("the query: {it}")))?;
+    let Query(Awaited { topic, index }) =
+        awaited.map_err(|it| request::bad_request(format!("the query: {it}")))?;
     if !is_topic(topic.as_bytes()) {
         let detail = format!("the topic: want printable text of 1 to {MAX_TOPIC_BYTES} bytes");
         return Err(request::bad_request(detail).into());
@@ -77,10 +78,18 @@ pub(super) async fn apply(
     loop {
         let (permit, command) = admitted;
         let is_last = Instant::now() >= until;
-        let (message, deadline) = (permit.caller.message(command.clone()), permit.time.deadline());
+        let (message, deadline) = (
+            permit.caller.message(command.clone()),
+            permit.time.deadline(),
+        );
         let tried = match is_last {
-            true => api.service().apply(fsm.clone(), message, key.clone(), deadline),
-            false => api.service().try_apply(fsm.clone(), message, key.clone(), deadline),
+            true => api
+                .service()
+                .apply(fsm.clone(), message, key.clone(), deadline),
+            false => api
+                .service()
+                .methods()
+                .try_apply(fsm.clone(), message, key.clone(), deadline),
         };
         let error = match permit.time.act(tried).await {
             Ok(applied) => return Ok(applied),
@@ -90,7 +99,9 @@ pub(super) async fn apply(
             return Err(error);
         };
         // The command keeps its slot among the requests, and a copy does not.
-        let copy = copy.get_or_insert_with(|| Bytes::copy_from_slice(&command)).clone();
+        let copy = copy
+            .get_or_insert_with(|| Bytes::copy_from_slice(&command))
+            .clone();
         drop(command);
         let (caller, time) = permit.leave();
         match wait_for(api, (&caller, time), &fsm, awaited, (until, copy.len())).await {
@@ -130,7 +141,7 @@ async fn wait_for(
         }
     };
     tokio::select! {
-        woken = api.service().wait(fsm.to_owned(), awaited, until, time.deadline()) => woken,
+        woken = api.service().methods().wait(fsm.to_owned(), awaited, until, time.deadline()) => woken,
         error = revoked => Err(error),
     }
 }

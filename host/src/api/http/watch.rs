@@ -53,7 +53,9 @@ impl Watched {
         for (name, value) in pairs {
             let is_first = watched.after.is_none() && watched.index.is_none();
             match &*name {
-                "topic" if value.len() <= MAX_TOPIC_BYTES && watched.topic.len() < MAX_TOPICS => watched.topic.push(value),
+                "topic" if value.len() <= MAX_TOPIC_BYTES && watched.topic.len() < MAX_TOPICS => {
+                    watched.topic.push(value)
+                }
                 "topic" => {
                     return Err(bad_request(format!(
                         "the query: want at most {MAX_TOPICS} topics of at most {MAX_TOPIC_BYTES} bytes"
@@ -61,11 +63,20 @@ impl Watched {
                 }
                 "after" if is_first => watched.after = Some(value),
                 "index" if is_first => {
-                    let wrong = |_| bad_request(format!("the query: index {value:.80?}: want a log index"));
+                    let wrong =
+                        |_| bad_request(format!("the query: index {value:.80?}: want a log index"));
                     watched.index = Some(value.parse().map_err(wrong)?);
                 }
-                "after" | "index" => return Err(bad_request("the query: give `after` or `index`, once".into())),
-                _ => return Err(bad_request(format!("the query: {name:.80?}: want topic, after or index"))),
+                "after" | "index" => {
+                    return Err(bad_request(
+                        "the query: give `after` or `index`, once".into(),
+                    ));
+                }
+                _ => {
+                    return Err(bad_request(format!(
+                        "the query: {name:.80?}: want topic, after or index"
+                    )));
+                }
             }
         }
         Ok(watched)
@@ -93,7 +104,11 @@ pub(super) async fn watch(
     query: Result<Query<Vec<(String, String)>>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     let (fsm, time) = (request::fsm_name(name)?, api.time(&headers)?);
-    let watched = Watched::read(query.map_err(|it| bad_request(format!("the query: {it}")))?.0)?;
+    let watched = Watched::read(
+        query
+            .map_err(|it| bad_request(format!("the query: {it}")))?
+            .0,
+    )?;
     let after = request::single(&headers, header::LAST_EVENT_ID)?.or(watched.after.as_deref());
     let start = match (after.map(str::parse::<Cursor>), watched.index) {
         (Some(cursor), _) => Start::After(cursor.map_err(|it| bad_request(it.to_string()))?),
@@ -101,7 +116,10 @@ pub(super) async fn watch(
         (None, None) => Start::Now,
     };
     let place = api.admission.watcher_place(&caller, &fsm, 0)?;
-    let page = api.service().events(fsm.clone(), wanted(start), time.deadline());
+    let page = api
+        .service()
+        .methods()
+        .events(fsm.clone(), wanted(start), time.deadline());
     let next = time.read(page).await?.begin;
     let watcher = Watcher {
         api,
@@ -115,7 +133,10 @@ pub(super) async fn watch(
     };
     let first = stream::iter([Ok(heartbeat(next))]);
     let body = Body::from_stream(first.chain(stream::unfold(Some(watcher), more)));
-    let kind = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")];
+    let kind = [
+        (CONTENT_TYPE, "text/event-stream"),
+        (CACHE_CONTROL, "no-store"),
+    ];
     Ok((kind, [UNBUFFERED], body).into_response())
 }
 
@@ -149,7 +170,11 @@ impl Watcher {
             until: Instant::now() + HEARTBEAT,
         };
         let time = Time(HEARTBEAT + self.time.0);
-        let page = self.api.service().events(self.fsm.clone(), wanted, time.deadline());
+        let page = self
+            .api
+            .service()
+            .methods()
+            .events(self.fsm.clone(), wanted, time.deadline());
         let page = time.read(page).await?;
         if self.checked.elapsed() > SOON {
             self.api.admission.check_again(self.token).await?;
@@ -162,7 +187,9 @@ impl Watcher {
 
 fn heartbeat(cursor: Cursor) -> String {
     let index = cursor.index();
-    format!("id: {cursor}\nevent: heartbeat\ndata: {{\"index\":{index},\"cursor\":\"{cursor}\"}}\n\n")
+    format!(
+        "id: {cursor}\nevent: heartbeat\ndata: {{\"index\":{index},\"cursor\":\"{cursor}\"}}\n\n"
+    )
 }
 
 fn frames(page: &Page) -> String {

@@ -59,13 +59,18 @@ impl Commands {
             body: command.body,
         };
         // Without the feature no method could say "not yet", and the leader may not know the request.
-        let applied = if is_tentative && Box::pin(self.router.uses(Feature::Methods, deadline)).await? {
-            let here = |it| self.try_here(it, deadline);
-            Box::pin(self.router.propose(group, request::Try(apply), deadline, here)).await
-        } else {
-            let here = |it| self.apply_here(it, deadline);
-            self.router.propose(group, apply, deadline, here).await
-        };
+        let applied =
+            if is_tentative && Box::pin(self.router.uses(Feature::Methods, deadline)).await? {
+                let here = |it| self.try_here(it, deadline);
+                Box::pin(
+                    self.router
+                        .propose(group, request::Try(apply), deadline, here),
+                )
+                .await
+            } else {
+                let here = |it| self.apply_here(it, deadline);
+                self.router.propose(group, apply, deadline, here).await
+            };
         let applied = applied.map_err(|failure| failure.of(fsm))?;
         Ok(api::Applied {
             index: applied.index,
@@ -169,7 +174,11 @@ impl Commands {
         self.propose_one(apply, Proposal::Command, deadline).await
     }
 
-    pub(crate) async fn try_here(&self, request::Try(apply): request::Try, deadline: Instant) -> Result<Applied, Failure> {
+    pub(crate) async fn try_here(
+        &self,
+        request::Try(apply): request::Try,
+        deadline: Instant,
+    ) -> Result<Applied, Failure> {
         self.propose_one(apply, Proposal::Tentative, deadline).await
     }
 

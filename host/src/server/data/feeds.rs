@@ -67,7 +67,12 @@ impl Feeds {
     }
 
     /// The next events of an fsm for a client.
-    pub(crate) async fn events(&self, fsm: &str, wanted: Wanted, deadline: Instant) -> Result<Page, Failure> {
+    pub(crate) async fn events(
+        &self,
+        fsm: &str,
+        wanted: Wanted,
+        deadline: Instant,
+    ) -> Result<Page, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
         let start = match wanted.start {
             // This replica may be far behind.
@@ -85,7 +90,11 @@ impl Feeds {
     }
 
     /// The next page. One without events also says that there were none: so the replica must know of a leader.
-    pub(crate) async fn read(&self, mut reading: Reading<'_>, deadline: Instant) -> Result<Page, Failure> {
+    pub(crate) async fn read(
+        &self,
+        mut reading: Reading<'_>,
+        deadline: Instant,
+    ) -> Result<Page, Failure> {
         let mut closed = self.closed.subscribe();
         let read = async {
             loop {
@@ -107,7 +116,11 @@ impl Feeds {
     }
 
     /// Answers another node; this one must lead.
-    pub(crate) async fn read_at_leader(&self, request: request::Events, deadline: Instant) -> Result<Page, Failure> {
+    pub(crate) async fn read_at_leader(
+        &self,
+        request: request::Events,
+        deadline: Instant,
+    ) -> Result<Page, Failure> {
         self.replicas.check_leads(request.group)?;
         let wait = Duration::from_millis(request.wait_ms.into()).min(REMOTE_WAIT);
         let reading = Reading {
@@ -140,9 +153,14 @@ impl Feeds {
     }
 
     /// None if this node has no replica that runs.
-    async fn read_here(&self, mut reading: Reading<'_>, deadline: Instant) -> Result<Option<Page>, Failure> {
+    async fn read_here(
+        &self,
+        mut reading: Reading<'_>,
+        deadline: Instant,
+    ) -> Result<Option<Page>, Failure> {
         let group = reading.group;
-        let Some((mut status, feed)) = self.known.watch_worker(group).zip(self.fsms.feed(group)) else {
+        let Some((mut status, feed)) = self.known.watch_worker(group).zip(self.fsms.feed(group))
+        else {
             return Ok(None);
         };
         let mut is_current = false;
@@ -187,11 +205,19 @@ impl Feeds {
         self.replicas.wait_applied(group, point, deadline).await
     }
 
-    async fn check_in_touch(&self, group: GroupId, page: &Page, deadline: Instant) -> Result<(), Failure> {
+    async fn check_in_touch(
+        &self,
+        group: GroupId,
+        page: &Page,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
         if !page.events.is_empty() {
             return Ok(());
         }
-        let leader = self.known.until(deadline, || self.known.leader(group)).await;
+        let leader = self
+            .known
+            .until(deadline, || self.known.leader(group))
+            .await;
         leader.map(drop).ok_or(Why::NoLeader.into())
     }
 }

@@ -37,7 +37,12 @@ impl Methods {
     }
 
     /// The schema of an fsm. Unless it must be `current`, that of this node's replica will do, which may lack an upgrade.
-    pub(crate) async fn schema(&self, fsm: &str, current: bool, deadline: Instant) -> Result<Arc<Schema>, Failure> {
+    pub(crate) async fn schema(
+        &self,
+        fsm: &str,
+        current: bool,
+        deadline: Instant,
+    ) -> Result<Arc<Schema>, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
         let status = self.known.worker(group);
         let status = status.filter(|it| !current && it.state == WorkerState::Running);
@@ -60,7 +65,9 @@ impl Methods {
             return Err(Why::NoMethods.into());
         }
         let here = |it| self.describe_here(it, deadline);
-        self.router.at_leader(request::Describe { group }, deadline, here).await
+        self.router
+            .at_leader(request::Describe { group }, deadline, here)
+            .await
     }
 
     /// This node must lead.
@@ -70,7 +77,10 @@ impl Methods {
         deadline: Instant,
     ) -> Result<Described, Failure> {
         self.replicas.check_leads(group)?;
-        let point = self.replicas.read_point(group, ReadMode::Index, deadline).await?;
+        let point = self
+            .replicas
+            .read_point(group, ReadMode::Index, deadline)
+            .await?;
         self.replicas.wait_applied(group, point, deadline).await?;
         let status = self.known.worker(group).ok_or(Why::NotHosted)?;
         let tables = status.tables.clone().ok_or(Why::NoMethods)?;
@@ -85,7 +95,8 @@ impl Methods {
 pub(crate) fn timers_of(fsm: &str, status: &TimerStatus) -> FsmTimers {
     let mut timers = FsmTimers::default();
     fsm.clone_into(&mut timers.fsm);
-    (timers.pending, timers.dormant, timers.failed) = (status.pending, status.dormant, status.failed);
+    (timers.pending, timers.dormant, timers.failed) =
+        (status.pending, status.dormant, status.failed);
     timers.next_ms = status.next.map(|due| due / NANOS_PER_MILLI);
     timers.failures = status.failures.iter().map(failed_timer).collect();
     timers

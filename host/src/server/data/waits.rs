@@ -82,10 +82,15 @@ impl Waits {
     ) -> Result<bool, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
         let id = WaiterId(self.names.fetch_add(1, Ordering::Relaxed));
-        let _seat = Seat { waits: self, group, id };
+        let _seat = Seat {
+            waits: self,
+            group,
+            id,
+        };
         // First, so that the task sees whatever comes behind this look.
         let (bell, is_first) = self.seat(group, id, &topic, since);
-        if !is_first && self.has_missed(group, topic, since, deadline).await?
+        if !is_first
+            && self.has_missed(group, topic, since, deadline).await?
             && let Some(room) = self.rooms().get_mut(&group)
         {
             room.wakeups.missed(self.clock.now(), id);
@@ -119,7 +124,13 @@ impl Waits {
     }
 
     /// Whether anything has happened from the entry `since` on that wakes a waiter of this topic.
-    async fn has_missed(&self, group: GroupId, topic: String, since: Index, deadline: Instant) -> Result<bool, Failure> {
+    async fn has_missed(
+        &self,
+        group: GroupId,
+        topic: String,
+        since: Index,
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
         let topics = [topic];
         let mut reading = Reading {
             group,
@@ -133,7 +144,8 @@ impl Waits {
                 Err(failure) if is_gap(&failure) => return Ok(true),
                 page => page?,
             };
-            let is_hit = page.stirred >= since || page.events.iter().any(|(_, it)| it.topic == topics[0]);
+            let is_hit =
+                page.stirred >= since || page.events.iter().any(|(_, it)| it.topic == topics[0]);
             if is_hit || !page.has_more {
                 return Ok(is_hit);
             }

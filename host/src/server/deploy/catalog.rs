@@ -40,7 +40,11 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
-    pub(crate) fn new(parts: &Parts, features: &Arc<Features>, tokenless: &Arc<Tokenless>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &Parts,
+        features: &Arc<Features>,
+        tokenless: &Arc<Tokenless>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
             known: Arc::clone(&parts.known),
@@ -71,7 +75,9 @@ impl Catalog {
         let added = self.library.add_plugin(id, bytes, tenant).await?;
         if added.imports_methods() {
             // An older node refuses to stage it, so no fsm gets such a plugin past this.
-            self.features.use_feature_soon(Feature::Methods, deadline).await?;
+            self.features
+                .use_feature_soon(Feature::Methods, deadline)
+                .await?;
         }
         let plugin = Plugin {
             name: added.name().to_owned(),

@@ -54,7 +54,9 @@ impl Lifecycle {
         let bad = |error: UnknownLimit| ApiError::new(Code::BadRequest, format!("limits: {error}"));
         let (plugin, limits) = (Digest(spec.plugin.0), limits.map_err(bad)?);
         if !limits.suit_older_nodes() {
-            self.features.use_feature_soon(Feature::Methods, deadline).await?;
+            self.features
+                .use_feature_soon(Feature::Methods, deadline)
+                .await?;
         }
         let fsm = request::CreateFsm {
             name: name.clone(),

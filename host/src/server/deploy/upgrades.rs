@@ -43,7 +43,12 @@ pub(crate) struct Upgrades {
 }
 
 impl Upgrades {
-    pub(crate) fn new(parts: &Parts, features: &Arc<Features>, turns: &Arc<Turns>, verifier: &Arc<Verifier>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &Parts,
+        features: &Arc<Features>,
+        turns: &Arc<Turns>,
+        verifier: &Arc<Verifier>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
             replicas: Arc::clone(&parts.replicas),
@@ -212,7 +217,9 @@ impl Upgrades {
         let allowed = self.settings.file.check_limits(&limits, Some(&had));
         allowed.map_err(bad)?;
         if !limits.suit_older_nodes() {
-            self.features.use_feature(Feature::Methods, deadline).await?;
+            self.features
+                .use_feature(Feature::Methods, deadline)
+                .await?;
         }
         // Its tenant answers for the larger ones until it is known which it has.
         let either = Limits {

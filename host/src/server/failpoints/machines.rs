@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use coracle_contract::{
-    Digest, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Origin, Pages, Reply, Returned, Schema, Sink,
-    Source,
+    Digest, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Origin, Pages,
+    Reply, Returned, Schema, Sink, Source,
 };
 use coracle_proto::Index;
 
@@ -106,7 +106,12 @@ impl Machine for FailingMachine {
         self.machine.schema()
     }
 
-    fn call(&mut self, environment: &Environment, frame: &[u8], origin: Origin) -> Result<Vec<Returned>, Fault> {
+    fn call(
+        &mut self,
+        environment: &Environment,
+        frame: &[u8],
+        origin: Origin,
+    ) -> Result<Vec<Returned>, Fault> {
         check(Place::BeforeApply)?;
         let returned = self.machine.call(environment, frame, origin)?;
         check(Place::AfterApply).map(|()| returned)

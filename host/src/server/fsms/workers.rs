@@ -195,7 +195,9 @@ impl WorkerActor {
     fn throttled_until(&self) -> u64 {
         let known = &self.reports.known;
         let directory = known.directory();
-        let tenant = directory.fsm_of(self.group).map(|(name, _)| tenant_of(name));
+        let tenant = directory
+            .fsm_of(self.group)
+            .map(|(name, _)| tenant_of(name));
         let throttled = tenant.and_then(|tenant| known.usage.check(tenant).err());
         throttled.map_or(0, |it| {
             let wait = it.retry_seconds.saturating_mul(1_000_000_000);
@@ -220,7 +222,8 @@ impl WorkerActor {
         let commands = now.commands.saturating_sub(before.commands);
         // Nobody knows what a call used that failed.
         let failed = now.failed.saturating_sub(before.failed);
-        let fuel = (now.fuel + now.fuel_of_undone).saturating_sub(before.fuel + before.fuel_of_undone);
+        let fuel =
+            (now.fuel + now.fuel_of_undone).saturating_sub(before.fuel + before.fuel_of_undone);
         let fuel = fuel.saturating_add(failed.saturating_mul(spec.limits.command_fuel));
         // Starts, snapshots and rebuilds have no fuel here. A nanosecond is worth a unit and more.
         let took = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);

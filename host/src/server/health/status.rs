@@ -80,7 +80,8 @@ impl Reporter {
         let timers = directory.fsms.iter().filter_map(|(name, fsm)| {
             let status = self.known.worker(fsm.group)?;
             let timers = &status.tables.as_ref()?.timers;
-            let mut timers = (*timers != TimerStatus::default()).then(|| timers_of(name, timers))?;
+            let mut timers =
+                (*timers != TimerStatus::default()).then(|| timers_of(name, timers))?;
             // Whoever monitors a cluster may not read what its machines say.
             timers.failures.iter_mut().for_each(|it| it.reason = None);
             Some(timers)

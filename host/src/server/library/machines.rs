@@ -4,8 +4,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use coracle_contract::{
-    Digest, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Origin, Pages, Reply, Returned, Schema, Sink,
-    Source,
+    Digest, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Origin, Pages,
+    Reply, Returned, Schema, Sink, Source,
 };
 use coracle_driver::directory::{DirectoryHandle, NativeMachines, tenant_of};
 use coracle_proto::GroupId;
@@ -163,7 +163,12 @@ impl Machine for Measured {
         self.instance.schema()
     }
 
-    fn call(&mut self, environment: &Environment, frame: &[u8], origin: Origin) -> Result<Vec<Returned>, Fault> {
+    fn call(
+        &mut self,
+        environment: &Environment,
+        frame: &[u8],
+        origin: Origin,
+    ) -> Result<Vec<Returned>, Fault> {
         #[cfg(feature = "failpoints")]
         let frame = &*crate::server::failpoints::misread(frame);
         self.instance.call(environment, frame, origin)

@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use crate::join::wire::Admission;
 use crate::server::rpc::Hidden;
 use crate::server::rpc::reply::{
-    self, Applied, Certificate, Described, Entered, HealthJson, MemberChanged, Queried, Ran, Reply, Staged,
-    TimeIfAhead, Unwilling, WasHeld,
+    self, Applied, Certificate, Described, Entered, HealthJson, MemberChanged, Queried, Ran, Reply,
+    Staged, TimeIfAhead, Unwilling, WasHeld,
 };
 
 /// Something that one node asks of another.
@@ -371,7 +371,11 @@ impl Call {
     pub(crate) fn is_read(&self) -> bool {
         matches!(
             self,
-            Self::Query(_) | Self::ReadPoint(_) | Self::OpenSession(_) | Self::Events(_) | Self::Describe(_)
+            Self::Query(_)
+                | Self::ReadPoint(_)
+                | Self::OpenSession(_)
+                | Self::Events(_)
+                | Self::Describe(_)
         )
     }
 

@@ -30,9 +30,9 @@ impl Call {
 
     fn caller(&self) -> Option<&String> {
         match self {
-            Self::Apply(Apply { caller, .. }) | Self::Try(Try(Apply { caller, .. })) | Self::Query(Query { caller, .. }) => {
-                caller.as_ref()
-            }
+            Self::Apply(Apply { caller, .. })
+            | Self::Try(Try(Apply { caller, .. }))
+            | Self::Query(Query { caller, .. }) => caller.as_ref(),
             _ => None,
         }
     }
@@ -42,9 +42,9 @@ impl Call {
         let mut bytes = caller.map_or_else(Vec::new, |caller| encode(&(NAMED, caller)));
         bytes.extend(encode(self));
         match self {
-            Self::Apply(Apply { body, .. }) | Self::Try(Try(Apply { body, .. })) | Self::Query(Query { body, .. }) => {
-                bytes.extend_from_slice(body)
-            }
+            Self::Apply(Apply { body, .. })
+            | Self::Try(Try(Apply { body, .. }))
+            | Self::Query(Query { body, .. }) => bytes.extend_from_slice(body),
             Self::Run(run) => write_commands(&mut bytes, run.bodies.iter().map(AsRef::as_ref)),
             _ => {}
         }
@@ -60,7 +60,9 @@ impl Call {
         };
         let (mut call, rest) = decode(rest)?;
         match &mut call {
-            Self::Apply(Apply { body, caller, .. }) | Self::Try(Try(Apply { body, caller, .. })) | Self::Query(Query { body, caller, .. }) => {
+            Self::Apply(Apply { body, caller, .. })
+            | Self::Try(Try(Apply { body, caller, .. }))
+            | Self::Query(Query { body, caller, .. }) => {
                 *body = bytes.slice_ref(rest);
                 *caller = name;
             }

@@ -162,6 +162,8 @@ fn worker(group: GroupId, state: WorkerState) -> WorkerStatus {
         totals: Totals::default(),
         memory_bytes: 0,
         asks_caller: None,
+        schema: None,
+        tables: None,
         mode: Default::default(),
     }
 }

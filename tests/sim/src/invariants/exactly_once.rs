@@ -165,6 +165,7 @@ impl ExactlyOnce {
             Body::Checkpoint
             | Body::Export
             | Body::Rewind
+            | Body::Timers { .. }
             | Body::Epoch(_)
             | Body::Restore { .. }
             | Body::Skip { .. } => {}

@@ -151,28 +151,32 @@ impl EventStream {
         &mut self,
         read: fn(&[u8]) -> serde_json::Result<T>,
     ) -> Result<Option<T>, ClientError> {
-            while let Some(line) = self.next_line(SILENCE, MAX_LINE_BYTES).await? {
-                if line.as_ref() == b"event: goaway" {
-                    return Ok(None);
-                }
-                if let Some(name) = line.strip_prefix(b"event: ") {
-                    let is_named = |kind: &EventKind| kind.word().as_bytes() == name;
-                    self.is_foreign = !EventKind::ALL.iter().any(is_named);
-                } else if let Some(data) = line.strip_prefix(b"data:") {
-                    match read(data) {
-                        Ok(event) => return Ok(Some(event)),
-                        Err(_) if self.is_foreign => {}
-                        Err(e) => return Err(self.nonsense(format!("an event: {e}"))),
-                    }
-                } else if line.is_empty() {
-                    self.is_foreign = false;
-                }
+        while let Some(line) = self.next_line(SILENCE, MAX_LINE_BYTES).await? {
+            if line.as_ref() == b"event: goaway" {
+                return Ok(None);
             }
-            Ok(None)
+            if let Some(name) = line.strip_prefix(b"event: ") {
+                let is_named = |kind: &EventKind| kind.word().as_bytes() == name;
+                self.is_foreign = !EventKind::ALL.iter().any(is_named);
+            } else if let Some(data) = line.strip_prefix(b"data:") {
+                match read(data) {
+                    Ok(event) => return Ok(Some(event)),
+                    Err(_) if self.is_foreign => {}
+                    Err(e) => return Err(self.nonsense(format!("an event: {e}"))),
+                }
+            } else if line.is_empty() {
+                self.is_foreign = false;
+            }
+        }
+        Ok(None)
     }
 
     /// The next line; none if the stream has ended, or is silent for so long.
-    pub(super) async fn next_line(&mut self, silence: Duration, most: usize) -> Result<Option<Bytes>, ClientError> {
+    pub(super) async fn next_line(
+        &mut self,
+        silence: Duration,
+        most: usize,
+    ) -> Result<Option<Bytes>, ClientError> {
         loop {
             if let Some(line) = self.line(most)? {
                 return Ok(Some(line));

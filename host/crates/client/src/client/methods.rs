@@ -76,7 +76,9 @@ impl Fsm {
                 Ok(applied) => return self.called(&applied.reply, applied.index),
                 Err(error) => error,
             };
-            let problem = error.problem().filter(|it| it.exact_code() == exact_code::NOT_YET);
+            let problem = error
+                .problem()
+                .filter(|it| it.exact_code() == exact_code::NOT_YET);
             let awaited = problem.and_then(|it| it.reply.as_deref().zip(it.index));
             match awaited {
                 Some((topic, index)) if self.woken(topic, index, until).await? => {}
@@ -101,7 +103,9 @@ impl Fsm {
         let mut call = self.call_of(method, arguments, limit.min(LONGEST))?;
         (call.repeatable, call.long) = (true, !self.wait.is_zero());
         call.set_header(header::IDEMPOTENCY_KEY, key)?;
-        let wait = self.wait.min(LONGEST.saturating_sub(self.client.inner.timeout));
+        let wait = self
+            .wait
+            .min(LONGEST.saturating_sub(self.client.inner.timeout));
         call.set_header(header::WAIT, &format!("{}ms", wait.as_millis()))?;
         let reply = self.client.send(&call).await?;
         self.called(&reply.body, reply.index()?)
@@ -138,7 +142,12 @@ impl Fsm {
         self.client.get(fsm_path(&self.name, "/timers")?).await
     }
 
-    fn call_of(&self, method: &str, arguments: impl Serialize, limit: Duration) -> Result<Call, ClientError> {
+    fn call_of(
+        &self,
+        method: &str,
+        arguments: impl Serialize,
+        limit: Duration,
+    ) -> Result<Call, ClientError> {
         let path = fsm_path(&self.name, &format!("/call/{}", escaped(method)))?;
         let mut call = Call::new(Method::POST, path, limit);
         call.body = encoded(arguments)?.into();
@@ -147,9 +156,16 @@ impl Fsm {
     }
 
     /// Whether the command that was told to wait at `index` is worth another try before the time is up.
-    async fn woken(&self, topic: &str, index: u64, until: Option<Instant>) -> Result<bool, ClientError> {
+    async fn woken(
+        &self,
+        topic: &str,
+        index: u64,
+        until: Option<Instant>,
+    ) -> Result<bool, ClientError> {
         loop {
-            let left = until.map_or(WAIT_SLICE, |it| it.saturating_duration_since(Instant::now()));
+            let left = until.map_or(WAIT_SLICE, |it| {
+                it.saturating_duration_since(Instant::now())
+            });
             if left.is_zero() {
                 return Ok(false);
             }
@@ -158,7 +174,12 @@ impl Fsm {
             let mut call = Call::new(Method::GET, path, slice + self.client.inner.timeout);
             (call.repeatable, call.read_only, call.long) = (true, true, true);
             call.set_header(header::WAIT, &format!("{}ms", slice.as_millis().max(1)))?;
-            match self.client.send(&call).await.and_then(|it| it.json::<Woken>()) {
+            match self
+                .client
+                .send(&call)
+                .await
+                .and_then(|it| it.json::<Woken>())
+            {
                 Ok(Woken { woken: false }) => {}
                 Ok(_) => return Ok(true),
                 // The try says what is wrong, if anything still is.
@@ -170,11 +191,17 @@ impl Fsm {
         }
     }
 
-    fn called<T: DeserializeOwned>(&self, reply: &[u8], index: u64) -> Result<Called<T>, ClientError> {
+    fn called<T: DeserializeOwned>(
+        &self,
+        reply: &[u8],
+        index: u64,
+    ) -> Result<Called<T>, ClientError> {
         let value = serde_json::from_slice(reply).map_err(|error| {
             ClientError::Protocol(AttemptError {
                 endpoint: self.client.inner.endpoints[self.client.inner.current()].clone(),
-                reason: format!("the method has succeeded, but its result is not of the type asked for: {error}"),
+                reason: format!(
+                    "the method has succeeded, but its result is not of the type asked for: {error}"
+                ),
             })
         })?;
         Ok(Called { value, index })
@@ -194,7 +221,9 @@ fn encoded(arguments: impl Serialize) -> Result<String, ClientError> {
 fn command(method: &str, arguments: &str) -> Result<Bytes, ClientError> {
     match !method.is_empty() && escaped(method) == method {
         true => Ok(format!("{method} {arguments}").into()),
-        false => Err(ClientError::Request(format!("{method:?} is no name of a method"))),
+        false => Err(ClientError::Request(format!(
+            "{method:?} is no name of a method"
+        ))),
     }
 }
 

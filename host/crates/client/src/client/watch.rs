@@ -8,9 +8,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::body::Body;
 use super::events::{EventStream, opened};
+use super::fsm_path;
 use super::methods::{Fsm, escaped};
 use super::send::chain;
-use super::fsm_path;
 use crate::{AttemptError, ClientError, FsmEvent, Problem};
 
 /// A node that says nothing for so long is gone. It sends a heartbeat every five seconds.
@@ -103,7 +103,10 @@ impl Watch {
 
     async fn move_on(&mut self) {
         let inner = &self.fsm.client.inner;
-        let failed = self.stream.take().map_or_else(|| inner.current(), |(at, _)| at);
+        let failed = self
+            .stream
+            .take()
+            .map_or_else(|| inner.current(), |(at, _)| at);
         inner.move_on(failed);
         sleep(PAUSE).await;
     }
@@ -121,7 +124,10 @@ impl Watch {
         loop {
             let line = stream.next_line(SILENCE, MAX_LINE_BYTES).await?;
             let line = line.ok_or_else(|| stream.ended())?;
-            let field = |name: &str| line.strip_prefix(name.as_bytes()).map(|it| line.slice_ref(it));
+            let field = |name: &str| {
+                line.strip_prefix(name.as_bytes())
+                    .map(|it| line.slice_ref(it))
+            };
             if let Some(id) = field("id: ") {
                 self.frame.id = Some(String::from_utf8_lossy(&id).into_owned());
             } else if let Some(name) = field("event: ") {
@@ -157,10 +163,15 @@ impl Watch {
             WatchFrom::Index(index) => Some(format!("index={index}")),
             WatchFrom::Cursor(cursor) => Some(format!("after={}", escaped(cursor))),
         };
-        let topics = self.topics.iter().map(|it| format!("topic={}", escaped(it)));
+        let topics = self
+            .topics
+            .iter()
+            .map(|it| format!("topic={}", escaped(it)));
         let query: Vec<_> = topics.chain(from).collect();
         let path = fsm_path(&self.fsm.name, &format!("/watch?{}", query.join("&")))?;
-        let path = path.parse().map_err(|it| ClientError::Request(format!("{it}")))?;
+        let path = path
+            .parse()
+            .map_err(|it| ClientError::Request(format!("{it}")))?;
         let mut request = Request::new(Body::new(Bytes::new(), None));
         *request.uri_mut() = endpoint.uri(&path);
         client.sign(&mut request);
@@ -174,7 +185,8 @@ impl Watch {
             opened(endpoint, response).await
         };
         let answer = timeout(SILENCE, asked).await;
-        let stream = answer.map_err(|_| ClientError::NoAnswer(failed("no answer in time".into())))?;
+        let stream =
+            answer.map_err(|_| ClientError::NoAnswer(failed("no answer in time".into())))?;
         Ok((at, stream?))
     }
 }

@@ -128,7 +128,8 @@ impl Type {
         let fits = self.primitive.is_none_or(|it| it.has(value))
             && (self.values.is_empty() || self.values.contains(value))
             && self.is_within_bounds(value)
-            && (self.any_of.is_empty() || self.any_of.iter().any(|it| it.walk(value, left).is_ok()));
+            && (self.any_of.is_empty()
+                || self.any_of.iter().any(|it| it.walk(value, left).is_ok()));
         match value {
             _ if !fits => Err(self.miss(Some(value))),
             Value::Array(items) if ![0, items.len()].contains(&self.prefix_items.len()) => {
@@ -141,7 +142,10 @@ impl Type {
     }
 
     fn walk_items<'a>(&'a self, items: &'a [Value], left: &mut u32) -> Result<(), Miss<'a>> {
-        let shapes = self.prefix_items.iter().chain(self.items.as_deref().into_iter().cycle());
+        let shapes = self
+            .prefix_items
+            .iter()
+            .chain(self.items.as_deref().into_iter().cycle());
         for (at, (shape, item)) in shapes.zip(items).enumerate() {
             let walked = shape.walk(item, left);
             walked.map_err(|miss| miss.within(format!("[{at}]")))?;
@@ -218,7 +222,11 @@ impl fmt::Display for Type {
             all.join(by)
         }
         let field = |(name, shape): (&String, &Self)| {
-            let mark = if self.required.contains(name) { "" } else { "?" };
+            let mark = if self.required.contains(name) {
+                ""
+            } else {
+                "?"
+            };
             format!("{name}{mark}: {shape}")
         };
         let text = match (self.primitive, &self.items, &self.additional_properties) {

@@ -102,7 +102,9 @@ impl Feed {
             stirred: shown.events.marks.stirred,
         };
         let (events, mut bytes) = (&shown.events, 0);
-        let behind = events.kept.range((page.next.number - events.first()) as usize..);
+        let behind = events
+            .kept
+            .range((page.next.number - events.first()) as usize..);
         for (seen, event) in behind.enumerate() {
             if seen == PAGE_EVENTS || bytes >= PAGE_BYTES {
                 page.has_more = true;
@@ -160,10 +162,12 @@ impl Shown {
         if cursor.number > marks.next || cursor.number < marks.reset.0 {
             return Err(Unread::Reset);
         }
-        let digest = events.digest_before(cursor.number).ok_or(match events.is_shelved {
-            true => Unread::Asleep,
-            false => Unread::Compacted,
-        })?;
+        let digest = events
+            .digest_before(cursor.number)
+            .ok_or(match events.is_shelved {
+                true => Unread::Asleep,
+                false => Unread::Compacted,
+            })?;
         // The replica that gave it out was past the entry of the next event, and lacked that event.
         let next = events.kept.get((cursor.number - events.first()) as usize);
         let has_missed = next.is_some_and(|it| it.index < cursor.index);
@@ -195,9 +199,13 @@ impl Events {
 
     /// Becomes what the newer ones are, which [go on from](Self::go_on_from) these.
     fn follow(&mut self, newer: &Self) {
-        let (gone, known) = (newer.first() - self.first(), self.marks.next - newer.first());
+        let (gone, known) = (
+            newer.first() - self.first(),
+            self.marks.next - newer.first(),
+        );
         self.kept.drain(..gone as usize);
-        self.kept.extend(newer.kept.range(known as usize..).cloned());
+        self.kept
+            .extend(newer.kept.range(known as usize..).cloned());
         (self.marks, self.bytes) = (newer.marks, newer.bytes);
     }
 }
@@ -216,6 +224,8 @@ mod shared {
 
     pub(super) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<All, D::Error> {
         let all = Vec::<(Cursor, Event)>::deserialize(from)?.into_iter();
-        Ok(all.map(|(cursor, event)| (cursor, Arc::new(event))).collect())
+        Ok(all
+            .map(|(cursor, event)| (cursor, Arc::new(event)))
+            .collect())
     }
 }

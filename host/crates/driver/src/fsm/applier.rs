@@ -23,12 +23,12 @@ use super::replicated::{Phase, Replicated};
 use super::runs::EntryResult;
 use super::saver::Saver;
 use super::snapshots::Snapshots;
+use super::state_file::read_header;
 use super::status::{Mode, WorkerState, WorkerStatus};
 use super::stop::{Stop, Trouble};
+use super::tables::Tables;
 use super::totals::Totals;
 use super::trail::Unpublished;
-use super::state_file::read_header;
-use super::tables::Tables;
 use super::verdict::{Detour, Verdict};
 use crate::payload::{Batch, Body};
 use crate::task::{Answer, Doubt, Progress};
@@ -123,7 +123,10 @@ impl Applier {
     /// When the next timer is due, and how many entries were to fire timers so far.
     pub(super) fn next_timer(&self) -> (Option<u64>, u64) {
         let tables = self.replicated.tables();
-        (tables.and_then(|it| it.timers().next()), self.totals.firings)
+        (
+            tables.and_then(|it| it.timers().next()),
+            self.totals.firings,
+        )
     }
 
     pub(super) fn is_stuck(&self) -> bool {
@@ -381,7 +384,11 @@ impl Applier {
     }
 
     /// Fires the timers that are due at an entry which has named these founders.
-    fn fire_timers(&mut self, environment: &Environment, founders: &[NodeId]) -> Result<Applied, Stop> {
+    fn fire_timers(
+        &mut self,
+        environment: &Environment,
+        founders: &[NodeId],
+    ) -> Result<Applied, Stop> {
         self.totals.firings += 1;
         let Some((tables, spec)) = self.replicated.tables().zip(self.replicated.spec()) else {
             return Ok(Applied::default());
@@ -393,10 +400,19 @@ impl Applier {
             let first = Configuration::initial(founders.iter().copied());
             let logged = Some(self.replicated.configuration()).filter(|it| it.index > 0);
             let timers = (tables.timers(), &spec.limits);
-            firing::fire(&mut self.guest, environment, timers, logged.unwrap_or(&first))?
+            firing::fire(
+                &mut self.guest,
+                environment,
+                timers,
+                logged.unwrap_or(&first),
+            )?
         };
         let applied = self.record_changes(environment, &mut effects);
-        let extra_bytes = effects.fired.iter().map(|it| size_of_val(it) + it.frame.len()).sum();
+        let extra_bytes = effects
+            .fired
+            .iter()
+            .map(|it| size_of_val(it) + it.frame.len())
+            .sum();
         let detour = Detour {
             fired: (!effects.fired.is_empty()).then(|| effects.fired.into()),
             ..Detour::default()
@@ -453,7 +469,8 @@ impl Applier {
         match self.guest.begin(Base::new(spec, environment, None)) {
             Ok(_) => {
                 self.replicated.run(spec);
-                self.replicated.begin(environment, self.guest.schema().as_deref());
+                self.replicated
+                    .begin(environment, self.guest.schema().as_deref());
                 Ok(Verdict::DONE)
             }
             Err(Trouble::Guest(failure)) => {
@@ -544,7 +561,9 @@ impl Applier {
         self.changes = Vec::new();
         let events = self.replicated.events_mut();
         let large = events.filter(|it| it.bytes() > UNSHELVED_BYTES);
-        let is_saved = large.as_ref().is_none_or(|it| it.are_saved_at(self.snapshots.index()));
+        let is_saved = large
+            .as_ref()
+            .is_none_or(|it| it.are_saved_at(self.snapshots.index()));
         if !is_saved || !self.guest.sleep(self.snapshots.backlog()) {
             outbox.progress(Progress::CheckpointDue { urgent: false });
         } else if let Some(events) = large {

@@ -171,7 +171,9 @@ impl Checkpoint<'_> {
         next.activate(self.position.index, new);
         match self.save_logical_with(new, next) {
             // New limits are good for nothing if not for a checkpoint.
-            Err(Trouble::Guest(it)) if it.step == Step::Snapshot && old.limits == new.limits && may_replay => {
+            Err(Trouble::Guest(it))
+                if it.step == Step::Snapshot && old.limits == new.limits && may_replay =>
+            {
                 self.activate_by_tail(new, it)
             }
             saved => saved.map(Into::into),
@@ -330,7 +332,9 @@ impl Checkpoint<'_> {
 
 /// The refusal of a plugin without methods, which no timer could call.
 fn has_timers(count: usize) -> GuestFailure {
-    let words = format!("it has no methods, and the fsm has {count} timers: have the machine cancel them first");
+    let words = format!(
+        "it has no methods, and the fsm has {count} timers: have the machine cancel them first"
+    );
     GuestFailure {
         step: Step::Restore,
         class: None,

@@ -106,7 +106,8 @@ impl Effects {
         for (&ordinal, returned) in ordinals.iter().zip(returned) {
             self.verdicts[ordinal] = Some(Verdict::Applied((&returned.ending).into()));
             let effects = returned.effects.into_iter();
-            self.changes.extend(effects.map(|it| Change::Effect(ordinal, it)));
+            self.changes
+                .extend(effects.map(|it| Change::Effect(ordinal, it)));
         }
     }
 

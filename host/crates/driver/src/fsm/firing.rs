@@ -129,7 +129,9 @@ impl Firing<'_> {
 }
 
 fn size(returned: &Returned) -> usize {
-    let (Ending::Ok(bytes) | Ending::Refused(bytes) | Ending::NotYet(bytes) | Ending::BadCall(bytes)) =
-        &returned.ending;
+    let (Ending::Ok(bytes)
+    | Ending::Refused(bytes)
+    | Ending::NotYet(bytes)
+    | Ending::BadCall(bytes)) = &returned.ending;
     bytes.len() + returned.effects.iter().map(Effect::size).sum::<usize>()
 }

@@ -334,7 +334,13 @@ impl Guest {
 
     /// Ends the entry at `index`, which has so many bytes. Answers the fuel that it has used. `kept`: that fuel, if its
     /// calls were made on several instances.
-    pub(super) fn settle(&mut self, index: Index, time: u64, bytes: usize, kept: Option<u64>) -> u64 {
+    pub(super) fn settle(
+        &mut self,
+        index: Index,
+        time: u64,
+        bytes: usize,
+        kept: Option<u64>,
+    ) -> u64 {
         let fuel = self.live.as_mut().map_or(0, |live| {
             live.reach(index, time);
             live.take_fuel()

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use coracle_contract::{
-    Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Reply, Returned, Schema, Sink, Source,
+    Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Reply, Returned, Schema,
+    Sink, Source,
 };
 use coracle_proto::{Entry, EntryKind, GroupId, Index};
 
@@ -174,7 +175,9 @@ impl Instance {
         environment: &Environment,
         call: &Call,
     ) -> Result<Vec<Returned>, Trouble> {
-        let returned = self.machine.call(environment, &call.frame, call.origin.clone());
+        let returned = self
+            .machine
+            .call(environment, &call.frame, call.origin.clone());
         returned.map_err(|fault| Trouble::of(Step::Apply, fault))
     }
 
@@ -207,7 +210,10 @@ impl Instance {
             if let Body::Commands(batch) = &payload.body {
                 self.repeat_batch(&environment, batch, detour)?;
             }
-            for call in detour.and_then(|it| it.fired.as_deref()).unwrap_or_default() {
+            for call in detour
+                .and_then(|it| it.fired.as_deref())
+                .unwrap_or_default()
+            {
                 self.repeat_call(&environment, call)?;
             }
         }
@@ -232,7 +238,8 @@ impl Instance {
             .collect();
         if self.schema.is_some() {
             let mut calls = ordinals.chunk_by(|_, next| detour.breaks.binary_search(next).is_err());
-            return calls.try_for_each(|it| self.repeat_call(environment, &Call::of_clients(batch, it)));
+            return calls
+                .try_for_each(|it| self.repeat_call(environment, &Call::of_clients(batch, it)));
         }
         let per_call = match detour.one_by_one || asks_caller {
             true => 1,
@@ -243,9 +250,17 @@ impl Instance {
     }
 
     fn repeat_call(&mut self, environment: &Environment, call: &Call) -> Result<(), Trouble> {
-        match self.call_methods(environment, call)?.iter().any(|it| it.needs_undo) {
+        match self
+            .call_methods(environment, call)?
+            .iter()
+            .any(|it| it.needs_undo)
+        {
             // Only another plugin does that, which is given the commands of the one before.
-            true => Err(GuestFailure::bad_result(Step::Apply, "it refuses a command that was applied").into()),
+            true => Err(GuestFailure::bad_result(
+                Step::Apply,
+                "it refuses a command that was applied",
+            )
+            .into()),
             false => Ok(()),
         }
     }

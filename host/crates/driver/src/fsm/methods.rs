@@ -95,8 +95,15 @@ impl Pass<'_> {
 
     /// The commands of the next call.
     fn next_call<'o>(&self, rest: &'o [usize]) -> &'o [usize] {
-        let end = self.undone.last().map_or(usize::MAX, |(ordinal, _)| *ordinal);
-        let width = if rest[0] < self.single_below { 1 } else { self.width };
+        let end = self
+            .undone
+            .last()
+            .map_or(usize::MAX, |(ordinal, _)| *ordinal);
+        let width = if rest[0] < self.single_below {
+            1
+        } else {
+            self.width
+        };
         &rest[..rest.partition_point(|it| *it < end).min(width)]
     }
 
@@ -132,14 +139,19 @@ impl Pass<'_> {
         let ends_its_run = |at: usize| {
             let run = self.batch.run_of(ordinals[at]);
             let next = ordinals.get(at + 1);
-            run.is_some_and(|it| it.sequence.strict && next.is_some_and(|next| it.ordinals.contains(next)))
+            run.is_some_and(|it| {
+                it.sequence.strict && next.is_some_and(|next| it.ordinals.contains(next))
+            })
         };
         let is_wrong = |(at, it): &(usize, &Returned)| {
             it.needs_undo || !matches!(it.ending, Ending::Ok(_)) && ends_its_run(*at)
         };
         let ended = returned.iter().enumerate().find(is_wrong);
         let before = &returned[..ended.map_or(returned.len(), |(at, _)| at)];
-        match self.draft.first_beyond(before.iter().map(|it| &it.effects[..])) {
+        match self
+            .draft
+            .first_beyond(before.iter().map(|it| &it.effects[..]))
+        {
             Some((at, bytes)) => Some((at, Undone::Failed(too_many_timers(self.limits, bytes)))),
             None => ended.map(|(at, it)| (at, Undone::Ended(it.ending.clone()))),
         }

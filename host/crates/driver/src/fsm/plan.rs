@@ -167,7 +167,9 @@ impl Plan {
                 Action::Same(earlier) => verdicts.all[earlier].repeated(position),
             };
             match verdict {
-                Verdict::Applied(Outcome::Ok(_) | Outcome::Refused(_) | Outcome::NotYet(_) | Outcome::BadCall(_)) if is_call => {}
+                Verdict::Applied(
+                    Outcome::Ok(_) | Outcome::Refused(_) | Outcome::NotYet(_) | Outcome::BadCall(_),
+                ) if is_call => {}
                 Verdict::Applied(Outcome::Failed(_)) if is_call => {
                     verdicts.failed += 1;
                     verdicts.left_out.push(ordinal);

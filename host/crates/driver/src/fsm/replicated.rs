@@ -344,7 +344,11 @@ impl Replicated {
         for (ordinal, (header, verdict)) in batch.headers().iter().zip(&verdicts.all).enumerate() {
             // A last try may have repeated a tentative one of the same batch.
             let outcome = match verdict {
-                Verdict::Applied(outcome) | Verdict::Replayed { outcome: outcome @ Outcome::NotYet(_), .. } => outcome,
+                Verdict::Applied(outcome)
+                | Verdict::Replayed {
+                    outcome: outcome @ Outcome::NotYet(_),
+                    ..
+                } => outcome,
                 _ => continue,
             };
             if let Some(key) = header.key

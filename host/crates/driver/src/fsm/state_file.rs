@@ -7,8 +7,8 @@ use super::header::{HeaderError, SnapshotHeader};
 use super::label::Label;
 use super::options::{CHUNK_BYTES, MAX_SESSION_RECORD_BYTES, WorkerContext};
 use super::sessions::Sessions;
-use super::tables::Tables;
 use super::stop::{GuestFailure, Stop, Trouble};
+use super::tables::Tables;
 use crate::task::Step;
 use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotWriter};
 

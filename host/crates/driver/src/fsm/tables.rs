@@ -74,7 +74,12 @@ impl Tables {
     }
 
     /// Takes in what the calls of the entry with this environment have done. Answers a digest of that, for the chain.
-    pub(super) fn record(&mut self, entry: &Environment, changes: &[Change], limits: &Limits) -> u64 {
+    pub(super) fn record(
+        &mut self,
+        entry: &Environment,
+        changes: &[Change],
+        limits: &Limits,
+    ) -> u64 {
         let mut digest = 0;
         for change in changes {
             match change {
@@ -129,7 +134,8 @@ impl Tables {
     pub(super) fn configure(&mut self, configuration: &Configuration, now: u64) {
         if self.hears_members && configuration.outgoing.is_empty() {
             self.timers.cancel(ON_MEMBERS.as_bytes());
-            self.timers.set(&members_call(configuration), now.max(1), now);
+            self.timers
+                .set(&members_call(configuration), now.max(1), now);
         }
     }
 
@@ -183,7 +189,10 @@ pub(super) fn members_call(configuration: &Configuration) -> Bytes {
         nodes.join(",")
     };
     let voters = list(&(&configuration.voters - &configuration.witnesses));
-    let (learners, witnesses) = (list(&configuration.learners), list(&configuration.witnesses));
+    let (learners, witnesses) = (
+        list(&configuration.learners),
+        list(&configuration.witnesses),
+    );
     let index = configuration.index;
     format!(
         r#"{ON_MEMBERS} {{"index":{index},"learners":[{learners}],"voters":[{voters}],"witnesses":[{witnesses}]}}"#

@@ -174,7 +174,9 @@ impl Timers {
     pub(super) fn revive(&mut self) {
         if self.pending.len() < self.by_command.len() {
             let all = self.by_command.iter();
-            self.pending = all.map(|(command, place)| (*place, command.clone())).collect();
+            self.pending = all
+                .map(|(command, place)| (*place, command.clone()))
+                .collect();
         }
         self.log.failed = 0;
         self.log.failures.clear();

@@ -44,7 +44,9 @@ impl Totals {
         for verdict in verdicts {
             match verdict {
                 Verdict::Applied(Outcome::Ok(_)) => self.ok += 1,
-                Verdict::Applied(Outcome::Refused(_) | Outcome::NotYet(_) | Outcome::BadCall(_)) => self.refused += 1,
+                Verdict::Applied(
+                    Outcome::Refused(_) | Outcome::NotYet(_) | Outcome::BadCall(_),
+                ) => self.refused += 1,
                 Verdict::Applied(Outcome::Failed(_)) => self.failed += 1,
                 Verdict::Replayed { .. } => self.replayed += 1,
                 Verdict::OutOfOrder => self.commands -= 1,

@@ -47,7 +47,10 @@ impl Upload {
     }
 
     /// Its keys and tables. `has_methods`: whether the fsm has.
-    pub(super) fn remembered(&mut self, has_methods: bool) -> Result<(Keys, Option<Tables>), Trouble> {
+    pub(super) fn remembered(
+        &mut self,
+        has_methods: bool,
+    ) -> Result<(Keys, Option<Tables>), Trouble> {
         let read = read_sessions(self.reader.as_mut());
         let read = read.map_err(|_| missing(self.digest, "it is damaged"))?;
         match read.map_err(unreadable)? {

@@ -124,7 +124,10 @@ impl Verdict {
 /// Bytes an outcome holds.
 pub(super) fn outcome_len(outcome: &Outcome) -> usize {
     match outcome {
-        Outcome::Ok(bytes) | Outcome::Refused(bytes) | Outcome::NotYet(bytes) | Outcome::BadCall(bytes) => bytes.len(),
+        Outcome::Ok(bytes)
+        | Outcome::Refused(bytes)
+        | Outcome::NotYet(bytes)
+        | Outcome::BadCall(bytes) => bytes.len(),
         Outcome::HostEntryFailed { message, .. } => message.len(),
         Outcome::Failed(_) | Outcome::Done | Outcome::Skipped => 0,
     }

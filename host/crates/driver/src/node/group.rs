@@ -324,7 +324,8 @@ impl Group {
         self.applied = index;
         self.gathering.applied(turn.now, index);
         self.checkpoint.reached(index);
-        self.alarm.reached(turn.now, index, turn.config.timer_interval);
+        self.alarm
+            .reached(turn.now, index, turn.config.timer_interval);
         // If there is still none, the worker says so again.
         self.uncreated = false;
         self.create_at = self.create_at.filter(|at| *at > index);

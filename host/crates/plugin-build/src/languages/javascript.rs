@@ -92,7 +92,10 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
     );
     // The script of a newer project takes out what the machine does not use.
     let script = std::fs::read_to_string(folder.join("build.js")).unwrap_or_default();
-    write(&contract, component::contract(true, script.contains("methods")))?;
+    write(
+        &contract,
+        component::contract(true, script.contains("methods")),
+    )?;
     let mut node = NODE.command(folder)?;
     run(NODE.name, node.arg("build.js").arg(contract).arg(&output))?;
     finished(&output)

@@ -60,7 +60,11 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
     let scratch = crate::tool::scratch()?;
     let output = scratch.path().join("out.wasm");
     let has_sdk = folder.join("coracle/methods.py").is_file();
-    let has_methods = has_sdk && mentions(folder, &["@command", "@query", "@coracle.command", "@coracle.query"])?;
+    let has_methods = has_sdk
+        && mentions(
+            folder,
+            &["@command", "@query", "@coracle.command", "@coracle.query"],
+        )?;
     let contract = contract(mentions(folder, &["caller"])?, has_methods);
     write(&scratch.path().join("wit/fsm.wit"), contract)?;
     let mut componentize = COMPONENTIZE.command(folder)?;
@@ -125,7 +129,9 @@ fn mentions(folder: &Path, words: &[&str]) -> Result<bool, BuildError> {
             path.file_name() != Some("coracle".as_ref()) && mentions(&path, words)?
         } else {
             let python = path.extension() == Some("py".as_ref());
-            python && std::fs::read_to_string(&path).is_ok_and(|text| words.iter().any(|word| text.contains(word)))
+            python
+                && std::fs::read_to_string(&path)
+                    .is_ok_and(|text| words.iter().any(|word| text.contains(word)))
         };
         if asks {
             return Ok(true);

@@ -49,7 +49,10 @@ impl Alarm {
 
     /// Whether an entry is to be proposed, which would have this time. The deadline moves on in any case.
     pub(super) fn rings(&mut self, now: Instant, time: u64, interval: Duration) -> bool {
-        let Some(due) = self.due.filter(|_| self.deadline.is_some_and(|at| at <= now)) else {
+        let Some(due) = self
+            .due
+            .filter(|_| self.deadline.is_some_and(|at| at <= now))
+        else {
             return false;
         };
         let left = Duration::from_nanos(due.saturating_sub(time));

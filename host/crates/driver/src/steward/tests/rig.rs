@@ -144,6 +144,8 @@ impl Rig {
             totals: Totals::default(),
             memory_bytes: 0,
             asks_caller: None,
+            schema: None,
+            tables: None,
             mode: Default::default(),
         };
         self.view.workers.insert(group, status);
