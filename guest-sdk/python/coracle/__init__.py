@@ -25,6 +25,9 @@ saved comes back equal, and no `__init__` runs again for it. `register` adds a c
 `Refused` refuses a command. Any other exception is taken for a bug: its traceback goes to the log of the node, and what the
 command has changed is undone.
 
+In place of `apply` and `query` a machine may have named methods, marked `@command` and `@query`. Those can `emit` events,
+set timers with `after` and `at`, `cancel` them, and have a client `Wait` for an event.
+
 `time`, `random`, `print` and `logging` work as ever, and show the same on all replicas. What Python has no word for is here:
 `index`, `config` and `caller`. There are no files, so import at the top of your modules and not inside of functions.
 """
@@ -33,7 +36,26 @@ from .classes import register
 from .definition import machine
 from .forms import from_json
 from .host import caller, config, index
+from .methods import Wait, after, at, cancel, command, due, emit, query, timer
 from .plugin import Refused
 from .records import allow_unknown_fields
 
-__all__ = ["Refused", "allow_unknown_fields", "caller", "config", "from_json", "index", "machine", "register"]
+__all__ = [
+    "Refused",
+    "Wait",
+    "after",
+    "allow_unknown_fields",
+    "at",
+    "caller",
+    "cancel",
+    "command",
+    "config",
+    "due",
+    "emit",
+    "from_json",
+    "index",
+    "machine",
+    "query",
+    "register",
+    "timer",
+]

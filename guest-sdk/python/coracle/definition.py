@@ -12,36 +12,44 @@ from typing import Any, BinaryIO, TypeVar, dataclass_transform, overload
 from . import functions, host, layouts, names
 from .base import Form
 from .catalog import catalog
+from .dispatch import Dispatcher
 from .faults import Fault, Faults
 from .forms import restore, snapshot
 from .migration import OwnRestore
 from .plugin import Plugin
 from .records import Nominal
+from .signatures import Methods, has_methods
 from .state import dump
 
 T = TypeVar("T")
 Migrate = Callable[[dict[str, Any]], dict[str, Any] | None]
 
 NO_FIRST_VALUE = "it needs a value to begin with"
+NO_INTERFACE = (
+    "it has methods, but the build has not seen them: write `@command` and `@query` under these very names, in a module of the "
+    "project, and build with a `coracle` that knows methods"
+)
 
 
 @overload
 def machine(cls: type[T]) -> type[T]: ...
 @overload
-def machine(*, migrate: Migrate | None = None) -> Callable[[type[T]], type[T]]: ...
+def machine(*, migrate: Migrate | None = None, events: dict[str, Any] | None = None) -> Callable[[type[T]], type[T]]: ...
 @dataclass_transform(field_specifiers=(field,))
-def machine(cls: Any = None, *, migrate: Migrate | None = None) -> Any:
+def machine(cls: Any = None, *, migrate: Migrate | None = None, events: dict[str, Any] | None = None) -> Any:
     """Makes a state machine of a class, and a dataclass: each field has a type and a value to begin with.
 
     `migrate` gets each saved state as dictionaries and lists before it is read, and may change it to fit this build.
 
+    `events` tells clients the type of the events on each topic, or on all topics that begin so.
+
     To write the state in a way of your own, add `snapshot(self, file)`, and the class method `restore(cls, file)` to read it.
     """
     if cls is None:
-        return partial(machine, migrate=migrate)
+        return partial(machine, migrate=migrate, events=events)
     module = sys.modules[cls.__module__]
     names.adopt(module)
-    definition = Definition(cls, migrate)
+    definition = Definition(cls, migrate, events or {})
     host.prepare(module)
     # The tool that builds calls this for each export, once the module has run and each name in an annotation has a meaning.
     vars(module)["Machine"] = cache(definition.plugin)
@@ -53,10 +61,12 @@ def machine(cls: Any = None, *, migrate: Migrate | None = None) -> Any:
 
 
 class Definition:
-    def __init__(self, cls: Any, migrate: Migrate | None) -> None:
+    def __init__(self, cls: Any, migrate: Migrate | None, events: dict[str, Any]) -> None:
         self.flaws: list[Fault] = []
         self.firsts: dict[str, Any] = {}
         self.messages: list[Form | None] = []
+        self.events = events
+        self.methods: Methods | None = None
         if cls.__name__ == "Machine":
             stop([Fault(cls, "", "it needs another name, for the host looks for something else under `Machine`")])
         if "__init__" in vars(cls):
@@ -107,10 +117,13 @@ class Definition:
 
         state = form_of(self.cls) if self.is_automatic else None
         self.messages = []
-        for name in "apply", "query":
+        if self.events or has_methods(self.cls):
+            self.methods = Methods(self.cls, self.events)
+            faults += self.methods.faults
+        for name in () if self.methods else ("apply", "query"):
             method = getattr(self.cls, name, None)
             if method is None:
-                faults.append(Fault(self.cls, "", f"it needs a method `{name}`"))
+                faults.append(Fault(self.cls, "", f"it needs a method `{name}`, or methods with `@command` and `@query`"))
                 continue
             parameters = [*layouts.parameters_of(method).values()][1:]
             if len(parameters) > 1 or parameters and parameters[0].annotation is inspect.Parameter.empty:
@@ -148,11 +161,13 @@ class Definition:
         faults = self.examine()
         if faults:
             stop(faults)
+        if self.methods and host.methods is None:
+            stop([Fault(self.cls, "", NO_INTERFACE)])
         # A command has little fuel, so the forms that it may come to need are made now.
         for cls in [cls for module in names.own_modules() for cls in names.own_classes(module)]:
             with suppress(ValueError):
                 catalog.of_class(cls)
-        return Plugin(self.cls, *self.messages)
+        return Dispatcher(self.cls, self.methods) if self.methods else Plugin(self.cls, *self.messages)
 
 
 def own_restore(method: Callable[[BinaryIO], Any], file: BinaryIO) -> Any:

@@ -4,16 +4,41 @@ import logging
 import random
 import sys
 from types import ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from .signatures import Method
 
 environment: Any = None
 log: Any = None
 callers: Any = None
+methods: Any = None
 try:
     from wit_world.imports import environment, log  # type: ignore
     from wit_world.imports import caller as callers  # type: ignore
 except ImportError:
     pass  # This is a test outside of a component, or a machine that never asks for its caller.
+try:
+    from wit_world.imports import methods  # type: ignore
+except ImportError:
+    pass  # The same, or a machine with one `apply`.
+
+
+class Running:
+    """The call that a machine with methods is carrying out."""
+
+    def __init__(self) -> None:
+        # Those of the command so far. None outside of commands.
+        self.effects: list[bytes] | None = None
+        # The time of the timer in nanoseconds, or 0.
+        self.due = 0
+        # The place of the command in its frame. None in a machine with one `apply`.
+        self.position: int | None = None
+        # What timers may call, by function.
+        self.targets: dict[object, Method] = {}
+
+
+running = Running()
 
 
 def index() -> int:
@@ -29,7 +54,7 @@ def config(key: str) -> str | None:
 
 def caller() -> str | None:
     """The name of the access token with which somebody gives the command."""
-    name = callers.client()
+    name = callers.client() if running.position is None else methods.client(running.position)
     return None if name is None else name.decode()
 
 

@@ -4,6 +4,7 @@ import json
 from collections import deque
 from collections.abc import Callable
 from itertools import accumulate
+from json.encoder import encode_basestring
 from math import isfinite
 from typing import Any
 
@@ -82,10 +83,25 @@ def encode(answer: Any) -> bytes:
             return b"%d" % answer
         text = dumps(answer)
     except (TypeError, ValueError):
-        # It has a key, a float or a very long number that the encoder does not write by itself.
-        with unlimited("the answer", frames=None):
-            text = strict(bare(answer))
+        text = unusual(answer)
     return json.loads(text).encode() if text[0] == '"' else text.encode(errors="backslashreplace")
+
+
+def to_json(value: Any) -> bytes:
+    """The result of a method or the data of an event. Unlike an answer, it is JSON also if it is a text."""
+    try:
+        if type(value) is int:
+            return b"%d" % value
+        text = encode_basestring(value) if type(value) is str else "null" if value is None else dumps(value)
+    except (TypeError, ValueError):
+        text = unusual(value)
+    return text.encode("utf-8", "backslashreplace")
+
+
+def unusual(answer: Any) -> str:
+    """For one with a key, a float or a very long number that the encoder does not write by itself."""
+    with unlimited("the answer", frames=None):
+        return strict(bare(answer))
 
 
 def unknown_to_the_encoder(value: Any) -> Any:

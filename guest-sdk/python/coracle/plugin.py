@@ -6,7 +6,7 @@ from io import BufferedReader, BufferedWriter, RawIOBase
 from os import _exit
 from struct import Struct
 from traceback import print_exc
-from typing import Any
+from typing import Any, TypeVar
 
 from .base import Form
 from .messages import decoder_of, encode
@@ -20,6 +20,8 @@ try:
 except ImportError:
     pass  # This is a test outside of a component.
 
+F = TypeVar("F", bound=Callable[..., Any])
+
 ANSWER = Struct("<BI").pack
 PIECE = 1 << 18
 
@@ -28,7 +30,7 @@ class Refused(Exception):
     """Refuses a command or a query. The client gets the text."""
 
 
-def refusing(*errors: type[Exception]) -> Callable:
+def refusing(*errors: type[Exception]) -> Callable[[F], F]:
     """Has the host told of these errors. All others are bugs, which end the call."""
 
     def decorate(method):
@@ -51,12 +53,14 @@ def refusing(*errors: type[Exception]) -> Callable:
 class Plugin:
     """What the host calls."""
 
+    state: Any
+
     def __init__(self, cls: Any, command: Form | None, question: Form | None):
         self.cls = cls
         self.on_apply = handler(cls.apply, command)
         self.on_query = handler(cls.query, question)
 
-    def describe(self):
+    def describe(self) -> Any:
         version = getattr(sys.modules[self.cls.__module__], "__version__", "0.1.0")
         return Description(self.cls.__name__.lower().encode(), version.encode())
 

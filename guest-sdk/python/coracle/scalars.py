@@ -163,7 +163,7 @@ class Choice(Form):
 
     def __init__(self, values: tuple[Any, ...], forms: list[Form]) -> None:
         self.name = f"Literal[{', '.join(map(short, values))}]"
-        self.values = {(type(value), value) for value in values}
+        self.values = dict.fromkeys((type(value), value) for value in values)
         self.forms = dict(zip(map(type, values), forms))
         self.classes = frozenset(self.forms)
         self.shapes = frozenset(shape for form in forms for shape in form.shapes)

@@ -1,43 +1,48 @@
-import time
 from dataclasses import dataclass
 
-from coracle import Refused, machine
-
-
-@dataclass
-class Claim:
-    lock: str
-    owner: str
-    seconds: int
+from coracle import Refused, Wait, after, cancel, command, emit, machine, query, timer
 
 
 @dataclass
 class Holder:
     owner: str
-    until: int
+    token: int
 
 
-@machine
+@machine(events={"free/": int})
 class Lock:
-    """Locks that end by themselves.
-
-    Who takes one gets a token, larger than any before, to show to whatever the lock protects. Zero seconds give it back.
-    """
-
     held: dict[str, Holder] = {}
     tokens: int = 0
 
-    def apply(self, claim: Claim) -> int:
-        owner = self.query(claim.lock)
-        if owner not in (None, claim.owner):
-            raise Refused(f"held by {owner}")
-        if claim.seconds > 0:
-            self.held[claim.lock] = Holder(claim.owner, int(time.time()) + claim.seconds)
-        else:
-            self.held.pop(claim.lock, None)
+    @command(checks_first=True)
+    def acquire(self, lock: str, owner: str, seconds: float = 30) -> int:
+        """Gives a token, larger than any before, to show to whatever the lock protects."""
+        if lock in self.held:
+            raise Wait(f"free/{lock}")
         self.tokens += 1
+        self.held[lock] = Holder(owner, self.tokens)
+        after(seconds, self.expire, lock)
         return self.tokens
 
-    def query(self, lock: str) -> str | None:
-        holder = self.held.get(lock)
-        return holder.owner if holder and holder.until > time.time() else None
+    @command(checks_first=True)
+    def renew(self, lock: str, token: int, seconds: float = 30) -> None:
+        self.check(lock, token)
+        after(seconds, self.expire, lock)
+
+    @command(checks_first=True)
+    def release(self, lock: str, token: int) -> None:
+        self.check(lock, token)
+        cancel(self.expire, lock)
+        self.expire(lock)
+
+    @timer
+    def expire(self, lock: str) -> None:
+        emit(f"free/{lock}", self.held.pop(lock).token)
+
+    @query
+    def holder(self, lock: str) -> Holder | None:
+        return self.held.get(lock)
+
+    def check(self, lock: str, token: int) -> None:
+        if lock not in self.held or self.held[lock].token != token:
+            raise Refused("the lease has ended")

@@ -23,7 +23,7 @@ static COMPONENTIZE: Tool = Tool {
 pub(crate) const PYTHON: Language = Language {
     name: "python",
     main: "main.py",
-    templates: templates!("python" "py" "counter" "kv" "lock" "queue" "ledger"),
+    templates: templates!("python" "py" "counter" "kv" "lock" "queue" "ledger" "config"),
     files: files!(
         ".gitignore" = "gitignore"
         "coracle/__init__.py" = "python/coracle/__init__.py"
@@ -32,6 +32,7 @@ pub(crate) const PYTHON: Language = Language {
         "coracle/catalog.py" = "python/coracle/catalog.py"
         "coracle/classes.py" = "python/coracle/classes.py"
         "coracle/definition.py" = "python/coracle/definition.py"
+        "coracle/dispatch.py" = "python/coracle/dispatch.py"
         "coracle/faults.py" = "python/coracle/faults.py"
         "coracle/forms.py" = "python/coracle/forms.py"
         "coracle/functions.py" = "python/coracle/functions.py"
@@ -39,12 +40,15 @@ pub(crate) const PYTHON: Language = Language {
         "coracle/layouts.py" = "python/coracle/layouts.py"
         "coracle/mappings.py" = "python/coracle/mappings.py"
         "coracle/messages.py" = "python/coracle/messages.py"
+        "coracle/methods.py" = "python/coracle/methods.py"
         "coracle/migration.py" = "python/coracle/migration.py"
         "coracle/names.py" = "python/coracle/names.py"
         "coracle/plugin.py" = "python/coracle/plugin.py"
         "coracle/records.py" = "python/coracle/records.py"
         "coracle/scalars.py" = "python/coracle/scalars.py"
+        "coracle/schema.py" = "python/coracle/schema.py"
         "coracle/sequences.py" = "python/coracle/sequences.py"
+        "coracle/signatures.py" = "python/coracle/signatures.py"
         "coracle/standard.py" = "python/coracle/standard.py"
         "coracle/state.py" = "python/coracle/state.py"
         "coracle/text.py" = "python/coracle/text.py"

@@ -1,0 +1,97 @@
+"""The contract with the host for a machine with methods (docs/contract.md)."""
+
+from reprlib import repr as short
+from typing import Any
+
+from . import host
+from .host import running
+from .messages import to_json
+from .methods import HEAD, LENGTH, Wait
+from .plugin import Plugin, Refused, refusing
+from .schema import schema_of
+from .signatures import COMMAND, QUERY, TIMER, BadCall, Method, Methods, topic_of
+
+OK, REFUSED, NOT_YET, BAD_CALL = range(4)
+# Added to a status, it has the host put the memory back. The frame ends there.
+UNDO = 128
+
+
+class Dispatcher(Plugin):
+    """Calls the method that a command or a query names."""
+
+    def __init__(self, cls: Any, methods: Methods) -> None:
+        def of_kind(*kinds: str) -> dict[bytes, Method]:
+            return {each.name.encode(): each for each in methods.all if each.kind in kinds and not each.faults}
+
+        self.cls = cls
+        self.schema = schema_of(methods)
+        self.commands, self.queries, self.timers = of_kind(COMMAND), of_kind(QUERY), of_kind(COMMAND, TIMER)
+        self.on_query = self.answer
+        running.targets = {each.function: each for each in methods.all if each.kind != QUERY}
+        running.position = 0
+
+    def describe(self) -> Any:
+        host.methods.declare(self.schema)
+        return super().describe()
+
+    @refusing()
+    def apply(self, frame: bytes) -> bytes:
+        effects: list[bytes] = []
+        running.effects, running.due = effects, host.methods.due()
+        try:
+            return self.outcomes(frame, effects)
+        finally:
+            running.effects, running.due, running.position = None, 0, 0
+
+    def outcomes(self, frame: bytes, effects: list[bytes]) -> bytes:
+        state, methods = self.state, self.timers if running.due else self.commands
+        end, count, parts = 4, 0, [b""]
+        while end < len(frame):
+            start = end + 4
+            end = start + int.from_bytes(frame[end:start], "little")
+            name, _, data = frame[start:end].partition(b" ")
+            running.position = count
+            count += 1
+            try:
+                method = methods.get(name)
+                if method is None:
+                    raise BadCall(unknown(name, methods, "method for timers" if running.due else COMMAND))
+                result = method.function(state, **method.arguments(data))
+            except BadCall as wrong:
+                status, answer = BAD_CALL, text_of(wrong)
+            except Refused as refusal:
+                status, answer = REFUSED, text_of(refusal)
+            except Wait as wait:
+                status, answer = NOT_YET, topic_of(wait.topic)
+            else:
+                answer = b"null" if result is None or method.kind == TIMER else to_json(result)
+                parts += HEAD(OK, len(answer)), answer, LENGTH(len(effects)), *effects
+                effects.clear()
+                continue
+            effects.clear()
+            if status != BAD_CALL and not methods[name].checks_first:
+                parts += HEAD(status + UNDO, len(answer)), answer
+                break
+            parts += HEAD(status, len(answer)), answer
+        parts[0] = LENGTH(count)
+        return b"".join(parts)
+
+    def answer(self, state: Any, request: bytes) -> bytes:
+        name, _, data = request.partition(b" ")
+        method = self.queries.get(name)
+        if method is None:
+            raise Refused(unknown(name, self.queries, QUERY))
+        try:
+            arguments = method.arguments(data)
+        except BadCall as wrong:
+            raise Refused(text_of(wrong).decode()) from None
+        return to_json(method.function(state, **arguments))
+
+
+def unknown(name: bytes, methods: dict[bytes, Method], kind: str) -> str:
+    known = b", ".join(methods).decode() or "none"
+    return f"there is no {kind} {short(name.decode(errors='replace'))}; the machine has {known}"
+
+
+def text_of(error: Exception) -> bytes:
+    return str(error).encode(errors="backslashreplace")

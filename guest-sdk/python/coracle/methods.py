@@ -1,0 +1,131 @@
+"""What the author of a machine with methods writes: decorators, events, timers and waiting."""
+
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from math import isnan
+from struct import Struct
+from typing import Any, ParamSpec, TypeVar, overload
+
+from . import host
+from .host import running
+from .messages import to_json
+from .signatures import COMMAND, MARK, QUERY, TIMER, Mark, topic_of
+from .times import MICROSECOND
+
+F = TypeVar("F", bound=Callable[..., Any])
+P = ParamSpec("P")
+
+EMIT, SET, CANCEL = range(3)
+HEAD = Struct("<BI").pack
+TIMED_HEAD = Struct("<BQI").pack
+LENGTH = Struct("<I").pack
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+# The last time that the host can hold: in nanoseconds, and in seconds rounded up.
+LAST = 2**64 - 1
+LAST_SECONDS = LAST // 10**9 + 1
+
+
+class Wait(Exception):
+    """Says "not yet": the command has no effect, and a client that waits tries again after the next event on the topic."""
+
+    def __init__(self, topic: str) -> None:
+        super().__init__(topic)
+        self.topic = topic
+
+
+@overload
+def command(method: F, /) -> F: ...
+@overload
+def command(*, checks_first: bool = False) -> Callable[[F], F]: ...
+def command(method: Any = None, /, *, checks_first: bool = False) -> Any:
+    """Lets clients and timers call a method, which may change the state.
+
+    `checks_first` promises that it changes nothing before it refuses or waits. That spares the host the work of undoing it.
+    """
+    mark = partial(marked, Mark(COMMAND, checks_first))
+    return mark if method is None else mark(method)
+
+
+def query(method: F, /) -> F:
+    """Lets clients call a method that only looks at the state."""
+    return marked(Mark(QUERY), method)
+
+
+def timer(method: F, /) -> F:
+    """Marks a method that only timers call."""
+    return marked(Mark(TIMER), method)
+
+
+def marked(mark: Mark, method: F) -> F:
+    if not callable(method) or hasattr(method, MARK):
+        raise TypeError(f"`@{mark.kind}` cannot mark {method!r}: write one of `@command`, `@query` and `@timer` above a method")
+    setattr(method, MARK, mark)
+    return method
+
+
+def emit(topic: str, data: Any = None) -> None:
+    """Tells those who watch the topic or wait for it, if the command succeeds."""
+    name, json = topic_of(topic), to_json(data)
+    if running.effects is None:
+        return outside_of_commands("emit")
+    running.effects.append(HEAD(EMIT, len(name)) + name + LENGTH(len(json)) + json)
+
+
+def after(delay: float | timedelta, method: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
+    """Has a method of the machine called so many seconds from now. A timer with the same method and arguments is moved."""
+    if running.effects is None:
+        return outside_of_commands("after")
+    time = host.environment.time() + nanoseconds(delay)
+    running.effects.append(setting(time, command_of(method, args, kwargs)))
+
+
+def at(time: float | datetime, method: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
+    """Like `after`, for a `datetime` or seconds as `time.time()` gives them."""
+    if running.effects is None:
+        return outside_of_commands("at")
+    since = time.astimezone(UTC) - EPOCH if isinstance(time, datetime) else time
+    running.effects.append(setting(nanoseconds(since), command_of(method, args, kwargs)))
+
+
+def cancel(method: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
+    """Removes the timer that was set with this method and these arguments, if there is one."""
+    if running.effects is None:
+        return outside_of_commands("cancel")
+    call = command_of(method, args, kwargs)
+    running.effects.append(HEAD(CANCEL, len(call)) + call)
+
+
+def due() -> float | None:
+    """The time for which the running timer was set, in seconds as `time.time()` gives them. None unless a timer calls."""
+    return running.due / 10**9 if running.due else None
+
+
+def outside_of_commands(name: str) -> None:
+    """In a test outside of a component, methods can be called as they are, and their effects are dropped."""
+    if host.environment is not None:
+        raise RuntimeError(f"`{name}` works only in a `@command` or a timer: not in a query, in `apply`, or while the state is made")
+
+
+def nanoseconds(length: float | timedelta) -> int:
+    """Within the range of the host's clock, since a client may have chosen the number."""
+    if isinstance(length, timedelta):
+        return max(length // MICROSECOND * 1000, 0)
+    if isinstance(length, int):
+        return max(length * 10**9, 0)
+    if isnan(length):
+        raise ValueError("the time of a timer is NaN: want a number of seconds")
+    # A float near today's time has no digits beyond microseconds.
+    return round(min(max(length, 0), LAST_SECONDS) * 10**6) * 1000
+
+
+def setting(time: int, call: bytes) -> bytes:
+    return TIMED_HEAD(SET, min(time, LAST), len(call)) + call
+
+
+def command_of(method: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+    found = running.targets.get(getattr(method, "__func__", None))
+    if found is None:
+        name = getattr(method, "__qualname__", method)
+        raise TypeError(f"a timer cannot call {name!r}: give it a method of the machine that is no query, such as `self.expire`")
+    return found.command(args, kwargs)

@@ -1,0 +1,105 @@
+"""The schema of a machine with methods: its forms as JSON Schema (docs/contract.md)."""
+
+import inspect
+import re
+from enum import Flag
+from types import NoneType
+from typing import Any
+
+from .base import NUMBERS, Form
+from .classes import Converted, Derived, Member
+from .layouts import has_fields
+from .mappings import Mapping
+from .messages import bare, to_json
+from .records import Fields, Keyed, Named
+from .scalars import BOOL, FLOAT, INT, NONE, STR, Choice, Spelled
+from .sequences import Items, Row
+from .signatures import Method, Methods
+from .unions import Union
+
+Json = dict[str, Any]
+
+WORDS: dict[Form, str] = {STR: "string", INT: "integer", FLOAT: "number", BOOL: "boolean", NONE: "null"}
+WORDS_OF_VALUES: dict[type, str] = {str: "string", int: "integer", bool: "boolean", NoneType: "null"}
+
+
+def schema_of(methods: Methods) -> bytes:
+    taken = Types(None)
+    parameters = [parameters_of(method, taken) for method in methods.declared]
+    given = Types(taken)
+    entries = []
+    for method, params in zip(methods.declared, parameters):
+        entry: Json = {"name": method.name, "kind": method.kind, "params": params, "result": given.of(method.result)}
+        if method.function.__doc__:
+            entry["doc"] = inspect.cleandoc(method.function.__doc__)
+        if method.checks_first:
+            entry["checks_first"] = True
+        entries.append(entry)
+    events = [{"topic": topic, "type": given.of(form)} for topic, form in methods.events.items()]
+    return to_json({"methods": entries, "events": events})
+
+
+def parameters_of(method: Method, types: "Types") -> list[Json]:
+    return [
+        {"name": name, "type": types.of(form)} | ({} if name in method.required else {"optional": True})
+        for name, form in method.parameters.items()
+    ]
+
+
+class Types:
+    """Describes arguments or, once it has the description of those, results and events. Some forms take more than they give."""
+
+    def __init__(self, of_arguments: "Types | None") -> None:
+        self.of_arguments = of_arguments
+        self.records: set[Form] = set()
+        self.open: set[Form] = set()
+
+    def of(self, form: Form) -> Json:
+        if form in self.open:
+            return {}  # The schema has no references, so a type within itself is anything.
+        self.open.add(form)
+        json = self.described(form)
+        self.open.remove(form)
+        return json
+
+    def described(self, form: Form) -> Json:
+        if form in WORDS:
+            return {"type": WORDS[form]}
+        if isinstance(form, Spelled):
+            takes_numbers = self.of_arguments is None and form.shapes >= NUMBERS
+            return {"anyOf": [{"type": "string"}, {"type": "number"}]} if takes_numbers else {"type": "string"}
+        if isinstance(form, Choice):
+            return one_of([bare(value) for _, value in form.values])
+        if isinstance(form, Member):
+            if issubclass(form.cls, Flag):
+                return {"type": "integer"}
+            return one_of([form.bare(member) for member in form.cls]) | {"title": form.name}
+        if isinstance(form, Union):
+            options = [self.of(option) for option in form.options]
+            return {"anyOf": options} if all(options) else {}
+        if isinstance(form, (Converted, Derived)):
+            return self.of(form.inner)
+        if isinstance(form, Items):
+            return {"type": "array", "items": self.of(form.item)}
+        if isinstance(form, (Row, Named)):
+            parts = form.parts if isinstance(form, Row) else form.fields.values()
+            return {"type": "array", "prefixItems": [self.of(part) for part in parts]}
+        if isinstance(form, Mapping):
+            return {"type": "object", "additionalProperties": self.of(form.item)}
+        return self.record(form) if isinstance(form, Fields) else {}
+
+    def record(self, form: Fields) -> Json:
+        self.records.add(form)
+        fields, required = form.parameters, form.required
+        if self.of_arguments is not None and not isinstance(form, Keyed):
+            fields = {name: each for name, each in form.fields.items() if has_fields(form.cls) or not name.startswith("_")}
+            # A record that also is an argument stays one type, so that a client can pass on what it has got.
+            if form not in self.of_arguments.records or fields != form.parameters:
+                required = [*fields]
+        title = "".join(word[0].upper() + word[1:] for word in re.findall(r"\w+", form.name))
+        return {"type": "object", "title": title, "properties": {name: self.of(each) for name, each in fields.items()}, "required": required}
+
+
+def one_of(values: list[Any]) -> Json:
+    word, *others = {WORDS_OF_VALUES.get(type(value)) for value in values} or [None]
+    return {"type": word, "enum": values} if word and not others else {"enum": values}

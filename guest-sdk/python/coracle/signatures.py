@@ -1,0 +1,235 @@
+"""The methods of a machine: which there are, what they take, and how a call of one is written."""
+
+import ast
+import inspect
+import re
+import tokenize
+from collections.abc import Callable, Iterator
+from reprlib import repr as short
+from types import FunctionType, NoneType
+from typing import Any, NamedTuple
+
+from . import layouts, names
+from .base import Form
+from .catalog import catalog
+from .faults import Fault, Faults
+from .messages import LIMIT, bare, check, to_json, with_decimals
+from .scalars import NONE
+from .text import DIGITS, WHOLE, parse
+
+COMMAND, QUERY, TIMER = "command", "query", "timer"
+# The attribute in which a decorator leaves its `Mark`. `functools.wraps` passes it on.
+MARK = "__coracle__"
+NAME = re.compile("[A-Za-z_][A-Za-z0-9_]{0,63}")
+WRONG_NAME = "it needs a name of at most 64 letters, digits and underscores, all ASCII"
+# What the host calls by itself, and with which arguments.
+HOOKS = {"on_start": (), "on_members": ("index", "voters", "learners", "witnesses")}
+# For each function that names a timer, the place of the method among its arguments.
+NAMING = {"after": 1, "at": 1, "cancel": 0}
+# Values that have only one spelling in JSON.
+PLAIN = frozenset([str, int, bool, NoneType])
+# From here on, other languages write a whole float with an exponent.
+MAX_WHOLE = 1e21
+MAX_TOPIC_BYTES = 256
+CONTROL = re.compile(rb"[\0-\x1f\x7f]")
+
+
+class Mark(NamedTuple):
+    kind: str
+    checks_first: bool = False
+
+
+class BadCall(Exception):
+    """There is no such method, or the arguments do not fit it."""
+
+
+class Method:
+    """A method of the machine's class. One without a decorator is for timers."""
+
+    def __init__(self, name: str, function: FunctionType) -> None:
+        self.name = name
+        self.function: Callable[..., Any] = function
+        self.kind, self.checks_first = getattr(function, MARK, Mark(TIMER))
+        self.parameters: dict[str, Form] = {}
+        self.required: list[str] = []
+        self.positional: list[str] = []
+        self.result: Form = NONE
+        self.faults: list[Fault] = []
+        self.read_signature(inspect.unwrap(function))
+        self.parser = DIGITS if catalog.has_decimals else WHOLE
+
+    def read_signature(self, function: Any) -> None:
+        def fault(name: str, text: str) -> None:
+            self.faults.append(Fault(function, name, text))
+
+        def form_of(name: str, annotation: Any) -> Form:
+            try:
+                return catalog.of_type(annotation, function, name)
+            except Faults as found:
+                self.faults += found.faults
+                return catalog.any
+
+        if not NAME.fullmatch(self.name):
+            fault("", WRONG_NAME)
+        if self.name in HOOKS and self.kind != TIMER:
+            fault("", f"only the host calls it: remove `@{self.kind}`, or give it another name")
+        if any(is_lazy(self.function) for is_lazy in (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)):
+            fault("", "it must run to its end at once: write it without `async` and `yield`")
+        parameters = [*layouts.parameters_of(function).values()]
+        if not parameters:
+            fault("", "it needs the parameter `self`")
+        for parameter in parameters[1:]:
+            name, is_typed = parameter.name, parameter.annotation is not parameter.empty
+            if parameter.kind not in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY):
+                fault(name, "arguments come by name: write each parameter out, without `*`, `**` or `/`")
+            elif not NAME.fullmatch(name):
+                fault(name, WRONG_NAME)
+            elif self.name in HOOKS and name not in HOOKS[self.name]:
+                fault(name, f"the host gives no such argument; it gives {', '.join(HOOKS[self.name]) or 'none'}")
+            elif not is_typed and self.kind != TIMER:
+                fault(name, f"it needs a type, such as `{name}: str`")
+            self.parameters[name] = form_of(name, parameter.annotation if is_typed else Any)
+            if parameter.default is parameter.empty:
+                self.required.append(name)
+            if parameter.kind is parameter.POSITIONAL_OR_KEYWORD:
+                self.positional.append(name)
+        if self.kind != TIMER:
+            self.result = form_of("", layouts.annotations_of(function).get("return", Any))
+
+    def arguments(self, data: bytes) -> dict[str, Any]:
+        """Makes the arguments of what follows the name in a call. Raises `BadCall`."""
+        try:
+            if len(data) >= LIMIT:
+                check(data)
+            text = data.decode()
+            given = parse(text, self.parser) if text else {}
+            if "\\u" in text:
+                with_decimals(given).encode()  # Fails for half a character.
+        except ValueError as wrong:
+            raise BadCall(f"{self.name}: the arguments cannot be read as JSON: {wrong}") from None
+        if type(given) is not dict:
+            raise BadCall(f"{self.name}: the arguments are {short(given)}: want a JSON object that has them by name")
+        parameters = self.parameters
+        if len(given) != len(parameters) or given.keys() != parameters.keys():
+            given = self.known(given)
+        for name, item in given.items():
+            if type(item) not in parameters[name].taken:
+                try:
+                    given[name] = parameters[name].take(item)
+                except ValueError as wrong:
+                    raise BadCall(f"{self.name}: `{name}`: {wrong}") from None
+        return given
+
+    def known(self, given: dict[str, Any]) -> dict[str, Any]:
+        """Checks the names of the arguments. A hook gets only those that it asks for."""
+        if self.name in HOOKS:
+            given = {name: item for name, item in given.items() if name in self.parameters}
+        for name in given:
+            if name not in self.parameters:
+                raise BadCall(self.unknown(name))
+        for name in self.required:
+            if name not in given:
+                raise BadCall(f"{self.name} needs the argument `{name}`, of type {self.parameters[name].name}")
+        return given
+
+    def unknown(self, name: str) -> str:
+        return f"{self.name} has no parameter {short(name)}; it has {', '.join(self.parameters) or 'none'}"
+
+    def command(self, positional: tuple[Any, ...], named: dict[str, Any]) -> bytes:
+        """The command of a timer. It is also the timer's name, so all languages must write the same bytes."""
+        if self.faults:
+            raise Faults(self.faults)
+        if len(positional) > len(self.positional):
+            raise TypeError(f"{self.name} takes {len(self.positional)} arguments by position, and the timer has {len(positional)}")
+        given = dict(zip(self.positional, positional))
+        for name, item in named.items():
+            if name not in self.parameters:
+                raise TypeError(self.unknown(name))
+            if name in given:
+                raise TypeError(f"{self.name} gets the argument `{name}` twice")
+            given[name] = item
+        members, fits = [], len(given) == len(self.parameters)
+        for name in sorted(given):
+            item = given[name]
+            if type(item) not in PLAIN or type(item) not in self.parameters[name].taken:
+                item, fits = canonical(bare(item)), False
+            members.append(b'"%b":%b' % (name.encode(), to_json(item)))
+        data = b"{%b}" % b",".join(members)
+        if not fits or len(data) >= LIMIT or b"\\u" in data:
+            # Better now than when the timer is due.
+            try:
+                self.arguments(data)
+            except BadCall as wrong:
+                raise TypeError(str(wrong)) from None
+        return b"%b %b" % (self.name.encode(), data)
+
+
+def canonical(json: Any) -> Any:
+    if type(json) is dict:
+        return {key: canonical(json[key]) for key in sorted(json)}
+    if type(json) is list:
+        return [canonical(item) for item in json]
+    return int(json) if type(json) is float and json.is_integer() and abs(json) < MAX_WHOLE else json
+
+
+def members_of(cls: type) -> dict[str, Any]:
+    return {name: member for owner in reversed(cls.__mro__) for name, member in vars(owner).items()}
+
+
+def is_marked(member: Any) -> bool:
+    return any(isinstance(getattr(each, MARK, None), Mark) for each in (member, getattr(member, "__func__", None)))
+
+
+def has_methods(cls: type) -> bool:
+    return any(map(is_marked, members_of(cls).values()))
+
+
+def timer_targets() -> Iterator[str]:
+    """The names that the author's code gives to `after`, `at` and `cancel`, as far as its text shows them."""
+    for module in names.own_modules():
+        path = module.__file__ or ""
+        if not path.endswith(".py"):
+            continue
+        with tokenize.open(path) as file:
+            calls = [node for node in ast.walk(ast.parse(file.read())) if isinstance(node, ast.Call)]
+        for call in calls:
+            place = NAMING.get(ast.unparse(call.func).removeprefix("coracle."), len(call.args))
+            for target in call.args[place : place + 1]:
+                if isinstance(target, ast.Attribute):
+                    yield target.attr
+
+
+class Methods:
+    """All methods of a class, and the types of its events."""
+
+    def __init__(self, cls: type, events: dict[str, Any]) -> None:
+        self.faults: list[Fault] = []
+        # A timer may name any method, also one that only an earlier build has set timers for.
+        self.all: list[Method] = []
+        for name, member in members_of(cls).items():
+            if type(member) is FunctionType and (is_marked(member) or not name.startswith("__") and name != "snapshot"):
+                self.all.append(Method(name, member))
+            elif is_marked(member):
+                self.faults.append(Fault(cls, name, "it must be an ordinary method, with `self`"))
+        targets = {*timer_targets(), *HOOKS}
+        self.declared = [method for method in self.all if is_marked(method.function) or method.name in targets]
+        self.faults += [fault for method in self.declared for fault in method.faults]
+        if not self.faults and all(method.kind == TIMER for method in self.declared):
+            self.faults.append(Fault(cls, "", "a machine with timers or events needs methods with `@command` or `@query`, and no `apply`"))
+        self.events: dict[str, Form] = {}
+        for topic, kind in events.items():
+            try:
+                topic_of(topic)
+                self.events[topic] = catalog.of_type(kind, cls)
+            except Faults as found:
+                self.faults += found.faults
+            except ValueError as wrong:
+                self.faults.append(Fault(cls, "", str(wrong)))
+
+
+def topic_of(topic: str) -> bytes:
+    if isinstance(topic, str):
+        data = topic.encode()
+        if 0 < len(data) <= MAX_TOPIC_BYTES and (topic.isprintable() or not CONTROL.search(data)):
+            return data
+    raise ValueError(f"{short(topic)} is no topic: want a text of 1 to {MAX_TOPIC_BYTES} bytes without control characters")

@@ -1,0 +1,46 @@
+from dataclasses import dataclass, field
+
+from coracle import Refused, command, emit, machine, query
+
+
+@dataclass
+class Entry:
+    key: str
+    value: str | None
+    version: int
+
+
+@machine(events={"key/": Entry})
+class Config:
+    """Settings that clients watch. Each change has a larger version."""
+
+    values: dict[str, Entry] = field(default_factory=dict)
+    version: int = 0
+
+    @command(checks_first=True)
+    def set(self, key: str, value: str, if_version: int | None = None) -> int:
+        """Sets a key, and tells its new version. A key that is absent has version 0."""
+        version = self.values[key].version if key in self.values else 0
+        if if_version not in (None, version):
+            raise Refused(f"{key} has version {version}")
+        self.version += 1
+        self.values[key] = Entry(key, value, self.version)
+        emit(f"key/{key}", self.values[key])
+        return self.version
+
+    @command
+    def remove(self, key: str) -> bool:
+        """Removes a key, and tells whether it was there."""
+        if self.values.pop(key, None) is None:
+            return False
+        self.version += 1
+        emit(f"key/{key}", Entry(key, None, self.version))
+        return True
+
+    @query
+    def get(self, key: str) -> Entry | None:
+        return self.values.get(key)
+
+    @query
+    def entries(self, prefix: str = "") -> list[Entry]:
+        return [self.values[key] for key in sorted(self.values) if key.startswith(prefix)]
