@@ -355,8 +355,8 @@ class Migrating(unittest.TestCase):
         spec = spec_from_file_location("page", page)
         sys.modules["page"] = module = module_from_spec(spec)
         spec.loader.exec_module(module)
-        lock = module.Lock.restore(BytesIO(b'{"held":{"door":{"owner":"ann","until":60}},"tokens":1}'))
-        self.assertEqual(lock.held, {"door": module.Holder("ann", datetime(1970, 1, 1, 0, 1, tzinfo=UTC))})
+        lock = module.Lock.restore(BytesIO(b'{"held":{"door":{"owner":"ann","token":1}},"tokens":1}'))
+        self.assertEqual(lock.held, {"door": module.Holder("ann", "1")})
         self.assertEqual(module.Lock.restore(saved(lock)), lock)
 
     def test_from_json_makes_a_value_as_a_command_outside_of_restore(self):

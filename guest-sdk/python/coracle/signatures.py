@@ -49,7 +49,8 @@ class Method:
     def __init__(self, name: str, function: FunctionType) -> None:
         self.name = name
         self.function: Callable[..., Any] = function
-        self.kind, self.checks_first = getattr(function, MARK, Mark(TIMER))
+        mark: Mark = getattr(function, MARK, Mark(TIMER))
+        self.kind, self.checks_first = mark
         self.parameters: dict[str, Form] = {}
         self.required: list[str] = []
         self.positional: list[str] = []

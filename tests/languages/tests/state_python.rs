@@ -79,15 +79,14 @@ fn the_migration_of_the_page_takes_over_from_the_template() {
     };
     let cluster = Cluster::start(1);
     cluster.coracle_ok(&["fsm", "create", "lock", &built(&project)]);
-    let claim = r#"{"lock":"door","owner":"ann","seconds":60}"#;
+    let claim = r#"acquire {"lock":"door","owner":"ann","seconds":3600}"#;
     cluster.coracle_ok(&["apply", "lock", claim]);
 
     copy("migration", &project.folder());
     cluster.coracle_ok(&["upgrade", "lock", &built(&project)]);
 
-    let holder = cluster.coracle_ok(&["query", "lock", "door"]);
-    let is_migrated = holder.starts_with(r#"{"name":"ann","until":""#) && holder.contains("+00:00");
-    assert!(is_migrated, "{holder}");
+    let holder = cluster.coracle_ok(&["query", "lock", r#"holder {"lock":"door"}"#]);
+    assert_eq!(holder.trim_end(), r#"{"name":"ann","token":"1"}"#);
 }
 
 #[test]

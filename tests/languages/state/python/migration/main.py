@@ -1,13 +1,12 @@
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 
-from coracle import machine
+from coracle import machine, query
 
 
 @dataclass
 class Holder:
     name: str
-    until: datetime
+    token: str
 
 
 def migrate(state):
@@ -15,15 +14,16 @@ def migrate(state):
     for holder in state["held"].values():
         if "owner" in holder:
             holder["name"] = holder.pop("owner")  # renamed
-            holder["until"] = datetime.fromtimestamp(holder["until"], UTC)  # retyped
+            holder["token"] = str(holder["token"])  # retyped
 
 
 @machine(migrate=migrate)
 class Lock:
     held: dict[str, Holder] = field(default_factory=dict)
 
-    def apply(self, lock: str) -> None:
-        self.held.pop(lock, None)
+    def expire(self, lock: str) -> None:
+        del self.held[lock]
 
-    def query(self, lock: str) -> Holder | None:
+    @query
+    def holder(self, lock: str) -> Holder | None:
         return self.held.get(lock)

@@ -1,0 +1,313 @@
+"""Machines with methods, called with frames as the host calls them."""
+
+import json
+import struct
+import sys
+import unittest
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from enum import Enum
+from importlib import import_module
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Literal
+from unittest.mock import patch
+
+from coracle import (
+    Refused,
+    Wait,
+    after,
+    at,
+    caller,
+    cancel,
+    command,
+    due,
+    emit,
+    host,
+    machine,
+    query,
+    timer,
+)
+
+SECOND = 10**9
+NOW = 1000 * SECOND
+
+
+class Host:
+    """Runs one machine, and keeps its timers."""
+
+    def __init__(self, test, make):
+        self.now, self.due, self.timers = NOW, 0, {}
+        interface = SimpleNamespace(due=lambda: self.due, client=lambda position: b"client %d" % position)
+        test.enterContext(patch.object(host, "methods", interface))
+        self.plugin = make()
+        self.plugin.init()
+        self.schema = json.loads(self.plugin.schema)
+        test.enterContext(patch.object(host, "environment", SimpleNamespace(time=lambda: self.now)))
+        test.addCleanup(host.running.__init__)
+
+    def apply(self, *commands, due=0):
+        self.due = due
+        commands = [each.encode() if isinstance(each, str) else each for each in commands]
+        frame = struct.pack("<I", len(commands)) + b"".join(struct.pack("<I", len(each)) + each for each in commands)
+        self.rest = self.plugin.apply(frame)
+        outcomes = [self.outcome() for _ in range(self.number(4))]
+        assert self.rest == b""
+        return outcomes
+
+    def take(self, length):
+        taken, self.rest = self.rest[:length], self.rest[length:]
+        return taken
+
+    def number(self, length):
+        return int.from_bytes(self.take(length), "little")
+
+    def text(self):
+        return self.take(self.number(4)).decode()
+
+    def outcome(self):
+        status, answer = self.number(1), self.text()
+        return status, answer, [self.effect() for _ in range(0 if status else self.number(4))]
+
+    def effect(self):
+        match self.number(1):
+            case 0:
+                return f"~ {self.text()} {self.text()}"
+            case 1:
+                time, call = self.number(8), self.text()
+                self.timers[call] = time
+                return time, call
+        self.timers.pop(call := self.text(), None)
+        return None, call
+
+    def wait(self, seconds):
+        self.now += seconds * SECOND
+        ripe = [call for call in sorted(self.timers, key=self.timers.get) if self.timers[call] <= self.now]
+        return [effect for call in ripe for effect in self.apply(call, due=self.timers.pop(call))[0][2]]
+
+    def query(self, request):
+        return self.plugin.answer(self.plugin.state, request.encode()).decode()
+
+
+class Colour(Enum):
+    RED = "red"
+
+
+@dataclass
+class Tree:
+    name: str
+    below: list["Tree"] = field(default_factory=list)
+
+
+@machine(events={"seen/": Tree})
+class Probe:
+    count: int = 0
+
+    @command
+    def add(self, n: int = 1) -> int:
+        """Adds."""
+        self.count += n
+        emit("added", n)
+        if n < 0:
+            raise Refused("negative")
+        if n == 0:
+            raise Wait("more")
+        return self.count
+
+    @command(checks_first=True)
+    def careful(self, wait: bool) -> None:
+        emit("dropped")
+        raise Wait("later") if wait else Refused("no")
+
+    @command
+    def who(self) -> tuple[str | None, float | None]:
+        return caller(), due()
+
+    @command
+    def plant(self, tree: Tree, colour: Colour, size: Literal["s", "m"], data: dict[str, bytes]) -> bytes:
+        return data[tree.name]
+
+    @command
+    def plan(self, seconds: float) -> None:
+        after(seconds, self.ring, "é\n", {"z": 2.0, "a": 0.5})
+        after(timedelta(milliseconds=1), self.who)
+        at(datetime(1970, 1, 2, tzinfo=UTC), self.add, n=3)
+        cancel(self.ring, amounts={"a": 0.5, "z": 2}, text="é\n")
+
+    @command
+    def wrong(self, case: int) -> None:
+        [
+            lambda: after(1, self.add, "one"),
+            lambda: after(1, self.add, 1, 2),
+            lambda: after(1, self.add, 1, n=2),
+            lambda: after(1, self.add, m=2),
+            lambda: cancel(self.ring),
+            lambda: after(1, self.total),
+            lambda: after(float("nan"), self.add),
+            lambda: emit("a\nb"),
+            lambda: emit("é" * 129),
+        ][case]()
+
+    @query
+    def total(self, loud: bool = False) -> str:
+        if loud:
+            emit("loud")
+        return str(self.count)
+
+    def ring(self, text: str, amounts: dict[str, float]) -> None:
+        emit("ring", text)
+
+    def on_members(self, voters: list[int]) -> None:
+        emit("voters", voters)
+
+    def helper(self, *anything): ...
+
+
+PROBE = sys.modules[__name__].Machine.__wrapped__
+
+
+class Calls(unittest.TestCase):
+    def setUp(self):
+        self.host = Host(self, PROBE)
+
+    def test_results_are_json(self):
+        plant = 'plant {"tree":{"name":"a"},\n"colour":"red","size":"s","data":{"a":"AA=="}}'
+        self.assertEqual(
+            self.host.apply("add", "who", plant),
+            [(0, "1", ["~ added 1"]), (0, '["client 1",null]', []), (0, '"AA=="', [])],
+        )
+        self.assertEqual(self.host.query("total"), '"1"')
+
+    def test_a_frame_ends_with_what_must_be_undone(self):
+        self.assertEqual(self.host.apply('add {"n":-1}', "add"), [(129, "negative", [])])
+        self.assertEqual(self.host.apply('add {"n":0}', "add"), [(130, "more", [])])
+
+    def test_a_frame_goes_on_after_a_method_that_checks_first(self):
+        outcomes = self.host.apply('careful {"wait":true}', 'careful {"wait":false}', "add")
+        self.assertEqual(outcomes, [(2, "later", []), (1, "no", []), (0, "1", ["~ added 1"])])
+
+    def test_bad_calls_say_why(self):
+        for call, reason in [
+            ("total", "there is no command 'total'; the machine has add, careful,"),
+            ("ring", "there is no command 'ring'"),
+            (b"\xff", "there is no command"),
+            ('add {"m":1}', "add has no parameter 'm'; it has n"),
+            ('add {"n":true}', "add: `n`: True is not of type int"),
+            ("careful", "careful needs the argument `wait`, of type bool"),
+            ("add [1]", "want a JSON object"),
+            ("add {", "cannot be read as JSON"),
+            (r'add {"n":"\ud800"}', "cannot be read as JSON"),
+            ("add " + "[" * 10000, "nested 128 deep"),
+        ]:
+            with self.subTest(call[:20]):
+                (status, answer, _), (following, _, _) = self.host.apply(call, "who")
+                self.assertEqual((status, following), (3, 0))
+                self.assertIn(reason, answer)
+        with self.assertRaisesRegex(Refused, "there is no query 'add'; the machine has total"):
+            self.host.query("add")
+
+    def test_timers_have_one_spelling(self):
+        ring = r'ring {"amounts":{"a":0.5,"z":2},"text":"é\n"}'
+        effects = [(NOW + SECOND // 10, ring), (NOW + 10**6, "who {}"), (86400 * SECOND, 'add {"n":3}'), (None, ring)]
+        self.assertEqual(self.host.apply('plan {"seconds":0.1}'), [(0, "null", effects)])
+        self.assertEqual(self.host.apply(ring, due=1), [(0, "null", [r'~ ring "é\n"'])])
+
+    def test_times_stay_within_the_clock(self):
+        for seconds, time in ("-5", NOW), ("1e30", 2**64 - 1):
+            self.assertEqual(self.host.apply(f'plan {{"seconds":{seconds}}}')[0][2][0][0], time)
+
+    def test_timers_know_their_time_and_reach_hooks(self):
+        self.assertEqual(self.host.apply("who", due=NOW)[0][1], '["client 0",1000.0]')
+        members = 'on_members {"index":1,"learners":[],"voters":[1,2],"witnesses":[]}'
+        self.assertEqual(self.host.apply(members, due=1), [(0, "null", ["~ voters [1,2]"])])
+        self.assertEqual(self.host.apply("total", due=1)[0][0], 3)
+
+    def test_wrong_effects_are_bugs(self):
+        reasons = "not of type int", "by position", "twice", "no parameter", "needs the argument", "no query", "NaN", "no topic", "no topic"
+        for case, reason in enumerate(reasons):
+            with self.subTest(case), self.assertRaisesRegex((TypeError, ValueError), reason):
+                self.host.apply(f'wrong {{"case":{case}}}')
+        with self.assertRaisesRegex(RuntimeError, "not in a query"):
+            self.host.query('total {"loud":true}')
+
+    def test_the_schema_follows_the_types(self):
+        methods = {method["name"]: method for method in self.host.schema["methods"]}
+        integer, string = {"type": "integer"}, {"type": "string"}
+        add = {"name": "add", "kind": "command", "doc": "Adds.", "result": integer}
+        self.assertEqual(methods["add"], add | {"params": [{"name": "n", "type": integer, "optional": True}]})
+        self.assertEqual([name for name in methods if methods[name]["kind"] == "timer"], ["ring", "on_members"])
+        self.assertIs(methods["careful"]["checks_first"], True)
+        self.assertEqual(methods["who"]["result"]["prefixItems"][0], {"anyOf": [string, {"type": "null"}]})
+        properties = {"name": string, "below": {"type": "array", "items": {}}}
+        tree = {"type": "object", "title": "Tree", "properties": properties, "required": ["name"]}
+        self.assertEqual(
+            [parameter["type"] for parameter in methods["plant"]["params"]],
+            [
+                tree,
+                string | {"enum": ["red"], "title": "Colour"},
+                string | {"enum": ["s", "m"]},
+                {"type": "object", "additionalProperties": string},
+            ],
+        )
+        self.assertEqual(self.host.schema["events"], [{"topic": "seen/", "type": tree}])
+
+
+class Building(unittest.TestCase):
+    def test_methods_can_be_called_in_a_test(self):
+        self.assertEqual(Probe().add(2), 2)
+
+    def test_a_build_that_has_missed_the_methods_says_so(self):
+        with self.assertRaisesRegex(TypeError, "the build has not seen them"):
+            PROBE()
+
+    def test_mistakes_are_found_when_a_machine_is_defined(self):
+        async def lazy(self): ...
+
+        for members, reason in [
+            ({"a": command(lambda self, job: None)}, "it needs a type"),
+            ({"a": command(lambda self, *jobs: None)}, "arguments come by name"),
+            ({"a": command(lazy)}, "without `async`"),
+            ({"a": staticmethod(command(lambda: None))}, "an ordinary method"),
+            ({"é": query(lambda self: None)}, "all ASCII"),
+            ({"on_start": command(lambda self: None)}, "only the host calls it"),
+            ({"on_start": timer(lambda self, now: None)}, "no such argument"),
+            ({"a": timer(lambda self: None)}, "needs methods with `@command`"),
+        ]:
+            with self.subTest(reason), self.assertRaisesRegex(TypeError, reason):
+                machine(type("Wrong", (), {"__module__": __name__} | members))
+
+
+class Templates(unittest.TestCase):
+    def follow(self, name):
+        node = Host(self, import_module(f"templates.{name}").Machine.__wrapped__)
+        script = (Path(__file__).parent.parent / "scripts" / f"{name}.txt").read_text()
+        for step in script.replace("\n  ", "\t").splitlines():
+            line, *expected = step.split("\t")
+            verb, _, rest = line.partition(" ")
+            answers, effects = [], []
+            if verb == "apply":
+                ((status, answer, effects),) = node.apply(rest)
+                answers = [f"{'=!?'[status]} {answer}"]
+            elif verb == "query":
+                answers = [f"= {node.query(rest)}"]
+            elif verb == "wait":
+                effects = node.wait(int(rest))
+            has_events = any(each.startswith("~") for each in expected)
+            self.assertEqual(answers + [each for each in effects if has_events and isinstance(each, str)], expected, line)
+
+    def test_queue(self):
+        self.follow("queue")
+
+    def test_lock(self):
+        self.follow("lock")
+
+    def test_config(self):
+        self.follow("config")
+
+    def test_the_short_queue_gives_a_late_job_out_again(self):
+        node = Host(self, import_module("examples.short_queue").Machine.__wrapped__)
+        self.assertEqual(node.apply('push {"job":"a"}', "take")[1][1], '[1,"a"]')
+        self.assertEqual(node.wait(30), ['~ ready "a"'])
+        outcomes = node.apply('done {"ticket":1}', "take", 'done {"ticket":2}')
+        self.assertEqual([answer for _, answer, _ in outcomes], ["too late", '[2,"a"]', "null"])
+        self.assertEqual(node.timers, {})
