@@ -1,11 +1,12 @@
 // Makes a component of main.js or main.ts: node build.js CONTRACT.wit OUTPUT.wasm
 
-import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { SourceMap } from "node:module";
-import { extname, relative } from "node:path";
+import { extname, relative, resolve } from "node:path";
 import { componentize } from "componentize-qjs";
 import { build } from "esbuild";
-import { announced, revealed, withoutAsyncCycles } from "./coracle/rewrite.js";
+import { OTHER_KIND } from "./coracle/kind.js";
+import { announced, docsOf, revealed, withoutAsyncCycles } from "./coracle/rewrite.js";
 
 const [contract, output] = process.argv.slice(2);
 
@@ -16,6 +17,17 @@ const ENTRY = `
   export const machine = start(Machine, name, version);
 `;
 
+const entryWithMethods = (docs) => `
+  import { index, time } from "coracle:fsm/environment@0.1.0";
+  import { client, declare, due } from "coracle:fsm/methods@0.1.0";
+  import { start } from "./coracle.js";
+  import { dispatcher } from "./coracle/dispatch.js";
+  import Machine from "./main";
+  import { name, version } from "./package.json";
+  const host = { client, declare, due, index, time };
+  export const machine = start(Machine, name, version, (...it) => dispatcher(...it, host, ${JSON.stringify(docs)}));
+`;
+
 /** Files that are not the author's. */
 const NOT_AUTHORS = /^coracle(\.js$|[/\\])|node_modules/;
 
@@ -23,7 +35,7 @@ const NOT_AUTHORS = /^coracle(\.js$|[/\\])|node_modules/;
 let places = [];
 
 try {
-  writeFileSync(output, await component(await bundle()));
+  writeFileSync(output, await plugin());
 } catch (error) {
   // esbuild has already said what is wrong.
   const declarations = /these declarations cannot be used:[^]*?(?=\s*\(end\))/.exec(error.message)?.[0];
@@ -31,15 +43,30 @@ try {
   process.exitCode = 1;
 }
 
+/** Whether a machine has methods is certain only once its code runs. By then the imports are fixed, so begin with a guess. */
+async function plugin() {
+  const main = ["main.ts", "main.js"].find(existsSync);
+  const source = main ? readFileSync(main, "utf8") : "";
+  const made = async (hasMethods) => component(await bundle(hasMethods, source), hasMethods);
+  const guess = /\bstatic\s+(?:readonly\s+)?(?:commands|queries|timers)\b/.test(source);
+  try {
+    return await made(guess);
+  } catch (error) {
+    if (!error.message.includes(OTHER_KIND)) throw error;
+    return made(!guess);
+  }
+}
+
 /** All code of the machine in one text. */
-async function bundle() {
+async function bundle(hasMethods, source) {
   const { outputFiles } = await build({
-    stdin: { contents: ENTRY, resolveDir: "." },
+    stdin: { contents: hasMethods ? entryWithMethods(docsOf(source)) : ENTRY, resolveDir: "." },
     bundle: true,
     format: "esm",
     logLevel: "warning",
     outfile: "machine.js",
     plugins: [
+      ...(hasMethods ? [{ name: "caller", setup: askByPosition }] : []),
       { name: "contract", setup: keepImports },
       { name: "classes", setup: announce },
     ],
@@ -59,6 +86,11 @@ async function bundle() {
 /** What the host gives stays an import, and only if it is used: who imports `caller` gets commands one by one. */
 function keepImports({ onResolve }) {
   onResolve({ filter: /^(coracle|wasi):/ }, ({ path }) => ({ path, external: true, sideEffects: false }));
+}
+
+/** A machine with methods learns who calls from the interface `methods`, and keeps its batches. */
+function askByPosition({ onResolve }) {
+  onResolve({ filter: /^coracle:fsm\/caller@/ }, () => ({ path: resolve("coracle/effects.js") }));
 }
 
 /** Lets each of the author's files tell the SDK its classes. */
@@ -90,9 +122,11 @@ function placed(message) {
   });
 }
 
-async function component(code) {
+async function component(code, hasMethods) {
   let wit = readFileSync(contract, "utf8");
   if (!code.includes("coracle:fsm/caller")) wit = wit.replace("import caller;", "");
+  // Who imports this runs only on newer nodes.
+  if (!hasMethods) wit = wit.replace("import methods;", "");
   // A bug ends a call by `exit`. An exception would do so too, but not without many words about the inside of QuickJS.
   wit = wit.replace("world plugin {", "world plugin {\n  import wasi:cli/exit@0.2.12;");
   wit += "package wasi:cli@0.2.12 { interface exit { exit: func(status: result); } }";

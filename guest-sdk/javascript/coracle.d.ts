@@ -1,10 +1,13 @@
 // A machine is the class that main.js or main.ts exports by `export default`:
 //
 // - Its fields are the state: plain data, Date, BigInt, Uint8Array, Map, Set and instances of your classes, at any depth.
-// - `apply(command)` may change them, `query(query)` only looks. What they return is the answer. They may be async, but
-//   cannot wait for anything outside of the call.
-// - `static command` and `static query` say what these two want. Without them it is whatever the text means in JSON, or
-//   else the text.
+// - `static commands`, `static queries` and `static timers` name its methods, each with a `Method`. Commands may change
+//   the state, queries only look, and timers are commands that no client can call. A method gets one object of named
+//   arguments, and what it returns is sent as JSON. It may be async, but cannot wait for anything outside of the call.
+// - The host calls `onStart()` after the creation, an upgrade and a restore, and `onMembers(members)` with the `Members`
+//   at first and after each change. Both are optional, and need no declaration.
+// - In place of named methods it may have `apply(command)` and `query(query)`. `static command` and `static query` say
+//   what these two want. Without them it is whatever the text means in JSON, or else the text.
 //
 //   | type                              | takes                                                          |
 //   |-----------------------------------|----------------------------------------------------------------|
@@ -15,6 +18,9 @@
 //   | [T], Set, SetOf(T)                | a list                                                         |
 //   | Map, MapOf(K, T)                  | an object, or a list of [key, value]                           |
 //   | { name: T, "age?": T, "...": T }  | an object; ? marks an optional field, ... stands for all others |
+//   | nullable(T)                       | that, or null                                                  |
+//   | tuple(A, B)                       | a list of just these (not in `fieldTypes`)                     |
+//   | oneOf("s", "m")                   | one of these strings or numbers (not in `fieldTypes`)          |
 //   | a class                           | an object with its `static fieldTypes`, or what its hook loads |
 //   | Object                            | anything                                                       |
 //   | a Standard Schema, such as zod's  | what it takes; `apply` gets its output (not in `fieldTypes`)   |
@@ -22,6 +28,7 @@
 //
 // More static fields, all optional:
 //
+// - `events = { ready: String, "key/": Entry }`: tells clients the types of events, by topic or its beginning.
 // - `allowUnknownFields = true`: a command with a field that its type does not have is not malformed.
 // - `fieldTypes = { due: Date }`: reads the bare forms that another language has saved. In any class.
 // - `formerFields = { old: "new", gone: null, euros: (euros) => ({ cents: euros * 100 }) }`: renames, drops and converts
@@ -36,10 +43,54 @@
 // the node's log. Who wants another form for the state adds `snapshot()`, which yields strings or bytes, and
 // `restore(chunks)`, which gets the bytes.
 
-/** Refuses a command or query. The client gets the message, and what has changed until then stays changed. */
+/** What `static commands`, `static queries` and `static timers` say of one method. */
+export interface Method {
+  /** Its arguments, such as `{ job: String, "tries?": Integer }`, or a schema of an object. None if it is left out. */
+  takes?: object;
+  /** Tells clients the type of its result; nothing checks it. An object in a top-level `const Job` gets that name. */
+  gives?: unknown;
+  /** It changes nothing before it refuses or waits. Then nothing has to be undone, which is faster. */
+  checksFirst?: boolean;
+  /** For people. The default is the method's doc comment in the main file. */
+  doc?: string;
+}
+
+/** What `onMembers` gets: the ids of the nodes that have the machine, as of this log index. */
+export interface Members {
+  index: number;
+  voters: number[];
+  learners: number[];
+  witnesses: number[];
+}
+
+/**
+ * Refuses a command or query. The client gets the message. What a named method has done until then is undone; what
+ * `apply` has changed stays changed.
+ */
 export class Refusal extends Error {
   constructor(message: string);
 }
+
+/** Says "not yet". The command is undone, and a client that waits tries it again after an event on the topic. */
+export class Wait extends Error {
+  constructor(topic: string);
+  readonly topic: string;
+}
+
+/** Tells those who watch or wait for the topic, if the command succeeds. A topic is 1 to 256 bytes of printable text. */
+export function emit(topic: string, data?: unknown): void;
+
+/** Calls a timer or command so many seconds from now. A timer with the same method and arguments is moved. */
+export function after(seconds: number, method: string, args?: object): void;
+
+/** The same at a time: a Date, or milliseconds as from `Date.now()`. */
+export function at(time: Date | number, method: string, args?: object): void;
+
+/** Removes the timer with this method and these arguments, if there is one. */
+export function cancel(method: string, args?: object): void;
+
+/** The time that the running timer was set for. Undefined if a client calls. */
+export function due(): Date | undefined;
 
 /** Wants a whole number up to 2^53. */
 export function Integer(value: unknown): value is number;
@@ -49,6 +100,15 @@ export function SetOf<const T>(item: T): Collection<Set<Wanted<T>>>;
 
 /** Wants a Map with such keys and values. */
 export function MapOf<const K, const T>(key: K, item: T): Collection<Map<Wanted<K>, Wanted<T>>>;
+
+/** Wants a list of just these items. */
+export function tuple<const T extends unknown[]>(...items: T): Collection<{ -readonly [At in keyof T]: Wanted<T[At]> }>;
+
+/** Wants that, or null. */
+export function nullable<const T>(type: T): Collection<Wanted<T> | null>;
+
+/** Wants one of these values. */
+export function oneOf<const T extends (string | number)[]>(...values: T): Collection<T[number]>;
 
 export interface Collection<Value> {
   readonly "~wanted": Value;
@@ -67,10 +127,10 @@ export function index(): number;
 /** A setting that was given when the machine was created. */
 export function config(name: string): string | undefined;
 
-/** The name of the caller's access token. With it a machine gets its commands one by one, which takes longer. */
+/** The name of the caller's access token. With it `apply` gets its commands one by one, which takes longer. */
 export function caller(): string | undefined;
 
-/** What `apply` gets: `apply({ name }: Wanted<typeof Register.command>)`. */
+/** The values of a declared type: `push({ job }: Wanted<typeof Queue.commands.push.takes>)`. */
 export type Wanted<T> =
   T extends StringConstructor ? string
   : T extends NumberConstructor ? number

@@ -6,16 +6,21 @@ import { write } from "coracle:fsm/log@0.1.0";
 import { exit } from "wasi:cli/exit@0.2.12";
 import { answerWriter } from "./coracle/answers.js";
 import { Misfit } from "./coracle/bare.js";
+import { SHORT, asciiBytes, encoded, fromUtf8, isAscii, number, toBytes, toLetters, toText } from "./coracle/bytes.js";
 import { Classes, Root } from "./coracle/classes.js";
 import { COMMAND_FUEL, Collector } from "./coracle/collector.js";
 import { textReader } from "./coracle/commands.js";
+import { Refusal } from "./coracle/endings.js";
+import { OTHER_KIND, hasMethods } from "./coracle/kind.js";
 import { load } from "./coracle/load.js";
 import { StateError } from "./coracle/places.js";
 import { Eventual, drain, enqueue, isAsync, settled, takeOver } from "./coracle/promise.js";
 import { save } from "./coracle/save.js";
 
 export { Foreign } from "./coracle/bare.js";
-export { Integer, MapOf, SetOf } from "./coracle/types.js";
+export { after, at, cancel, due, emit } from "./coracle/effects.js";
+export { Refusal, Wait } from "./coracle/endings.js";
+export { Integer, MapOf, SetOf, nullable, oneOf, tuple } from "./coracle/types.js";
 
 /** Most bytes or letters that cross to the host at a time. */
 const CHUNK = 65_536;
@@ -23,16 +28,6 @@ const CHUNK = 65_536;
 const TOO_LARGE =
   "the state is too large to collect cycles of garbage in one command. If the machine makes any and its memory grows, " +
   "raise the limit command_fuel, and declare it in `static commandFuel`";
-
-export class Refusal extends Error {
-  constructor(message) {
-    // A refusal is an ordinary answer, and its stack trace would cost more than the whole command.
-    const limit = Error.stackTraceLimit;
-    Error.stackTraceLimit = 0;
-    super(message);
-    Error.stackTraceLimit = limit;
-  }
-}
 
 export const index = () => Number(environment.index());
 
@@ -42,12 +37,14 @@ export const caller = () => optionalText(client());
 
 const optionalText = (bytes) => (bytes === null ? undefined : toText(bytes));
 
-/** Makes what the host calls out of an author's class. */
-export function start(Machine, name, version) {
+/** Makes what the host calls out of an author's class. Only a build for methods gives `dispatcher`, which calls them. */
+export function start(Machine, name, version, dispatcher) {
+  if (hasMethods(Machine) !== Boolean(dispatcher)) throw new TypeError(OTHER_KIND);
   const faults = [];
   const classes = new Classes(Machine, faults);
   const readCommand = reader(Machine, "command", classes);
   const readQuery = reader(Machine, "query", classes);
+  const methods = dispatcher?.(Machine, classes);
   if (faults.length > 0) throw new TypeError(["these declarations cannot be used:", ...faults, "(end)"].join("\n  "));
   const toAnswer = answerer(answerWriter(classes));
   const collector = new Collector(__cqjs, Machine.commandFuel ?? COMMAND_FUEL, () => console.warn(TOO_LARGE));
@@ -61,7 +58,7 @@ export function start(Machine, name, version) {
     root = new Root(machine, classes);
   };
 
-  return {
+  const plain = {
     describe: () => ({ name: toBytes(name), version: toBytes(version) }),
 
     init: guarded(() => {
@@ -111,6 +108,23 @@ export function start(Machine, name, version) {
       if (machine.restore) settled(machine.restore(chunks(source)));
       else load(root, allText(source));
       collector.look();
+    }),
+  };
+  if (!methods) return plain;
+
+  return {
+    ...plain,
+
+    describe() {
+      methods.declare();
+      return plain.describe();
+    },
+
+    apply: guarded((frame) => methods.apply(machine, frame, collector)),
+
+    query: guarded((query) => {
+      collector.query();
+      return methods.query(machine, query);
     }),
   };
 }
@@ -165,22 +179,6 @@ const answerer = (toJson) => (outcome) => {
   return value instanceof Uint8Array ? value : toJson(value);
 };
 
-/** A number as it stands in the host's frames. */
-const number = (n) => String.fromCharCode(n & 255, (n >> 8) & 255, (n >> 16) & 255, n >>> 24);
-
-const SHORT = Array.from({ length: 128 }, (_, n) => number(n));
-
-/** A reply that is not all ASCII. The length of an answer may be the reason. */
-function encoded(reply) {
-  for (let i = 1; i < reply.length; i += 3) {
-    const answer = reply[i + 2];
-    if (typeof answer === "string" && asciiBytes(answer)) continue;
-    reply[i + 2] = toLetters(answer);
-    reply[i + 1] = number(reply[i + 2].length);
-  }
-  return fromLetters(reply.join(""));
-}
-
 // ---- State
 
 function* chunks(source) {
@@ -203,45 +201,6 @@ function* pieces(parts) {
       at = end;
     }
   }
-}
-
-// ---- Text and bytes. QuickJS is fast only between bytes, base64, and strings of letters up to 255: one for each byte.
-
-const fromLetters = (letters) => Uint8Array.fromBase64(btoa(letters));
-
-const utf8Letters = (text) => unescape(encodeURIComponent(text.toWellFormed()));
-
-const toLetters = (answer) => (typeof answer === "string" ? utf8Letters(answer) : atob(answer.toBase64()));
-
-/** Throws a URIError if it is not UTF-8. */
-const fromUtf8 = (letters) => decodeURIComponent(escape(letters));
-
-const toBytes = (text) => asciiBytes(text) ?? fromLetters(toLetters(text));
-
-const toText = (bytes) => (isAscii(bytes) ? toLetters(bytes) : fromUtf8(toLetters(bytes)));
-
-/** The bytes of a text if it is ASCII. */
-function asciiBytes(text) {
-  try {
-    const bytes = fromLetters(text);
-    if (isAscii(bytes)) return bytes;
-  } catch {
-    // It has letters beyond 255.
-  }
-}
-
-function isAscii(bytes) {
-  // A step of a loop costs as much as eight of these.
-  const words = new Int32Array(bytes.buffer, 0, bytes.length >> 2);
-  let all = 0;
-  let at = words.length;
-  while (at >= 8) {
-    all |= words[--at] | words[--at] | words[--at] | words[--at];
-    all |= words[--at] | words[--at] | words[--at] | words[--at];
-  }
-  while (at > 0) all |= words[--at];
-  for (at = bytes.length & ~3; at < bytes.length; at++) all |= bytes[at];
-  return (all & 0x80808080) === 0;
 }
 
 // ---- What authors and packages expect to find

@@ -1,5 +1,6 @@
 // The author's classes: their names in a state, their fields, and instances that no constructor has run for.
 
+import { isPlain } from "./bare.js";
 import { BASES, CONTENTS } from "./bases.js";
 import { OTHERS, guessed, isClass, typeOf } from "./types.js";
 
@@ -13,6 +14,9 @@ const found = [];
 /** @type {Map<Function, Record<string, Accessor>>} */
 const revealed = new Map();
 
+/** @type {WeakMap<object, string>} The names of top-level objects such as `const Job = { id: Integer }`. */
+export const titles = new WeakMap();
+
 /** What the code calls that `rewrite.js` has added to the author's. */
 const build = {
   /** While it is set, constructors and first values of revealed classes do nothing. */
@@ -22,6 +26,7 @@ const build = {
   found(file, values) {
     for (const [name, value] of Object.entries(values)) {
       if (typeof value === "function" || typeof value === "symbol") found.push({ name, file, value });
+      if (/^[A-Z]/.test(name) && isPlain(value)) titles.set(/** @type {object} */ (value), name);
     }
   },
 

@@ -92,8 +92,10 @@ export class Collector {
     const wasDue = before >= this.#pause;
     const fits = this.#cost <= this.budget && this.#estimate * LOOK <= this.budget;
     // A second call for one entry: its group has failed. If commands have become that heavy, the heap may grow fast.
-    if (step === 0 && !this.#areAlone && fits && !wasDue) this.#pause = 0;
-    this.#areAlone ||= step === 0;
+    // Several commands in such a call are those behind a refusal that was undone.
+    const isRepeated = step === 0 && commands === 1;
+    if (isRepeated && !this.#areAlone && fits && !wasDue) this.#pause = 0;
+    this.#areAlone ||= isRepeated;
     if (this.#units < this.#pause) return;
 
     if (commands >= GROUP) this.#step();

@@ -1,4 +1,4 @@
-// Makes the value that `apply` or `query` wants out of a text.
+// Makes the value that a method, `apply` or `query` wants out of a text.
 
 import { Misfit, define, hasUnsafe, isPlain, parseExact, tooLarge } from "./bare.js";
 import { validated } from "./schema.js";
@@ -58,6 +58,33 @@ export function textReader(Machine, which, classes) {
   };
 }
 
+/**
+ * @param {Type | undefined} type What a method takes.
+ * @param {string} where
+ * @param {boolean} isOpen The author allows unknown fields.
+ * @param {Classes} classes
+ * @returns {(text: string) => unknown} Throws a Misfit.
+ */
+export function argumentsReader(type, where, isOpen, classes) {
+  const usual = new Compiler(classes, where, isOpen, false);
+  const read = usual.reader(type);
+  const readExact = new Compiler(classes, where, isOpen, true).reader(type);
+  const { takesLarge } = usual;
+
+  return (text) => {
+    let value;
+    try {
+      if (text.length < LONG || !isCutOff(text)) value = JSON.parse(text);
+    } catch {
+      // It is told below.
+    }
+    if (typeof value !== "object" || value === null || (text[0] !== "{" && Array.isArray(value))) {
+      throw new Misfit("the arguments are no JSON object", true);
+    }
+    return takesLarge && hasUnsafe(value) ? readExact(parseExact(text)) : read(value);
+  };
+}
+
 /** @type {(step: string, read: Read, bare: unknown) => unknown} */
 function within(step, read, bare) {
   try {
@@ -99,6 +126,11 @@ class Compiler {
     if (type?.kind === "map") return this.#map(type);
     if (type?.kind === "shape") return this.#shape(type);
     if (type?.kind === "class") return this.#class(type.declared);
+    if (type?.kind === "tuple") return this.#tuple(type);
+    if (type?.kind === "nullable") {
+      const read = this.reader(type.parts?.[0]);
+      return (bare) => (bare === null ? null : read(bare));
+    }
     this.takesLarge ||= !NO_LARGE.includes(type?.declared);
     const { isOpen } = this;
     if (type?.kind === "schema") return (bare) => validated(type.declared, bare, isOpen);
@@ -115,6 +147,15 @@ class Compiler {
       if (!Array.isArray(bare)) throw new Misfit("want a list");
       const items = holds && bare.every(holds) ? bare : bare.map(read);
       return type.kind === "set" ? new Set(items) : items;
+    };
+  }
+
+  /** @type {(type: Type) => Read} */
+  #tuple({ want, parts = [] }) {
+    const readers = parts.map((part) => this.reader(part));
+    return (bare) => {
+      if (!Array.isArray(bare) || bare.length !== readers.length) throw new Misfit(`want ${want}`);
+      return readers.map((read, at) => within(String(at), read, bare[at]));
     };
   }
 

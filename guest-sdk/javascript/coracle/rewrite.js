@@ -25,6 +25,21 @@ export function announced(source, file) {
   return names.length > 0 ? `${source}\n;coracleBuild.found(${JSON.stringify(file)}, { ${values.join(", ")} });\n` : source;
 }
 
+/**
+ * The doc comments of the methods of a file's default class, up to their first tag.
+ * @param {string} source
+ * @returns {Record<string, string>}
+ */
+export function docsOf(source) {
+  const name = /^export default (?!class\b)(\w+)/m.exec(source)?.[1];
+  const head = name ? `(?:export )?class ${name}` : "export default class";
+  const body = new RegExp(`^${head}\\b[^]*?^\\}`, "m").exec(source)?.[0] ?? "";
+  const comments = body.matchAll(/\/\*\*((?:(?!\*\/)[^])*)\*\/\s*(?:public\s+)?(?:async\s+)?(\w+)\s*\(/g);
+  /** @type {(comment: string) => string} */
+  const text = (comment) => comment.replace(/\s*\n\s*\*?\s*/g, " ").split(/(?:^|\s)@\w/)[0].trim();
+  return Object.fromEntries(Array.from(comments, ([, comment, method]) => [method, text(comment)]));
+}
+
 /** A class at the top level, as esbuild prints it. */
 const CLASS = /^((?:var \S+ = )?class\b.*\{)\n((?:(?: .*)?\n)*?)(?=\})/gm;
 const PRIVATE = /^ {2}(?:async |get |set |\*)*#/m;

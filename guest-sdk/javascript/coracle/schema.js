@@ -15,6 +15,9 @@ function validate(schema, input) {
   return result instanceof Eventual ? Eventual.settled(result) : result;
 }
 
+/** @type {(schema: unknown) => boolean} */
+export const takesAbsence = (schema) => !validate(schema, undefined).issues;
+
 /**
  * What a schema makes of a value. Throws a Misfit if it objects, rounds, or leaves a field out without looking at it.
  * @param {any} schema

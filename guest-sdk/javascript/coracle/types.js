@@ -1,17 +1,19 @@
-// What an author declares in `static command`, `static query` and `static fieldTypes`.
+// What an author declares in `takes`, `gives`, `static command`, `static query` and `static fieldTypes`.
 
 import { Misfit, fromBase64, isPlain, parseExact, toBigInt, toDate, tooLarge } from "./bare.js";
 
 /**
  * A declaration, taken apart. Where any value will do, there is none.
  * @typedef {object} Type
- * @property {"value" | "check" | "schema" | "list" | "set" | "map" | "shape" | "class"} kind
+ * @property {"value" | "check" | "schema" | "list" | "set" | "map" | "shape" | "class" | "tuple" | "nullable"} kind
  * @property {string} want What is wanted, in words.
  * @property {(value: any) => boolean} holds Whether a value is of the type, whatever its parts are.
  * @property {any} [declared] What the author has written.
  * @property {(bare: any) => unknown} [convert] Makes a value of a bare form that it does not hold, or throws a Misfit.
  * @property {Type} [key] Of a map.
  * @property {Type} [item] Of a list, a set or a map, and of the other fields of an open shape.
+ * @property {(Type | undefined)[]} [parts] Of a tuple, and the one of a nullable.
+ * @property {unknown[]} [values] All that a check takes, if they are known.
  * @property {Map<string, { type?: Type, isOptional: boolean }>} [fields] Of a shape.
  * @property {boolean} [isOpen] A shape that takes other fields.
  * @property {boolean} [isGuess] It is not declared, but follows from a first value. What does not fit stays as it is.
@@ -39,6 +41,23 @@ export const SetOf = (item) => new Collection(item);
 
 /** @type {(key: unknown, item: unknown) => object} */
 export const MapOf = (key, item) => new Collection(item, key);
+
+class Compound {
+  /** @param {"tuple" | "nullable" | "oneOf"} kind @param {unknown[]} parts */
+  constructor(kind, parts) {
+    this.kind = kind;
+    this.parts = parts;
+  }
+}
+
+/** @type {(...items: unknown[]) => object} */
+export const tuple = (...items) => new Compound("tuple", items);
+
+/** @type {(type: unknown) => object} */
+export const nullable = (type) => new Compound("nullable", [type]);
+
+/** @type {(...values: unknown[]) => object} */
+export const oneOf = (...values) => new Compound("oneOf", values);
 
 /** @type {(Class: Function) => (value: any) => boolean} */
 const isExactly = (Class) => (value) =>
@@ -117,6 +136,19 @@ export function typeOf(declared, where, context, outer = []) {
     if (context.isState) return fault("is a schema or a function, which only a command can have: name a type, or Object");
     return { kind: isSchema ? "schema" : "check", declared, want: declared.name, holds: isSchema ? () => false : declared };
   }
+  if (declared instanceof Compound) {
+    const { kind, parts } = declared;
+    // A state may have null anywhere.
+    if (context.isState) return kind === "nullable" ? inner(parts[0], "") : fault(`is a ${kind}, which only a command can have`);
+    if (kind === "oneOf") {
+      const isSound = parts.length > 0 && parts.every((it) => typeof it === "string" || Number.isFinite(it));
+      if (!isSound) return fault("is a oneOf, which wants one or more strings or numbers");
+      const want = parts.map((it) => JSON.stringify(it)).join(" or ");
+      return { kind: "check", want, holds: (value) => parts.includes(value), values: parts };
+    }
+    const types = parts.map((part, at) => inner(part, kind === "tuple" ? `[${at}]` : ""));
+    return { kind, want: `a list of ${parts.length}`, holds: () => false, parts: types };
+  }
   if (declared instanceof Collection) {
     const item = inner(declared.item, "[]");
     return declared.key.length > 0 ? { ...MAP, key: inner(declared.key[0], "[key]"), item } : { ...SET, item };
@@ -134,6 +166,7 @@ export function typeOf(declared, where, context, outer = []) {
   const required = [...fields.keys()].filter((name) => !fields.get(name)?.isOptional);
   return {
     kind: "shape",
+    declared,
     want: `{${[...fields.keys()].join(", ")}}`,
     holds: (value) =>
       isPlain(value) &&

@@ -1,29 +1,50 @@
-import { Integer, Refusal, type Wanted } from "./coracle.js";
+import { after, cancel, emit, Integer, nullable, Refusal, Wait, type Wanted } from "./coracle.js";
 
-/**
- * Locks that end by themselves. Who takes one gets a token, larger than any before, to show to whatever the lock
- * protects. Zero seconds give it back.
- */
+const Holder = { owner: String, token: Integer };
+
+/** Locks with leases. Each new holder gets a larger token, to show to whatever the lock protects. */
 export default class Lock {
-  static command = { lock: String, owner: String, seconds: Integer };
-  static query = String;
+  static commands = {
+    acquire: { takes: { lock: String, owner: String, "seconds?": Number }, gives: Integer, checksFirst: true },
+    renew: { takes: { lock: String, token: Integer, "seconds?": Number }, checksFirst: true },
+    release: { takes: { lock: String, token: Integer }, checksFirst: true },
+  };
+  static queries = { holder: { takes: { lock: String }, gives: nullable(Holder) } };
+  static timers = { expire: { takes: { lock: String } } };
+  static events = { "free/": Integer };
 
-  held = new Map<string, { owner: string; until: number }>();
+  held = new Map<string, Wanted<typeof Holder>>();
   tokens = 0;
 
-  apply({ lock, owner, seconds }: Wanted<typeof Lock.command>): number {
-    const holder = this.query(lock);
-    if (holder && holder !== owner) throw new Refusal(`held by ${holder}`);
-    if (seconds > 0) this.held.set(lock, { owner, until: now() + seconds });
-    else this.held.delete(lock);
-    return ++this.tokens;
+  /** Takes the lock for so many seconds, or waits until it is free. Answers the token. */
+  acquire({ lock, owner, seconds = 30 }: Wanted<typeof Lock.commands.acquire.takes>): number {
+    if (this.held.has(lock)) throw new Wait(`free/${lock}`);
+    this.held.set(lock, { owner, token: ++this.tokens });
+    after(seconds, "expire", { lock });
+    return this.tokens;
+  }
+
+  /** Lets the lease end so many seconds from now. */
+  renew({ lock, token, seconds = 30 }: Wanted<typeof Lock.commands.renew.takes>): void {
+    if (this.held.get(lock)?.token !== token) throw new Refusal("the lease has ended");
+    after(seconds, "expire", { lock });
+  }
+
+  /** Gives the lock back. */
+  release({ lock, token }: { lock: string; token: number }): void {
+    if (this.held.get(lock)?.token !== token) throw new Refusal("the lease has ended");
+    cancel("expire", { lock });
+    this.expire({ lock });
+  }
+
+  expire({ lock }: { lock: string }): void {
+    const holder = this.held.get(lock);
+    this.held.delete(lock);
+    if (holder) emit(`free/${lock}`, holder.token);
   }
 
   /** Who holds the lock. */
-  query(lock: string): string | null {
-    const held = this.held.get(lock);
-    return held && held.until > now() ? held.owner : null;
+  holder({ lock }: { lock: string }): Wanted<typeof Holder> | null {
+    return this.held.get(lock) ?? null;
   }
 }
-
-const now = () => Math.floor(Date.now() / 1000);

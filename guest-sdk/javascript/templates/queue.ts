@@ -1,18 +1,78 @@
-import { Refusal } from "./coracle.js";
+import { after, cancel, emit, Integer, MapOf, Refusal, Wait, type Wanted } from "./coracle.js";
 
-/** A queue of jobs: first in, first out. */
+const MAX_TRIES = 3;
+
+const Job = { job: String, tries: Integer };
+const Taken = { job: String, ticket: Integer, tries: Integer };
+const Stats = { dead: Integer, ready: Integer, taken: Integer };
+
+/** A queue of jobs. A job that is not done in time is given out again, three times at most. */
 export default class Queue {
-  static command = String;
+  static commands = {
+    push: { takes: { job: String }, gives: Integer },
+    take: { takes: { "seconds?": Number }, gives: Taken, checksFirst: true },
+    done: { takes: { ticket: Integer }, checksFirst: true },
+    revive: { gives: Integer },
+  };
+  static queries = { stats: { gives: Stats }, dead_letters: { gives: [String] } };
+  static timers = { expire: { takes: { ticket: Integer } } };
+  static events = { ready: String, done: String, dead: String };
+  static fieldTypes = { taken: MapOf(Integer, Job) };
 
-  jobs: string[] = [];
+  // A Set keeps its order, and gives up its first item without moving all others as an array would.
+  ready = new Set<Wanted<typeof Job>>();
+  taken = new Map<number, Wanted<typeof Job>>();
+  dead: string[] = [];
+  tickets = 0;
 
-  apply(command: string): number | string | undefined {
-    if (command === "pop") return this.jobs.shift();
-    if (command.startsWith("push ")) return this.jobs.push(command.slice(5));
-    throw new Refusal("want: push JOB, or pop");
+  /** Adds a job, and answers how many are ready. */
+  push({ job }: { job: string }): number {
+    emit("ready", job);
+    return this.ready.add({ job, tries: 0 }).size;
   }
 
-  query(): number {
-    return this.jobs.length;
+  /** Gives out the oldest job for so many seconds, or waits for one. */
+  take({ seconds = 30 }): Wanted<typeof Taken> {
+    const [next] = this.ready;
+    if (!next) throw new Wait("ready");
+    const ticket = ++this.tickets;
+    this.ready.delete(next);
+    this.taken.set(ticket, next);
+    after(seconds, "expire", { ticket });
+    return { job: next.job, ticket, tries: ++next.tries };
+  }
+
+  /** Finishes a job. */
+  done({ ticket }: { ticket: number }): void {
+    const taken = this.taken.get(ticket);
+    if (!taken) throw new Refusal("too late: the ticket has expired");
+    this.taken.delete(ticket);
+    cancel("expire", { ticket });
+    emit("done", taken.job);
+  }
+
+  expire({ ticket }: { ticket: number }): void {
+    const taken = this.taken.get(ticket);
+    if (!taken) return;
+    this.taken.delete(ticket);
+    if (taken.tries < MAX_TRIES) this.ready.add(taken);
+    else this.dead.push(taken.job);
+    emit(taken.tries < MAX_TRIES ? "ready" : "dead", taken.job);
+  }
+
+  /** Makes the dead jobs ready again, and answers how many they were. */
+  revive(): number {
+    for (const job of this.dead) this.push({ job });
+    return this.dead.splice(0).length;
+  }
+
+  /** How many jobs there are. */
+  stats(): Wanted<typeof Stats> {
+    return { dead: this.dead.length, ready: this.ready.size, taken: this.taken.size };
+  }
+
+  /** The jobs that have had all their tries. */
+  dead_letters(): string[] {
+    return this.dead;
   }
 }

@@ -120,7 +120,7 @@ fn a_field_is_only_renamed_by_a_migration() {
     };
     let cluster = Cluster::start(1);
     cluster.coracle_ok(&["fsm", "create", "lock", &built(&project)]);
-    let claim = r#"{"lock":"door","owner":"ann","seconds":60}"#;
+    let claim = r#"acquire {"lock":"door","owner":"ann","seconds":3600}"#;
     cluster.coracle_ok(&["apply", "lock", claim]);
 
     project.edit("main.js", "tokens", "issued");
@@ -132,9 +132,8 @@ fn a_field_is_only_renamed_by_a_migration() {
 
     fill(&project, "migration", &[]);
     cluster.coracle_ok(&["upgrade", "lock", &built(&project)]);
-    let holder = cluster.coracle_ok(&["query", "lock", "door"]);
-    let is_migrated = holder.starts_with(r#"{"name":"ann","until":""#);
-    assert!(is_migrated, "{holder}");
+    let owner = cluster.coracle_ok(&["query", "lock", r#"owner {"lock":"door"}"#]);
+    assert_eq!(owner.trim_end(), r#""ann""#);
 }
 
 #[test]

@@ -45,7 +45,7 @@ const PACKAGES: [&str; 2] = [QUICKJS, "esbuild"];
 pub(crate) const JAVASCRIPT: Language = Language {
     name: "javascript",
     main: "main.js",
-    templates: templates!("javascript" "js" "counter" "kv" "lock" "queue" "ledger"),
+    templates: templates!("javascript" "js" "counter" "kv" "lock" "queue" "config" "ledger"),
     files: files!(
         ".gitignore" = "gitignore" "package.json" = "javascript/package.json"
         "tsconfig.json" = "javascript/tsconfig.json" "build.js" = "javascript/build.js"
@@ -53,10 +53,17 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/answers.js" = "javascript/coracle/answers.js"
         "coracle/bare.js" = "javascript/coracle/bare.js"
         "coracle/bases.js" = "javascript/coracle/bases.js"
+        "coracle/bytes.js" = "javascript/coracle/bytes.js"
         "coracle/classes.js" = "javascript/coracle/classes.js"
         "coracle/collector.js" = "javascript/coracle/collector.js"
         "coracle/commands.js" = "javascript/coracle/commands.js"
+        "coracle/described.js" = "javascript/coracle/described.js"
+        "coracle/dispatch.js" = "javascript/coracle/dispatch.js"
+        "coracle/effects.js" = "javascript/coracle/effects.js"
+        "coracle/endings.js" = "javascript/coracle/endings.js"
+        "coracle/kind.js" = "javascript/coracle/kind.js"
         "coracle/load.js" = "javascript/coracle/load.js"
+        "coracle/methods.js" = "javascript/coracle/methods.js"
         "coracle/narrow.js" = "javascript/coracle/narrow.js"
         "coracle/order.js" = "javascript/coracle/order.js"
         "coracle/places.js" = "javascript/coracle/places.js"
@@ -75,7 +82,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
 pub(crate) const TYPESCRIPT: Language = Language {
     name: "typescript",
     main: "main.ts",
-    templates: templates!("javascript" "ts" "counter" "kv" "lock" "queue" "ledger"),
+    templates: templates!("javascript" "ts" "counter" "kv" "lock" "queue" "config" "ledger"),
     ..JAVASCRIPT
 };
 

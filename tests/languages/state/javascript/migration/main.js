@@ -1,28 +1,19 @@
 export default class Lock {
   static formerFields = {
     tokens: null, // dropped
-    held: (held) => ({
-      // Renamed, and with another type. For a new name alone, write `held: "holders"`.
-      holders: new Map(Object.entries(held).map(([lock, it]) => [lock, new Holder(it.owner, new Date(it.until * 1000))])),
-    }),
+    // Renamed, and with another type. For a new name alone, write `held: "owners"`.
+    held: (held) => ({ owners: new Map(Object.entries(held).map(([lock, it]) => [lock, it.owner])) }),
   };
-  static command = String;
-  static query = String;
+  static queries = { owner: { takes: { lock: String } } };
+  static timers = { expire: { takes: { lock: String } } };
 
-  holders = new Map();
+  owners = new Map();
 
-  apply(lock) {
-    this.holders.delete(lock);
+  owner({ lock }) {
+    return this.owners.get(lock);
   }
 
-  query(lock) {
-    return this.holders.get(lock);
-  }
-}
-
-class Holder {
-  constructor(name, until) {
-    this.name = name;
-    this.until = until;
+  expire({ lock }) {
+    this.owners.delete(lock);
   }
 }

@@ -1,0 +1,68 @@
+// Text and bytes. QuickJS is fast only between bytes, base64, and strings of letters up to 255: one for each byte.
+
+import { toBase64 } from "./bare.js";
+
+/** @type {(letters: string) => Uint8Array} */
+export const fromLetters = (letters) => Reflect.get(Uint8Array, "fromBase64")(btoa(letters));
+
+/** @type {(text: string) => string} */
+const utf8Letters = (text) => unescape(encodeURIComponent(text.toWellFormed()));
+
+/** @type {(answer: string | Uint8Array) => string} */
+export const toLetters = (answer) => (typeof answer === "string" ? utf8Letters(answer) : atob(toBase64(answer)));
+
+/** @type {(letters: string) => string} Throws a URIError if it is not UTF-8. */
+export const fromUtf8 = (letters) => decodeURIComponent(escape(letters));
+
+/** @type {(text: string) => Uint8Array} */
+export const toBytes = (text) => asciiBytes(text) ?? fromLetters(toLetters(text));
+
+/** @type {(bytes: Uint8Array) => string} */
+export const toText = (bytes) => (isAscii(bytes) ? toLetters(bytes) : fromUtf8(toLetters(bytes)));
+
+/**
+ * The bytes of a text if it is ASCII.
+ * @param {string} text
+ */
+export function asciiBytes(text) {
+  try {
+    const bytes = fromLetters(text);
+    if (isAscii(bytes)) return bytes;
+  } catch {
+    // It has letters beyond 255.
+  }
+}
+
+/** @param {Uint8Array} bytes They begin where their buffer does. */
+export function isAscii(bytes) {
+  // A step of a loop costs as much as eight of these.
+  const words = new Int32Array(bytes.buffer, 0, bytes.length >> 2);
+  let all = 0;
+  let at = words.length;
+  while (at >= 8) {
+    all |= words[--at] | words[--at] | words[--at] | words[--at];
+    all |= words[--at] | words[--at] | words[--at] | words[--at];
+  }
+  while (at > 0) all |= words[--at];
+  for (at = bytes.length & ~3; at < bytes.length; at++) all |= bytes[at];
+  return (all & 0x80808080) === 0;
+}
+
+/** @type {(n: number) => string} A number as it stands in the host's frames. */
+export const number = (n) => String.fromCharCode(n & 255, (n >> 8) & 255, (n >> 16) & 255, n >>> 24);
+
+export const SHORT = Array.from({ length: 128 }, (_, n) => number(n));
+
+/**
+ * The bytes of a reply that is not all ASCII. The length of an answer may be the reason.
+ * @param {(string | Uint8Array)[]} reply A number, and then by threes: some letters, a length, and the text or bytes.
+ */
+export function encoded(reply) {
+  for (let i = 1; i < reply.length; i += 3) {
+    const answer = reply[i + 2];
+    if (typeof answer === "string" && asciiBytes(answer)) continue;
+    reply[i + 2] = toLetters(answer);
+    reply[i + 1] = number(reply[i + 2].length);
+  }
+  return fromLetters(reply.join(""));
+}

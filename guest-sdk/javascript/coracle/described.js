@@ -1,0 +1,125 @@
+// Declared types in the part of JSON Schema that the host knows.
+
+import { titles } from "./classes.js";
+import { takesAbsence } from "./schema.js";
+import { Integer, OTHERS } from "./types.js";
+
+/** @import { Classes } from "./classes.js" */
+/** @import { Type } from "./types.js" */
+
+/**
+ * @typedef {object} Described
+ * @property {string} [type]
+ * @property {string} [title]
+ * @property {unknown[]} [enum]
+ * @property {Described[]} [anyOf]
+ * @property {number} [minimum]
+ * @property {number} [maximum]
+ * @property {Described} [items]
+ * @property {Described[]} [prefixItems]
+ * @property {Record<string, Described>} [properties]
+ * @property {string[]} [required]
+ * @property {Described} [additionalProperties]
+ */
+
+/** @typedef {Described & { const?: unknown, oneOf?: Described[], patternProperties?: unknown }} Foreign */
+
+const PRIMITIVES = new Map(
+  /** @type {[unknown, string][]} */ ([
+    [String, "string"],
+    [Boolean, "boolean"],
+    [Number, "number"],
+    [Integer, "integer"],
+    [BigInt, "integer"],
+    [Date, "string"],
+    [Uint8Array, "string"],
+  ]),
+);
+
+/**
+ * @param {Type | undefined} type
+ * @param {"input" | "output"} side Whether the machine gets or gives it.
+ * @param {Classes} classes
+ * @param {unknown[]} outer The classes that it is a part of.
+ * @returns {Described}
+ */
+export function described(type, side, classes, outer = []) {
+  /** @type {(part: Type | undefined) => Described} */
+  const inner = (part) => described(part, side, classes, type?.kind === "class" ? [...outer, type.declared] : outer);
+  /** @type {(title: string | undefined, fields: [string, { type?: Type, isOptional: boolean }][]) => Described} */
+  const record = (title, fields) => ({
+    type: "object",
+    title,
+    properties: Object.fromEntries(fields.map(([name, it]) => [name, inner(it.type)])),
+    required: fields.filter(([, it]) => !it.isOptional && !hasDefault(it.type, side)).map(([name]) => name),
+  });
+
+  switch (type?.kind) {
+    case "value":
+      if (type.declared === BigInt && side === "input") return { anyOf: [{ type: "integer" }, { type: "string" }] };
+      return { type: PRIMITIVES.get(type.declared) };
+    case "check":
+      return { enum: type.values };
+    case "list":
+    case "set":
+      return { type: "array", items: inner(type.item) };
+    case "tuple":
+      return { type: "array", prefixItems: type.parts?.map(inner) };
+    case "nullable":
+      return { anyOf: [inner(type.parts?.[0]), { type: "null" }] };
+    case "map": {
+      // With other keys it is a list of pairs, unless it is empty.
+      const isObject = type.key?.values || [String, Integer, Number, BigInt].includes(type.key?.declared);
+      return isObject ? { type: "object", additionalProperties: inner(type.item) } : {};
+    }
+    case "shape": {
+      const others = type.isOpen ? inner(type.item) : undefined;
+      return { ...record(titles.get(type.declared), [...(type.fields ?? [])]), additionalProperties: others };
+    }
+    case "class": {
+      if (classes.isHooked(type.declared) || outer.includes(type.declared)) return {};
+      if (side === "output" && "toJSON" in type.declared.prototype) return {};
+      const layout = classes.layout(type.declared);
+      /** @type {(name: string) => boolean} */
+      const isOptional = (name) =>
+        layout.optional.has(name) || (side === "input" && !!layout.fields.get(name) && !!layout.firstValue(name));
+      const typed = [...layout.types].filter(([name]) => name !== OTHERS && (side === "input" || name[0] !== "#"));
+      return record(layout.name.replace(/.*:/, ""), typed.map(([name, type]) => [name, { type, isOptional: isOptional(name) }]));
+    }
+    case "schema":
+      try {
+        return reduced(type.declared["~standard"].jsonSchema[side]({ target: "draft-2020-12" }));
+      } catch {
+        // It cannot say what it takes, so only the machine checks.
+        return {};
+      }
+    default:
+      return {};
+  }
+}
+
+/** @type {(type: Type | undefined, side: string) => boolean} */
+const hasDefault = (type, side) => side === "input" && type?.kind === "schema" && takesAbsence(type.declared);
+
+/**
+ * Leaves out what the host does not know. That takes more values, never fewer.
+ * @param {Foreign | boolean} schema
+ * @returns {Described}
+ */
+function reduced(schema) {
+  if (typeof schema !== "object") return {};
+  const { type, title, minimum, maximum, items, prefixItems, properties, required, additionalProperties: others } = schema;
+  return {
+    type: typeof type === "string" ? type : undefined,
+    title,
+    enum: "const" in schema ? [schema.const] : schema.enum,
+    anyOf: (schema.anyOf ?? schema.oneOf)?.map(reduced),
+    minimum,
+    maximum,
+    // A tuple of JSON Schema may be shorter or longer than its items.
+    items: items && !prefixItems ? reduced(items) : undefined,
+    properties: properties && Object.fromEntries(Object.entries(properties).map(([name, it]) => [name, reduced(it)])),
+    required,
+    additionalProperties: others && !schema.patternProperties ? reduced(others) : undefined,
+  };
+}

@@ -1,0 +1,142 @@
+// What a command does beside changing the state: events and timers.
+
+import { Misfit, isPlain, parseExact } from "./bare.js";
+import { SHORT, number } from "./bytes.js";
+import { checkTopic } from "./endings.js";
+
+/** @import { Method } from "./methods.js" */
+
+/**
+ * @typedef {object} Host
+ * @property {(schema: Uint8Array) => void} declare
+ * @property {() => bigint | number} due
+ * @property {(position: number) => Uint8Array | null} client
+ * @property {() => bigint | number} time
+ * @property {() => bigint | number} index
+ */
+
+/** The call that is running. Only a machine with methods has any of this. */
+export const running = {
+  /** @type {Host | undefined} */
+  host: undefined,
+  /** @type {(name: string) => Method | undefined} */
+  method: () => undefined,
+  /** @type {(value: unknown) => string} */
+  toJson: JSON.stringify,
+  /** @type {string[] | undefined} The reply so far, as `encoded` takes it. Only commands have one. */
+  reply: undefined,
+  /** How many effects the command has added to it. */
+  effects: 0,
+  /** Of the command in its frame. */
+  position: 0,
+};
+
+/** The last time that the host knows, in nanoseconds. */
+const LAST = 2n ** 64n - 1n;
+
+/** @type {(name: string) => never} */
+function outside(name) {
+  throw new TypeError(`only a method in \`static commands\` or \`static timers\` can call ${name}(). For the start, use onStart()`);
+}
+
+/** Most commands have the topic of the one before. */
+let checked = "events";
+
+/** @param {string} topic @param {unknown} [data] */
+export function emit(topic, data) {
+  const reply = running.reply ?? outside("emit");
+  if (topic !== checked) {
+    checkTopic(topic);
+    checked = topic;
+  }
+  const json = running.toJson(data);
+  reply.push("\0", SHORT[topic.length] ?? number(topic.length), topic, "", SHORT[json.length] ?? number(json.length), json);
+  running.effects++;
+}
+
+/** @param {number} seconds @param {string} method @param {object} [args] */
+export function after(seconds, method, args) {
+  if (typeof seconds !== "number" || isNaN(seconds)) throw new TypeError(`after() wants seconds, not ${String(seconds)}`);
+  add("after", setting(BigInt(running.host?.time() ?? 0) + nanoseconds(Math.max(seconds, 0), 1e9)), method, args);
+}
+
+/** @param {Date | number} time @param {string} method @param {object} [args] */
+export function at(time, method, args) {
+  const millis = time instanceof Date ? time.getTime() : time;
+  if (typeof millis !== "number" || isNaN(millis)) throw new TypeError(`at() wants a Date or milliseconds, not ${String(time)}`);
+  add("at", setting(nanoseconds(Math.max(millis, 0), 1e6)), method, args);
+}
+
+/** @param {string} method @param {object} [args] */
+export function cancel(method, args) {
+  add("cancel", "\x02", method, args);
+}
+
+export function due() {
+  const time = running.reply ? BigInt(running.host?.due() ?? 0) : 0n;
+  return time === 0n ? undefined : new Date(Number(time / 1_000_000n));
+}
+
+/** Stands in for the interface `caller`. */
+export const client = () => running.host?.client(running.position) ?? null;
+
+/**
+ * The product of two numbers would be rounded.
+ * @type {(amount: number, unit: number) => bigint}
+ */
+function nanoseconds(amount, unit) {
+  if (amount === Infinity) return LAST;
+  return BigInt(Math.floor(amount)) * BigInt(unit) + BigInt(Math.round((amount % 1) * unit));
+}
+
+/** @type {(time: bigint) => string} What stands before the command of a timer that is set. */
+function setting(time) {
+  const due = time < LAST ? time : LAST;
+  return `\x01${number(Number(due & 0xffff_ffffn))}${number(Number(due >> 32n))}`;
+}
+
+/** @type {(verb: string, head: string, name: string, args: object | undefined) => void} */
+function add(verb, head, name, args = {}) {
+  const reply = running.reply ?? outside(verb);
+  const method = running.method(name);
+  if (!method || method.kind === "query") {
+    const shown = typeof name === "string" ? JSON.stringify(name) : `a ${typeof name}`;
+    throw new TypeError(`${verb}() wants a name from \`static timers\` or \`static commands\`, not ${shown}`);
+  }
+  const json = canonical(args);
+  try {
+    method.read(json);
+  } catch (error) {
+    throw error instanceof Misfit ? new TypeError(`${verb}() cannot call ${name}: ${error.reason}`) : error;
+  }
+  const command = `${method.name} ${json}`;
+  reply.push(head, SHORT[command.length] ?? number(command.length), command);
+  running.effects++;
+}
+
+/**
+ * A timer is known by its bytes, also after an upgrade to another language. So all SDKs write them alike.
+ * @param {unknown} value
+ * @returns {string}
+ */
+function canonical(value) {
+  if (typeof value === "number" && Number.isInteger(value)) return String(Number.isSafeInteger(value) ? value : BigInt(value));
+  if (typeof value === "bigint") return String(value);
+  if (typeof value === "string" || typeof value === "boolean" || value === null) return JSON.stringify(value);
+  if (typeof value === "number" && isFinite(value)) return String(value);
+  if (Array.isArray(value)) return `[${Array.from(value, canonical).join()}]`;
+  if (!isPlain(value)) return canonical(parseExact(running.toJson(value)));
+  const fields = /** @type {Record<string, unknown>} */ (value);
+  let text = "";
+  for (const key of Object.keys(fields).sort(byCodePoints)) {
+    if (fields[key] !== undefined) text += `${text && ","}${JSON.stringify(key)}:${canonical(fields[key])}`;
+  }
+  return `{${text}}`;
+}
+
+/** @type {(a: string, b: string) => number} The order of UTF-8, which `<` does not have for letters of two halves. */
+function byCodePoints(a, b) {
+  let at = 0;
+  while (at < a.length && a[at] === b[at]) at++;
+  return (a.codePointAt(at) ?? -1) - (b.codePointAt(at) ?? -1);
+}

@@ -1,0 +1,147 @@
+// What an author declares in `static commands`, `static queries`, `static timers` and `static events`.
+
+import { Misfit, isPlain } from "./bare.js";
+import { argumentsReader } from "./commands.js";
+import { described } from "./described.js";
+import { checkTopic } from "./endings.js";
+import { KINDS } from "./kind.js";
+import { Integer, typeOf } from "./types.js";
+
+/** @import { Classes } from "./classes.js" */
+/** @import { Described } from "./described.js" */
+/** @import { MachineClass } from "./kind.js" */
+/** @typedef {{ takes?: unknown, gives?: unknown, checksFirst?: boolean, doc?: string }} Declaration */
+
+/**
+ * @typedef {object} Method
+ * @property {string} name As the host knows it.
+ * @property {"command" | "query" | "timer"} kind
+ * @property {boolean} checksFirst
+ * @property {(args: unknown) => unknown} code
+ * @property {(text: string) => unknown} read Makes its arguments, or throws a Misfit.
+ * @property {{ name: string, type: Described, optional?: true }[]} [params] None if only the machine can check them.
+ * @property {Described} result
+ * @property {string} [doc]
+ */
+
+const NAME = /^[A-Za-z_]\w{0,63}$/;
+const WANT_NAME = "want 1 to 64 of a-z, A-Z, 0-9 and _, and no digit first";
+
+const KEYS = ["takes", "gives", "checksFirst", "doc"];
+
+/** The methods that the host calls by itself: its names for them, and what they take. */
+const HOOKS = new Map([
+  ["on_start", {}],
+  ["on_members", { index: Integer, voters: [Integer], learners: [Integer], witnesses: [Integer] }],
+]);
+
+/** @type {(name: string) => string} */
+export const wireName = (name) => (name === "onStart" ? "on_start" : name === "onMembers" ? "on_members" : name);
+
+/**
+ * The methods of a machine by their names, and its schema. What is wrong goes into the faults of `classes`.
+ * @param {MachineClass} Machine
+ * @param {Classes} classes
+ * @param {Record<string, string>} docs
+ */
+export function declared(Machine, classes, docs) {
+  /** @type {Map<string, Method>} */
+  const methods = new Map();
+  /** @type {(name: string, kind: Method["kind"], declaration: Declaration, where: string) => void} */
+  const add = (name, kind, declaration, where) => {
+    const fault = faultOf(Machine, name, kind, declaration) ?? (methods.has(wireName(name)) && "is declared twice");
+    if (fault) return void classes.faults.push(`${where} ${fault}`);
+    const defaults = { takes: HOOKS.get(wireName(name)) ?? {}, doc: Object.hasOwn(docs, name) ? docs[name] : undefined };
+    methods.set(wireName(name), methodOf(Machine, name, kind, { ...defaults, ...declaration }, where, classes));
+  };
+  for (const [field, kind] of Object.entries(KINDS)) {
+    for (const [name, it] of Object.entries(Machine[field] ?? {})) add(name, kind, it, `${Machine.name}.${field}.${name}`);
+  }
+  for (const name of ["onStart", "onMembers", ...HOOKS.keys()]) {
+    if (name in Machine.prototype && !methods.has(wireName(name))) add(name, "timer", {}, `${Machine.name}.${name}`);
+  }
+
+  const events = Object.entries(Machine.events ?? {}).map(([topic, type]) => {
+    try {
+      checkTopic(topic);
+    } catch (error) {
+      classes.faults.push(`${Machine.name}.events: ${/** @type {Error} */ (error).message}`);
+    }
+    return { topic, type: given(type, `${Machine.name}.events.${topic}`, classes) };
+  });
+  const listed = Array.from(methods.values(), ({ name, kind, doc, params, result, checksFirst }) => {
+    return { name, kind, doc: doc || undefined, params, result, checks_first: checksFirst || undefined };
+  });
+  return { methods, schema: JSON.stringify({ methods: listed, events }) };
+}
+
+/** @type {(Machine: MachineClass, name: string, kind: string, declaration: Declaration) => string | undefined} */
+function faultOf(Machine, name, kind, declaration) {
+  if (!NAME.test(name)) return `is no name for a method: ${WANT_NAME}`;
+  if (!isPlain(declaration)) return "is no declaration: want {} or { takes, gives, checksFirst }";
+  const unknown = Object.keys(declaration).find((key) => !KEYS.includes(key));
+  if (unknown) return `has \`${unknown}\`: want only ${KEYS.join(", ")}. Arguments stand within \`takes\``;
+  if (!["string", "undefined"].includes(typeof declaration.doc)) return "has a `doc` that is no string";
+  if (HOOKS.has(wireName(name)) && kind !== "timer") return "is called only by the host: leave it out here";
+  const code = Machine.prototype[name];
+  if (typeof code !== "function" || code === Reflect.get(Object.prototype, name) || name === "constructor") {
+    return `has no method: add \`${name}(args) {}\` to the class`;
+  }
+  if (name === "snapshot" || name === "restore") return "is a name that the SDK uses for the state: take another";
+}
+
+/** @type {(declaration: unknown, where: string, classes: Classes) => ReturnType<typeof typeOf>} */
+const typed = (declaration, where, classes) =>
+  typeOf(declaration, where, { faults: classes.faults, isHooked: classes.isHooked.bind(classes) });
+
+/** @type {(declaration: unknown, where: string, classes: Classes) => Described} */
+const given = (declaration, where, classes) =>
+  declaration === null ? { type: "null" } : described(typed(declaration, where, classes), "output", classes);
+
+/**
+ * @param {MachineClass} Machine
+ * @param {string} name
+ * @param {Method["kind"]} kind
+ * @param {Declaration} declaration
+ * @param {string} where
+ * @param {Classes} classes
+ * @returns {Method}
+ */
+function methodOf(Machine, name, kind, { takes, gives, checksFirst, doc }, where, classes) {
+  const code = /** @type {Method["code"]} */ (Machine.prototype[name]);
+  const type = typed(takes, `${where}.takes`, classes);
+  if (type && !["shape", "class", "schema"].includes(type.kind)) {
+    classes.faults.push(`${where}.takes has no names: want an object such as { job: String }`);
+  }
+  const isOpen = Machine.allowUnknownFields === true;
+  const { properties, required = [], additionalProperties } = described(type, "input", classes);
+  const params = Object.entries(properties ?? {}).map(([name, type]) => {
+    if (!NAME.test(name)) classes.faults.push(`${where}.takes.${name} is no name for a parameter: ${WANT_NAME}`);
+    return { name, type, optional: required.includes(name) ? undefined : /** @type {const} */ (true) };
+  });
+  const givesNothing = gives === undefined && !/\breturn\b(?!;)/.test(String(code));
+  return {
+    name: wireName(name),
+    kind,
+    checksFirst: checksFirst === true,
+    code,
+    read: withRequired(argumentsReader(type, `${where}.takes`, isOpen, classes), required, type),
+    params: properties && !additionalProperties && !isOpen ? params : undefined,
+    result: given(givesNothing ? null : gives, `${where}.gives`, classes),
+    doc,
+  };
+}
+
+/**
+ * A field that takes anything takes its absence, too. An argument must be there.
+ * @type {(read: Method["read"], required: string[], type: ReturnType<typeof typeOf>) => Method["read"]}
+ */
+function withRequired(read, required, type) {
+  const untyped = required.filter((name) => type?.fields && type.fields.get(name)?.type?.kind !== "value");
+  if (untyped.length === 0) return read;
+  return (text) => {
+    const args = /** @type {object} */ (read(text));
+    for (const name of untyped) if (!Object.hasOwn(args, name)) throw new Misfit(`${name}: want any value`);
+    return args;
+  };
+}

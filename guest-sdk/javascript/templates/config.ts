@@ -1,0 +1,47 @@
+import { emit, Integer, nullable, Refusal, type Wanted } from "./coracle.js";
+
+const Entry = { key: String, value: nullable(String), version: Integer };
+
+/** Settings that clients watch. Each change has a larger version. */
+export default class Config {
+  static commands = {
+    set: { takes: { key: String, value: String, "if_version?": Integer }, gives: Integer, checksFirst: true },
+    remove: { takes: { key: String }, gives: Boolean },
+  };
+  static queries = {
+    get: { takes: { key: String }, gives: nullable(Entry) },
+    entries: { takes: { "prefix?": String }, gives: [Entry] },
+  };
+  static events = { "key/": Entry };
+
+  values = new Map<string, Wanted<typeof Entry>>();
+  version = 0;
+
+  /** Sets a key, and answers its new version. With `if_version`, only if it has that one; 0 means that it is absent. */
+  set({ key, value, if_version }: Wanted<typeof Config.commands.set.takes>): number {
+    const present = this.values.get(key)?.version ?? 0;
+    if (if_version !== undefined && if_version !== present) throw new Refusal(`${key} has version ${present}`);
+    const entry = { key, value, version: ++this.version };
+    this.values.set(key, entry);
+    emit(`key/${key}`, entry);
+    return entry.version;
+  }
+
+  /** Removes a key, and answers whether it was there. */
+  remove({ key }: { key: string }): boolean {
+    if (!this.values.delete(key)) return false;
+    emit(`key/${key}`, { key, value: null, version: ++this.version });
+    return true;
+  }
+
+  /** The entry of a key. */
+  get({ key }: { key: string }): Wanted<typeof Entry> | null {
+    return this.values.get(key) ?? null;
+  }
+
+  /** The entries whose keys begin so, sorted by key. */
+  entries({ prefix = "" }): Wanted<typeof Entry>[] {
+    const found = [...this.values.values()].filter(({ key }) => key.startsWith(prefix));
+    return found.sort((a, b) => (a.key < b.key ? -1 : 1));
+  }
+}

@@ -1,0 +1,51 @@
+// Calls a machine with methods as the host does, in Node.js.
+
+import { Classes } from "../coracle/classes.js";
+import { dispatcher } from "../coracle/dispatch.js";
+import "./native.js";
+
+export const NOW = 1_800_000_000_123_456_789n;
+
+const u32 = (n) => Buffer.from(Uint32Array.of(n).buffer);
+
+function outcomes(reply) {
+  let at = 0;
+  const take = (length) => Buffer.from(reply).subarray(at, (at += length));
+  const text = () => take(take(4).readUInt32LE()).toString();
+  const list = (read) => Array.from({ length: take(4).readUInt32LE() }, read);
+  const effects = [() => ["emit", text(), text()], () => ["set", take(8).readBigUInt64LE(), text()], () => ["cancel", text()]];
+  const all = list(() => {
+    const [status] = take(1);
+    return [status, text(), ...(status === 0 ? list(() => effects[take(1)[0]]()) : [])];
+  });
+  if (at !== reply.length) throw new Error(`the reply has ${reply.length} bytes, not ${at}`);
+  return all;
+}
+
+/** Each outcome is its status, its text and its effects. Nothing is undone here. */
+export function hosted(Machine, docs = {}) {
+  const [faults, machine] = [[], new Machine()];
+  let [due, schema] = [0n];
+  const host = {
+    declare: (bytes) => (schema = JSON.parse(Buffer.from(bytes))),
+    due: () => due,
+    client: (position) => position,
+    time: () => NOW,
+    index: () => 1n,
+  };
+  const methods = dispatcher(Machine, new Classes(Machine, faults), host, docs);
+  methods.declare();
+  const call = (time, commands) => {
+    due = time;
+    const parts = commands.map((it) => Buffer.from(it)).flatMap((it) => [u32(it.length), it]);
+    return outcomes(methods.apply(machine, new Uint8Array(Buffer.concat([u32(commands.length), ...parts])), { after() {} }));
+  };
+  return {
+    faults,
+    machine,
+    schema,
+    apply: (...commands) => call(0n, commands),
+    fire: (command) => call(NOW, [command]),
+    query: (text) => Buffer.from(methods.query(machine, new Uint8Array(Buffer.from(text)))).toString(),
+  };
+}
