@@ -5,15 +5,30 @@
 //! command, except that the host undoes it if there is no memory left. The state goes into snapshots as JSON, unless the
 //! machine has `snapshot(*Machine, *std.Io.Writer) !void` and `restore(*std.Io.Reader) !Machine`. Its version is
 //! `pub const version = "1.0.0";`.
+//!
+//! In place of `apply` and `query` it may list named methods: `pub const commands = .{ .remind, .forget };`, and likewise
+//! `queries` and `timers`, which no client can call. A method takes the machine and at most one struct of arguments, and
+//! its result is JSON. An error undoes it, which `pub const checks_first = .{.forget};` spares those that change nothing
+//! before they fail. The host calls `onStart` after the creation, an upgrade and a restore, and `onMembers` with the
+//! `Members` at first and after each change, if the machine has them.
 
 const std = @import("std");
 const json = @import("coracle_json.zig");
+const schema = @import("coracle_schema.zig");
 const main = @import("main.zig");
 
 const machine_name = for (std.meta.declarations(main)) |name| {
     if (@TypeOf(@field(main, name)) == type and std.meta.hasFn(@field(main, name), "apply")) break name;
-} else @compileError("main.zig has no public struct with a function `apply`");
+} else for (std.meta.declarations(main)) |name| {
+    if (@TypeOf(@field(main, name)) == type and schema.hasMethods(@field(main, name))) break name;
+} else @compileError("main.zig has no public struct with a function `apply`, or with `pub const commands`");
 const Machine = @field(main, machine_name);
+
+const has_methods = !std.meta.hasFn(Machine, "apply");
+const methods = if (has_methods)
+    @import("coracle_methods.zig").Of(Machine, arena, reason)
+else
+    @compileError("timers, events and waiting need `pub const commands` in place of `apply`");
 
 /// Memory for the state.
 pub const gpa = std.heap.wasm_allocator;
@@ -28,12 +43,46 @@ pub const Bytes = struct { bytes: []const u8 };
 /// A list in the state, as std.json.ArrayHashMap is a map. A std.ArrayList would write its capacity into the snapshot.
 pub const List = json.List;
 
-/// An error that says more than its name. What `apply` has changed before stays changed.
+/// An error that says more than its name. A named method is undone; what `apply` has changed before stays changed.
 pub fn refuse(comptime format: []const u8, arguments: anytype) error{Refused} {
     refusal = std.fmt.allocPrint(arena, format, arguments) catch @panic("out of memory");
     return error.Refused;
 }
 var refusal: []const u8 = undefined;
+
+/// An error that says "not yet". A client that waits tries the command again after an event on the topic.
+pub fn wait(topic: []const u8) error{NotYet} {
+    return methods.wait(topic);
+}
+
+/// Tells those who watch or wait for the topic, if the command succeeds. A topic is 1 to 256 bytes of printable text.
+pub fn emit(topic: []const u8, data: anytype) void {
+    methods.emit(topic, data);
+}
+
+/// Calls a timer or command later: `after(.fromSeconds(30), .ring, .{ .text = text })`. A timer with the same method and
+/// arguments is moved.
+pub fn after(delay: std.Io.Duration, comptime method: @EnumLiteral(), arguments: anytype) void {
+    at(.fromNanoseconds(@max(delay.nanoseconds, 0) +| @as(i96, environment.time())), method, arguments);
+}
+
+/// The same at a time.
+pub fn at(time: std.Io.Timestamp, comptime method: @EnumLiteral(), arguments: anytype) void {
+    methods.timer(std.math.lossyCast(u64, time.nanoseconds), method, arguments);
+}
+
+/// Removes the timer with this method and these arguments, if there is one.
+pub fn cancel(comptime method: @EnumLiteral(), arguments: anytype) void {
+    methods.timer(null, method, arguments);
+}
+
+/// The time that the running timer was set for. Null if a client calls.
+pub fn due() ?std.Io.Timestamp {
+    return .fromNanoseconds(methods.due() orelse return null);
+}
+
+/// What `onMembers` gets: the ids of the nodes that have the machine, as of this log index.
+pub const Members = struct { index: u64, voters: []const u64, learners: []const u64, witnesses: []const u64 };
 
 /// The log index of the command. It never falls, but commands that came together have the same.
 pub fn index() u64 {
@@ -47,10 +96,10 @@ pub fn config(key: []const u8) ?[]const u8 {
     return value.get();
 }
 
-/// The name of the caller's access token. A machine that asks gets its commands one by one, which takes longer.
+/// The name of the caller's access token. An `apply` that asks gets its commands one by one, which takes longer.
 pub fn caller() ?[]const u8 {
     var name: Option = undefined;
-    callers.client(&name);
+    if (has_methods) positions.client(methods.position, &name) else callers.client(&name);
     return name.get();
 }
 
@@ -160,6 +209,9 @@ const environment = struct {
 const callers = struct {
     extern "coracle:fsm/caller@0.1.0" fn client(name: *Option) void;
 };
+const positions = struct {
+    extern "coracle:fsm/methods@0.1.0" fn client(position: u32, name: *Option) void;
+};
 const node = struct {
     extern "coracle:fsm/log@0.1.0" fn write(level: u32, text: [*]const u8, len: usize) void;
 };
@@ -213,6 +265,7 @@ var returned: extern union { description: [2]Slice, answers: Slice, result: Resu
 
 const exports = struct {
     fn describe() callconv(.c) *anyopaque {
+        if (has_methods) methods.declare() catch @panic("out of memory");
         const version = if (@hasDecl(Machine, "version")) Machine.version else "0.1.0";
         const name = std.ascii.allocLowerString(arena, machine_name) catch unreachable;
         returned = .{ .description = .{ .of(name), .of(version) } };
@@ -225,7 +278,9 @@ const exports = struct {
 
     fn apply(frame: [*]const u8, len: usize) callconv(.c) *anyopaque {
         out.clearRetainingCapacity();
-        applyAll(frame[0..len]) catch unreachable;
+        if (has_methods) {
+            methods.apply(&machine, frame[0..len], &out) catch |why| std.debug.panic("{t}", .{why});
+        } else applyAll(frame[0..len]) catch unreachable;
         _ = call_arena.reset(.retain_capacity);
         returned = .{ .answers = .of(out.written()) };
         return &returned;
@@ -234,7 +289,8 @@ const exports = struct {
     fn query(request: [*]const u8, len: usize) callconv(.c) *anyopaque {
         out.clearRetainingCapacity();
         defer _ = call_arena.reset(.retain_capacity);
-        return finish(call(Machine.query, request[0..len]));
+        if (!has_methods) return finish(call(Machine.query, request[0..len]));
+        return answer(methods.query(&machine, request[0..len], &out.writer) catch |why| std.debug.panic("{t}", .{why}));
     }
 
     fn snapshot(sink: u32) callconv(.c) *anyopaque {
@@ -247,7 +303,10 @@ const exports = struct {
     }
 
     fn finish(result: anyerror!void) *anyopaque {
-        const refused = isRefused(result);
+        return answer(isRefused(result));
+    }
+
+    fn answer(refused: bool) *anyopaque {
         returned = .{ .result = .{ .refused = refused, .value = .of(out.written()) } };
         return &returned;
     }
@@ -270,14 +329,17 @@ fn applyAll(frame: []const u8) !void {
 
 /// If it is an error, its text is the answer.
 fn isRefused(result: anyerror!void) bool {
-    const text = if (result) return false else |why| switch (why) {
+    out.writer.writeAll(if (result) return false else |why| reason(why)) catch unreachable;
+    return true;
+}
+
+fn reason(why: anyerror) []const u8 {
+    return switch (why) {
         // The state may be changed by half, which a panic undoes.
         error.OutOfMemory, error.WriteFailed => std.debug.panic("{t}", .{why}),
         error.Refused => refusal,
         else => @errorName(why),
     };
-    out.writer.writeAll(text) catch unreachable;
-    return true;
 }
 
 fn call(comptime function: anytype, input: []const u8) !void {
@@ -293,7 +355,7 @@ fn decode(comptime T: type, input: []const u8) !T {
     if (!std.unicode.utf8ValidateSlice(input)) return refuse("malformed: not UTF-8", .{});
     // A list of numbers would fit as well.
     if (T == []const u8 and !std.mem.startsWith(u8, input, "\"")) return input;
-    return parse(T, input) catch |why| {
+    return json.readCommand(T, arena, input) catch |why| {
         // The standard library would read 1_000 from a text.
         if (@typeInfo(T) == .int or @typeInfo(T) == .float or why == error.InexactNumber) return malformed(T, why);
         return std.json.parseFromValueLeaky(T, arena, .{ .string = input }, .{}) catch malformed(T, why);
@@ -302,19 +364,6 @@ fn decode(comptime T: type, input: []const u8) !T {
 
 fn malformed(comptime T: type, why: anyerror) error{Refused} {
     return refuse("malformed: {t}{f} where {s} is wanted", .{ why, json.path, @typeName(T) });
-}
-
-/// The standard library reads what is too deep for it to write, and then there could be no snapshot any more.
-fn parse(comptime T: type, input: []const u8) !T {
-    const max_depth = 128;
-    json.path = .{};
-    if (std.mem.countScalar(u8, input, '[') + std.mem.countScalar(u8, input, '{') > max_depth) {
-        var scanner: std.json.Scanner = .initCompleteInput(arena, input);
-        while (try scanner.next() != .end_of_document) if (scanner.stackHeight() > max_depth) return error.TooDeep;
-    }
-    var scanner: std.json.Scanner = .initCompleteInput(arena, input);
-    defer scanner.deinit();
-    return json.readAll(T, .command, arena, &scanner);
 }
 
 fn encode(value: anytype) !void {
@@ -367,10 +416,10 @@ const mark = "\n{\"~#state\":";
 var mark_seen: usize = 1;
 
 fn lookForMark(chunk: []const u8) void {
-    var at: usize = 0;
-    while (at < chunk.len and mark_seen < mark.len) : (at += 1) {
-        if (mark_seen == 0) at = std.mem.findScalarPos(u8, chunk, at, '\n') orelse return;
-        mark_seen = if (chunk[at] == mark[mark_seen]) mark_seen + 1 else @intFromBool(chunk[at] == '\n');
+    var offset: usize = 0;
+    while (offset < chunk.len and mark_seen < mark.len) : (offset += 1) {
+        if (mark_seen == 0) offset = std.mem.findScalarPos(u8, chunk, offset, '\n') orelse return;
+        mark_seen = if (chunk[offset] == mark[mark_seen]) mark_seen + 1 else @intFromBool(chunk[offset] == '\n');
     }
 }
 

@@ -54,6 +54,31 @@ pub fn writeAnswer(writer: *Writer, value: anytype) !void {
     try saver.write(value);
 }
 
+/// Writes JSON again with its keys sorted. A timer is known by its bytes, also after an upgrade to another language.
+pub fn writeCanonical(arena: Allocator, writer: *Writer, text: []const u8) !void {
+    var value = try std.json.parseFromSliceLeaky(std.json.Value, arena, text, .{ .parse_numbers = false });
+    sortKeys(&value);
+    try writeAnswer(writer, value);
+}
+
+fn sortKeys(value: *std.json.Value) void {
+    const Order = struct {
+        keys: []const []const u8,
+
+        pub fn lessThan(order: @This(), a: usize, b: usize) bool {
+            return std.mem.lessThan(u8, order.keys[a], order.keys[b]);
+        }
+    };
+    switch (value.*) {
+        .array => |array| for (array.items) |*item| sortKeys(item),
+        .object => |*object| {
+            object.sortUnstable(Order{ .keys = object.keys() });
+            for (object.values()) |*item| sortKeys(item);
+        },
+        else => {},
+    }
+}
+
 /// Answers what would not come back, if anything.
 pub fn writeState(allocator: Allocator, writer: *Writer, state: anytype) !?[]const u8 {
     path = .{};
@@ -184,6 +209,19 @@ const Saver = struct {
 };
 
 pub const Kind = enum { command, state };
+
+/// The standard library reads what is too deep for it to write, and then there could be no snapshot any more.
+pub fn readCommand(comptime T: type, arena: Allocator, input: []const u8) !T {
+    const max_depth = 128;
+    path = .{};
+    if (std.mem.countScalar(u8, input, '[') + std.mem.countScalar(u8, input, '{') > max_depth) {
+        var scanner: std.json.Scanner = .initCompleteInput(arena, input);
+        while (try scanner.next() != .end_of_document) if (scanner.stackHeight() > max_depth) return error.TooDeep;
+    }
+    var scanner: std.json.Scanner = .initCompleteInput(arena, input);
+    defer scanner.deinit();
+    return readAll(T, .command, arena, &scanner);
+}
 
 /// Reads all that a `std.json.Scanner` or a `std.json.Reader` has.
 pub fn readAll(comptime T: type, comptime kind: Kind, allocator: Allocator, source: anytype) !T {

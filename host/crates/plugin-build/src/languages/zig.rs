@@ -29,6 +29,7 @@ pub(crate) const ZIG: Language = Language {
     templates: templates!("zig" "zig" "counter" "kv"),
     files: files!(
         "coracle.zig" = "zig/coracle.zig" "coracle_json.zig" = "zig/coracle_json.zig" ".gitignore" = "gitignore"
+        "coracle_methods.zig" = "zig/coracle_methods.zig" "coracle_schema.zig" = "zig/coracle_schema.zig"
     ),
     tools: &[&COMPILER],
     build,

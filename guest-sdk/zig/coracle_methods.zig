@@ -1,0 +1,172 @@
+//! A machine with named methods: its calls, events and timers (docs/contract.md).
+
+const std = @import("std");
+const json = @import("coracle_json.zig");
+const schema = @import("coracle_schema.zig");
+const Writer = std.Io.Writer;
+
+const max_topic_bytes = 256;
+
+/// Most bytes of an unknown name that an error repeats.
+const max_shown_bytes = 128;
+
+const Status = enum(u8) { ok, refused, not_yet, bad_call };
+const Effect = enum(u8) { emit, set, cancel };
+
+/// Added to a status, it has the host put the memory back.
+const undo = 128;
+
+const host = struct {
+    extern "coracle:fsm/methods@0.1.0" fn declare(schema: [*]const u8, len: usize) void;
+    extern "coracle:fsm/methods@0.1.0" fn due() u64;
+};
+
+/// `arena` lasts for a call. `reason` gives the words for an error of the author's.
+pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime reason: fn (anyerror) []const u8) type {
+    return struct {
+        const all = schema.methods(Machine);
+
+        /// Of the running command in its frame.
+        pub var position: u32 = 0;
+        /// Only while a command runs.
+        var effects: ?struct { count: u32 = 0, bytes: Writer.Allocating } = null;
+        var awaited: []const u8 = "";
+
+        const Outcome = struct { status: Status, text: []const u8, needs_undo: bool = false };
+
+        pub fn declare() !void {
+            var text: Writer.Allocating = .init(arena);
+            try schema.write(Machine, &text.writer);
+            host.declare(text.written().ptr, text.written().len);
+        }
+
+        pub fn apply(machine: *Machine, frame: []const u8, out: *Writer.Allocating) !void {
+            var commands: std.Io.Reader = .fixed(frame);
+            const count = try commands.takeInt(u32, .little);
+            const from: schema.Kind = if (count == 1 and host.due() != 0) .timer else .command;
+            try out.writer.writeInt(u32, count, .little);
+            effects = .{ .bytes = .init(arena) };
+            defer effects = null;
+            defer position = 0;
+            while (position < count) : (position += 1) {
+                effects.?.count = 0;
+                effects.?.bytes.clearRetainingCapacity();
+                const outcome = try call(machine, from, try commands.take(try commands.takeInt(u32, .little)));
+                try out.writer.writeByte(@backingInt(outcome.status) + @as(u8, if (outcome.needs_undo) undo else 0));
+                try writeBytes(&out.writer, outcome.text);
+                if (outcome.needs_undo) return std.mem.writeInt(u32, out.written()[0..4], position + 1, .little);
+                if (outcome.status != .ok) continue;
+                try out.writer.writeInt(u32, effects.?.count, .little);
+                try out.writer.writeAll(effects.?.bytes.written());
+            }
+        }
+
+        /// Answers whether it was refused.
+        pub fn query(machine: *Machine, request: []const u8, out: *Writer) !bool {
+            const outcome = try call(machine, .query, request);
+            try out.writeAll(outcome.text);
+            return outcome.status != .ok;
+        }
+
+        fn call(machine: *Machine, from: schema.Kind, text: []const u8) !Outcome {
+            if (!std.unicode.utf8ValidateSlice(text)) return bad("the call is not UTF-8", .{});
+            const name, const arguments = std.mem.cutScalar(u8, text, ' ') orelse .{ text, "{}" };
+            inline for (all) |method| {
+                if (method.isReached(from) and std.mem.eql(u8, name, method.name)) return run(method, machine, arguments);
+            }
+            var known: Writer.Allocating = .init(arena);
+            for (all) |method| if (method.isReached(from)) {
+                try known.writer.print("{s}{s}", .{ if (known.written().len > 0) ", " else "", method.name });
+            };
+            const shown = std.unicode.fmtUtf8(name[0..@min(name.len, max_shown_bytes)]);
+            return bad("there is no {t} \"{f}\"; there are {s}", .{ from, shown, if (known.written().len > 0) known.written() else "none" });
+        }
+
+        fn run(comptime method: schema.Method, machine: *Machine, text: []const u8) !Outcome {
+            const function = @field(Machine, method.function);
+            const given = json.readCommand(schema.Arguments(function), arena, text) catch |why| {
+                if (why == error.OutOfMemory) return why;
+                return bad("{s}: the arguments do not fit: {t}{f}", .{ method.name, why, json.path });
+            };
+            const arguments = if (@typeInfo(@TypeOf(function)).@"fn".param_types.len == 1) .{machine} else .{ machine, given };
+            // What is inlined has no name in the trace of a panic.
+            const result: anyerror!schema.Result(function) = @call(.never_inline, function, arguments);
+            const value = result catch |why| {
+                const waits = why == error.NotYet and awaited.len > 0;
+                defer awaited = "";
+                return .{
+                    .status = if (waits) .not_yet else .refused,
+                    .text = if (waits) awaited else reason(why),
+                    .needs_undo = !method.checks_first,
+                };
+            };
+            return .{ .status = .ok, .text = toJson(value) };
+        }
+
+        fn bad(comptime format: []const u8, arguments: anytype) !Outcome {
+            return .{ .status = .bad_call, .text = try std.fmt.allocPrint(arena, format, arguments) };
+        }
+
+        fn toJson(value: anytype) []const u8 {
+            if (@TypeOf(value) == void) return "null";
+            var text: Writer.Allocating = .init(arena);
+            json.writeAnswer(&text.writer, value) catch @panic("out of memory");
+            return text.written();
+        }
+
+        pub fn wait(topic: []const u8) error{NotYet} {
+            if (effects == null) @panic("only a command or a timer can wait");
+            checkTopic(topic);
+            awaited = arena.dupe(u8, topic) catch @panic("out of memory");
+            return error.NotYet;
+        }
+
+        pub fn emit(topic: []const u8, data: anytype) void {
+            checkTopic(topic);
+            add(.emit, null, &.{ topic, toJson(data) });
+        }
+
+        /// Sets a timer, or cancels it if there is no time.
+        pub fn timer(time: ?u64, comptime name: @EnumLiteral(), arguments: anytype) void {
+            const method = comptime for (all) |it| {
+                if (it.isReached(.timer) and std.mem.eql(u8, it.function, @tagName(name))) break it;
+            } else @compileError(@tagName(name) ++ " is in neither `timers` nor `commands`");
+            const text = if (@TypeOf(arguments) == @TypeOf(.{})) "{}" else toJson(arguments);
+            _ = json.readCommand(schema.Arguments(@field(Machine, method.function)), arena, text) catch |why| {
+                std.debug.panic("a timer cannot call {s}: {t}{f}", .{ method.name, why, json.path });
+            };
+            var command: Writer.Allocating = .init(arena);
+            command.writer.writeAll(method.name ++ " ") catch @panic("out of memory");
+            json.writeCanonical(arena, &command.writer, text) catch @panic("out of memory");
+            add(if (time == null) .cancel else .set, time, &.{command.written()});
+        }
+
+        pub fn due() ?u64 {
+            const time = if (effects == null) 0 else host.due();
+            return if (time == 0) null else time;
+        }
+
+        fn add(effect: Effect, time: ?u64, parts: []const []const u8) void {
+            if (effects == null) @panic("only a command or a timer can have events and timers. For the start, use onStart");
+            effects.?.count += 1;
+            const writer = &effects.?.bytes.writer;
+            writer.writeByte(@backingInt(effect)) catch @panic("out of memory");
+            if (time) |nanoseconds| writer.writeInt(u64, nanoseconds, .little) catch @panic("out of memory");
+            for (parts) |part| writeBytes(writer, part) catch @panic("out of memory");
+        }
+    };
+}
+
+fn writeBytes(writer: *Writer, bytes: []const u8) !void {
+    try writer.writeInt(u32, @intCast(bytes.len), .little);
+    try writer.writeAll(bytes);
+}
+
+fn checkTopic(topic: []const u8) void {
+    const has_control = for (topic) |byte| {
+        if (std.ascii.isControl(byte)) break true;
+    } else false;
+    if (topic.len > 0 and topic.len <= max_topic_bytes and !has_control and std.unicode.utf8ValidateSlice(topic)) return;
+    const shown = std.zig.fmtString(topic[0..@min(topic.len, max_shown_bytes)]);
+    std.debug.panic("\"{f}\" is no topic: want 1 to {d} bytes of UTF-8 without control characters", .{ shown, max_topic_bytes });
+}

@@ -1,0 +1,102 @@
+//! The methods that a machine declares, and the schema that tells the host of them (docs/contract.md).
+
+const std = @import("std");
+const Writer = std.Io.Writer;
+
+pub const Kind = enum { command, query, timer };
+
+pub const Method = struct {
+    /// As the host knows it.
+    name: []const u8,
+    function: []const u8,
+    kind: Kind,
+    checks_first: bool,
+
+    pub fn isReached(method: Method, from: Kind) bool {
+        return method.kind == from or (from == .timer and method.kind == .command);
+    }
+};
+
+/// The declarations that list methods.
+const lists = .{ .{ "commands", Kind.command }, .{ "queries", Kind.query }, .{ "timers", Kind.timer } };
+
+/// The functions that the host calls by itself, and its names for them.
+const hooks = .{ .{ "onStart", "on_start" }, .{ "onMembers", "on_members" } };
+
+pub fn hasMethods(comptime T: type) bool {
+    if (@typeInfo(T) != .@"struct") return false;
+    inline for (lists) |list| if (@hasDecl(T, list[0])) return true;
+    return false;
+}
+
+/// Call it at compile time.
+pub fn methods(comptime Machine: type) []const Method {
+    @setEvalBranchQuota(100_000);
+    var all: []const Method = &.{};
+    for (lists) |list| if (@hasDecl(Machine, list[0])) for (@field(Machine, list[0])) |literal| {
+        const name = @tagName(literal);
+        if (!std.meta.hasFn(Machine, name)) @compileError("`" ++ list[0] ++ "` names " ++ name ++ ": add `pub fn " ++ name ++ "`");
+        for (hooks) |hook| if (std.mem.eql(u8, name, hook[0])) @compileError("only the host calls " ++ name ++ ": take it from `" ++ list[0] ++ "`");
+        all = all ++ .{Method{ .name = name, .function = name, .kind = list[1], .checks_first = checksFirst(Machine, name) }};
+    };
+    for (hooks) |hook| if (std.meta.hasFn(Machine, hook[0])) {
+        all = all ++ .{Method{ .name = hook[1], .function = hook[0], .kind = .timer, .checks_first = checksFirst(Machine, hook[0]) }};
+    };
+    return all;
+}
+
+fn checksFirst(comptime Machine: type, comptime name: []const u8) bool {
+    if (@hasDecl(Machine, "checks_first")) for (Machine.checks_first) |it| if (std.mem.eql(u8, @tagName(it), name)) return true;
+    return false;
+}
+
+pub fn Arguments(comptime function: anytype) type {
+    const types = @typeInfo(@TypeOf(function)).@"fn".param_types;
+    if (types.len == 1) return struct {};
+    if (types.len == 2 and @typeInfo(types[1].?) == .@"struct" and !@typeInfo(types[1].?).@"struct".is_tuple) return types[1].?;
+    @compileError("a method takes the machine and at most one struct of named arguments: " ++ @typeName(@TypeOf(function)));
+}
+
+pub fn Result(comptime function: anytype) type {
+    const T = @typeInfo(@TypeOf(function)).@"fn".return_type.?;
+    return if (@typeInfo(T) == .error_union) @typeInfo(T).error_union.payload else T;
+}
+
+pub fn write(comptime Machine: type, writer: *Writer) !void {
+    try writer.writeAll("{\"methods\":[");
+    inline for (comptime methods(Machine), 0..) |method, index| {
+        const function = @field(Machine, method.function);
+        if (index > 0) try writer.writeByte(',');
+        try writer.print("{{\"name\":\"{s}\",\"kind\":\"{t}\",\"checks_first\":{}", .{ method.name, method.kind, method.checks_first });
+        if (comptime !std.meta.hasFn(Arguments(function), "jsonParse")) {
+            const info = @typeInfo(Arguments(function)).@"struct";
+            try writer.writeAll(",\"params\":[");
+            inline for (info.field_names, info.field_types, info.field_attrs, 0..) |name, Field, attributes, at| {
+                const is_optional = comptime attributes.defaultValue(Field) != null;
+                if (at > 0) try writer.writeByte(',');
+                try writer.print("{{\"name\":\"{s}\",\"optional\":{},\"type\":{s}}}", .{ name, is_optional, comptime described(Field) });
+            }
+            try writer.writeByte(']');
+        }
+        try writer.print(",\"result\":{s}}}", .{comptime described(Result(function))});
+    }
+    try writer.writeAll("]}");
+}
+
+/// Simple types in JSON Schema. Of the others it says nothing, and only the machine checks them.
+fn described(comptime T: type) []const u8 {
+    return switch (@typeInfo(T)) {
+        .void => "{\"type\":\"null\"}",
+        .bool => "{\"type\":\"boolean\"}",
+        .int => |info| if (info.bits <= 64) "{\"type\":\"integer\"}" else "{}",
+        .float => "{\"type\":\"number\"}",
+        .optional => |info| "{\"anyOf\":[" ++ described(info.child) ++ ",{\"type\":\"null\"}]}",
+        .pointer => |info| if (info.size != .slice)
+            "{}"
+        else if (info.child == u8)
+            "{\"type\":\"string\"}"
+        else
+            "{\"type\":\"array\",\"items\":" ++ described(info.child) ++ "}",
+        else => "{}",
+    };
+}

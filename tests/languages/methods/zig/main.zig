@@ -1,0 +1,35 @@
+const coracle = @import("coracle.zig");
+
+/// Says a text again after some seconds.
+pub const Reminder = struct {
+    rung: u64 = 0,
+
+    pub const commands = .{ .remind, .forget, .greedy };
+    pub const queries = .{.count};
+    pub const timers = .{.ring};
+
+    const Text = struct { text: []const u8 };
+
+    pub fn remind(_: *Reminder, args: struct { text: []const u8, seconds: u32 }) void {
+        coracle.after(.fromSeconds(args.seconds), .ring, .{ .text = args.text });
+    }
+
+    pub fn forget(_: *Reminder, args: Text) void {
+        coracle.cancel(.ring, args);
+    }
+
+    /// The refusal undoes the change.
+    pub fn greedy(reminder: *Reminder) !void {
+        reminder.rung += 100;
+        return coracle.refuse("no", .{});
+    }
+
+    pub fn ring(reminder: *Reminder, args: Text) void {
+        reminder.rung += 1;
+        coracle.emit("rang", args.text);
+    }
+
+    pub fn count(reminder: *const Reminder) u64 {
+        return reminder.rung;
+    }
+};
