@@ -1,0 +1,56 @@
+// The templates with methods answer as the scripts say that all languages share.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { built, loaded, saved } from "./native.js";
+import { NOW, hosted } from "./wire.js";
+
+const url = (path) => new URL(path, import.meta.url);
+
+/** coracle.js itself imports what only the host has. */
+const PARTS = ["effects", "endings", "types"].map((name) => `export * from "${url(`../coracle/${name}.js`)}";`).join("");
+const SDK = `data:text/javascript,${encodeURIComponent(PARTS)}`;
+
+for (const name of ["queue", "lock", "config"]) {
+  test(`the template ${name} follows its script`, async () => {
+    const source = readFileSync(url(`../templates/${name}.js`), "utf8").replace("./coracle.js", SDK);
+    const { default: Machine } = await built(source);
+    const { faults, machine, apply, fire, query } = hosted(Machine);
+    assert.deepEqual(faults, []);
+    const timers = new Map();
+    let passed = 0n;
+
+    const linesOf = ([[status, text, ...effects]]) => {
+      for (const [kind, first, second] of effects) {
+        if (kind === "set") timers.set(second, first - NOW + passed);
+        if (kind === "cancel") timers.delete(first);
+      }
+      const events = effects.filter(([kind]) => kind === "emit").map(([, topic, data]) => `~ ${topic} ${data}`);
+      return [`${"=!?"[status]} ${text}`, ...events];
+    };
+    const steps = {
+      apply: (command) => linesOf(apply(command)),
+      query: (text) => [`= ${query(text)}`],
+      wait(seconds) {
+        passed += BigInt(seconds) * 1_000_000_000n;
+        const due = [...timers.keys()].filter((command) => timers.get(command) <= passed);
+        return due.flatMap((command) => (timers.delete(command), linesOf(fire(command)).slice(1)));
+      },
+      restore() {
+        const state = saved(Machine, (it) => Object.assign(it, machine));
+        assert.doesNotMatch(state, /~#/, "other languages read it as plain JSON");
+        assert.deepEqual(loaded(Machine, state), machine);
+        return [];
+      },
+    };
+
+    const script = readFileSync(url(`../../scripts/${name}.txt`), "utf8");
+    for (const step of script.trim().split(/\n(?! )/).filter((it) => !/^(#|fill )/.test(it))) {
+      const [line, ...expected] = step.split("\n  ");
+      const [, verb, rest] = /^(\w+) ?(.*)/.exec(line);
+      const hasEvents = expected.some((it) => it.startsWith("~"));
+      assert.deepEqual(steps[verb](rest).filter((it) => hasEvents || !it.startsWith("~")), expected, line);
+    }
+  });
+}
