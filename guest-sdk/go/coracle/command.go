@@ -24,18 +24,25 @@ func Unmarshal[T any](text []byte, into *T) error {
 
 func readCommand(p *plan, at unsafe.Pointer, text []byte) *fault {
 	r := reader{scanner: scanner{text: text, limit: maxCommandDepth}}
-	// To find a fault far inside by reading would use up the fuel.
-	if len(text) > longCommand && bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > longCommand {
-		if r.skip(); r.err != nil {
-			return r.err
-		}
-		r.pos = 0
-	}
+	r.checkIfLong()
 	r.value(p, at)
+	r.endCommand()
+	return r.err
+}
+
+// checkIfLong looks through a long command first. To find a fault far inside by reading would use up the fuel.
+func (r *reader) checkIfLong() {
+	if text := r.text; len(text) > longCommand && bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > longCommand {
+		if r.skip(); r.err == nil {
+			r.pos = 0
+		}
+	}
+}
+
+func (r *reader) endCommand() {
 	if r.end(); r.halves {
 		r.fail("a text has half of a surrogate pair")
 	}
-	return r.err
 }
 
 func parse[C any](text []byte) (command C, err error) {

@@ -1,8 +1,9 @@
-// Package coracle makes a replicated state machine of a type with the methods Apply and Query.
+// Package coracle makes a replicated state machine of a type: with named methods by [Serve], or with Apply and Query by [Run].
 package coracle
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"reflect"
 	"runtime"
@@ -25,7 +26,7 @@ func Run[S, C, R, Q, A any, M interface {
 	Apply(command C) (R, error)
 	Query(question Q) (A, error)
 }](machine M) {
-	state, apply, query = machine, answers(machine.Apply), answers(machine.Query)
+	state, dispatch = machine, &plain{answers(machine.Apply), answers(machine.Query)}
 }
 
 // Index returns the log index of the command. It never falls, but commands that came together have the same.
@@ -47,11 +48,10 @@ func Config(key string) string {
 
 // Caller returns the name of the access token with which the command was given, or "".
 func Caller() string {
-	var name [3]uint32
-	if hosted {
-		client(&name)
+	if dispatch == nil {
+		return ""
 	}
-	return string(lent[:name[2]])
+	return dispatch.caller()
 }
 
 // Client is the former name of [Caller].
@@ -63,13 +63,56 @@ func Client() string { return Caller() }
 const hosted = runtime.GOARCH == "wasm"
 
 var (
-	state any
-	// apply and query add their answer to out.
-	apply, query func(text []byte) error
-	out          bytes.Buffer
+	state    any
+	dispatch dispatcher
+	out      bytes.Buffer
 	// lent is the list that the host has handed over last.
 	lent []byte
 )
+
+// A dispatcher answers the host for one kind of machine. The host treats a plugin by what it imports, and the linker drops the kind
+// that main does not make, with its imports; it drops caller too, unless the author asks.
+type dispatcher interface {
+	describe()
+	// apply and query add their answer to out.
+	apply(frame []byte)
+	query(text []byte) error
+	caller() string
+}
+
+// plain is a machine with one Apply.
+type plain struct{ command, question func(text []byte) error }
+
+func (*plain) describe() {}
+
+func (p *plain) apply(frame []byte) {
+	out.Write(frame[:4])
+	for frame = frame[4:]; len(frame) > 0; {
+		end := 4 + binary.LittleEndian.Uint32(frame)
+		begin := out.Len()
+		out.Write([]byte{0, 0, 0, 0, 0})
+		err := p.command(frame[4:end])
+		if err != nil {
+			out.WriteString(err.Error())
+		}
+		outcome := out.Bytes()[begin:]
+		if err != nil {
+			outcome[0] = 1
+		}
+		binary.LittleEndian.PutUint32(outcome[1:], uint32(len(outcome)-5))
+		frame = frame[end:]
+	}
+}
+
+func (p *plain) query(text []byte) error { return p.question(text) }
+
+func (*plain) caller() string {
+	var name [3]uint32
+	if hosted {
+		client(&name)
+	}
+	return string(lent[:name[2]])
+}
 
 func answers[C, R any](method func(C) (R, error)) func([]byte) error {
 	commandTypes = append(commandTypes, reflect.TypeFor[C]())

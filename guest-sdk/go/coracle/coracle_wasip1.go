@@ -23,6 +23,7 @@ import (
 func describe() *[4]uint32 {
 	defer explain()
 	begin()
+	dispatch.describe()
 	lend(0, []byte(strings.ToLower(reflect.TypeOf(state).Elem().Name())))
 	lend(2, []byte(Version))
 	return &answer
@@ -37,24 +38,8 @@ func initialise() *[4]uint32 {
 //go:wasmexport coracle:fsm/machine@0.1.0#apply
 func applyFrame(_, size uint32) *[4]uint32 {
 	defer explain()
-	frame := lent[:size]
 	out.Reset()
-	out.Write(frame[:4])
-	for frame = frame[4:]; len(frame) > 0; {
-		end := 4 + binary.LittleEndian.Uint32(frame)
-		begin := out.Len()
-		out.Write([]byte{0, 0, 0, 0, 0})
-		err := apply(frame[4:end])
-		if err != nil {
-			out.WriteString(err.Error())
-		}
-		outcome := out.Bytes()[begin:]
-		if err != nil {
-			outcome[0] = 1
-		}
-		binary.LittleEndian.PutUint32(outcome[1:], uint32(len(outcome)-5))
-		frame = frame[end:]
-	}
+	dispatch.apply(lent[:size])
 	lend(0, out.Bytes())
 	return &answer
 }
@@ -63,7 +48,7 @@ func applyFrame(_, size uint32) *[4]uint32 {
 func queryText(_, size uint32) *[4]uint32 {
 	defer explain()
 	out.Reset()
-	return result(query(lent[:size]))
+	return result(dispatch.query(lent[:size]))
 }
 
 //go:wasmexport coracle:fsm/machine@0.1.0#snapshot
@@ -106,7 +91,7 @@ type ownForm interface {
 	Restore(io.Reader) error
 }
 
-// begin runs main, in a world that is the same on all replicas. An error says what is wrong with the state.
+// begin runs main, in a world that is the same on all replicas. An error says what is wrong with the state or the methods.
 func begin() (err error) {
 	joinLines(&line, uint32(len(line)))
 	log.SetFlags(0)
@@ -114,6 +99,9 @@ func begin() (err error) {
 	globalRand = rand.New(entropy{})
 	oldGlobalRand.Store(old.New(entropy{}))
 	main()
+	if err := served.err(); err != nil {
+		return err
+	}
 	if _, ok := state.(ownForm); ok {
 		return nil
 	}

@@ -18,6 +18,8 @@ type reader struct {
 	// sees is the last role of the fields that are read.
 	sees   role
 	marked bool
+	// strict: the arguments of a method are read, which must have all that the schema requires.
+	strict bool
 	// within is the word of the innermost tag, and note the name in a `~#as` around the value.
 	within, note string
 	*loader
@@ -99,7 +101,7 @@ func (r *reader) bare(p *plan, at unsafe.Pointer) {
 			p.value(at).SetZero()
 		} else if p.kind == kindRaw {
 			*(*[]byte)(at) = []byte("null")
-		} else if r.state != nil {
+		} else if r.state != nil || r.strict {
 			r.fail("a %v cannot be null", p.typ)
 		}
 		return

@@ -117,7 +117,7 @@ func (c *claims) claim(begin, end uintptr) (taken, free bool) {
 
 // reference writes a pointer, a map or a slice.
 func (w *writer) reference(p *plan, at unsafe.Pointer) {
-	if target(at) == nil {
+	if target(at) == nil && (!w.typed || p.kind == kindPointer) {
 		w.add("null")
 		return
 	}

@@ -125,6 +125,11 @@ func (r *reader) object(p *plan, base unsafe.Pointer) {
 			return
 		}
 	}
+	for index := 0; r.strict && index < len(p.all); index++ {
+		if f := p.all[index]; !seen[index] && f.isRequired() {
+			r.fail("the field `%s` is missing", f.name)
+		}
+	}
 	if r.state == nil || r.err != nil {
 		return
 	}

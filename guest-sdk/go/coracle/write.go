@@ -43,6 +43,8 @@ type writer struct {
 	out    []byte
 	chunks [][]byte
 	pass   pass
+	// typed: a schema describes what is written, so a nil slice or map is an empty one.
+	typed bool
 	// sees is the last role of the fields that are written.
 	sees  role
 	depth int

@@ -20,23 +20,28 @@ static COMPILER: Tool = Tool {
 pub(crate) const GO: Language = Language {
     name: "go",
     main: "main.go",
-    templates: templates!("go" "go" "counter" "kv" "lock" "queue" "ledger"),
+    templates: templates!("go" "go" "counter" "kv" "lock" "queue" "ledger" "config"),
     files: files!(
         "go.mod" = "go/go.mod" ".gitignore" = "gitignore"
+        "coracle/arguments.go" = "go/coracle/arguments.go"
+        "coracle/calls.go" = "go/coracle/calls.go"
         "coracle/check.go" = "go/coracle/check.go"
         "coracle/command.go" = "go/coracle/command.go"
         "coracle/coracle.go" = "go/coracle/coracle.go"
         "coracle/coracle_wasip1.go" = "go/coracle/coracle_wasip1.go"
         "coracle/dynamic.go" = "go/coracle/dynamic.go"
+        "coracle/effects.go" = "go/coracle/effects.go"
         "coracle/fault.go" = "go/coracle/fault.go"
         "coracle/fields.go" = "go/coracle/fields.go"
         "coracle/maps.go" = "go/coracle/maps.go"
         "coracle/marshal.go" = "go/coracle/marshal.go"
+        "coracle/methods.go" = "go/coracle/methods.go"
         "coracle/numbers.go" = "go/coracle/numbers.go"
         "coracle/plan.go" = "go/coracle/plan.go"
         "coracle/read.go" = "go/coracle/read.go"
         "coracle/refs.go" = "go/coracle/refs.go"
         "coracle/scan.go" = "go/coracle/scan.go"
+        "coracle/schema.go" = "go/coracle/schema.go"
         "coracle/sharing.go" = "go/coracle/sharing.go"
         "coracle/state.go" = "go/coracle/state.go"
         "coracle/structs.go" = "go/coracle/structs.go"

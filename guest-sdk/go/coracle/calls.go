@@ -1,0 +1,176 @@
+package coracle
+
+// How the calls of a machine with methods are answered. docs/contract.md has the formats.
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"reflect"
+	"unsafe"
+)
+
+const (
+	statusOK byte = iota
+	statusRefused
+	statusNotYet
+	statusBadCall
+	// statusUndo is added if the host must put the memory back.
+	statusUndo = 128
+)
+
+// running is the call that is being answered.
+var running struct {
+	isCommand bool
+	// position is that of the command in its frame.
+	position uint32
+	// due is 0 unless a timer calls.
+	due uint64
+	// effects has count of them.
+	effects []byte
+	count   uint32
+}
+
+func (s *service) describe() {
+	if hosted {
+		declareSchema(string(s.schema()))
+	}
+}
+
+func (s *service) caller() string {
+	var name [3]uint32
+	if hosted {
+		clientAt(running.position, &name)
+	}
+	return string(lent[:name[2]])
+}
+
+func (s *service) apply(frame []byte) {
+	var timer uint64
+	// A timer has a call of its own.
+	if hosted && binary.LittleEndian.Uint32(frame) == 1 {
+		timer = due()
+	}
+	s.applyAll(frame[4:], timer)
+}
+
+// applyAll answers commands up to the first that has to be undone.
+func (s *service) applyAll(commands []byte, due uint64) {
+	list := append(out.AvailableBuffer(), 0, 0, 0, 0)
+	running.isCommand, running.position, running.due = true, 0, due
+	for status := statusOK; len(commands) > 0 && status&statusUndo == 0; running.position++ {
+		end := 4 + binary.LittleEndian.Uint32(commands)
+		begin := len(list)
+		running.effects, running.count = running.effects[:0], 0
+		list, status = s.command(append(list, 0, 0, 0, 0, 0), commands[4:end])
+		list[begin] = status
+		if setSize(list, begin+1); status == statusOK {
+			list = append(binary.LittleEndian.AppendUint32(list, running.count), running.effects...)
+		}
+		commands = commands[end:]
+	}
+	binary.LittleEndian.PutUint32(list, running.position)
+	running.isCommand, running.position, running.due = false, 0, 0
+	out.Write(list)
+}
+
+// command adds the result, the reason or the topic of a command, and returns its status.
+func (s *service) command(list, text []byte) ([]byte, byte) {
+	m, err := s.prepare(text, commandMethod)
+	if err != nil {
+		return append(list, err.Error()...), statusBadCall
+	}
+	if list, err = m.call(list); err == nil {
+		return list, statusOK
+	}
+	var undo byte
+	if !m.checksFirst {
+		undo = statusUndo
+	}
+	var topic notYet
+	if errors.As(err, &topic) {
+		return append(list, topic...), statusNotYet | undo
+	}
+	return append(list, err.Error()...), statusRefused | undo
+}
+
+func (s *service) query(text []byte) error {
+	m, err := s.prepare(text, queryMethod)
+	if err != nil {
+		return err
+	}
+	list, err := m.call(out.AvailableBuffer())
+	out.Write(list)
+	return err
+}
+
+// prepare finds the method of a call, and reads its arguments.
+func (s *service) prepare(text []byte, kind methodKind) (*Method, error) {
+	name, given, _ := bytes.Cut(text, []byte{' '})
+	m := s.byName[string(name)]
+	if m == nil || m.kind != kind && (m.kind != timerMethod || running.due == 0) {
+		return nil, fmt.Errorf("there is no %s %.*q; there are %s", kind, maxShown, name, s.known(kind))
+	}
+	a := m.arguments
+	if a == nil {
+		a = &noArguments
+	}
+	if wrong := a.read(given, m.name == onMembers); wrong != nil {
+		return nil, fmt.Errorf("%s: %w", m.name, wrong)
+	}
+	return m, nil
+}
+
+// call runs the method with the arguments that were read, and adds its result if it succeeds.
+func (m *Method) call(list []byte) ([]byte, error) {
+	var results []reflect.Value
+	if m.arguments == nil {
+		results = m.function.Call(nil)
+	} else {
+		results = m.function.Call([]reflect.Value{m.arguments.called.value})
+	}
+	if last := len(results) - 1; m.mayRefuse && !results[last].IsNil() {
+		return list, results[last].Interface().(error)
+	}
+	if m.result == nil {
+		return append(list, "null"...), nil
+	}
+	m.result.value.Set(results[0])
+	return appendValue(list, m.result.plan, m.result.at), nil
+}
+
+// appendValue adds the JSON of a result, an event or an argument.
+func appendValue(list []byte, p *plan, at unsafe.Pointer) []byte {
+	w := writer{pass: answering, typed: true, out: list}
+	if w.value(p, at); w.err != nil {
+		panic(fmt.Sprintf("a %v cannot be written: %v", p.typ, w.err))
+	}
+	return w.out
+}
+
+func appendAny(list []byte, value any) []byte {
+	return appendValue(list, planFor[any](), unsafe.Pointer(&value))
+}
+
+func appendSized(list []byte, text string) []byte {
+	return append(binary.LittleEndian.AppendUint32(list, uint32(len(text))), text...)
+}
+
+// setSize fills four bytes with the size of all that follows them.
+func setSize(list []byte, at int) []byte {
+	binary.LittleEndian.PutUint32(list[at:], uint32(len(list)-at-4))
+	return list
+}
+
+//go:linkname declareSchema
+//go:wasmimport coracle:fsm/methods@0.1.0 declare
+func declareSchema(schema string)
+
+//go:linkname due
+//go:wasmimport coracle:fsm/methods@0.1.0 due
+func due() uint64
+
+//go:linkname clientAt
+//go:wasmimport coracle:fsm/methods@0.1.0 client
+func clientAt(position uint32, name *[3]uint32)

@@ -1,0 +1,152 @@
+package coracle
+
+// What a method does beside changing the state. All of it happens only if the command succeeds.
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"reflect"
+	"time"
+	"unicode/utf8"
+	_ "unsafe" // for go:linkname
+)
+
+// Emit tells those who watch a topic. They get the data as JSON.
+func Emit(topic string, data any) {
+	mustBeTopic(topic)
+	list := appendSized(beginEffect("Emit", emitEffect), topic)
+	begin := len(list)
+	list = append(list, 0, 0, 0, 0)
+	if text, isText := data.(string); isText {
+		list = appendQuoted(list, text)
+	} else {
+		list = appendAny(list, data)
+	}
+	running.effects = setSize(list, begin)
+}
+
+// After sets a timer: it has a command or a timer method called after a delay, with a struct of arguments or nil. The same method
+// with the same arguments is the same timer, which is moved.
+func After(delay time.Duration, method, arguments any) {
+	from := now()
+	setTimer("After", from+min(max(int64(delay), 0), math.MaxInt64-from), method, arguments)
+}
+
+// At is [After] with a time.
+func At(due time.Time, method, arguments any) {
+	setTimer("At", int64(due.Sub(time.Unix(0, 0))), method, arguments)
+}
+
+// Cancel removes the timer with this method and these arguments, if there is one.
+func Cancel(method, arguments any) {
+	running.effects = appendCall(beginEffect("Cancel", cancelEffect), method, arguments)
+}
+
+// Due returns the time for which the running timer was set, or the zero time in the call of a client.
+func Due() time.Time {
+	if running.due == 0 {
+		return time.Time{}
+	}
+	return time.Unix(0, int64(min(running.due, math.MaxInt64)))
+}
+
+// Seconds makes a delay of a number that a client has given. One that is too large gives the longest there is.
+func Seconds(seconds float64) time.Duration {
+	switch nanoseconds := math.Round(seconds * float64(time.Second)); {
+	case nanoseconds >= math.MaxInt64:
+		return math.MaxInt64
+	case nanoseconds > 0:
+		return time.Duration(nanoseconds)
+	}
+	return 0
+}
+
+// Wait returns the error by which a command says "not yet". A client that waits tries again after an event on the topic.
+func Wait(topic string) error {
+	mustBeTopic(topic)
+	return notYet(topic)
+}
+
+// notYet has the topic.
+type notYet string
+
+func (n notYet) Error() string { return "not yet: waiting for " + string(n) }
+
+const (
+	emitEffect byte = iota
+	setEffect
+	cancelEffect
+)
+
+// maxTopicBytes is the limit of the host.
+const maxTopicBytes = 256
+
+func checkTopic(topic string) error {
+	fits := len(topic) > 0 && len(topic) <= maxTopicBytes && utf8.ValidString(topic)
+	for at := 0; fits && at < len(topic); at++ {
+		fits = topic[at] >= ' ' && topic[at] != 0x7f
+	}
+	if !fits {
+		return fmt.Errorf("%.*q is no topic; want printable text of 1 to %d bytes", maxShown, topic, maxTopicBytes)
+	}
+	return nil
+}
+
+func mustBeTopic(topic string) {
+	if err := checkTopic(topic); err != nil {
+		panic(err)
+	}
+}
+
+// beginEffect returns the effects so far, and the first byte of one more.
+func beginEffect(function string, kind byte) []byte {
+	if !running.isCommand {
+		panic("coracle." + function + " works only in a command or a timer method of a machine that coracle.Serve has made")
+	}
+	running.count++
+	return append(running.effects, kind)
+}
+
+func setTimer(function string, due int64, method, arguments any) {
+	list := binary.LittleEndian.AppendUint64(beginEffect(function, setEffect), uint64(max(due, 1)))
+	running.effects = appendCall(list, method, arguments)
+}
+
+// appendCall adds the command of a timer, with its size.
+func appendCall(list []byte, method, arguments any) []byte {
+	var m *Method
+	if function := reflect.ValueOf(method); function.Kind() == reflect.Func {
+		m = served.byCode[function.Pointer()]
+	}
+	if m == nil || m.kind == queryMethod {
+		panic(fmt.Sprintf("a timer cannot call this %T; give a method that coracle.Timer or coracle.Command declares, which are: %s",
+			method, served.known(commandMethod, timerMethod)))
+	}
+	begin := len(list)
+	list = append(append(append(list, 0, 0, 0, 0), m.name...), ' ')
+	switch a := m.arguments; {
+	case a == nil && arguments == nil:
+		list = append(list, "{}"...)
+	case a == nil:
+		panic(fmt.Sprintf("%s takes no arguments; give its timer nil, not a %T", m.name, arguments))
+	case reflect.TypeOf(arguments) != a.given.plan.typ:
+		panic(fmt.Sprintf("%s takes a %v; give that to its timer, not a %T", m.name, a.given.plan.typ, arguments))
+	default:
+		a.given.value.Set(reflect.ValueOf(arguments))
+		list = a.appendGiven(list)
+	}
+	return setSize(list, begin)
+}
+
+// now is the time of the command. time.Now would ask the host twice.
+func now() int64 {
+	if hosted {
+		return int64(min(hostTime(), math.MaxInt64))
+	}
+	return time.Now().UnixNano()
+}
+
+//go:linkname hostTime
+//go:wasmimport coracle:fsm/environment@0.1.0 time
+func hostTime() uint64

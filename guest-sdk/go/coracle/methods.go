@@ -1,0 +1,238 @@
+package coracle
+
+// How a machine declares its methods.
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"runtime"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// Serve makes a machine with named methods of a pointer to its state. That is all that main has to do:
+//
+//	q := &Queue{}
+//	coracle.Serve(q, coracle.Command(q.Push), coracle.Timer(q.Expire), coracle.Query(q.Stats))
+//
+// A method takes a struct of arguments, or nothing. It returns a result, an error, both, or nothing. An error refuses the call, and
+// undoes what it has changed. Clients know DeadLetters as dead_letters, and so they do an argument without a tag `json`. An argument
+// may be left out if it is a pointer, or has omitempty, omitzero or a tag such as `default:"30"`.
+//
+// The state is saved as it is with [Run].
+func Serve[S any](machine *S, declarations ...Declaration) {
+	s := &service{owner: reflect.TypeFor[S](), byName: map[string]*Method{}, byCode: map[uintptr]*Method{}}
+	for _, declaration := range declarations {
+		if err := declaration.addTo(s); err != nil {
+			s.faults = append(s.faults, "  "+err.Error())
+		}
+	}
+	state, dispatch, served = machine, s, s
+}
+
+// A Declaration is what [Command], [Query], [Timer] and [Event] return.
+type Declaration interface{ addTo(*service) error }
+
+// Command declares a method that may change the state. Clients and timers call it.
+func Command(method any) Method {
+	return Method{kind: commandMethod, function: reflect.ValueOf(method)}
+}
+
+// Query declares a method that changes nothing.
+func Query(method any) Method { return Method{kind: queryMethod, function: reflect.ValueOf(method)} }
+
+// Timer declares a method that only timers call. Coracle sets two of them: OnStart comes after the creation of the machine, an
+// upgrade and the restore of a backup, and OnMembers gets the [Members] at first and after each change.
+func Timer(method any) Method { return Method{kind: timerMethod, function: reflect.ValueOf(method)} }
+
+// Event declares the type of the events whose topic begins with a text, for generated clients. [Emit] does not need it.
+func Event[T any](topic string) Declaration { return event{topic, reflect.TypeFor[T]()} }
+
+// Members are the arguments of OnMembers: the ids of the nodes that have the machine, since a log index.
+type Members struct {
+	Index     uint64   `json:"index"`
+	Voters    []uint64 `json:"voters"`
+	Learners  []uint64 `json:"learners"`
+	Witnesses []uint64 `json:"witnesses"`
+}
+
+// A Method is a declaration for [Serve].
+type Method struct {
+	kind        methodKind
+	function    reflect.Value
+	doc         string
+	checksFirst bool
+
+	name string
+	// arguments is nil if it takes none, and result if it gives none.
+	arguments *arguments
+	result    *variable
+	mayRefuse bool
+}
+
+// ChecksFirst promises that the method changes nothing before it refuses or waits. Nothing has to be undone then, which is faster.
+func (m Method) ChecksFirst() Method {
+	m.checksFirst = true
+	return m
+}
+
+// Doc describes the method to those who call it.
+func (m Method) Doc(text string) Method {
+	m.doc = text
+	return m
+}
+
+type methodKind string
+
+const (
+	commandMethod methodKind = "command"
+	queryMethod   methodKind = "query"
+	timerMethod   methodKind = "timer"
+
+	onStart   = "on_start"
+	onMembers = "on_members"
+	// maxNameBytes is the host's limit for the name of a method or a parameter.
+	maxNameBytes = 64
+)
+
+// A service is a machine with methods.
+type service struct {
+	owner   reflect.Type
+	methods []*Method
+	byName  map[string]*Method
+	// byCode finds the method that a timer is set for. Functions cannot be compared, but the addresses of their code can.
+	byCode map[uintptr]*Method
+	events []event
+	faults []string
+}
+
+// served is nil in a machine with one Apply.
+var served *service
+
+func (s *service) err() error {
+	if s == nil || len(s.faults) == 0 {
+		return nil
+	}
+	return errors.New("the methods cannot be served:\n" + strings.Join(s.faults, "\n"))
+}
+
+type event struct {
+	topic string
+	typ   reflect.Type
+}
+
+func (e event) addTo(s *service) error {
+	if err := checkTopic(e.topic); err != nil {
+		return err
+	}
+	s.events = append(s.events, e)
+	return nil
+}
+
+func (m Method) addTo(s *service) error {
+	if m.function.Kind() != reflect.Func || m.function.IsNil() {
+		return fmt.Errorf("%v is no method; give one such as q.Push, without calling it", m.function)
+	}
+	name, err := nameOfMethod(m.function, s.owner)
+	if m.name = snakeCase(name); err == nil {
+		err = m.inspect()
+	}
+	if err == nil && s.byName[m.name] != nil {
+		err = fmt.Errorf("%s is declared twice", m.name)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	s.methods, s.byName[m.name], s.byCode[m.function.Pointer()] = append(s.methods, &m), &m, &m
+	return nil
+}
+
+// nameOfMethod takes the name from that of the code, such as "main.(*Queue).Push-fm".
+func nameOfMethod(function reflect.Value, owner reflect.Type) (string, error) {
+	whole, isBound := strings.CutSuffix(strings.ReplaceAll(runtime.FuncForPC(function.Pointer()).Name(), "[...]", ""), "-fm")
+	dot := strings.LastIndexByte(whole, '.')
+	before, name := whole[:max(dot, 0)], whole[dot+1:]
+	ownerName, _, _ := strings.Cut(owner.Name(), "[")
+	switch {
+	// Any other receiver was copied in main, or may be replaced by a restore.
+	case isBound && !strings.HasSuffix(before, ".(*"+ownerName+")"):
+		return name, fmt.Errorf("it would not see the state change; give it the receiver *%s", ownerName)
+	case !isBound && strings.Trim(strings.TrimPrefix(name, "func"), "0123456789") == "":
+		return name, fmt.Errorf("a function literal has no name; make it a method of *%s", ownerName)
+	}
+	return name, nil
+}
+
+// inspect finds out what the method takes and gives.
+func (m *Method) inspect() (err error) {
+	t := m.function.Type()
+	results := t.NumOut()
+	if m.mayRefuse = results > 0 && t.Out(results-1) == reflect.TypeFor[error](); m.mayRefuse {
+		results--
+	}
+	switch {
+	case (m.name == onStart || m.name == onMembers) && m.kind != timerMethod:
+		return errors.New("only Coracle calls it; declare it with coracle.Timer")
+	case t.NumIn() > 1 || t.NumIn() == 1 && t.In(0).Kind() != reflect.Struct:
+		return fmt.Errorf("it is a %v; let it take one struct of arguments, or nothing", t)
+	case results > 1 || results == 1 && t.Out(0).Implements(reflect.TypeFor[error]()):
+		return fmt.Errorf("it is a %v; let it return a result, an error, both, or nothing", t)
+	}
+	if results == 1 {
+		m.result = newVariable(t.Out(0))
+	}
+	if t.NumIn() == 1 {
+		if m.arguments, err = argumentsOf(t.In(0)); err != nil {
+			return err
+		}
+		commandTypes = append(commandTypes, t.In(0))
+	}
+	return checkName(m.name)
+}
+
+func checkName(name string) error {
+	isOdd := func(c rune) bool {
+		return c > unicode.MaxASCII || c != '_' && !unicode.IsLetter(c) && !unicode.IsDigit(c)
+	}
+	if name == "" || len(name) > maxNameBytes || unicode.IsDigit(rune(name[0])) || strings.ContainsFunc(name, isOdd) {
+		return fmt.Errorf("%q is no name for clients; want 1 to %d of a-z, A-Z, 0-9 and _, and no digit first", name, maxNameBytes)
+	}
+	return nil
+}
+
+// snakeCase makes user_ids of UserIDs, and http_port of HTTPPort.
+func snakeCase(name string) string {
+	letters := []rune(name)
+	isLower := func(at int) bool { return at < len(letters) && unicode.IsLower(letters[at]) }
+	var made []rune
+	for at, letter := range letters {
+		if at > 0 && unicode.IsUpper(letter) && letters[at-1] != '_' {
+			beginsWord := isLower(at+1) && (letters[at+1] != 's' || isLower(at+2))
+			if beginsWord || !unicode.IsUpper(letters[at-1]) {
+				made = append(made, '_')
+			}
+		}
+		made = append(made, unicode.ToLower(letter))
+	}
+	return string(made)
+}
+
+// known lists the methods of a kind, for somebody who has asked for another.
+func (s *service) known(kinds ...methodKind) string {
+	var names []string
+	for _, m := range s.methods {
+		if slices.Contains(kinds, m.kind) {
+			names = append(names, m.name)
+		}
+	}
+	return listed(names)
+}
+
+func listed(names []string) string {
+	if len(names) == 0 {
+		return "none"
+	}
+	return strings.Join(names, ", ")
+}

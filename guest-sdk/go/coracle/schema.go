@@ -1,0 +1,156 @@
+package coracle
+
+// What a machine tells the host of its methods. docs/contract.md has the format.
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A record is an object of the schema.
+type record = map[string]any
+
+func (s *service) schema() []byte {
+	var methods, events []record
+	for _, m := range s.methods {
+		methods = append(methods, m.describe())
+	}
+	for _, e := range s.events {
+		events = append(events, record{"topic": e.topic, "type": shaper{}.shape(planOf(e.typ))})
+	}
+	return appendAny(nil, record{"methods": methods, "events": events})
+}
+
+func (m *Method) describe() record {
+	described := record{"name": m.name, "kind": string(m.kind), "result": typed("null")}
+	if m.doc != "" {
+		described["doc"] = m.doc
+	}
+	if m.checksFirst {
+		described["checks_first"] = true
+	}
+	if m.result != nil {
+		described["result"] = shaper{}.shape(m.result.plan)
+	}
+	var params []record
+	if m.arguments != nil {
+		// The host would refuse the arguments that the method wants to pass over.
+		if m.arguments.called.plan.open {
+			return described
+		}
+		for _, p := range m.arguments.parameters {
+			param := record{"name": p.wireName, "type": shaper{isInput: true}.field(p.field)}
+			if p.isOptional() {
+				param["optional"] = true
+			}
+			params = append(params, param)
+		}
+	}
+	described["params"] = params
+	return described
+}
+
+// A shaper says in JSON Schema what values look like that are read, or else written.
+type shaper struct {
+	isInput bool
+	// around are the types that hold this one. Where a type holds itself, anything is allowed.
+	around []*plan
+}
+
+func typed(word string) record { return record{"type": word} }
+
+func either(shapes ...record) record {
+	if slices.ContainsFunc(shapes, func(shape record) bool { return len(shape) == 0 }) {
+		return record{}
+	}
+	return record{"anyOf": shapes}
+}
+
+func (s shaper) shape(p *plan) record {
+	byJSON, byText := p.writesJSON, p.writesText
+	if s.isInput {
+		byJSON, byText = p.readsJSON, p.readsText
+	}
+	switch {
+	case byJSON || slices.Contains(s.around, p):
+		return record{}
+	case byText || p.isBytes:
+		return typed("string")
+	case s.isInput && p.typ == reflect.TypeFor[time.Duration]():
+		return either(typed("integer"), typed("string"))
+	}
+	s.around = append(slices.Clip(s.around), p)
+	switch p.kind {
+	case kindBool:
+		return typed("boolean")
+	case kindInt, kindUint, kindBigInt:
+		return integer(p)
+	case kindFloat, kindNumber:
+		return typed("number")
+	case kindString, kindTime, kindBigFloat:
+		return typed("string")
+	case kindHook:
+		return s.shape(p.elem)
+	case kindPointer:
+		return either(s.shape(p.elem), typed("null"))
+	case kindSlice, kindArray:
+		return record{"type": "array", "items": s.shape(p.elem)}
+	case kindMap:
+		if p.key.hasNames(false) {
+			return record{"type": "object", "additionalProperties": s.shape(p.elem)}
+		}
+		return record{"type": "array", "items": record{"type": "array", "prefixItems": []record{s.shape(p.key), s.shape(p.elem)}}}
+	case kindStruct:
+		return s.object(p)
+	}
+	return record{}
+}
+
+// integer leaves out the bounds of 64 bits, which the floats of other languages cannot hold.
+func integer(p *plan) record {
+	shape, bits := typed("integer"), 8*p.size
+	switch {
+	case p.kind == kindUint:
+		if shape["minimum"] = 0; bits < 64 {
+			shape["maximum"] = int64(1)<<bits - 1
+		}
+	case p.kind == kindInt && bits < 64:
+		shape["minimum"], shape["maximum"] = int64(-1)<<(bits-1), int64(1)<<(bits-1)-1
+	}
+	return shape
+}
+
+func (s shaper) object(p *plan) record {
+	if p.wraps(false) {
+		return s.shape(p.heir.plan)
+	}
+	properties, required := record{}, []string{}
+	for _, f := range p.all {
+		if f.role != public {
+			continue
+		}
+		properties[f.name] = s.field(f)
+		// A nil pointer is written as null.
+		if f.isRequired() || !s.isInput && f.parent == nil && !f.omitEmpty && !f.omitZero {
+			required = append(required, f.name)
+		}
+	}
+	shape := record{"type": "object", "properties": properties, "required": required}
+	// The name of a generic type has those of its arguments, with their packages.
+	if name := p.typ.Name(); name != "" && !strings.Contains(name, "[") {
+		shape["title"] = name
+	}
+	return shape
+}
+
+func (s shaper) field(f *field) record {
+	switch {
+	case !f.quoted:
+		return s.shape(f.plan)
+	case f.plan.kind == kindPointer:
+		return either(typed("string"), typed("null"))
+	}
+	return typed("string")
+}

@@ -1,0 +1,82 @@
+package main
+
+import (
+	"fmt"
+	"machine/coracle"
+	"slices"
+	"strings"
+)
+
+// Config has settings that clients watch. Each change has a larger version.
+type Config struct {
+	Values  map[string]Entry `json:"values"`
+	Version int              `json:"version"`
+}
+
+// Entry has no value in the event of a removal.
+type Entry struct {
+	Key     string  `json:"key"`
+	Value   *string `json:"value"`
+	Version int     `json:"version"`
+}
+
+type Change struct {
+	Key, Value string
+	IfVersion  *int
+}
+
+type Filter struct {
+	Prefix string `default:""`
+}
+
+func (c *Config) Set(change Change) (int, error) {
+	if version := c.Values[change.Key].Version; change.IfVersion != nil && *change.IfVersion != version {
+		return 0, fmt.Errorf("%s has version %d", change.Key, version)
+	}
+	c.Values[change.Key] = c.announce(change.Key, &change.Value)
+	return c.Version, nil
+}
+
+func (c *Config) Remove(args struct{ Key string }) bool {
+	_, found := c.Values[args.Key]
+	if found {
+		delete(c.Values, args.Key)
+		c.announce(args.Key, nil)
+	}
+	return found
+}
+
+func (c *Config) Get(args struct{ Key string }) *Entry {
+	if entry, found := c.Values[args.Key]; found {
+		return &entry
+	}
+	return nil
+}
+
+func (c *Config) Entries(filter Filter) (entries []Entry) {
+	for key, entry := range c.Values {
+		if strings.HasPrefix(key, filter.Prefix) {
+			entries = append(entries, entry)
+		}
+	}
+	slices.SortFunc(entries, func(a, b Entry) int { return strings.Compare(a.Key, b.Key) })
+	return entries
+}
+
+func (c *Config) announce(key string, value *string) Entry {
+	c.Version++
+	entry := Entry{key, value, c.Version}
+	coracle.Emit("key/"+key, entry)
+	return entry
+}
+
+func main() {
+	c := &Config{Values: map[string]Entry{}}
+	coracle.Serve(c,
+		coracle.Command(c.Set).ChecksFirst().Doc("Sets a key, and returns its version. An absent key has version 0."),
+		coracle.Command(c.Remove).Doc("Removes a key, and tells whether it was there."),
+		coracle.Query(c.Get),
+		coracle.Query(c.Entries),
+		coracle.Event[Entry]("key/"),
+	)
+}
