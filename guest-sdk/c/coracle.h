@@ -10,6 +10,14 @@
 //
 // the state is what these two write to a FILE * and read from it. They return ACCEPTED or refuse(...).
 //
+// A machine with named methods, timers and events has a list of functions instead of the two:
+//
+//     const coracle_method methods[] = {CORACLE_COMMAND(remind), CORACLE_TIMER(ring), CORACLE_QUERY(count)};
+//     CORACLE_METHODS(methods, total, data)
+//
+// or CORACLE_METHODS_BY_HAND(methods, snapshot, restore). A method takes the object of its arguments as json *, and checks
+// them itself; or it takes nothing. What it replies must be JSON; a bare ACCEPTED is null. A refusal undoes the command.
+//
 // Use printf, time and rand as ever: output goes to the log of the node, and the others are the same on all replicas.
 #ifndef CORACLE_H
 #define CORACLE_H
@@ -47,7 +55,7 @@
 
 typedef enum { ACCEPTED, REFUSED } answer;
 #define reply(...) coracle_answer(ACCEPTED, __VA_ARGS__) // as printf
-#define refuse(...) coracle_answer(REFUSED, __VA_ARGS__) // What has changed stays changed.
+#define refuse(...) coracle_answer(REFUSED, __VA_ARGS__) // What has changed stays changed, except in a method.
 answer reply_bytes(const void *bytes, size_t size);
 
 // What JSON can say. A list or an object keeps the order in which it was made:
@@ -85,13 +93,33 @@ uint64_t coracle_index(void);
 // A setting that was given when the machine was created, or NULL; free it.
 char *coracle_config(const char *key);
 
-// The name of the caller's access token, or NULL; free it. A machine that asks gets its commands one by one, which
-// takes longer.
+// The name of the caller's access token, or NULL; free it. A machine without methods that asks gets its commands one
+// by one, which takes longer.
 char *coracle_caller(void);
 
 #define CORACLE_PRINTS(text) __attribute__((format(printf, text, text + 1)))
 void coracle_log(int level, const char *format, ...) CORACLE_PRINTS(2);
 enum { CORACLE_TRACE, CORACLE_DEBUG, CORACLE_INFO, CORACLE_WARN, CORACLE_ERROR };
+
+// Clients call commands and queries, and timers call commands and timer methods. Coracle sets the timers of on_start and
+// on_members. After the function may stand `.doc = "..."`, and `.checks_first = true`: a promise that it changes nothing
+// before it refuses or waits, so that nothing has to be undone.
+#define CORACLE_COMMAND(function, ...) CORACLE_METHOD(CORACLE_IS_COMMAND, #function, function, __VA_ARGS__)
+#define CORACLE_QUERY(function, ...) CORACLE_METHOD(CORACLE_IS_QUERY, #function, function, __VA_ARGS__)
+#define CORACLE_TIMER(function, ...) CORACLE_METHOD(CORACLE_IS_TIMER, #function, function, __VA_ARGS__)
+
+// These are for commands and timer methods, and happen only if those succeed. They keep nothing that they are given. NULL is
+// null, or no arguments. A method with the same arguments is the same timer, which is moved.
+void coracle_emit(const char *topic, const json *data);
+void coracle_after(double seconds, const char *method, const json *arguments);
+void coracle_at_time(uint64_t nanoseconds, const char *method, const json *arguments); // since the Unix epoch
+void coracle_cancel(const char *method, const json *arguments);
+
+// The time for which the running timer was set, in nanoseconds since the Unix epoch; 0 in the call of a client.
+uint64_t coracle_due(void);
+
+// Return this to say "not yet". A client that waits tries again after an event on the topic, which is given as to printf.
+#define coracle_wait(...) coracle_await(refuse(__VA_ARGS__))
 
 // The rest is how it works.
 
@@ -101,7 +129,23 @@ enum { CORACLE_TRACE, CORACLE_DEBUG, CORACLE_INFO, CORACLE_WARN, CORACLE_ERROR }
 #define CORACLE_BY_HAND(apply, query, snapshot, restore) \
     const struct coracle_machine coracle_machine = { \
         CORACLE_NAME, CORACLE_FUNCTION(apply), CORACLE_FUNCTION(query), \
-        snapshot, restore};
+        snapshot, restore, coracle_apply_plain, coracle_query_plain}; \
+    char *coracle_caller(void) { return coracle_plain_caller(); }
+
+// The host treats a plugin by what it imports. Only these macros name the functions of one kind of machine, so the linker
+// drops those of the other.
+#define CORACLE_METHODS(list, ...) \
+    const struct coracle_variable coracle_variables[] = {CORACLE_EACH(__VA_ARGS__){0}}; \
+    CORACLE_METHODS_BY_HAND(list, coracle_save, coracle_load)
+#define CORACLE_METHODS_BY_HAND(list, snapshot, restore) \
+    const struct coracle_machine coracle_machine = { \
+        CORACLE_NAME, {0}, {0}, snapshot, restore, coracle_apply_methods, coracle_query_methods, \
+        coracle_declare_methods, list, sizeof list / sizeof *list}; \
+    char *coracle_caller(void) { return coracle_method_caller(); }
+#define CORACLE_METHOD(kind, name, function, ...) \
+    {name, kind, {CORACLE_INPUT(function) + CORACLE_NEEDS( \
+        CORACLE_INPUT(function) == CORACLE_ANY || CORACLE_INPUT(function) == CORACLE_NONE, \
+        name ": it returns an answer, and takes json * or nothing"), (void (*)(void))function}, __VA_ARGS__}
 
 // Describes each variable. CORACLE_21 looks at its argument 21 times, so there may be 20 of them.
 #define CORACLE_EACH(...) __VA_OPT__(CORACLE_21(CORACLE_VARIABLE(__VA_ARGS__)))
@@ -133,10 +177,24 @@ struct coracle_function {
     int input;
     void (*call)(void);
 };
+enum { CORACLE_IS_COMMAND, CORACLE_IS_QUERY, CORACLE_IS_TIMER };
+typedef struct {
+    const char *name;
+    int kind;
+    struct coracle_function function;
+    bool checks_first;
+    const char *doc;
+} coracle_method;
 extern const struct coracle_machine {
     const char *name;
     struct coracle_function apply, query;
     answer (*save)(FILE *), (*load)(FILE *);
+    void (*apply_frame)(char *frame);
+    answer (*answer_query)(char *request, size_t size);
+    // NULL without methods.
+    void (*declare)(void);
+    const coracle_method *methods;
+    size_t method_count;
 } coracle_machine;
 extern const struct coracle_variable {
     const char *name;
@@ -167,6 +225,10 @@ CORACLE_IMPORT("environment", "index") uint64_t coracle_index(void);
 CORACLE_IMPORT("environment", "random") void coracle_random(size_t size, coracle_list *bytes);
 CORACLE_IMPORT("environment", "config") void coracle_get_config(const char *key, size_t size, coracle_option *value);
 CORACLE_IMPORT("caller", "client") void coracle_get_client(coracle_option *name);
+CORACLE_IMPORT("environment", "time") uint64_t coracle_get_time(void);
+CORACLE_IMPORT("methods", "declare") void coracle_declare(const char *schema, size_t size);
+CORACLE_IMPORT("methods", "due") uint64_t coracle_get_due(void);
+CORACLE_IMPORT("methods", "client") void coracle_get_client_at(uint32_t position, coracle_option *name);
 CORACLE_IMPORT("log", "write") void coracle_write_log(int level, const char *text, size_t size);
 CORACLE_IMPORT("state", "[method]sink.write") void coracle_write(int sink, const char *chunk, size_t size);
 CORACLE_IMPORT("state", "[method]source.read") void coracle_read(int source, size_t max, coracle_list *chunk);
@@ -187,7 +249,7 @@ char *coracle_config(const char *key) {
     return value.is ? value.value.at : NULL;
 }
 
-char *coracle_caller(void) {
+char *coracle_plain_caller(void) {
     coracle_option name;
     coracle_get_client(&name);
     return name.is ? name.value.at : NULL;
@@ -516,7 +578,7 @@ answer coracle_answer(answer kind, const char *format, ...) {
 }
 
 answer reply_json(const json *value) {
-    if (value->kind == JSON_TEXT) return reply_bytes(value->text, strlen(value->text));
+    if (value->kind == JSON_TEXT && !coracle_machine.methods) return reply_bytes(value->text, strlen(value->text));
     char *text;
     size_t size;
     FILE *file = coracle_there(open_memstream(&text, &size));
@@ -561,6 +623,297 @@ static answer coracle_call(const struct coracle_function *function, char *text, 
     }
     json_set(&value, JSON_NULL);
     return result;
+}
+
+answer coracle_query_plain(char *request, size_t size) {
+    return coracle_call(&coracle_machine.query, request, size);
+}
+
+// Answers the command that begins here with its size. Its status is in `*status` then, and the next one is returned.
+static char *coracle_apply_one(char *command, int (*run)(char *, size_t), int *status) {
+    uint32_t size;
+    memcpy(&size, command, 4);
+    command += 4;
+    // The text of a command ends with a zero, where the next one begins.
+    char *next = command + size, first = *next;
+    *next = 0;
+    coracle_begin = coracle_end + 5;
+    coracle_reserve(0);
+    *status = run(command, size);
+    *next = first;
+    size = coracle_end - coracle_begin;
+    coracle_answers[coracle_begin - 5] = *status;
+    memcpy(coracle_answers + coracle_begin - 4, &size, 4);
+    return next;
+}
+
+static int coracle_run_plain(char *command, size_t size) {
+    return coracle_call(&coracle_machine.apply, command, size);
+}
+
+void coracle_apply_plain(char *frame) {
+    uint32_t count;
+    int status;
+    memcpy(&count, frame, 4);
+    for (char *command = frame + 4; count--;) command = coracle_apply_one(command, coracle_run_plain, &status);
+}
+
+// Methods. docs/contract.md has the formats.
+
+enum { CORACLE_NOT_YET = 2, CORACLE_BAD_CALL, CORACLE_UNDO = 128 };
+enum { CORACLE_EMIT, CORACLE_SET, CORACLE_CANCEL };
+enum { CORACLE_MAX_TOPIC = 256, CORACLE_MAX_DEPTH = 128 };
+static const char *const coracle_kinds[] = {"command", "query", "timer"};
+
+// The call that is being answered.
+static struct {
+    bool is_command, waits;
+    uint32_t position, count;
+    uint64_t due;
+    // There are `count` of them. The file writes to the bytes.
+    FILE *effects;
+    char *bytes;
+    size_t size;
+} coracle_running;
+
+#define CORACLE_BUG(...) (coracle_log(CORACLE_ERROR, __VA_ARGS__), __builtin_trap())
+
+static bool coracle_is_text(const char *text, size_t size) {
+    return strlen(text) == size && mbstowcs(NULL, text, 0) != (size_t)-1;
+}
+
+static void coracle_check_topic(const char *topic, size_t size) {
+    bool fits = size > 0 && size <= CORACLE_MAX_TOPIC && coracle_is_text(topic, size);
+    for (size_t at = 0; fits && at < size; at++) fits = !iscntrl((unsigned char)topic[at]);
+    if (!fits) CORACLE_BUG("\"%.64s\" is no topic: want printable text of 1 to %d bytes", topic, CORACLE_MAX_TOPIC);
+}
+
+// The last answer, with a zero after it.
+static char *coracle_answered(void) {
+    size_t size = coracle_end - coracle_begin;
+    char *text = coracle_reserve(size + 1);
+    text[size] = 0;
+    coracle_end--;
+    return text;
+}
+
+answer coracle_await(answer refusal) {
+    coracle_check_topic(coracle_answered(), coracle_end - coracle_begin);
+    coracle_running.waits = true;
+    return refusal;
+}
+
+uint64_t coracle_due(void) {
+    return coracle_running.due;
+}
+
+char *coracle_method_caller(void) {
+    coracle_option name;
+    coracle_get_client_at(coracle_running.position, &name);
+    return name.is ? name.value.at : NULL;
+}
+
+static const coracle_method *coracle_find(const char *name) {
+    for (size_t at = 0; at < coracle_machine.method_count; at++) {
+        if (!strcmp(coracle_machine.methods[at].name, name)) return &coracle_machine.methods[at];
+    }
+    return NULL;
+}
+
+static FILE *coracle_begin_effect(int kind) {
+    if (!coracle_running.is_command) CORACLE_BUG("only commands and timer methods of CORACLE_METHODS have events and timers");
+    coracle_running.count++;
+    fputc(kind, coracle_running.effects);
+    return coracle_running.effects;
+}
+
+// Leaves room for the size of what follows, and returns where.
+static long coracle_begin_sized(FILE *file) {
+    long at = ftell(file);
+    fwrite(&(uint32_t){0}, 4, 1, file);
+    return at;
+}
+
+static void coracle_end_sized(FILE *file, long at) {
+    uint32_t size = ftell(file) - at - 4;
+    if (fflush(file)) coracle_there(NULL);
+    memcpy(coracle_running.bytes + at, &size, 4);
+}
+
+void coracle_emit(const char *topic, const json *data) {
+    uint32_t size = strlen(topic);
+    coracle_check_topic(topic, size);
+    FILE *file = coracle_begin_effect(CORACLE_EMIT);
+    fwrite(&size, 4, 1, file);
+    fputs(topic, file);
+    long at = coracle_begin_sized(file);
+    coracle_print(file, data ? data : &(json){JSON_NULL});
+    coracle_end_sized(file, at);
+}
+
+static int coracle_by_key(const json **a, const json **b) {
+    return strcmp((*a)->key, (*b)->key);
+}
+
+// The form that all languages agree on, since these bytes name a timer: keys are sorted, and whole numbers have no point.
+static void coracle_print_canonical(FILE *file, const json *value) {
+    if (value->kind == JSON_REAL && value->real == floor(value->real)) {
+        fprintf(file, "%.0f", value->real + 0.0); // The sum is never -0.
+        return;
+    }
+    if (value->kind != JSON_LIST && value->kind != JSON_OBJECT) return coracle_print(file, value);
+    const json **items = coracle_there(calloc(value->count + 1, sizeof *items)), **end = items;
+    for (const json *item = value->first; item; item = item->next) *end++ = item;
+    if (value->kind == JSON_OBJECT) qsort(items, value->count, sizeof *items, (coracle_order)coracle_by_key);
+    fputc(value->kind == JSON_LIST ? '[' : '{', file);
+    for (const json **item = items; item < end; item++) {
+        if (item > items) fputc(',', file);
+        if (value->kind == JSON_OBJECT) coracle_print_text(file, (*item)->key), fputc(':', file);
+        coracle_print_canonical(file, *item);
+    }
+    fputc(value->kind == JSON_LIST ? ']' : '}', file);
+    free(items);
+}
+
+static void coracle_print_call(FILE *file, const char *name, const json *arguments) {
+    const coracle_method *method = coracle_find(name);
+    if (!method || method->kind == CORACLE_IS_QUERY) CORACLE_BUG("a timer cannot call `%s`: list it as CORACLE_TIMER", name);
+    const json none = {JSON_OBJECT};
+    if (!arguments) arguments = &none;
+    if (arguments->kind != JSON_OBJECT) CORACLE_BUG("the arguments of the timer `%s` must be an object, or NULL", name);
+    if (arguments->count && method->function.input == CORACLE_NONE) CORACLE_BUG("`%s` takes no arguments: give NULL", name);
+    const char *flaw = coracle_flaw(arguments);
+    if (flaw) CORACLE_BUG("the argument `%s` of the timer `%s` is %s", coracle_path + 1, name, flaw);
+    long at = coracle_begin_sized(file);
+    fprintf(file, "%s ", name);
+    coracle_print_canonical(file, arguments);
+    coracle_end_sized(file, at);
+}
+
+void coracle_at_time(uint64_t nanoseconds, const char *method, const json *arguments) {
+    FILE *file = coracle_begin_effect(CORACLE_SET);
+    fwrite(&nanoseconds, 8, 1, file);
+    coracle_print_call(file, method, arguments);
+}
+
+void coracle_after(double seconds, const char *method, const json *arguments) {
+    uint64_t now = coracle_get_time(), delay = seconds > 0 ? fmin(round(seconds * 1e9), 0x1p63) : 0;
+    coracle_at_time(delay > UINT64_MAX - now ? UINT64_MAX : now + delay, method, arguments);
+}
+
+void coracle_cancel(const char *method, const json *arguments) {
+    coracle_print_call(coracle_begin_effect(CORACLE_CANCEL), method, arguments);
+}
+
+// Adds to the last answer.
+static void coracle_add(const void *bytes, size_t size) {
+    size_t before = coracle_end - coracle_begin;
+    memcpy(coracle_reserve(before + size) + before, bytes, size);
+}
+
+static void coracle_refuse_unknown(const char *name, int kind) {
+    refuse("there is no %s \"%s\"; there are", coracle_kinds[kind], strlen(name) <= 64 ? name : "...");
+    const char *before = " ";
+    for (size_t at = 0; at < coracle_machine.method_count; at++) {
+        const coracle_method *method = &coracle_machine.methods[at];
+        if (method->kind != kind) continue;
+        coracle_add(before, strlen(before));
+        coracle_add(method->name, strlen(method->name));
+        before = ", ";
+    }
+    if (*before == ' ') coracle_add(" none", 5);
+}
+
+// What is wrong with the arguments of a call, or NULL.
+static const char *coracle_parse_arguments(json *arguments, const char *text, const coracle_method *method) {
+    if (!text[strspn(text, " \t\r\n")]) return NULL;
+    if (!coracle_parse_all(arguments, text, CORACLE_MAX_DEPTH) || arguments->kind != JSON_OBJECT) {
+        return "the arguments are no JSON object";
+    }
+    if (coracle_too_large) return "an argument is a number that cannot be held exactly";
+    bool is_deaf = method->function.input == CORACLE_NONE && strcmp(method->name, "on_members");
+    return is_deaf && arguments->count ? "it takes no arguments" : NULL;
+}
+
+// printf can make what is no JSON, and clients rely on that.
+static void coracle_check_result(const coracle_method *method) {
+    if (coracle_end == coracle_begin) reply_bytes("null", 4);
+    const char *text = coracle_answered();
+    json result = {0};
+    if (!coracle_is_text(text, coracle_end - coracle_begin) || !coracle_parse_all(&result, text, -1)) {
+        CORACLE_BUG("the result of `%s` is no JSON: %.64s; reply_json puts a text into quotes", method->name, text);
+    }
+    json_set(&result, JSON_NULL);
+}
+
+// Answers a call of a method of this kind, and returns its status.
+static int coracle_run_method(char *text, size_t size, int kind) {
+    if (!coracle_is_text(text, size)) return refuse("the call is not UTF-8 text"), CORACLE_BAD_CALL;
+    const char *name = strsep(&text, " ");
+    const coracle_method *method = coracle_find(name);
+    if (!method || (method->kind != kind && (method->kind != CORACLE_IS_TIMER || !coracle_running.due))) {
+        return coracle_refuse_unknown(name, kind), CORACLE_BAD_CALL;
+    }
+    json arguments = {JSON_OBJECT};
+    const char *flaw = coracle_parse_arguments(&arguments, text ? text : "", method);
+    const struct coracle_function *function = &method->function;
+    coracle_running.waits = false;
+    answer result = flaw ? refuse("%s: %s", name, flaw)
+        : function->input == CORACLE_NONE ? CORACLE_CALL(void)() : CORACLE_CALL(json *)(&arguments);
+    json_set(&arguments, JSON_NULL);
+    if (flaw) return CORACLE_BAD_CALL;
+    if (result == ACCEPTED) return coracle_check_result(method), ACCEPTED;
+    return (coracle_running.waits ? CORACLE_NOT_YET : REFUSED) | (method->checks_first ? 0 : CORACLE_UNDO);
+}
+
+answer coracle_query_methods(char *request, size_t size) {
+    return coracle_run_method(request, size, CORACLE_IS_QUERY) == ACCEPTED ? ACCEPTED : REFUSED;
+}
+
+static int coracle_run_command(char *command, size_t size) {
+    return coracle_run_method(command, size, CORACLE_IS_COMMAND);
+}
+
+// Answers commands up to the first that has to be undone.
+void coracle_apply_methods(char *frame) {
+    uint32_t count;
+    memcpy(&count, frame, 4);
+    if (!coracle_running.effects) {
+        coracle_running.effects = coracle_there(open_memstream(&coracle_running.bytes, &coracle_running.size));
+    }
+    coracle_running.is_command = true;
+    // A timer has a call of its own.
+    coracle_running.due = count == 1 ? coracle_get_due() : 0;
+    int status = ACCEPTED;
+    for (char *command = frame + 4; coracle_running.position < count && !(status & CORACLE_UNDO); coracle_running.position++) {
+        command = coracle_apply_one(command, coracle_run_command, &status);
+        if (status == ACCEPTED) coracle_add(&coracle_running.count, 4);
+        if (!coracle_running.count) continue;
+        if (status == ACCEPTED) coracle_add(coracle_running.bytes, ftell(coracle_running.effects));
+        rewind(coracle_running.effects);
+        coracle_running.count = 0;
+    }
+    memcpy(coracle_answers, &coracle_running.position, 4);
+    coracle_running.is_command = false;
+    coracle_running.position = coracle_running.due = 0;
+}
+
+void coracle_declare_methods(void) {
+    char *schema;
+    size_t size;
+    FILE *file = coracle_there(open_memstream(&schema, &size));
+    fputs("{\"methods\":[", file);
+    for (size_t at = 0; at < coracle_machine.method_count; at++) {
+        const coracle_method *method = &coracle_machine.methods[at];
+        fprintf(file, "%s{\"name\":\"%s\",\"kind\":\"%s\"", at ? "," : "", method->name, coracle_kinds[method->kind]);
+        if (method->checks_first) fputs(",\"checks_first\":true", file);
+        if (method->doc) fputs(",\"doc\":", file), coracle_print_text(file, method->doc);
+        fputc('}', file);
+    }
+    fputs("]}", file);
+    fclose(file);
+    coracle_declare(schema, size);
+    free(schema);
 }
 
 // The state is an object of the variables.
@@ -639,6 +992,7 @@ __attribute__((constructor)) static void coracle_start(void) {
 
 CORACLE_EXPORT("describe") coracle_list *coracle_describe(void) {
     static coracle_list description[2];
+    if (coracle_machine.declare) coracle_machine.declare();
     description[0] = (coracle_list){(char *)coracle_machine.name, strcspn(coracle_machine.name, ".")};
     description[1] = (coracle_list){CORACLE_VERSION, strlen(CORACLE_VERSION)};
     return description;
@@ -655,32 +1009,17 @@ CORACLE_EXPORT("init") coracle_option *coracle_init(void) {
 }
 
 CORACLE_EXPORT("apply") coracle_list *coracle_apply(char *frame, size_t size) {
-    uint32_t count;
-    memcpy(&count, frame, 4);
+    (void)size;
     coracle_begin = 0;
-    reply_bytes(&count, 4);
-    for (char *command = frame + 4, *next; count--; command = next) {
-        memcpy(&size, command, 4);
-        command += 4;
-        next = command + size;
-        // The text of a command ends with a zero, where the next one begins.
-        char first = *next;
-        *next = 0;
-        coracle_begin = coracle_end + 5;
-        coracle_reserve(0);
-        char result = coracle_call(&coracle_machine.apply, command, size);
-        *next = first;
-        size = coracle_end - coracle_begin;
-        memcpy(coracle_answers + coracle_begin - 5, &result, 1);
-        memcpy(coracle_answers + coracle_begin - 4, &size, 4);
-    }
+    reply_bytes(frame, 4);
+    coracle_machine.apply_frame(frame);
     free(frame);
     return &coracle_finish(ACCEPTED)->value;
 }
 
 CORACLE_EXPORT("query") coracle_option *coracle_query(char *request, size_t size) {
     coracle_begin = coracle_end = 0;
-    answer result = coracle_call(&coracle_machine.query, request, size);
+    answer result = coracle_machine.answer_query(request, size);
     free(request);
     return coracle_finish(result);
 }

@@ -12,6 +12,13 @@
 // struct `Former`, if the machine has that and `void migrate(Former)`. `static constexpr auto version = "1.0.0";` is for
 // people.
 //
+// A machine with named methods, timers and events lists them instead of having `apply` and `query`:
+//
+//     CORACLE_METHODS(Reminder, command<&Reminder::remind>(), timer<&Reminder::ring>(), query<&Reminder::count>())
+//
+// A method takes a struct of arguments, of which a std::optional may be left out; or it takes nothing. Its result is
+// JSON, and a refusal undoes the command.
+//
 // Output goes to the log of the node. std::chrono::system_clock, std::random_device and std::rand are the same on all
 // replicas.
 #pragma once
@@ -30,6 +37,7 @@ extern "C" [[noreturn]] void abort() __asm__("coracle_abort");
 // The author's code is checked for undefined behaviour, see below, but not this.
 #pragma clang attribute push(__attribute__((no_sanitize("undefined"))), apply_to = function)
 
+#include <algorithm>
 #include <array>
 #include <cassert>
 #include <charconv>
@@ -56,13 +64,26 @@ extern "C" [[noreturn]] void abort() __asm__("coracle_abort");
 #include <vector>
 
 #define CORACLE(Machine) \
-    constinit const coracle::Functions coracle::functions = coracle::functions_of<Machine>(#Machine);
+    constinit const coracle::Functions coracle::functions = coracle::functions_of<Machine>(#Machine); \
+    std::optional<std::string> coracle::caller() { return coracle::plain_caller(); }
+
+// The host treats a plugin by what it imports. Only these macros name the functions of one kind of machine, so the linker
+// drops those of the other.
+#define CORACLE_METHODS(Machine, ...) \
+    constexpr auto coracle_methods = [] { \
+        using namespace coracle::declarations; \
+        return coracle::methods_of<Machine>(__VA_ARGS__); \
+    }(); \
+    constinit const coracle::Functions coracle::functions = coracle::functions_of<Machine>(#Machine, coracle_methods); \
+    std::optional<std::string> coracle::caller() { return coracle::method_caller(); }
 
 namespace coracle {
 
 // What a command or a query is answered: what JSON can say, or bytes. Text has no quotes, and {} is null.
 struct Answer {
     std::string text = "null";
+    // As the result of a method or the data of an event, it gets quotes.
+    bool is_text = false;
     Answer() = default;
     template <class T> Answer(const T& value);
 };
@@ -74,11 +95,58 @@ std::uint64_t index();
 // A setting that was given when the machine was created.
 std::optional<std::string> config(std::string_view key);
 
-// The name of the caller's access token. A machine that asks gets its commands one by one, which takes longer.
+// The name of the caller's access token. A machine without methods that asks gets its commands one by one, which takes
+// longer.
 std::optional<std::string> caller();
 
 enum class Level { trace, debug, info, warn, error };
 void log(Level level, std::string_view text);
+
+struct Options {
+    // A promise that the method changes nothing before it refuses or waits, so that nothing has to be undone.
+    bool checks_first = false;
+    std::string_view doc = "";
+};
+
+enum class Kind { command, query, timer };
+template <auto function> struct Declaration {
+    Kind kind;
+    Options options;
+};
+
+// Clients call commands and queries, and timers call commands and timer methods. Coracle sets the timers of on_start and
+// on_members.
+namespace declarations {
+template <auto function> constexpr Declaration<function> command(Options options = {}) { return {Kind::command, options}; }
+template <auto function> constexpr Declaration<function> query(Options options = {}) { return {Kind::query, options}; }
+template <auto function> constexpr Declaration<function> timer(Options options = {}) { return {Kind::timer, options}; }
+} // namespace declarations
+
+// The arguments of on_members: the ids of the nodes that have the machine, since a log index.
+struct Members {
+    std::uint64_t index;
+    std::vector<std::uint64_t> voters, learners, witnesses;
+};
+
+struct NoArguments {};
+template <class M, class R> NoArguments arguments_of(R (M::*)());
+template <class M, class R> NoArguments arguments_of(R (M::*)() const);
+template <class M, class R, class A> std::remove_cvref_t<A> arguments_of(R (M::*)(A));
+template <class M, class R, class A> std::remove_cvref_t<A> arguments_of(R (M::*)(A) const);
+template <auto function> using Arguments = decltype(arguments_of(function));
+
+// These are for commands and timer methods, and happen only if those succeed. A method with the same arguments is the same
+// timer, which is moved: after<&Reminder::ring>(60, {"tea"}). Times are nanoseconds since the Unix epoch.
+void emit(std::string_view topic, const Answer& data = {});
+template <auto function> void after(double seconds, const Arguments<function>& arguments = {});
+template <auto function> void at(std::uint64_t time, const Arguments<function>& arguments = {});
+template <auto function> void cancel(const Arguments<function>& arguments = {});
+
+// The time for which the running timer was set; 0 in the call of a client.
+std::uint64_t due();
+
+// Return this to say "not yet". A client that waits tries again after an event on the topic.
+std::unexpected<std::string> wait(std::string topic);
 
 // The rest is how it works.
 
@@ -107,6 +175,10 @@ CORACLE_IMPORT("environment", "index") std::uint64_t index();
 CORACLE_IMPORT("environment", "random") void host_random(std::size_t size, Bytes* bytes);
 CORACLE_IMPORT("environment", "config") void host_config(const char* key, std::size_t size, Option* value);
 CORACLE_IMPORT("caller", "client") void host_client(Option* name);
+CORACLE_IMPORT("environment", "time") std::uint64_t host_time();
+CORACLE_IMPORT("methods", "declare") void host_declare(const char* schema, std::size_t size);
+CORACLE_IMPORT("methods", "due") std::uint64_t host_due();
+CORACLE_IMPORT("methods", "client") void host_client_at(std::uint32_t position, Option* name);
 CORACLE_IMPORT("log", "write") void host_log(Level level, const char* text, std::size_t size);
 CORACLE_IMPORT("state", "[method]sink.write") void host_write(std::uint32_t sink, const char* chunk, std::size_t size);
 CORACLE_IMPORT("state", "[method]source.read") void host_read(std::uint32_t source, std::size_t max, Bytes* chunk);
@@ -123,7 +195,7 @@ inline std::optional<std::string> config(std::string_view key) {
     return value.is ? std::optional(value.value.take()) : std::nullopt;
 }
 
-inline std::optional<std::string> caller() {
+inline std::optional<std::string> plain_caller() {
     Option name;
     host_client(&name);
     return name.is ? std::optional(name.value.take()) : std::nullopt;
@@ -316,15 +388,18 @@ template <class T> Answer::Answer(const T& value) {
     if constexpr (std::convertible_to<const T&, std::span<const std::byte>>) {
         std::span<const std::byte> bytes = value;
         text.assign(reinterpret_cast<const char*>(bytes.data()), bytes.size());
+        is_text = true;
     } else if constexpr (Text<T>) {
         text = value;
+        is_text = true;
     } else if constexpr (Optional<T>) {
-        if (value) text = Answer(*value).text;
+        if (value) *this = Answer(*value);
     } else {
         text.clear();
         write(text, value);
         // The name of a number that is not finite is a text.
-        if (text.starts_with('"')) text = text.substr(1, text.size() - 2);
+        is_text = text.starts_with('"');
+        if (is_text) text = text.substr(1, text.size() - 2);
     }
 }
 
@@ -482,13 +557,18 @@ struct Reader {
     }
 };
 
-// Reads a command or a query, and returns what was wanted but is not there.
-template <class T> std::string read(std::string_view input, T& value) {
+inline bool is_utf8(std::string_view input) {
     for (std::size_t at = 0; at < input.size();) {
         int size = input[at] >= 0 ? 1 : std::mblen(&input[at], input.size() - at);
-        if (size < 1) return "UTF-8";
+        if (size < 1) return false;
         at += size;
     }
+    return true;
+}
+
+// Reads a command or a query, and returns what was wanted but is not there.
+template <class T> std::string read(std::string_view input, T& value) {
+    if (!is_utf8(input)) return "UTF-8";
     Reader reader{input};
     if (reader.read_all(value)) return "";
     if constexpr (std::same_as<T, std::string>) return value = input, "";
@@ -557,26 +637,318 @@ template <class M> Result restore(std::string text) {
     }
 }
 
+enum Status : unsigned char { succeeded, refused, not_yet, bad_call, undo = 128 };
+
+struct Method {
+    std::string_view name;
+    Kind kind;
+    Options options;
+    // Reads the arguments, and runs the method if they fit.
+    Result (*call)(std::string_view arguments, bool& fits);
+};
+
 struct Functions {
     std::string_view name, version;
     void (*init)();
-    Result (*apply)(std::string_view);
+    void (*apply)(const char* frame);
     Result (*query)(std::string_view);
     Result (*snapshot)();
     Result (*restore)(std::string);
+    // Null without methods.
+    void (*declare)() = nullptr;
+    std::span<const Method> methods = {};
 };
 extern const Functions functions;
 
-template <class M> consteval Functions functions_of(std::string_view name) {
-    std::string_view version = "0.1.0";
-    if constexpr (requires { M::version; }) version = M::version;
-    auto init = [] { machine<M>.emplace(); };
-    return {name, version, init, call<M, &M::apply>, call<M, &M::query>, snapshot<M>, restore<M>};
+// Where the answer is until the host has read it.
+inline std::string out;
+
+template <class T> void add_number(std::string& list, T number) {
+    list.append(reinterpret_cast<const char*>(&number), sizeof number);
 }
 
-// What the host calls, and where the answer is until it has read it.
+inline void add_sized(std::string& list, std::string_view bytes) {
+    add_number<std::uint32_t>(list, bytes.size());
+    list += bytes;
+}
 
-inline std::string out;
+inline std::uint32_t take_number(const char*& frame) {
+    std::uint32_t number;
+    std::memcpy(&number, std::exchange(frame, frame + sizeof number), sizeof number);
+    return number;
+}
+
+inline std::string_view take_sized(const char*& frame) {
+    std::uint32_t size = take_number(frame);
+    return {std::exchange(frame, frame + size), size};
+}
+
+template <class M> void apply_plain(const char* frame) {
+    for (std::uint32_t count = take_number(frame); count; count--) {
+        Result result = call<M, &M::apply>(take_sized(frame));
+        out += !result;
+        add_sized(out, result ? result->text : result.error());
+    }
+}
+
+// Methods. docs/contract.md has the formats.
+
+enum class Effect : char { emit, set, cancel };
+constexpr std::size_t max_topic_bytes = 256, max_name_bytes = 64;
+constexpr std::string_view kinds[] = {"command", "query", "timer"};
+
+// The call that is being answered.
+constinit inline struct Running {
+    bool is_command = false, waits = false;
+    std::uint32_t position = 0, count = 0;
+    std::uint64_t due = 0;
+    // There are `count` of them.
+    std::string effects;
+} running;
+
+[[noreturn]] inline void bug(const std::string& what) {
+    log(Level::error, what);
+    __builtin_trap();
+}
+
+// The text ends in [function = &Reminder::ring].
+template <auto function> consteval std::string_view name_of_method() {
+    std::string_view text = __PRETTY_FUNCTION__;
+    return text.substr(text.rfind(':') + 1, text.size() - text.rfind(':') - 2);
+}
+
+inline const Method* find_method(std::string_view name) {
+    auto found = std::ranges::find(functions.methods, name, &Method::name);
+    return found == functions.methods.end() ? nullptr : &*found;
+}
+
+inline std::string json_of(const Answer& answer) {
+    std::string json;
+    return answer.is_text ? (write(json, answer.text), json) : answer.text;
+}
+
+inline void check_topic(std::string_view topic) {
+    auto is_control = [](unsigned char c) { return c < ' ' || c == 0x7f; };
+    if (topic.empty() || topic.size() > max_topic_bytes || !is_utf8(topic) || std::ranges::any_of(topic, is_control)) {
+        bug("\"" + std::string(topic.substr(0, max_name_bytes)) + "\" is no topic: want printable text of 1 to " +
+            std::to_string(max_topic_bytes) + " bytes");
+    }
+}
+
+inline void begin_effect(Effect kind) {
+    if (!running.is_command) bug("only commands and timer methods of CORACLE_METHODS have events and timers");
+    running.count++;
+    add_number(running.effects, kind);
+}
+
+inline void emit(std::string_view topic, const Answer& data) {
+    check_topic(topic);
+    begin_effect(Effect::emit);
+    add_sized(running.effects, topic);
+    add_sized(running.effects, json_of(data));
+}
+
+// The form that all languages agree on, since these bytes name a timer: keys are sorted, and whole numbers have no
+// exponent. An empty optional among the arguments themselves is one that was not given.
+template <class T> std::string canonical(const T& value, bool is_arguments = false) {
+    std::string json;
+    if constexpr (std::floating_point<T>) {
+        char digits[std::numeric_limits<double>::max_exponent10 + 16];
+        if (!std::isfinite(value)) bug("the arguments of a timer cannot have a number that is not finite");
+        auto format = value == 0 || std::abs(value) >= 1e-6 ? std::chars_format::fixed : std::chars_format::scientific;
+        json.append(digits, std::to_chars(digits, std::end(digits), value == 0 ? 0 : value, format).ptr);
+    } else if constexpr (std::is_arithmetic_v<T> || Text<T>) {
+        write(json, value);
+    } else if constexpr (Optional<T>) {
+        json = value ? canonical(*value) : "null";
+    } else if constexpr (List<T>) {
+        for (const auto& item : value) json += (json.empty() ? "" : ",") + canonical(item);
+        json = "[" + json + "]";
+    } else {
+        std::map<std::string_view, std::string> members;
+        if constexpr (Map<T>) {
+            for (auto& [key, item] : value) members[key] = canonical(item);
+        } else if constexpr (!std::is_empty_v<T>) {
+            auto& [... field] = value;
+            auto name = names<T>.begin();
+            ((members[*name++] = canonical(field)), ...);
+        }
+        for (auto& [name, item] : members) {
+            if (!is_arguments || item != "null") json += (json.empty() ? "" : ",") + canonical(name) + ":" + item;
+        }
+        json = "{" + json + "}";
+    }
+    return json;
+}
+
+template <auto function> void add_call(const Arguments<function>& arguments) {
+    std::string name(name_of_method<function>());
+    const Method* method = find_method(name);
+    if (!method || method->kind == Kind::query) bug("a timer cannot call `" + name + "`: list it in CORACLE_METHODS as a timer");
+    add_sized(running.effects, name + " " + canonical(arguments, true));
+}
+
+template <auto function> void at(std::uint64_t time, const Arguments<function>& arguments) {
+    begin_effect(Effect::set);
+    add_number(running.effects, time);
+    add_call<function>(arguments);
+}
+
+template <auto function> void after(double seconds, const Arguments<function>& arguments) {
+    std::uint64_t now = host_time(), delay = seconds > 0 ? std::fmin(std::round(seconds * 1e9), 0x1p63) : 0;
+    at<function>(now + std::min(delay, UINT64_MAX - now), arguments);
+}
+
+template <auto function> void cancel(const Arguments<function>& arguments) {
+    begin_effect(Effect::cancel);
+    add_call<function>(arguments);
+}
+
+inline std::uint64_t due() { return running.due; }
+
+inline std::unexpected<std::string> wait(std::string topic) {
+    check_topic(topic);
+    running.waits = true;
+    return std::unexpected(std::move(topic));
+}
+
+inline std::optional<std::string> method_caller() {
+    Option name;
+    host_client_at(running.position, &name);
+    return name.is ? std::optional(name.value.take()) : std::nullopt;
+}
+
+// Reads the arguments of a method, and returns what was wanted but is not there.
+template <class T> std::string read_arguments(std::string_view input, T& arguments) {
+    static_assert(std::is_aggregate_v<T> && !List<T>, "a method takes one simple struct of arguments, or nothing");
+    Reader reader{input};
+    std::vector<std::string> given;
+    if (reader.take(""); !reader.rest.empty()) {
+        if (!reader.take("{")) return "an object of arguments";
+        while (!reader.take("}")) {
+            std::string name;
+            if (!given.empty() && !reader.take(",")) return "the end of an object";
+            if (!reader.read(name) || !reader.take(":")) return "a name, a colon and a value";
+            if (std::ranges::contains(given, name)) return "the argument `" + name + "` only once";
+            if constexpr (std::is_empty_v<T>) return "no arguments";
+            else if (!reader.read_member(arguments, name)) return reader.wanted + place();
+            given.push_back(std::move(name));
+        }
+        if (reader.take(""); !reader.rest.empty()) return "nothing after the arguments";
+    }
+    if constexpr (!std::is_empty_v<T>) {
+        auto& [... field] = arguments;
+        auto name = names<T>.begin();
+        for (bool is_optional : {Optional<std::remove_cvref_t<decltype(field)>>...}) {
+            if (!is_optional && !std::ranges::contains(given, *name)) return "the argument `" + std::string(*name) + "`";
+            name++;
+        }
+    }
+    return "";
+}
+
+template <class M, auto function> Result call_method(std::string_view input, bool& fits) {
+    constexpr std::string_view name = name_of_method<function>();
+    constexpr bool takes_nothing = std::same_as<Arguments<function>, NoArguments>;
+    Arguments<function> arguments{};
+    std::string wanted = takes_nothing && name == "on_members" ? "" : read_arguments(input, arguments);
+    fits = wanted.empty();
+    if (!fits) return std::unexpected(std::string(name) + ": want " + wanted);
+    auto run = [&] {
+        if constexpr (takes_nothing) return ((*machine<M>).*function)();
+        else return ((*machine<M>).*function)(std::move(arguments));
+    };
+    if constexpr (std::is_void_v<decltype(run())>) return run(), Answer();
+    else return run();
+}
+
+struct Outcome {
+    int status;
+    std::string text;
+};
+
+inline Outcome run_method(std::string_view call, Kind kind) {
+    if (!is_utf8(call)) return {bad_call, "the call is not UTF-8 text"};
+    std::string_view name = call.substr(0, call.find(' '));
+    const Method* method = find_method(name);
+    if (!method || (method->kind != kind && (method->kind != Kind::timer || !running.due))) {
+        std::string others, shown(name.size() <= max_name_bytes ? name : "...");
+        for (const Method& other : functions.methods) {
+            if (other.kind == kind) others += (others.empty() ? "" : ", ") + std::string(other.name);
+        }
+        std::string sought = std::string(kinds[std::to_underlying(kind)]) + " \"" + shown + "\"";
+        return {bad_call, "there is no " + sought + "; there are " + (others.empty() ? "none" : others)};
+    }
+    bool fits;
+    running.waits = false;
+    Result result = method->call(call.substr(name.size()), fits);
+    if (result) return {succeeded, json_of(*result)};
+    if (!fits) return {bad_call, std::move(result.error())};
+    return {(running.waits ? not_yet : refused) | (method->options.checks_first ? 0 : undo), std::move(result.error())};
+}
+
+// Answers commands up to the first that has to be undone.
+inline void apply_methods(const char* frame) {
+    std::uint32_t count = take_number(frame);
+    running.is_command = true;
+    // A timer has a call of its own.
+    running.due = count == 1 ? host_due() : 0;
+    for (bool must_undo = false; running.position < count && !must_undo; running.position++) {
+        running.count = 0;
+        running.effects.clear();
+        auto [status, text] = run_method(take_sized(frame), Kind::command);
+        out += static_cast<char>(status);
+        add_sized(out, text);
+        if (status == succeeded) {
+            add_number(out, running.count);
+            out += running.effects;
+        }
+        must_undo = status & undo;
+    }
+    std::memcpy(out.data(), &running.position, sizeof running.position);
+    running.is_command = false;
+    running.position = running.due = 0;
+}
+
+inline Result query_methods(std::string_view request) {
+    auto [status, text] = run_method(request, Kind::query);
+    if (status != succeeded) return std::unexpected(std::move(text));
+    return text;
+}
+
+inline void declare_methods() {
+    struct Described {
+        std::string_view name, kind, doc;
+        bool checks_first;
+    };
+    std::vector<Described> all;
+    for (auto& [name, kind, options, call] : functions.methods) {
+        all.push_back({name, kinds[std::to_underlying(kind)], options.doc, options.checks_first});
+    }
+    std::string schema = "{\"methods\":" + Answer(all).text + "}";
+    host_declare(schema.data(), schema.size());
+}
+
+template <class M, auto... function> constexpr auto methods_of(Declaration<function>... declared) {
+    return std::array{Method{name_of_method<function>(), declared.kind, declared.options, call_method<M, function>}...};
+}
+
+template <class M> consteval std::string_view version_of() {
+    if constexpr (requires { M::version; }) return M::version;
+    return "0.1.0";
+}
+
+template <class M> void create() { machine<M>.emplace(); }
+
+template <class M> consteval Functions functions_of(std::string_view name) {
+    return {name, version_of<M>(), create<M>, apply_plain<M>, call<M, &M::query>, snapshot<M>, restore<M>};
+}
+
+template <class M> consteval Functions functions_of(std::string_view name, std::span<const Method> methods) {
+    return {name, version_of<M>(), create<M>, apply_methods, query_methods, snapshot<M>, restore<M>, declare_methods, methods};
+}
+
+// What the host calls.
 
 inline Option* finish(const Result& result) {
     static Option finished;
@@ -598,6 +970,7 @@ void lend_line(char*, std::size_t);
 #define CORACLE_EXPORT(name) [[clang::export_name("coracle:fsm/machine@0.1.0#" name)]] inline
 
 CORACLE_EXPORT("describe") Bytes* describe() {
+    if (functions.declare) functions.declare();
     static std::string name(functions.name);
     for (char& c : name) c = std::tolower(c);
     static Bytes description[] = {{name.data(), name.size()}, {functions.version.data(), functions.version.size()}};
@@ -611,19 +984,8 @@ CORACLE_EXPORT("init") Option* init() {
 
 CORACLE_EXPORT("apply") Bytes* apply(char* frame, std::size_t) {
     static Bytes answers;
-    std::uint32_t count, size;
-    std::memcpy(&count, frame, 4);
     out.assign(frame, 4);
-    for (const char* command = frame + 4; count; count--, command += size) {
-        std::memcpy(&size, command, 4);
-        command += 4;
-        Result result = functions.apply({command, size});
-        const std::string& text = result ? result->text : result.error();
-        std::uint32_t text_size = text.size();
-        out += !result;
-        out.append(reinterpret_cast<char*>(&text_size), 4);
-        out += text;
-    }
+    functions.apply(frame);
     std::free(frame);
     answers = {out.data(), out.size()};
     return &answers;

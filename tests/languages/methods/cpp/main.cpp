@@ -1,0 +1,40 @@
+// Rings with a text after some seconds, and counts how often it has rung.
+
+#include "coracle.hpp"
+
+struct Note {
+    std::string text;
+};
+
+struct Request {
+    std::string text;
+    double seconds;
+};
+
+struct Reminder {
+    std::int64_t rung = 0;
+
+    void remind(const Request& request) { coracle::after<&Reminder::ring>(request.seconds, {request.text}); }
+
+    void forget(const Note& note) { coracle::cancel<&Reminder::ring>(note); }
+
+    // The refusal undoes it.
+    coracle::Result greedy() {
+        rung += 100;
+        return std::unexpected("no");
+    }
+
+    void ring(const Note& note) {
+        rung++;
+        coracle::emit("rang", note.text);
+    }
+
+    std::int64_t count() const { return rung; }
+};
+
+CORACLE_METHODS(Reminder,
+    command<&Reminder::remind>({.checks_first = true, .doc = "Rings with a text after some seconds."}),
+    command<&Reminder::forget>(),
+    command<&Reminder::greedy>(),
+    timer<&Reminder::ring>(),
+    query<&Reminder::count>())
