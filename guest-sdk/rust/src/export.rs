@@ -6,11 +6,12 @@
 /// same crate has native unit tests.
 #[macro_export]
 macro_rules! export {
-    ($machine:ty) => {
+    (@by $($module:ident)::+, $machine:ty) => {
         #[cfg(target_family = "wasm")]
         const _: () = {
+            use $crate::$($module)::+ as guest;
             use $crate::guest::{
-                self, Slot,
+                Slot,
                 bindings::exports::coracle::fsm::machine::{Description, Guest, Sink, Source},
             };
 
@@ -43,6 +44,9 @@ macro_rules! export {
 
             $crate::export_component!(Component);
         };
+    };
+    ($machine:ty) => {
+        $crate::export!(@by guest, $machine);
     };
 }
 

@@ -1,6 +1,8 @@
 //! The contract's exports, as functions of a machine. [`export!`](crate::export) uses them; only a
 //! plugin that breaks the contract on purpose calls them itself.
 
+pub mod methods;
+
 use std::{
     cell::RefCell,
     io::{self, BufRead, BufWriter, Read, Write},
@@ -47,9 +49,19 @@ pub fn init<M: StateMachine>(slot: &Slot<M>) -> Result<(), Vec<u8>> {
 
 /// `restore`.
 pub fn restore<M: StateMachine>(slot: &Slot<M>, source: Source) -> Result<(), Vec<u8>> {
+    load(slot, source, |source| {
+        M::restore(&Environment::HOST, source)
+    })
+}
+
+fn load<M>(
+    slot: &Slot<M>,
+    source: Source,
+    read: impl FnOnce(&mut StateSource) -> Result<M, Error>,
+) -> Result<(), Vec<u8>> {
     let mut source = StateSource::new(source);
-    let machine = M::restore(&Environment::HOST, &mut source)
-        .and_then(|machine| crate::state::end(&mut source).map(|()| machine));
+    let machine =
+        read(&mut source).and_then(|machine| crate::state::end(&mut source).map(|()| machine));
     begin(slot, machine)
 }
 
@@ -89,11 +101,20 @@ pub fn query<M: StateMachine>(slot: &Slot<M>, request: &[u8]) -> Result<Vec<u8>,
 /// # Panics
 /// Neither `init` nor `restore` was called.
 pub fn snapshot<M: StateMachine>(slot: &Slot<M>, sink: Sink) -> Result<(), Vec<u8>> {
+    save(slot, sink, |machine, sink| {
+        machine.snapshot(&Environment::HOST, sink)
+    })
+}
+
+fn save<M>(
+    slot: &Slot<M>,
+    sink: Sink,
+    write: impl FnOnce(&M, &mut BufWriter<StateSink>) -> Result<(), Error>,
+) -> Result<(), Vec<u8>> {
     let slot = slot.borrow();
     let machine = slot.as_ref().expect(NOT_STARTED);
     let mut sink = BufWriter::with_capacity(CHUNK_BYTES, StateSink(sink));
-    machine
-        .snapshot(&Environment::HOST, &mut sink)
+    write(machine, &mut sink)
         .and_then(|()| Ok(sink.flush()?))
         .map_err(text)
 }

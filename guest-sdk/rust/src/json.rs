@@ -3,6 +3,7 @@
 //! `serde_json` spells texts and numbers here, but cannot do the rest: a reader has to look into an object for a tag before
 //! it tells serde what stands there, and has to see the digits of a number.
 
+mod arguments; // the named arguments of a call
 mod error; // what went wrong, and where
 mod foreign; // bare forms as the types of other crates want them
 mod members; // the parts of lists, objects and variants
@@ -15,6 +16,7 @@ mod sharing; // one object that is reached in two ways
 mod token; // the next value, with its tag taken off
 mod write; // the serializer
 
+pub(crate) use arguments::Arguments;
 pub(crate) use error::{Error, Result};
 pub(crate) use read::{Dialect, Reader};
 pub(crate) use scan::{Scanner, path, step};

@@ -1,5 +1,7 @@
 //! The Rust guest SDK, to write a replicated state machine.
 //!
+//! The macro [`methods!`] makes one with named methods, timers and events, which a [`MethodHost`] runs in unit tests.
+//!
 //! The macro [`machine!`] makes one of a state and two functions. What it cannot do, the trait [`StateMachine`] can, whose
 //! type is named in [`export!`]. Built for `wasm32-wasip2` it is a component for Coracle; built natively the same crate
 //! runs in unit tests on a [`TestHost`], because the component is left out there.
@@ -99,6 +101,8 @@ mod format; // commands and replies to bytes and back
 mod frame; // a group of commands to a group of outcomes
 mod json; // JSON that gives back what it was given
 mod machine; // the trait
+#[doc(hidden)]
+pub mod methods; // named methods, timers and events
 mod short; // the macro for a state and two functions
 pub mod state;
 mod value; // a value of any type
@@ -113,6 +117,9 @@ pub use error::Error;
 pub use format::{Decode, Encode, Json, Malformed, Postcard, Raw, Text};
 pub use frame::{BadFrame, apply_frame, commands, query};
 pub use machine::StateMachine;
+pub use methods::{Context, Delay, Refusal, Wait};
+#[cfg(not(target_family = "wasm"))]
+pub use methods::{Ending, MethodHost};
 #[cfg(not(target_family = "wasm"))]
 pub use test_host::{Outcome, TestHost, check_restore};
 pub use value::{Tag, Value};

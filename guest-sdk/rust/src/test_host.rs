@@ -144,7 +144,7 @@ fn expect<T>(result: Result<T, Error>, call: impl fmt::Display) -> T {
     result.unwrap_or_else(|error| panic!("{call} failed: {error}"))
 }
 
-fn frame(commands: &[impl AsRef<[u8]>]) -> Vec<u8> {
+pub(crate) fn frame(commands: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let mut frame = length(commands.len()).to_vec();
     for command in commands {
         frame.extend_from_slice(&length(command.as_ref().len()));
@@ -177,7 +177,7 @@ fn unpack(outcomes: &[u8]) -> Vec<Outcome> {
     unpacked
 }
 
-fn take_u32(bytes: &[u8]) -> (u32, &[u8]) {
+pub(crate) fn take_u32(bytes: &[u8]) -> (u32, &[u8]) {
     let (head, rest) = bytes.split_first_chunk().expect("outcomes are complete");
     (u32::from_le_bytes(*head), rest)
 }

@@ -1,53 +1,72 @@
-//! Locks that end by themselves. Who takes one gets a token, larger than any before, to show to whatever the lock protects.
+//! Locks with leases. Each new holder gets a larger token, to show to whatever the lock protects.
 
 use std::collections::BTreeMap;
 
-use coracle_guest::machine;
+use coracle_guest::{Refusal, Wait, methods};
 use serde::{Deserialize, Serialize};
 
-#[derive(Default, Serialize, Deserialize)]
-struct Locks {
-    held: BTreeMap<String, Lock>,
-    tokens: u64,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Lock {
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Holder {
     owner: String,
-    /// Seconds since 1970.
-    until: u64,
+    token: u64,
 }
 
-/// Takes a lock for some seconds. Zero seconds give it back.
-#[derive(Deserialize)]
-struct Request {
-    lock: String,
-    owner: String,
-    seconds: u64,
-}
+methods! {
+    pub struct Locks {
+        held: BTreeMap<String, Holder>,
+        tokens: u64,
+    }
 
-machine! {
     impl Locks {
-        fn apply(&mut self, request: Request, environment: &Environment) -> Result<u64, String> {
-            let now = environment.time() / 1_000_000_000;
-            let Request { lock, owner, seconds } = request;
-            if let Some(held) = self.held.get(&lock) && held.until > now && held.owner != owner {
-                return Err(format!("held by {}", held.owner));
-            }
-            if seconds > 0 {
-                let until = now.saturating_add(seconds);
-                self.held.insert(lock, Lock { owner, until });
-            } else {
-                self.held.remove(&lock);
+        /// Takes a lock for some seconds, or waits until it is free. Answers the token.
+        #[command(checks_first)]
+        fn acquire(&mut self, lock: String, owner: String, seconds: f64 = 30.0, context: &Context) -> Result<u64, Refusal> {
+            if self.held.contains_key(&lock) {
+                return Err(Wait(format!("free/{lock}")).into());
             }
             self.tokens += 1;
+            context.after(seconds, "expire", [&lock]);
+            self.held.insert(lock, Holder { owner, token: self.tokens });
             Ok(self.tokens)
         }
 
-        fn query(&self, lock: String, environment: &Environment) -> Result<Option<String>, String> {
-            let now = environment.time() / 1_000_000_000;
-            let held = self.held.get(&lock).filter(|held| held.until > now);
-            Ok(held.map(|held| held.owner.clone()))
+        /// Lets the lease end some seconds from now.
+        #[command(checks_first)]
+        fn renew(&mut self, lock: String, token: u64, seconds: f64 = 30.0, context: &Context) -> Result<(), Refusal> {
+            self.check(&lock, token)?;
+            context.after(seconds, "expire", [lock]);
+            Ok(())
+        }
+
+        /// Gives a lock back.
+        #[command(checks_first)]
+        fn release(&mut self, lock: String, token: u64, context: &Context) -> Result<(), Refusal> {
+            self.check(&lock, token)?;
+            context.cancel("expire", [&lock]);
+            self.expire(lock, context);
+            Ok(())
+        }
+
+        #[timer]
+        fn expire(&mut self, lock: String, context: &Context) {
+            if let Some(holder) = self.held.remove(&lock) {
+                context.emit(format!("free/{lock}"), holder.token);
+            }
+        }
+
+        /// Who has the lock.
+        #[query]
+        fn holder(&self, lock: String) -> Option<Holder> {
+            self.held.get(&lock).cloned()
+        }
+
+        fn check(&self, lock: &str, token: u64) -> Result<(), Refusal> {
+            match self.held.get(lock) {
+                Some(holder) if holder.token == token => Ok(()),
+                _ => Err("the lease has ended".into()),
+            }
         }
     }
+
+    events { "free/": u64 }
 }

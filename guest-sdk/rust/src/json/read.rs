@@ -100,7 +100,7 @@ impl<'de, 't> Reader<'de, 't> {
     }
 
     #[inline]
-    fn finish(&mut self) -> Result<()> {
+    pub(super) fn finish(&mut self) -> Result<()> {
         if !self.scanner.is_at_end() {
             return Err(Error::new("more follows the value"));
         }

@@ -50,12 +50,15 @@ macro_rules! sdk {
 pub(crate) const RUST: Language = Language {
     name: "rust",
     main: "src/lib.rs",
-    templates: templates!("rust" "rs" "counter" "kv" "lock" "queue" "ledger"),
+    templates: templates!("rust" "rs" "counter" "kv" "lock" "queue" "config" "ledger"),
     files: sdk!(
         "environment.rs" "error.rs" "export.rs" "format.rs" "frame.rs" "guest.rs" "json.rs" "json/error.rs"
         "json/foreign.rs" "json/members.rs" "json/number.rs" "json/probe.rs" "json/read.rs" "json/sample.rs"
         "json/scan.rs" "json/sharing.rs" "json/token.rs" "json/write.rs" "lib.rs" "machine.rs" "short.rs" "state.rs"
         "state/check.rs" "state/mark.rs" "state/tagged.rs" "state/tagged/read.rs" "test_host.rs" "value.rs"
+        "guest/methods.rs" "json/arguments.rs" "methods.rs" "methods/call.rs" "methods/context.rs" "methods/dispatch.rs"
+        "methods/macros.rs" "methods/refusal.rs" "methods/schema.rs" "methods/shape.rs" "methods/test_host.rs"
+        "methods/timer.rs" "methods/trace.rs"
     ),
     tools: &[&CARGO, &WASM],
     build,

@@ -1,0 +1,163 @@
+//! Takes commands and queries to their methods.
+//!
+//! Outcomes: `u32 m`, then m times (`u8` status, `u32 len`, bytes, and after a success `u32 k` and k effects).
+
+use super::context::check_topic;
+use super::{Call, Context, Failure, Kind, Method, Methods, Refusal, Target, find, sized};
+use crate::{BadFrame, commands};
+
+pub(super) const OK: u8 = 0;
+pub(super) const REFUSED: u8 = 1;
+pub(super) const NOT_YET: u8 = 2;
+pub(super) const BAD_CALL: u8 = 3;
+/// Added to a status: the host puts the memory back, so no command may follow in this call.
+pub(super) const UNDO: u8 = 128;
+
+/// Room for an outcome with a small event.
+const USUAL_OUTCOME_BYTES: usize = 64;
+
+/// Applies the commands of a frame up to the first that has to be undone, and answers their outcomes.
+pub(crate) fn apply_frame<M: Methods>(
+    machine: &mut M,
+    context: &mut Context,
+    frame: &[u8],
+) -> Result<Vec<u8>, BadFrame> {
+    let commands = commands(frame)?;
+    let mut out = Vec::with_capacity(4 + commands.len() * USUAL_OUTCOME_BYTES);
+    out.extend_from_slice(&[0; 4]);
+    context.position = 0;
+    for command in commands {
+        let start = out.len();
+        out.push(OK);
+        let status = sized(&mut out, |out| apply(machine, context, command, out));
+        out[start] = status;
+        if let Some(effects) = context.effects.as_mut().map(|it| it.get_mut()) {
+            if status == OK {
+                out.extend_from_slice(&effects.count.to_le_bytes());
+                out.extend_from_slice(&effects.bytes);
+            }
+            effects.count = 0;
+            effects.bytes.clear();
+        }
+        context.position += 1;
+        if status & UNDO != 0 {
+            break;
+        }
+    }
+    out[..4].copy_from_slice(&context.position.to_le_bytes());
+    Ok(out)
+}
+
+/// Appends the reply and answers the status.
+#[inline]
+fn apply<M: Methods>(machine: &mut M, context: &Context, command: &[u8], out: &mut Vec<u8>) -> u8 {
+    let kinds: &[Kind] = match context.due {
+        Some(_) => &[Kind::Command, Kind::Timer],
+        None => &[Kind::Command],
+    };
+    let mut undo = UNDO;
+    let ran = split::<M>(command, kinds).and_then(|(method, arguments)| {
+        if method.signature.checks_first {
+            undo = 0;
+        }
+        let mut call = Call::new(&method.signature, arguments);
+        (method.run)(Target::Change(machine, context), &mut call, out)
+    });
+    let (status, text) = match ran {
+        Ok(()) => return OK,
+        Err(Failure::BadCall(why)) => (BAD_CALL, why),
+        Err(Failure::Refused(Refusal::Reason(reason))) => (REFUSED | undo, reason),
+        Err(Failure::Refused(Refusal::NotYet(topic))) => {
+            check_topic(topic.as_bytes());
+            (NOT_YET | undo, topic)
+        }
+    };
+    out.extend_from_slice(text.as_bytes());
+    status
+}
+
+/// Answers one query.
+pub(crate) fn query<M: Methods>(
+    machine: &M,
+    context: &Context,
+    request: &[u8],
+) -> Result<Vec<u8>, String> {
+    let mut answer = Vec::new();
+    let ran = split::<M>(request, &[Kind::Query]).and_then(|(method, arguments)| {
+        let mut call = Call::new(&method.signature, arguments);
+        (method.run)(Target::Read(machine, context), &mut call, &mut answer)
+    });
+    match ran {
+        Ok(()) => Ok(answer),
+        Err(Failure::BadCall(why) | Failure::Refused(Refusal::Reason(why))) => Err(why),
+        Err(Failure::Refused(Refusal::NotYet(topic))) => {
+            panic!("a query cannot wait for {topic:?}: make the method a command")
+        }
+    }
+}
+
+#[inline]
+fn split<'a, M: Methods>(
+    call: &'a [u8],
+    kinds: &[Kind],
+) -> Result<(&'static Method<M>, &'a str), Failure> {
+    let end = call.iter().position(|byte| *byte == b' ');
+    let (name, arguments) = call.split_at(end.unwrap_or(call.len()));
+    let method = find::<M>(name, kinds).map_err(Failure::BadCall)?;
+    let name = method.signature.name;
+    let no_text = |_| Failure::BadCall(format!("{name}: the arguments are not UTF-8"));
+    Ok((method, str::from_utf8(arguments).map_err(no_text)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Environment;
+    use crate::test_host::frame;
+
+    crate::methods! {
+        struct Door { knocks: u8 }
+
+        impl Door {
+            #[command]
+            fn knock(&mut self, context: &Context) -> u8 {
+                self.knocks += 1;
+                context.emit("k", true);
+                context.at(7, "knock", ());
+                context.cancel("push", ());
+                self.knocks
+            }
+
+            #[command(checks_first)]
+            fn pull(&mut self, context: &Context) -> Result<(), &str> {
+                context.emit("dropped", ());
+                Err("a")
+            }
+
+            #[command]
+            fn push(&mut self) -> Result<(), crate::Wait<&str>> {
+                Err(crate::Wait("b"))
+            }
+        }
+    }
+
+    #[test]
+    fn a_frame_ends_with_the_first_outcome_that_is_to_be_undone() {
+        let mut door = Door::default();
+        let mut context = Context::of_commands::<Door>(Environment::test(), None);
+        let commands = frame(&["pull", "knock 1", "knock", "push", "knock"]);
+        let expected: [&[u8]; 8] = [
+            b"\x04\0\0\0",
+            b"\x01\x01\0\0\0a",
+            b"\x03\x27\0\0\0knock: the arguments are no JSON object",
+            b"\0\x01\0\0\x001\x03\0\0\0",
+            b"\0\x01\0\0\0k\x04\0\0\0true",
+            b"\x01\x07\0\0\0\0\0\0\0\x08\0\0\0knock {}",
+            b"\x02\x07\0\0\0push {}",
+            b"\x82\x01\0\0\0b",
+        ];
+        let outcomes = apply_frame(&mut door, &mut context, &commands);
+        assert_eq!(outcomes, Ok(expected.concat()));
+        assert_eq!(door.knocks, 1);
+    }
+}

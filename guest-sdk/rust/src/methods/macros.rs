@@ -1,0 +1,234 @@
+//! The macro for a machine with methods.
+
+/// Makes a component of a type with named methods. Its state is as in [`machine!`](crate::machine!).
+///
+/// ```
+/// use coracle_guest::{Ending, MethodHost, Refusal, Wait, methods};
+///
+/// methods! {
+///     pub struct Kettle { cups: u32 }
+///
+///     impl Kettle {
+///         /// Makes tea, which takes a while.
+///         #[command]
+///         fn brew(&mut self, cups: u32 = 1, context: &Context) {
+///             context.after(180, "ring", [cups]);
+///         }
+///
+///         #[timer]
+///         fn ring(&mut self, cups: u32, context: &Context) {
+///             self.cups += cups;
+///             context.emit("tea", self.cups);
+///         }
+///
+///         #[command(checks_first)]
+///         fn pour(&mut self) -> Result<u32, Refusal> {
+///             self.cups = self.cups.checked_sub(1).ok_or(Wait("tea"))?;
+///             Ok(self.cups)
+///         }
+///
+///         #[query]
+///         fn cups(&self) -> u32 {
+///             self.cups
+///         }
+///     }
+///
+///     events { "tea": u32 }
+/// }
+///
+/// let mut host = MethodHost::<Kettle>::new();
+/// host.apply(r#"brew {"cups":2}"#);
+/// assert_eq!(host.apply("pour"), Ending::NotYet("tea".into()));
+/// host.wait(180);
+/// assert_eq!(host.apply("pour"), Ending::Ok("1".into()));
+/// ```
+///
+/// - Clients call a `#[command]` or a `#[query]`; timers call a `#[command]` or a `#[timer]`. Functions without a mark are
+///   no methods. Generic ones need an `impl` outside the macro.
+/// - A parameter may be left out if it is an `Option` or has `= default`. `context: &Context` may stand last.
+/// - A method returns a value, or a `Result` whose error turns into a [`Refusal`](crate::Refusal), which undoes the
+///   command. `checks_first` promises that nothing is changed by then, and saves the cost of that.
+/// - The schema has the types as their `Deserialize` reads them. A result without that trait is "any".
+/// - The host calls the timer methods `on_start()` and `on_members(index, voters, learners, witnesses)`.
+/// - `events` is optional, and names topics or their beginnings with the types of their events.
+#[macro_export]
+macro_rules! methods {
+    ($(#[$about:meta])* $visibility:vis struct $machine:ident { $($fields:tt)* } $($functions:tt)+) => {
+        #[derive(Debug, Default, ::serde::Serialize, ::serde::Deserialize)]
+        #[serde(default)]
+        $(#[$about])*
+        $visibility struct $machine { $($fields)* }
+
+        $crate::methods! { $($functions)+ }
+    };
+    (
+        impl $machine:ident {
+            $(
+                $(#[$($attribute:tt)*])*
+                $visibility:vis fn $name:ident $parameters:tt $(-> $Result:ty)? $body:block
+            )*
+        }
+        $(events { $($topic:literal: $Event:ty),* $(,)? })?
+    ) => {
+        impl $machine {
+            $($crate::method! {
+                @marks item [] [] [] [$([$($attribute)*])*] $parameters
+                { $visibility $name [$($Result)?] $body }
+            })*
+        }
+
+        const _: () = {
+            #[allow(unused_imports, reason = "the types of the machine decide")]
+            use $crate::methods::{Infallible as _, Untyped as _};
+
+            impl $crate::methods::Methods for $machine {
+                const NAME: &'static str = env!("CARGO_PKG_NAME");
+                const VERSION: &'static str = env!("CARGO_PKG_VERSION");
+                const METHODS: &'static [Option<$crate::methods::Method<Self>>] = &[
+                    $($crate::method! {
+                        @marks entry [] [] [] [$([$($attribute)*])*] $parameters
+                        { $name [$($Result)?] }
+                    }),*
+                ];
+
+                fn events() -> Vec<(&'static str, $crate::methods::Shape)> {
+                    vec![$($(
+                        ($topic, $crate::methods::Typed::<$Event>(::std::marker::PhantomData).shape())
+                    ),*)?]
+                }
+
+                fn save(&self, sink: &mut impl ::std::io::Write) -> ::std::result::Result<(), $crate::Error> {
+                    #[allow(unused_imports, reason = "the state has `Debug`, or it has not")]
+                    use $crate::state::check::{Shown, WithDebug as _, WithoutDebug as _};
+                    $crate::state::check::save(self, |state| (&Shown::new(state)).debug(), sink)
+                }
+
+                fn load(source: &mut impl ::std::io::BufRead) -> ::std::result::Result<Self, $crate::Error> {
+                    $crate::state::load(source)
+                }
+            }
+        };
+
+        $crate::export!(@by guest::methods, $machine);
+    };
+}
+
+/// Makes of one function of [`methods!`] its `item` in the `impl`, or its `entry` in the table.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! method {
+    // Sorts the attributes into the mark, the doc comment and those that stay.
+    (@marks $to:ident [] $doc:tt $kept:tt [[command $(($flag:ident))?] $($more:tt)*] $($rest:tt)*) => {
+        $crate::method! { @marks $to [Command Change $($flag)?] $doc $kept [$($more)*] $($rest)* }
+    };
+    (@marks $to:ident [] $doc:tt $kept:tt [[timer $(($flag:ident))?] $($more:tt)*] $($rest:tt)*) => {
+        $crate::method! { @marks $to [Timer Change $($flag)?] $doc $kept [$($more)*] $($rest)* }
+    };
+    (@marks $to:ident [] $doc:tt $kept:tt [[query] $($more:tt)*] $($rest:tt)*) => {
+        $crate::method! { @marks $to [Query Read] $doc $kept [$($more)*] $($rest)* }
+    };
+    (@marks $to:ident $mark:tt [$($doc:tt)*] [$($kept:tt)*] [[doc = $line:literal] $($more:tt)*] $($rest:tt)*) => {
+        $crate::method! { @marks $to $mark [$($doc)* $line] [$($kept)* #[doc = $line]] [$($more)*] $($rest)* }
+    };
+    (@marks $to:ident $mark:tt $doc:tt [$($kept:tt)*] [$other:tt $($more:tt)*] $($rest:tt)*) => {
+        $crate::method! { @marks $to $mark $doc [$($kept)* #$other] [$($more)*] $($rest)* }
+    };
+
+    // A function without a mark.
+    (@marks item [] $doc:tt [$($kept:tt)*] [] $parameters:tt { $visibility:vis $name:ident [$($Result:ty)?] $body:block }) => {
+        $($kept)* $visibility fn $name $parameters $(-> $Result)? $body
+    };
+    (@marks entry [] $($rest:tt)*) => { None };
+
+    (@marks $to:ident $mark:tt $doc:tt $kept:tt [] (&mut $this:ident $(, $($parameters:tt)*)?) $function:tt) => {
+        $crate::method! { @parameters [] [&mut $this] ($($($parameters)*)?) $to $mark $doc $kept $function }
+    };
+    (@marks $to:ident $mark:tt $doc:tt $kept:tt [] (&$this:ident $(, $($parameters:tt)*)?) $function:tt) => {
+        $crate::method! { @parameters [] [&$this] ($($($parameters)*)?) $to $mark $doc $kept $function }
+    };
+    (@marks $($rest:tt)*) => {
+        compile_error! { "a method begins with `&mut self`, and a query with `&self`" }
+    };
+
+    // Lists the parameters as clients see them, and as Rust does.
+    (@parameters $named:tt $written:tt () $to:ident $($rest:tt)*) => {
+        $crate::method! { @$to $named [] $written $($rest)* }
+    };
+    (@parameters $named:tt [$($written:tt)*] ($context:ident: &Context $(,)?) $to:ident $($rest:tt)*) => {
+        $crate::method! { @$to $named [$context] [$($written)*, $context: &$crate::Context] $($rest)* }
+    };
+    (
+        @parameters [$($named:tt)*] [$($written:tt)*]
+        (mut $name:ident: $Type:ty $(= $default:expr)? $(, $($more:tt)*)?) $($rest:tt)*
+    ) => {
+        $crate::method! {
+            @parameters [$($named)* ($name $Type, $($default)?)] [$($written)*, mut $name: $Type]
+            ($($($more)*)?) $($rest)*
+        }
+    };
+    (
+        @parameters [$($named:tt)*] [$($written:tt)*]
+        ($name:ident: $Type:ty $(= $default:expr)? $(, $($more:tt)*)?) $($rest:tt)*
+    ) => {
+        $crate::method! {
+            @parameters [$($named)* ($name $Type, $($default)?)] [$($written)*, $name: $Type]
+            ($($($more)*)?) $($rest)*
+        }
+    };
+
+    (
+        @item $named:tt $context:tt [$($written:tt)*] $mark:tt $doc:tt [$($kept:tt)*]
+        { $visibility:vis $name:ident [$($Result:ty)?] $body:block }
+    ) => {
+        $($kept)* $visibility fn $name($($written)*) $(-> $Result)? $body
+    };
+    (
+        @entry [$(($parameter:ident $Type:ty, $($default:expr)?))*] [$($context:ident)?] $written:tt
+        [$Kind:ident $Target:ident $($flag:ident)?] [$($doc:tt)*] $kept:tt { $name:ident $Result:tt }
+    ) => {
+        Some($crate::methods::Method {
+            signature: $crate::methods::Signature {
+                name: $crate::methods::wire_name(stringify!($name)),
+                kind: $crate::methods::Kind::$Kind,
+                checks_first: $crate::method!(@flag $($flag)?),
+                doc: &[$($doc),*],
+                params: &[$($crate::methods::Parameter {
+                    name: $crate::methods::wire_name(stringify!($parameter)),
+                    shape: || $crate::methods::shape::<$Type>(),
+                    is_optional: || $crate::method!(@optional $Type, $($default)?),
+                }),*],
+                result: || $crate::method!(@returns $Result).success().shape(),
+            },
+            run: |target, call, out| {
+                $(let mut $parameter: Option<$Type> = None;)*
+                while let Some(_name) = call.next_name()? {
+                    $(if _name == const { $crate::methods::wire_name(stringify!($parameter)) } {
+                        call.read(&mut $parameter)?;
+                    })*
+                }
+                $(let $parameter: $Type = match $parameter {
+                    Some(given) => given,
+                    None => $crate::method!(@absent call $parameter $($default)?),
+                };)*
+                let $crate::methods::Target::$Target(machine, _context) = target else {
+                    return Ok(());
+                };
+                $(let $context = _context;)?
+                let result = $crate::method!(@returns $Result).settle(Self::$name(machine, $($parameter,)* $($context)?));
+                $crate::methods::Call::answer(result, out)
+            },
+        })
+    };
+
+    (@flag) => { false };
+    (@flag checks_first) => { true };
+    (@flag $other:ident) => {
+        compile_error!(concat!("`", stringify!($other), "` is unknown: the only flag is `checks_first`"))
+    };
+    (@optional $Type:ty,) => { $crate::methods::Call::is_option::<$Type>() };
+    (@optional $Type:ty, $default:expr) => { true };
+    (@absent $call:ident $name:ident) => { $call.absent($crate::methods::wire_name(stringify!($name)))? };
+    (@absent $call:ident $name:ident $default:expr) => { $default };
+    (@returns []) => { $crate::method!(@returns [()]) };
+    (@returns [$Result:ty]) => { $crate::methods::Returns::<$Result>(::std::marker::PhantomData) };
+}

@@ -1,0 +1,42 @@
+//! What the host is told of a machine's methods.
+
+use serde_json::json;
+
+use super::{Kind, Methods, Parameter, Shape, Signature, all};
+
+/// The schema of a machine, as JSON.
+pub fn schema<M: Methods>() -> String {
+    let methods: Shape = all::<M>().map(|it| method(&it.signature)).collect();
+    let event = |(topic, shape)| json!({"topic": topic, "type": shape});
+    let events: Shape = M::events().into_iter().map(event).collect();
+    json!({"methods": methods, "events": events}).to_string()
+}
+
+fn method(signature: &Signature) -> Shape {
+    let kind = match signature.kind {
+        Kind::Command => "command",
+        Kind::Query => "query",
+        Kind::Timer => "timer",
+    };
+    let params: Shape = signature.params.iter().map(parameter).collect();
+    let result = (signature.result)();
+    let mut method =
+        json!({"name": signature.name, "kind": kind, "params": params, "result": result});
+    let lines = signature.doc.iter();
+    let lines: Vec<_> = lines.map(|it| it.strip_prefix(' ').unwrap_or(it)).collect();
+    if !lines.is_empty() {
+        method["doc"] = lines.join("\n").trim().into();
+    }
+    if signature.checks_first {
+        method["checks_first"] = true.into();
+    }
+    method
+}
+
+fn parameter(parameter: &Parameter) -> Shape {
+    let mut described = json!({"name": parameter.name, "type": (parameter.shape)()});
+    if (parameter.is_optional)() {
+        described["optional"] = true.into();
+    }
+    described
+}

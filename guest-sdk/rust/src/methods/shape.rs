@@ -1,0 +1,138 @@
+//! The JSON Schema of a type, put together from what its `Deserialize` asks for. What stays unknown is `{}`, anything.
+
+use serde::Deserialize;
+use serde_json::{Map, json};
+
+use super::Shape;
+use super::trace::{Asked, Step, Tracer};
+
+/// Parts of one type that are described, and how deep they may lie: a schema has a limit, and so has the host's parser.
+const MAX_PARTS: usize = 2_000;
+const MAX_DEPTH: usize = 24;
+
+/// The JSON Schema of a type.
+pub fn shape<'de, T: Deserialize<'de>>() -> Shape {
+    let mut walk = Walk {
+        run: |tracer| T::deserialize(tracer).err(),
+        path: Vec::new(),
+        open: Vec::new(),
+        parts: 0,
+    };
+    walk.here()
+}
+
+struct Walk {
+    run: fn(Tracer<'_>) -> Option<Asked>,
+    path: Vec<Step>,
+    /// The named types that the path leads through, to notice recursion.
+    open: Vec<&'static str>,
+    parts: usize,
+}
+
+impl Walk {
+    fn ask(&mut self, step: Step) -> Option<Asked> {
+        self.path.push(step);
+        let asked = (self.run)(Tracer(&self.path));
+        self.path.pop();
+        asked
+    }
+
+    fn within<T>(&mut self, step: Step, look: impl FnOnce(&mut Self) -> T) -> T {
+        self.path.push(step);
+        let seen = look(self);
+        self.path.pop();
+        seen
+    }
+
+    fn part(&mut self, index: usize) -> Shape {
+        self.within(Step::Part(index), Self::here)
+    }
+
+    fn here(&mut self) -> Shape {
+        self.parts += 1;
+        match (self.run)(Tracer(&self.path)) {
+            Some(asked) if self.parts <= MAX_PARTS && self.path.len() <= MAX_DEPTH => {
+                self.describe(asked)
+            }
+            _ => json!({}),
+        }
+    }
+
+    fn describe(&mut self, asked: Asked) -> Shape {
+        match asked {
+            Asked::Unknown | Asked::Missing(_) => json!({}),
+            Asked::Plain(kind) => json!({"type": kind}),
+            Asked::Integer(least, most) => {
+                let mut shape = json!({"type": "integer"});
+                for (name, bound) in [("minimum", least), ("maximum", most)] {
+                    if let Some(bound) = bound {
+                        shape[name] = bound.into();
+                    }
+                }
+                shape
+            }
+            Asked::Option => match self.part(0) {
+                any if any == json!({}) => any,
+                some => json!({"anyOf": [some, {"type": "null"}]}),
+            },
+            Asked::Newtype => self.part(0),
+            Asked::List => json!({"type": "array", "items": self.part(0)}),
+            Asked::Map => json!({"type": "object", "additionalProperties": self.part(0)}),
+            Asked::Tuple(length) => {
+                let items: Shape = (0..length).map(|index| self.part(index)).collect();
+                json!({"type": "array", "prefixItems": items})
+            }
+            Asked::Record(fields) => self.record(fields),
+            Asked::Enum(variants) => self.variants(variants),
+            Asked::Named { identity, .. } if self.open.contains(&identity) => json!({}),
+            Asked::Named {
+                identity,
+                title,
+                content,
+            } => {
+                self.open.push(identity);
+                let mut shape = self.describe(*content);
+                self.open.pop();
+                if let Some(title) = title {
+                    shape["title"] = title.into();
+                }
+                shape
+            }
+        }
+    }
+
+    fn record(&mut self, fields: &'static [&'static str]) -> Shape {
+        let property = |(index, name): (usize, &&str)| ((*name).to_owned(), self.part(index));
+        let properties: Map<_, _> = fields.iter().enumerate().map(property).collect();
+        // A type misses one field at a time.
+        let mut required = Vec::new();
+        while let Some(Asked::Missing(field)) = self.ask(Step::Fields(required.clone()))
+            && !required.contains(&field)
+        {
+            required.push(field);
+        }
+        json!({"type": "object", "properties": properties, "required": required})
+    }
+
+    fn variants(&mut self, variants: &'static [&'static str]) -> Shape {
+        let (mut names, mut shapes) = (Vec::new(), Vec::new());
+        for (index, &name) in variants.iter().enumerate() {
+            match self.ask(Step::Part(index)) {
+                Some(Asked::Plain(_)) => names.push(name),
+                _ => {
+                    let properties = json!({name: self.part(index)});
+                    let shape =
+                        json!({"type": "object", "properties": properties, "required": [name]});
+                    shapes.push(shape);
+                }
+            }
+        }
+        if !names.is_empty() {
+            shapes.insert(0, json!({"type": "string", "enum": names}));
+        }
+        match shapes.len() {
+            1 => shapes.remove(0),
+            _ => json!({"anyOf": shapes}),
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! A host for native unit tests of a machine with methods. It keeps timers and events, and undoes refusals.
+
+use std::collections::BTreeMap;
+
+use super::context::{CANCEL, EMIT, SET};
+use super::dispatch::{BAD_CALL, NOT_YET, OK, REFUSED, UNDO};
+use super::{Context, Delay, Kind, Methods, ON_START, apply_frame, find, query};
+use crate::test_host::{frame, take_u32};
+use crate::{Environment, Error, state};
+
+/// Timers that one `wait` fires. One may set itself again at once, for ever.
+const MAX_FIRED: usize = 1_000_000;
+
+/// How a command has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Ending {
+    /// With this result, as JSON.
+    Ok(String),
+    /// With this reason.
+    Refused(String),
+    /// It may succeed after an event on this topic.
+    NotYet(String),
+    /// There is no such method, or the arguments do not fit.
+    BadCall(String),
+}
+
+/// A machine of [`methods!`](crate::methods!) with its environment. Time begins at the Unix epoch, and passes only in
+/// [`wait`](Self::wait).
+///
+/// A refusal is undone by a snapshot, so fields that are not saved begin anew then.
+#[derive(Debug)]
+pub struct MethodHost<M> {
+    machine: M,
+    /// That of commands.
+    context: Context,
+    /// When each is due, and how many were set before it.
+    timers: BTreeMap<String, (u64, u64)>,
+    timers_set: u64,
+    events: Vec<(String, String)>,
+}
+
+impl<M: Methods> Default for MethodHost<M> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<M: Methods> MethodHost<M> {
+    /// Creates the machine without settings, and calls its `on_start`.
+    pub fn new() -> Self {
+        Self::with(Environment::test())
+    }
+
+    /// Creates the machine in this environment, and calls its `on_start`.
+    pub fn with(environment: Environment) -> Self {
+        Self::begin(M::default(), environment)
+    }
+
+    /// Creates the machine from a snapshot, which has no timers, and calls its `on_start`.
+    ///
+    /// # Errors
+    /// The snapshot does not fit.
+    pub fn restore(mut snapshot: &[u8]) -> Result<Self, Error> {
+        let machine = M::load(&mut snapshot)?;
+        state::end(&mut snapshot)?;
+        Ok(Self::begin(machine, Environment::test()))
+    }
+
+    fn begin(machine: M, environment: Environment) -> Self {
+        let mut host = Self {
+            machine,
+            context: Context::of_commands::<M>(environment, None),
+            timers: BTreeMap::new(),
+            timers_set: 0,
+            events: Vec::new(),
+        };
+        if find::<M>(ON_START.as_bytes(), &[Kind::Timer]).is_ok() {
+            host.fire(ON_START);
+        }
+        host
+    }
+
+    /// Applies a client's command, such as `push {"job":"a"}`.
+    pub fn apply(&mut self, command: &str) -> Ending {
+        self.run(command, self.context.time(), None)
+    }
+
+    /// Applies a command that `caller` gives.
+    pub fn apply_as(&mut self, caller: &str, command: &str) -> Ending {
+        self.context.environment_mut().set_caller(Some(caller));
+        let ending = self.apply(command);
+        self.context.environment_mut().set_caller(None);
+        ending
+    }
+
+    /// Applies a command as a timer that is due now, such as `on_members {"voters":[1]}`.
+    pub fn fire(&mut self, command: &str) -> Ending {
+        let now = self.context.time();
+        self.run(command, now, Some(now))
+    }
+
+    /// Answers a query with JSON.
+    ///
+    /// # Errors
+    /// It is refused, or does not fit.
+    pub fn query(&mut self, request: &str) -> Result<String, String> {
+        let effects = self.context.effects.take();
+        let answer = query(&self.machine, &self.context, request.as_bytes());
+        self.context.effects = effects;
+        answer.map(|it| text(&it))
+    }
+
+    /// Lets time pass, and fires the timers in their order. Answers how each has ended.
+    ///
+    /// # Panics
+    /// More than a million are fired.
+    pub fn wait(&mut self, delay: impl Delay) -> Vec<Ending> {
+        let end = self.context.time().saturating_add(delay.nanoseconds());
+        let mut endings = Vec::new();
+        while let Some((command, &(due, _))) = self.timers.iter().min_by_key(|it| it.1)
+            && due <= end
+        {
+            assert!(endings.len() < MAX_FIRED, "`{command}` comes without end");
+            let command = command.clone();
+            self.timers.remove(&command);
+            endings.push(self.run(&command, due.max(self.context.time()), Some(due)));
+        }
+        self.enter(end);
+        endings
+    }
+
+    /// Takes the events so far: each topic, and the data as JSON.
+    pub fn take_events(&mut self) -> Vec<(String, String)> {
+        std::mem::take(&mut self.events)
+    }
+
+    /// The commands of the timers that are set, each with its time.
+    pub fn timers(&self) -> Vec<(&str, u64)> {
+        let all = self.timers.iter();
+        all.map(|(command, (due, _))| (&**command, *due)).collect()
+    }
+
+    /// Takes a snapshot.
+    ///
+    /// # Errors
+    /// The state cannot be saved.
+    pub fn snapshot(&self) -> Result<Vec<u8>, Error> {
+        let mut sink = Vec::new();
+        self.machine.save(&mut sink).map(|()| sink)
+    }
+
+    /// The state machine.
+    pub fn machine(&self) -> &M {
+        &self.machine
+    }
+
+    fn enter(&mut self, time: u64) {
+        let seed = self.context.index() + 1;
+        self.context.environment_mut().enter(time, seed);
+    }
+
+    fn run(&mut self, command: &str, time: u64, due: Option<u64>) -> Ending {
+        self.enter(time);
+        self.context.due = due;
+        let before = self.snapshot().expect("the state can be saved");
+        let outcomes = apply_frame(&mut self.machine, &mut self.context, &frame(&[command]))
+            .expect("the frame was just built");
+        self.context.due = None;
+        let (status, mut rest) = (outcomes[4], &outcomes[5..]);
+        let reply = take_text(&mut rest);
+        if status & UNDO != 0 {
+            self.machine = M::load(&mut &before[..]).expect("the state can be restored");
+        }
+        match status & !UNDO {
+            OK => {
+                self.keep_effects(rest);
+                Ending::Ok(reply)
+            }
+            REFUSED => Ending::Refused(reply),
+            NOT_YET => Ending::NotYet(reply),
+            BAD_CALL => Ending::BadCall(reply),
+            other => panic!("outcome has the unknown status {other}"),
+        }
+    }
+
+    fn keep_effects(&mut self, effects: &[u8]) {
+        let (count, mut rest) = take_u32(effects);
+        for _ in 0..count {
+            match *rest.split_off_first().expect("an effect has a kind") {
+                EMIT => {
+                    let topic = take_text(&mut rest);
+                    self.events.push((topic, take_text(&mut rest)));
+                }
+                SET => {
+                    let (due, mut after) = rest.split_first_chunk().expect("a timer has a time");
+                    self.timers_set += 1;
+                    let place = (u64::from_le_bytes(*due), self.timers_set);
+                    self.timers.insert(take_text(&mut after), place);
+                    rest = after;
+                }
+                CANCEL => drop(self.timers.remove(&take_text(&mut rest))),
+                other => panic!("effect has the unknown kind {other}"),
+            }
+        }
+        assert!(rest.is_empty(), "bytes after the last effect");
+    }
+}
+
+fn take_text(bytes: &mut &[u8]) -> String {
+    let (length, rest) = take_u32(bytes);
+    let (taken, rest) = rest.split_at(length as usize);
+    *bytes = rest;
+    text(taken)
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}

@@ -1,0 +1,63 @@
+//! Settings that clients watch. Each change has a larger version.
+
+use std::collections::BTreeMap;
+
+use coracle_guest::{Refusal, methods};
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Entry {
+    key: String,
+    /// None in the event of a removal.
+    value: Option<String>,
+    version: u64,
+}
+
+methods! {
+    pub struct Config {
+        values: BTreeMap<String, Entry>,
+        version: u64,
+    }
+
+    impl Config {
+        /// Sets a key and answers its version. With `if_version` only if it has that one, which is 0 if it is absent.
+        #[command(checks_first)]
+        fn set(&mut self, key: String, value: String, if_version: Option<u64>, context: &Context) -> Result<u64, Refusal> {
+            let version = self.values.get(&key).map_or(0, |entry| entry.version);
+            if if_version.is_some_and(|wanted| wanted != version) {
+                return Err(format!("{key} has version {version}").into());
+            }
+            self.version += 1;
+            let entry = Entry { key: key.clone(), value: Some(value), version: self.version };
+            context.emit(format!("key/{key}"), &entry);
+            self.values.insert(key, entry);
+            Ok(self.version)
+        }
+
+        /// Removes a key, and answers whether it was there.
+        #[command]
+        fn remove(&mut self, key: String, context: &Context) -> bool {
+            if self.values.remove(&key).is_none() {
+                return false;
+            }
+            self.version += 1;
+            context.emit(format!("key/{key}"), Entry { key, value: None, version: self.version });
+            true
+        }
+
+        /// The entry of a key.
+        #[query]
+        fn get(&self, key: String) -> Option<Entry> {
+            self.values.get(&key).cloned()
+        }
+
+        /// The entries whose keys begin with the prefix, sorted by key.
+        #[query]
+        fn entries(&self, prefix: String = String::new()) -> Vec<Entry> {
+            let from = self.values.range(prefix.clone()..).map(|(_, entry)| entry);
+            from.take_while(|entry| entry.key.starts_with(&prefix)).cloned().collect()
+        }
+    }
+
+    events { "key/": Entry }
+}

@@ -1,0 +1,5 @@
+//! Machines with methods, run natively.
+
+mod calls; // arguments, refusals, timers and events
+mod shapes; // the schema
+mod templates; // against the scripts of all languages

@@ -1,0 +1,103 @@
+//! The JSON Schema of types.
+
+#![allow(dead_code, reason = "only the types count")]
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+
+use coracle_guest::Value;
+use coracle_guest::methods::shape;
+use serde::Deserialize;
+use serde_json::json;
+
+#[test]
+fn containers_show_their_parts() {
+    let pair = json!({"type": "array", "prefixItems": [{"type": "string"}, {"type": "number"}]});
+    let map = json!({"type": "object", "additionalProperties": pair});
+    assert_eq!(shape::<BTreeMap<u64, (String, f64)>>(), map);
+    assert_eq!(shape::<HashMap<IpAddr, Box<(char, f32)>>>(), map);
+    assert_eq!(shape::<Option<Value>>(), json!({}));
+    assert_eq!(shape::<serde_json::Value>(), json!({}));
+}
+
+#[test]
+fn a_record_requires_the_fields_without_a_default() {
+    #[derive(Deserialize)]
+    struct Id(i64);
+    #[derive(Deserialize)]
+    struct Inner {
+        id: Id,
+    }
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Outer {
+        first_one: Inner,
+        maybe: Option<bool>,
+        #[serde(default)]
+        usual: bool,
+        last: Vec<bool>,
+    }
+    let id = json!({"id": {"type": "integer"}});
+    let truth = json!({"type": "boolean"});
+    let properties = json!({
+        "firstOne": {"type": "object", "title": "Inner", "properties": id, "required": ["id"]},
+        "maybe": {"anyOf": [truth, {"type": "null"}]},
+        "usual": truth,
+        "last": {"type": "array", "items": truth},
+    });
+    let outer = json!({"type": "object", "title": "Outer", "properties": properties, "required": ["firstOne", "last"]});
+    assert_eq!(shape::<Outer>(), outer);
+}
+
+#[test]
+fn a_field_that_checks_its_value_hides_no_other() {
+    #[derive(Deserialize)]
+    struct Peer {
+        address: IpAddr,
+        name: String,
+    }
+    let properties = json!({"address": {"type": "string"}, "name": {"type": "string"}});
+    assert_eq!(shape::<Peer>()["properties"], properties);
+}
+
+#[test]
+fn an_enum_is_one_of_its_variants_and_recursion_is_anything() {
+    #[derive(Deserialize)]
+    enum Tree {
+        Fork(Box<Self>, Box<Self>),
+        Empty,
+        Leaf(bool),
+        Named { name: String },
+        Gone,
+    }
+    let variant = |name: &str, content| json!({"type": "object", "properties": {name: content}, "required": [name]});
+    let named = variant("name", json!({"type": "string"}));
+    let any_of = json!([
+        {"type": "string", "enum": ["Empty", "Gone"]},
+        variant("Fork", json!({"type": "array", "prefixItems": [{}, {}]})),
+        variant("Leaf", json!({"type": "boolean"})),
+        variant("Named", named),
+    ]);
+    assert_eq!(shape::<Tree>(), json!({"anyOf": any_of}));
+}
+
+#[test]
+fn what_serde_buffers_admits_its_values() {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Either {
+        Text(String),
+        Number(u8),
+    }
+    #[derive(Deserialize)]
+    struct Flat {
+        name: String,
+        #[serde(flatten)]
+        rest: BTreeMap<String, u8>,
+    }
+    assert_eq!(shape::<Either>(), json!({}));
+    assert_eq!(
+        shape::<Flat>(),
+        json!({"type": "object", "additionalProperties": {}})
+    );
+}

@@ -1,0 +1,208 @@
+//! A machine for tests and benchmarks: each of its methods shows one thing that a machine with methods can do.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use coracle_guest::{Refusal, Value, Wait, methods};
+use serde::{Deserialize, Serialize};
+
+/// The ids of `ring` that are kept.
+const MAX_RANG: usize = 100;
+
+/// What `wait_for` adds before it looks, so that a wait that is not undone shows.
+const STAKE: i64 = 1000;
+
+const MILLISECOND: u64 = 1_000_000;
+
+#[derive(Serialize, Deserialize)]
+struct State {
+    fired: u64,
+    rang: VecDeque<i64>,
+    rolls: Vec<u32>,
+    starts: u64,
+    total: i64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Rang {
+    due_ms: u64,
+    id: i64,
+    late_ms: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Members {
+    index: u64,
+    learners: Vec<u64>,
+    voters: Vec<u64>,
+    witnesses: Vec<u64>,
+}
+
+methods! {
+    pub struct Probe {
+        total: i64,
+        values: BTreeMap<String, String>,
+        fired: u64,
+        rang: VecDeque<i64>,
+        rolls: Vec<u32>,
+        starts: u64,
+        ballast: Vec<String>,
+    }
+
+    impl Probe {
+        /// Adds to the total, emits it and answers it.
+        #[command]
+        fn add(&mut self, n: i64, context: &Context) -> i64 {
+            self.total = self.total.wrapping_add(n);
+            context.emit("total", self.total);
+            self.total
+        }
+
+        /// Sets a key and emits its value.
+        #[command]
+        fn put(&mut self, key: String, value: String, context: &Context) {
+            context.emit(format_args!("key/{key}"), &value);
+            self.values.insert(key, value);
+        }
+
+        /// Emits the same event so many times.
+        #[command]
+        fn emit(&mut self, topic: String, data: Value, times: u64 = 1, context: &Context) {
+            for _ in 0..times {
+                context.emit(&topic, &data);
+            }
+        }
+
+        /// Adds, emits, sets the timer `ring` for now, and then refuses.
+        #[command]
+        fn refuse(&mut self, n: i64, context: &Context) -> Result<(), Refusal> {
+            self.add(n, context);
+            context.after(0, "ring", [n]);
+            Err("no".into())
+        }
+
+        /// Refuses, with nothing to undo.
+        #[command(checks_first)]
+        fn refuse_first(&mut self) -> Result<(), Refusal> {
+            Err("no".into())
+        }
+
+        /// Waits until the total is at least this, and answers it. Changes the total before it looks.
+        #[command]
+        fn wait_for(&mut self, total: i64) -> Result<i64, Refusal> {
+            let earlier = self.total;
+            self.total = earlier.wrapping_add(STAKE);
+            // Keeps the compiler from moving the change behind the test.
+            std::hint::black_box(&mut self.total);
+            if earlier < total {
+                return Err(Wait("total").into());
+            }
+            self.total = earlier;
+            Ok(earlier)
+        }
+
+        /// Traps.
+        #[command]
+        fn trap(&mut self) {
+            panic!("trap was called");
+        }
+
+        /// Draws a random number, keeps it and answers it.
+        #[command]
+        fn roll(&mut self, context: &Context) -> u32 {
+            let number = context.random_u64() as u32;
+            self.rolls.push(number);
+            number
+        }
+
+        /// Answers who calls.
+        #[command]
+        fn whoami(&mut self, context: &Context) -> Option<String> {
+            context.caller()
+        }
+
+        /// Makes the state larger by so many MiB.
+        #[command]
+        fn grow(&mut self, mib: u32) {
+            self.ballast.extend((0..mib).map(|_| "x".repeat(1 << 20)));
+        }
+
+        /// Sets timers for a method, with the ids from `id` on, `ms` milliseconds from now.
+        #[command]
+        fn schedule(&mut self, method: String, id: i64, ms: u64, count: u32 = 1, context: &Context) {
+            for id in id..id.saturating_add(count.into()) {
+                context.after(Duration::from_millis(ms), &method, [id]);
+            }
+        }
+
+        /// Cancels a timer.
+        #[command]
+        fn unschedule(&mut self, method: String, id: i64, context: &Context) {
+            context.cancel(&method, [id]);
+        }
+
+        /// Counts, keeps the id and emits how late it is.
+        #[timer]
+        fn ring(&mut self, id: i64, context: &Context) {
+            self.fired += 1;
+            if self.rang.len() == MAX_RANG {
+                self.rang.pop_front();
+            }
+            self.rang.push_back(id);
+            let due = context.due().expect("only timers call it");
+            let late = context.time().checked_sub(due).expect("a timer never comes early");
+            context.emit("rang", Rang { due_ms: due / MILLISECOND, id, late_ms: late / MILLISECOND });
+        }
+
+        /// Only counts.
+        #[timer]
+        fn tick(&mut self, _id: i64) {
+            self.fired += 1;
+        }
+
+        /// Counts, and sets itself again at once.
+        #[timer]
+        fn again(&mut self, id: i64, context: &Context) {
+            self.fired += 1;
+            context.after(0, "again", [id]);
+        }
+
+        /// Traps.
+        #[timer]
+        fn boom(&mut self, id: i64) {
+            panic!("boom {id}");
+        }
+
+        /// Refuses.
+        #[timer]
+        fn nope(&mut self, _id: i64) -> Result<(), Refusal> {
+            Err("no".into())
+        }
+
+        #[timer]
+        fn on_start(&mut self, context: &Context) {
+            self.starts += 1;
+            context.emit("started", self.starts);
+        }
+
+        #[timer]
+        fn on_members(&mut self, index: u64, voters: Vec<u64>, learners: Vec<u64>, witnesses: Vec<u64>, context: &Context) {
+            context.emit("members", Members { index, learners, voters, witnesses });
+        }
+
+        /// All but the keys and the ballast.
+        #[query]
+        fn state(&self) -> State {
+            let Self { fired, starts, total, .. } = *self;
+            State { fired, rang: self.rang.clone(), rolls: self.rolls.clone(), starts, total }
+        }
+
+        /// The value of a key.
+        #[query]
+        fn get(&self, key: String) -> Option<String> {
+            self.values.get(&key).cloned()
+        }
+    }
+
+    events { "total": i64, "key/": String, "rang": Rang, "started": u64, "members": Members }
+}
