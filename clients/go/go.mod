@@ -1,0 +1,3 @@
+module coracle.dev/client
+
+go 1.24

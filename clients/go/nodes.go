@@ -1,0 +1,131 @@
+package coracle
+
+import (
+	"context"
+	"encoding/json"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	membersPatience = time.Second
+	membersKept     = 30 * time.Second
+	// For so long a node that gave no answer is not preferred for being the leader.
+	shunned      = 10 * time.Second
+	maxEndpoints = 256
+)
+
+// nodes knows which node to ask.
+type nodes struct {
+	sync.Mutex
+	endpoints  []string
+	current    string
+	byID       map[uint64]string
+	failed     map[string]time.Time
+	membersDue time.Time
+}
+
+type member struct {
+	Node       uint64
+	HTTP, Quic string
+}
+
+func newNodes(endpoints []string) *nodes {
+	return &nodes{endpoints: endpoints, current: endpoints[0], failed: map[string]time.Time{}}
+}
+
+func (n *nodes) moveOn(failed string) {
+	n.Lock()
+	defer n.Unlock()
+	n.failed[failed] = time.Now()
+	if n.current == failed {
+		n.current = n.endpoints[(slices.Index(n.endpoints, failed)+1)%len(n.endpoints)]
+	}
+}
+
+// prefer gives the endpoint of a node, unless it has failed lately; or else the usual one. No node has the id 0.
+func (n *nodes) prefer(node uint64) string {
+	n.Lock()
+	defer n.Unlock()
+	if endpoint, ok := n.byID[node]; ok && time.Since(n.failed[endpoint]) >= shunned {
+		return endpoint
+	}
+	return n.current
+}
+
+// discover asks for the members if that is due. Nothing fails without them.
+func (c *Client) discover(ctx context.Context, deadline time.Time) {
+	n, now := c.nodes, time.Now()
+	n.Lock()
+	isDue, asked := !now.Before(n.membersDue), n.current
+	if isDue {
+		n.membersDue = now.Add(membersKept)
+	}
+	n.Unlock()
+	if !isDue {
+		return
+	}
+	deadline = now.Add(min(membersPatience, deadline.Sub(now)))
+	heard := c.send(ctx, attempt{endpoint: asked, path: "/v1/members", deadline: deadline})
+	n.Lock()
+	defer n.Unlock()
+	if heard.problem != nil {
+		if heard.problem.retryable || ctx.Err() != nil {
+			n.membersDue = now
+		}
+		return
+	}
+	members, ok := usable(heard.body, asked, c.roots != nil)
+	if !ok {
+		// A node that has just started or joined may know nobody yet.
+		n.membersDue = now.Add(membersPatience)
+		return
+	}
+	n.endpoints, n.byID = slices.Clone(c.endpoints), map[uint64]string{}
+	for _, it := range members {
+		n.byID[it.Node] = it.HTTP
+		if !slices.Contains(n.endpoints, it.HTTP) {
+			n.endpoints = append(n.endpoints, it.HTTP)
+		}
+	}
+}
+
+// usable gives the members that can be asked from here, given that the node at asked has made this list.
+func usable(body []byte, asked string, hasAuthority bool) ([]member, bool) {
+	var list struct {
+		View    uint64
+		Members []member
+	}
+	if json.Unmarshal(body, &list) != nil {
+		return nil, false
+	}
+	own := slices.IndexFunc(list.Members, func(it member) bool { return it.Node == list.View })
+	if own < 0 {
+		return nil, false
+	}
+	// Otherwise loopback may be another machine's, and the token would go to whoever has the port on this one.
+	isHere := isLoopback(asked) && parsed(asked).Port() == parsed(list.Members[own].HTTP).Port()
+	return slices.DeleteFunc(list.Members[:min(len(list.Members), maxEndpoints)], func(it member) bool {
+		isUsable := hasAuthority
+		if !strings.HasPrefix(it.HTTP, "https:") {
+			isUsable = isHere && isLoopback(it.HTTP) && isLoopback("//"+it.Quic)
+		}
+		return !isUsable || !isEndpoint(it.HTTP)
+	}), true
+}
+
+func parsed(text string) *url.URL {
+	if it, err := url.Parse(text); err == nil {
+		return it
+	}
+	return &url.URL{}
+}
+
+func isLoopback(text string) bool {
+	host := parsed(text).Hostname()
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}

@@ -1,0 +1,189 @@
+package coracle
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+)
+
+const (
+	// A node that says nothing for so long is gone. It sends a heartbeat every five seconds.
+	silence      = 12 * time.Second
+	maxLineBytes = 32 << 20
+)
+
+// Event is what a machine has emitted.
+type Event struct {
+	Topic string          `json:"topic"`
+	Data  json.RawMessage `json:"data"`
+	// Bytes stands in for Data if the machine gave something other than JSON.
+	Bytes  []byte `json:"data_base64,omitempty"`
+	Index  uint64 `json:"index"`
+	TimeMs uint64 `json:"time_ms"`
+	Cursor string `json:"cursor"`
+}
+
+// WatchOptions say which events are wanted. By default these are all from now on.
+type WatchOptions struct {
+	// Topics keeps only events whose topics begin with one of these.
+	Topics []string
+	// After begins behind the event with this cursor.
+	After string
+	// Index begins behind what a query with this index has seen.
+	Index *uint64
+}
+
+// Watcher gives events in their order, without a gap or a repeat, to one goroutine.
+type Watcher struct {
+	fsm      *Fsm
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	query    url.Values
+	endpoint string
+	stream   *exchange
+	lines    *bufio.Scanner
+	pause    time.Duration
+	err      error
+}
+
+var errWatcherClosed = closed.err(false)
+
+// Watch has begun when it returns, and lasts until ctx ends or the watcher is closed.
+func (f *Fsm) Watch(ctx context.Context, options WatchOptions) (*Watcher, error) {
+	w := &Watcher{fsm: f, query: url.Values{"topic": slices.Clone(options.Topics)}, pause: firstPause}
+	switch {
+	case options.After != "" && options.Index != nil:
+		return nil, badCall("a watch begins at one place: give After or Index")
+	case options.After != "":
+		w.query.Set("after", options.After)
+	case options.Index != nil:
+		w.query.Set("index", strconv.FormatUint(*options.Index, 10))
+	}
+	w.ctx, w.cancel = context.WithCancelCause(ctx)
+	for deadline := time.Now().Add(f.client.timeout); w.err == nil; {
+		// The first frame is a heartbeat, which says where it begins.
+		_, p := w.step()
+		if p == nil {
+			return w, nil
+		}
+		w.recover(p, time.Now().Before(deadline))
+	}
+	return nil, w.err
+}
+
+// Next gives the next event. It waits for as long as no node answers. An error is final.
+func (w *Watcher) Next() (Event, error) {
+	for w.err == nil {
+		if event, p := w.step(); p != nil {
+			w.recover(p, true)
+		} else if event != nil {
+			return *event, nil
+		}
+	}
+	return Event{}, w.err
+}
+
+// Close ends the watch. Any goroutine may call it. The error is always nil.
+func (w *Watcher) Close() error {
+	w.cancel(errWatcherClosed)
+	return nil
+}
+
+// recover turns to another node, unless that would say the same.
+func (w *Watcher) recover(p *problem, hasTime bool) {
+	c := w.fsm.client
+	if w.stream != nil {
+		w.stream.close()
+		w.stream = nil
+	}
+	if stopped := c.stopped(w.ctx); stopped != nil {
+		if p = stopped; context.Cause(w.ctx) == errWatcherClosed {
+			p = closed
+		}
+	}
+	if !p.retryable || !hasTime {
+		w.err = p.err(false)
+		w.Close()
+		return
+	}
+	c.nodes.moveOn(w.endpoint)
+	w.pause = min(2*w.pause, longestPause)
+	c.sleep(w.ctx, w.pause)
+}
+
+func (w *Watcher) open() *problem {
+	c := w.fsm.client
+	c.discover(w.ctx, time.Now().Add(c.timeout))
+	w.endpoint = c.nodes.prefer(0)
+	path := w.fsm.path + "/watch?" + w.query.Encode()
+	opened, p := c.open(w.ctx, attempt{endpoint: w.endpoint, path: path, deadline: time.Now().Add(c.timeout)})
+	if p != nil {
+		return p
+	}
+	if opened.StatusCode != http.StatusOK {
+		return opened.finish().problem
+	}
+	// Not the caller's to clean up if it closes the watcher and never asks again.
+	detach, end := context.AfterFunc(w.ctx, opened.end), opened.end
+	opened.end = func() {
+		detach()
+		end()
+	}
+	w.stream, w.lines = opened, bufio.NewScanner(opened.Body)
+	w.lines.Buffer(nil, maxLineBytes)
+	return nil
+}
+
+// step reads one frame, which need not be an event.
+func (w *Watcher) step() (*Event, *problem) {
+	if p := w.fsm.client.stopped(w.ctx); p != nil {
+		return nil, p
+	}
+	if w.stream == nil {
+		if p := w.open(); p != nil {
+			return nil, p
+		}
+	}
+	// The time that the caller takes is not the node's silence.
+	defer w.stream.timer.Stop()
+	var id, name string
+	var data []byte
+	for {
+		if w.stream.timer.Reset(silence); !w.lines.Scan() {
+			return nil, lost("the stream of %s broke off", w.endpoint)
+		}
+		field, value, _ := bytes.Cut(w.lines.Bytes(), []byte(": "))
+		if len(w.lines.Bytes()) == 0 {
+			break
+		}
+		switch string(field) {
+		case "id":
+			id = string(value)
+		case "event":
+			name = string(value)
+		case "data":
+			data = bytes.Clone(value)
+		}
+	}
+	var event *Event
+	if name == "problem" {
+		return nil, readProblem(data)
+	} else if name == "" && data != nil {
+		if err := json.Unmarshal(data, &event); err != nil {
+			return nil, &problem{code: "bad-reply", detail: fmt.Sprintf("%s has sent no event: %v", w.endpoint, err)}
+		}
+	}
+	if id != "" {
+		w.query.Del("index")
+		w.query.Set("after", id)
+		w.pause = firstPause
+	}
+	return event, nil
+}

@@ -1,0 +1,84 @@
+"""HTTP for the asyncio client, by `aiohttp`."""
+
+import asyncio
+import ssl
+
+import aiohttp
+from yarl import URL
+
+from ._cluster import CONNECT_TIMEOUT, Request, Response
+from ._errors import CLOSED, Problem
+
+_BROKEN = (aiohttp.ClientError, OSError)
+
+
+class Stream:
+    """A response whose head has come."""
+
+    def __init__(self, response: aiohttp.ClientResponse) -> None:
+        self.response = response
+
+    async def read(self, timeout: float) -> bytes:
+        """What has come; nothing if the stream has ended, broken or fallen silent."""
+        try:
+            async with asyncio.timeout(timeout):
+                return await self.response.content.readany()
+        except _BROKEN:
+            return b""
+
+    async def finish(self, timeout: float) -> Response:
+        """Reads the rest."""
+        head, pieces = self.response, []
+        response = Response(head.status, head.headers)
+        try:
+            async with asyncio.timeout(timeout):
+                while piece := await head.content.readany():
+                    pieces.append(piece)
+        except _BROKEN as error:
+            response.failure = Problem.lost(f"the answer of {head.url.origin()} broke off: {error!r}")
+        finally:
+            head.release()
+        response.body = b"".join(pieces)
+        return response
+
+    def close(self) -> None:
+        self.response.close()
+
+
+class Connections:
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        self._tls = tls
+        self._session: aiohttp.ClientSession | None = None
+        self._closed = False
+
+    async def send(self, request: Request) -> Response:
+        stream = await self.open(request)
+        return Response(failure=stream) if isinstance(stream, Problem) else await stream.finish(request.timeout)
+
+    async def open(self, request: Request) -> Stream | Problem:
+        if self._closed:
+            return CLOSED
+        if self._session is None:
+            # With a limit on connections, calls that wait would keep out the command that wakes them.
+            self._session = aiohttp.ClientSession(
+                connector=aiohttp.TCPConnector(limit=0, ssl=self._tls or True),
+                timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT),
+                cookie_jar=aiohttp.DummyCookieJar(),
+            )
+        method = "GET" if request.body is None else "POST"
+        url = URL(request.endpoint + request.path, encoded=True)
+        try:
+            async with asyncio.timeout(request.timeout):
+                sent = self._session.request(
+                    method, url, data=request.body, headers=request.headers, allow_redirects=False
+                )
+                return Stream(await sent)
+        except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
+            return Problem.unreachable(f"{request.endpoint} cannot be reached: {error}")
+        except _BROKEN as error:
+            return Problem.lost(f"{request.endpoint} gave no answer: {type(error).__name__} {error}")
+
+    async def close(self) -> None:
+        self._closed = True
+        if self._session:
+            await self._session.close()

@@ -1,0 +1,109 @@
+"""Finds the cluster as the command line does: arguments, then variables, then the context."""
+
+import hashlib
+import os
+import re
+import ssl
+import tomllib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from ._errors import CoracleError
+
+DEFAULT_ENDPOINT = "http://127.0.0.1:7401"
+ENDPOINT = re.compile(r"https?://(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9_.-]+)(?::([0-9]{1,5}))?")
+
+
+@dataclass(frozen=True)
+class Settings:
+    endpoints: list[str]
+    token: str | None
+    tls: ssl.SSLContext | None
+
+
+def is_endpoint(text: str) -> bool:
+    found = ENDPOINT.fullmatch(text)
+    return found is not None and int(found[2] or 0) < 1 << 16
+
+
+def find(
+    endpoints: str | Sequence[str] | None, token: str | None, ca: str | os.PathLike[str] | None, name: str | None
+) -> Settings:
+    file = _file()
+    context = _context(file, name or os.environ.get("CORACLE_CONTEXT"))
+    given = endpoints or os.environ.get("CORACLE_ENDPOINTS")
+    if given:
+        urls = given.split(",") if isinstance(given, str) else list(given)
+    elif file and context:
+        urls = context["endpoints"] + _members(file, context)
+    else:
+        urls = [DEFAULT_ENDPOINT]
+    urls = list(dict.fromkeys(url.strip().removesuffix("/") for url in urls))
+    token = (token or os.environ.get("CORACLE_TOKEN") or context.get("token", "")).strip()
+    if not re.fullmatch(r"[!-~]*", token):
+        raise _wrong("the token has characters that no token has; copy it again")
+    tls = _tls(ca or os.environ.get("CORACLE_CA") or context.get("authority"))
+    for url in urls:
+        if not is_endpoint(url):
+            raise _wrong(f"{url!r} is not an endpoint; want http://HOST:PORT or https://HOST:PORT")
+        if url.startswith("https:") and tls is None:
+            raise _wrong(f"{url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt")
+    return Settings(urls, token or None, tls)
+
+
+def _wrong(message: str) -> CoracleError:
+    return CoracleError(message, "settings")
+
+
+def _file() -> Path | None:
+    if named := os.environ.get("CORACLE_CONTEXTS"):
+        return Path(named)
+    if folder := os.environ.get("XDG_CONFIG_HOME"):
+        return Path(folder, "coracle/contexts.toml")
+    home = os.environ.get("HOME")
+    return Path(home, ".config/coracle/contexts.toml") if home else None
+
+
+def _context(file: Path | None, name: str | None) -> dict[str, Any]:
+    try:
+        known = tomllib.loads(file.read_text("utf-8-sig")) if file else {}
+    except FileNotFoundError:
+        known = {}
+    except (OSError, ValueError) as error:
+        raise _wrong(f"cannot read {file}: {error}") from None
+    name = name or known.get("selected")
+    if not name:
+        return {}
+    try:
+        context: dict[str, Any] = known["contexts"][name]
+        texts = context["endpoints"] + [context.get("token", ""), context.get("authority", "")]
+        if context["endpoints"] and all(isinstance(it, str) for it in texts):
+            return context
+    except (KeyError, TypeError):
+        pass
+    raise _wrong(f"there is no context {name} with endpoints; see `coracle context list`")
+
+
+def _members(file: Path, context: dict[str, Any]) -> list[str]:
+    """Those that the command line has found through this context."""
+    cluster = f"{','.join(context['endpoints'])} {context.get('token', '')}"
+    try:
+        text = (file.with_suffix(".members") / hashlib.sha256(cluster.encode()).hexdigest()).read_text()
+    except (OSError, ValueError):
+        return []
+    return [line for line in text.split() if is_endpoint(line)]
+
+
+def _tls(ca: str | os.PathLike[str] | None) -> ssl.SSLContext | None:
+    if not ca:
+        return None
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.minimum_version = ssl.TLSVersion.TLSv1_3
+    pem = ca if isinstance(ca, str) and "-----BEGIN" in ca else None
+    try:
+        tls.load_verify_locations(cadata=pem or Path(ca).read_text("utf-8-sig"))
+    except (OSError, ValueError, TypeError) as error:
+        raise _wrong(f"cannot read {'the certificate' if pem else ca}: {error}; want ca.crt of the cluster") from None
+    return tls

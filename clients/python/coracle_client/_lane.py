@@ -1,0 +1,187 @@
+"""The commands for one fsm: gathered into batches, numbered in a session, and repeated until they are answered.
+
+One batch is on its way at a time, and the calls that come meanwhile make the next one.
+"""
+
+import struct
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from ._cluster import FIRST_PAUSE, LONGEST_PAUSE, Cluster, Flow, Response, fsm_path
+from ._errors import CLOSED, CoracleError, NotApplied, Problem, Refused, Unknown
+
+# What a node applies in one step. It would forget the first answers of a larger batch before they have arrived.
+MAX_BATCH = 256
+MAX_BATCH_BYTES = 250 << 10
+MAX_QUEUED = 1 << 20
+# Seconds after which an unused session is given up, since the fsm may have ended it.
+SESSION_IDLE = 60.0
+PACKED = "application/x-coracle-packed"
+
+_LENGTH = struct.Struct("<I")
+_FRAME = struct.Struct("<IIB")
+_ANSWERS = struct.Struct("<QQQBI")
+_ANSWER = struct.Struct("<BQI")
+_KIND_ANSWERS, _KIND_PROBLEM = 3, 4
+_OK, _REFUSED, _FAILED, _FORGOTTEN, _REPLAYED = range(5)
+
+# The reply and its index, or why there is none.
+Outcome = tuple[bytes, int] | CoracleError
+
+
+@dataclass(slots=True)
+class Job:
+    command: bytes
+    deadline: float
+    tell: Callable[[Outcome], None]
+    # The caller has its outcome, or has gone.
+    is_over: bool = False
+
+    def end(self, outcome: Outcome) -> None:
+        if not self.is_over:
+            self.is_over = True
+            self.tell(outcome)
+
+
+class Lane:
+    def __init__(self, cluster: Cluster, fsm: str) -> None:
+        self.queue: deque[Job] = deque()
+        self._cluster = cluster
+        self._path = fsm_path(fsm) + "/apply"
+        self._session: str | None = None
+        self._answered = 0
+        self._used = 0.0
+        self._leader = 0
+        # Whether the commands without an answer may have been applied.
+        self._in_doubt = False
+
+    def add(self, command: bytes, tell: Callable[[Outcome], None]) -> Job:
+        if self._cluster.closed:
+            raise CLOSED.error()
+        if len(self.queue) >= MAX_QUEUED:
+            raise NotApplied(f"{MAX_QUEUED} commands wait in this client; make fewer calls at once", "busy")
+        job = Job(command, time.monotonic() + self._cluster.timeout, tell)
+        self.queue.append(job)
+        return job
+
+    def next_batch(self) -> Flow[None]:
+        """Gives the first jobs of the queue their outcomes."""
+        jobs: list[Job] = []
+        size = 0
+        while self.queue and len(jobs) < MAX_BATCH:
+            size += _LENGTH.size + len(self.queue[0].command)
+            if jobs and size > MAX_BATCH_BYTES:
+                break
+            jobs.append(self.queue.popleft())
+        if time.monotonic() - self._used > SESSION_IDLE:
+            self._session = None
+        self._in_doubt = False
+        problem = Problem.lost("the client was interrupted")
+        try:
+            problem = yield from self._conclude(jobs)
+        finally:
+            self._used = time.monotonic()
+            if jobs:
+                # Nobody knows which numbers are used up.
+                self._session = None
+            for job in jobs:
+                job.end(problem.error(self._in_doubt))
+
+    def _conclude(self, jobs: list[Job]) -> Flow[Problem]:
+        """Takes the jobs from the list as they are answered, and says what is wrong with the rest."""
+        cluster, pause = self._cluster, FIRST_PAUSE
+        problem = Problem("busy", "earlier commands of this client took all of its time")
+        while not cluster.closed:
+            now = time.monotonic()
+            for job in jobs:
+                if job.deadline <= now:
+                    job.end(problem.error(self._in_doubt))
+            wanted = [job for job in jobs if not job.is_over]
+            if not self._in_doubt:
+                # Otherwise each has to keep its number.
+                jobs[:] = wanted
+            if not wanted:
+                return problem
+            deadline = wanted[0].deadline
+            yield from cluster.discover(deadline)
+            before = len(jobs)
+            failed = yield from self._attempt(jobs, deadline)
+            if failed is None:
+                continue
+            problem = failed
+            if problem.code == "too-large" and not self._in_doubt and jobs:
+                # The batch has ended before this command, which has used no number.
+                jobs.pop(0).end(problem.error())
+            elif not problem.retryable:
+                return problem
+            elif len(jobs) == before:
+                yield max(0.0, min(pause, deadline - time.monotonic()))
+                pause = min(2 * pause, LONGEST_PAUSE)
+        return CLOSED
+
+    def _attempt(self, jobs: list[Job], deadline: float) -> Flow[Problem | None]:
+        cluster, headers = self._cluster, {"Content-Type": PACKED}
+        if self._session is None:
+            request = cluster.request(self._path, b"", deadline, headers)
+            response = yield request
+            problem = response.problem()
+            if problem is None:
+                self._session, self._answered = response.headers.get("coracle-session"), 0
+                problem = None if self._session else Problem.lost(f"{request.endpoint} has opened no session")
+        else:
+            headers |= {"Coracle-Session": self._session, "Coracle-Omitted": str(self._answered)}
+            parts = [_LENGTH.pack(len(jobs))]
+            for job in jobs:
+                parts += (_LENGTH.pack(len(job.command)), job.command)
+            request = cluster.request(self._path, b"".join(parts), deadline, headers)
+            request.endpoint = cluster.leader(self._leader) or request.endpoint
+            earlier, self._in_doubt = self._in_doubt, True
+            response = yield request
+            problem = self._deliver(jobs, response) if response.status == 200 else response.problem()
+            self._in_doubt = earlier or (problem is not None and problem.unknown)
+        if problem and problem.retryable:
+            cluster.move_on(request.endpoint)
+        return problem
+
+    def _deliver(self, jobs: list[Job], response: Response) -> Problem | None:
+        """Hands out the answers that have come, also if the response broke off behind them."""
+        body, at, count = response.body, 0, 0
+        problem = response.failure or Problem.lost("the answer broke off")
+        try:
+            while count < len(jobs):
+                length, _, kind = _FRAME.unpack_from(body, at)
+                start, at = at + _FRAME.size, at + _FRAME.size - 1 + length
+                if at > len(body):
+                    break
+                if kind == _KIND_PROBLEM:
+                    problem = Problem.read(body[start + _LENGTH.size : at])
+                    break
+                if kind != _KIND_ANSWERS:
+                    continue
+                self._leader, _, _, _, answers = _ANSWERS.unpack_from(body, start)
+                start += _ANSWERS.size
+                for job in jobs[count : count + answers]:
+                    status, index, size = _ANSWER.unpack_from(body, start)
+                    start += _ANSWER.size + size
+                    job.end(_outcome(status, index, body[start - size : start]))
+                    count += 1
+        except struct.error:
+            pass
+        del jobs[:count]
+        self._answered += count
+        return problem if jobs else None
+
+
+def _outcome(status: int, index: int, reply: bytes) -> Outcome:
+    if status in (_OK, _REPLAYED):
+        return reply, index
+    if status == _REFUSED:
+        return Refused(reply.decode(errors="replace"), index=index)
+    if status == _FAILED:
+        problem = Problem.read(reply)
+        return problem.error(problem.unknown)
+    if status == _FORGOTTEN:
+        return Unknown("the command had its turn, and its answer is no longer kept", "forgotten")
+    return Unknown(f"the answer has the status {status}; upgrade coracle-client", "no-answer")
