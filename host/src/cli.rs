@@ -7,6 +7,7 @@ mod authority;
 mod bench;
 mod build;
 mod call;
+mod client;
 mod config;
 mod console;
 mod context;
@@ -188,6 +189,8 @@ enum Command {
     Call(call::Call),
     /// Follow the events of an fsm
     Watch(watch::Watch),
+    /// Write a typed client for an fsm, in Python, TypeScript or Go
+    Client(client::Client),
     /// Upload and list plugins
     #[command(subcommand)]
     Plugin(plugin::Plugin),
@@ -401,6 +404,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Query(command) => command.run(global).await,
         Command::Call(command) => command.run(global).await,
         Command::Watch(command) => command.run(global).await,
+        Command::Client(command) => command.run(global).await,
         Command::Plugin(command) => command.run(global).await,
         Command::Fsm(command) => command.run(global).await,
         Command::Upgrade(command) => command.run(global).await,

@@ -28,6 +28,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "coracle-plugin-test",
         &["coracle-contract", "coracle-runtime"],
     ),
+    ("coracle-stubs", &["coracle-contract"]),
     ("coracle-client", &[]),
     (
         "coracle",
@@ -41,6 +42,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "coracle-plugin-test",
             "coracle-proto",
             "coracle-runtime",
+            "coracle-stubs",
             "coracle-transport",
         ],
     ),

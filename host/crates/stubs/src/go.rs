@@ -1,0 +1,238 @@
+//! Go: structs, and a type with the methods, laid out as gofmt would.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use crate::model::{Field, Method, Model, Record, Shape};
+use crate::names::{Scope, pascal, snake};
+use crate::text::{joined, one_line, quoted};
+
+/// What a package cannot be called, or not if it is to be imported beside the library.
+const PACKAGES: &str = "break case chan const continue coracle default defer else fallthrough for func go goto if \
+    import init interface map package range return select struct switch type var";
+
+/// What the file declares. A type of the schema that begins like those of tuples gets a prefix.
+const TYPES: &str = "Connect Event List Map New Watcher";
+const TUPLE: &str = "Tuple";
+
+/// What the type has, and names for which `go vet` wants other signatures.
+const MEMBERS: &str = "Close Watch Format GobDecode GobEncode MarshalJSON MarshalXML ReadByte ReadFrom ReadRune \
+    Scan Seek UnmarshalJSON UnmarshalXML UnreadByte UnreadRune WriteByte WriteTo";
+
+/// No type is padded beyond this, so that one long type does not make every line long.
+const MAX_COLUMN: usize = 200;
+
+struct Writer {
+    class: String,
+    /// None for one whose fields cannot be named in tags. It is a map.
+    records: Vec<Option<String>>,
+    /// The lengths of the tuples that were used.
+    tuples: RefCell<BTreeSet<usize>>,
+}
+
+pub(crate) fn write(model: &Model, package: Option<&str>) -> String {
+    let wish = package.map_or_else(|| snake(model.short_name()).replace('_', ""), snake);
+    let mut packages = Scope::new(PACKAGES);
+    if package.is_none() {
+        packages.take("main");
+    }
+    let package = packages.take(&wish);
+    let mut file = Scope::new(TYPES);
+    let class = file.take(&type_name(model.short_name()));
+    let names = file.take_all(model.records.iter().map(|it| type_name(&it.name)));
+    let records = model.records.iter().zip(names);
+    let writer = Writer {
+        records: records
+            .map(|(it, name)| has_tags(it).then_some(name))
+            .collect(),
+        class,
+        tuples: RefCell::default(),
+    };
+    let origin = model.origin("go");
+    let head = include_str!("go/head.txt").replace("$class", &writer.class);
+    let head = head.replace("$fsm", &quoted(&model.fsm));
+    let mut parts = vec![format!("// {origin}\n\npackage {package}\n"), head];
+    for (record, name) in model.records.iter().zip(&writer.records) {
+        parts.extend(name.as_ref().map(|it| writer.structure(it, &record.fields)));
+    }
+    let mut members = Scope::new(MEMBERS);
+    let names = members.take_all(model.methods.iter().map(|it| pascal(&it.name)));
+    for (method, name) in model.methods.iter().zip(&names) {
+        let arguments = match method.params.as_deref() {
+            None => Some("map[string]any".into()),
+            Some([]) => None,
+            Some(params) => {
+                let name = file.take(&type_name(&format!("{name}Args")));
+                parts.push(writer.structure(&name, params));
+                Some(name)
+            }
+        };
+        parts.push(writer.method(method, name, arguments.as_deref(), false));
+        if method.is_query {
+            let name = members.take(&format!("{name}At"));
+            parts.push(writer.method(method, &name, arguments.as_deref(), true));
+        }
+    }
+    for (topic, shape) in &model.topics {
+        let name = members.take(&pascal(&format!("watch {topic}")));
+        parts.push(writer.watch(&name, topic, shape));
+    }
+    let topics = joined(model.topics.keys().map(|it| quoted(it)), ", ");
+    parts.push(include_str!("go/tail.txt").replace("$topics", &topics));
+    parts.extend(writer.tuples.take().into_iter().map(tuple));
+    parts.join("\n")
+}
+
+fn type_name(text: &str) -> String {
+    let name = pascal(text);
+    let rest = name.strip_prefix(TUPLE);
+    match rest.is_some_and(|it| it.starts_with(|it: char| it.is_ascii_digit())) {
+        true => format!("X{name}"),
+        false => name,
+    }
+}
+
+fn has_tags(record: &Record) -> bool {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-.$@:/".contains(it);
+    let fits = |it: &Field| !["", "-"].contains(&&*it.name) && it.name.chars().all(is_plain);
+    record.fields.iter().all(fits)
+}
+
+impl Writer {
+    /// `sent`: nil must not become null, as a plain slice or map would.
+    fn annotation(&self, shape: &Shape, sent: bool) -> String {
+        let inner = |it| self.annotation(it, sent);
+        match shape {
+            Shape::Any | Shape::Null => "any".into(),
+            Shape::Boolean => "bool".into(),
+            Shape::Integer { unsigned: true } => "uint64".into(),
+            Shape::Integer { .. } | Shape::Integers(_) => "int64".into(),
+            Shape::Number => "float64".into(),
+            Shape::Text | Shape::Words(_) => "string".into(),
+            Shape::List(item) if sent => format!("List[{}]", inner(item)),
+            Shape::List(item) => format!("[]{}", inner(item)),
+            Shape::Map(value) if sent => format!("Map[{}]", inner(value)),
+            Shape::Map(value) => format!("map[string]{}", inner(value)),
+            Shape::Tuple(items) => {
+                self.tuples.borrow_mut().insert(items.len());
+                format!(
+                    "{TUPLE}{}[{}]",
+                    items.len(),
+                    joined(items.iter().map(inner), ", ")
+                )
+            }
+            Shape::Record(at) => self.records[*at]
+                .clone()
+                .unwrap_or_else(|| "Map[any]".into()),
+            Shape::Union(_) => match shape.nullable() {
+                Some(value) => format!("*{}", inner(value)),
+                None => "any".into(),
+            },
+        }
+    }
+
+    fn structure(&self, name: &str, fields: &[Field]) -> String {
+        let names = Scope::default().take_all(fields.iter().map(|it| pascal(&it.name)));
+        let row = |(field, name): (&Field, String)| {
+            let mut annotation = self.annotation(&field.shape, true);
+            if field.optional && annotation != "any" && !annotation.starts_with('*') {
+                annotation.insert(0, '*');
+            }
+            let option = if field.optional { ",omitempty" } else { "" };
+            (
+                name,
+                annotation,
+                format!("`json:\"{}{option}\"`", field.name),
+            )
+        };
+        let rows: Vec<_> = fields.iter().zip(names).map(row).collect();
+        let names = rows.iter().map(|it| it.0.len()).max().unwrap_or(0);
+        let types = rows
+            .iter()
+            .map(|it| it.1.len())
+            .max()
+            .unwrap_or(0)
+            .min(MAX_COLUMN);
+        let line = |(name, annotation, tag)| format!("\t{name:names$} {annotation:types$} {tag}\n");
+        format!(
+            "type {name} struct {{\n{}}}\n",
+            joined(rows.into_iter().map(line), "")
+        )
+    }
+
+    fn method(
+        &self,
+        method: &Method,
+        name: &str,
+        arguments: Option<&str>,
+        with_index: bool,
+    ) -> String {
+        let (declared, sent) = match (arguments, &method.params) {
+            (None, _) => (String::new(), "struct{}{}"),
+            (Some(it), None) => (format!("args {it}, "), "Map[any](args)"),
+            (Some(it), _) => (format!("args {it}, "), "args"),
+        };
+        let (kind, call) = if method.is_query {
+            ("query", "Query")
+        } else {
+            ("command", "Command")
+        };
+        let (wire, value) = (quoted(&method.name), self.annotation(&method.result, false));
+        let call = |result| format!("f.fsm.{call}(ctx, {wire}, {sent}, {result}, opts...)");
+        let doc = match with_index {
+            true => format!(
+                "{name} also gives the index that it has seen, from which a watch can go on."
+            ),
+            false => format!("{name} calls the {kind} {wire}. {}", method.doc),
+        };
+        let (results, body) = match &method.result {
+            _ if with_index => (
+                format!("result {value}, index uint64, err error"),
+                format!(
+                    "index, err = {}\n\treturn result, index, err",
+                    call("&result")
+                ),
+            ),
+            Shape::Null => (
+                "err error".into(),
+                format!("_, err = {}\n\treturn err", call("new(any)")),
+            ),
+            _ => (
+                format!("result {value}, err error"),
+                format!("_, err = {}\n\treturn result, err", call("&result")),
+            ),
+        };
+        format!(
+            "// {}\nfunc (f *{}) {name}(ctx context.Context, {declared}opts ...coracle.Option) ({results}) {{\n\t{body}\n}}\n",
+            doc.trim_end(),
+            self.class,
+        )
+    }
+
+    fn watch(&self, name: &str, topic: &str, shape: &Shape) -> String {
+        let (topic, data) = (quoted(topic), self.annotation(shape, false));
+        format!(
+            "// {name} gives the events whose topics begin with {} and rest. It sets from.Topics.\n\
+             func (f *{}) {name}(ctx context.Context, rest string, from coracle.WatchOptions) (*Watcher[{data}], error) {{\n\
+             \treturn watch[{data}](ctx, f.fsm, {topic}, rest, from)\n}}\n",
+            one_line(&topic),
+            self.class,
+        )
+    }
+}
+
+/// A struct that is a list in JSON.
+fn tuple(length: usize) -> String {
+    let each = |item: &dyn Fn(usize) -> String, by| joined((0..length).map(item), by);
+    let width = (length - 1).to_string().len();
+    let name = format!("{TUPLE}{length}");
+    let types = each(&|at| format!("T{at}"), ", ");
+    format!(
+        "// {name} is a list of fixed length.\ntype {name}[{types} any] struct {{\n{}}}\n\n\
+         func (t {name}[{types}]) MarshalJSON() ([]byte, error) {{\n\treturn json.Marshal([]any{{{}}})\n}}\n\n\
+         func (t *{name}[{types}]) UnmarshalJSON(data []byte) error {{\n\treturn json.Unmarshal(data, &[]any{{{}}})\n}}\n",
+        each(&|at| format!("\tV{at:<width$} T{at}\n"), ""),
+        each(&|at| format!("t.V{at}"), ", "),
+        each(&|at| format!("&t.V{at}"), ", "),
+    )
+}

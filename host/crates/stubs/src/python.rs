@@ -1,0 +1,319 @@
+//! Python: dataclasses, a plain class and one for asyncio.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use crate::model::{Field, Method, Model, Record, Shape};
+use crate::names::{Scope, pascal, snake};
+use crate::text::{joined, quoted};
+
+/// Keywords, and what the file uses. Its other names begin with `_`, as none from a schema does.
+const RESERVED: &str = "False None True and as assert async await break class continue def del elif else except \
+    finally for from global if import in is lambda nonlocal not or pass raise return try while with yield self \
+    Any AsyncWatch Callable EllipsisType Event Generic Literal TypeVar Watch \
+    builtins coracle_client dataclass object tuple";
+
+/// Names of types that a method or a field may hide in its class.
+const BUILTINS: [&str; 6] = ["bool", "dict", "float", "int", "list", "str"];
+
+const QUERY_OPTIONS: [&str; 2] = ["consistency", "min_index"];
+
+struct Writer<'a> {
+    model: &'a Model,
+    records: Vec<String>,
+    hidden: BTreeSet<String>,
+}
+
+/// How the two classes differ.
+struct Habit {
+    prefix: &'static str,
+    def: &'static str,
+    wait: &'static str,
+    class: &'static str,
+}
+
+const HABITS: [Habit; 2] = [
+    Habit {
+        prefix: "",
+        def: "def",
+        wait: "",
+        class: include_str!("python/class.txt"),
+    },
+    Habit {
+        prefix: "Async",
+        def: "async def",
+        wait: "await ",
+        class: include_str!("python/async_class.txt"),
+    },
+];
+
+pub(crate) fn write(model: &Model) -> String {
+    let mut file = Scope::new(RESERVED);
+    let class = pascal(model.short_name());
+    let classes = HABITS.map(|it| file.take(&format!("{}{class}", it.prefix)));
+    let fields = model.records.iter().flat_map(|it| &it.fields);
+    let members = fields.map(|it| &it.name);
+    let members = members.chain(model.methods.iter().map(|it| &it.name));
+    let writer = Writer {
+        model,
+        records: file.take_all(model.records.iter().map(|it| it.name.clone())),
+        hidden: members.map(|it| snake(it)).collect(),
+    };
+    let topics = joined(model.topics.keys().map(|it| quoted(it)), ", ");
+    let mut parts = vec![format!(
+        "# {}\n{}\n_TOPICS: list[str] = [{topics}]\n",
+        model.origin("python"),
+        include_str!("python/head.txt"),
+    )];
+    let records = model.records.iter().zip(&writer.records);
+    parts.extend(records.map(|(record, name)| writer.record(record, name, &file)));
+    let classes = classes.iter().zip(&HABITS);
+    parts.extend(classes.map(|(name, habit)| writer.class(name, habit, &file)));
+    parts.push(include_str!("python/tail.txt").to_owned());
+    parts.join("\n\n")
+}
+
+impl Writer<'_> {
+    fn builtin(&self, name: &str) -> String {
+        match BUILTINS.contains(&name) && self.hidden.contains(name) {
+            true => format!("builtins.{name}"),
+            false => name.to_owned(),
+        }
+    }
+
+    fn annotation(&self, shape: &Shape) -> String {
+        let all = |all: &[Shape], by| joined(all.iter().map(|it| self.annotation(it)), by);
+        match shape {
+            Shape::Any => "Any".into(),
+            Shape::Null => "None".into(),
+            Shape::Boolean => self.builtin("bool"),
+            Shape::Integer { .. } => self.builtin("int"),
+            Shape::Number => self.builtin("float"),
+            Shape::Text => self.builtin("str"),
+            Shape::Words(all) => {
+                format!("Literal[{}]", joined(all.iter().map(|it| quoted(it)), ", "))
+            }
+            Shape::Integers(all) => {
+                format!("Literal[{}]", joined(all.iter().map(i64::to_string), ", "))
+            }
+            Shape::List(item) => format!("{}[{}]", self.builtin("list"), self.annotation(item)),
+            Shape::Map(value) => {
+                let (dict, text) = (self.builtin("dict"), self.builtin("str"));
+                format!("{dict}[{text}, {}]", self.annotation(value))
+            }
+            Shape::Tuple(items) => format!("tuple[{}]", all(items, ", ")),
+            Shape::Record(at) => self.records[*at].clone(),
+            Shape::Union(each) if is_ambiguous(each) => "Any".into(),
+            Shape::Union(each) => all(each, " | "),
+        }
+    }
+
+    /// A function that makes this of JSON; none if JSON has the form already.
+    fn reader(&self, shape: &Shape) -> Option<String> {
+        match shape {
+            Shape::List(item) => Some(format!("_list({})", self.reader(item)?)),
+            Shape::Map(value) => Some(format!("_map({})", self.reader(value)?)),
+            Shape::Tuple(items) => {
+                let readers = items.iter().map(|it| self.some_reader(it));
+                Some(format!("_tuple({})", joined(readers, ", ")))
+            }
+            Shape::Record(at) => Some(format!("{}._read", self.records[*at])),
+            Shape::Union(each) if !is_ambiguous(each) => self.union_reader(each),
+            _ => None,
+        }
+    }
+
+    fn some_reader(&self, shape: &Shape) -> String {
+        self.reader(shape).unwrap_or_else(|| "_same".into())
+    }
+
+    /// Records are told apart by their required fields, and by the words in them, as those of a tagged union.
+    fn union_reader(&self, each: &[Shape]) -> Option<String> {
+        let case = |shape: &Shape| {
+            let (rank, test) = match shape {
+                Shape::Record(at) => {
+                    let fields = self.model.records[*at].fields.iter();
+                    let marks: Vec<_> = fields.filter(|it| !it.optional).map(mark).collect();
+                    (marks.len(), format!("_has({{{}}})", marks.join(", ")))
+                }
+                Shape::Map(_) => (0, "_has({})".into()),
+                _ => (0, "_is_list".into()),
+            };
+            Some((Reverse(rank), format!("({test}, {})", self.reader(shape)?)))
+        };
+        let mut cases: Vec<_> = each.iter().filter_map(case).collect();
+        cases.sort();
+        let cases = joined(cases.into_iter().map(|(_, case)| case), ", ");
+        (!cases.is_empty()).then(|| format!("_union({cases})"))
+    }
+
+    fn read(&self, shape: &Shape, value: &str) -> String {
+        match self.reader(shape) {
+            Some(reader) => format!("{reader}({value})"),
+            None => value.to_owned(),
+        }
+    }
+
+    /// As a parameter or a field, and its value to be sent, in which `...` stands for none.
+    fn declared(&self, field: &Field, name: &str, owner: &str) -> (String, String) {
+        let (annotation, key) = (self.annotation(&field.shape), quoted(&field.name));
+        let (rest, value) = match (field.optional, field.shape.allows_null()) {
+            (false, _) => ("", format!("{owner}{name}")),
+            (true, false) => (" | None = None", format!("_given({owner}{name})")),
+            // Null need not mean what a parameter has by default.
+            (true, true) if owner.is_empty() => (" | EllipsisType = ...", name.to_owned()),
+            (true, true) => (" = None", format!("_given({owner}{name})")),
+        };
+        (
+            format!("{name}: {annotation}{rest}"),
+            format!("{key}: {value}"),
+        )
+    }
+
+    fn record(&self, record: &Record, class: &str, file: &Scope<'_>) -> String {
+        let wishes = record.fields.iter().map(|it| snake(&it.name));
+        let names = file.inner("mro staticmethod").take_all(wishes);
+        let (mut fields, mut read, mut sent) = (String::new(), Vec::new(), Vec::new());
+        for (field, name) in record.fields.iter().zip(&names) {
+            let (declared, value) = self.declared(field, name, "self.");
+            fields += &format!("    {declared}\n");
+            sent.push(value);
+            let key = quoted(&field.name);
+            let value = self.read(&field.shape, &format!("it[{key}]"));
+            read.push(match field.optional {
+                true => format!("{value} if {key} in it else None"),
+                false => value,
+            });
+        }
+        format!(
+            "@dataclass(frozen=True)\nclass {class}:\n{fields}\n    \
+             @staticmethod\n    def _read(it: Any) -> {class}:\n        return {class}({})\n\n    \
+             def _json(self) -> Any:\n        return _json({{{}}})\n",
+            read.join(", "),
+            sent.join(", "),
+        )
+    }
+
+    fn class(&self, class: &str, habit: &Habit, file: &Scope<'_>) -> String {
+        let mut members = file.inner("close watch");
+        let methods = &self.model.methods;
+        let names = members.take_all(methods.iter().map(|it| snake(&it.name)));
+        let own = habit.class.replace("$str", &self.builtin("str"));
+        let own = own.replace("$int", &self.builtin("int"));
+        let own = own.replace("$class", class);
+        let mut parts = vec![own.replace("$fsm", &quoted(&self.model.fsm))];
+        for (method, name) in methods.iter().zip(&names) {
+            parts.push(self.method(method, name, false, habit, file));
+            if method.is_query {
+                let name = members.take(&format!("{name}_at"));
+                parts.push(self.method(method, &name, true, habit, file));
+            }
+        }
+        let (text, int) = (self.builtin("str"), self.builtin("int"));
+        for (topic, shape) in &self.model.topics {
+            let name = members.take(&snake(&format!("watch {topic}")));
+            let (topic, watch) = (quoted(topic), format!("{}Watch", habit.prefix));
+            parts.push(format!(
+                "    def {name}(self, rest: {text} = \"\", *, after: {text} | None = None, \
+                 index: {int} | None = None) -> {watch}[{}]:\n{}        \
+                 return {watch}(self._fsm.watch({topic} + rest, after=after, index=index), {topic}, {})\n",
+                self.annotation(shape),
+                docstring(&format!("The events whose topics begin with {topic} and `rest`.")),
+                self.some_reader(shape),
+            ));
+        }
+        parts.join("\n")
+    }
+
+    /// The parameters of a method with a `*` among them, and the dictionary of its arguments.
+    fn parameters(&self, method: &Method, file: &Scope<'_>) -> (Vec<String>, String) {
+        let Some(params) = &method.params else {
+            let any = self.annotation(&Shape::Map(Shape::Any.into()));
+            let declared = vec![format!("arguments: {any} | None = None"), "*".into()];
+            return (declared, "arguments or {}".into());
+        };
+        let options = match method.is_query {
+            true => QUERY_OPTIONS.join(" "),
+            false => "wait".into(),
+        };
+        let wishes = params.iter().map(|it| snake(&it.name));
+        let names = file.inner(&options).take_all(wishes);
+        let each = params.iter().zip(&names);
+        let (mut declared, sent): (Vec<_>, Vec<_>) =
+            each.map(|(it, name)| self.declared(it, name, "")).unzip();
+        let required = params.iter().take_while(|it| !it.optional).count();
+        declared.insert(required, "*".into());
+        (declared, format!("{{{}}}", sent.join(", ")))
+    }
+
+    fn method(
+        &self,
+        method: &Method,
+        name: &str,
+        with_index: bool,
+        habit: &Habit,
+        file: &Scope<'_>,
+    ) -> String {
+        let (mut declared, arguments) = self.parameters(method, file);
+        let (kind, options) = if method.is_query {
+            declared.push("consistency: coracle_client.Consistency = \"linearizable\"".into());
+            declared.push(format!("min_index: {} | None = None", self.builtin("int")));
+            (
+                "query",
+                joined(QUERY_OPTIONS.map(|it| format!("{it}={it}")), ", "),
+            )
+        } else {
+            declared.push(format!("wait: {} = 0.0", self.builtin("float")));
+            ("command", "wait=wait".into())
+        };
+        let Habit { def, wait, .. } = habit;
+        let call = format!("({}, _json({arguments}), {options})", quoted(&method.name));
+        let result = self.annotation(&method.result);
+        let (result, doc, body) = if with_index {
+            let value = self.read(&method.result, "_at.value");
+            (
+                format!("coracle_client.Result[{result}]"),
+                "The same with the index that it has seen, from which a watch can go on.",
+                format!(
+                    "_at = {wait}self._fsm.query_at{call}\n        return coracle_client.Result({value}, _at.index)"
+                ),
+            )
+        } else {
+            let value = self.read(&method.result, &format!("{wait}self._fsm.{kind}{call}"));
+            let body = match method.result {
+                Shape::Null => value,
+                _ => format!("_result: {result} = {value}\n        return _result"),
+            };
+            (result, method.doc.as_str(), body)
+        };
+        let (declared, doc) = (declared.join(", "), docstring(doc));
+        format!("    {def} {name}(self, {declared}) -> {result}:\n{doc}        {body}\n")
+    }
+}
+
+fn mark(field: &Field) -> String {
+    let words = match &field.shape {
+        Shape::Words(all) => joined(all.iter().map(|it| quoted(it)), ", "),
+        Shape::Integers(all) => joined(all.iter().map(i64::to_string), ", "),
+        _ => String::new(),
+    };
+    format!("{}: [{words}]", quoted(&field.name))
+}
+
+/// Whether one would have to look deep into a value to know which alternative it is. It stays plain JSON then.
+fn is_ambiguous(each: &[Shape]) -> bool {
+    let count = |test: fn(&&Shape) -> bool| each.iter().filter(test).count();
+    let lists = count(|it| matches!(it, Shape::List(_) | Shape::Tuple(_)));
+    let objects = count(|it| matches!(it, Shape::Map(_) | Shape::Record(_)));
+    lists > 1 || objects > 1 && count(|it| matches!(it, Shape::Map(_))) > 0
+}
+
+fn docstring(line: &str) -> String {
+    match line {
+        "" => String::new(),
+        _ => format!(
+            "        \"\"\"{}\"\"\"\n",
+            line.replace('\\', "\\\\").replace('"', "\\\"")
+        ),
+    }
+}

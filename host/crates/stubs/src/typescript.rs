@@ -1,0 +1,138 @@
+//! TypeScript: interfaces and a class. Arguments are one object, so no name of a parameter can clash.
+
+use crate::model::{Field, Method, Model, Shape};
+use crate::names::{Scope, camel, pascal};
+use crate::text::{joined, script_quoted as quoted};
+
+/// What the file uses, and what a class may not be called.
+const TYPES: &str = "AsyncGenerator AsyncIterable Event NonNullable Object Omit Parameters Promise Symbol \
+    CommandOptions QueryOptions WatchOptions";
+
+/// What the class has, and what JavaScript calls by itself.
+const MEMBERS: &str = "close constructor hasOwnProperty isPrototypeOf propertyIsEnumerable then toJSON \
+    toLocaleString toString valueOf watch";
+
+struct Writer {
+    records: Vec<String>,
+}
+
+pub(crate) fn write(model: &Model) -> String {
+    let mut file = Scope::new(TYPES);
+    let class = file.take(&pascal(model.short_name()));
+    let writer = Writer {
+        records: file.take_all(model.records.iter().map(|it| it.name.clone())),
+    };
+    let head = include_str!("typescript/head.txt");
+    let mut parts = vec![format!("// {}\n{head}", model.origin("typescript"))];
+    for (record, name) in model.records.iter().zip(&writer.records) {
+        let fields = record.fields.iter();
+        let fields = joined(fields.map(|it| format!("  {};\n", writer.field(it))), "");
+        parts.push(format!("export interface {name} {{\n{fields}}}\n"));
+    }
+    let own = include_str!("typescript/class.txt").replace("$class", &class);
+    parts.push(own.replace("$fsm", &quoted(&model.fsm)));
+    let mut members = Scope::new(MEMBERS);
+    let names = members.take_all(model.methods.iter().map(|it| camel(&it.name)));
+    for (method, name) in model.methods.iter().zip(&names) {
+        parts.push(writer.method(method, name, false));
+        if method.is_query {
+            parts.push(writer.method(method, &members.take(&format!("{name}At")), true));
+        }
+    }
+    for (topic, shape) in &model.topics {
+        let name = members.take(&camel(&format!("watch {topic}")));
+        let (topic, data) = (quoted(topic), writer.annotation(shape));
+        parts.push(format!(
+            "{}  {name}(rest = \"\", options?: Omit<WatchOptions, \"topics\">): AsyncGenerator<Event<{data}>> {{\n    \
+             return this.#watch({topic}, rest, options);\n  }}\n",
+            comment(&format!("The events whose topics begin with {topic} and `rest`.")),
+        ));
+    }
+    if !model.topics.is_empty() {
+        let topics = joined(model.topics.keys().map(|it| quoted(it)), ", ");
+        parts.push(include_str!("typescript/watch.txt").replace("$topics", &topics));
+    }
+    parts.join("\n") + "}\n"
+}
+
+impl Writer {
+    fn annotation(&self, shape: &Shape) -> String {
+        let all = |all: &[Shape], by| joined(all.iter().map(|it| self.annotation(it)), by);
+        match shape {
+            Shape::Any => "unknown".into(),
+            Shape::Null => "null".into(),
+            Shape::Boolean => "boolean".into(),
+            Shape::Integer { .. } | Shape::Number => "number".into(),
+            Shape::Text => "string".into(),
+            Shape::Words(all) => joined(all.iter().map(|it| quoted(it)), " | "),
+            Shape::Integers(all) => joined(all.iter().map(i64::to_string), " | "),
+            Shape::List(item) => match **item {
+                Shape::Words(_) | Shape::Integers(_) | Shape::Union(_) => {
+                    format!("({})[]", self.annotation(item))
+                }
+                _ => format!("{}[]", self.annotation(item)),
+            },
+            Shape::Map(value) => format!("{{ [key: string]: {} }}", self.annotation(value)),
+            Shape::Tuple(items) => format!("[{}]", all(items, ", ")),
+            Shape::Record(at) => self.records[*at].clone(),
+            Shape::Union(each) => all(each, " | "),
+        }
+    }
+
+    fn field(&self, field: &Field) -> String {
+        let is_word = field.name.starts_with(|it: char| it.is_ascii_alphabetic())
+            && field
+                .name
+                .chars()
+                .all(|it| it.is_ascii_alphanumeric() || it == '_');
+        let name = if is_word {
+            field.name.clone()
+        } else {
+            quoted(&field.name)
+        };
+        let mark = if field.optional { "?" } else { "" };
+        format!("{name}{mark}: {}", self.annotation(&field.shape))
+    }
+
+    fn method(&self, method: &Method, name: &str, with_index: bool) -> String {
+        let (declared, arguments) = match method.params.as_deref() {
+            None => ("args: { [name: string]: unknown } = {}, ".into(), "args"),
+            Some([]) => (String::new(), "{}"),
+            Some(params) => {
+                let fields = joined(params.iter().map(|it| self.field(it)), "; ");
+                let default = if params.iter().all(|it| it.optional) {
+                    " = {}"
+                } else {
+                    ""
+                };
+                (format!("args: {{ {fields} }}{default}, "), "args")
+            }
+        };
+        let (kind, options) = match method.is_query {
+            true => ("query", "QueryOptions"),
+            false => ("command", "CommandOptions"),
+        };
+        let (wire, value) = (quoted(&method.name), self.annotation(&method.result));
+        let (call, result, doc) = match with_index {
+            true => (
+                "queryAt",
+                format!("{{ value: {value}; index: number }}"),
+                "The same with the index that it has seen, from which a watch can go on.".into(),
+            ),
+            false => (kind, value, format!("The {kind} {wire}. {}", method.doc)),
+        };
+        format!(
+            "{}  async {name}({declared}options?: {options}): Promise<{result}> {{\n    \
+             return (await this.#fsm()).{call}({wire}, {arguments}, options);\n  }}\n",
+            comment(&doc),
+        )
+    }
+}
+
+/// A tag such as `@deprecated` counts anywhere in a comment.
+fn comment(line: &str) -> String {
+    format!(
+        "  /** {} */\n",
+        line.trim_end().replace("*/", "*\\/").replace('@', "\\@")
+    )
+}

@@ -1,0 +1,123 @@
+//! What is written for a schema with every shape, with keywords for names, and with text that looks like code.
+
+use coracle_contract::Schema;
+use serde_json::json;
+
+fn shop() -> Schema {
+    Schema::decode(include_bytes!("shop.json")).expect("a schema")
+}
+
+fn all(fsm: &str, schema: &Schema) -> [String; 3] {
+    [
+        coracle_stubs::python(fsm, schema),
+        coracle_stubs::typescript(fsm, schema),
+        coracle_stubs::go(fsm, schema, None),
+    ]
+}
+
+fn has(source: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(source.contains(part), "{part}\nis not in\n{source}");
+    }
+}
+
+#[test]
+fn python_has_dataclasses_and_two_classes() {
+    has(
+        &coracle_stubs::python("acme/shop", &shop()),
+        &[
+            "class Shop:",
+            "class AsyncShop:",
+            r#"= "acme/shop")"#,
+            "class Line:\n    count: builtins.int\n",
+            "def order(self, lines: builtins.list[Line], *, seconds: builtins.float | None = None, ",
+            "def watch_(self, wait_2: builtins.str, wait_: builtins.str, class_: builtins.str, type: ",
+            r#"{"wait": wait_2, "wait_": wait_, "class": class_, "#,
+            "async def stock_at_(",
+            "-> AsyncWatch[Line]:",
+        ],
+    );
+}
+
+#[test]
+fn typescript_has_interfaces_and_is_no_promise() {
+    has(
+        &coracle_stubs::typescript("shop", &shop()),
+        &[
+            "export class Shop {",
+            "  size?: \"m\" | \"s\";\n",
+            "async order(args: { lines: Line[]; seconds?: number; note?: string | null; by: string }, ",
+            "async findShapeAt(",
+            "async then_(",
+            "async constructor_(",
+            "AsyncGenerator<Event<Line>>",
+        ],
+    );
+}
+
+#[test]
+fn go_has_structs_with_the_names_of_the_schema_in_tags() {
+    has(
+        &coracle_stubs::go("my-shop", &shop(), None),
+        &[
+            "\npackage myshop\n",
+            "type MyShop struct",
+            "\tSeconds *float64   `json:\"seconds,omitempty\"`\n",
+            "(result Tuple2[int64, Line], err error)",
+            "type XTuple2 struct",
+            ") Watch_(ctx ",
+            "(*Watcher[Line], error)",
+        ],
+    );
+    has(
+        &coracle_stubs::go("type", &shop(), None),
+        &["\npackage type_\n"],
+    );
+    has(
+        &coracle_stubs::go("shop", &shop(), Some("main")),
+        &["\npackage main\n"],
+    );
+}
+
+#[test]
+fn timers_are_left_out() {
+    for source in all("shop", &shop()) {
+        assert!(!source.to_lowercase().contains("expire"));
+    }
+}
+
+#[test]
+fn text_ends_no_comment_and_no_literal() {
+    let [python, typescript, go] = all("shop\n*/", &shop());
+    for source in [&python, &typescript, &go] {
+        assert!(!source.contains(['\0', '\r', '\u{2028}', '\u{feff}']));
+        assert!(!source.contains("\n//go:") && !source.contains("\n*/"));
+    }
+    has(
+        &python,
+        &[
+            r#""""\"\"\"\\ */ `x` ''' ${x} $fsm $class //go:generate x # type"#,
+            r#"\U0001f6f6\\""#,
+        ],
+    );
+    has(
+        &typescript,
+        &[
+            r#"/** The command "watch". """\ *\/ `x`"#,
+            r" \@ts-ignore ",
+            r#"\u{1f6f6}\\""#,
+        ],
+    );
+    has(&go, &["(result Map[any], err error)"]);
+}
+
+#[test]
+fn many_records_of_one_title_each_get_a_name() {
+    let record = |at| json!({"type": "object", "title": "R", "properties": {format!("f{at}"): {}}});
+    let result = json!({"type": "array", "prefixItems": (0..3000).map(record).collect::<Vec<_>>()});
+    let schema = json!({"methods": [{"name": "all", "kind": "query", "result": result}]});
+    let schema = Schema::decode(schema.to_string().as_bytes()).expect("a schema");
+    for source in all("many", &schema) {
+        has(&source, &["R, R_, R_2, ", ", R_2999]"]);
+    }
+}

@@ -1,0 +1,89 @@
+//! `coracle client`: the methods of an fsm with their types, as a file of Python, TypeScript or Go.
+
+use std::fs::{self, File};
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueEnum};
+use coracle_contract::{MAX_SCHEMA_BYTES, Schema};
+use serde_json::json;
+
+use super::{Failure, Global, call, console};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The file has a class that is named after the fsm, with a method for each command and query, and a
+watch for each declared topic. It needs the client library of its language. Write it again after an
+upgrade that changes the methods.
+
+Examples:
+  coracle client jobs --lang python --out jobs.py
+  coracle client jobs --lang go --out jobs/jobs.go
+  coracle client jobs --lang typescript --schema jobs.json")]
+pub(super) struct Client {
+    /// The fsm
+    fsm: String,
+    /// The language of the file
+    #[arg(long, value_name = "LANGUAGE", value_enum)]
+    lang: Language,
+    /// Write this file instead of stdout
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Ask no cluster, and read what GET /v1/fsms/FSM/schema has answered
+    #[arg(long, value_name = "FILE")]
+    schema: Option<PathBuf>,
+    /// The package of a file of Go [default: the name of the fsm]
+    #[arg(long, value_name = "NAME")]
+    package: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Language {
+    Python,
+    Typescript,
+    Go,
+}
+
+impl Client {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        if self.package.is_some() && self.lang != Language::Go {
+            return Err(Failure::usage("only Go has a package: leave out --package"));
+        }
+        let schema = match &self.schema {
+            Some(file) => read(file)?,
+            None => {
+                let fsm = global.client()?.fsm(&self.fsm);
+                call::schema(&fsm).await?
+            }
+        };
+        let source = match self.lang {
+            Language::Python => coracle_stubs::python(&self.fsm, &schema),
+            Language::Typescript => coracle_stubs::typescript(&self.fsm, &schema),
+            Language::Go => coracle_stubs::go(&self.fsm, &schema, self.package.as_deref()),
+        };
+        if let Some(file) = &self.out {
+            write(file, &source)?;
+        }
+        match (&self.out, global.json()) {
+            (Some(file), true) => console::json(&json!({ "file": file.to_string_lossy() })),
+            (Some(file), false) => console::data(&file.to_string_lossy()),
+            (None, true) => console::json(&json!({ "source": source })),
+            (None, false) => console::data(source.trim_end()),
+        }
+    }
+}
+
+fn read(file: &Path) -> Result<Schema, Failure> {
+    let (name, mut bytes) = (file.display(), Vec::new());
+    // One byte more, so that a file that is too large is called so.
+    let most = MAX_SCHEMA_BYTES as u64 + 1;
+    let read = File::open(file).and_then(|it| it.take(most).read_to_end(&mut bytes));
+    read.map_err(|error| Failure::usage(format!("cannot read {name}: {error}")))?;
+    Schema::decode(&bytes).map_err(|error| Failure::usage(format!("{name} is no schema: {error}")))
+}
+
+fn write(file: &Path, source: &str) -> Result<(), Failure> {
+    let folder = file.parent().map_or(Ok(()), fs::create_dir_all);
+    let written = folder.and_then(|()| fs::write(file, source));
+    written.map_err(|error| Failure::other(format!("cannot write {}: {error}", file.display())))
+}
