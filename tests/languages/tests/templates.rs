@@ -7,7 +7,7 @@ use std::process::Command;
 use coracle_languages::{Project, succeed};
 
 fn pass_their_tests_as_they_stand(language: &str) {
-    for template in ["lock", "ledger", "queue"] {
+    for template in ["config", "lock", "ledger", "queue"] {
         if let Some(project) = Project::new(template, language, template) {
             let tested = project.coracle(&["test"]);
             assert!(tested.status.success(), "{template}: {tested:?}");

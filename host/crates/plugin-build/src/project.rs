@@ -15,6 +15,10 @@ const NAME: &str = "plugin-name";
 /// The scripts with which templates are tested.
 const SCRIPTS: &[(&str, &str)] = &[
     (
+        "config",
+        include_str!("../../../../guest-sdk/scripts/config.txt"),
+    ),
+    (
         "counter",
         include_str!("../../../../guest-sdk/scripts/counter.txt"),
     ),
