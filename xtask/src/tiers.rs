@@ -48,6 +48,7 @@ pub(crate) const QUICK: Tier = Tier {
         ("tests/it", "exactly_once::"),
         ("tests/it", "failover::"),
         ("tests/it", "golden_folder::"),
+        ("tests/it", "methods::"),
         ("tests/it", "readme::"),
         ("tests/it", "requests::"),
         ("tests/it", "upgrade::"),
@@ -113,6 +114,13 @@ pub(crate) const SLICES: &[Tier] = &[
             ("tests/hostile", "long_calls_"),
             ("tests/hostile", "memory_is_"),
         ],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "floods",
+        about: "floods of timers, events, refusals and watchers beside a healthy fsm",
+        minutes: 4,
+        rules: &[("tests/hostile", "floods::")],
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {

@@ -107,6 +107,13 @@ impl Permit {
 pub(crate) struct WatcherPlace {
     _slot: Slot,
     _connection: Option<Connected>,
+    metrics: Arc<Metrics>,
+}
+
+impl Drop for WatcherPlace {
+    fn drop(&mut self) {
+        self.metrics.api.watchers.dec();
+    }
 }
 
 /// What a request brings.
@@ -301,9 +308,12 @@ impl Admission {
                 ApiError::new(Code::Busy, detail).with_hint(hint)
             })?;
         let tenant = caller.access.scope.tenant();
+        let connection = tenant.map(|it| self.service.connect(it)).transpose()?;
+        self.metrics.api.watchers.inc();
         Ok(WatcherPlace {
             _slot: slot,
-            _connection: tenant.map(|it| self.service.connect(it)).transpose()?,
+            _connection: connection,
+            metrics: Arc::clone(&self.metrics),
         })
     }
 

@@ -59,8 +59,33 @@ pub(super) fn check(config: &Config) -> Result<(), Wrong> {
     peers(config)?;
     timing(config)?;
     zones(config)?;
+    origins(config)?;
     limits(config)?;
     fsm_limits(config)
+}
+
+/// A browser names the scheme, the host and an unusual port, and nothing else would ever match.
+fn origins(config: &Config) -> Result<(), Wrong> {
+    let is_origin = |text: &str| {
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "-._:[]".contains(it);
+        let parts = text.trim_end_matches('/').split_once("://");
+        parts.is_some_and(|(scheme, host)| {
+            let usual = if scheme == "http" { ":80" } else { ":443" };
+            !scheme.is_empty()
+                && !host.is_empty()
+                && !host.ends_with(usual)
+                && host.chars().all(is_plain)
+        })
+    };
+    match config.allowed_origins.iter().find(|it| !is_origin(it)) {
+        Some(origin) => wrong(
+            "allowed_origins",
+            format!(
+                "{origin:?} is no origin: want one like https://app.example or http://localhost:5173, without a path, a star or the usual port"
+            ),
+        ),
+        None => Ok(()),
+    }
 }
 
 fn fsm_limits(config: &Config) -> Result<(), Wrong> {

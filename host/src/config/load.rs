@@ -199,6 +199,28 @@ http = "127.0.0.1:7401"
     }
 
     #[test]
+    fn an_origin_that_no_browser_would_name_is_refused() {
+        let with = |origin| format!("allowed_origins = [\"{origin}\"]\n{GOOD}");
+        for origin in [
+            "*",
+            "app.example",
+            "https://*.example",
+            "https://a.example/app",
+            "https://a.example:443",
+        ] {
+            let (line, message) = error(&with(origin));
+            assert!(line == 1 && message.contains(origin), "{line}: {message}");
+        }
+        for origin in [
+            "https://app.example/",
+            "http://localhost:5173",
+            "http://[::1]:8080",
+        ] {
+            parse(&with(origin)).expect(origin);
+        }
+    }
+
+    #[test]
     fn an_unknown_key_is_named_with_its_line() {
         let (line, message) = error(&format!("{GOOD}[raft]\nheartbeat = 1\n"));
         assert_eq!(line, 16);

@@ -17,6 +17,8 @@ pub(crate) struct Api {
     seconds: Histograms<Route>,
     /// Requests in progress.
     pub(crate) inflight: Gauge,
+    /// Streams of events, and commands that wait.
+    pub(crate) watchers: Gauge,
     /// Calls that went to another node, the leader.
     pub(crate) forwarded: Counter,
     /// Requests turned away because too many are in progress.
@@ -31,6 +33,7 @@ impl Api {
             requests: c.counters("http_requests", "Requests answered"),
             seconds: c.timed("http_request_seconds", "Time to answer a request"),
             inflight: c.gauge("http_inflight", "Requests in progress"),
+            watchers: c.gauge("watchers", "Clients that watch or wait"),
             forwarded: c.counter("forwarded", "Calls brought to the leader of their group"),
             turned_away: c.counter(
                 "ratelimited",

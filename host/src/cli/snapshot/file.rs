@@ -151,8 +151,9 @@ impl Image {
     }
 }
 
+/// Only those that are stored: an older node refuses a name that it does not know.
 fn by_name(limits: Limits) -> BTreeMap<String, u64> {
-    let limits = limits.by_name();
+    let limits = limits.by_name().take(Vec::from(limits).len());
     limits
         .map(|(name, value)| (name.to_owned(), value))
         .collect()

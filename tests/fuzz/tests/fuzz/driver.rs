@@ -49,6 +49,9 @@ fn payloads() -> Vec<Vec<u8>> {
             fresh: true,
         },
         Body::Skip { index: 5 },
+        Body::Timers {
+            founders: vec![NodeId(1), NodeId(300)],
+        },
     ];
     let mut all = vec![payload::encode_commands(7, [1; 32], &commands).to_vec()];
     let sequence = coracle_driver::Sequence {

@@ -4,12 +4,12 @@ use std::future::ready;
 use std::sync::Arc;
 
 use coracle::api::{
-    AccessService, Applied, AuthorityService, Caller, Future, MemberService, Message, Queried,
-    Service, SnapshotService, TenantService, TimeService,
+    AccessService, Applied, AuthorityService, Caller, Future, MemberService, Message,
+    MethodService, Queried, Service, SnapshotService, TenantService, TimeService,
 };
 use coracle_client::wire::{Answer, Answers, Run};
 use coracle_client::{QueryOptions, Version};
-use coracle_contract::Digest;
+use coracle_contract::{Digest, Schema};
 use coracle_driver::directory::AccessToken;
 use tokio::time::Instant;
 
@@ -46,6 +46,10 @@ impl Service for Echo {
         })))
     }
 
+    fn methods(self: Arc<Self>) -> Arc<dyn MethodService> {
+        self
+    }
+
     fn version(self: Arc<Self>) -> Future<Version> {
         Box::pin(ready(Ok(Version {
             node: 1,
@@ -70,6 +74,17 @@ impl Service for Echo {
             node: 1,
             staleness: options.max_staleness,
         })))
+    }
+}
+
+impl MethodService for Echo {
+    fn schema(self: Arc<Self>, _: String, _: bool, _: Instant) -> Future<Arc<Schema>> {
+        let schema = Schema::decode(crate::methods::SCHEMA.as_bytes()).expect("a schema");
+        Box::pin(ready(Ok(Arc::new(schema))))
+    }
+
+    fn max_watchers(&self) -> usize {
+        16
     }
 }
 

@@ -23,6 +23,7 @@ mod http_connection;
 mod http_service;
 mod log_records;
 mod log_store;
+mod methods;
 mod native;
 mod plugins;
 mod proto;

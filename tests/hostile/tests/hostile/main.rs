@@ -3,6 +3,7 @@
 #![allow(clippy::print_stdout, reason = "a test's report")]
 
 mod clients; // that misbehave
+mod floods; // of timers, events, refusals and watchers
 mod memory; // of the nodes
 mod neighbours; // and what they share: the way between nodes, the compiler, the log
 mod runner; // plays cases and looks at everything afterwards

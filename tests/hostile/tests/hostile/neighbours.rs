@@ -11,8 +11,8 @@ use coracle_it::{Cluster, TOKEN, eventually};
 
 use crate::runner::{self, ATTACKER, NEIGHBOUR};
 
-fn with_tenants(nodes: u64) -> Cluster {
-    let cluster = Cluster::start(nodes);
+pub(crate) fn with_tenants(nodes: u64, settings: &str) -> Cluster {
+    let cluster = Cluster::start_with(nodes, settings);
     for tenant in ["alice", ATTACKER] {
         // It is refused until the nodes have met.
         eventually("a tenant", || {
@@ -51,7 +51,7 @@ fn wait_at_the_leader(cluster: &Cluster, fsm: &str, bytes: usize, seconds: u64) 
 
 /// Two nodes, with four fsms that are to be slow and two healthy ones. Node 2 has none of them, and passes their calls on.
 fn passing_on() -> (Cluster, [String; 4], [String; 2]) {
-    let cluster = with_tenants(2);
+    let cluster = with_tenants(2, "");
     let slow = [1, 2, 3, 4].map(|it| format!("{ATTACKER}/slow{it}"));
     let healthy = [NEIGHBOUR.to_owned(), format!("{ATTACKER}/healthy")];
     for fsm in slow.iter().chain(&healthy) {
@@ -142,7 +142,7 @@ fn compilers(cluster: &Cluster) -> Vec<String> {
 #[test]
 fn a_compilation_without_end_holds_up_no_other_tenant() {
     let _turn = runner::turn();
-    let cluster = with_tenants(1);
+    let cluster = with_tenants(1, "");
     let upload = |tenant: &str, principal: &str, text: &str| {
         let token = [
             "token", "create", "access", principal, "--role", "deploy", "--tenant", tenant,
@@ -186,7 +186,7 @@ fn a_compilation_without_end_holds_up_no_other_tenant() {
 fn lines_of_a_guest_name_its_fsm_and_silence_no_other_tenant() {
     const TEXT: &str = "fsm=nobody";
     let _turn = runner::turn();
-    let cluster = with_tenants(1);
+    let cluster = with_tenants(1, "");
     let text = with(
         &format!("(data (i32.const 300) \"{TEXT}\") (global $n (mut i32) (i32.const 0))"),
         "(global.set $n (i32.const 1000))

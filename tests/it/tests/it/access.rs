@@ -32,7 +32,7 @@ fn said(output: &Output) -> String {
 }
 
 /// The id of the token that names somebody.
-fn id_of(cluster: &Cluster, principal: &str) -> String {
+pub(crate) fn id_of(cluster: &Cluster, principal: &str) -> String {
     let list = cluster.coracle_ok(&["token", "list"]);
     let named = |line: &&str| line.split_whitespace().nth(1) == Some(principal);
     let line = list.lines().find(named);

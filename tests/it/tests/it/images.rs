@@ -3,11 +3,7 @@
 use coracle_client::{Code, QueryOptions};
 use coracle_it::{Cluster, Load, eventually, plugin};
 
-fn metric(cluster: &Cluster, node: u64, series: &str) -> f64 {
-    let text = cluster.run(cluster.client_of(&[node]).metrics()).unwrap();
-    let line = text.lines().find_map(|line| line.strip_prefix(series));
-    line.unwrap().trim().parse().unwrap()
-}
+use crate::probe::metric;
 
 fn ask(cluster: &Cluster, node: u64, fsm: &str, query: &str) -> String {
     let (client, query) = (cluster.client_of(&[node]), query.to_owned().into());

@@ -7,10 +7,13 @@ use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, Limits};
 use coracle_driver::Sequence;
 use coracle_driver::directory::{Quota, Refusal};
 use coracle_driver::divergence::{Finding, Quarantine, Ruling, Testimony};
+use coracle_driver::events::{Page, Start};
+use coracle_driver::fsm::TableStatus;
 use coracle_driver::task::{Doubt, Step};
 use coracle_driver::timekeeper::Told;
 use coracle_golden::{check, check_variants};
 use coracle_proto::{GroupId, NodeId};
+use serde_json::json;
 
 use super::*;
 use crate::join::wire::Admission;
@@ -153,6 +156,20 @@ fn calls() -> Vec<Call> {
             write: true,
         }),
         C::Health(request::Health),
+        C::Try(Try(Apply {
+            group,
+            key: Some([3; 16]),
+            caller: None,
+            body: Bytes::from_static(b"take {}"),
+        })),
+        C::Events(request::Events {
+            group,
+            start: Start::After("9-300-7-00000000000000ff".parse().expect("a cursor")),
+            topics: vec!["key/".into()],
+            stirred: 200,
+            wait_ms: 250,
+        }),
+        C::Describe(request::Describe { group }),
     ]
 }
 
@@ -257,7 +274,28 @@ fn replies() -> Vec<CallReply> {
         R::Accepted { was_held: true },
         R::Ahead { time: Some(300) },
         R::Health { json: "{}".into() },
+        R::Events(page()),
+        R::Described {
+            schema: "{}".into(),
+            tables: tables(),
+        },
     ]
+}
+
+fn page() -> Page {
+    let cursor = |number| json!({"group": 9, "index": 300, "number": number, "digest": 255});
+    let event = json!({"index": 300, "time": 70_000, "topic": "a", "data": [49], "digest": 255});
+    let page = json!({
+        "events": [[cursor(7), event]], "begin": cursor(6), "next": cursor(8), "has_more": true, "stirred": 200,
+    });
+    serde_json::from_value(page).expect("a page")
+}
+
+fn tables() -> TableStatus {
+    let failure = json!({"method": "ring", "due": 300, "outcome": {"Refused": [110, 111]}});
+    let timers =
+        json!({"pending": 3, "next": 70_000, "dormant": 1, "failed": 2, "failures": [failure]});
+    serde_json::from_value(json!({"timers": timers, "events": 8})).expect("a status")
 }
 
 /// Every reason of a failure; some of them hold another one.
@@ -400,6 +438,11 @@ fn reasons() -> Vec<Why> {
         },
         W::OutOfOrder,
         W::SessionEnded,
+        W::NotYet { topic: "a".into() },
+        W::BadCall { words: cause() },
+        W::NoMethods,
+        W::Reset,
+        W::Compacted,
     ]
 }
 
@@ -417,7 +460,7 @@ fn who_gives_a_command_stands_before_it_in_these_bytes() {
 #[test]
 fn every_call_has_its_golden_bytes() {
     check_variants(
-        "golden/calls.v3.hex",
+        "golden/calls.v4.hex",
         calls(),
         |call| call.encode().into(),
         |bytes| Call::decode(&Bytes::copy_from_slice(bytes)),
@@ -429,12 +472,16 @@ fn the_calls_of_earlier_releases_are_written_as_before() {
     let kept = |file| std::fs::read_to_string(file).expect("a golden file");
     assert!(kept("golden/calls.v2.hex").starts_with(&kept("golden/calls.v1.hex")));
     assert!(kept("golden/calls.v3.hex").starts_with(&kept("golden/calls.v2.hex")));
+    assert!(kept("golden/calls.v4.hex").starts_with(&kept("golden/calls.v3.hex")));
+    assert!(kept("golden/replies.v3.hex").starts_with(&kept("golden/replies.v2.hex")));
+    let reasons = kept("golden/failure-reasons.v2.hex");
+    assert!(reasons.starts_with(&kept("golden/failure-reasons.v1.hex")));
     assert!(kept("golden/replies.v2.hex").starts_with(&kept("golden/replies.v1.hex")));
 }
 
 #[test]
 fn every_reply_has_its_golden_bytes() {
-    check_variants("golden/replies.v2.hex", replies(), encode, |bytes| {
+    check_variants("golden/replies.v3.hex", replies(), encode, |bytes| {
         decode(bytes).map(|(reply, _)| reply)
     });
 }
@@ -442,7 +489,7 @@ fn every_reply_has_its_golden_bytes() {
 #[test]
 fn every_failure_has_its_golden_bytes() {
     let reason = |bytes: &[u8]| decode(bytes).map(|(why, _): (Why, _)| why);
-    check_variants("golden/failure-reasons.v1.hex", reasons(), encode, reason);
+    check_variants("golden/failure-reasons.v2.hex", reasons(), encode, reason);
     let failure = Failure {
         why: Why::NotLeader,
         leader: Some(300),

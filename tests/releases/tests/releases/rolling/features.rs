@@ -114,3 +114,44 @@ fn beside_old_nodes_files_restore_both_ways_and_the_index_begins_as_before() {
     // Nothing new was written, so the node can go back.
     replace(&mut cluster, 2, &old);
 }
+
+#[test]
+fn a_machine_with_methods_is_refused_until_the_last_node_has_them() {
+    let mut cluster = old_cluster();
+    let probe = coracle_it::plugin("probe");
+    let create = |cluster: &Cluster, node| {
+        let mut command = cluster.command(&["fsm", "create", "probe", probe.to_str().unwrap()]);
+        command
+            .env("CORACLE_ENDPOINTS", cluster.http(node))
+            .output()
+            .unwrap()
+    };
+    for id in [1, 2] {
+        replace(&mut cluster, id, &binary());
+    }
+    eventually("the old node to be named", || {
+        let output = create(&cluster, 1);
+        assert!(!output.status.success());
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        (said.contains("methods") && said.contains("n3"))
+            .then_some(())
+            .ok_or(said)
+    });
+    assert!(!create(&cluster, 3).status.success());
+    // Nothing new was written, so a node can go back.
+    replace(&mut cluster, 2, &previous());
+
+    for id in [2, 3] {
+        replace(&mut cluster, id, &binary());
+    }
+    eventually("the machine to be taken", || {
+        let output = create(&cluster, 3);
+        output
+            .status
+            .success()
+            .then_some(())
+            .ok_or(format!("{output:?}"))
+    });
+    assert_eq!(cluster.coracle_ok(&["call", "probe", "add", "n=5"]), "5\n");
+    cluster.converged_chain("probe");
+}

@@ -1,0 +1,184 @@
+//! What a machine with methods declares and answers, and what its clients send.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use coracle_client::FsmEvent;
+use coracle_contract::{Effect, Ending, Limits, Returned, Schema, read_returns};
+use coracle_driver::events::Cursor;
+use coracle_fuzz::{Tape, input, within};
+use coracle_guest::{MethodHost, methods};
+use serde_json::{Map, Value};
+
+const SLACK: usize = 64 << 10;
+
+pub(crate) const SCHEMA: &str = r#"{"methods":[{"name":"add","kind":"command","doc":"Adds.","checks_first":true,"params":[{"name":"n","type":{"anyOf":[{"type":"integer","minimum":0},{"type":"array","items":{"enum":[1,"a"]}},{"type":"array","prefixItems":[{}]}]}},{"name":"o","optional":true,"type":{"type":"object","title":"O","properties":{"a":{"type":"null"}},"required":["a"]}}],"result":{"type":"object","additionalProperties":{"type":"number"}}},{"name":"ring","kind":"timer"}],"events":[{"topic":"a/","type":{}}]}"#;
+
+fn seeds<const N: usize>(texts: [&str; N]) -> [Vec<u8>; N] {
+    texts.map(|text| text.as_bytes().to_vec())
+}
+
+#[test]
+fn schemas() {
+    let schemas = seeds([SCHEMA, r#"{"methods":[]}"#]);
+    let arguments = seeds([r#"{"n":1}"#, r#"{"n":[1,"a"],"o":{"a":null}}"#]);
+    Schema::decode(&schemas[0]).expect("the seed is sound");
+    fuzz!(10_000, 200, |tape: &[u8]| {
+        let mut tape = Tape::new(tape);
+        let text = if tape.flag() {
+            schemas[0].clone()
+        } else {
+            input(&mut tape, &schemas)
+        };
+        let Ok(schema) = within(SLACK + 256 * text.len(), || Schema::decode(&text)) else {
+            return;
+        };
+        let again = serde_json::to_vec(&schema).expect("it is JSON");
+        assert_eq!(
+            Schema::decode(&again).ok().as_ref(),
+            Some(&schema),
+            "it comes back"
+        );
+        let given = serde_json::from_slice::<Map<String, Value>>(&input(&mut tape, &arguments));
+        for method in &schema.methods {
+            let said = given.iter().filter_map(|it| method.check(it).err());
+            let said: String = said.map(|it| it.to_string()).collect();
+            assert!(
+                !format!("{method}{said}").contains(char::is_control),
+                "it stays text"
+            );
+        }
+    });
+}
+
+/// A frame as a guest answers it.
+fn frame(all: &[Returned]) -> Vec<u8> {
+    let counted = |bytes: &[u8]| [&(bytes.len() as u32).to_le_bytes(), bytes].concat();
+    let mut frame = (all.len() as u32).to_le_bytes().to_vec();
+    for returned in all {
+        let (status, bytes) = match &returned.ending {
+            Ending::Ok(bytes) => (0, bytes),
+            Ending::Refused(bytes) => (1, bytes),
+            Ending::NotYet(bytes) => (2, bytes),
+            Ending::BadCall(bytes) => (3, bytes),
+        };
+        frame.push(status + 128 * u8::from(returned.needs_undo));
+        frame.extend(counted(bytes));
+        if status == 0 {
+            frame.extend((returned.effects.len() as u32).to_le_bytes());
+        }
+        frame.extend(returned.effects.iter().flat_map(|effect| match effect {
+            Effect::Emit { topic, data } => [vec![0], counted(topic), counted(data)].concat(),
+            Effect::Set { due, command } => {
+                [vec![1], due.to_le_bytes().into(), counted(command)].concat()
+            }
+            Effect::Cancel { command } => [vec![2], counted(command)].concat(),
+        }));
+    }
+    frame
+}
+
+#[test]
+fn returns() {
+    let a = || Bytes::from_static(b"a");
+    let returned = |ending, needs_undo, effects| Returned {
+        ending,
+        needs_undo,
+        effects,
+    };
+    let effects = vec![
+        Effect::Emit {
+            topic: a(),
+            data: a(),
+        },
+        Effect::Set {
+            due: 7,
+            command: a(),
+        },
+        Effect::Cancel { command: a() },
+    ];
+    let all = [
+        returned(Ending::Ok(a()), false, effects),
+        returned(Ending::NotYet(a()), false, Vec::new()),
+        returned(Ending::BadCall(a()), false, Vec::new()),
+        returned(Ending::Refused(a()), true, Vec::new()),
+    ];
+    let seeds = [frame(&all[..1]), frame(&all)];
+    let limits = Limits {
+        reply_bytes: 200,
+        ..Limits::default()
+    };
+    assert_eq!(
+        read_returns(&frame(&all).into(), 9, &limits),
+        Ok(all.to_vec())
+    );
+    fuzz!(60_000, 256, |tape: &[u8]| {
+        let mut tape = Tape::new(tape);
+        let commands = *tape.pick(&[0usize, 1, 4, 9]);
+        let bytes = Bytes::from(input(&mut tape, &seeds));
+        let read = within(SLACK + 64 * bytes.len(), || {
+            read_returns(&bytes, commands, &limits)
+        });
+        if let Ok(all) = read {
+            let again = read_returns(&frame(&all).into(), commands, &limits);
+            assert_eq!(again, Ok(all), "it comes back");
+        }
+    });
+}
+
+#[test]
+fn cursors_and_events() {
+    let cursors = seeds([
+        "9-300-7-00000000000000ff",
+        "0-18446744073709551615-0-ffffffffffffffff",
+    ]);
+    let events = seeds([r#"{"topic":"a","data":[1],"index":3,"time_ms":4,"cursor":"c"}"#]);
+    fuzz!(20_000, 100, |tape: &[u8]| {
+        let mut tape = Tape::new(tape);
+        let text = String::from_utf8_lossy(&input(&mut tape, &cursors)).into_owned();
+        if let Ok(cursor) = within(SLACK, || text.parse::<Cursor>()) {
+            assert_eq!(cursor.to_string(), text, "one spelling only");
+        }
+        let event = input(&mut tape, &events);
+        within(SLACK + 256 * event.len(), || {
+            serde_json::from_slice::<FsmEvent>(&event).is_ok()
+        });
+    });
+}
+
+methods! {
+    pub struct Notes {
+        notes: BTreeMap<String, Vec<u64>>,
+    }
+
+    impl Notes {
+        #[command]
+        fn note(&mut self, name: String, numbers: Vec<u64>, seconds: u64 = 1, context: &Context) {
+            context.after(seconds, "forget", [&name]);
+            self.notes.insert(name, numbers);
+        }
+
+        #[timer]
+        fn forget(&mut self, name: String) {
+            self.notes.remove(&name);
+        }
+    }
+}
+
+#[test]
+fn calls_in_a_guest() {
+    let calls = seeds([
+        r#"note {"name":"a\u00e9","numbers":[1,2],"seconds":3}"#,
+        "note",
+        "forget {}",
+    ]);
+    fuzz!(20_000, 200, |tape: &[u8]| {
+        let call = String::from_utf8_lossy(&input(&mut Tape::new(tape), &calls)).into_owned();
+        let mut host = MethodHost::<Notes>::new();
+        let ending = within((1 << 20) + SLACK, || host.apply(&call));
+        let has_noted = matches!(ending, coracle_guest::Ending::Ok(_));
+        assert_eq!(host.machine().notes.len(), usize::from(has_noted));
+        host.wait(u64::MAX);
+        assert!(host.machine().notes.is_empty(), "its timer names it");
+    });
+}
