@@ -7,6 +7,12 @@ use crate::files::{File, files, none};
 /// The fixed limits: how a row begins, and the name of its constant or field, by the folder in which that is set.
 #[rustfmt::skip]
 const FIXED: &[(&str, &[(&str, &str)])] = &[
+    ("host/crates/contract/src/", &[
+        ("size of a schema", "MAX_SCHEMA_BYTES"),
+        ("bytes of a method's", "MAX_NAME_BYTES"),
+        ("parts of an argument", "MAX_STEPS"),
+        ("bytes of a topic", "MAX_TOPIC_BYTES"),
+    ]),
     ("host/crates/driver/src/", &[
         ("commands in a batch", "MAX_GROUP_COMMANDS"),
         ("bytes in a batch", "MAX_GROUP_BYTES"),
@@ -15,6 +21,12 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
         ("sessions", "MAX_SESSIONS"),
         ("failed commands", "MAX_FAILURES"),
         ("fuel between", "checkpoint_fuel"),
+        ("timers in a round", "FIRED_AT_ONCE"),
+        ("bytes of their commands", "FIRED_BYTES"),
+        ("undone timers", "FIRED_UNDONE"),
+        ("failed timers", "KEPT_TIMER_FAILURES"),
+        ("bytes of each one's reason", "TIMER_TEXT_BYTES"),
+        ("events that a sleeping", "UNSHELVED_BYTES"),
         ("unused plugins", "MAX_UNUSED_PLUGIN_BYTES"),
         ("layers", "MAX_LAYERS"),
         ("time for which an unused upload", "UPLOAD_REST"),
@@ -51,11 +63,13 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
         ("concurrent verifications", "MAX_CHECKS"),
         ("concurrent conversions", "MAX_CONVERSIONS"),
         ("bundles", "MAX_BUNDLES"),
+        ("concurrent requests for events", "MAX_REMOTE"),
         ("log output that a node", "MAX_WAITING_BYTES"),
     ]),
     ("host/src/api/", &[
         ("time for the head", "HEAD_TIMEOUT"),
         ("silence", "SILENCE"),
+        ("topics of a watch", "MAX_TOPICS"),
         ("time for which an answer", "GONE"),
         ("buffered requests", "HELD_BYTES"),
         ("unread answers", "UNTAKEN_BYTES"),
