@@ -67,6 +67,11 @@ pub trait MethodService: Send + Sync {
         not_served()
     }
 
+    /// Whether the node is stopping, so that whoever waits should go to another.
+    fn is_stopping(&self) -> bool {
+        false
+    }
+
     /// How many streams of events and commands that wait there may be.
     fn max_watchers(&self) -> usize {
         0

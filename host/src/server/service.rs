@@ -164,6 +164,10 @@ impl MethodService for Owners {
         usize::try_from(self.parts.settings.file.limits.watchers).unwrap_or(usize::MAX)
     }
 
+    fn is_stopping(&self) -> bool {
+        self.feeds.is_closed()
+    }
+
     fn allows_origin(&self, origin: &str) -> bool {
         let mut allowed = self.parts.settings.file.allowed_origins.iter();
         allowed.any(|it| it.trim_end_matches('/').eq_ignore_ascii_case(origin))

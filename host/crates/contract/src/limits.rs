@@ -199,7 +199,7 @@ mod tests {
         };
         coracle_golden::check(
             "golden/limits.v2.hex",
-            &[("fewer events", limits)],
+            &[("fewer_events", limits)],
             |limits| postcard::to_stdvec(limits).expect("numbers encode"),
             |bytes| postcard::from_bytes(bytes).expect("limits"),
         );

@@ -107,6 +107,7 @@ pub(super) async fn apply(
         match wait_for(api, (&caller, time), &fsm, awaited, (until, copy.len())).await {
             Ok(false) if key.is_none() => return Err(error),
             Ok(_) => {}
+            Err(error) if api.service().methods().is_stopping() => return Err(error),
             Err(error) if error.problem().code == coracle_client::Code::Unavailable => {
                 sleep_until(until.min(Instant::now() + BLIND_PAUSE)).await;
             }

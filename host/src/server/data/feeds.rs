@@ -66,6 +66,10 @@ impl Feeds {
         self.closed.send_replace(true);
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        *self.closed.borrow()
+    }
+
     /// The next events of an fsm for a client.
     pub(crate) async fn events(
         &self,

@@ -69,10 +69,16 @@ fn a_timer_wakes_an_fsm_that_sleeps_and_its_events_were_kept() {
     let before = state(&cluster).index;
     call(&cluster, "grow", json!({"mib": 4}));
     call(&cluster, "add", json!({"n": 7}));
+    // Few would stay in memory.
+    call(
+        &cluster,
+        "emit",
+        json!({"topic": "noise", "data": 1, "times": 2000}),
+    );
     let sleeps = || {
         eventually("the fsm to sleep", || {
-            match metric(&cluster, 1, "coracle_guest_memory_bytes{part=\"used\"}") {
-                used if used < 2e6 => Ok(()),
+            match metric(&cluster, 1, "coracle_fsm_memory_bytes{fsm=\"probe\"}") {
+                0.0 => Ok(()),
                 used => Err(format!("{used} bytes are used")),
             }
         });

@@ -30,7 +30,7 @@ pub enum Quota {
     Fsms,
     /// Plugins that its own tokens have uploaded.
     Plugins,
-    /// The limits `memory_bytes` of its fsms together.
+    /// The limits `memory_bytes` of its fsms together, and what their `timer_bytes` and `event_bytes` were raised by.
     MemoryBytes,
     /// The limits `snapshot_bytes` of its fsms together.
     SnapshotBytes,
@@ -91,9 +91,17 @@ pub fn tenant_of(fsm: &str) -> &str {
 
 /// What of its quotas an fsm takes.
 fn needs(limits: &Limits) -> [(Quota, u64); 3] {
+    // Every fsm has the default ones, also one that is older than they are, and whose quota must go on fitting.
+    let usual = Limits::default();
+    let timers = limits.timer_bytes.saturating_sub(usual.timer_bytes);
+    let events = limits.event_bytes.saturating_sub(usual.event_bytes);
+    let memory = limits
+        .memory_bytes
+        .saturating_add(timers)
+        .saturating_add(events);
     [
         (Quota::Fsms, 1),
-        (Quota::MemoryBytes, limits.memory_bytes),
+        (Quota::MemoryBytes, memory),
         (Quota::SnapshotBytes, limits.snapshot_bytes),
     ]
 }
@@ -289,6 +297,27 @@ mod tests {
             state.apply(11, 0, tenant("shop", &[])).expect("is changed");
             state.apply(12, 0, create("shop/c")).expect("there is room");
         }
+    }
+
+    #[test]
+    fn more_room_for_timers_and_events_counts_as_memory() {
+        let usual = Limits::default();
+        let most = usual.memory_bytes + 30;
+        let quotas = [(Quota::MemoryBytes, most)];
+        let mut state = after([register(PLUGIN), tenant("shop", &quotas), create("shop/a")]);
+        let raise = |timers, events| C::SetLimits {
+            seen: 7,
+            group: GroupId(3),
+            limits: Limits {
+                timer_bytes: usual.timer_bytes + timers,
+                event_bytes: usual.event_bytes + events,
+                ..usual
+            },
+        };
+        let refused = state.apply(9, 0, raise(20, 11));
+        assert!(matches!(refused, Err(Refusal::OverQuota { .. })));
+        state.apply(10, 0, raise(20, 10)).expect("fits");
+        assert_eq!(state.usage("shop")[&Quota::MemoryBytes], most);
     }
 
     #[test]
