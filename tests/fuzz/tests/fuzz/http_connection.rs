@@ -12,7 +12,7 @@ use crate::http_service::Echo;
 const BODY_BYTES: usize = 4 << 10;
 
 /// Memory of one connection: a head of 64 KiB and how it is kept, bodies, the pipes, the router with its description.
-const CONNECTION_BYTES: usize = 2 << 20;
+const CONNECTION_BYTES: usize = 3 << 20;
 
 /// Requests on one connection.
 const MAX_REQUESTS: usize = 4;

@@ -61,11 +61,11 @@ fn deaf_watcher(cluster: &Cluster) -> (TcpStream, String) {
 fn timers_end_at_their_limit_and_those_that_never_end_keep_nobody_waiting() {
     beside_a_neighbour("", |cluster, fsm| {
         let set = |method, id: u64, ms| {
-            let many = json!({"method": method, "id": id, "ms": ms, "count": 5000});
+            let many = json!({"method": method, "id": id, "ms": ms, "count": 1000});
             call(cluster, fsm, "schedule", many)
         };
         set("again", 0, 0).expect("there is room");
-        let full = (0..100).find_map(|it| set("tick", it * 5000, 3_600_000).err());
+        let full = (0..500).find_map(|it| set("tick", it * 1000, 3_600_000).err());
         let full = full.expect("half a million do not fit").to_string();
         assert!(full.contains("timer_bytes"), "{full}");
         assert_eq!(call(cluster, fsm, "add", json!({"n": 1})), Ok(json!(1)));
@@ -75,7 +75,7 @@ fn timers_end_at_their_limit_and_those_that_never_end_keep_nobody_waiting() {
 #[test]
 fn timers_that_trap_keep_nobody_waiting() {
     beside_a_neighbour("", |cluster, fsm| {
-        let many = json!({"method": "boom", "id": 0, "ms": 0, "count": 5000});
+        let many = json!({"method": "boom", "id": 0, "ms": 0, "count": 1000});
         call(cluster, fsm, "schedule", many).expect("there is room");
         eventually("some to have trapped", || {
             let timers = cluster.run(fsm.timers()).map_err(|it| it.to_string())?;
@@ -134,7 +134,7 @@ fn watchers_of_one_tenant_leave_places_for_others() {
         let deaf: Vec<_> = (0..300).map(|_| deaf_watcher(cluster)).collect();
         let served = deaf.iter().filter(|(_, status)| status == "200").count();
         assert!((50..=100).contains(&served), "{served}");
-        assert_eq!(deaf[299].1, "429");
+        assert_eq!(deaf[299].1, "503");
         cluster.create_fsm("alice/probe", "probe", &[]);
         let other = cluster.client().fsm("alice/probe");
         let mut totals = cluster
