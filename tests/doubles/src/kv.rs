@@ -5,7 +5,10 @@
 //! (only if it is not alone), `host-fault` (only where it is not stood: [`NativeKvs::set_immune`]). Queries: `get KEY`, `len`, `time`, `history` (a digest of all that
 //! this instance went through), `trap`, `fuel`. Settings: `init=refuse|trap`,
 //! `snapshot=refuse|trap|host-fault`, `restore=refuse|trap|host-fault`, `apply=trap`, `version=TEXT` (a prefix
-//! of what `get` answers), `caller=ask` (it gets one command in each call, with who gives it), `memory_mib=NUMBER` (what it says that it has).
+//! of what `get` answers), `caller=ask` (it gets one command in each call, with who gives it), `memory_mib=NUMBER` (what it says that it has),
+//! `methods` (it has methods, timers and events: see `kv/methods.rs`).
+
+mod methods;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -14,8 +17,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use bytes::Bytes;
 use coracle_contract::{
-    Digest, Environment, FailureClass, Fault, Image, Limits, Machine, MachineSpec, Machines, Pages,
-    Reply, Sink, Source, read_commands,
+    Digest, Environment, FailureClass, Fault, Image, Limits, Machine, MachineSpec, Machines,
+    Origin, Pages, Reply, Returned, Schema, Sink, Source, read_commands,
 };
 use sha2::{Digest as _, Sha256};
 
@@ -78,7 +81,7 @@ impl NativeKvs {
         self.imaged.store(imaged, Ordering::Relaxed);
     }
 
-    /// Calls of `apply` so far, on all its instances.
+    /// Calls of `apply` and `call` so far, on all its instances.
     pub fn calls(&self) -> u32 {
         self.calls.load(Ordering::Relaxed)
     }
@@ -98,6 +101,7 @@ impl NativeKvs {
                 .then(NativeImage::default),
             calls: Arc::clone(&self.calls),
             map: BTreeMap::new(),
+            schema: methods::schema(spec),
             settings: spec.config.iter().cloned().collect(),
             history: [0; 32],
             fuel: 0,
@@ -122,6 +126,7 @@ impl NativeKvs {
 #[derive(Debug)]
 pub struct NativeKv {
     map: BTreeMap<String, String>,
+    schema: Option<Arc<Schema>>,
     settings: BTreeMap<String, String>,
     /// Everything this instance went through, one after the other.
     history: [u8; 32],
@@ -142,6 +147,10 @@ pub struct NativeKv {
 impl Machines for NativeKvs {
     fn has(&self, plugin: &Digest) -> bool {
         !self.absent().contains(plugin)
+    }
+
+    fn schema(&self, spec: &MachineSpec) -> Result<Option<Arc<Schema>>, Fault> {
+        Ok(methods::schema(spec))
     }
 
     fn fork(
@@ -198,6 +207,7 @@ impl Machines for NativeKvs {
 
 impl Machine for NativeKv {
     fn apply(&mut self, environment: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
+        assert!(self.schema.is_none(), "it has methods");
         self.usable()?;
         self.poisoned = true;
         self.calls.fetch_add(1, Ordering::Relaxed);
@@ -225,6 +235,24 @@ impl Machine for NativeKv {
         self.touched += replies.len() as u64;
         self.poisoned = false;
         Ok(replies)
+    }
+
+    fn schema(&self) -> Option<Arc<Schema>> {
+        self.schema.clone()
+    }
+
+    fn call(
+        &mut self,
+        environment: &Environment,
+        frame: &[u8],
+        origin: Origin,
+    ) -> Result<Vec<Returned>, Fault> {
+        assert!(self.schema.is_some(), "it has no methods");
+        self.call_methods(environment, frame, &origin)
+    }
+
+    fn abandon(&mut self) {
+        self.poisoned = true;
     }
 
     fn query(&mut self, environment: &Environment, request: &[u8]) -> Result<Reply, Fault> {

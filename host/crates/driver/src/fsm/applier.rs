@@ -468,9 +468,9 @@ impl Applier {
         }
         match self.guest.begin(Base::new(spec, environment, None)) {
             Ok(_) => {
-                self.replicated.run(spec);
                 self.replicated
                     .begin(environment, self.guest.schema().as_deref());
+                self.replicated.run(spec);
                 Ok(Verdict::DONE)
             }
             Err(Trouble::Guest(failure)) => {

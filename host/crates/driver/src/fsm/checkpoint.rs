@@ -22,6 +22,8 @@ use super::saver::Save;
 use super::snapshots::Snapshots;
 use super::status::Mode;
 use super::stop::{GuestFailure, Stop, Trouble};
+use super::tables::Tables;
+use super::timers;
 use super::upload::Upload;
 use super::verdict::Verdict;
 use crate::SnapshotRef;
@@ -154,21 +156,21 @@ impl Checkpoint<'_> {
         }
         let mut next = self.replicated.clone();
         if self.changes_only_limits(old, new) {
-            next.activate(self.position.index, new);
+            next.activate(self.environment, new);
             let frozen = Frozen::behind(self.environment, self.guest.freeze()?);
             let save = self.save_of(new, frozen, next, self.guest.ancestry());
             return self.begin_from_image(save).map(Into::into);
         }
         let schema = self.context.machines.schema(new);
         let schema = schema.map_err(|fault| Trouble::of(Step::Restore, fault))?;
-        let timers = next.tables().map_or(0, |it| it.timers().len());
+        let timers = next.tables().map_or(0, |it| it.own_timers().count());
         if schema.is_none() && timers > 0 {
             return Err(has_timers(timers).into());
         }
         // The commands of a machine with methods mean nothing without its tables.
         let may_replay = schema.is_none() && next.tables().is_none();
         next.begin(self.environment, schema.as_deref());
-        next.activate(self.position.index, new);
+        next.activate(self.environment, new);
         match self.save_logical_with(new, next) {
             // New limits are good for nothing if not for a checkpoint.
             Err(Trouble::Guest(it))
@@ -222,7 +224,8 @@ impl Checkpoint<'_> {
         self.save_until(0)?;
         let mut next = self.replicated.clone();
         let (keys, tables) = upload.remembered(next.tables().is_some())?;
-        let needed = tables.as_ref().map_or(0, |it| it.timers().bytes());
+        let own = tables.iter().flat_map(Tables::own_timers);
+        let needed = own.map(|command| timers::size(command)).sum();
         if needed > spec.limits.timer_bytes {
             return Err(too_many_timers(spec, needed).into());
         }

@@ -1,13 +1,15 @@
-//! Golden bytes of what the driver puts into a snapshot file: the header, and remembered commands.
+//! Golden bytes of what the driver puts into a snapshot file: the header, remembered commands, timers and events.
 
-use coracle_contract::{Digest, Environment, FailureClass, Limits, MachineSpec};
+use coracle_contract::{Digest, Effect, Environment, FailureClass, Limits, MachineSpec};
 use coracle_golden::check;
 use coracle_proto::{Configuration, GroupId, LogId, NodeId};
 
 use super::chain::Chain;
+use super::effects::Change;
 use super::header::{SessionSummary, SnapshotHeader};
 use super::keys::Keyed;
 use super::sessions::Record;
+use super::tables::Tables;
 use super::verdict::Verdict;
 use crate::task::{Outcome, Step};
 
@@ -140,4 +142,61 @@ fn the_records_of_sessions_have_their_golden_bytes() {
         |record| postcard::to_stdvec(record).expect("plain data encodes"),
         |bytes| postcard::from_bytes(bytes).expect("a record"),
     );
+}
+
+#[test]
+fn the_records_of_timers_and_events_have_their_golden_bytes() {
+    let entry = Environment {
+        index: 300,
+        time: 1_700_000_000_000_000_000,
+        seed: [9; 32],
+    };
+    let set = |due, command: &'static str| {
+        let command = command.into();
+        Change::Effect(0, Effect::Set { due, command })
+    };
+    let emit = |topic: &'static str| {
+        let (topic, data) = (topic.into(), "1".into());
+        Change::Effect(0, Effect::Emit { topic, data })
+    };
+    let fired = |command: &'static str, outcome| Change::Fired {
+        command: command.into(),
+        due: 5,
+        outcome,
+    };
+    let changes = [
+        set(entry.time + 9, "expire {}"),
+        set(5, "gone {}"),
+        fired("gone {}", Outcome::BadCall(b"no".to_vec())),
+        fired("take {}", Outcome::NotYet(b"ready".to_vec())),
+        emit("dropped"),
+        emit("kept"),
+    ];
+    let limits = Limits {
+        event_bytes: 150,
+        ..Limits::default()
+    };
+    let (mut tables, mut restored) = (Tables::default(), Tables::default());
+    tables.replace(200, None);
+    tables.go_on(
+        &Environment {
+            index: 250,
+            ..entry
+        },
+        &limits,
+    );
+    // It goes into the outcome chain.
+    assert_eq!(
+        tables.record(&entry, &changes, &limits),
+        6_841_430_611_843_228_134
+    );
+    let names = ["head", "timer", "dormant", "event"];
+    check(
+        "golden/table-records.v1.hex",
+        &names.into_iter().zip(tables.records()).collect::<Vec<_>>(),
+        |record| postcard::to_stdvec(record).expect("plain data encodes"),
+        |bytes| postcard::from_bytes(bytes).expect("a record"),
+    );
+    tables.records().for_each(|it| restored.restore(it));
+    assert_eq!(restored, tables);
 }

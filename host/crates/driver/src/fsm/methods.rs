@@ -31,8 +31,8 @@ struct Pass<'a> {
     width: usize,
     /// The commands below this ordinal get a call each: one of them has failed, and nobody knows which.
     single_below: usize,
-    /// Commands that were undone, and get their verdict when those before them have been called again. The last is next.
-    undone: Vec<(usize, Undone)>,
+    /// A command that was undone. It gets this verdict once those before it have done again what they did then.
+    undone: Option<(usize, Undone)>,
 }
 
 /// Why a command was undone.
@@ -60,7 +60,7 @@ pub(super) fn call(
         failures,
         width: ordinals.len(),
         single_below: 0,
-        undone: Vec::new(),
+        undone: None,
     };
     let mut rest = ordinals;
     while !rest.is_empty() {
@@ -74,7 +74,7 @@ impl Pass<'_> {
     /// Goes on with these commands. Answers how many of them have got their verdict, which may be none.
     fn step(&mut self, rest: &[usize]) -> Result<usize, Stop> {
         let first = rest[0];
-        let undone = self.undone.pop_if(|(ordinal, _)| *ordinal == first);
+        let undone = self.undone.take_if(|(ordinal, _)| *ordinal == first);
         match undone {
             _ if self.cutoff.leaves_out(first) => {
                 self.effects.verdicts[first] = Some(Verdict::OutOfOrder);
@@ -97,7 +97,7 @@ impl Pass<'_> {
     fn next_call<'o>(&self, rest: &'o [usize]) -> &'o [usize] {
         let end = self
             .undone
-            .last()
+            .as_ref()
             .map_or(usize::MAX, |(ordinal, _)| *ordinal);
         let width = if rest[0] < self.single_below {
             1
@@ -109,7 +109,12 @@ impl Pass<'_> {
 
     fn call(&mut self, ordinals: &[usize]) -> Result<usize, Stop> {
         let call = Call::of_clients(self.batch, ordinals);
-        let returned = match (self.attempts.call(&call)?, ordinals) {
+        let called = self.attempts.call(&call)?;
+        if called.is_err() {
+            // A shorter call has less fuel, so it can fail where the longer did not. What followed is judged again.
+            self.undone = None;
+        }
+        let returned = match (called, ordinals) {
             (Ok(returned), _) => returned,
             (Err(failure), &[only]) => {
                 self.fail(only, failure);
@@ -122,7 +127,7 @@ impl Pass<'_> {
         };
         if let Some((at, why)) = self.first_to_undo(ordinals, &returned) {
             self.attempts.undo();
-            self.undone.push((ordinals[at], why));
+            self.undone = Some((ordinals[at], why));
             return Ok(0);
         }
         self.attempts.keep(call);

@@ -164,7 +164,15 @@ impl Plan {
             let verdict = match action {
                 Action::Call => called.unwrap_or(Verdict::Suspended),
                 Action::Cut(verdict) => verdict,
-                Action::Same(earlier) => verdicts.all[earlier].repeated(position),
+                Action::Same(earlier) => match &verdicts.all[earlier] {
+                    // The key stays open, and a replayed "not yet" would be taken for final.
+                    not_yet @ Verdict::Applied(Outcome::NotYet(_))
+                        if batch.is_tentative(earlier) && batch.is_tentative(ordinal) =>
+                    {
+                        not_yet.clone()
+                    }
+                    verdict => verdict.repeated(position),
+                },
             };
             match verdict {
                 Verdict::Applied(

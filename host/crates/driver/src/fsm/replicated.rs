@@ -203,15 +203,21 @@ impl Replicated {
     /// A plugin with this schema, or without methods, begins at the entry with this environment.
     pub(super) fn begin(&mut self, entry: &Environment, schema: Option<&Schema>) {
         match schema {
-            Some(schema) => self.tables.get_or_insert_default().begin(entry, schema),
+            Some(schema) => {
+                let first = || match self.phase {
+                    Phase::Running(_) => Tables::behind_upgrade(entry.index),
+                    _ => Tables::default(),
+                };
+                self.tables.get_or_insert_with(first).begin(entry, schema);
+            }
             None => self.tables = None,
         }
     }
 
-    /// The entry at `index` has the fsm go on as `spec`: with another plugin or other limits.
-    pub(super) fn activate(&mut self, index: Index, spec: &MachineSpec) {
+    /// The entry with this environment has the fsm go on as `spec`: with another plugin or other limits.
+    pub(super) fn activate(&mut self, entry: &Environment, spec: &MachineSpec) {
         if let Some(tables) = &mut self.tables {
-            tables.go_on(index, &spec.limits);
+            tables.go_on(entry, &spec.limits);
         }
     }
 

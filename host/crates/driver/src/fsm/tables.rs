@@ -4,13 +4,16 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use coracle_contract::{Effect, Environment, Limits, ON_MEMBERS, ON_START, Schema};
+use coracle_contract::{Effect, Environment, Limits, ON_MEMBERS, ON_START, Schema, method_of};
 use coracle_proto::{Configuration, Index, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
 use super::effects::Change;
 use super::timers::{Place, TimerLog, TimerStatus, Timers};
 use crate::events::{Event, Events, Marks, mixed};
+
+/// The methods for which the host sets timers.
+const HOOKS: [&str; 2] = [ON_START, ON_MEMBERS];
 
 /// The tables of one fsm.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -49,6 +52,19 @@ pub struct TableStatus {
 }
 
 impl Tables {
+    /// Those of an fsm that gets methods at the entry `index`. It may have had some before, and events that are lost.
+    pub(super) fn behind_upgrade(index: Index) -> Self {
+        let mut tables = Self::default();
+        tables.events.reset(index);
+        tables
+    }
+
+    /// The commands of the timers that the machine has set, and not the host.
+    pub(super) fn own_timers(&self) -> impl Iterator<Item = &Bytes> {
+        let all = self.timers.all().map(|(command, ..)| command);
+        all.filter(|it| !HOOKS.map(str::as_bytes).contains(&method_of(it)))
+    }
+
     pub(super) fn timers(&self) -> &Timers {
         &self.timers
     }
@@ -108,24 +124,36 @@ impl Tables {
     /// A plugin with this schema begins at the entry with this environment: by a creation, an upgrade or a restore.
     pub(super) fn begin(&mut self, entry: &Environment, schema: &Schema) {
         self.hears_members = schema.method(ON_MEMBERS.as_bytes()).is_some();
-        for hook in [ON_START, ON_MEMBERS].map(str::as_bytes) {
-            match schema.method(hook) {
-                Some(_) => self.timers.set(hook, entry.time.max(1), entry.time),
-                None => self.timers.cancel(hook),
+        for hook in HOOKS {
+            if schema.method(hook.as_bytes()).is_some() {
+                self.call_soon(hook, entry);
+            } else {
+                self.timers.cancel_method(hook, false);
             }
         }
     }
 
-    /// The fsm goes on with another plugin or other limits from the entry at `index`.
-    pub(super) fn go_on(&mut self, index: Index, limits: &Limits) {
+    fn call_soon(&mut self, hook: &str, entry: &Environment) {
+        self.timers
+            .set(hook.as_bytes(), entry.time.max(1), entry.time);
+    }
+
+    /// The fsm goes on with another plugin or other limits from the entry with this environment.
+    pub(super) fn go_on(&mut self, entry: &Environment, limits: &Limits) {
+        // The machine may have heard of later members since.
+        if self.timers.cancel_method(ON_MEMBERS, true) {
+            self.call_soon(ON_MEMBERS, entry);
+        }
         self.timers.revive();
-        self.events.stir(index);
+        self.events.stir(entry.index);
         self.events.trim(limits.event_bytes);
     }
 
     /// The entry at `index` has replaced the state by one that had these timers. Events follow the log and not the state.
     pub(super) fn replace(&mut self, index: Index, saved: Option<Self>) {
         self.timers = saved.map(|it| it.timers).unwrap_or_default();
+        // Those were the members of another time, or of another group.
+        self.timers.cancel_method(ON_MEMBERS, false);
         self.timers.revive();
         self.events.reset(index);
     }

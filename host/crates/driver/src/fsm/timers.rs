@@ -22,7 +22,7 @@ pub(super) struct Timers {
 /// A timer's place in the order of firing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Place {
-    /// Its due time, or when it was set if that is later: one that sets itself into the past cannot overtake others.
+    /// Its due time, or when it was set if that is later: one that is set into the past overtakes none that was ready before.
     ready: u64,
     pub(super) due: u64,
     /// Of timers that are due together, that which was set first comes first.
@@ -66,7 +66,8 @@ pub struct TimerStatus {
     pub failures: Vec<TimerFailure>,
 }
 
-fn size(command: &[u8]) -> u64 {
+/// What a timer counts toward the limit.
+pub(super) fn size(command: &[u8]) -> u64 {
     TIMER_OVERHEAD + command.len() as u64
 }
 
@@ -96,10 +97,6 @@ impl Timers {
     pub(super) fn all(&self) -> impl Iterator<Item = (&Bytes, Place, bool)> {
         let all = self.by_command.iter();
         all.map(|(command, place)| (command, *place, self.pending.get(place) != Some(command)))
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.by_command.len()
     }
 
     /// Memory that they take.
@@ -142,6 +139,18 @@ impl Timers {
             self.bytes -= size(command);
             self.pending.remove(&place);
         }
+    }
+
+    /// Cancels the timers of a method, or only the dormant ones. Answers whether there were any.
+    pub(super) fn cancel_method(&mut self, method: &str, only_dormant: bool) -> bool {
+        let its = self.all().filter(|(command, _, is_dormant)| {
+            method_of(command) == method.as_bytes() && (*is_dormant || !only_dormant)
+        });
+        let its: Vec<_> = its.map(|(command, ..)| command.clone()).collect();
+        for command in &its {
+            self.cancel(command);
+        }
+        !its.is_empty()
     }
 
     /// A timer has fired. One that a method has refused is used up too; one that no method could judge stays, dormant.

@@ -74,6 +74,44 @@ fn every_payload_has_its_golden_bytes() {
         encode,
         |bytes| decode(&Bytes::copy_from_slice(bytes)).expect("decodes"),
     );
+    let timers = |founders: &[u64]| {
+        let founders = founders.iter().copied().map(NodeId).collect();
+        payload(Body::Timers { founders })
+    };
+    coracle_golden::check(
+        "golden/payload-timers.v1.hex",
+        &[("timers", timers(&[])), ("founders", timers(&[1, 2, 300]))],
+        encode,
+        |bytes| decode(&Bytes::copy_from_slice(bytes)).expect("decodes"),
+    );
+}
+
+#[test]
+fn a_tentative_command_has_its_golden_bytes() {
+    let key = Some([5; 16]);
+    let proposals = vec![
+        Proposal::Tentative(command(b"ab", key)),
+        Proposal::Command(command(b"ab", key)),
+        Proposal::Tentative(command(b"c", None)),
+    ];
+    coracle_golden::check(
+        "golden/payload-tentative.v1.hex",
+        &[("tentative", proposals)],
+        |proposals| encode_proposals(0x0102, [9; 32], proposals).to_vec(),
+        |bytes| {
+            let batch = decoded_group(&Bytes::copy_from_slice(bytes));
+            let proposal = |at: usize| {
+                let command = command(batch.body(at), batch.headers()[at].key);
+                match batch.is_tentative(at) {
+                    true => Proposal::Tentative(command),
+                    false => Proposal::Command(command),
+                }
+            };
+            let written = encode_host(0x0102, [9; 32], &Body::Commands(batch.clone()));
+            assert_eq!(written, bytes);
+            (0..batch.len()).map(proposal).collect()
+        },
+    );
 }
 
 #[test]
@@ -201,8 +239,8 @@ fn what_does_not_fit_is_named() {
         PayloadError::Version { version: 2 }
     ));
     assert!(matches!(
-        with(&|raw| raw[HEAD + 4] = 8),
-        PayloadError::Flags { flags: 8, .. }
+        with(&|raw| raw[HEAD + 4] = 16),
+        PayloadError::Flags { flags: 16, .. }
     ));
     assert!(matches!(
         with(&|raw| raw[HEAD + 5] = 2),

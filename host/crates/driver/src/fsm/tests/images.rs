@@ -34,16 +34,29 @@ fn a_trap_repeats_only_the_entries_since_the_last_freeze_and_asks_for_no_checkpo
     let before = rig.machines.calls();
 
     assert_eq!(rig.outcomes(&["trap"]), [TRAP]);
-    assert_eq!(rig.machines.calls() - before, 1 + 2);
+    // It was frozen behind 5 entries, 9 more, and then every 17.
+    assert_eq!(rig.machines.calls() - before, 1 + 3);
     assert_eq!(rig.outcomes(&["trap"]), [TRAP]);
     assert_eq!(
         rig.machines.calls() - before,
-        1 + 2 + 1,
+        1 + 3 + 1,
         "the next one repeats nothing"
     );
 
     assert!(!wants_checkpoint(&mut rig));
     assert_eq!(rig.outcomes(&["get n"]), [ok("102")]);
+}
+
+#[test]
+fn freezes_become_rare_while_nothing_fails_and_frequent_again_behind_a_failure() {
+    let mut rig = Rig::imaged(4, &[]);
+    let repeated = [98, 7, 18, 35].map(|entries| {
+        add(&mut rig, entries);
+        let before = rig.machines.calls();
+        assert_eq!(rig.outcomes(&["trap"]), [TRAP]);
+        rig.machines.calls() - before - 1
+    });
+    assert_eq!(repeated, [16, 2, 8, 16]);
 }
 
 #[test]
@@ -53,7 +66,8 @@ fn commands_that_touch_many_pages_are_frozen_sooner() {
         freeze_pages: 9,
         ..WorkerOptions::default()
     });
-    add(&mut rig, 103);
+    // It is frozen behind 10 pages, 19 more, and 37 more.
+    add(&mut rig, 69);
     let before = rig.machines.calls();
 
     assert_eq!(rig.outcomes(&["trap"]), [TRAP]);
@@ -80,12 +94,12 @@ fn the_other_measures_of_a_freeze_follow_its_bytes() {
 fn a_large_memory_is_frozen_more_rarely() {
     let repeated = |memory_mib| {
         let mut rig = Rig::imaged(9, &[("memory_mib", memory_mib)]);
-        add(&mut rig, 25);
+        add(&mut rig, 19);
         let before = rig.machines.calls();
         rig.commands(&["trap"]);
         rig.machines.calls() - before - 1
     };
-    assert_eq!(["1023", "1024", "1600"].map(repeated), [5, 6, 25]);
+    assert_eq!(["1023", "1024", "1600"].map(repeated), [9, 0, 19]);
 
     let rare = WorkerOptions::default().freezing_after(1 << 30);
     let for_large = rare.for_memory(1600 << 20);
@@ -400,7 +414,7 @@ fn the_first_query_and_one_after_a_failed_query_repeat_only_the_entries_since_th
     let before = rig.machines.calls();
     for round in 1..=10 {
         assert_eq!(rig.ask("get n"), "102");
-        assert_eq!(rig.machines.calls() - before, 2 * round);
+        assert_eq!(rig.machines.calls() - before, 3 * round);
         rig.query("trap").unwrap_err();
     }
 }
@@ -409,9 +423,10 @@ fn the_first_query_and_one_after_a_failed_query_repeat_only_the_entries_since_th
 fn entries_are_applied_twice_only_for_as_long_as_somebody_queries() {
     let mut rig = Rig::imaged(4, &[]);
     rig.ask("len");
-    add(&mut rig, 100);
+    // The last of them is followed by a freeze.
+    add(&mut rig, 99);
     let before = rig.machines.calls();
-    assert_eq!(rig.ask("get n"), "100");
+    assert_eq!(rig.ask("get n"), "99");
     assert_eq!(rig.machines.calls(), before);
 }
 

@@ -1,10 +1,13 @@
 //! The worker and its readers on a log and snapshots in memory.
 
 mod checkpoints;
+mod events;
 mod groups;
+mod hooks;
 mod images;
 mod keys;
 mod memory;
+mod methods;
 mod model;
 mod quarantines;
 mod queries;
@@ -16,6 +19,9 @@ mod round_trips;
 mod sessions;
 mod skips;
 mod solo;
+mod timers;
 mod traps;
+mod undo;
 mod upgrades;
 mod waiters;
+mod waiting;

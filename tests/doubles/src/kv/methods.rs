@@ -1,0 +1,211 @@
+//! The key-value machine as one with methods, which it is with the setting `methods`.
+//!
+//! A command is one or more steps with `;` between them, and has the result of the last. A step is a command of the plain
+//! machine, or one of these:
+//!
+//! | step | what it does |
+//! |---|---|
+//! | `note TEXT` | nothing, so that commands can differ |
+//! | `emit TOPIC DATA` | an event |
+//! | `at TIME COMMAND`, `after NANOS COMMAND`, `cancel COMMAND` | timers; `,` stands for the `;` of their command |
+//! | `again NANOS` | a timer for the command itself |
+//! | `due` | answers the time of the timer that runs, or 0 |
+//! | `take KEY` | counts the number at that key down, or waits for the topic `KEY` |
+//! | `draw KEY` | mixes the next random number of the call into the value, and answers that |
+//! | `burn FUEL` | uses fuel, of which a call has `command_fuel` for each command |
+//! | `refuse` | refuses |
+//! | `frail` | nothing; with the setting `frail=trap` it traps, and with `frail=gone` it is a bad call |
+//!
+//! Only `get` and `take` check first, and only if nothing but notes come before them. Any other refusal spoils the key that
+//! its step names. With the setting `hooks` it has `on_start` and `on_members`, which emit their arguments under their names.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use coracle_contract::{
+    Effect, Ending, Environment, FailureClass, Fault, MachineSpec, ON_MEMBERS, ON_START, Origin,
+    Reply, Returned, Schema, read_commands,
+};
+use sha2::{Digest as _, Sha256};
+
+use super::NativeKv;
+
+/// One call, as far as it has come.
+struct Call<'a> {
+    environment: &'a Environment,
+    origin: &'a Origin,
+    is_alone: bool,
+    drawn: u64,
+    fuel_left: u64,
+    /// Of the command that runs.
+    effects: Vec<Effect>,
+}
+
+/// The methods of a machine with this spec. It declares only its hooks, for the host looks at no others.
+pub(super) fn schema(spec: &MachineSpec) -> Option<Arc<Schema>> {
+    let is_set = |name: &str| spec.config.iter().any(|(key, _)| key == name);
+    let hooks = [ON_START, ON_MEMBERS].map(|name| format!(r#"{{"name":"{name}","kind":"timer"}}"#));
+    let methods = if is_set("hooks") { &hooks[..] } else { &[] };
+    is_set("methods").then(|| {
+        let text = format!(r#"{{"methods":[{}]}}"#, methods.join(","));
+        Arc::new(Schema::decode(text.as_bytes()).expect("invariant: it is a schema"))
+    })
+}
+
+impl NativeKv {
+    pub(super) fn call_methods(
+        &mut self,
+        environment: &Environment,
+        frame: &[u8],
+        origin: &Origin,
+    ) -> Result<Vec<Returned>, Fault> {
+        self.usable()?;
+        self.poisoned = true;
+        self.calls.fetch_add(1, Ordering::Relaxed);
+        self.went_through(
+            environment,
+            &[format!("{origin:?}").as_bytes(), frame].concat(),
+        );
+        let commands = read_commands(frame).map_err(|error| Fault::Host(error.to_string()))?;
+        let fuel = self
+            .limits
+            .command_fuel
+            .saturating_mul(commands.len() as u64);
+        let mut call = Call {
+            environment,
+            origin,
+            is_alone: commands.len() == 1,
+            drawn: 0,
+            fuel_left: fuel,
+            effects: Vec::new(),
+        };
+        let mut all: Vec<Returned> = Vec::new();
+        for (position, place) in commands.into_iter().enumerate() {
+            let client = origin.client(position);
+            self.caller = client.map(|name| String::from_utf8_lossy(name).into_owned());
+            all.push(self.method(&mut call, &String::from_utf8_lossy(&frame[place]))?);
+            if all[position].needs_undo {
+                break;
+            }
+        }
+        self.fuel += all.len() as u64 + (fuel - call.fuel_left);
+        self.touched += all.len() as u64;
+        self.poisoned = false;
+        Ok(all)
+    }
+
+    fn method(&mut self, call: &mut Call<'_>, command: &str) -> Result<Returned, Fault> {
+        let (mut ending, mut needs_undo) = (Ending::Ok(Bytes::new()), false);
+        for step in command.split(';') {
+            let (name, rest) = step.split_once(' ').unwrap_or((step, ""));
+            ending = self.step(call, command, (name, rest))?;
+            let has_succeeded = matches!(ending, Ending::Ok(_));
+            let checks_first = matches!(name, "get" | "take" | "frail") && !has_succeeded;
+            needs_undo |= name != "note" && !checks_first;
+            if has_succeeded {
+                continue;
+            }
+            if needs_undo {
+                let key = rest.split(' ').next().unwrap_or_default();
+                self.map.insert(key.into(), "spoiled".into());
+            }
+            call.effects.clear();
+            break;
+        }
+        Ok(Returned {
+            needs_undo: needs_undo && !matches!(ending, Ending::Ok(_)),
+            ending,
+            effects: std::mem::take(&mut call.effects),
+        })
+    }
+
+    fn step(
+        &mut self,
+        call: &mut Call<'_>,
+        command: &str,
+        (name, rest): (&str, &str),
+    ) -> Result<Ending, Fault> {
+        let is = |key: &str, value: &str| self.settings.get(key).is_some_and(|it| it == value);
+        let is_hook = self.settings.contains_key("hooks") && call.origin.due.is_some();
+        match name {
+            ON_START | ON_MEMBERS if is_hook => call.emit(name, rest),
+            ON_START | ON_MEMBERS => return Ok(Ending::BadCall(text("no such method"))),
+            "frail" if is("frail", "gone") => return Ok(Ending::BadCall(text("no such method"))),
+            "frail" if is("frail", "trap") => return Err(self.fail(FailureClass::Trap)),
+            "note" | "frail" => {}
+            "emit" | "at" | "after" | "again" | "cancel" => call.effect(command, name, rest),
+            "due" => return Ok(Ending::Ok(call.origin.due.unwrap_or(0).to_string().into())),
+            "take" => return Ok(self.take(rest)),
+            "draw" => return Ok(self.draw(call, rest)),
+            "burn" => {
+                let left = call.fuel_left.checked_sub(number(rest));
+                call.fuel_left = left.ok_or_else(|| self.fail(FailureClass::Fuel))?;
+            }
+            "refuse" => return Ok(Ending::Refused(text("asked for"))),
+            _ => {
+                let step = format!("{name} {rest}");
+                return Ok(
+                    match self.command(call.environment, step.trim_end(), call.is_alone)? {
+                        Reply::Ok(result) => Ending::Ok(result),
+                        Reply::Refused(reason) => Ending::Refused(reason),
+                    },
+                );
+            }
+        }
+        Ok(Ending::Ok(Bytes::new()))
+    }
+
+    fn take(&mut self, key: &str) -> Ending {
+        let there = self.map.get(key).map_or(0, |it| number(it));
+        let Some(left) = there.checked_sub(1) else {
+            return Ending::NotYet(text(key));
+        };
+        self.map.insert(key.into(), left.to_string());
+        Ending::Ok(left.to_string().into())
+    }
+
+    fn draw(&mut self, call: &mut Call<'_>, key: &str) -> Ending {
+        call.drawn += 1;
+        let value = self.map.entry(key.into()).or_default();
+        let digest = Sha256::new()
+            .chain_update(call.environment.seed)
+            .chain_update(format!("{} {} {value}", call.origin.stream, call.drawn))
+            .finalize();
+        *value = u32::from_le_bytes([digest[0], digest[1], digest[2], digest[3]]).to_string();
+        Ending::Ok(text(value))
+    }
+}
+
+impl Call<'_> {
+    fn emit(&mut self, topic: &str, data: &str) {
+        let (topic, data) = (text(topic), text(data));
+        self.effects.push(Effect::Emit { topic, data });
+    }
+
+    fn effect(&mut self, own: &str, name: &str, rest: &str) {
+        let (first, second) = rest.split_once(' ').unwrap_or((rest, ""));
+        let timer = |steps: &str| Bytes::from(steps.replace(',', ";"));
+        let later = self.environment.time.saturating_add(number(first));
+        let (due, command) = match name {
+            "emit" => return self.emit(first, second),
+            "cancel" => {
+                let command = timer(rest);
+                return self.effects.push(Effect::Cancel { command });
+            }
+            "at" => (number(first), timer(second)),
+            "after" => (later, timer(second)),
+            _ => (later, text(own)),
+        };
+        let due = due.max(1);
+        self.effects.push(Effect::Set { due, command });
+    }
+}
+
+fn text(text: &str) -> Bytes {
+    Bytes::copy_from_slice(text.as_bytes())
+}
+
+fn number(text: &str) -> u64 {
+    text.parse().unwrap_or(0)
+}
