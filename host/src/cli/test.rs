@@ -34,6 +34,14 @@ An indented line is what is expected: = an answer, ! a refusal; `...` at its end
 be anything. `fill` lets the state grow, `wait 30` lets 30 seconds pass, `snapshot` shows the state, and `restore` goes on from it.
 JSON is sent and expected as it stands. Elsewhere \\n, \\r, \\t, \\\\ and \\xNN stand for bytes; a blank at the end of a line is \\x20.
 
+A machine with methods is called with `METHOD {arguments}`. Its timers fire while time passes, `?` expects \"not yet\" with its
+topic, and the `~` lines of a step are all of its events; `~` alone says that it has none:
+
+  apply take {\"seconds\":30}
+    ? ready
+  wait 30
+    ~ dead \"wash the sails\"
+
 Then it gives the same commands again as a cluster might: after a restore at every point, in batches, with ten times the state.
 
 Examples:

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::history::Call;
+use crate::history::{Call, apart};
 
 /// Something that a plugin does and should not do.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +24,34 @@ pub struct Values {
     pub first: (&'static str, String),
     /// And the second.
     pub second: (&'static str, String),
+}
+
+impl Flaw {
+    /// One of which nothing is known but these words.
+    pub(crate) fn of(rule: Rule, detail: String) -> Self {
+        Self {
+            rule,
+            call: None,
+            values: None,
+            detail: Some(detail),
+        }
+    }
+}
+
+impl Values {
+    /// Two states, where they begin to differ.
+    pub(crate) fn of_states(one: &[u8], other: &[u8], names: (&'static str, &'static str)) -> Self {
+        let (first, second) = apart(('=', one), ('=', other));
+        Self {
+            first: (names.0, first),
+            second: (names.1, second),
+        }
+    }
+
+    /// The states around a call.
+    pub(crate) fn of_change(before: &[u8], after: &[u8]) -> Self {
+        Self::of_states(before, after, ("state before", "state after"))
+    }
 }
 
 macro_rules! rules {
@@ -94,6 +122,21 @@ rules! {
     RefusedWrites "refused-writes"
         "A refused command changed the state."
         "Check everything first, then change.",
+    ChecksFirst "checks-first"
+        "A method that declares `checks_first` changed the state, and then refused or waited."
+        "Nodes do not undo such a method. Check everything before the first change, or take `checks_first` away.",
+    Events "events"
+        "The events of a step are not those in the script."
+        "Change the plugin, or the script. If a step has `~` lines, they are all of its events, in their order.",
+    Timer "timer"
+        "A timer ended in a trap."
+        "A node undoes it, and does not fire it again before an upgrade. Mend its method.",
+    TimerGone "timer-gone"
+        "A timer calls a method that is not there, or with arguments that do not fit."
+        "Timers outlast upgrades. Keep a method and its parameters for as long as a timer may name it.",
+    Endless "endless-timers"
+        "Too many timers fire in one step."
+        "Let less time pass in one `wait`, or have the timers come less often.",
     Chance "chance"
         "Two instances that were given the same calls differ."
         "This should be impossible, whatever a plugin does. Please report it, with the plugin.",

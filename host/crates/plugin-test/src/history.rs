@@ -1,21 +1,42 @@
 //! What was asked of a machine, and what came of it.
 
-use bytes::Bytes;
-use coracle_contract::{Environment, Fault, Reply};
+use coracle_contract::{Environment, Fault};
 
+use crate::answer::Answer;
 use crate::escape::escape;
 use crate::script::Fill;
 use crate::subject::{Lab, Subject, environment};
 
-/// A command or a query of a script.
+/// A step of a script that calls the machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Call {
     /// Its line in the script; none if the test made it up.
     pub line: Option<usize>,
-    /// Whether it is a query.
-    pub query: bool,
+    /// What it does.
+    pub kind: Kind,
     /// Its text.
     pub text: Vec<u8>,
+}
+
+/// What a step does with the machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// Gives it a command.
+    Command,
+    /// Asks it.
+    Query,
+    /// Lets time pass, so that timers fire.
+    Wait,
+    /// Calls `on_start` and `on_members`.
+    Start,
+}
+
+impl Call {
+    /// One that the test has made up.
+    pub(crate) fn made(kind: Kind, text: impl Into<Vec<u8>>) -> Self {
+        let (line, text) = (None, text.into());
+        Self { line, kind, text }
+    }
 }
 
 /// A call with the moment at which it was made.
@@ -33,17 +54,25 @@ impl Event {
         environment(self.index, self.seconds, variant)
     }
 
-    pub(crate) fn run(&self, subject: &mut Subject, variant: u8) -> Result<Reply, Fault> {
+    /// Whether it is a single command.
+    pub(crate) fn is_command(&self) -> bool {
+        self.call.kind == Kind::Command && self.fill.is_none()
+    }
+
+    pub(crate) fn run(&self, subject: &mut Subject, variant: u8) -> Result<Answer, Fault> {
+        let at = self.at(variant);
         if let Some(fill) = &self.fill {
-            let mut last = Reply::Ok(Bytes::new());
+            let mut all = Answer::empty();
             for number in 1..=fill.count {
-                last = subject.apply(&self.at(variant), &fill.command(number))?;
+                all.then(subject.apply(&at, &fill.command(number))?);
             }
-            return Ok(last);
+            return Ok(all);
         }
-        match self.call.query {
-            true => subject.query(&self.at(variant), &self.call.text),
-            false => subject.apply(&self.at(variant), &self.call.text),
+        match self.call.kind {
+            Kind::Command => subject.apply(&at, &self.call.text),
+            Kind::Query => subject.query(&at, &self.call.text),
+            Kind::Wait => subject.wait(&at),
+            Kind::Start => subject.start(&at),
         }
     }
 }
@@ -52,14 +81,14 @@ impl Event {
 #[derive(Debug, Default)]
 pub(crate) struct History {
     pub(crate) events: Vec<Event>,
-    pub(crate) answers: Vec<Reply>,
+    pub(crate) answers: Vec<Answer>,
 }
 
 /// The first call whose answers differ, by its place.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub(crate) struct Difference {
     pub(crate) place: usize,
-    pub(crate) found: Reply,
+    pub(crate) found: Answer,
 }
 
 impl History {
@@ -83,22 +112,39 @@ impl History {
 
     /// The same calls, each of them made twice in a row. None if one fails then.
     pub(crate) fn twice(&self, lab: &Lab) -> Result<Option<Self>, Fault> {
+        let events = self.events.iter().flat_map(|event| [event, event]);
+        // No restore comes in the middle of an entry, so each needs one of its own.
+        let events = events.zip(1..).map(|(event, index)| Event {
+            index,
+            ..event.clone()
+        });
+        Self::of(lab, events)
+    }
+
+    /// The same calls, and after so many of them those that follow an upgrade. None if one fails then.
+    pub(crate) fn started_at(&self, lab: &Lab, count: usize) -> Result<Option<Self>, Fault> {
+        let (before, after) = self.events.split_at(count);
+        let start = Event {
+            call: Call::made(Kind::Start, "the upgrade"),
+            fill: None,
+            // An entry of its own, which leaves the others their random numbers.
+            index: self.events.len() as u64 + 1,
+            seconds: before.last().map_or(0, |last| last.seconds),
+        };
+        Self::of(lab, before.iter().chain([&start]).chain(after).cloned())
+    }
+
+    fn of(lab: &Lab, events: impl Iterator<Item = Event>) -> Result<Option<Self>, Fault> {
         let mut subject = lab.begin()?;
-        let mut twice = Self::default();
-        for event in self.events.iter().flat_map(|event| [event, event]) {
-            // No restore comes in the middle of an entry, so each needs one of its own.
-            let index = twice.events.len() as u64 + 1;
-            let event = Event {
-                index,
-                ..event.clone()
-            };
+        let mut history = Self::default();
+        for event in events {
             let Ok(answer) = event.run(&mut subject, 0) else {
                 return Ok(None);
             };
-            twice.events.push(event);
-            twice.answers.push(answer);
+            history.events.push(event);
+            history.answers.push(answer);
         }
-        Ok(Some(twice))
+        Ok(Some(history))
     }
 
     /// Makes the calls in this range, and compares.
@@ -127,8 +173,13 @@ impl History {
 
 impl std::fmt::Display for Call {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let kind = if self.query { "query" } else { "command" };
-        write!(f, "{kind} `{}`", brief(&self.text))?;
+        let text = brief(&self.text);
+        match (self.kind, self.line) {
+            (Kind::Command, _) => write!(f, "command `{text}`"),
+            (Kind::Query, _) => write!(f, "query `{text}`"),
+            (Kind::Wait | Kind::Start, Some(_)) => write!(f, "`{text}`"),
+            (Kind::Wait | Kind::Start, None) => write!(f, "{text}"),
+        }?;
         match self.line {
             Some(line) => write!(f, " (line {line})"),
             None => Ok(()),
@@ -148,30 +199,16 @@ pub(crate) fn brief(bytes: &[u8]) -> String {
     }
 }
 
-/// Two answers, from a little before the place where they begin to differ.
-pub(crate) fn both(one: &Reply, other: &Reply) -> (String, String) {
-    let (first, second) = (bytes(one), bytes(other));
-    let same = first.iter().zip(second).take_while(|(a, b)| a == b).count();
+/// Two texts with their signs, from a little before the place where they begin to differ.
+pub(crate) fn apart(one: (char, &[u8]), other: (char, &[u8])) -> (String, String) {
+    let same = one.1.iter().zip(other.1).take_while(|(a, b)| a == b);
+    let same = same.count();
     let from = if same > SHOWN / 2 {
         same - SHOWN / 4
     } else {
         0
     };
-    (shown(one, from), shown(other, from))
-}
-
-pub(crate) fn bytes(reply: &Reply) -> &[u8] {
-    match reply {
-        Reply::Ok(bytes) | Reply::Refused(bytes) => bytes,
-    }
-}
-
-fn shown(reply: &Reply, from: usize) -> String {
-    let mark = if matches!(reply, Reply::Ok(_)) {
-        '='
-    } else {
-        '!'
-    };
     let before = if from > 0 { "..." } else { "" };
-    format!("{mark} {before}{}", brief(&bytes(reply)[from..]))
+    let shown = |(mark, text): (char, &[u8])| format!("{mark} {before}{}", brief(&text[from..]));
+    (shown(one), shown(other))
 }

@@ -4,16 +4,19 @@
 //! may give them: after a restore, in groups, with queries in between, with ten times the state. Wherever the outcome differs, that
 //! is a [`Flaw`].
 
+mod answer;
 mod checks;
 mod escape;
 mod fields;
 mod flaw;
+mod guest;
 mod history;
 mod script;
 mod subject;
+mod timers;
 
 pub use checks::{Check, Finding, examine};
 pub use flaw::{Flaw, Rule, Values};
-pub use history::Call;
+pub use history::{Call, Kind};
 pub use script::{Mistake, Script, ScriptError};
 pub use subject::Lab;

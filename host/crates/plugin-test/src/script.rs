@@ -25,6 +25,8 @@ pub(crate) struct Step {
     pub(crate) line: usize,
     pub(crate) action: Action,
     pub(crate) expected: Option<Expected>,
+    /// All of its events, if the script names them.
+    pub(crate) events: Option<Vec<Expected>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,7 +37,7 @@ pub(crate) enum Action {
     Snapshot,
     /// Goes on in a new instance from the last snapshot.
     Restore,
-    /// Lets so many seconds pass.
+    /// Lets so many seconds pass, in which timers fire.
     Wait(u64),
     /// Many commands of one kind, so that the state grows.
     Fill(Fill),
@@ -64,7 +66,8 @@ impl Fill {
 /// What should come of a command or query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Expected {
-    pub(crate) refused: bool,
+    /// `=` an answer, `!` a refusal, `?` not yet, `~` an event.
+    pub(crate) mark: char,
     pub(crate) text: Vec<u8>,
     /// Only the beginning of the text is known.
     pub(crate) open: bool,
@@ -73,12 +76,12 @@ pub(crate) struct Expected {
 }
 
 impl Expected {
-    pub(crate) fn fits(&self, refused: bool, text: &[u8]) -> bool {
+    pub(crate) fn fits(&self, mark: char, text: &[u8]) -> bool {
         let same = |wanted: &Vec<u8>| match self.open {
             true => text.starts_with(wanted),
             false => text == wanted,
         };
-        refused == self.refused && (same(&self.text) || self.former.as_ref().is_some_and(same))
+        mark == self.mark && (same(&self.text) || self.former.as_ref().is_some_and(same))
     }
 }
 
@@ -100,12 +103,17 @@ pub enum Mistake {
         "\"{0}\" is no step: there are apply, query, snapshot, restore, wait SECONDS and fill NUMBER COMMAND"
     )]
     Unknown(String),
-    /// An indented line that is neither `= ANSWER` nor `! REFUSAL`.
-    #[error("an expected answer begins with \"= \", an expected refusal with \"! \"")]
+    /// An indented line that is none of `= ANSWER`, `! REFUSAL`, `? TOPIC` and `~ TOPIC DATA`.
+    #[error(
+        "an expected answer begins with \"= \", an expected refusal with \"! \", the topic of a \"not yet\" with \"? \", an event with \"~ \""
+    )]
     Expected,
     /// An answer without anything that it answers.
     #[error("this is an answer to nothing: it must follow an apply, a query or a snapshot")]
     Orphan,
+    /// An event behind a step that has none.
+    #[error("this is an event of nothing: it must follow an apply, a wait or a restore")]
+    OrphanEvent,
     /// A number that is missing, or too large.
     #[error("want a number of at most {0} here")]
     Number(u64),
@@ -138,6 +146,14 @@ impl Script {
             }
             if text.starts_with([' ', '\t']) {
                 let expected = expected(text.trim_start()).ok_or(failed(Mistake::Expected))?;
+                if expected.mark == '~' {
+                    let step = steps.last_mut().filter(|step| step.has_events());
+                    let step = step.ok_or(failed(Mistake::OrphanEvent))?;
+                    // The sign alone says that there is none.
+                    let event = Some(expected).filter(|it| it.open || !it.text.is_empty());
+                    step.events.get_or_insert_default().extend(event);
+                    continue;
+                }
                 let step = steps.last_mut().filter(|step| step.is_answered());
                 step.ok_or(failed(Mistake::Orphan))?.expected = Some(expected);
             } else {
@@ -147,6 +163,7 @@ impl Script {
                     line,
                     action,
                     expected: None,
+                    events: None,
                 });
             }
         }
@@ -173,6 +190,13 @@ impl Action {
 }
 
 impl Step {
+    fn has_events(&self) -> bool {
+        matches!(
+            self.action,
+            Action::Apply(_) | Action::Wait(_) | Action::Restore
+        )
+    }
+
     /// Whether it has an answer, and none is expected yet.
     fn is_answered(&self) -> bool {
         let answered = matches!(
@@ -207,12 +231,8 @@ fn action(text: &str) -> Result<Action, Mistake> {
 }
 
 fn expected(text: &str) -> Option<Expected> {
-    let (refused, text) = match text.split_at_checked(1)? {
-        ("=", text) => (false, text),
-        ("!", text) => (true, text),
-        _ => return None,
-    };
-    let text = match text {
+    let mark = text.chars().next().filter(|mark| "=!?~".contains(*mark))?;
+    let text = match &text[1..] {
         "" => "",
         text => text.strip_prefix(' ')?,
     };
@@ -220,17 +240,22 @@ fn expected(text: &str) -> Option<Expected> {
         Some(beginning) => (beginning, Known::Beginning),
         None => (text, Known::All),
     };
+    let bytes = match text.split_once(' ').filter(|_| mark == '~') {
+        // The data may be JSON as a whole.
+        Some((topic, data)) => [unescape(topic.as_bytes()), read(data, known)].join(&b' '),
+        None => read(text, known),
+    };
     Some(Expected {
-        refused,
-        text: read(text, known),
+        mark,
+        text: bytes,
         open: known == Known::Beginning,
-        former: Some(unescape(text.as_bytes())),
+        former: matches!(mark, '=' | '!').then(|| unescape(text.as_bytes())),
     })
 }
 
 impl fmt::Display for Expected {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mark = if self.refused { '!' } else { '=' };
+        let mark = self.mark;
         let rest = if self.open { "..." } else { "" };
         write!(f, "{mark} {}{rest}", crate::escape::escape(&self.text))
     }
@@ -247,9 +272,9 @@ mod tests {
         assert_eq!(script.steps.len(), 5);
         assert_eq!(script.steps[0].action, Action::Apply(b"put a\n 1".to_vec()));
         let expected = script.steps[0].expected.as_ref().expect("an answer");
-        assert!(expected.fits(false, b"ok") && !expected.fits(false, b"okay"));
+        assert!(expected.fits('=', b"ok") && !expected.fits('=', b"okay"));
         let refusal = script.steps[1].expected.as_ref().expect("a refusal");
-        assert!(refusal.fits(true, b"no such key") && !refusal.fits(false, b"no such key"));
+        assert!(refusal.fits('!', b"no such key") && !refusal.fits('=', b"no such key"));
         assert_eq!(script.steps[1].action, Action::Query(Vec::new()));
         let Action::Fill(fill) = &script.steps[4].action else {
             panic!("{:?}", script.steps[4]);
@@ -258,12 +283,34 @@ mod tests {
     }
 
     #[test]
+    fn a_step_may_expect_a_wait_and_events() {
+        let lines = [
+            "apply take",
+            "  ? ready",
+            "  ~",
+            "wait 5",
+            r#"  ~ ready "a\nb""#,
+            "  ~ dead ...",
+            "restore",
+        ];
+        let steps = Script::parse(&lines.join("\n")).expect("a script").steps;
+        let wait = steps[0].expected.as_ref().expect("a topic");
+        assert!(wait.fits('?', b"ready") && !wait.fits('!', b"ready"));
+        assert_eq!((&steps[0].events, &steps[2].events), (&Some(vec![]), &None));
+        let [ready, dead] = steps[1].events.as_deref().expect("events") else {
+            panic!("{:?}", steps[1]);
+        };
+        assert!(ready.fits('~', br#"ready "a\nb""#) && !ready.fits('~', b"ready \"a\nb\""));
+        assert!(dead.fits('~', b"dead 7") && !dead.fits('~', b"deadly 7"));
+    }
+
+    #[test]
     fn json_is_sent_and_expected_as_it_stands() {
         let lines = [r#"apply "a\nb""#, r#"  = "a\\nb""#, r#"fill 2 [%n,"\t"]"#];
         let steps = Script::parse(&lines.join("\n")).expect("a script").steps;
         assert_eq!(steps[0].action, Action::Apply(br#""a\nb""#.to_vec()));
         let expected = steps[0].expected.as_ref().expect("an answer");
-        assert!(expected.fits(false, br#""a\\nb""#) && !expected.fits(false, br#""a\nb""#));
+        assert!(expected.fits('=', br#""a\\nb""#) && !expected.fits('=', br#""a\nb""#));
         assert!(matches!(&steps[1].action, Action::Fill(it) if it.command(1) == br#"[1,"\t"]"#));
     }
 
@@ -272,7 +319,7 @@ mod tests {
         let lines = [r"apply put a \\", "snapshot", r#"  = {"a":"\\\\"}"#];
         let steps = Script::parse(&lines.join("\n")).expect("a script").steps;
         let expected = steps[1].expected.as_ref().expect("an answer");
-        assert!(expected.fits(false, br#"{"a":"\\"}"#));
+        assert!(expected.fits('=', br#"{"a":"\\"}"#));
     }
 
     #[test]
@@ -286,6 +333,8 @@ mod tests {
             ),
             ("", "line 1: the script ends without a step"),
             ("# to do\n\n", "line 2: the script ends without a step"),
+            ("query a\n  ~ a 1", "line 2: this is an event of nothing"),
+            ("wait 1\n  ? a", "line 2: this is an answer to nothing"),
             ("wait long", "line 1: want a number"),
             ("fill 9999999 x", "line 1: want a number of at most 1000000"),
         ] {

@@ -1,12 +1,37 @@
-//! A state machine that runs alone: the same calls as in a cluster, with a clock and a log index of its own.
+//! A state machine that runs alone: the same calls as in a cluster, with a clock, a log index and timers of its own.
+
+use std::iter::repeat_n;
+use std::sync::Arc;
 
 use coracle_contract::{
-    Environment, Fault, Machine as _, MachineSpec, Reply, Sink, Source, write_commands,
+    Ending, Environment, Explanation, FailureClass, Fault, HitLimit, Limits, MachineSpec,
+    ON_MEMBERS, ON_START, Origin, Returned, Schema, write_commands,
 };
-use coracle_runtime::{Instance, Plugin};
+use coracle_runtime::Plugin;
+
+use crate::answer::{Answer, Change};
+use crate::flaw::{Flaw, Rule, Values};
+use crate::guest::{CALLER, Guest};
+use crate::history::brief;
+use crate::timers::{Timer, Timers};
 
 /// When the first command is given: seconds since 1970.
 pub(crate) const BEGIN: u64 = 1_700_000_000;
+
+/// In the nanoseconds of an entry's time.
+pub(crate) const SECOND: u64 = 1_000_000_000;
+
+/// Most timers that fire in one step.
+const MAX_FIRED: usize = 100_000;
+
+/// Most timers that fire behind the end of a script, and for how long.
+const OUTLOOK: (usize, u64) = (2_000, 366 * 86_400 * SECOND);
+
+/// Most refusals of timers for which one instance compares its states.
+const MAX_AUDITS: u32 = 16;
+
+/// What a machine is told of its members.
+const MEMBERS: &str = r#"{"index":0,"learners":[],"voters":[1,2,3],"witnesses":[]}"#;
 
 /// A plugin with its limits and settings, ready to be started.
 #[derive(Debug, Clone)]
@@ -15,9 +40,19 @@ pub struct Lab {
     pub(crate) spec: MachineSpec,
 }
 
-/// One running instance.
+/// One running instance, with what a node keeps for it.
 #[derive(Debug)]
-pub(crate) struct Subject(Instance);
+pub(crate) struct Subject {
+    guest: Guest,
+    schema: Option<Arc<Schema>>,
+    limits: Limits,
+    timers: Timers,
+    /// The time of the last call of a method.
+    now: u64,
+    /// The last entry, and how many commands and timers it has had: each has random numbers of its own.
+    last: (u64, u32),
+    audits: u32,
+}
 
 /// What an entry of the log says of the world. `variant` makes other random numbers of it.
 pub(crate) fn environment(index: u64, seconds: u64, variant: u8) -> Environment {
@@ -25,7 +60,7 @@ pub(crate) fn environment(index: u64, seconds: u64, variant: u8) -> Environment 
     seed[..8].copy_from_slice(&index.to_le_bytes());
     Environment {
         index,
-        time: (BEGIN + seconds) * 1_000_000_000,
+        time: BEGIN.saturating_add(seconds).saturating_mul(SECOND),
         seed,
     }
 }
@@ -36,80 +71,295 @@ impl Lab {
         Self { plugin, spec }
     }
 
-    pub(crate) fn begin(&self) -> Result<Subject, Fault> {
-        let first = environment(0, 0, 0);
-        self.plugin
-            .start(&self.spec, &first, None, false)
-            .map(Subject)
+    pub(crate) fn schema(&self) -> Option<&Schema> {
+        self.plugin.schema().map(|schema| &**schema)
     }
 
-    pub(crate) fn restore(&self, state: &[u8], at: &Environment) -> Result<Subject, Fault> {
-        let mut source = Bytes(state);
-        self.plugin
-            .start(&self.spec, at, Some(&mut source), false)
-            .map(Subject)
+    /// Whether the host calls a method of it when it begins.
+    pub(crate) fn has_hooks(&self) -> bool {
+        self.schema().is_some_and(|it| !hooks(it).is_empty())
+    }
+
+    /// As after the creation of an fsm: the methods that the host calls then are due.
+    pub(crate) fn begin(&self) -> Result<Subject, Fault> {
+        let first = environment(0, 0, 0);
+        let mut subject = self.subject(&first, None, Timers::default())?;
+        subject.set_hooks(&first);
+        Ok(subject)
+    }
+
+    /// As a replica that goes on from a snapshot, which has the timers beside the state.
+    pub(crate) fn restore(
+        &self,
+        state: &[u8],
+        timers: &Timers,
+        at: &Environment,
+    ) -> Result<Subject, Fault> {
+        self.subject(at, Some(state), timers.clone())
+    }
+
+    fn subject(
+        &self,
+        at: &Environment,
+        state: Option<&[u8]>,
+        timers: Timers,
+    ) -> Result<Subject, Fault> {
+        Ok(Subject {
+            guest: Guest::start(&self.plugin, &self.spec, at, state)?,
+            schema: self.plugin.schema().cloned(),
+            limits: self.spec.limits,
+            timers,
+            now: at.time,
+            last: (at.index, 0),
+            audits: 0,
+        })
     }
 }
 
+/// The calls that the host makes when a plugin begins.
+fn hooks(schema: &Schema) -> Vec<String> {
+    let all = [
+        (ON_START, ON_START.to_owned()),
+        (ON_MEMBERS, format!("{ON_MEMBERS} {MEMBERS}")),
+    ];
+    let known = |(name, call): (&str, String)| schema.method(name.as_bytes()).map(|_| call);
+    all.into_iter().filter_map(known).collect()
+}
+
 impl Subject {
-    pub(crate) fn apply(&mut self, at: &Environment, command: &[u8]) -> Result<Reply, Fault> {
-        let mut replies = self.apply_group(at, &[command])?;
-        replies
-            .pop()
-            .ok_or_else(|| Fault::Host("a command has no reply".into()))
+    /// A command, and the timers that it has set for at once.
+    pub(crate) fn apply(&mut self, at: &Environment, command: &[u8]) -> Result<Answer, Fault> {
+        let mut answer = only(self.apply_group(at, &[command])?)?;
+        if answer.is_ok() {
+            self.fire_all(at, &mut answer)?;
+        }
+        Ok(answer)
     }
 
-    /// Several commands in one call, as a busy cluster gives them.
+    /// Several commands in one call, as a busy cluster gives them. No timer fires.
     pub(crate) fn apply_group(
         &mut self,
         at: &Environment,
         commands: &[&[u8]],
-    ) -> Result<Vec<Reply>, Fault> {
-        let mut frame = Vec::new();
-        write_commands(&mut frame, commands.iter().copied());
-        self.0.set_caller(Some(b"test"));
-        self.0.apply(at, &frame)
+    ) -> Result<Vec<Answer>, Fault> {
+        if self.schema.is_none() {
+            let replies = self.guest.apply(at, &frame(commands))?;
+            return Ok(replies.into_iter().map(Answer::from).collect());
+        }
+        let first = self.enter(at, commands.len());
+        let mut answers = Vec::with_capacity(commands.len());
+        // Those that were undone, each behind the commands that have to be called again for it. The last is next.
+        let mut undone: Vec<(usize, Ending)> = Vec::new();
+        while answers.len() < commands.len() {
+            let done = answers.len();
+            if let Some((_, ending)) = undone.pop_if(|(place, _)| *place == done) {
+                let mut answer = Answer::from(ending);
+                answer.undone = true;
+                answers.push(answer);
+                continue;
+            }
+            let end = undone.last().map_or(commands.len(), |(place, _)| *place);
+            let clients = repeat_n(Some(CALLER), end - done);
+            let origin = Origin::of_clients(first.wrapping_add(done as u32), clients);
+            let mut returned = self.guest.call(at, frame(&commands[done..end]), origin)?;
+            if let Some(last) = returned.pop_if(|last| last.needs_undo) {
+                self.guest.undo()?;
+                undone.push((done + returned.len(), last.ending));
+                continue;
+            }
+            for returned in returned {
+                answers.push(self.keep(returned, None)?);
+            }
+        }
+        Ok(answers)
+    }
+
+    /// Notes that an entry has so many more calls, and answers how many it had.
+    fn enter(&mut self, at: &Environment, calls: usize) -> u32 {
+        let (index, before) = self.last;
+        let before = if index == at.index { before } else { 0 };
+        self.last = (at.index, before.wrapping_add(calls as u32));
+        self.now = self.now.max(at.time);
+        before
+    }
+
+    /// Takes the effects of a call that is not undone.
+    fn keep(&mut self, returned: Returned, by: Option<&Timer>) -> Result<Answer, Fault> {
+        for effect in &returned.effects {
+            self.timers.take(effect, self.now, by);
+        }
+        if self.timers.bytes() > self.limits.timer_bytes {
+            let limit = HitLimit::new(&self.limits, "timer_bytes", Some(self.timers.bytes()));
+            return Err(Fault::Failed {
+                class: FailureClass::Memory,
+                detail: Explanation {
+                    limit: Some(limit),
+                    .."the fsm has no room for another timer".into()
+                },
+            });
+        }
+        let mut answer = Answer::from(returned.ending);
+        answer.still = match answer.ending {
+            Ending::Ok(_) => None,
+            Ending::Refused(_) | Ending::NotYet(_) => Some(Rule::ChecksFirst),
+            Ending::BadCall(_) => Some(Rule::RefusedWrites),
+        };
+        answer.add(returned.effects.into_iter().map(Change::Effect));
+        Ok(answer)
+    }
+
+    fn set_hooks(&mut self, at: &Environment) {
+        for call in self.schema.as_deref().map(hooks).unwrap_or_default() {
+            self.timers.set(call.as_bytes(), at.time);
+        }
+    }
+
+    /// Makes the calls that follow a creation, an upgrade and the restore of a user.
+    pub(crate) fn start(&mut self, at: &Environment) -> Result<Answer, Fault> {
+        self.set_hooks(at);
+        self.wait(at)
+    }
+
+    /// Lets time pass until that of this entry. Each timer fires at its own time.
+    pub(crate) fn wait(&mut self, at: &Environment) -> Result<Answer, Fault> {
+        let mut answer = Answer::empty();
+        self.fire_all(at, &mut answer)?;
+        Ok(answer)
+    }
+
+    /// What is wrong with the timers that are still set, if anything is. It is of no use afterwards.
+    pub(crate) fn outlook(&mut self) -> Result<Option<Flaw>, Fault> {
+        let unfit = self.schema.as_ref();
+        if let Some((command, why)) = unfit.and_then(|it| self.timers.first_unfit(it)) {
+            return Ok(Some(mishap(Rule::TimerGone, command, &why)));
+        }
+        let (most, span) = OUTLOOK;
+        let at = Environment {
+            time: self.now.saturating_add(span),
+            ..environment(self.last.0 + 1, 0, 0)
+        };
+        let mut answer = Answer::empty();
+        match self.fire(&at, most, &mut answer) {
+            Ok(()) => Ok(answer.mishap.map(|flaw| *flaw)),
+            Err(fault @ Fault::Failed { .. }) => Ok(Some(Flaw::of(Rule::Limit, fault.to_string()))),
+            Err(fault) => Err(fault),
+        }
+    }
+
+    fn fire_all(&mut self, at: &Environment, answer: &mut Answer) -> Result<(), Fault> {
+        self.fire(at, MAX_FIRED, answer)?;
+        if self.timers.next().is_some_and(|next| next <= at.time) {
+            let detail = format!("{MAX_FIRED} have fired, and more are due.");
+            answer.mishap = Some(Box::new(Flaw::of(Rule::Endless, detail)));
+        }
+        Ok(())
+    }
+
+    /// Fires so many timers at most, of those that are due by the time of this entry.
+    pub(crate) fn fire(
+        &mut self,
+        until: &Environment,
+        most: usize,
+        answer: &mut Answer,
+    ) -> Result<(), Fault> {
+        for _ in 0..most {
+            let Some((ready, timer)) = self.timers.pop(until.time) else {
+                break;
+            };
+            let time = ready.max(self.now);
+            let (fired, flaw) = self.call_timer(&Environment { time, ..*until }, &timer)?;
+            let is_ok = fired.as_ref().is_some_and(Answer::is_ok);
+            let command = timer.command;
+            answer.add([Change::Fired { command, is_ok }]);
+            answer.add(fired.iter().flat_map(Answer::changes).cloned());
+            answer.mishap = answer.mishap.take().or(flaw.map(Box::new));
+        }
+        Ok(())
+    }
+
+    /// What came of a timer unless it was undone, and what is wrong with it. As on a node, it stops nothing else.
+    fn call_timer(
+        &mut self,
+        at: &Environment,
+        timer: &Timer,
+    ) -> Result<(Option<Answer>, Option<Flaw>), Fault> {
+        let origin = Origin::of_timer(self.enter(at, 1), timer.due);
+        let command = &timer.command;
+        let returned = match self.guest.call(at, frame(&[command]), origin) {
+            Ok(returned) => only(returned)?,
+            Err(fault @ Fault::Failed { .. }) => {
+                self.guest.undo()?;
+                return Ok((None, Some(mishap(Rule::Timer, command, &fault.to_string()))));
+            }
+            Err(fault) => return Err(fault),
+        };
+        let mut flaw = match &returned.ending {
+            Ending::BadCall(why) => Some(mishap(Rule::TimerGone, command, &brief(why))),
+            _ => None,
+        };
+        match returned.ending {
+            _ if returned.needs_undo => self.guest.undo()?,
+            Ending::Refused(_) | Ending::NotYet(_) => flaw = self.audit(at, command)?,
+            _ => return Ok((Some(self.keep(returned, Some(timer))?), flaw)),
+        }
+        Ok((None, flaw))
+    }
+
+    /// The flaw of a timer that has just refused with nothing to undo, if it has changed the state.
+    fn audit(&mut self, at: &Environment, command: &[u8]) -> Result<Option<Flaw>, Fault> {
+        if self.audits == MAX_AUDITS {
+            return Ok(None);
+        }
+        self.audits += 1;
+        let after = self.guest.snapshot(at)?;
+        self.guest.undo()?;
+        let before = self.guest.snapshot(at)?;
+        Ok((before != after).then(|| Flaw {
+            values: Some(Values::of_change(&before, &after)),
+            ..mishap(Rule::ChecksFirst, command, "it did not succeed")
+        }))
     }
 
     /// Whether it must get its commands one by one.
-    pub(crate) fn asks_caller(&self) -> bool {
-        self.0.asks_caller()
+    pub(crate) fn is_called_singly(&self) -> bool {
+        self.schema.is_none() && self.guest.asks_caller()
     }
 
-    pub(crate) fn query(&mut self, at: &Environment, query: &[u8]) -> Result<Reply, Fault> {
-        self.0.query(at, query)
+    pub(crate) fn query(&mut self, at: &Environment, query: &[u8]) -> Result<Answer, Fault> {
+        let mut answer = Answer::from(self.guest.query(at, query)?);
+        answer.still = Some(Rule::QueryWrites);
+        Ok(answer)
     }
 
     pub(crate) fn snapshot(&mut self, at: &Environment) -> Result<Vec<u8>, Fault> {
-        let mut state = Memory(Vec::new());
-        self.0.snapshot(at, &mut state)?;
-        Ok(state.0)
+        self.guest.snapshot(at)
+    }
+
+    pub(crate) fn timers(&self) -> &Timers {
+        &self.timers
     }
 
     pub(crate) fn fuel_used(&self) -> u64 {
-        self.0.fuel_used()
+        self.guest.fuel_used()
     }
 
     pub(crate) fn memory_bytes(&self) -> u64 {
-        self.0.memory_bytes()
+        self.guest.memory_bytes()
     }
 }
 
-struct Memory(Vec<u8>);
-
-impl Sink for Memory {
-    fn write(&mut self, chunk: &[u8]) -> Result<(), String> {
-        self.0.extend_from_slice(chunk);
-        Ok(())
-    }
+/// The flaw of a timer.
+pub(crate) fn mishap(rule: Rule, command: &[u8], why: &str) -> Flaw {
+    Flaw::of(rule, format!("The timer `{}`: {why}", brief(command)))
 }
 
-struct Bytes<'a>(&'a [u8]);
+fn frame(commands: &[&[u8]]) -> Vec<u8> {
+    let mut frame = Vec::new();
+    write_commands(&mut frame, commands.iter().copied());
+    frame
+}
 
-impl Source for Bytes<'_> {
-    fn read(&mut self, max: usize) -> Result<Vec<u8>, String> {
-        let (read, rest) = self.0.split_at(max.min(self.0.len()));
-        self.0 = rest;
-        Ok(read.to_vec())
-    }
+fn only<T>(mut answers: Vec<T>) -> Result<T, Fault> {
+    let answer = answers.pop();
+    answer.ok_or_else(|| Fault::Host("a command has no reply".into()))
 }

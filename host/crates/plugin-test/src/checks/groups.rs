@@ -1,24 +1,25 @@
 //! Gives the commands in groups, as a busy cluster does, and one by one in the same entries of the log.
 
-use coracle_contract::{Environment, Fault, Reply};
+use coracle_contract::{Environment, Fault};
 
 use super::Finding;
 use super::play::of_guest;
+use crate::answer::Answer;
 use crate::flaw::{Flaw, Rule, Values};
-use crate::history::{Event, History, both};
+use crate::history::{Event, History};
 use crate::subject::Lab;
 
 /// How many commands come together.
 const SIZES: [usize; 4] = [2, 3, 7, 256];
 
 pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
-    if lab.begin()?.asks_caller() {
+    if lab.begin()?.is_called_singly() {
         return Ok(Finding::Skipped(
             "a plugin that asks who calls gets its commands one by one",
         ));
     }
     let commands = history.events.iter();
-    let commands = commands.filter(|event| !event.call.query && event.fill.is_none());
+    let commands = commands.filter(|event| event.is_command());
     let commands: Vec<&Event> = commands.collect();
     for size in SIZES {
         let groups = groups(&commands, size);
@@ -43,7 +44,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
             if alone[place] == together[place] || alone[place] != chance[place] {
                 continue;
             }
-            let (first, second) = both(&alone[place], &together[place]);
+            let (first, second) = alone[place].beside(&together[place]);
             return Ok(Finding::Flawed(vec![Flaw {
                 rule: Rule::Group,
                 call: Some(event.call.clone()),
@@ -77,16 +78,18 @@ fn run(
     groups: &[(Environment, Vec<&[u8]>)],
     alone: bool,
     variant: u8,
-) -> Result<Vec<Reply>, Fault> {
+) -> Result<Vec<Answer>, Fault> {
     let mut subject = lab.begin()?;
     let mut replies = Vec::new();
     for (at, commands) in groups {
         let mut at = *at;
         at.seed[31] ^= variant;
+        // Timers fire between the entries.
+        subject.wait(&at)?;
         match alone {
             true => {
                 for command in commands {
-                    replies.push(subject.apply(&at, command)?);
+                    replies.extend(subject.apply_group(&at, &[command])?);
                 }
             }
             false => replies.extend(subject.apply_group(&at, commands)?),

@@ -1,12 +1,13 @@
 //! Gives odd input, which must be refused or accepted, but not end in a trap.
 
-use coracle_contract::{Fault, Reply};
+use coracle_contract::{Fault, MethodKind, Schema, method_of};
+use serde_json::{Map, Value};
 
-use super::play::{of_guest, rule_of};
+use super::play::{of_guest, of_timer, rule_of};
 use super::steps::wrote;
 use super::{Finding, MAX_FLAWS};
 use crate::flaw::{Flaw, Rule};
-use crate::history::{Call, Event, History};
+use crate::history::{Call, Event, History, Kind};
 use crate::subject::Lab;
 
 /// Most inputs that are made of those of the script.
@@ -42,6 +43,12 @@ const ODD: &[&[u8]] = &[
 /// What a number in an input is replaced by.
 const NUMBERS: [&str; 4] = ["0", "-1", "9223372036854775807", "x"];
 
+/// What each argument of a method is replaced by.
+const ARGUMENTS: [&str; 7] = ["null", "\"\"", "-1", "0.5", "1e300", "[]", "{}"];
+
+/// What each method is given in the place of its arguments.
+const NO_ARGUMENTS: [&str; 5] = ["", " {}", " null", " {", r#" {"__proto__":1}"#];
+
 /// Depth of the brackets in an input that is nothing else.
 const DEPTH: usize = 10_000;
 
@@ -53,7 +60,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
         return Ok(Finding::Skipped("there is no snapshot to compare"));
     };
     let (mut flaws, mut tried): (Vec<Flaw>, usize) = (Vec::new(), 0);
-    for call in inputs(history) {
+    for call in inputs(history).chain(of_methods(lab.schema(), history)) {
         let event = Event {
             call,
             fill: None,
@@ -67,8 +74,9 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
         let flaw = match saved {
             Ok((answer, now)) => {
                 let before = std::mem::replace(&mut state, now);
-                let still = event.call.query || matches!(answer, Reply::Refused(_));
-                (still && before != state).then(|| wrote(call, &before, &state))
+                let broken = answer.still.filter(|_| before != state);
+                of_timer(&answer, call.clone())
+                    .or_else(|| broken.map(|rule| wrote(rule, call, &before, &state)))
             }
             Err(fault) => {
                 subject = history.replay(lab, count, 0)?;
@@ -87,6 +95,14 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
             break;
         }
     }
+    // What is wrong with the timers of the script itself was said before.
+    if flaws.is_empty()
+        && let Some(flaw) = subject.outlook()?
+        && history.replay(lab, count, 0)?.outlook()?.is_none()
+    {
+        let call = Some(Call::made(Kind::Wait, "a time after the odd input"));
+        flaws.push(Flaw { call, ..flaw });
+    }
     Ok(Finding::of(flaws, || {
         format!("{tried} odd commands and queries are refused or answered")
     }))
@@ -97,27 +113,58 @@ fn inputs(history: &History) -> impl Iterator<Item = Call> {
     let long = "a".repeat(64 << 10);
     let odd = ODD.iter().map(|text| text.to_vec());
     let large = deep.into_iter().chain([long]).map(String::into_bytes);
-    let fixed = odd.chain(large).flat_map(|text| {
-        [false, true].map(|query| Call {
-            line: None,
-            query,
-            text: text.clone(),
-        })
-    });
+    let fixed = odd
+        .chain(large)
+        .flat_map(|text| [Kind::Command, Kind::Query].map(|kind| Call::made(kind, text.clone())));
     let mut seen = std::collections::BTreeSet::new();
-    let calls = history.events.iter().map(|event| &event.call);
-    let made: Vec<Call> = calls
+    let made: Vec<Call> = calls(history)
         .flat_map(|call| {
-            altered(&call.text).into_iter().map(|text| Call {
-                line: None,
-                query: call.query,
-                text,
-            })
+            let texts = altered(&call.text).into_iter();
+            texts.map(|text| Call::made(call.kind, text))
         })
-        .filter(|call| seen.insert((call.query, call.text.clone())))
+        .filter(|call| seen.insert((call.kind, call.text.clone())))
         .take(MAX_MADE)
         .collect();
     fixed.chain(made)
+}
+
+/// The commands and queries of the script.
+fn calls(history: &History) -> impl Iterator<Item = &Call> {
+    let calls = history.events.iter().map(|event| &event.call);
+    calls.filter(|call| matches!(call.kind, Kind::Command | Kind::Query))
+}
+
+/// Odd calls of each method, and the first call of each in the script with odd arguments.
+fn of_methods(schema: Option<&Schema>, history: &History) -> Vec<Call> {
+    let methods = schema.into_iter().flat_map(Schema::public);
+    let made = methods.flat_map(|method| {
+        let kind = match method.kind {
+            MethodKind::Query => Kind::Query,
+            _ => Kind::Command,
+        };
+        let name = &method.name;
+        let own = calls(history).filter(|call| method_of(&call.text) == name.as_bytes());
+        let mut given = own.map(|call| serde_json::from_slice(&call.text[name.len()..]));
+        let given = given.find_map(Result::ok).unwrap_or_default();
+        let bare = NO_ARGUMENTS.map(str::to_owned).into_iter();
+        let texts = bare.chain(with_odd_arguments(&given));
+        texts.map(move |rest| Call::made(kind, format!("{name}{rest}")))
+    });
+    made.take(MAX_MADE).collect()
+}
+
+/// These arguments behind a blank, with one odd value each time.
+fn with_odd_arguments(given: &Map<String, Value>) -> Vec<String> {
+    let values = ARGUMENTS.iter().filter_map(|text| text.parse().ok());
+    let mut all = Vec::new();
+    for value in values.collect::<Vec<Value>>() {
+        for name in given.keys() {
+            let mut arguments = given.clone();
+            arguments.insert(name.clone(), value.clone());
+            all.push(format!(" {}", Value::Object(arguments)));
+        }
+    }
+    all
 }
 
 /// A text cut short, and with other numbers in it.
@@ -156,5 +203,13 @@ mod tests {
         assert_eq!(texts[..3], ["put ", "put 12 3", "put 12"]);
         assert!(texts.contains(&"put -1 34"), "{texts:?}");
         assert_eq!(altered(b""), [b""]);
+    }
+
+    #[test]
+    fn each_argument_gets_each_odd_value() {
+        let given = serde_json::from_str(r#"{"a":1,"b":"x"}"#).expect("an object");
+        let all = with_odd_arguments(&given);
+        assert_eq!(all[..2], [r#" {"a":null,"b":"x"}"#, r#" {"a":1,"b":null}"#]);
+        assert_eq!(all.len(), 2 * ARGUMENTS.len());
     }
 }

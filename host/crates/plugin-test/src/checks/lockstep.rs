@@ -4,7 +4,7 @@ use coracle_contract::Fault;
 
 use super::Finding;
 use crate::flaw::{Flaw, Rule, Values};
-use crate::history::{History, both};
+use crate::history::History;
 use crate::subject::Lab;
 
 pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
@@ -14,7 +14,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
         let (first, second) = (event.run(one, 0)?, event.run(other, 0)?);
         let fuel = (one.fuel_used(), other.fuel_used());
         if first != second || fuel.0 != fuel.1 {
-            let (first, second) = both(&first, &second);
+            let (first, second) = first.beside(&second);
             let values = Values {
                 first: ("first instance", first),
                 second: ("second instance", second),

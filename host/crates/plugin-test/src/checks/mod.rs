@@ -44,6 +44,17 @@ impl Finding {
             false => Self::Flawed(flaws),
         }
     }
+
+    /// If all was well, takes the flaws that show when each call is made twice.
+    fn or_twice(&mut self, twice: Self) {
+        if let (Self::Good(_), Self::Flawed(mut flaws)) = (&*self, twice) {
+            for flaw in &mut flaws {
+                let detail = flaw.detail.take().map(|it| it + " ").unwrap_or_default();
+                flaw.detail = Some(detail + "Each call of the script was made twice.");
+            }
+            *self = Self::Flawed(flaws);
+        }
+    }
 }
 
 /// Makes all checks, and tells of each as soon as it is done. `older` is an earlier build of the plugin, for the check of an
@@ -61,15 +72,16 @@ pub fn examine(
     let mut done = |name, finding| tell(Check { name, finding });
     done("answers", answers);
     done("two instances", lockstep::check(lab, &history)?);
-    let (mut restores, writes) = steps::check(lab, &history)?;
+    let (mut restores, mut writes) = steps::check(lab, &history)?;
     if let Finding::Good(_) = restores
         && let Some(twice) = history.twice(lab)?
-        && let (Finding::Flawed(mut flaws), _) = steps::check(lab, &twice)?
     {
-        for flaw in &mut flaws {
-            *flaw.detail.get_or_insert_default() += " Each call of the script was made twice.";
+        let again = steps::check(lab, &twice)?;
+        restores.or_twice(again.0);
+        // The second of two equal commands is often refused, which a method that checks first has to stand.
+        if lab.schema().is_some() {
+            writes.or_twice(again.1);
         }
-        restores = Finding::Flawed(flaws);
     }
     done("restores", restores);
     done("queries and refusals", writes);

@@ -1,10 +1,11 @@
 //! Plays the script from top to bottom, and writes down what happens.
 
-use coracle_contract::{FailureClass, Fault, Reply};
+use coracle_contract::{Ending, FailureClass, Fault};
 
 use super::{Finding, MAX_FLAWS};
+use crate::answer::{Answer, Change};
 use crate::flaw::{Flaw, Rule, Values};
-use crate::history::{Call, Event, History, both};
+use crate::history::{Call, Event, History, Kind, apart, brief};
 use crate::script::{Action, Expected, Fill, Script, Step};
 use crate::subject::{Lab, Subject};
 
@@ -27,49 +28,90 @@ pub(super) fn play(lab: &Lab, script: &Script) -> Result<(History, Finding), Fau
         flaws: Vec::new(),
         compared: 0,
     };
+    if lab.has_hooks() {
+        player.run(Call::made(Kind::Start, "the start"), None)?;
+    }
     for step in &script.steps {
         player.step(step)?;
         if player.flaws.len() >= MAX_FLAWS {
             break;
         }
     }
+    if player.flaws.is_empty() {
+        let call = Some(Call::made(Kind::Wait, "a time after the end of the script"));
+        let flaw = player.subject.outlook()?;
+        player.flaws.extend(flaw.map(|flaw| Flaw { call, ..flaw }));
+    }
     let Player {
         history, compared, ..
     } = player;
-    let calls = history.events.len();
-    let finding = Finding::of(player.flaws, || {
-        format!("{calls} commands and queries, {compared} of them compared with the script")
-    });
+    let finding = Finding::of(player.flaws, || summary(&history, compared));
     Ok((history, finding))
+}
+
+fn summary(history: &History, compared: usize) -> String {
+    let is_call = |event: &&Event| matches!(event.call.kind, Kind::Command | Kind::Query);
+    let calls = history.events.iter().filter(is_call).count();
+    let mut text =
+        format!("{calls} commands and queries, {compared} of them compared with the script");
+    let changes = history.answers.iter().flat_map(Answer::changes);
+    let fired = |wanted| {
+        let counts = |it: &&Change| matches!(it, Change::Fired { is_ok, .. } if *is_ok == wanted);
+        changes.clone().filter(counts).count()
+    };
+    let is_bad = |answer: &&Answer| matches!(answer.ending, Ending::BadCall(_));
+    for (what, count) in [
+        (
+            "calls that fit no method",
+            history.answers.iter().filter(is_bad).count(),
+        ),
+        ("timers that succeeded", fired(true)),
+        ("timers that refused", fired(false)),
+    ] {
+        if count > 0 {
+            text += &format!("; {what}: {count}");
+        }
+    }
+    text
 }
 
 impl Player<'_> {
     fn step(&mut self, step: &Step) -> Result<(), Fault> {
-        match &step.action {
-            Action::Apply(text) => self.call(step, false, text, None),
-            Action::Query(text) => self.call(step, true, text, None),
+        let call = |kind, text: &[u8]| Call {
+            line: Some(step.line),
+            ..Call::made(kind, text)
+        };
+        let (call, fill) = match &step.action {
+            Action::Apply(text) => (call(Kind::Command, text), None),
+            Action::Query(text) => (call(Kind::Query, text), None),
+            Action::Fill(fill) => (call(Kind::Command, &fill.text()), Some(fill.clone())),
+            Action::Snapshot => return self.snapshot(step).map(drop),
             Action::Wait(seconds) => {
                 self.seconds += seconds;
-                Ok(())
+                (call(Kind::Wait, format!("wait {seconds}").as_bytes()), None)
             }
-            Action::Snapshot => self.snapshot(step).map(drop),
-            Action::Restore => self.restore(step),
-            Action::Fill(fill) => self.call(step, false, &fill.text(), Some(fill.clone())),
+            Action::Restore => {
+                self.restore(step)?;
+                (call(Kind::Start, b"restore"), None)
+            }
+        };
+        // A step that calls nothing takes no entry of the log.
+        let answer = match call.kind {
+            Kind::Wait if self.lab.schema().is_none() => Some(Answer::empty()),
+            Kind::Start if !self.lab.has_hooks() => Some(Answer::empty()),
+            _ => self.run(call.clone(), fill)?,
+        };
+        if let Some(answer) = answer {
+            self.expect(step.expected.as_ref(), &answer, Some(call.clone()));
+            let events = step.events.as_deref();
+            self.flaws
+                .extend(events.and_then(|it| other_events(it, &answer, call)));
         }
+        Ok(())
     }
 
-    fn call(
-        &mut self,
-        step: &Step,
-        query: bool,
-        text: &[u8],
-        fill: Option<Fill>,
-    ) -> Result<(), Fault> {
-        let call = Call {
-            line: Some(step.line),
-            query,
-            text: text.to_vec(),
-        };
+    /// The answer, unless the call has failed.
+    fn run(&mut self, call: Call, fill: Option<Fill>) -> Result<Option<Answer>, Fault> {
         let event = Event {
             call: call.clone(),
             fill,
@@ -78,34 +120,34 @@ impl Player<'_> {
         };
         match event.run(&mut self.subject, 0) {
             Ok(answer) => {
-                self.expect(step.expected.as_ref(), &answer, Some(call));
-                self.history.events.push(event);
-                self.history.answers.push(answer);
-                Ok(())
+                let flaw = of_timer(&answer, call);
+                let is_endless = flaw.as_ref().is_some_and(|it| it.rule == Rule::Endless);
+                self.flaws.extend(flaw);
+                if !is_endless {
+                    self.history.events.push(event);
+                    self.history.answers.push(answer.clone());
+                    return Ok(Some(answer));
+                }
             }
-            Err(fault) => {
-                self.flaws.push(trapped(call, fault)?);
-                // As a cluster does: the state without the command that failed.
-                let count = self.history.events.len();
-                self.subject = self.history.replay(self.lab, count, 0)?;
-                Ok(())
-            }
+            Err(fault) => self.flaws.push(trapped(call, fault)?),
         }
+        if event.call.kind == Kind::Wait {
+            self.seconds = self.history.events.last().map_or(0, |last| last.seconds);
+        }
+        // As a cluster does: the state without the command that failed.
+        let count = self.history.events.len();
+        self.subject = self.history.replay(self.lab, count, 0)?;
+        Ok(None)
     }
 
-    fn expect(&mut self, expected: Option<&Expected>, answer: &Reply, call: Option<Call>) {
+    fn expect(&mut self, expected: Option<&Expected>, answer: &Answer, call: Option<Call>) {
         let Some(expected) = expected else { return };
         self.compared += 1;
-        let refused = matches!(answer, Reply::Refused(_));
-        if expected.fits(refused, crate::history::bytes(answer)) {
+        let (mark, text) = answer.reply();
+        if expected.fits(mark, text) {
             return;
         }
-        let text = expected.text.clone().into();
-        let wanted = match expected.refused {
-            true => Reply::Refused(text),
-            false => Reply::Ok(text),
-        };
-        let (first, second) = both(&wanted, answer);
+        let (first, second) = apart((expected.mark, &expected.text), (mark, text));
         self.flaws.push(Flaw {
             rule: Rule::Answer,
             call,
@@ -121,7 +163,7 @@ impl Player<'_> {
         let at = self.history.after(self.history.events.len());
         match self.subject.snapshot(&at) {
             Ok(state) => {
-                let answer = Reply::Ok(state.clone().into());
+                let answer = Ending::Ok(state.clone().into()).into();
                 self.expect(step.expected.as_ref(), &answer, Some(saving(step.line)));
                 Ok(Some(state))
             }
@@ -139,7 +181,7 @@ impl Player<'_> {
             return Ok(());
         };
         let at = self.history.after(self.history.events.len());
-        match self.lab.restore(&state, &at) {
+        match self.lab.restore(&state, self.subject.timers(), &at) {
             Ok(subject) => {
                 self.subject = subject;
                 Ok(())
@@ -152,10 +194,41 @@ impl Player<'_> {
     }
 }
 
+/// The flaw of a step whose events are not these.
+fn other_events(expected: &[Expected], answer: &Answer, call: Call) -> Option<Flaw> {
+    let found: Vec<_> = answer.events().collect();
+    let pairs = expected.iter().zip(&found);
+    let same = pairs
+        .take_while(|(one, other)| one.fits('~', other))
+        .count();
+    let shown = |text: &[u8]| format!("~ {}", brief(text));
+    let (first, second) = match (expected.get(same), found.get(same)) {
+        (None, None) => return None,
+        (Some(one), Some(other)) => apart(('~', &one.text), ('~', other)),
+        (Some(one), None) => (shown(&one.text), "no event".to_owned()),
+        (None, Some(other)) => ("no event".to_owned(), shown(other)),
+    };
+    Some(Flaw {
+        rule: Rule::Events,
+        call: Some(call),
+        values: Some(Values {
+            first: ("script", first),
+            second: ("plugin", second),
+        }),
+        detail: (same > 0).then(|| format!("That is event {} of the step.", same + 1)),
+    })
+}
+
+/// The flaw of a timer that has fired in this step.
+pub(super) fn of_timer(answer: &Answer, call: Call) -> Option<Flaw> {
+    let (flaw, call) = (answer.mishap.clone()?, Some(call));
+    Some(Flaw { call, ..*flaw })
+}
+
 fn saving(line: usize) -> Call {
     Call {
         line: Some(line),
-        query: true,
+        kind: Kind::Query,
         text: b"snapshot".to_vec(),
     }
 }

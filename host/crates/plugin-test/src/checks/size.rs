@@ -3,9 +3,10 @@
 use coracle_contract::{Fault, Limits};
 
 use super::Finding;
-use super::play::{of_guest, rule_of};
+use super::play::{of_guest, of_timer, rule_of};
+use crate::answer::Answer;
 use crate::flaw::{Flaw, Rule};
-use crate::history::History;
+use crate::history::{History, Kind};
 use crate::script::{Action, Fill};
 use crate::subject::{Lab, Subject, environment};
 use crate::{Call, Script};
@@ -30,6 +31,15 @@ const LEAK_FUEL: u64 = 4_000_000_000;
 
 /// How many commands come together.
 const GROUP: usize = 64;
+
+/// How many timers fire behind each group.
+const GROUP_TIMERS: usize = 4;
+
+/// How much time passes with each group at most, so that the clock stays within centuries.
+const MAX_GROUP_SECONDS: u64 = 86_400;
+
+/// A command that was undone so often is left out: it leaves nothing behind, and to undo it takes long.
+const MAX_UNDONE: u32 = 8;
 
 /// An allocator may take so much more without a leak.
 const LEAK_BYTES: u64 = 4 << 20;
@@ -99,8 +109,10 @@ impl Grown<'_> {
             let text = fill.command(number);
             self.index += 1;
             let at = environment(self.index, self.seconds, 0);
-            if let Err(fault) = self.subject.apply(&at, &text) {
-                return self.reached(fault, text).map(Some);
+            match self.subject.apply(&at, &text) {
+                Ok(answer) if answer.mishap.is_some() => return Ok(of_timer(&answer, made(text))),
+                Ok(_) => {}
+                Err(fault) => return self.reached(fault, text).map(Some),
             }
             let used = self.subject.fuel_used() - before;
             if number <= fill.count + SAMPLE {
@@ -148,7 +160,7 @@ impl Grown<'_> {
             Ok(state) => state,
             Err(fault) => return Ok(Err(self.unsaved(fault, None)?)),
         };
-        if let Err(fault) = self.lab.restore(&state, &at) {
+        if let Err(fault) = self.lab.restore(&state, self.subject.timers(), &at) {
             return Ok(Err(self.unsaved(fault, Some(&state))?));
         }
         Ok(Ok(state.len() as u64))
@@ -187,38 +199,51 @@ impl Grown<'_> {
                 state_fuel_per_mib: fuel,
                 ..limits
             };
-            lab.restore(state, &at).ok().map(|_| fuel)
+            lab.restore(state, self.subject.timers(), &at)
+                .ok()
+                .map(|_| fuel)
         })
     }
 }
 
 fn made(text: Vec<u8>) -> Call {
-    Call {
-        line: None,
-        query: false,
-        text,
-    }
+    Call::made(Kind::Command, text)
 }
 
 /// Gives the same commands over and over. If the state stays as large as it was, so should the memory.
 fn leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
-    let calls = history.events.iter().filter(|event| event.fill.is_none());
-    let commands = calls.filter(|event| !event.call.query);
-    let commands: Vec<&[u8]> = commands.map(|event| event.call.text.as_slice()).collect();
+    let commands = history.events.iter().filter(|event| event.is_command());
+    // Each with how often it was undone.
+    let mut commands: Vec<_> = commands.map(|event| (&event.call.text[..], 0)).collect();
     if commands.is_empty() {
         return Ok(None);
     }
     let mut subject = lab.begin()?;
-    let size = if subject.asks_caller() { 1 } else { GROUP };
-    let mut commands = commands.into_iter().cycle();
-    let at = history.after(0);
+    let size = if subject.is_called_singly() { 1 } else { GROUP };
+    // For timers, each group takes as long as the script.
+    let last = history.events.last().filter(|_| lab.schema().is_some());
+    let span = last.map_or(0, |last| last.seconds.min(MAX_GROUP_SECONDS));
+    let (mut at, mut next, mut seconds) = (history.after(0), 0, 0);
     // Memory may grow for a while, until a collector has all it wants. A leak goes on in every round.
     let (mut memory, mut state) = (subject.memory_bytes(), 0);
     let mut taken = Vec::new();
     for round in 1..=LEAK_ROUNDS {
         while subject.fuel_used() < round * LEAK_FUEL {
-            let group: Vec<_> = commands.by_ref().take(size).collect();
-            if subject.apply_group(&at, &group).is_err() {
+            let places = (next..next + size).map(|place| place % commands.len());
+            let places: Vec<_> = places.collect();
+            let group: Vec<_> = places.iter().map(|place| commands[*place].0).collect();
+            let Ok(answers) = subject.apply_group(&at, &group) else {
+                return Ok(None);
+            };
+            for (place, answer) in places.into_iter().zip(answers) {
+                commands[place].1 += u32::from(answer.undone);
+            }
+            commands.retain(|(_, undone)| *undone < MAX_UNDONE);
+            (next, seconds) = (next + size, seconds + span);
+            at = environment(0, seconds, 0);
+            let mut fired = Answer::empty();
+            let failed = subject.fire(&at, GROUP_TIMERS, &mut fired).is_err();
+            if failed || fired.mishap.is_some() || commands.is_empty() {
                 return Ok(None);
             }
         }

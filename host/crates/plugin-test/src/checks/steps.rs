@@ -1,13 +1,14 @@
 //! Goes through the history once more. Before each call a second machine is restored from the state, and must go on as the first
 //! one did; after it, only a command that was not refused may have changed the state.
 
-use coracle_contract::{Fault, Reply};
+use coracle_contract::Fault;
 
 use super::play::{unread, unsaved};
 use super::{Finding, MAX_FLAWS, places};
 use crate::flaw::{Flaw, Rule, Values};
-use crate::history::{Difference, History, both, bytes};
+use crate::history::{Difference, History};
 use crate::subject::Lab;
+use crate::timers::Timers;
 
 /// Most states from which a machine is restored.
 const MAX_RESTORES: usize = 200;
@@ -47,16 +48,20 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<(Finding, Finding), 
                     return Ok((Finding::Flawed(walk.restores), Finding::Skipped(NO_STATE)));
                 }
             };
-            let still = event.call.query || matches!(answer, Reply::Refused(_));
-            if still && walk.ordered && after != state && walk.writes.len() < MAX_FLAWS {
-                walk.writes.push(wrote(event.call.clone(), &state, &after));
+            if let Some(rule) = answer.still
+                && walk.ordered
+                && after != state
+                && walk.writes.len() < MAX_FLAWS
+            {
+                walk.writes
+                    .push(wrote(rule, event.call.clone(), &state, &after));
             }
             state = after;
         }
         done = place;
         restored += 1;
         if walk.restores.len() < MAX_FLAWS && walk.calls < MAX_CALLS {
-            walk.restore(place, &state)?;
+            walk.restore(place, &state, subject.timers())?;
         }
     }
     // The first flaw of this kind explains the later ones.
@@ -83,9 +88,9 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    fn restore(&mut self, place: usize, state: &[u8]) -> Result<(), Fault> {
+    fn restore(&mut self, place: usize, state: &[u8], timers: &Timers) -> Result<(), Fault> {
         let at = self.history.after(place);
-        let mut twin = match self.lab.restore(state, &at) {
+        let mut twin = match self.lab.restore(state, timers, &at) {
             Ok(twin) => twin,
             Err(fault) => {
                 let call = place.checked_sub(1).map(|last| &self.history.events[last]);
@@ -103,7 +108,7 @@ impl Walk<'_> {
                     false => Rule::Unread,
                 },
                 call: None,
-                values: Some(states(
+                values: Some(Values::of_states(
                     state,
                     &again,
                     ("written", "restored, and written again"),
@@ -140,7 +145,9 @@ impl Walk<'_> {
     /// The first call after which a machine that was restored at this place has another state.
     fn drifted(&self, place: usize, state: &[u8]) -> Result<Option<Flaw>, Fault> {
         let mut subject = self.history.replay(self.lab, place, 0)?;
-        let mut twin = self.lab.restore(state, &self.history.after(place))?;
+        let mut twin = self
+            .lab
+            .restore(state, subject.timers(), &self.history.after(place))?;
         for event in &self.history.events[place..] {
             let after = [&mut subject, &mut twin].map(|machine| {
                 event.run(machine, 0)?;
@@ -157,7 +164,11 @@ impl Walk<'_> {
                         false => Rule::Drift,
                     },
                     call: Some(event.call.clone()),
-                    values: Some(states(&expected, &found, ("never stopped", "restored"))),
+                    values: Some(Values::of_states(
+                        &expected,
+                        &found,
+                        ("never stopped", "restored"),
+                    )),
                     detail: Some(self.since(place)),
                 }));
             }
@@ -175,8 +186,8 @@ impl Walk<'_> {
     fn answered(&self, restored: usize, difference: Difference) -> Flaw {
         let event = &self.history.events[difference.place];
         let expected = &self.history.answers[difference.place];
-        let (first, second) = both(expected, &difference.found);
-        let rule = match is_reordered(bytes(expected), bytes(&difference.found)) {
+        let (first, second) = expected.beside(&difference.found);
+        let rule = match is_reordered(&expected.bytes(), &difference.found.bytes()) {
             true => Rule::Order,
             false => Rule::Lost,
         };
@@ -193,24 +204,12 @@ impl Walk<'_> {
 }
 
 /// The flaw of a call that should have left the state as it was.
-pub(super) fn wrote(call: crate::Call, before: &[u8], after: &[u8]) -> Flaw {
+pub(super) fn wrote(rule: Rule, call: crate::Call, before: &[u8], after: &[u8]) -> Flaw {
     Flaw {
-        rule: match call.query {
-            true => Rule::QueryWrites,
-            false => Rule::RefusedWrites,
-        },
+        rule,
         call: Some(call),
-        values: Some(states(before, after, ("state before", "state after"))),
+        values: Some(Values::of_change(before, after)),
         detail: None,
-    }
-}
-
-fn states(one: &[u8], other: &[u8], names: (&'static str, &'static str)) -> Values {
-    let reply = |bytes: &[u8]| Reply::Ok(bytes.to_vec().into());
-    let (first, second) = both(&reply(one), &reply(other));
-    Values {
-        first: (names.0, first),
-        second: (names.1, second),
     }
 }
 

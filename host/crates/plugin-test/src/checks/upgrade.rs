@@ -1,30 +1,36 @@
 //! Lets an older build answer the first calls, and this one the rest, from every point on.
 
-use coracle_contract::{Fault, Reply};
+use coracle_contract::Fault;
 use serde_json::Value;
 
-use super::play::of_guest;
+use super::play::{of_guest, of_timer};
 use super::{Finding, places};
 use crate::fields;
 use crate::flaw::{Flaw, Rule, Values};
-use crate::history::{History, both, brief};
-use crate::subject::Lab;
+use crate::history::{Difference, History, Kind, brief};
+use crate::subject::{Lab, mishap};
+use crate::timers::Timers;
 
 /// Most points at which an upgrade is tried.
 const MAX_UPGRADES: usize = 50;
 
 pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding, Fault> {
     let mut subject = older.begin()?;
+    // The history has the start only if the new build hears of it.
+    if !lab.has_hooks() {
+        subject.wait(&history.after(0))?;
+    }
     let last_state = history.last_state(lab)?.and_then(|it| fields::read(&it));
     let (mut done, mut tried, mut note) = (0, 0, String::new());
-    for place in places(history, MAX_UPGRADES) {
+    // No upgrade comes between the creation and its `on_start`.
+    for place in places(history, MAX_UPGRADES).filter(|place| *place > 0 || !lab.has_hooks()) {
         let calls = history.events[done..place].iter();
         for (event, answer) in calls.zip(&history.answers[done..]) {
             let same = match event.run(&mut subject, 0) {
-                Ok(older) => refuses(&older) == refuses(answer),
+                Ok(older) => older.is_ok() == answer.is_ok(),
                 Err(fault) => of_guest(fault).map(|_| false)?,
             };
-            if !same && !event.call.query {
+            if !same && event.call.kind != Kind::Query {
                 // From here on the two have another history, so another state is no wonder.
                 return Ok(Finding::Good(format!(
                     "the older build's state is taken over at {tried} points; only one of the two accepts {}, so the rest is not compared",
@@ -40,7 +46,16 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
                     .map(|_| Finding::Skipped("the older build cannot save its state"));
             }
         };
-        let taken = take_over(lab, history, place, &state, last_state.as_ref());
+        let old = (&state[..], subject.timers());
+        // What the host calls after an upgrade may change the state, so the new build is compared with itself after the same.
+        let started = lab.has_hooks().then(|| history.started_at(lab, place));
+        let taken = match started.transpose()?.flatten() {
+            Some(started) => {
+                let last_state = started.last_state(lab)?.and_then(|it| fields::read(&it));
+                take_over(lab, &started, place, old, last_state.as_ref())
+            }
+            None => take_over(lab, history, place, old, last_state.as_ref()),
+        };
         match taken.or_else(|fault| Ok::<_, Fault>(Taken::Badly(flaw(Some(of_guest(fault)?)))))? {
             Taken::Well => {}
             Taken::Without(field) => note = format!("; the new build does not keep `{field}`"),
@@ -80,13 +95,21 @@ fn take_over(
     lab: &Lab,
     history: &History,
     place: usize,
-    state: &[u8],
+    (state, timers): (&[u8], &Timers),
     wanted: Option<&Value>,
 ) -> Result<Taken, Fault> {
     let (at, count) = (history.after(place), history.events.len());
-    let mut upgraded = lab.restore(state, &at)?;
+    if let Some(flaw) = stranded(lab, timers) {
+        return Ok(Taken::Badly(flaw));
+    }
+    let mut upgraded = lab.restore(state, timers, &at)?;
     let both_states = fields::read(state).zip(fields::read(&upgraded.snapshot(&at)?));
     let difference = history.compare(&mut upgraded, place..count)?;
+    if let Some(Difference { place, found }) = &difference
+        && let Some(flaw) = of_timer(found, history.events[*place].call.clone())
+    {
+        return Ok(Taken::Badly(flaw));
+    }
     for event in &history.events[difference.as_ref().map_or(count, |it| it.place + 1)..] {
         event.run(&mut upgraded, 0)?;
     }
@@ -113,7 +136,7 @@ fn take_over(
     {
         return Ok(Taken::ButFor(brief(field.as_bytes())));
     }
-    let (first, second) = both(&history.answers[difference.place], &difference.found);
+    let (first, second) = history.answers[difference.place].beside(&difference.found);
     Ok(Taken::Badly(Flaw {
         call: Some(history.events[difference.place].call.clone()),
         values: Some(Values {
@@ -124,8 +147,15 @@ fn take_over(
     }))
 }
 
-fn refuses(reply: &Reply) -> bool {
-    matches!(reply, Reply::Refused(_))
+/// The flaw of a build that cannot take the timers of the older one.
+fn stranded(lab: &Lab, timers: &Timers) -> Option<Flaw> {
+    let Some(schema) = lab.schema() else {
+        let count = timers.len();
+        let detail = format!("The new build has no methods, and timers are set: {count}.");
+        return (count > 0).then(|| Flaw::of(Rule::TimerGone, detail));
+    };
+    let (command, why) = timers.first_unfit(schema)?;
+    Some(mishap(Rule::TimerGone, command, &why))
 }
 
 fn flaw(detail: Option<String>) -> Flaw {

@@ -1,0 +1,180 @@
+//! The timers of a machine with methods, in the order in which a node fires them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use coracle_contract::{Effect, MethodKind, Schema, method_of};
+use serde_json::Map;
+
+use crate::subject::SECOND;
+
+/// What each timer counts toward the limit `timer_bytes`, beside its command.
+const OVERHEAD: u64 = 128;
+
+/// So many timers may set each other for at once before a second passes. On a node time passes by itself.
+const MAX_LINKS: u32 = 100;
+
+/// A timer that is set.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Timer {
+    pub(crate) command: Bytes,
+    pub(crate) due: u64,
+    /// How many timers have set each other for at once, up to this one.
+    links: u32,
+}
+
+/// When a timer fires, and how many were set before it.
+type Place = (u64, u64);
+
+/// The table. It outlasts instances, as that of a node does.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Timers {
+    places: BTreeMap<Bytes, Place>,
+    pending: BTreeMap<Place, Timer>,
+    set: u64,
+    bytes: u64,
+}
+
+impl Timers {
+    pub(crate) fn len(&self) -> usize {
+        self.pending.len()
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Takes an effect of a call at the time `now`. `by`: the timer that was called.
+    pub(crate) fn take(&mut self, effect: &Effect, now: u64, by: Option<&Timer>) {
+        match effect {
+            Effect::Set { due, command } => {
+                let links = by.filter(|_| *due <= now).map_or(0, |by| by.links + 1);
+                match links {
+                    MAX_LINKS => self.insert(command, *due, now.saturating_add(SECOND), 0),
+                    _ => self.insert(command, *due, now.max(*due), links),
+                }
+            }
+            Effect::Cancel { command } => self.cancel(command),
+            Effect::Emit { .. } => {}
+        }
+    }
+
+    /// Sets a timer of the host for `now`.
+    pub(crate) fn set(&mut self, command: &[u8], now: u64) {
+        self.insert(command, now, now, 0);
+    }
+
+    fn insert(&mut self, command: &[u8], due: u64, ready: u64, links: u32) {
+        self.cancel(command);
+        // A copy, or it would keep all that the guest has answered.
+        let command = Bytes::copy_from_slice(command);
+        self.set += 1;
+        self.bytes += OVERHEAD + command.len() as u64;
+        self.places.insert(command.clone(), (ready, self.set));
+        let timer = Timer {
+            command,
+            due,
+            links,
+        };
+        self.pending.insert((ready, self.set), timer);
+    }
+
+    pub(crate) fn cancel(&mut self, command: &[u8]) {
+        if let Some(place) = self.places.remove(command) {
+            self.bytes -= OVERHEAD + command.len() as u64;
+            self.pending.remove(&place);
+        }
+    }
+
+    /// When the first one fires.
+    pub(crate) fn next(&self) -> Option<u64> {
+        self.pending.keys().next().map(|(ready, _)| *ready)
+    }
+
+    /// Removes the first one if it fires by this time, and answers when that is.
+    pub(crate) fn pop(&mut self, until: u64) -> Option<(u64, Timer)> {
+        let ready = self.next().filter(|ready| *ready <= until)?;
+        let (_, timer) = self.pending.pop_first()?;
+        self.cancel(&timer.command);
+        Some((ready, timer))
+    }
+
+    /// The first one that a machine with this schema cannot take, and why.
+    pub(crate) fn first_unfit(&self, schema: &Schema) -> Option<(&Bytes, String)> {
+        self.pending.values().find_map(|Timer { command, .. }| {
+            let name = method_of(command);
+            let method = schema.method(name);
+            let Some(method) = method.filter(|it| it.kind != MethodKind::Query) else {
+                return Some((command, "there is no such method".to_owned()));
+            };
+            // What is no object is for the machine to judge.
+            let arguments = match &command[name.len()..] {
+                [] => Map::new(),
+                text => serde_json::from_slice(text).ok()?,
+            };
+            Some((command, method.check(&arguments).err()?.to_string()))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(command: &'static str, due: u64) -> Effect {
+        let command = command.into();
+        Effect::Set { due, command }
+    }
+
+    fn fired(timers: &mut Timers, until: u64) -> Vec<(u64, Bytes)> {
+        let all = std::iter::from_fn(|| timers.pop(until));
+        all.map(|(time, timer)| (time, timer.command)).collect()
+    }
+
+    #[test]
+    fn timers_come_by_their_time_and_then_as_they_were_set() {
+        let mut timers = Timers::default();
+        let cancel = Effect::Cancel {
+            command: "gone".into(),
+        };
+        let effects = [("b", 30), ("moved", 20), ("a", 30), ("gone", 25)];
+        let effects = effects.map(|(command, due)| set(command, due));
+        let more = [set("moved", 40), set("past", 1), cancel];
+        for effect in effects.iter().chain(&more) {
+            timers.take(effect, 10, None);
+        }
+        let wanted = [(10, "past".into()), (30, "b".into()), (30, "a".into())];
+        assert_eq!(fired(&mut timers, 39), wanted);
+        assert_eq!(timers.bytes(), OVERHEAD + 5);
+        assert_eq!(fired(&mut timers, 40), [(40, "moved".into())]);
+        assert_eq!((timers.len(), timers.bytes()), (0, 0));
+    }
+
+    #[test]
+    fn a_timer_that_sets_itself_for_at_once_lets_time_pass() {
+        let (mut timers, mut count) = (Timers::default(), 0);
+        timers.set(b"again", 1);
+        while let Some((now, timer)) = timers.pop(1 + 2 * SECOND) {
+            timers.take(&set("again", now), now, Some(&timer));
+            count += 1;
+        }
+        assert_eq!(count, 3 * MAX_LINKS);
+    }
+
+    #[test]
+    fn a_timer_needs_a_method_that_takes_its_arguments() {
+        let schema = br#"{"methods":[{"name":"ring","kind":"timer","params":[{"name":"id"}]},
+            {"name":"get","kind":"query"}]}"#;
+        let schema = Schema::decode(schema).expect("a schema");
+        let why = |command: &str| {
+            let mut timers = Timers::default();
+            timers.set(command.as_bytes(), 1);
+            timers.first_unfit(&schema).map(|(_, why)| why)
+        };
+        assert_eq!(why(r#"ring {"id":1}"#), None);
+        for gone in ["rang {}", "get {}"] {
+            assert_eq!(why(gone).as_deref(), Some("there is no such method"));
+        }
+        assert!(why("ring {}").is_some_and(|why| why.starts_with("ring needs the argument `id`")));
+    }
+}
