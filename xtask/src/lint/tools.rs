@@ -1,7 +1,7 @@
 //! The usual linter and type checker of each language. `.ci/run` installs them.
 
 use std::{
-    fs,
+    env, fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -18,15 +18,28 @@ pub(super) fn python(top: &Path, files: &[&str], sources: &[&str]) -> Result<(),
         step("linting Python", ruff.args(files))?;
     }
     if !sources.is_empty() && has("mypy", "--version", "pip install mypy")? {
-        let cache = target_folder()?.join("mypy");
+        let (cache, packages) = (target_folder()?.join("mypy"), python_packages()?);
+        let ours = ["guest-sdk/python", "clients/python"].map(|it| root().join(it));
+        let ours = env::join_paths(ours).map_err(|error| Failure::Other(error.to_string()))?;
         // One at a time, since many are called `main.py`. What they import may be exempt.
         for source in sources {
             let mut mypy = at(top, "mypy", "--strict --follow-imports=silent --cache-dir");
-            mypy.env("MYPYPATH", root().join("guest-sdk/python"));
+            mypy.env("MYPYPATH", &ours).env("PYTHONPATH", &packages);
             step("checking types of Python", mypy.arg(&cache).arg(source))?;
         }
     }
     Ok(())
+}
+
+/// Installs what our Python imports into cargo's target folder, for the sake of its types, and answers where.
+fn python_packages() -> Result<PathBuf, Failure> {
+    const TYPED: &str = "aiohttp==3.14.5";
+    let folder = target_folder()?.join("lint").join(TYPED);
+    if !folder.is_dir() {
+        let mut pip = at(root(), "python3", "-m pip install --no-compile --target");
+        output(pip.arg(&folder).arg(TYPED))?;
+    }
+    Ok(folder)
 }
 
 pub(super) fn script(top: &Path, files: &[&str], sources: &[&str]) -> Result<(), Failure> {
@@ -42,9 +55,11 @@ pub(super) fn script(top: &Path, files: &[&str], sources: &[&str]) -> Result<(),
     for source in sources.iter().map(|source| top.join(source)) {
         // A template is checked where it will stand: beside the SDK.
         let sdk = root().join("guest-sdk/javascript");
+        let client = root().join("clients/typescript/src/index.ts");
         let project = format!(
             r#"{{"extends": "./tsconfig.base.json", "files": [{source:?}],
-                "compilerOptions": {{"rootDirs": [{sdk:?}, {:?}]}}}}"#,
+                "compilerOptions": {{"rootDirs": [{sdk:?}, {:?}],
+                    "paths": {{"coracle-client": [{client:?}], "*": ["./node_modules/*"]}}}}}}"#,
             source.parent().unwrap_or(top)
         );
         let file = packages.join("tsconfig.json");
@@ -91,6 +106,8 @@ fn vet(top: &Path, file: &Path) -> Result<String, Failure> {
     let folder = file.parent().unwrap_or(top);
     let module = folder.ancestors().find(|it| it.join("go.mod").is_file());
     let mut vet = at(module.unwrap_or(&sdk), "go", "vet");
+    // Otherwise `net` needs the C compiler that this Go was built for.
+    vet.env("CGO_ENABLED", "0");
     match module {
         Some(module) if module != sdk => vet.arg(folder),
         // A plugin is one file, which is built with the SDK.
