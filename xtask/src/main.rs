@@ -3,6 +3,7 @@
 mod bench; // the benchmarks
 mod build; // builds programs
 mod chaos; // real faults on real processes
+mod clients; // builds the packages of the client libraries
 mod demo; // builds a node and runs its demo
 mod dependencies; // licences, advisories and patches
 mod failpoints; // nodes that fail at places in their code
@@ -35,6 +36,7 @@ const USAGE: &str = "usage: cargo xtask VERB
   lint                        only the lints and type checks of the languages beside Rust
   fix                         format, and apply what clippy suggests
   plugins                     build the components into plugins/NAME.wasm of cargo's target folder
+  clients                     build the packages for Python, TypeScript and Go into clients/ of that folder
   sim [--seeds N] [--minutes M] ...
                               fresh seeds and the corpus, optimised; arguments go to `coracle-sim`
   chaos [--minutes M] [--scenario NAME] [--seed S] [--all] [--list] ...
@@ -93,6 +95,7 @@ fn run(verb: &str, rest: &[String]) -> Result<(), Failure> {
         "verify" => alone(verb, rest).and_then(|()| verify::run()),
         "fix" => alone(verb, rest).and_then(|()| verify::fix()),
         "plugins" => alone(verb, rest).and_then(|()| plugins::build().map(drop)),
+        "clients" => alone(verb, rest).and_then(|()| clients::build().map(drop)),
         "help" | "--help" | "-h" => {
             say(USAGE);
             Ok(())

@@ -121,6 +121,8 @@ pub(crate) fn not_started(command: &Command, error: &io::Error) -> Failure {
         "rustup" => "apt-get install rustup",
         "c++" => "apt-get install g++",
         "git" => "apt-get install git",
+        "npm" => "apt-get install npm",
+        "python3" => "apt-get install python3-pip",
         "tar" => "apt-get install tar",
         _ => "rustup toolchain install",
     };
