@@ -9,7 +9,7 @@ use axum::http::HeaderValue;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use coracle_client::{Code, exact_code};
+use coracle_client::{Code, exact_code, header};
 use coracle_contract::{BadCall, MethodKind, Schema};
 use coracle_driver::directory::Scope;
 use serde_json::{Map, Value};
@@ -49,6 +49,12 @@ pub(super) async fn call(
         queried
             .map_err(|it| permit.caller.may_see(&fsm, it))?
             .into_response()
+    } else if headers.contains_key(header::CONSISTENCY) {
+        // Whoever says how to read does not expect to write, and may repeat the request.
+        let detail = format!("{method} is a command, and was called as a query");
+        let hint = "call it as a command, without the header Coracle-Consistency";
+        let error = request::bad_request(detail).with_exact_code(exact_code::BAD_CALL);
+        return Err(error.with_hint(hint.to_owned()).into());
     } else {
         drop(permit);
         let scope = Scope::Fsm(fsm.clone());
