@@ -1,6 +1,6 @@
 //! The benchmarks, on the fully optimised build.
 
-use std::process::Command;
+use std::{path::Path, process::Command};
 
 use crate::{
     build::{self, build_programs},
@@ -15,15 +15,26 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     if let [first, rest @ ..] = arguments
         && first == "--peers"
     {
-        let mut bench = Command::new(root().join("tests/bench/peers/measure.py"));
-        bench.arg(build::node(true)?);
-        return step(
-            "measuring beside etcd",
-            bench.arg(plugins.join("kv.wasm")).args(rest),
-        );
+        return peers(&plugins, rest);
     }
     let programs = build_programs(&["coracle-bench"], true)?;
     let mut bench = Command::new(programs.join("coracle-bench"));
     bench.args(arguments).env("CORACLE_PLUGINS", plugins);
     step("running the benchmarks", &mut bench)
+}
+
+/// `bench --peers [applications] ARGS`. Without arguments it runs both parts.
+fn peers(plugins: &Path, arguments: &[String]) -> Result<(), Failure> {
+    let node = build::node(true)?;
+    let part = |script: &str, plugin: &Path, arguments: &[String]| {
+        let mut bench = Command::new(root().join("tests/bench/peers").join(script));
+        bench.arg(&node).arg(plugin).args(arguments);
+        step("measuring beside etcd", &mut bench)
+    };
+    let plain = || part("measure.py", &plugins.join("kv.wasm"), arguments);
+    match arguments {
+        [] => plain().and_then(|()| part("applications.py", plugins, &[])),
+        [first, rest @ ..] if first == "applications" => part("applications.py", plugins, rest),
+        _ => plain(),
+    }
 }

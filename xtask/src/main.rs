@@ -51,6 +51,8 @@ const USAGE: &str = "usage: cargo xtask VERB
                               switch deliberate bugs on, and see whether the tests notice
   bench [ARGS]                run the benchmarks; arguments go to `coracle-bench`
   bench --peers [--help]      measure a cluster beside etcd, and write the tables of docs/performance.md
+  bench --peers applications [--help]
+                              only the table of methods, timers, events and client libraries
 ";
 
 fn main() -> ExitCode {

@@ -3,21 +3,41 @@
 import json
 import os
 import random
+import shutil
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 from pathlib import Path
+from typing import Any, Self
+
+GO_SOURCES = Path("/usr/share/gocode")
+PACKAGES = ["etcd-server", "golang-etcd-server-dev", "golang-go"]
 
 
-def run(*command, **more):
-    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, **more)
+def say(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)
+
+
+def run(*command: object, **more: Any) -> str:
+    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, check=False, **more)
     if done.returncode != 0:
         raise SystemExit(f"{' '.join(done.args)} failed: {done.stderr}")
-    return done.stdout
+    return str(done.stdout)
 
 
-def free_ports():
+def install_etcd() -> None:
+    """Debian's server, and the sources of its client for Go."""
+    if not (shutil.which("etcd") and Path("/usr/bin/go").exists() and (GO_SOURCES / "src/go.etcd.io/etcd").exists()):
+        if os.geteuid() != 0 or not shutil.which("apt-get"):
+            raise SystemExit(f"etcd is missing; install it with `apt-get install {' '.join(PACKAGES)}`")
+        say(f"installing {', '.join(PACKAGES)}")
+        run("apt-get", "update")
+        run("apt-get", "install", "-y", "--no-install-recommends", *PACKAGES)
+
+
+def free_ports() -> int:
     """The first of six ports in a row, below those that the system hands out."""
     while True:
         first = random.randrange(10_000, 30_000)
@@ -30,11 +50,15 @@ def free_ports():
 
 
 class Cluster:
-    def __init__(self, where=None):
+    def __init__(self, where: str | None = None) -> None:
         self.temporary = tempfile.TemporaryDirectory(dir=where)
-        self.folder, self.port, self.nodes = Path(self.temporary.name), free_ports(), []
+        self.folder, self.port = Path(self.temporary.name), free_ports()
+        self.nodes: list[subprocess.Popen[bytes]] = []
 
-    def __enter__(self):
+    def start(self) -> None:
+        raise NotImplementedError
+
+    def __enter__(self) -> Self:
         try:
             self.start()
         except BaseException:
@@ -42,28 +66,28 @@ class Cluster:
             raise
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         for node in self.nodes:
             node.kill()
             node.wait()
         self.temporary.cleanup()
 
-    def spawn(self, *command, env=None):
+    def spawn(self, *command: str | Path, env: dict[str, str] | None = None) -> None:
         with open(self.folder / "nodes.log", "a") as log:
             self.nodes.append(subprocess.Popen(command, stdout=log, stderr=log, env=env))
 
-    def cpu_seconds(self):
+    def cpu_seconds(self) -> float:
         fields = [Path(f"/proc/{node.pid}/stat").read_text().split() for node in self.nodes]
         return sum(int(it[13]) + int(it[14]) for it in fields) / os.sysconf("SC_CLK_TCK")
 
 
 class Etcd(Cluster):
-    def __init__(self, client, seconds):
+    def __init__(self, client: Path, seconds: float) -> None:
         super().__init__()
         self.client, self.seconds = client, seconds
         self.urls = [f"http://127.0.0.1:{self.port + at}" for at in range(6)]
 
-    def start(self):
+    def start(self) -> None:
         members = ",".join(f"n{at}={self.urls[3 + at]}" for at in range(3))
         for at in range(3):
             clients, peers = self.urls[at], self.urls[3 + at]
@@ -73,12 +97,12 @@ class Etcd(Cluster):
                 f"--listen-peer-urls={peers}", f"--initial-advertise-peer-urls={peers}",
             )
 
-    def load(self, kind, clients):
+    def load(self, kind: str, clients: int) -> Any:
         return json.loads(run(self.client, kind, clients, self.seconds, *self.urls[:3]))
 
 
 class Coracle(Cluster):
-    def __init__(self, program, plugin, seconds, steady_disk=None):
+    def __init__(self, program: Path, plugin: Path, seconds: float, steady_disk: Path | None = None) -> None:
         super().__init__("/dev/shm" if steady_disk else None)
         self.program, self.plugin, self.seconds = program, plugin, seconds
         self.env = {name: value for name, value in os.environ.items() if not name.startswith("CORACLE_")}
@@ -86,19 +110,22 @@ class Coracle(Cluster):
         if steady_disk:
             self.env["LD_PRELOAD"] = str(steady_disk)
 
-    def start(self):
+    def start(self) -> None:
         run(self.program, "init", self.folder / "cluster", "--base-port", self.port, env=self.env)
         for node in sorted(self.folder.glob("cluster/n?")):
             self.spawn(self.program, "start", node, env=self.env)
         self.token = (self.folder / "cluster/admin.token").read_text().strip()
         self.urls = self.ask("context", "list")[0]["endpoints"]
         self.env["CORACLE_ENDPOINTS"] = ",".join(self.urls)
+        self.create()
+
+    def create(self) -> None:
         self.ask("fsm", "create", "kv", self.plugin)
 
-    def ask(self, *words):
+    def ask(self, *words: object) -> Any:
         return json.loads(run(self.program, *words, "-o", "json", env=self.env))
 
-    def write(self, clients, *more):
+    def write(self, clients: int, *more: object) -> Any:
         before = self.cpu_seconds()
         report = self.ask(
             "bench", "apply", self.plugin, "--sizes", 128, "--clients", clients, "--seconds", self.seconds,
@@ -113,25 +140,33 @@ class Coracle(Cluster):
             "sync_ms": 1000 / report["fdatasyncs_per_second"],
         }
 
-    def read(self, clients):
+    def read(self, clients: int) -> Any:
         cells = self.ask("bench", "reads", "--clients", clients, "--seconds", self.seconds)
         return next(it for it in cells if it["consistency"] == "linearizable")["queries_per_second"]
 
-    def lines(self, count):
+    def lines(self, count: int) -> Path:
         file = self.folder / "lines.txt"
         file.write_text("".join(f"put k{n % 10_000:04} ".ljust(128, "x") + "\n" for n in range(count)))
         return file
 
-    def load(self, count):
+    def load(self, count: int) -> Any:
         return self.ask("apply", "kv", "--lines", self.lines(count))["rate"]
 
-    def curl(self, count):
-        leader = next(it for it in self.ask("status")["fsms"] if it["name"] == "kv")["leader"]
-        file, began = self.lines(count), time.monotonic()
+    def leader(self, fsm: str) -> str:
+        """The endpoint of the node that leads it."""
+        node = next(it for it in self.ask("status")["fsms"] if it["name"] == fsm)["leader"]
+        return str(self.urls[node - 1])
+
+    def curl(self, count: int) -> float:
+        return self.batch("kv", self.lines(count), count)[0]
+
+    def batch(self, fsm: str, file: Path, count: int) -> tuple[float, str]:
+        """Lines a second of one request, and its answer."""
+        leader, began = self.leader(fsm), time.monotonic()
         said = run(
             "curl", "-sS", "-H", f"Authorization: Bearer {self.token}", "-H", "Content-Type: application/x-ndjson",
-            "--data-binary", f"@{file}", f"{self.urls[leader - 1]}/v1/fsms/kv/apply",
+            "--data-binary", f"@{file}", f"{leader}/v1/fsms/{fsm}/apply",
         )
         rate = count / (time.monotonic() - began)
         assert json.loads(said.splitlines()[-1]) == {"done": True, "answered": count}, said[-300:]
-        return rate
+        return rate, said

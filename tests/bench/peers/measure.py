@@ -3,8 +3,6 @@
 
 import argparse
 import os
-import re
-import shutil
 import socket
 import sys
 import tempfile
@@ -14,27 +12,16 @@ from pathlib import Path
 from statistics import median
 
 sys.dont_write_bytecode = True
-from clusters import Coracle, Etcd, run
+from clusters import GO_SOURCES, Coracle, Etcd, install_etcd, run, say
+from tables import number, publish, table
 
 HERE = Path(__file__).resolve().parent
-PAGE = HERE.parents[2] / "docs/performance.md"
-GO_SOURCES = Path("/usr/share/gocode")
-PACKAGES = ["etcd-server", "golang-etcd-server-dev", "golang-go"]
 LINES = 100_000
-
-
-def say(text):
-    print(text, file=sys.stderr, flush=True)
 
 
 def build(folder):
     """The program that loads etcd, and the library that makes a steady disk."""
-    if not (shutil.which("etcd") and Path("/usr/bin/go").exists() and (GO_SOURCES / "src/go.etcd.io/etcd").exists()):
-        if os.geteuid() != 0 or not shutil.which("apt-get"):
-            raise SystemExit(f"etcd is missing; install it with `apt-get install {' '.join(PACKAGES)}`")
-        say(f"installing {', '.join(PACKAGES)}")
-        run("apt-get", "update")
-        run("apt-get", "install", "-y", "--no-install-recommends", *PACKAGES)
+    install_etcd()
     go = os.environ | {"GO111MODULE": "off", "GOPATH": str(GO_SOURCES)}
     run("/usr/bin/go", "build", "-o", folder / "etcd_load", HERE / "etcd_load.go", env=go)
     run("cc", "-shared", "-fPIC", "-o", folder / "steady_disk.so", HERE / "steady_disk.c")
@@ -76,15 +63,6 @@ def turn(ours, steady, etcd):
     yield "linearizable reads/s, 64 clients; etcd", ours.read(64), etcd.load("get", 64)["rate"]
 
 
-def number(value):
-    return f"{value:.0f}" if value >= 100 else f"{value:.3g}"
-
-
-def table(head, rows):
-    lines = [head, ["---"] * len(head), *rows]
-    return "".join(f"| {' | '.join(map(str, line))} |\n" for line in lines)
-
-
 def compared(rounds):
     for cells in zip(*rounds):
         (what, *_), ours, others = zip(*cells)
@@ -123,12 +101,6 @@ def growth(cluster, rounds):
             yield from in_turns(rounds, {
                 f"fsms: {fsms}, each with {clients} in flight": partial(ours.write, clients, *many, fsms) for fsms in (1, 16, 256)
             })
-
-
-def publish(name, text):
-    print(text, flush=True)
-    marked = re.compile(f"(<!-- {name} -->\n).*?(<!-- end -->)", re.DOTALL)
-    PAGE.write_text(marked.sub(lambda found: f"{found[1]}\n{text}\n{found[2]}", PAGE.read_text()))
 
 
 def main():

@@ -1,0 +1,7 @@
+module loads
+
+go 1.24
+
+require coracle.dev/client v0.0.0
+
+replace coracle.dev/client => ../../../../clients/go
