@@ -10,7 +10,7 @@ use crate::text::{joined, quoted};
 /// Keywords, and what the file uses. Its other names begin with `_`, as none from a schema does.
 const RESERVED: &str = "False None True and as assert async await break class continue def del elif else except \
     finally for from global if import in is lambda nonlocal not or pass raise return try while with yield self \
-    Any AsyncWatch Callable EllipsisType Event Generic Literal TypeVar Watch \
+    Any AsyncWatch Callable EllipsisType Event Generic Literal NamedTuple Result TypeVar Watch \
     builtins coracle_client dataclass object tuple";
 
 /// Names of types that a method or a field may hide in its class.
@@ -272,10 +272,10 @@ impl Writer<'_> {
         let (result, doc, body) = if with_index {
             let value = self.read(&method.result, "_at.value");
             (
-                format!("coracle_client.Result[{result}]"),
+                format!("Result[{result}]"),
                 "The same with the index that it has seen, from which a watch can go on.",
                 format!(
-                    "_at = {wait}self._fsm.query_at{call}\n        return coracle_client.Result({value}, _at.index)"
+                    "_at = {wait}self._fsm.query_at{call}\n        return Result({value}, _at.index)"
                 ),
             )
         } else {
