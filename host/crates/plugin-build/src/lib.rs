@@ -2,6 +2,7 @@
 //!
 //! The SDKs in `guest-sdk/` and the contract are part of this crate, so nothing of ours has to be downloaded.
 
+mod clients;
 mod component;
 mod error;
 mod language;

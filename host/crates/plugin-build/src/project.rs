@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::BuildError;
 use crate::language::{LANGUAGES, Language};
+use crate::{BuildError, clients};
 
 /// Most characters of a name.
 const MAX_NAME: usize = 64;
@@ -95,6 +95,9 @@ impl Project {
         let script = script.map(|(_, script)| ("script.txt", *script));
         let files = language.files.iter().copied();
         for (path, text) in files.chain([(language.main, *main)]).chain(script) {
+            write(&folder.join(path), text.replace(NAME, &name))?;
+        }
+        for (path, text) in clients::files(language.name, template) {
             write(&folder.join(path), text.replace(NAME, &name))?;
         }
         Self::find(folder)

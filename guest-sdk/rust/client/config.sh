@@ -1,0 +1,24 @@
+#!/bin/sh
+set -eu
+
+usage='A client of the settings.
+
+set KEY VALUE
+remove KEY
+follow PREFIX   shows the keys that begin so, and then each change'
+
+follow() {
+  # Such as {"index":7,"result":[{"key":"colour","value":"red","version":1}]}.
+  seen=$(coracle call settings entries "prefix=$1" -o json)
+  index=${seen%%,*} entries=${seen#*\"result\":}
+  printf '%s\n' "${entries%?}"
+  # From the index that the query has seen, so no change falls between the two. It fails if it has missed one.
+  exec coracle watch settings "key/$1" --index "${index#*:}"
+}
+
+case $#:${1-} in
+  3:set) coracle call settings set "key=$2" "value=$3" ;;
+  2:remove) coracle call settings remove "key=$2" > /dev/null ;;
+  2:follow) follow "$2" ;;
+  *) echo "$usage" >&2 && exit 1 ;;
+esac
