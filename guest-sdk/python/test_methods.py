@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from enum import Enum
 from importlib import import_module
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from typing import Literal
 from unittest.mock import patch
@@ -304,8 +305,12 @@ class Templates(unittest.TestCase):
     def test_config(self):
         self.follow("config")
 
-    def test_the_short_queue_gives_a_late_job_out_again(self):
-        node = Host(self, import_module("examples.short_queue").Machine.__wrapped__)
+    def test_the_queue_of_the_readme_gives_a_late_job_out_again(self):
+        readme = (Path(__file__).parents[2] / "README.md").read_text()
+        listing = readme.split("## A job queue")[1].split("```python\n")[1].split("```")[0]
+        with TemporaryDirectory() as folder, patch.object(sys, "path", [folder, *sys.path]):
+            Path(folder, "short_queue.py").write_text(listing)
+            node = Host(self, import_module("short_queue").Machine.__wrapped__)
         self.assertEqual(node.apply('push {"job":"a"}', "take")[1][1], '[1,"a"]')
         self.assertEqual(node.wait(30), ['~ ready "a"'])
         outcomes = node.apply('done {"ticket":1}', "take", 'done {"ticket":2}')

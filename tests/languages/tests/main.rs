@@ -13,5 +13,6 @@ mod state_javascript;
 mod state_plain;
 mod state_python;
 mod state_rust;
+mod stubs;
 mod templates;
 mod voyage;
