@@ -20,6 +20,7 @@ use crate::inspect::{CALLER, MACHINE, METHODS};
 use crate::lines::Lines;
 use crate::stage::StageError;
 use crate::store::{Data, Settings};
+use crate::timer_log::TimerLog;
 
 /// Bytes that `describe` may return, both labels together.
 const DESCRIPTION_BYTES: usize = 4 << 10;
@@ -135,6 +136,7 @@ pub(crate) struct Guest {
     /// What an instance takes beside its memories and tables.
     instance_bytes: u64,
     chatter: Arc<Chatter>,
+    pub(crate) timer_log: TimerLog,
     lines: Arc<Lines>,
     /// For its machine code.
     _code: Share,
@@ -174,6 +176,7 @@ impl Guest {
             addresses: memories * MEMORY_RESERVATION,
             instance_bytes,
             chatter: Arc::default(),
+            timer_log: TimerLog::default(),
             lines: Arc::new(lines),
             _code: code,
         })

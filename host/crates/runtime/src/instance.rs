@@ -20,6 +20,7 @@ use crate::imports::{SinkHandle, SourceHandle};
 use crate::random::{CONSTANT, Call, Random};
 use crate::stage::Plugin;
 use crate::store::Data;
+use crate::timer_log;
 
 /// A snapshot may have so many times the bytes of the instance's memory, and one MiB more, so that
 /// a guest without state cannot fill disks. Part of the semantics.
@@ -120,6 +121,7 @@ impl Plugin {
             last: (0, 0),
             poisoned: false,
             slack,
+            group: self.speaker.as_ref().map(|it| it.group()),
         })
     }
 }
@@ -142,6 +144,8 @@ pub struct Instance {
     poisoned: bool,
     /// It is a reader twin.
     slack: bool,
+    /// That of the fsm for which it runs, if it runs on a node.
+    group: Option<u64>,
 }
 
 impl Instance {
@@ -317,7 +321,15 @@ impl Machine for Instance {
         frame: &[u8],
         origin: Origin,
     ) -> Result<Vec<Returned>, Fault> {
-        self.counting(|it| it.call_apply(environment, frame, Some(origin), read_returns))
+        let heard = self.group.filter(|_| !self.slack && timer_log::is_wanted());
+        let heard = heard.map(|group| (group, origin.clone()));
+        let returned =
+            self.counting(|it| it.call_apply(environment, frame, Some(origin), read_returns));
+        if let Some((group, origin)) = heard {
+            let call = (environment, &origin, frame);
+            self.guest.timer_log.tell(group, call, &returned);
+        }
+        returned
     }
 
     fn abandon(&mut self) {

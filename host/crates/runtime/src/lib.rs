@@ -36,6 +36,7 @@ mod sole;
 mod stage;
 mod store;
 mod structure;
+mod timer_log;
 mod urgency;
 
 pub use budget::Share;

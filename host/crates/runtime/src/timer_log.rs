@@ -1,0 +1,103 @@
+//! What becomes of timers, in the log of a node that asks for it: `coracle dev` does.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use coracle_contract::{
+    Effect, Ending, Environment, Fault, Origin, Returned, printable, read_commands,
+};
+use tracing::Level;
+
+/// Most fsms of one plugin whose timers are followed.
+const MAX_FSMS: usize = 1024;
+
+/// Most bytes of a command or a reason that are shown.
+const SHOWN: usize = 200;
+
+/// The last command or timer that was told of, for each group: a call is repeated when a later one is undone.
+#[derive(Debug, Default)]
+pub(crate) struct TimerLog(Mutex<BTreeMap<u64, (u64, usize)>>);
+
+/// Whether anybody listens.
+pub(crate) fn is_wanted() -> bool {
+    tracing::enabled!(target: "coracle::timer", Level::TRACE)
+}
+
+impl TimerLog {
+    /// Tells of one call of the fsm in this group.
+    pub(crate) fn tell(
+        &self,
+        group: u64,
+        (environment, origin, frame): (&Environment, &Origin, &[u8]),
+        returned: &Result<Vec<Returned>, Fault>,
+    ) {
+        let say = |line: String| tracing::trace!(target: "coracle::timer", group, message = %line);
+        let is_new = |at| self.is_new(group, (environment.index, origin.stream as usize + at));
+        let timer = origin.due.and_then(|_| read_commands(frame).ok());
+        let timer = timer.and_then(|mut all| frame.get(all.pop()?)).map(shown);
+        let returned = match (returned, &timer) {
+            (Ok(returned), _) => returned,
+            (Err(fault), Some(timer)) if is_new(0) => {
+                return say(format!("{timer} fires: {}", printable(&fault.to_string())));
+            }
+            (Err(_), _) => return,
+        };
+        for (_, one) in returned.iter().enumerate().filter(|(at, _)| is_new(*at)) {
+            if let Some(timer) = &timer {
+                say(format!("{timer} fires{}", ending(&one.ending)));
+            }
+            let lines = one.effects.iter();
+            let lines = lines.filter_map(|it| effect(it, environment.time));
+            lines.for_each(say);
+        }
+    }
+
+    fn is_new(&self, group: u64, place: (u64, usize)) -> bool {
+        let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if told.get(&group).is_some_and(|last| place <= *last) {
+            return false;
+        }
+        if told.len() >= MAX_FSMS {
+            told.pop_first();
+        }
+        told.insert(group, place);
+        true
+    }
+}
+
+fn ending(ending: &Ending) -> String {
+    match ending {
+        Ending::Ok(_) => String::new(),
+        Ending::Refused(reason) => format!(": refused: {}", shown(reason)),
+        Ending::NotYet(topic) => format!(": not yet: {}", shown(topic)),
+        Ending::BadCall(reason) => format!(": bad call: {}", shown(reason)),
+    }
+}
+
+fn effect(effect: &Effect, now: u64) -> Option<String> {
+    match effect {
+        Effect::Set { due, command } => {
+            let seconds = due.saturating_sub(now) as f64 / 1e9;
+            Some(format!("{} is set, due in {seconds} s", shown(command)))
+        }
+        Effect::Cancel { command } => Some(format!("{} is cancelled", shown(command))),
+        Effect::Emit { .. } => None,
+    }
+}
+
+fn shown(bytes: &[u8]) -> String {
+    printable(&String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN)])).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_that_is_repeated_is_told_once() {
+        let log = TimerLog::default();
+        let calls = [(1, 7, 0), (1, 7, 1), (1, 7, 0), (2, 7, 0), (1, 8, 0)];
+        let told = calls.map(|(group, index, at)| log.is_new(group, (index, at)));
+        assert_eq!(told, [true, true, false, true, true]);
+    }
+}
