@@ -7,6 +7,7 @@ mod authority;
 mod bench;
 mod build;
 mod call;
+mod calls;
 mod client;
 mod config;
 mod console;

@@ -1,5 +1,7 @@
 //! `coracle dev`: a plugin that is built anew and takes over whenever its author saves a file.
 
+mod methods;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -10,6 +12,7 @@ use clap::Args;
 use coracle_client::{Client, CreateFsm, DigestHex};
 use tokio::time::sleep;
 
+use self::methods::Methods;
 use super::demo::{lines, prompt, show};
 use super::local::LocalCluster;
 use super::shell::{Said, Shell};
@@ -34,6 +37,11 @@ Builds the plugin, runs it in a cluster in this process, and shows what it write
   apply 5
   query
 
+A machine with methods takes `METHOD {arguments}`, and its events and timers are shown as they happen:
+
+  push {\"job\":\"wash the sails\"}
+  stats
+
 Whenever you save a file, the plugin is built again and takes over the state. Where it cannot read the state of the last build, it
 begins anew. The cluster's data is deleted at the end.")]
 pub(super) struct Dev {
@@ -47,12 +55,12 @@ pub(super) struct Dev {
 
 impl Dev {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        start::log_to_stderr("error,coracle::guest=trace")?;
-        let mut stamp = newest(&self.folder);
+        start::log_to_stderr("error,coracle::guest=trace,coracle::timer=trace")?;
+        let stamp = newest(&self.folder);
         let file = build(&self.folder).await?;
         let mut cluster = LocalCluster::start_for_author(self.nodes).await?;
         let result = tokio::select! {
-            result = self.with(&mut cluster, file, &mut stamp, global) => result,
+            result = self.with(&mut cluster, file, stamp, global) => result,
             _ = tokio::signal::ctrl_c() => Ok(()),
         };
         cluster.shutdown().await;
@@ -63,39 +71,46 @@ impl Dev {
         &self,
         cluster: &mut LocalCluster,
         file: PathBuf,
-        stamp: &mut Stamp,
+        stamp: Stamp,
         global: &Global,
     ) -> Result<(), Failure> {
         let nodes = cluster.endpoints()?;
         let client = global.of(nodes.clone(), cluster.token()).client_of(nodes)?;
         begin(&client, &file).await?;
+        let mut methods = Methods::of(client.fsm(FSM)).await;
         console::say(&format!(
-            "{} runs; save a file to have it built again, or type `apply COMMAND`, `query QUESTION`, or `.help`",
+            "{} runs; save a file to have it built again, or type `METHOD {{arguments}}`, `apply COMMAND`, `query QUESTION`, or `.help`",
             file.display()
         ));
         let mut shell = Shell::new(cluster, client.clone(), FSM);
         let mut lines = lines(None)?;
+        // It outlasts a turn of the loop, or a steady flow of events would keep it from ever looking.
+        let mut saved = Box::pin(change(&self.folder, stamp));
         loop {
             prompt(FSM);
             let changed = tokio::select! {
                 line = lines.recv() => {
                     let Some(line) = line else { return Ok(()) };
-                    if !answer(&mut shell, line, global.json()).await? {
+                    if !answer(&mut shell, &mut methods, line, global.json()).await? {
                         return Ok(());
                     }
                     continue;
                 }
-                changed = change(&self.folder, stamp) => changed,
+                next = methods.next() => {
+                    methods.show(next, global.json()).await?;
+                    continue;
+                }
+                changed = &mut saved => changed,
             };
-            *stamp = changed;
-            if let Err(failure) = self.take_over(&client).await {
+            saved = Box::pin(change(&self.folder, changed));
+            if let Err(failure) = self.take_over(&client, &mut methods).await {
                 failure.print(global.json());
             }
         }
     }
 
     /// Builds the plugin and has it go on with the state, or without it.
-    async fn take_over(&self, client: &Client) -> Result<(), Failure> {
+    async fn take_over(&self, client: &Client, methods: &mut Methods) -> Result<(), Failure> {
         let began = Instant::now();
         let file = build(&self.folder).await?;
         let built = began.elapsed().as_secs_f64();
@@ -108,10 +123,12 @@ impl Dev {
                 failure.print(false);
                 client.remove_fsm(FSM).await?;
                 begin(client, &file).await?;
+                methods.follow(true).await;
                 "with an empty state, because it cannot read the old one"
             }
             Err(failure) => return Err(failure),
         };
+        methods.follow(false).await;
         let all = began.elapsed().as_secs_f64();
         console::say(&format!(
             "the new build runs after {all:.1} s ({built:.1} s of them to build it), {kept}"
@@ -141,6 +158,7 @@ async fn build(folder: &Path) -> Result<PathBuf, Failure> {
 /// Carries out a line; false ends it all.
 async fn answer(
     shell: &mut Shell<'_>,
+    methods: &mut Methods,
     line: io::Result<String>,
     json: bool,
 ) -> Result<bool, Failure> {
@@ -148,7 +166,14 @@ async fn answer(
     if line.trim().is_empty() {
         return Ok(true);
     }
-    match shell.run(&line).await {
+    let said = match methods.for_shell(&line).await {
+        Ok(line) => shell.run(&line).await,
+        Err(failure) => Err(failure),
+    };
+    if said.is_ok() && line.trim_start().starts_with(".upgrade") {
+        methods.follow(false).await;
+    }
+    match said {
         Ok(Said::Result(text, members)) => show(&line, &text, members, json)?,
         Ok(Said::Quit) => return Ok(false),
         Err(failure) => failure.print(json),
@@ -160,12 +185,12 @@ async fn answer(
 type Stamp = (usize, Option<SystemTime>);
 
 /// Waits until a file of the project is another one, and no more follow at once.
-async fn change(folder: &Path, last: &Stamp) -> Stamp {
-    let mut seen = *last;
+async fn change(folder: &Path, last: Stamp) -> Stamp {
+    let mut seen = last;
     loop {
         sleep(LOOK).await;
         let now = newest(folder);
-        if now == seen && seen != *last {
+        if now == seen && seen != last {
             return now;
         }
         seen = now;

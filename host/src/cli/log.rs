@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use coracle_driver::task::Answer;
 use coracle_proto::{Entry, Index};
 use serde_json::{Map, Value};
 
+use super::calls::{Call, effect_text};
 use super::history::{self, History};
 use super::replay::sides::{self, Side};
 use super::times::moment;
@@ -20,7 +20,8 @@ that came at the same time share an index. What is in parentheses came from Cora
 those are only in snapshots; `snapshot.retained_entries` says how many are kept.
 
 The log has no answers, and it also has commands that were sent again or out of turn, which have no effect. With
---outcomes the entries run once more, on a copy on this machine, and those are marked.
+--outcomes the entries run once more, on a copy on this machine, and those are marked. It then also names
+the timers that have fired, and shows the events and timers that each command or timer has caused.
 
 Examples:
   coracle log kv
@@ -41,7 +42,7 @@ pub(super) struct Log {
     /// The last log index to show [default: the last there is]
     #[arg(long, value_name = "INDEX", default_value_t = Index::MAX, hide_default_value = true)]
     to: Index,
-    /// Show what came out of each command
+    /// Show what came out of each command and timer
     #[arg(long)]
     outcomes: bool,
     /// Write the entries to a new folder, with the plugin and the snapshot that they begin with
@@ -117,42 +118,65 @@ fn repeat(history: &History, from: Index, to: Index, json: bool) -> Result<(), F
     for entry in &history.entries {
         let Some(applied) = side.step()? else { break };
         if entry.index >= from {
-            show(entry, &applied.answers, json)?;
+            show(entry, &applied.calls, json)?;
         }
     }
     Ok(())
 }
 
-fn show(entry: &Entry, answers: &[Answer], json: bool) -> Result<(), Failure> {
+fn show(entry: &Entry, calls: &[Call], json: bool) -> Result<(), Failure> {
     match json {
-        true => console::json(&object(entry, answers)),
-        false => lines(entry, answers)
+        true => console::json(&object(entry, calls)),
+        false => lines(entry, calls)
             .iter()
             .try_for_each(|it| console::data(it)),
     }
 }
 
-/// A line for each command.
-pub(super) fn lines(entry: &Entry, answers: &[Answer]) -> Vec<String> {
+/// A line for each command or timer, and one for each of its effects.
+pub(super) fn lines(entry: &Entry, calls: &[Call]) -> Vec<String> {
     let (time, content) = words::content(entry);
     let time = time.map_or_else(|| "-".to_owned(), |it| moment(it / 1_000_000_000));
-    let line = |at: usize, who: &str, what: &str| {
-        let came = answers.get(at).map(words::outcome);
-        let came = came.map_or_else(String::new, |it| format!("  => {it}"));
-        format!("{:<8} {time:<20} {who:<12} {what}{came}", entry.index)
+    let line = |who: &str, what: &str| format!("{:<8} {time:<20} {who:<12} {what}", entry.index);
+    let mut lines = Vec::new();
+    let mut add = |call: Option<&Call>, who: &str, what: &str| {
+        let Some(call) = call else {
+            return lines.push(line(who, what));
+        };
+        let came = words::outcome(&call.answer);
+        lines.push(line(who, &format!("{what}  => {came}")));
+        let effects = call.effects.iter();
+        lines.extend(effects.map(|it| line("-", &format!("  {}", effect_text(it)))));
     };
     match content {
-        Content::Other(text) => vec![line(0, "-", &text)],
+        Content::Other(_) if are_timers(calls) => {
+            for (call, timer) in calls
+                .iter()
+                .filter_map(|it| Some(it).zip(it.timer.as_ref()))
+            {
+                add(
+                    Some(call),
+                    "-",
+                    &format!("(timer) {}", words::text(&timer.command)),
+                );
+            }
+        }
+        Content::Other(text) => add(calls.first(), "-", &text),
         Content::Commands(batch) => {
-            let who = |at| batch.caller(at).map_or("-".to_owned(), words::text);
-            let all = 0..batch.len();
-            all.map(|at| line(at, &who(at), &words::text(batch.body(at))))
-                .collect()
+            for at in 0..batch.len() {
+                let who = batch.caller(at).map_or("-".to_owned(), words::text);
+                add(calls.get(at), &who, &words::text(batch.body(at)));
+            }
         }
     }
+    lines
 }
 
-fn object(entry: &Entry, answers: &[Answer]) -> Map<String, Value> {
+fn are_timers(calls: &[Call]) -> bool {
+    calls.first().is_some_and(|call| call.timer.is_some())
+}
+
+fn object(entry: &Entry, calls: &[Call]) -> Map<String, Value> {
     let (time, content) = words::content(entry);
     let mut object = Map::new();
     object.insert("index".into(), entry.index.into());
@@ -161,16 +185,23 @@ fn object(entry: &Entry, answers: &[Answer]) -> Map<String, Value> {
     match content {
         Content::Other(text) => {
             object.insert("text".into(), text.into());
-            if let Some(answer) = answers.first() {
-                words::outcome_members(&mut object, answer);
+            if are_timers(calls) {
+                let timer = |call: &Call| {
+                    let mut timer = Map::new();
+                    call.members(&mut timer);
+                    Value::Object(timer)
+                };
+                object.insert("timers".into(), calls.iter().map(timer).collect());
+            } else if let Some(call) = calls.first() {
+                call.members(&mut object);
             }
         }
         Content::Commands(batch) => {
             let command = |at| {
                 let mut command = Map::new();
                 words::command_members(&mut command, &batch, at);
-                if let Some(answer) = answers.get(at) {
-                    words::outcome_members(&mut command, answer);
+                if let Some(call) = calls.get(at) {
+                    call.members(&mut command);
                 }
                 Value::Object(command)
             };

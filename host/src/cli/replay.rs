@@ -8,12 +8,12 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use clap::Args;
 use coracle_contract::Digest;
-use coracle_driver::fsm::{Applied, Objection, Unverified};
-use coracle_driver::task::Answer;
-use coracle_proto::Index;
+use coracle_driver::fsm::{Objection, Unverified};
+use coracle_proto::{Entry, Index};
 use serde_json::{Map, Value};
 
 use self::sides::Side;
+use super::calls::{Call, effect_text};
 use super::history::History;
 use super::words::{self, Content};
 use super::{Failure, Global, console, plugin, progress};
@@ -24,6 +24,7 @@ Both builds run on this machine, on a copy: the fsm notices nothing. The new bui
 old one had before the first entry. Then both get the same entries, with the same time and the same random numbers
 as in the cluster. At the end the new build has to take over the old one's state once more, as an upgrade would
 have it. The exit code is 1 if it cannot, if it silently ignores a field of that state, or if any outcome differs.
+The events and timers that a command causes are part of its outcome, and timers that fire are compared as commands are.
 
 A cluster keeps the latest entries only: `coracle log FSM` shows them. A saved snapshot has none, so of that the
 replay shows whether the new build can restore it.
@@ -57,6 +58,8 @@ struct Found {
     /// The entries that both builds got.
     range: Option<(Index, Index)>,
     commands: u64,
+    /// Those that have fired in the old build.
+    timers: u64,
     differences: u64,
     first: Option<Difference>,
     /// Why the new build cannot take over the state of the old one.
@@ -69,10 +72,12 @@ struct Found {
 
 #[derive(Debug)]
 struct Difference {
-    applied: Applied,
-    /// Which command of the entry.
+    entry: Entry,
+    /// Which command or timer of the entry.
     at: usize,
-    new: Answer,
+    /// None if only the other build fires a timer there.
+    old: Option<Call>,
+    new: Option<Call>,
 }
 
 impl Replay {
@@ -178,13 +183,19 @@ impl Found {
             if let (_, Content::Commands(batch)) = words::content(&was.entry) {
                 self.commands += batch.len() as u64;
             }
-            for (at, new) in is.answers.into_iter().enumerate() {
-                if was.answers.get(at) == Some(&new) {
+            self.timers += was.calls.iter().filter(|it| it.timer.is_some()).count() as u64;
+            for at in 0..was.calls.len().max(is.calls.len()) {
+                let (old, new) = (was.calls.get(at), is.calls.get(at));
+                if old == new {
                     continue;
                 }
                 self.differences += 1;
-                let applied = was.clone();
-                self.first.get_or_insert(Difference { applied, at, new });
+                self.first.get_or_insert_with(|| Difference {
+                    entry: was.entry.clone(),
+                    at,
+                    old: old.cloned(),
+                    new: new.cloned(),
+                });
             }
         }
         Ok(())
@@ -195,20 +206,23 @@ impl Found {
         let mut lines = Vec::new();
         if let Some((from, to)) = self.range {
             let (commands, differences) = (self.commands, self.differences);
+            let timers = match self.timers {
+                0 => String::new(),
+                timers => format!(", timers: {timers}"),
+            };
             lines.push(format!(
-                "entries {from} to {to}, commands: {commands}, outcomes that differ: {differences}"
+                "entries {from} to {to}, commands: {commands}{timers}, outcomes that differ: {differences}"
             ));
         }
-        if self.commands == 0 && self.cannot_restore.is_none() {
+        if self.commands + self.timers == 0 && self.cannot_restore.is_none() {
             lines.push("there were no commands to compare".to_owned());
         }
         if let Some(first) = &self.first {
-            let index = first.applied.entry.index;
+            let index = first.entry.index;
             lines.push(format!("first at entry {index}: {}", first.command()));
-            let old = first.applied.answers.get(first.at);
-            let old = old.map_or_else(String::new, words::outcome);
-            lines.push(format!("  old  {old}"));
-            lines.push(format!("  new  {}", words::outcome(&first.new)));
+            for (name, call) in first.sides() {
+                lines.extend(side_lines(name, call));
+            }
         }
         lines.push(match &self.cannot_restore {
             None => "the new build can read the state".to_owned(),
@@ -225,10 +239,11 @@ impl Found {
     /// For programs.
     fn object(&self) -> Map<String, Value> {
         let first = self.first.as_ref().map(Difference::object);
-        let fields: [(&str, Value); 8] = [
+        let fields: [(&str, Value); 9] = [
             ("from", self.range.map(|range| range.0).into()),
             ("to", self.range.map(|range| range.1).into()),
             ("commands", self.commands.into()),
+            ("timers", self.timers.into()),
             ("differences", self.differences.into()),
             ("first", first.map_or(Value::Null, Value::Object)),
             ("cannot_restore", self.cannot_restore.clone().into()),
@@ -250,7 +265,7 @@ impl Found {
 
 impl Difference {
     fn command(&self) -> String {
-        match words::content(&self.applied.entry).1 {
+        match words::content(&self.entry).1 {
             Content::Commands(batch) => words::text(batch.body(self.at)),
             Content::Other(text) => text,
         }
@@ -258,22 +273,35 @@ impl Difference {
 
     fn object(&self) -> Map<String, Value> {
         let mut object = Map::new();
-        object.insert("index".into(), self.applied.entry.index.into());
-        match words::content(&self.applied.entry).1 {
+        object.insert("index".into(), self.entry.index.into());
+        match words::content(&self.entry).1 {
             Content::Commands(batch) => words::command_members(&mut object, &batch, self.at),
             Content::Other(text) => drop(object.insert("text".into(), text.into())),
         }
-        let sides = [
-            ("old", self.applied.answers.get(self.at)),
-            ("new", Some(&self.new)),
-        ];
-        for (name, answer) in sides {
+        for (name, call) in self.sides() {
             let mut side = Map::new();
-            if let Some(answer) = answer {
-                words::outcome_members(&mut side, answer);
+            if let Some(call) = call {
+                call.members(&mut side);
             }
             object.insert(name.into(), side.into());
         }
         object
     }
+
+    fn sides(&self) -> [(&'static str, Option<&Call>); 2] {
+        [("old", self.old.as_ref()), ("new", self.new.as_ref())]
+    }
+}
+
+/// What one build has made of a command or timer.
+fn side_lines(name: &str, call: Option<&Call>) -> Vec<String> {
+    let Some(call) = call else {
+        return vec![format!("  {name}  no timer fires")];
+    };
+    let timer = call.timer.as_ref().map(|it| words::text(&it.command));
+    let timer = timer.map_or_else(String::new, |it| format!("{it}  => "));
+    let head = format!("  {name}  {timer}{}", words::outcome(&call.answer));
+    let effects = call.effects.iter().map(effect_text);
+    let effects = effects.map(|text| format!("         {text}"));
+    std::iter::once(head).chain(effects).collect()
 }

@@ -189,6 +189,11 @@ fn applied(views: &[View], node: u64, fsm: &str) -> Option<u64> {
         .map(|f| f.applied_index)
 }
 
+/// Whether a line that begins with this word is meant for the shell itself.
+pub(super) fn is_own(word: &str) -> bool {
+    matches!(word, "apply" | "query") || word.starts_with('.')
+}
+
 fn parse(line: &str) -> Result<Line, Failure> {
     let line = line.trim();
     let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));

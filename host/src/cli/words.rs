@@ -127,13 +127,18 @@ pub(super) fn text(bytes: &[u8]) -> String {
     printable(&String::from_utf8_lossy(bytes)).into_owned()
 }
 
+/// Bytes for programs: the member `NAME`, or `NAME_base64` if they are not UTF-8.
+pub(super) fn bytes_member(object: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
+    let mut reply = Map::new();
+    console::reply_members(&mut reply, bytes);
+    for (key, value) in reply {
+        object.insert(key.replace("reply", name), value);
+    }
+}
+
 /// A command for programs: `command` or `command_base64`, and who gave it.
 pub(super) fn command_members(object: &mut Map<String, Value>, batch: &Batch, ordinal: usize) {
-    let mut reply = Map::new();
-    console::reply_members(&mut reply, batch.body(ordinal));
-    for (name, value) in reply {
-        object.insert(name.replace("reply", "command"), value);
-    }
+    bytes_member(object, "command", batch.body(ordinal));
     if let Some(caller) = batch.caller(ordinal) {
         object.insert("caller".into(), String::from_utf8_lossy(caller).into());
     }

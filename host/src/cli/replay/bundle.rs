@@ -89,7 +89,7 @@ fn replay(history: &History, report: &Report) -> Result<Found, Failure> {
             Some(true) => found.equal_through = Some(entry.index),
             Some(false) => {
                 (found.differs_at, found.lines) =
-                    (Some(entry.index), log::lines(entry, &applied.answers))
+                    (Some(entry.index), log::lines(entry, &applied.calls))
             }
             None => {}
         }

@@ -7,13 +7,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coracle_contract::Digest;
-use coracle_driver::fsm::{Applied, Finding, RoundTrip, Solo, SoloError};
+use coracle_driver::fsm::{Finding, RoundTrip, Solo, SoloError};
 use coracle_driver::{SnapshotRef, SnapshotStore as _};
 use coracle_log::{RealDisk, SnapshotFiles, inspect_snapshot};
 use coracle_proto::{GroupId, Index};
 use coracle_runtime::{Engine, EngineOptions, STACK_BYTES, SolePlugin};
 use tempfile::TempDir;
 
+use super::super::calls::Ran;
 use super::super::history::{History, repeated};
 use super::super::{Failure, plugin};
 use crate::migration::saved;
@@ -161,8 +162,9 @@ impl Side {
     }
 
     /// Applies the next entry; none if all are applied.
-    pub(in super::super) fn step(&mut self) -> Result<Option<Applied>, Failure> {
-        self.solo.step().map_err(failed)
+    pub(in super::super) fn step(&mut self) -> Result<Option<Ran>, Failure> {
+        let applied = self.solo.step().map_err(failed)?;
+        Ok(applied.map(|applied| Ran::new(applied, self.solo.take_changes())))
     }
 
     /// Applies all that is before it.

@@ -9,7 +9,7 @@ use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId, Node
 use super::base::Base;
 use super::batch;
 use super::chain::Link;
-use super::checkpoint::{Checkpoint, Conclusion};
+use super::checkpoint::{Checkpoint, Conclusion, has_timers};
 use super::effects::{Change, Effects};
 use super::entries::{configuration, decode, environment, read};
 use super::firing;
@@ -25,7 +25,7 @@ use super::saver::Saver;
 use super::snapshots::Snapshots;
 use super::state_file::read_header;
 use super::status::{Mode, WorkerState, WorkerStatus};
-use super::stop::{Stop, Trouble};
+use super::stop::{GuestFailure, Stop, Trouble};
 use super::tables::Tables;
 use super::totals::Totals;
 use super::trail::Unpublished;
@@ -240,6 +240,25 @@ impl Applier {
         let applied = replicated.applied();
         let link = |state| heads.extend(replicated.link_snapshot(state));
         self.guest.rebuild(applied, link)
+    }
+
+    /// The guest has restored the snapshot of another plugin. If only one of the two has methods, the tables come or go
+    /// as by an upgrade.
+    pub(super) fn fit_tables(&mut self) -> Result<(), GuestFailure> {
+        let timers = self.replicated.tables().map(|it| it.own_timers().count());
+        match (self.guest.schema(), timers) {
+            (None, Some(timers @ 1..)) => return Err(has_timers(timers)),
+            (Some(_), Some(_)) | (None, None) => {}
+            (schema, _) => {
+                let last = Environment {
+                    index: self.applied(),
+                    time: self.replicated.time(),
+                    seed: [0; 32],
+                };
+                self.replicated.begin(&last, schema.as_deref());
+            }
+        }
+        Ok(())
     }
 
     /// Brings the events back that a sleep has left on the disk.

@@ -334,7 +334,7 @@ impl Checkpoint<'_> {
 }
 
 /// The refusal of a plugin without methods, which no timer could call.
-fn has_timers(count: usize) -> GuestFailure {
+pub(super) fn has_timers(count: usize) -> GuestFailure {
     let words = format!(
         "it has no methods, and the fsm has {count} timers: have the machine cancel them first"
     );

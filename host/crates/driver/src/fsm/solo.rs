@@ -86,6 +86,7 @@ impl Solo {
         };
         if let Some(snapshot) = snapshot {
             solo.restore(&snapshot)?;
+            solo.applier.fit_tables().map_err(Trouble::Guest)?;
         }
         Ok(solo)
     }

@@ -1,0 +1,122 @@
+//! The commands and timers of an entry that was run again, with what each did to timers and events.
+
+use bytes::Bytes;
+use coracle_contract::Effect;
+use coracle_driver::fsm::{Applied, Change};
+use coracle_driver::task::Answer;
+use coracle_proto::Entry;
+use serde_json::{Map, Value};
+
+use super::times::moment;
+use super::words;
+
+/// An entry, and what came of it.
+#[derive(Debug, Clone)]
+pub(super) struct Ran {
+    pub(super) entry: Entry,
+    /// One for each command or timer, or one for an entry of the host.
+    pub(super) calls: Vec<Call>,
+}
+
+/// What came of a command or timer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Call {
+    /// None for a command, which the entry has.
+    pub(super) timer: Option<Timer>,
+    pub(super) answer: Answer,
+    pub(super) effects: Vec<Effect>,
+}
+
+/// A timer that has fired.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Timer {
+    pub(super) command: Bytes,
+    /// In nanoseconds since 1970.
+    due: u64,
+}
+
+impl Ran {
+    pub(super) fn new(Applied { entry, answers }: Applied, changes: Vec<Change>) -> Self {
+        let call = |timer, answer| Call {
+            timer,
+            answer,
+            effects: Vec::new(),
+        };
+        let mut calls: Vec<_> = answers.into_iter().map(|it| call(None, it)).collect();
+        for change in changes {
+            match change {
+                Change::Fired {
+                    command,
+                    due,
+                    outcome,
+                } => {
+                    let answer = Answer::Applied {
+                        position: entry.id(),
+                        outcome,
+                        replayed: false,
+                        detail: None,
+                    };
+                    calls.push(call(Some(Timer { command, due }), answer));
+                }
+                Change::Effect(ordinal, effect) => {
+                    if let Some(call) = calls.get_mut(ordinal) {
+                        call.effects.push(effect);
+                    }
+                }
+                _ => {}
+            }
+        }
+        Self { entry, calls }
+    }
+}
+
+impl Call {
+    /// Adds the members for programs: the outcome, `timer` with `due` if it is one, and `effects` if it has any.
+    pub(super) fn members(&self, object: &mut Map<String, Value>) {
+        if let Some(Timer { command, due }) = &self.timer {
+            words::bytes_member(object, "timer", command);
+            object.insert("due".into(), (*due).into());
+        }
+        words::outcome_members(object, &self.answer);
+        if !self.effects.is_empty() {
+            let effects = self.effects.iter().map(effect_object);
+            object.insert("effects".into(), effects.collect());
+        }
+    }
+}
+
+/// An effect, on a line.
+pub(super) fn effect_text(effect: &Effect) -> String {
+    match effect {
+        Effect::Emit { topic, data } => {
+            format!("event {} {}", words::text(topic), words::text(data))
+        }
+        Effect::Set { due, command } => {
+            let (command, due) = (words::text(command), moment(due / 1_000_000_000));
+            format!("timer {command} is set to {due}")
+        }
+        Effect::Cancel { command } => format!("timer {} is cancelled", words::text(command)),
+    }
+}
+
+fn effect_object(effect: &Effect) -> Value {
+    let mut object = Map::new();
+    let kind = match effect {
+        Effect::Emit { topic, data } => {
+            words::bytes_member(&mut object, "topic", topic);
+            words::bytes_member(&mut object, "data", data);
+            "event"
+        }
+        Effect::Set { due, command } => {
+            words::bytes_member(&mut object, "timer", command);
+            object.insert("due".into(), (*due).into());
+            "set"
+        }
+        Effect::Cancel { command } => {
+            words::bytes_member(&mut object, "timer", command);
+            "cancel"
+        }
+    };
+    object.insert("kind".into(), kind.into());
+    object.into()
+}

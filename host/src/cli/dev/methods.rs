@@ -1,0 +1,82 @@
+//! What `coracle dev` does for a machine with methods: it takes their names as commands, and shows its events.
+
+use coracle_client::{Fsm, FsmEvent, Watch, WatchFrom};
+use coracle_contract::MethodKind;
+use serde_json::json;
+
+use super::super::{Failure, call, console, shell, watch};
+
+/// The methods and events of the fsm, if it has any.
+#[derive(Debug)]
+pub(super) struct Methods {
+    fsm: Fsm,
+    watch: Option<Watch>,
+}
+
+impl Methods {
+    pub(super) async fn of(fsm: Fsm) -> Self {
+        let mut methods = Self { fsm, watch: None };
+        methods.follow(true).await;
+        methods
+    }
+
+    /// Another build runs, which may be the first with methods. `is_new`: the fsm was created for it.
+    pub(super) async fn follow(&mut self, is_new: bool) {
+        if is_new || self.watch.is_none() {
+            // What `on_start` emits is there before any watch.
+            let all = self.fsm.watch(&[], WatchFrom::Index(0)).await;
+            self.watch = match all {
+                Ok(watch) => Some(watch),
+                Err(_) => self.watch_from_now().await,
+            };
+        }
+    }
+
+    /// None if the machine has no methods.
+    async fn watch_from_now(&self) -> Option<Watch> {
+        self.fsm.watch(&[], WatchFrom::Now).await.ok()
+    }
+
+    /// The next event, or why the watch has ended. Nothing is lost if it is cancelled.
+    pub(super) async fn next(&mut self) -> Result<FsmEvent, Failure> {
+        match &mut self.watch {
+            Some(watch) => Ok(watch.next().await?),
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Shows what [`next`](Self::next) has answered.
+    pub(super) async fn show(
+        &mut self,
+        next: Result<FsmEvent, Failure>,
+        json: bool,
+    ) -> Result<(), Failure> {
+        match next {
+            Ok(event) if json => console::json(&json!({ "event": event })),
+            Ok(event) => console::data(&format!("event {}", watch::line(&event))),
+            Err(failure) => {
+                self.watch = self.watch_from_now().await;
+                if self.watch.is_some() {
+                    console::say(&format!("events may be missing: {}", failure.message()));
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// The line for the shell: `METHOD {json}` becomes an `apply` or a `query`.
+    pub(super) async fn for_shell(&self, line: &str) -> Result<String, Failure> {
+        let line = line.trim();
+        let (name, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+        if shell::is_own(name) || self.watch.is_none() {
+            return Ok(line.to_owned());
+        }
+        let schema = call::schema(&self.fsm).await?;
+        let method = schema.find(name);
+        let word = match method.map_err(|it| Failure::usage(it.to_string()))?.kind {
+            MethodKind::Query => "query",
+            _ => "apply",
+        };
+        Ok(format!("{word} {name} {}", rest.trim_start()))
+    }
+}
