@@ -7,6 +7,7 @@ use coracle_languages::{Project, succeed};
 
 /// Each with its language and the rules that may be named for it.
 const FLAWED: &[(&str, &str, &[&str])] = &[
+    ("alarm", "c", &["timer-gone"]),
     ("average", "c", &["lost-state"]),
     ("basket", "c", &["lost-state"]),
     ("dice", "python", &["lost-state"]),
@@ -16,6 +17,7 @@ const FLAWED: &[(&str, &str, &[&str])] = &[
     ("initials", "rust", &["input"]),
     ("latest", "zig", &["refused-writes"]),
     ("lru", "go", &["query-writes"]),
+    ("meter", "c", &["lost-state"]),
     ("motto", "c", &["leak"]),
     ("notes", "c", &["unread-state"]),
     // It answers with the first key of a map only, in which no order can be seen.
@@ -24,6 +26,7 @@ const FLAWED: &[(&str, &str, &[&str])] = &[
     ("raffle", "python", &["lost-state", "order"]),
     ("ranking", "cpp", &["cost"]),
     ("seats", "zig", &["trap"]),
+    ("stock", "c", &["checks-first"]),
     ("subscribers", "javascript", &["lost-state"]),
     ("todo", "rust", &["upgrade"]),
     ("tickets", "javascript", &["drift"]),

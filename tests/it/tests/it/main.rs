@@ -28,6 +28,7 @@ mod leadership;
 mod lifecycle;
 mod many_groups;
 mod membership;
+mod method_tools;
 mod methods;
 mod metrics;
 mod migrating;
