@@ -15,6 +15,10 @@ const CORPUS: &str = "tests/sim/corpus";
 /// How many fresh seeds `test` looks at: about two minutes of one processor.
 const SEEDS: &str = "200";
 
+/// And how many more whose fsms have methods, which those from this one on have.
+const SEEDS_WITH_METHODS: &str = "40";
+const METHODS_FROM: u64 = 1_000_000_000_000_000_000;
+
 /// Words of `coracle-sim` that ask for something else than a sweep.
 const OTHERS: [&str; 8] = [
     "--help",
@@ -48,12 +52,15 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
 pub(crate) fn test() -> Result<(), Failure> {
     let simulator = build_programs(&["coracle-sim"], false)?.join("coracle-sim");
     play_corpus(&mut with_commit(Command::new(&simulator)))?;
-    let mut sweep = with_commit(Command::new(&simulator));
-    sweep.args(["--seeds", SEEDS, "--twice", "--start"]);
-    step(
-        "simulating fresh seeds",
-        sweep.arg(fresh_seed().to_string()),
-    )
+    for (seeds, from) in [(SEEDS, 0), (SEEDS_WITH_METHODS, METHODS_FROM)] {
+        let mut sweep = with_commit(Command::new(&simulator));
+        sweep.args(["--seeds", seeds, "--twice", "--start"]);
+        step(
+            "simulating fresh seeds",
+            sweep.arg((from + fresh_seed()).to_string()),
+        )?;
+    }
+    Ok(())
 }
 
 fn play_corpus(simulator: &mut Command) -> Result<(), Failure> {

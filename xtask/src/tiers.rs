@@ -42,6 +42,7 @@ pub(crate) const QUICK: Tier = Tier {
         ("tests/chaos", ""),
         ("tests/conformance", ""),
         ("tests/history", ""),
+        ("tests/sim", "tests::a_few_seeds_with_methods"),
         ("tests/it", "access::"),
         ("tests/it", "command_line::"),
         ("tests/it", "config::"),

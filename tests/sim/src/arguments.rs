@@ -14,7 +14,7 @@ usage: coracle-sim [--seeds N] [--start S] [--minutes M] [--twice] [--marks] [--
        coracle-sim --speed
 
   --seeds N       so many seeds (200, or as many as fit in --minutes)
-  --start S       the first seed (0)
+  --start S       the first seed (0); from 1000000000000000000 on the fsms have methods
   --minutes M     stop after so many minutes (1 to 1440)
   --twice         run every seed twice and compare the two event by event
   --marks         fail if a situation of src/marks.rs was never reached

@@ -1,6 +1,7 @@
 //! What a seed means: the cluster, its settings, and the kinds of fault that may happen (a swarm:
 //! each seed draws a set of its own, so that kinds do not hide one another).
 
+use coracle_contract::MachineSpec;
 use serde::{Deserialize, Serialize};
 
 use crate::atlas::Atlas;
@@ -19,6 +20,9 @@ const RARE_EVERY: u64 = 32;
 
 /// One seed in so many is [in zones](Plan::in_zones), whatever else it is.
 const ZONES_EVERY: u64 = 9;
+
+/// A seed from this one on is like that which is so much less, [with methods](Plan::with_methods).
+pub const METHODS_FROM: u64 = 1_000_000_000_000_000_000;
 
 /// In so many of a thousand rots any disk may be damaged, so that most of them often are.
 const ALL_ROT_PER_MILLE: u64 = 250;
@@ -157,6 +161,13 @@ impl Plan {
 
     /// What this seed means.
     pub fn of(seed: u64) -> Self {
+        if seed >= METHODS_FROM {
+            let mut plan = Self::of(seed % METHODS_FROM).with_methods();
+            // Both mean much to timers, watchers and waiters.
+            plan.faults.upgrade |= plan.faults.import;
+            plan.faults.import = plan.faults.upgrade;
+            return plan;
+        }
         let plan = Self::shaped(seed);
         match seed % ZONES_EVERY == 4 && plan.nodes >= 3 {
             true => plan.in_zones(),
@@ -169,6 +180,32 @@ impl Plan {
     pub fn in_zones(mut self) -> Self {
         self.settings.zones = true;
         self
+    }
+
+    /// The same with fsms that have methods.
+    #[must_use]
+    pub fn with_methods(mut self) -> Self {
+        self.settings.methods = true;
+        self
+    }
+
+    /// This version of the state machine, as the run has it. Each treats hooks and the step `frail` in another way.
+    pub(crate) fn spec(&self, version: u64, mut spec: MachineSpec) -> MachineSpec {
+        if !self.settings.methods {
+            return spec;
+        }
+        let frail = ["trap", "works", "gone", "works"][version as usize % 4];
+        let hooks = (version != 1).then_some(("hooks", ""));
+        let settings = [("methods", ""), ("frail", frail)].into_iter().chain(hooks);
+        spec.config
+            .extend(settings.map(|(key, value)| (key.into(), value.into())));
+        spec.config.sort();
+        spec.limits.event_bytes =
+            [2000, 20_000, 60_000, 1 << 20][(self.seed / 3 + version) as usize % 4];
+        if self.seed % 5 < 2 {
+            spec.limits.timer_bytes = 1200;
+        }
+        spec
     }
 
     fn shaped(seed: u64) -> Self {

@@ -62,6 +62,8 @@ pub struct Settings {
     pub focused: bool,
     /// Whether commits wait for two zones.
     pub zones: bool,
+    /// Whether the fsms have methods, and with them timers, watchers and commands that wait.
+    pub methods: bool,
 }
 
 impl Default for Settings {
@@ -92,6 +94,7 @@ impl Default for Settings {
             images: false,
             focused: false,
             zones: false,
+            methods: false,
         }
     }
 }
@@ -126,6 +129,7 @@ impl Settings {
             images: false,
             focused: false,
             zones: false,
+            methods: false,
         }
     }
 

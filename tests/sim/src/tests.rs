@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::plan::Storage;
+use crate::plan::{METHODS_FROM, Storage};
 use crate::{Plan, Summary, Tape, record, replay, run};
 
 /// Seeds of the first test, in two halves that run side by side.
@@ -14,6 +14,10 @@ const ENOUGH: u64 = 5;
 
 /// Seeds in which addresses change.
 const RENUMBERED: u64 = 40;
+
+/// Seeds whose fsms have methods, and how many of them the quick tier runs.
+const WITH_METHODS: u64 = 60;
+const QUICK: u64 = 4;
 
 /// Seeds that are run twice.
 const TWICE: u64 = 20;
@@ -29,6 +33,33 @@ fn the_first_half_of_the_seeds_keeps_every_invariant() {
 #[test]
 fn the_second_half_of_the_seeds_keeps_every_invariant() {
     sweep(SEEDS / 2..SEEDS);
+}
+
+#[test]
+fn a_few_seeds_with_methods_keep_every_invariant() {
+    for seed in METHODS_FROM..METHODS_FROM + QUICK {
+        attempt(seed);
+    }
+}
+
+#[test]
+fn timers_events_and_waiting_keep_every_invariant() {
+    let seeds = METHODS_FROM + QUICK..METHODS_FROM + WITH_METHODS;
+    let counts = seeds.flat_map(|seed| attempt(seed).counts.into_keys());
+    let seen: BTreeSet<_> = counts.collect();
+    for what in [
+        "commands undone",
+        "final refusals",
+        "pages of events",
+        "replica with a dormant timer",
+        "timers without room",
+        "waiters woken",
+        "watcher ahead of a replica",
+        "watcher behind the oldest event",
+        "watcher reset",
+    ] {
+        assert!(seen.contains(what), "no {what}");
+    }
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod images;
 mod imports;
 mod liveness;
 mod members;
+mod methods;
 mod nodes;
 mod notable;
 mod operator;
@@ -139,6 +140,8 @@ enum Action {
     },
     /// A client that pipelines sends something.
     Pipe { pipeline: usize },
+    /// Callers of methods, watchers or waiters do something.
+    Methods(methods::Step),
     /// A snapshot transfer goes one step on.
     Transfer { id: u64 },
     /// The nemesis strikes.
@@ -201,6 +204,7 @@ pub(crate) struct World {
     processes: BTreeMap<NodeId, Process>,
     clients: Vec<Client>,
     pipelines: Vec<Pipeline>,
+    methods: methods::Methods,
     transfers: BTreeMap<u64, Transfer>,
     invariants: Invariants,
     trace: Trace,
@@ -317,6 +321,7 @@ impl World {
             processes,
             clients,
             pipelines,
+            methods: methods::Methods::new(&plan),
             transfers: BTreeMap::new(),
             invariants: Invariants::new(plan.nodes, plan.spares, &plan.settings),
             trace: Trace::new(print),
@@ -383,6 +388,7 @@ impl World {
         for pipeline in 0..self.pipelines.len() {
             self.after(0, Action::Pipe { pipeline });
         }
+        self.begin_methods();
         self.after(divergence::INTERVAL, Action::Compare);
         if self.plan.faults.calendars {
             self.after(0, Action::CompareCalendars);
@@ -447,6 +453,7 @@ impl World {
                 self.grant(client, wish);
             }
             Action::Pipe { pipeline } => self.pipe(pipeline),
+            Action::Methods(step) => self.step_methods(step)?,
             Action::Transfer { id } => self.transfer(id)?,
             Action::Strike => self.strike()?,
             Action::Kill { node, life } => self.kill(node, life),
@@ -521,6 +528,9 @@ impl World {
     fn answer(&mut self, waiter: WaiterId, answer: &Answer) -> Check {
         if is_administrator(waiter) {
             return self.administered(waiter, answer);
+        }
+        if Self::is_caller(waiter) {
+            return self.called(waiter, answer);
         }
         let Some(client) = self.clients.iter().position(|client| client.owns(waiter)) else {
             return self.piped(waiter, answer);

@@ -97,7 +97,9 @@ impl NativeKv {
 
     fn method(&mut self, call: &mut Call<'_>, command: &str) -> Result<Returned, Fault> {
         let (mut ending, mut needs_undo) = (Ending::Ok(Bytes::new()), false);
-        for step in command.split(';') {
+        // One at the end is a part of the last step, as in the lists that clients append to.
+        let borders = command.trim_end_matches(';').matches(';').count();
+        for step in command.splitn(borders + 1, ';') {
             let (name, rest) = step.split_once(' ').unwrap_or((step, ""));
             ending = self.step(call, command, (name, rest))?;
             let has_succeeded = matches!(ending, Ending::Ok(_));

@@ -12,6 +12,7 @@ use coracle_driver::task::{Command, Outcome};
 use coracle_history::{Action, Logged, Outcome as Said};
 use coracle_proto::{Entry, EntryKind, GroupId, Index};
 
+use super::methods::PREFIX;
 use super::{Check, Violation, violated};
 use crate::client::{session_key, session_of};
 
@@ -116,7 +117,7 @@ impl ExactlyOnce {
     }
 
     /// The next entry of the history. Returns what becomes of its commands, `None` if it is the
-    /// host's or there is no state machine.
+    /// host's, has commands that `methods` judges, or there is no state machine.
     pub(super) fn committed(
         &mut self,
         entry: &Entry,
@@ -133,7 +134,12 @@ impl ExactlyOnce {
             Body::Create(_) => self.runs = true,
             Body::Commands(group) => {
                 let mut fates = Vec::with_capacity(group.len());
+                let mut is_plain = true;
                 for (ordinal, header) in group.headers().iter().enumerate() {
+                    if group.body(ordinal).starts_with(PREFIX.as_bytes()) {
+                        is_plain = false;
+                        continue;
+                    }
                     if let Some(run) = group.run_of(ordinal) {
                         if run.ordinals.start == ordinal && self.runs {
                             fates.extend(self.run(entry.index, &group, run)?);
@@ -149,7 +155,7 @@ impl ExactlyOnce {
                     };
                     fates.extend(self.command(entry.index, ordinal as u32, command)?);
                 }
-                return Ok(self.runs.then_some(fates));
+                return Ok((self.runs && is_plain).then_some(fates));
             }
             Body::Activate(_) => self.upgrades += 1,
             Body::Restore { image, .. } if self.runs => {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use coracle_proto::{LogId, NodeId, Term};
 
-use super::shadow::Shadow;
+use super::shadow::Image;
 use super::{Check, violated};
 
 /// By term, the last entry that was seen to be committed in it or before.
@@ -22,15 +22,15 @@ impl LeaderCompleteness {
     }
 
     /// A node was elected with this log.
-    pub(super) fn elected(&self, term: Term, at: NodeId, shadow: &Shadow) -> Check {
+    pub(super) fn elected(&self, term: Term, at: NodeId, log: &Image) -> Check {
         let lower = self.committed.range(..term).map(|(_, last)| *last);
         let Some(last) = lower.max() else {
             return Ok(());
         };
-        if shadow.asked.holds(last) {
+        if log.holds(last) {
             return Ok(());
         }
-        let own = shadow.asked.last();
+        let own = log.last();
         violated(
             "leader completeness",
             format!("{at} leads term {term} with a log up to {own} that lacks {last}"),

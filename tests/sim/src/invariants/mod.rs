@@ -17,6 +17,7 @@ mod fresh_reads;
 mod leader_completeness;
 mod log_matching;
 mod membership;
+pub(crate) mod methods;
 mod outcome_chain;
 mod own_word;
 mod persist_before_send;
@@ -270,10 +271,9 @@ impl Invariants {
         group.election_safety.leads(term, leader)?;
         match (leader.node == at, group.shadows.get(&at)) {
             (true, Some(shadow)) => {
-                group
-                    .witness
-                    .leads(leader, &shadow.asked, &group.membership)?;
-                group.leader_completeness.elected(term, at, shadow)
+                let log = shadow.asked_of(leader.born);
+                group.witness.leads(leader, log, &group.membership)?;
+                group.leader_completeness.elected(term, at, log)
             }
             _ => Ok(()),
         }

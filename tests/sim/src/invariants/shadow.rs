@@ -33,11 +33,25 @@ pub(super) struct Shadow {
     pub(super) uncertain: Vec<WriteKind>,
     /// What was durable when the replica was removed. A leader may still count what it had acknowledged until then.
     pub(super) removed: Image,
+    /// What was asked for the replica before this one. One turn can elect a replica and replace it.
+    replaced: Image,
 }
 
 impl Shadow {
     pub(super) fn asked(&mut self, kind: &WriteKind) {
+        if matches!(kind, WriteKind::Host { .. } | WriteKind::Remove) && self.asked.hosted {
+            self.replaced = self.asked.clone();
+        }
         self.asked.write(kind);
+    }
+
+    /// The log that was asked for the replica with this birth.
+    pub(super) fn asked_of(&self, born: Index) -> &Image {
+        let is_its = |image: &Image| image.hosted && image.born == born;
+        match !is_its(&self.asked) && is_its(&self.replaced) {
+            true => &self.replaced,
+            false => &self.asked,
+        }
     }
 
     pub(super) fn durable(&mut self, kind: &WriteKind) {

@@ -112,7 +112,7 @@ impl World {
         }
         let mut command = access::command(number, EPOCH + self.now);
         if number.is_multiple_of(CREATION_EVERY) {
-            command = self.creation(0, &crate::spec());
+            command = self.creation(0, &self.plan.spec(0, crate::spec()));
         }
         if let DirectoryCommand::CreateFsm(new) = &mut command {
             new.name = FSMS[(number / CREATION_EVERY) as usize % FSMS.len()].to_owned();

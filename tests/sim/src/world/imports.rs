@@ -63,6 +63,7 @@ impl World {
         let known = images.iter().any(|other| other.digest == image.digest);
         if images.len() < MAX_IMAGES && !known {
             self.invariants.exported(group, image.digest, last);
+            self.export_tables(group, image.digest, last);
             self.imports.images.push(image);
             self.count("snapshots exported");
         }

@@ -367,6 +367,7 @@ impl World {
                 self.invariants.applied(group, node, at, chain)?;
             }
         }
+        self.check_tables(node, &status)?;
         self.keep_quarantine(node, &status);
         let applied = status.applied;
         self.poisoned.applied(&status);

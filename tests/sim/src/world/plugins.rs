@@ -75,7 +75,7 @@ impl World {
         }
         match plan {
             Plan::Create { number } => {
-                let create = match self.creation(number, &crate::spec()) {
+                let create = match self.creation(number, &self.plan.spec(0, crate::spec())) {
                     // Every other log begins high, like that of an fsm that is made from a snapshot.
                     DirectoryCommand::CreateFsm(fsm) if number % 2 == 1 => {
                         DirectoryCommand::CreateFsmAbove {
@@ -95,7 +95,7 @@ impl World {
             } => {
                 let event = Event::ProposeHost {
                     group,
-                    entry: Body::Activate(crate::spec_of(version, fails)),
+                    entry: Body::Activate(self.plan.spec(version, crate::spec_of(version, fails))),
                     waiter: Some(self.waiter(Purpose::Group(group))),
                 };
                 self.tell(node, event);

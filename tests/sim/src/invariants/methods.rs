@@ -1,0 +1,314 @@
+//! What the committed history means to a machine with methods, by other code than the product's: the outcome of each
+//! command, the timers behind each entry, and every event. Replicas, clients, watchers and waiters are held to that.
+//!
+//! It calls one command at a time and undoes it by a copy, keeps its timers in a list, and forgets no event.
+
+mod checks;
+mod state;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coracle_contract::{Digest, MachineSpec};
+use coracle_driver::payload::{Batch, Body, decode};
+use coracle_driver::task::Outcome;
+use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, ReplicaId};
+
+use super::{Invariants, shadow};
+use state::{State, is_set};
+
+/// How the commands begin that are judged here. All others use only keys that these leave alone, and have no effects.
+pub(crate) const PREFIX: &str = "note ";
+
+/// An entry fires no more timers once so many were undone (`docs/limits.md`).
+const MAX_UNDONE: usize = 16;
+
+/// What an event counts beside its bytes (`docs/limits.md`).
+const EVENT_OVERHEAD: usize = 96;
+
+/// The meanings of all groups of a run.
+#[derive(Debug, Default)]
+pub(crate) struct Meanings {
+    groups: BTreeMap<GroupId, Meaning>,
+    /// What users keep of snapshots.
+    images: BTreeMap<Digest, State>,
+}
+
+/// The meaning of one group's history, as far as it was read.
+#[derive(Debug, Default)]
+pub(crate) struct Meaning {
+    /// How many entries that is.
+    read: usize,
+    skipped: BTreeSet<Index>,
+    is_created: bool,
+    /// None before it is created, and once it is retired.
+    spec: Option<MachineSpec>,
+    time: u64,
+    members: Configuration,
+    state: State,
+    /// Timers that have fired without success since the last upgrade.
+    failed: u64,
+    /// Each at its number.
+    events: Vec<Event>,
+    /// The number of the oldest that replicas must have, and the bytes from there on.
+    kept: (usize, u64),
+    /// That number behind each entry at which there is a machine.
+    oldest: BTreeMap<Index, usize>,
+    /// The upgrades and restores.
+    stirs: Vec<Index>,
+    /// Behind each entry at which there is a machine.
+    tables: BTreeMap<Index, Tables>,
+    /// Of each command, wherever it was called. None: a success with a random result.
+    outcomes: BTreeMap<(String, Index), Option<Outcome>>,
+    /// Where each key was used up.
+    used: BTreeSet<([u8; 16], Index)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Event {
+    index: Index,
+    time: u64,
+    /// Its topic and data; none for a reset, which takes a number too.
+    said: Option<(String, String)>,
+}
+
+/// What a replica shows of its tables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Tables {
+    pending: u64,
+    next: Option<u64>,
+    dormant: u64,
+    failed: u64,
+    events: u64,
+    event_bytes: u64,
+}
+
+impl Event {
+    fn size(&self) -> u64 {
+        let size = |(topic, data): &(String, String)| EVENT_OVERHEAD + topic.len() + data.len();
+        self.said.as_ref().map_or(0, size) as u64
+    }
+}
+
+impl Meanings {
+    /// That of all that is known to be committed in a group.
+    pub(crate) fn of(&mut self, invariants: &Invariants, group: GroupId) -> &Meaning {
+        let meaning = self.groups.entry(group).or_default();
+        meaning.read_on(invariants, group, Index::MAX, &self.images);
+        meaning
+    }
+
+    /// A user has a snapshot of this group up to `last`.
+    pub(crate) fn exported(
+        &mut self,
+        invariants: &Invariants,
+        group: GroupId,
+        (image, last): (Digest, Index),
+    ) {
+        let skipped = self.of(invariants, group).skipped.clone();
+        let mut then = Meaning::without(skipped);
+        then.read_on(invariants, group, last, &self.images);
+        self.images.insert(image, then.state);
+    }
+
+    /// A timer of this group that is due at this time, as far as its history was read.
+    pub(crate) fn due_at(&self, group: GroupId, time: u64) -> Option<&str> {
+        let meaning = self.groups.get(&group).filter(|it| it.spec.is_some())?;
+        let first = meaning.state.pending().next();
+        first.filter(|it| it.ready <= time).map(|it| &*it.command)
+    }
+}
+
+impl Meaning {
+    fn without(skipped: BTreeSet<Index>) -> Self {
+        Self {
+            skipped,
+            ..Self::default()
+        }
+    }
+
+    fn read_on(
+        &mut self,
+        invariants: &Invariants,
+        group: GroupId,
+        through: Index,
+        images: &BTreeMap<Digest, State>,
+    ) {
+        let Some(group) = invariants.groups.get(&group) else {
+            return;
+        };
+        let history = &group.state_machine_safety;
+        let entries = history.entries(through.min(history.last()));
+        while let Some(entry) = entries.get(self.read) {
+            if self.read == 0 {
+                self.members = group.membership.at(0).cloned().unwrap_or_default();
+            }
+            self.read += 1;
+            self.take(entry, images);
+        }
+    }
+
+    fn take(&mut self, entry: &Entry, images: &BTreeMap<Digest, State>) {
+        let index = entry.index;
+        if let Some(members) = shadow::configuration(entry) {
+            self.configure(members);
+        } else if entry.kind == EntryKind::Normal
+            && let Ok(payload) = decode(&entry.payload)
+        {
+            let is_rewind = payload.body == Body::Rewind;
+            self.time = payload.time.max(if is_rewind { 0 } else { self.time });
+            self.take_body(index, payload.body, images);
+        }
+        if let Some(spec) = &self.spec {
+            let pending = self.state.pending().count();
+            let tables = Tables {
+                pending: pending as u64,
+                next: self.state.pending().next().map(|it| it.ready),
+                dormant: (self.state.timers.len() - pending) as u64,
+                failed: self.failed,
+                events: self.events.len() as u64,
+                event_bytes: spec.limits.event_bytes,
+            };
+            self.tables.insert(index, tables);
+            while self.kept.1 > tables.event_bytes {
+                let (oldest, bytes) = self.kept;
+                self.kept = (oldest + 1, bytes - self.events[oldest].size());
+            }
+            self.oldest.insert(index, self.kept.0);
+        }
+    }
+
+    fn take_body(&mut self, index: Index, body: Body, images: &BTreeMap<Digest, State>) {
+        let last_skipped = self.skipped.last().copied().unwrap_or(0);
+        match (body, self.spec.clone()) {
+            (Body::Skip { index: skipped }, _) if last_skipped < skipped && skipped < index => {
+                self.skipped.insert(skipped);
+                *self = Self::without(std::mem::take(&mut self.skipped));
+            }
+            (Body::Create(spec), _) if !self.is_created => self.begin(spec),
+            (Body::Retire, _) => (self.is_created, self.spec) = (true, None),
+            (Body::Commands(batch), Some(spec)) => self.apply(index, &batch, &spec),
+            (Body::Timers { .. }, Some(spec)) => self.fire(index, &spec),
+            _ if self.skipped.contains(&index) => {}
+            (Body::Activate(spec), Some(_)) if !is_set(&spec, "restore") => self.go_on(index, spec),
+            (Body::Restore { image, .. }, Some(spec)) => {
+                self.state = images.get(&image).cloned().unwrap_or_default();
+                self.state.forget_members();
+                self.emit(index, None);
+                self.go_on(index, spec);
+            }
+            _ => {}
+        }
+    }
+
+    fn begin(&mut self, spec: MachineSpec) {
+        if is_set(&spec, "hooks") {
+            self.state.set("on_start", self.time, self.time);
+            self.state.set("on_members", self.time, self.time);
+        } else {
+            self.state.cancel("on_start");
+            self.state.forget_members();
+        }
+        (self.is_created, self.spec) = (true, Some(spec));
+    }
+
+    fn go_on(&mut self, index: Index, spec: MachineSpec) {
+        self.begin(spec);
+        self.state.forget_dormant_members();
+        (self.state.timers.iter_mut()).for_each(|it| it.is_dormant = false);
+        self.failed = 0;
+        self.stirs.push(index);
+    }
+
+    fn configure(&mut self, members: Configuration) {
+        self.members = members;
+        let hears = self.spec.as_ref().is_some_and(|it| is_set(it, "hooks"));
+        if hears && self.members.outgoing.is_empty() {
+            self.state.cancel("on_members");
+            self.state.set(&self.members_call(), self.time, self.time);
+        }
+    }
+
+    fn members_call(&self) -> String {
+        let members = &self.members;
+        let nodes = |of: &BTreeSet<ReplicaId>| Vec::from_iter(of.iter().map(|it| it.node.0));
+        let arguments = serde_json::json!({
+            "index": members.index,
+            "learners": nodes(&members.learners),
+            "voters": nodes(&(&members.voters - &members.witnesses)),
+            "witnesses": nodes(&members.witnesses),
+        });
+        format!("on_members {arguments}")
+    }
+
+    fn apply(&mut self, index: Index, batch: &Batch, spec: &MachineSpec) {
+        for (ordinal, header) in batch.headers().iter().enumerate() {
+            let command = String::from_utf8_lossy(batch.body(ordinal)).into_owned();
+            let is_repeated = header.key.is_some_and(|key| self.state.keys.contains(&key));
+            if !command.starts_with(PREFIX) || is_repeated {
+                continue;
+            }
+            let place = (command, index);
+            // Two tries in one batch are one call.
+            let outcome = match self.outcomes.get(&place) {
+                Some(outcome) => outcome.clone(),
+                None if self.skipped.contains(&index) => Some(Outcome::Skipped),
+                None => self.call(index, &place.0, spec).0,
+            };
+            let stays_open =
+                batch.is_tentative(ordinal) && matches!(outcome, Some(Outcome::NotYet(_)));
+            if let Some(key) = header.key.filter(|_| !stays_open) {
+                self.state.keys.insert(key);
+                self.used.insert((key, index));
+            }
+            self.outcomes.insert(place, outcome);
+        }
+    }
+
+    fn fire(&mut self, index: Index, spec: &MachineSpec) {
+        let due = self.state.pending().filter(|it| it.ready <= self.time);
+        let mut undone = 0;
+        for mut timer in due.cloned().collect::<Vec<_>>() {
+            if !self.state.timers.contains(&timer) {
+                continue;
+            }
+            self.state.cancel(&timer.command);
+            let (outcome, is_undone) = match &*timer.command {
+                _ if self.skipped.contains(&index) => (Some(Outcome::Skipped), false),
+                "on_members" => self.call(index, &self.members_call(), spec),
+                command => self.call(index, command, spec),
+            };
+            undone += usize::from(is_undone);
+            self.failed += u64::from(!matches!(outcome, None | Some(Outcome::Ok(_))));
+            if let Some(Outcome::Failed(_) | Outcome::BadCall(_) | Outcome::Skipped) = outcome {
+                timer.is_dormant = true;
+                self.state.insert(timer);
+            }
+            if undone == MAX_UNDONE || matches!(outcome, Some(Outcome::Failed(_))) {
+                return;
+            }
+        }
+    }
+
+    /// Also answers whether the product has to undo it.
+    fn call(&mut self, index: Index, command: &str, spec: &MachineSpec) -> (Option<Outcome>, bool) {
+        match self.state.after(command, self.time, spec) {
+            Ok(done) => {
+                (self.state.numbers, self.state.timers) = (done.state.numbers, done.state.timers);
+                (done.events.into_iter()).for_each(|said| self.emit(index, Some(said)));
+                self.state.timers_set = done.state.timers_set;
+                (done.result.map(|it| Outcome::Ok(it.into())), false)
+            }
+            Err((outcome, is_undone)) => (Some(outcome), is_undone),
+        }
+    }
+
+    fn emit(&mut self, index: Index, said: Option<(String, String)>) {
+        let time = self.time;
+        let event = Event { index, time, said };
+        self.kept = match event.said {
+            Some(_) => (self.kept.0, self.kept.1 + event.size()),
+            None => (self.events.len() + 1, 0),
+        };
+        self.events.push(event);
+    }
+}

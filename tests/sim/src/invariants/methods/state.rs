@@ -1,0 +1,146 @@
+//! The state of a machine with methods, and the steps that the simulator's commands use, as `NativeKv` means them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coracle_contract::{FailureClass, MachineSpec};
+use coracle_driver::task::Outcome;
+
+/// What a timer counts beside its command (`docs/limits.md`).
+const TIMER_OVERHEAD: usize = 128;
+
+/// What a snapshot brings back.
+#[derive(Debug, Clone, Default)]
+pub(super) struct State {
+    pub(super) numbers: BTreeMap<String, u64>,
+    /// Those that are used up.
+    pub(super) keys: BTreeSet<[u8; 16]>,
+    /// In the order in which they come.
+    pub(super) timers: Vec<Timer>,
+    pub(super) timers_set: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Timer {
+    /// Its time, or that of the entry which has set it if that is later.
+    pub(super) ready: u64,
+    due: u64,
+    number: u64,
+    pub(super) command: String,
+    pub(super) is_dormant: bool,
+}
+
+/// A command that has succeeded so far.
+#[derive(Debug)]
+pub(super) struct Done {
+    /// Without the keys, which no command changes.
+    pub(super) state: State,
+    pub(super) events: Vec<(String, String)>,
+    /// None: a random one.
+    pub(super) result: Option<String>,
+}
+
+pub(super) fn is_set(spec: &MachineSpec, setting: &str) -> bool {
+    spec.config.iter().any(|(key, _)| key == setting)
+}
+
+impl State {
+    pub(super) fn pending(&self) -> impl Iterator<Item = &Timer> {
+        self.timers.iter().filter(|it| !it.is_dormant)
+    }
+
+    pub(super) fn set(&mut self, command: &str, due: u64, now: u64) {
+        self.cancel(command);
+        self.timers_set += 1;
+        self.insert(Timer {
+            ready: due.max(now),
+            due,
+            number: self.timers_set,
+            command: command.into(),
+            is_dormant: false,
+        });
+    }
+
+    pub(super) fn insert(&mut self, timer: Timer) {
+        self.timers.push(timer);
+        self.timers.sort();
+    }
+
+    pub(super) fn cancel(&mut self, command: &str) {
+        self.timers.retain(|it| it.command != command);
+    }
+
+    pub(super) fn forget_members(&mut self) {
+        (self.timers).retain(|it| !it.command.starts_with("on_members"));
+    }
+
+    pub(super) fn forget_dormant_members(&mut self) {
+        (self.timers).retain(|it| !(it.is_dormant && it.command.starts_with("on_members")));
+    }
+
+    fn timer_bytes(&self) -> u64 {
+        let sizes = self
+            .timers
+            .iter()
+            .map(|it| TIMER_OVERHEAD + it.command.len());
+        sizes.sum::<usize>() as u64
+    }
+
+    /// What a command would make of it. If it does not succeed: its outcome, and whether it had changed anything by then.
+    pub(super) fn after(
+        &self,
+        command: &str,
+        now: u64,
+        spec: &MachineSpec,
+    ) -> Result<Done, (Outcome, bool)> {
+        let mut done = Done {
+            state: Self {
+                numbers: self.numbers.clone(),
+                keys: BTreeSet::new(),
+                timers: self.timers.clone(),
+                timers_set: self.timers_set,
+            },
+            events: Vec::new(),
+            result: None,
+        };
+        let steps = command.split(';').filter(|it| !it.starts_with("note "));
+        for (before, step) in steps.enumerate() {
+            let stepped = done.step(command, step, now, spec);
+            stepped.map_err(|outcome| (outcome, before > 0 || step == "refuse"))?;
+        }
+        match done.state.timer_bytes() > self.timer_bytes().max(spec.limits.timer_bytes) {
+            true => Err((Outcome::Failed(FailureClass::Memory), true)),
+            false => Ok(done),
+        }
+    }
+}
+
+impl Done {
+    fn step(&mut self, own: &str, step: &str, now: u64, spec: &MachineSpec) -> Result<(), Outcome> {
+        let (name, rest) = step.split_once(' ').unwrap_or((step, ""));
+        let (first, second) = rest.split_once(' ').unwrap_or((rest, ""));
+        let number = |text: &str| text.parse::<u64>().unwrap_or(0);
+        let is_frail = |how: &str| spec.config.contains(&("frail".into(), how.into()));
+        let (state, timer) = (&mut self.state, second.replace(',', ";"));
+        self.result = Some(String::new());
+        match name {
+            "on_start" | "on_members" => self.events.push((name.into(), rest.into())),
+            "emit" => self.events.push((first.into(), second.into())),
+            "at" => state.set(&timer, number(first), now),
+            "after" => state.set(&timer, now + number(first), now),
+            "again" => state.set(own, now + number(first), now),
+            "cancel" => state.cancel(&rest.replace(',', ";")),
+            "draw" => self.result = None,
+            "add" | "take" => {
+                let value = state.numbers.entry(first.into()).or_default();
+                let left = (*value + number(second)).checked_sub(u64::from(name == "take"));
+                *value = left.ok_or_else(|| Outcome::NotYet(first.into()))?;
+                self.result = Some(value.to_string());
+            }
+            "refuse" => return Err(Outcome::Refused("asked for".into())),
+            "frail" if is_frail("gone") => return Err(Outcome::BadCall("no such method".into())),
+            "frail" if !is_frail("trap") => {}
+            _ => return Err(Outcome::Failed(FailureClass::Trap)),
+        }
+        Ok(())
+    }
+}
