@@ -6,7 +6,7 @@ use coracle_driver::task::{Answer, NotApplied};
 use super::Outcome;
 use super::worker::{Rig, list};
 
-fn rule(holds: bool, text: &str) -> Outcome {
+pub(super) fn rule(holds: bool, text: &str) -> Outcome {
     match holds {
         true => Ok(()),
         false => Err(text.to_owned()),

@@ -5,6 +5,7 @@ mod directory;
 mod election;
 mod log;
 mod membership;
+mod methods;
 mod reads;
 mod replication;
 mod snapshot;
@@ -84,6 +85,21 @@ pub fn play(mutant: Mutant) -> Outcome {
         Mutant::ReadBeforeApplied => apply::read_before_applied(),
         Mutant::SkippedEntryStays => apply::skipped_entry_stays(),
         Mutant::SkipNotInSnapshot => apply::skip_not_in_snapshot(),
+        Mutant::RefusalNotUndone | Mutant::UndoneRepeated => methods::undo(),
+        Mutant::CallsMerged | Mutant::FiredNotRepeated => methods::rebuild(),
+        Mutant::TimerEarly
+        | Mutant::TimerComesAgain
+        | Mutant::CancelIgnored
+        | Mutant::CancelledInEntryComes
+        | Mutant::SnapshotWithoutTimers
+        | Mutant::NextTimerUntold => methods::timers(),
+        Mutant::DormantForEver | Mutant::UpgradeWakesNobody => methods::dormant(),
+        Mutant::TimersWithoutLimit => methods::room(),
+        Mutant::EventRepeated | Mutant::HeartbeatAhead | Mutant::GapUntold => methods::watch(),
+        Mutant::UnsavedEventsShelved => methods::sleep(),
+        Mutant::TryUsesKey | Mutant::FinalRefusalForgotten => methods::tries(),
+        Mutant::OnlyFirstWoken | Mutant::EventOfSameEntryMissed => methods::wakeups(),
+        Mutant::MembersUntold | Mutant::JointMembersTold => methods::members(),
         Mutant::RecordChecksumSkipped => log::record_checksum_skipped(),
         Mutant::AnchorNotChecked => log::anchor_not_checked(),
         Mutant::HardStateLostOnCompaction => log::hard_state_lost_on_compaction(),

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use coracle_contract::{Digest, Limits, MachineSpec};
 use coracle_doubles::disk::MemoryDisk;
 use coracle_doubles::kv::NativeKvs;
+use coracle_driver::events::{Page, Start, Unread};
 use coracle_driver::fsm::{Worker, WorkerContext, WorkerOptions, WorkerState};
-use coracle_driver::payload::{Body, encode_commands, encode_host};
+use coracle_driver::payload::{Body, encode_commands, encode_host, encode_proposals};
 use coracle_driver::task::{Answer, Command, Outcome, Progress, Report, Task, WaiterId};
-use coracle_driver::{Floor, LogError, LogReader, SnapshotRef};
+use coracle_driver::{Floor, LogError, LogReader, Proposal, SnapshotRef};
 use coracle_log::SnapshotFiles;
 use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId, NodeId, Term};
 
@@ -45,6 +46,8 @@ pub(super) struct Rig {
     answers: Vec<(WaiterId, Answer)>,
     snapshot: Option<SnapshotRef>,
     waiters: u64,
+    /// What the node was last told of the next timer.
+    pub(super) next_timer: Option<u64>,
 }
 
 fn spec() -> MachineSpec {
@@ -55,6 +58,16 @@ fn spec() -> MachineSpec {
         contract: "0.1.0".into(),
         epoch: 1,
     }
+}
+
+/// A machine with methods and these settings, and room for seven timers and some hundred events.
+pub(super) fn with_methods(config: &[(&str, &str)]) -> MachineSpec {
+    let config = config.iter().chain(&[("methods", "")]);
+    let mut spec = spec();
+    spec.config
+        .extend(config.map(|(key, value)| ((*key).into(), (*value).into())));
+    (spec.limits.timer_bytes, spec.limits.event_bytes) = (1000, 50_000);
+    spec
 }
 
 fn floor(snapshot: Option<SnapshotRef>) -> Floor {
@@ -68,13 +81,24 @@ fn floor(snapshot: Option<SnapshotRef>) -> Floor {
 impl Rig {
     /// A replica whose log creates a state machine; nothing is applied.
     pub(super) fn new() -> Result<Self, String> {
+        Self::of(spec(), NativeKvs::new())
+    }
+
+    /// The same for an imaged machine [with methods](with_methods).
+    pub(super) fn with_methods(config: &[(&str, &str)]) -> Result<Self, String> {
+        let machines = NativeKvs::new();
+        machines.set_imaged(true);
+        Self::of(with_methods(config), machines)
+    }
+
+    fn of(spec: MachineSpec, machines: NativeKvs) -> Result<Self, String> {
         let log = Arc::new(Entries::default());
         let disk = Arc::new(MemoryDisk::new());
         let snapshots = SnapshotFiles::open(disk, Path::new("snapshots"));
         let context = WorkerContext {
             log: Arc::clone(&log) as _,
             snapshots: Arc::new(snapshots.map_err(|error| format!("harness: {error}"))?),
-            machines: Arc::new(NativeKvs::new()),
+            machines: Arc::new(machines),
             directory: Default::default(),
             options: WorkerOptions::default(),
         };
@@ -86,8 +110,9 @@ impl Rig {
             answers: Vec::new(),
             snapshot: None,
             waiters: 0,
+            next_timer: None,
         };
-        rig.host(&Body::Create(spec()));
+        rig.host(&Body::Create(spec));
         Ok(rig)
     }
 
@@ -105,11 +130,15 @@ impl Rig {
     }
 
     fn push(&mut self, term: Term, payload: Bytes) -> LogId {
+        self.append(term, EntryKind::Normal, payload)
+    }
+
+    fn append(&mut self, term: Term, kind: EntryKind, payload: Bytes) -> LogId {
         let mut entries = self.log.0.lock().unwrap_or_else(PoisonError::into_inner);
         let entry = Entry {
             term,
             index: entries.len() as Index + 1,
-            kind: EntryKind::Normal,
+            kind,
             payload,
         };
         let id = entry.id();
@@ -127,12 +156,7 @@ impl Rig {
     }
 
     pub(super) fn command_of(&mut self, term: Term, body: &'static str, key: u8) -> LogId {
-        let command = Command {
-            body: Bytes::from_static(body.as_bytes()),
-            key: (key != 0).then_some([key; 16]),
-            caller: None,
-        };
-        self.push(term, encode_commands(2000, [2; 32], &[command]))
+        self.push(term, encode_commands(2000, [2; 32], &[command(body, key)]))
     }
 
     /// Waits for an entry.
@@ -173,10 +197,13 @@ impl Rig {
                     Report::Progress(Progress::Checkpointed(snapshot)) => {
                         self.snapshot = Some(snapshot)
                     }
+                    Report::Progress(Progress::NextTimer(due)) => self.next_timer = due,
                     _ => {}
                 }
             }
-            if !more {
+            if self.worker.saver().is_due() {
+                self.worker.saver().run(|| {});
+            } else if !more {
                 return;
             }
         }
@@ -193,6 +220,49 @@ impl Rig {
             } => Some((outcome.clone(), *replayed)),
             _ => None,
         }
+    }
+
+    /// Applies an entry with this payload. Answers its index.
+    fn apply_payload(&mut self, payload: Bytes) -> Index {
+        let index = self.push(1, payload).index;
+        self.apply(index);
+        index
+    }
+
+    /// Applies a batch of commands without keys. Answers its index.
+    pub(super) fn batch(&mut self, bodies: &[&'static str]) -> Index {
+        let commands: Vec<_> = bodies.iter().map(|body| command(body, 0)).collect();
+        self.apply_payload(encode_commands(2000, [2; 32], &commands))
+    }
+
+    pub(super) fn tentative(&mut self, body: &'static str, key: u8) {
+        let proposals = [Proposal::Tentative(command(body, key))];
+        self.apply_payload(encode_proposals(2000, [2; 32], &proposals));
+    }
+
+    /// Fires the timers that are due at this time. Answers the index of that entry.
+    pub(super) fn fire(&mut self, time: u64) -> Index {
+        let founders = vec![NodeId(1)];
+        self.apply_payload(encode_host(time, [3; 32], &Body::Timers { founders }))
+    }
+
+    pub(super) fn configure(&mut self, configuration: &Configuration) {
+        self.append(1, EntryKind::Configuration, configuration.encode());
+    }
+
+    pub(super) fn tell(&mut self, task: Task) {
+        self.worker.push(task);
+        self.run();
+    }
+
+    pub(super) fn events(&self, start: Start) -> Result<Page, Unread> {
+        self.worker.published().feed().read(start, &[])
+    }
+
+    /// The topics of the events behind an entry, one after the other.
+    pub(super) fn topics(&self, index: Index) -> Result<String, Unread> {
+        let page = self.events(Start::Index(index))?;
+        Ok(page.events.iter().map(|(_, it)| &*it.topic).collect())
     }
 
     /// Takes a checkpoint.
@@ -216,6 +286,15 @@ impl Rig {
     /// Whether it applies.
     pub(super) fn is_running(&self) -> bool {
         self.worker.status().state == WorkerState::Running
+    }
+}
+
+/// `key`: zero is none.
+fn command(body: &'static str, key: u8) -> Command {
+    Command {
+        body: Bytes::from_static(body.as_bytes()),
+        key: (key != 0).then_some([key; 16]),
+        caller: None,
     }
 }
 

@@ -25,6 +25,8 @@ pub enum Shape {
     Operators,
     /// Commits that wait for two zones, while members change.
     Zones,
+    /// Fsms with methods, through upgrades, restarts and changes of members.
+    Methods,
 }
 
 /// Long enough for dozens of faults, nanoseconds.
@@ -50,6 +52,7 @@ impl Shape {
             Self::Snapshots => snapshots(plan),
             Self::Operators => plan.moves(),
             Self::Zones => members(plan).in_zones(),
+            Self::Methods => methods(plan),
         }
     }
 }
@@ -140,6 +143,15 @@ fn members(plan: Plan) -> Plan {
         sequels: true,
         ..Faults::default()
     };
+    plan
+}
+
+fn methods(plan: Plan) -> Plan {
+    let mut plan = members(plan).with_methods();
+    plan.faults.upgrade = true;
+    plan.settings.max_group_commands = 256;
+    plan.settings.max_queued_commands = 256;
+    plan.safety = SAFETY / 2;
     plan
 }
 
