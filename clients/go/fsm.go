@@ -2,8 +2,8 @@ package coracle
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/url"
@@ -46,7 +46,7 @@ func Consistency(level string) Option { return func(o *callOptions) { o.consiste
 func MinIndex(index uint64) Option { return func(o *callOptions) { o.minIndex = index } }
 
 func gathered(options []Option) callOptions {
-	all := callOptions{consistency: "linearizable"}
+	var all callOptions
 	for _, option := range options {
 		option(&all)
 	}
@@ -80,12 +80,8 @@ func (f *Fsm) Query(ctx context.Context, method string, args, result any, option
 		return 0, err
 	}
 	all := gathered(options)
-	headers := map[string]string{
-		"Content-Type":        "application/json",
-		"Coracle-Consistency": all.consistency,
-		// The route takes commands too, and one that is named by mistake must not be repeated.
-		"Idempotency-Key": rand.Text(),
-	}
+	// The route takes commands too, but none with a consistency.
+	headers := map[string]string{"Content-Type": "application/json", "Coracle-Consistency": cmp.Or(all.consistency, "linearizable")}
 	if all.minIndex > 0 {
 		headers["Coracle-Min-Index"] = strconv.FormatUint(all.minIndex, 10)
 	}

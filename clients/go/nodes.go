@@ -87,6 +87,10 @@ func (c *Client) discover(ctx context.Context, deadline time.Time) {
 	}
 	n.endpoints, n.byID = slices.Clone(c.endpoints), map[uint64]string{}
 	for _, it := range members {
+		if strings.HasPrefix(asked, "https:") {
+			// The port serves both, and who has asked for TLS keeps it.
+			it.HTTP = strings.Replace(it.HTTP, "http://", "https://", 1)
+		}
 		n.byID[it.Node] = it.HTTP
 		if !slices.Contains(n.endpoints, it.HTTP) {
 			n.endpoints = append(n.endpoints, it.HTTP)

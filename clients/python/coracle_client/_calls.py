@@ -2,7 +2,6 @@
 
 import json
 import re
-import secrets
 import time
 from collections.abc import Mapping
 from typing import Any, Literal, NamedTuple
@@ -57,12 +56,8 @@ def query(
     cluster: Cluster, fsm: str, method: str, arguments: Arguments, consistency: Consistency, min_index: int | None
 ) -> Flow[Result]:
     body = _encoded(method, arguments)
-    headers = {
-        "Content-Type": "application/json",
-        "Coracle-Consistency": consistency,
-        # The route takes commands too, and one that is named by mistake must not be repeated.
-        "Idempotency-Key": secrets.token_hex(16),
-    }
+    # The route takes commands too, but none with a consistency.
+    headers = {"Content-Type": "application/json", "Coracle-Consistency": consistency}
     if min_index is not None:
         headers["Coracle-Min-Index"] = str(min_index)
     deadline = time.monotonic() + cluster.timeout

@@ -167,7 +167,8 @@ def usable(body: bytes, asked: str, has_authority: bool) -> dict[int, str]:
         url = member["http"]
         is_local = is_here and _is_loopback(url) and _is_loopback("//" + member["quic"])
         if is_endpoint(url) and (has_authority if url.startswith("https:") else is_local):
-            nodes[member["node"]] = url
+            # The port serves both, and who has asked for TLS keeps it.
+            nodes[member["node"]] = url.replace("http://", "https://") if asked.startswith("https:") else url
     return nodes
 
 

@@ -101,12 +101,8 @@ export class Fsm {
   async queryAt<T = unknown>(method: string, args?: object, options: QueryOptions = {}): Promise<Result<T>> {
     const { consistency = "linearizable", minIndex, signal } = options;
     const body = new TextEncoder().encode(encoded(method, args));
-    const headers: Record<string, string> = {
-      "content-type": "application/json",
-      "coracle-consistency": consistency,
-      // The route takes commands too, and one that is named by mistake must not be repeated.
-      "idempotency-key": crypto.getRandomValues(new Uint32Array(4)).join("-"),
-    };
+    // The route takes commands too, but none with a consistency.
+    const headers: Record<string, string> = { "content-type": "application/json", "coracle-consistency": consistency };
     if (minIndex !== undefined) headers["coracle-min-index"] = `${minIndex}`;
     const path = `${fsmPath(this.name)}/call/${method}`;
     const response = await this.#cluster.read({ path, body, headers, signal, deadline: this.#cluster.deadline() });

@@ -221,5 +221,7 @@ function usable({ view, members }: Members, asked: string, hasAuthority: boolean
     const isLocal = isHere && isLoopback(http) && isLoopback(`http://${quic}`);
     return isEndpoint(http) && (http.startsWith("https:") ? hasAuthority : isLocal);
   });
-  return new Map(found.map((it) => [it.node, it.http]));
+  // The port serves both, and who has asked for TLS keeps it.
+  const scheme = asked.startsWith("https:") ? "https:" : "http:";
+  return new Map(found.map((it) => [it.node, it.http.replace(/^http:/, scheme)]));
 }

@@ -4,6 +4,7 @@ mod access;
 mod authority;
 mod body;
 mod collect;
+mod connect;
 pub(crate) mod events;
 mod exact;
 mod https;

@@ -11,8 +11,8 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::send::Call;
-use super::{Client, QueryOptions, fsm_path};
-use crate::{AttemptError, ClientError, FsmTimers, Woken, exact_code, header};
+use super::{Client, Consistency, QueryOptions, fsm_path};
+use crate::{AttemptError, ClientError, Code, FsmTimers, Woken, exact_code, header};
 
 /// For so long one node is asked to wake a waiter; then it is asked again, or another one.
 const WAIT_SLICE: Duration = Duration::from_secs(20);
@@ -114,16 +114,38 @@ impl Fsm {
     /// Calls a query.
     ///
     /// # Errors
-    /// As for [`Client::query`].
+    /// As for [`Client::query`]. [`ClientError::exact_code`] tells a bad call from a refusal.
     pub async fn query<T: DeserializeOwned>(
         &self,
         method: &str,
         arguments: impl Serialize,
         options: QueryOptions,
     ) -> Result<Called<T>, ClientError> {
-        let query = command(method, &encoded(arguments)?)?;
-        let queried = self.client.query(&self.name, query, options).await?;
-        self.called(&queried.reply, queried.index)
+        let query = command(method, &encoded(&arguments)?)?;
+        match self.client.query(&self.name, query, options).await {
+            Ok(queried) => self.called(&queried.reply, queried.index),
+            Err(error) if error.code() == Some(Code::Refused) => {
+                Err(self.bad_query(method, arguments).await.unwrap_or(error))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// What is wrong with a query by the schema. A machine answers a bad query as it does one that it refuses.
+    async fn bad_query(&self, method: &str, arguments: impl Serialize) -> Option<ClientError> {
+        let mut call = self
+            .call_of(method, arguments, self.client.inner.timeout)
+            .ok()?;
+        (call.repeatable, call.read_only) = (true, true);
+        // With this header no command is run.
+        call.set_header(header::CONSISTENCY, Consistency::Stale.word())
+            .ok()?;
+        let error = self.client.send(&call).await.err()?;
+        let is_bad = matches!(
+            error.exact_code(),
+            Some(exact_code::BAD_CALL | exact_code::UNKNOWN_METHOD)
+        );
+        is_bad.then_some(error)
     }
 
     /// Its methods and topics, as `docs/contract.md` describes them.
