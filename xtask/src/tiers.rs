@@ -4,7 +4,7 @@ pub(crate) mod suite; // the test programs that cargo has built
 
 use std::{collections::BTreeSet, path::Path};
 
-use crate::{chaos, failpoints, model, mutants, previous, runs::Failure, sim};
+use crate::{chaos, clients, failpoints, model, mutants, previous, runs::Failure, sim};
 use suite::{Suite, Test};
 
 /// How long a slice may take on two cores, and all those of one turn together.
@@ -154,6 +154,13 @@ pub(crate) const SLICES: &[Tier] = &[
         minutes: 11,
         rules: &[("tests/languages", ""), ("xtask", "lint::planted::")],
         run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "clients",
+        about: "the client libraries from their packages: one suite for all, a browser, a queue with workers",
+        minutes: 10,
+        rules: &[("tests/clients", "")],
+        run: |suite, tests| clients::build().and_then(|_| suite.run(tests, &[])),
     },
     Tier {
         name: "states",

@@ -80,6 +80,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "coracle-it",
         &["coracle-client", "coracle-proto", "coracle-transport"],
     ),
+    ("coracle-clients", &["coracle-client", "coracle-it"]),
     ("coracle-hostile", &["coracle-client", "coracle-it"]),
     (
         "coracle-releases",
@@ -153,6 +154,7 @@ const KEPT_IN: &[(&str, &[&str])] = &[
         &[
             "coracle",
             "coracle-client",
+            "coracle-clients",
             "coracle-it",
             "coracle-bench",
             "coracle-chaos",

@@ -1,0 +1,119 @@
+// Carries out the steps of cases. See tests/runner.rs.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log"
+	"os"
+	"sync"
+	"time"
+
+	coracle "coracle.dev/client"
+)
+
+type step struct {
+	ID, Count                             int
+	Verb, Token, CA, Context              string
+	Fsm, Method, Consistency, Text, After string
+	Endpoints, Topics                     []string
+	Args                                  json.RawMessage
+	Index                                 *uint64
+	TimeoutMs                             time.Duration `json:"timeout_ms"`
+	WaitMs                                time.Duration `json:"wait_ms"`
+	MinIndex                              uint64        `json:"min_index"`
+}
+
+type answer map[string]any
+
+var (
+	client  *coracle.Client
+	watcher *coracle.Watcher
+)
+
+// The narrower kinds come first.
+var kinds = []struct {
+	name string
+	err  error
+}{
+	{"NotYet", coracle.ErrNotYet}, {"Refused", coracle.ErrRefused}, {"BadCall", coracle.ErrBadCall},
+	{"NotApplied", coracle.ErrNotApplied}, {"Unknown", coracle.ErrUnknown}, {"Gap", coracle.ErrGap},
+}
+
+func carryOut(ctx context.Context, s step) (_ answer, err error) {
+	if s.Verb == "connect" {
+		if client != nil {
+			client.Close()
+		}
+		client, err = coracle.Connect(coracle.Options{
+			Endpoints: s.Endpoints, Token: s.Token, CA: s.CA, Context: s.Context, Timeout: s.TimeoutMs * time.Millisecond,
+		})
+		return answer{}, err
+	}
+	fsm := client.Fsm(s.Fsm)
+	var value json.RawMessage
+	switch s.Verb {
+	case "command":
+		index, err := fsm.Command(ctx, s.Method, s.Args, &value, coracle.Wait(s.WaitMs*time.Millisecond))
+		return answer{"value": value, "index": index}, err
+	case "query":
+		index, err := fsm.Query(ctx, s.Method, s.Args, &value, coracle.Consistency(s.Consistency), coracle.MinIndex(s.MinIndex))
+		return answer{"value": value, "index": index}, err
+	case "apply":
+		reply, _, err := fsm.Apply(ctx, []byte(s.Text))
+		return answer{"value": string(reply)}, err
+	case "watch":
+		if watcher != nil {
+			watcher.Close()
+		}
+		watcher, err = fsm.Watch(ctx, coracle.WatchOptions{Topics: s.Topics, After: s.After, Index: s.Index})
+		return answer{}, err
+	}
+	events := make([]coracle.Event, s.Count)
+	for at := 0; at < s.Count && err == nil; at++ {
+		events[at], err = watcher.Next()
+	}
+	return answer{"events": events}, err
+}
+
+func failure(err error) answer {
+	var e *coracle.Error
+	if !errors.As(err, &e) {
+		log.Fatal(err)
+	}
+	told := answer{"error": "CoracleError", "message": e.Error(), "code": e.Code, "reason": e.Reason, "topic": e.Topic}
+	for _, kind := range kinds {
+		if errors.Is(err, kind.err) {
+			told["error"] = kind.name
+			break
+		}
+	}
+	return told
+}
+
+func main() {
+	var writing sync.Mutex
+	steps, answers := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	for {
+		var s step
+		if err := steps.Decode(&s); err == io.EOF {
+			return
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		go func() {
+			told, err := carryOut(context.Background(), s)
+			if err != nil {
+				told = failure(err)
+			}
+			told["id"] = s.ID
+			writing.Lock()
+			defer writing.Unlock()
+			if err := answers.Encode(told); err != nil {
+				log.Fatal(err)
+			}
+		}()
+	}
+}

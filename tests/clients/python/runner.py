@@ -1,0 +1,124 @@
+"""Carries out the steps of cases by the plain client or, given `asyncio`, by that for asyncio. See tests/runner.rs."""
+
+import asyncio
+import dataclasses
+import json
+import os
+import sys
+import threading
+import traceback
+from concurrent.futures import ThreadPoolExecutor
+
+from coracle_client import AsyncClient, Client, CoracleError
+
+MAX_THREADS = 512
+writing = threading.Lock()
+
+
+def some(step, *names):
+    return {name: step[name] for name in names if name in step}
+
+
+def settings(step):
+    return some(step, "endpoints", "token", "ca", "context") | {"timeout": step["timeout_ms"] / 1000}
+
+
+def tell(step, answer):
+    with writing:
+        print(json.dumps({"id": step["id"], **answer}), flush=True)
+
+
+def failure(error):
+    if not isinstance(error, CoracleError):
+        traceback.print_exception(error)
+        os._exit(1)
+    return {"error": type(error).__name__, "message": str(error), **vars(error)}
+
+
+class Plain:
+    client = watch = None
+
+    def do(self, step):
+        if step["verb"] == "connect":
+            if self.client:
+                self.client.close()
+            self.client = Client(**settings(step))
+            return {}
+        fsm = self.client.fsm(step["fsm"])
+        match step["verb"]:
+            case "command":
+                return fsm.command_at(step["method"], step.get("args"), wait=step.get("wait_ms", 0) / 1000)._asdict()
+            case "query":
+                options = some(step, "consistency", "min_index")
+                return fsm.query_at(step["method"], step.get("args"), **options)._asdict()
+            case "apply":
+                return {"value": fsm.apply(step["text"].encode()).decode()}
+            case "watch":
+                if self.watch:
+                    self.watch.close()
+                self.watch = fsm.watch(*step.get("topics", []), **some(step, "after", "index"))
+                return {}
+            case "next":
+                return {"events": [dataclasses.asdict(next(self.watch)) for _ in range(step["count"])]}
+
+    def answer(self, step):
+        try:
+            tell(step, self.do(step))
+        except Exception as error:
+            tell(step, failure(error))
+
+    def run(self):
+        with ThreadPoolExecutor(MAX_THREADS) as threads:
+            for line in sys.stdin:
+                threads.submit(self.answer, json.loads(line))
+            if self.client:
+                self.client.close()
+
+
+class Async:
+    client = watch = None
+
+    async def do(self, step):
+        if step["verb"] == "connect":
+            if self.client:
+                await self.client.close()
+            self.client = AsyncClient(**settings(step))
+            return {}
+        fsm = self.client.fsm(step["fsm"])
+        match step["verb"]:
+            case "command":
+                wait = step.get("wait_ms", 0) / 1000
+                return (await fsm.command_at(step["method"], step.get("args"), wait=wait))._asdict()
+            case "query":
+                options = some(step, "consistency", "min_index")
+                return (await fsm.query_at(step["method"], step.get("args"), **options))._asdict()
+            case "apply":
+                return {"value": (await fsm.apply(step["text"].encode())).decode()}
+            case "watch":
+                if self.watch:
+                    await self.watch.close()
+                self.watch = await fsm.watch(*step.get("topics", []), **some(step, "after", "index")).__aenter__()
+                return {}
+            case "next":
+                return {"events": [dataclasses.asdict(await anext(self.watch)) for _ in range(step["count"])]}
+
+    async def answer(self, step):
+        try:
+            tell(step, await self.do(step))
+        except Exception as error:
+            tell(step, failure(error))
+
+    async def run(self):
+        lines = asyncio.StreamReader(limit=1 << 24)
+        await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
+        async with asyncio.TaskGroup() as tasks:
+            async for line in lines:
+                tasks.create_task(self.answer(json.loads(line)))
+            if self.client:
+                await self.client.close()
+
+
+if sys.argv[1:] == ["asyncio"]:
+    asyncio.run(Async().run())
+else:
+    Plain().run()

@@ -1,0 +1,103 @@
+//! Programs in each language, built as a user would: in a folder of their own, with the package from its file.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Language {
+    Python,
+    TypeScript,
+    Go,
+}
+
+impl Language {
+    pub(crate) const ALL: [Self; 3] = [Self::Python, Self::TypeScript, Self::Go];
+
+    /// Whether its tools are there. Otherwise the test is skipped.
+    pub(crate) fn is_here(self) -> bool {
+        let (program, question) = match self {
+            Self::Python => ("python3", "--version"),
+            Self::TypeScript => ("npm", "--version"),
+            Self::Go => ("go", "version"),
+        };
+        let is_here = Command::new(program).arg(question).output().is_ok();
+        if !is_here {
+            coracle_it::skip(&format!("there is no {program} here"));
+        }
+        is_here
+    }
+
+    /// The folder of its programs, in which the package is installed.
+    pub(crate) fn folder(self) -> &'static Path {
+        static FOLDERS: [OnceLock<PathBuf>; 3] = [const { OnceLock::new() }; 3];
+        FOLDERS[self as usize].get_or_init(|| self.install())
+    }
+
+    /// Starts `runner` or `worker`.
+    pub(crate) fn program(self, name: &str) -> Command {
+        let file = self.folder().join(name);
+        let (interpreter, ending) = match self {
+            Self::Python => (self.folder().join("venv/bin/python"), "py"),
+            Self::TypeScript => ("node".into(), "js"),
+            Self::Go => return Command::new(self.folder().join("bin").join(name)),
+        };
+        let mut command = Command::new(interpreter);
+        command.arg(file.with_extension(ending));
+        command
+    }
+
+    fn install(self) -> PathBuf {
+        let name = format!("{self:?}").to_lowercase();
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("clients-{name}"));
+        if folder.exists() {
+            fs::remove_dir_all(&folder).expect("what an earlier run has left");
+        }
+        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
+        succeed(Command::new("cp").arg("-R").arg(sources).arg(&folder));
+        let at = |line: &str| {
+            let (program, arguments) = line.split_once(' ').expect("arguments");
+            let mut command = Command::new(program);
+            command.current_dir(&folder).args(arguments.split(' '));
+            // Go gets nothing from elsewhere, and needs no C compiler.
+            command.envs([("GOPROXY", "off"), ("CGO_ENABLED", "0")]);
+            command
+        };
+        match self {
+            Self::Python => {
+                succeed(&mut at("python3 -m venv --without-pip venv"));
+                let wheel = format!("{}[asyncio]", package(".whl").display());
+                succeed(at("python3 -m pip --python venv install").arg(wheel));
+            }
+            Self::TypeScript => {
+                let install = "npm install --include=dev --prefer-offline --no-audit";
+                succeed(at(install).arg(package(".tgz")));
+                succeed(&mut at("node node_modules/typescript/bin/tsc"));
+            }
+            Self::Go => {
+                succeed(at("tar -xf").arg(package(".tar.gz")));
+                let replace = "go mod edit -replace coracle.dev/client=./coracle-client-go";
+                succeed(&mut at(replace));
+                succeed(&mut at("go build -buildvcs=false -o bin/ ./..."));
+            }
+        }
+        folder
+    }
+}
+
+fn package(ending: &str) -> PathBuf {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("clients");
+    let files = fs::read_dir(&folder).into_iter().flatten().flatten();
+    let mut files = files.map(|it| it.path());
+    let found = files.find(|it| it.to_string_lossy().ends_with(ending));
+    found.unwrap_or_else(|| panic!("no {ending} in {folder:?}: run `cargo xtask clients` first"))
+}
+
+/// What it prints.
+pub(crate) fn succeed(command: &mut Command) -> String {
+    let output = command.output().expect("the program is there");
+    let [said, complaint] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    assert!(output.status.success(), "{command:?}: {said}{complaint}");
+    said.into_owned()
+}

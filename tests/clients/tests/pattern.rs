@@ -1,0 +1,98 @@
+//! Variables in the steps of cases, and the patterns that answers have to fit.
+//!
+//! In both, `"$name"` is the value of a variable, and `{"$text": N}` is a text of N letters. An object in a pattern names
+//! only the members that matter; an `error` always does. Further patterns:
+//!
+//! | pattern | what fits it |
+//! |---|---|
+//! | `"?name"` | anything but null, which the variable then has |
+//! | `{"$has": TEXT}` | a text with this in it |
+//! | `{"$any_of": [..]}` | one of these |
+//! | `{"$at_least": [..]}`, `{"$at_most": [..]}` | a number, against the sum of these |
+//! | `{"$range": [A, B]}` | the list of all numbers from A to B |
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+#[derive(Default)]
+pub(crate) struct Variables(BTreeMap<String, Value>);
+
+impl Variables {
+    pub(crate) fn set(&mut self, name: &str, value: impl Into<Value>) {
+        self.0.insert(name.to_owned(), value.into());
+    }
+
+    pub(crate) fn filled(&self, value: &Value) -> Value {
+        if let Some(name) = value.as_str().and_then(|it| it.strip_prefix('$')) {
+            let known = self.0.get(name).cloned();
+            return known.unwrap_or_else(|| panic!("there is no variable {name}"));
+        }
+        if let Some(length) = value["$text"].as_u64() {
+            return "x".repeat(length as usize).into();
+        }
+        match value {
+            Value::Array(items) => items.iter().map(|it| self.filled(it)).collect(),
+            Value::Object(all) => all.iter().map(|it| (it.0, self.filled(it.1))).collect(),
+            other => other.clone(),
+        }
+    }
+
+    /// `pattern` has been [filled](Self::filled).
+    pub(crate) fn fits(&mut self, pattern: &Value, value: &Value) -> bool {
+        if let Some(name) = pattern.as_str().and_then(|it| it.strip_prefix('?')) {
+            self.set(name, value.clone());
+            return !value.is_null();
+        }
+        match (pattern, value) {
+            (Value::Array(wanted), Value::Array(items)) => {
+                let mut pairs = wanted.iter().zip(items);
+                wanted.len() == items.len() && pairs.all(|(wanted, it)| self.fits(wanted, it))
+            }
+            (Value::Object(wanted), _) => {
+                let is_as_expected = wanted.contains_key("error") || value["error"].is_null();
+                let mut members = wanted.iter();
+                is_as_expected && members.all(|(name, wanted)| self.holds(name, wanted, value))
+            }
+            _ => pattern == value,
+        }
+    }
+
+    fn holds(&mut self, name: &str, wanted: &Value, value: &Value) -> bool {
+        let items = || wanted.as_array().expect("a list").iter();
+        let number = |it: &Value| it.as_u64().expect("a number");
+        let sum = || items().map(number).sum::<u64>();
+        match name {
+            "$has" => {
+                let part = wanted.as_str().expect("a text");
+                value.as_str().is_some_and(|it| it.contains(part))
+            }
+            "$any_of" => items().any(|it| it == value),
+            "$at_least" => value.as_u64().is_some_and(|it| it >= sum()),
+            "$at_most" => value.as_u64().is_some_and(|it| it <= sum()),
+            "$range" => *value == Value::from_iter(number(&wanted[0])..=number(&wanted[1])),
+            _ => value.get(name).is_some_and(|it| self.fits(wanted, it)),
+        }
+    }
+}
+
+#[test]
+fn what_differs_does_not_fit() {
+    let answer = json!({"n": 3, "text": "boat", "list": [1, 2, 3], "none": null});
+    let fits = |pattern: &Value| Variables::default().fits(pattern, &answer);
+    for (name, right, wrong) in [
+        ("n", json!(3), json!(4)),
+        ("n", json!({"$any_of": [2, 3]}), json!({"$any_of": [2]})),
+        ("n", json!({"$at_most": [2, 1]}), json!({"$at_most": [2]})),
+        ("n", json!({"$at_least": [3]}), json!({"$at_least": [3, 1]})),
+        ("text", json!({"$has": "oa"}), json!({"$has": "ao"})),
+        ("list", json!({"$range": [1, 3]}), json!({"$range": [1, 4]})),
+        ("list", json!([1, "?n", 3]), json!([1, 2])),
+        ("none", json!(null), json!("?n")),
+    ] {
+        assert!(fits(&json!({name: right})), "{name}: {right}");
+        assert!(!fits(&json!({name: wrong})), "{name}: {wrong}");
+    }
+    assert!(!fits(&json!({"absent": null})));
+    assert!(!Variables::default().fits(&json!({}), &json!({"error": "Unknown"})));
+}
