@@ -150,7 +150,7 @@ func (l *lane) take() (jobs []*job, more bool) {
 
 // conclude gives jobs their answers, and says what is wrong with the rest.
 func (l *lane) conclude(jobs []*job) ([]*job, *problem) {
-	c, pause := l.client, firstPause
+	c, pause, isRenewed := l.client, firstPause, false
 	p := &problem{code: "busy", detail: "earlier commands of this client took all of its time"}
 	for c.life.Err() == nil {
 		now := time.Now()
@@ -177,6 +177,8 @@ func (l *lane) conclude(jobs []*job) ([]*job, *problem) {
 		case p.code == "too-large" && !l.inDoubt:
 			// The batch has ended before this command, which has used no number.
 			jobs[0].end(outcome{err: p.err(false)})
+		case p.code == "session-ended" && !l.inDoubt && !isRenewed:
+			l.session, isRenewed = "", true
 		case !p.retryable:
 			return jobs, p
 		case count == 0:
@@ -202,6 +204,9 @@ func (l *lane) attempt(jobs []*job, deadline time.Time) (count int, p *problem) 
 		return 0, nil
 	}
 	headers["Coracle-Session"], headers["Coracle-Omitted"] = l.session, strconv.FormatUint(l.answered, 10)
+	if !l.inDoubt {
+		headers["Coracle-First-Attempt"] = "true"
+	}
 	a.body = le.AppendUint32(a.body, uint32(len(jobs)))
 	for _, j := range jobs {
 		a.body = append(le.AppendUint32(a.body, uint32(len(j.command))), j.command...)

@@ -91,7 +91,7 @@ class Lane:
 
     def _conclude(self, jobs: list[Job]) -> Flow[Problem]:
         """Takes the jobs from the list as they are answered, and says what is wrong with the rest."""
-        cluster, pause = self._cluster, FIRST_PAUSE
+        cluster, pause, is_renewed = self._cluster, FIRST_PAUSE, False
         problem = Problem("busy", "earlier commands of this client took all of its time")
         while not cluster.closed:
             now = time.monotonic()
@@ -114,6 +114,8 @@ class Lane:
             if problem.code == "too-large" and not self._in_doubt and jobs:
                 # The batch has ended before this command, which has used no number.
                 jobs.pop(0).end(problem.error())
+            elif problem.code == "session-ended" and not self._in_doubt and not is_renewed:
+                self._session, is_renewed = None, True
             elif not problem.retryable:
                 return problem
             elif len(jobs) == before:
@@ -132,6 +134,8 @@ class Lane:
                 problem = None if self._session else Problem.lost(f"{request.endpoint} has opened no session")
         else:
             headers |= {"Coracle-Session": self._session, "Coracle-Omitted": str(self._answered)}
+            if not self._in_doubt:
+                headers["Coracle-First-Attempt"] = "true"
             parts = [_LENGTH.pack(len(jobs))]
             for job in jobs:
                 parts += (_LENGTH.pack(len(job.command)), job.command)

@@ -98,7 +98,7 @@ export class Lane {
   /** Takes the jobs from the list as they are answered, and says what is wrong with the rest. */
   async #conclude(jobs: Job[]): Promise<Problem> {
     let problem: Problem = { code: "busy", detail: "earlier commands of this client took all of its time" };
-    let pause = FIRST_PAUSE;
+    let [pause, isRenewed] = [FIRST_PAUSE, false];
     while (!this.#cluster.isClosed) {
       const now = performance.now();
       for (const job of jobs) if (job.deadline <= now && !job.isOver) fail(job, errorOf(problem, this.#inDoubt));
@@ -115,6 +115,8 @@ export class Lane {
       if (problem.code === "too-large" && !this.#inDoubt) {
         // The batch has ended before this command, which has used no number.
         for (const job of jobs.splice(0, 1)) fail(job, errorOf(problem));
+      } else if (problem.code === "session-ended" && !this.#inDoubt && !isRenewed) {
+        [this.#session, isRenewed] = [undefined, true];
       } else if (!problem.retryable) {
         return problem;
       } else if (jobs.length === before) {
@@ -134,7 +136,13 @@ export class Lane {
   }
 
   async #send(session: string, jobs: Job[], deadline: number): Promise<Problem | undefined> {
-    const headers = { "content-type": PACKED, "coracle-session": session, "coracle-omitted": `${this.#answered}` };
+    const headers: Record<string, string> = {
+      "content-type": PACKED,
+      "coracle-session": session,
+      "coracle-omitted": `${this.#answered}`,
+    };
+    // A browser may send a request twice without saying so.
+    if (!this.#inDoubt && !this.#cluster.settings.fetch) headers["coracle-first-attempt"] = "true";
     const [endpoint, body, earlier] = [this.#cluster.prefer(this.#leader), packed(jobs), this.#inDoubt];
     this.#inDoubt = true;
     const response = await this.#cluster.send({ path: this.#path, deadline, headers, endpoint, body });

@@ -61,12 +61,12 @@ fn answer(mut stream: TcpStream, settings: String, tell: &Sender<Told>) -> io::R
     stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes())
 }
 
-/// The digest of a node's public key, by which Chromium can be told to trust it.
+/// The digest of the public key that a node shows to clients, by which Chromium can be told to trust it.
 fn key_digest(cluster: &Cluster, id: u64) -> String {
-    const SCRIPT: &str = "openssl x509 -pubkey -noout -in \"$0\" | openssl pkey -pubin -outform der \
-        | openssl dgst -sha256 -binary | openssl base64";
-    let certificate = cluster.config(id).with_file_name("node.crt");
-    let digest = succeed(Command::new("sh").args(["-c", SCRIPT]).arg(certificate));
+    const SCRIPT: &str = "openssl s_client -connect \"$0\" | openssl x509 -pubkey -noout \
+        | openssl pkey -pubin -outform der | openssl dgst -sha256 -binary | openssl base64";
+    let (_, address) = cluster.addresses(id);
+    let digest = succeed(Command::new("sh").args(["-c", SCRIPT, &address]));
     digest.trim().to_owned()
 }
 

@@ -28,6 +28,8 @@ pub const WAIT: &str = "coracle-wait";
 pub const SESSION: &str = "coracle-session";
 /// Request that goes on with a session: so many of its first commands are not in the body.
 pub const OMITTED: &str = "coracle-omitted";
+/// Request that goes on with a session: `true` if no earlier request can have applied a command of the body.
+pub const FIRST_ATTEMPT: &str = "coracle-first-attempt";
 /// Request: follow the events after this one.
 pub const LAST_EVENT_ID: &str = "last-event-id";
 /// Reply to following events: the id after which the stream begins.

@@ -32,6 +32,7 @@ pub(super) fn operation() -> Operation {
             header::WAIT,
             header::SESSION,
             header::OMITTED,
+            header::FIRST_ATTEMPT,
         ],
         body: Content::Commands,
         answer: Content::Commands,

@@ -136,8 +136,10 @@ pub(super) async fn serve(
         Ok((caller, time)) => (caller.token, time),
         Err(error) => return Err(gate::refuse(&parts.headers, body, error).await),
     };
+    let first_attempt = parts.headers.get(header::FIRST_ATTEMPT);
     let batch = Arc::new(Batch {
-        resumed: parts.headers.contains_key(header::SESSION),
+        resumed: parts.headers.contains_key(header::SESSION)
+            && first_attempt.is_none_or(|it| it != "true"),
         api: Arc::clone(api),
         came,
         token,

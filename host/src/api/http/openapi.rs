@@ -166,6 +166,7 @@ pub(super) fn in_header(name: &str) -> Value {
         header::CONSISTENCY => {
             json!({ "type": "string", "enum": ["linearizable", "leader", "lease", "stale"] })
         }
+        header::FIRST_ATTEMPT => json!({ "type": "string", "enum": ["true"] }),
         header::IDEMPOTENCY_KEY => json!({ "type": "string", "pattern": "^[!-~]{1,128}$" }),
         header::SESSION => {
             json!({ "type": "string", "pattern": "^[1-9][0-9]{0,15}-[1-9][0-9]{0,15}-[0-9a-f]{32}$" })
