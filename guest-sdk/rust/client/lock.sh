@@ -11,7 +11,7 @@ renew_seconds=10
 [ $# -ge 2 ] || { echo "$usage" >&2 && exit 1; }
 lock=$1 owner=$(uname -n)/$$
 shift
-token=$(coracle call locks acquire "lock=$lock" "owner=$owner" --wait 1h)
+token=$(coracle call locks acquire "lock=$lock" "owner=$owner" --wait 60m)
 FENCING_TOKEN=$token "$@" &
 child=$!
 
