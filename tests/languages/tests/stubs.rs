@@ -176,7 +176,8 @@ fn config(place: &Place<'_>) {
         _ => "boat/hull is removed",
     });
     let printed = fs::read_to_string(follower.output.path()).expect("its output");
-    assert_eq!(printed.lines().count(), 3, "{printed}");
+    let times = ["willow", "ignored", "hide"].map(|it| printed.matches(it).count());
+    assert_eq!(times, [1, 0, 1], "{printed}");
 }
 
 fn clients_work(language: &str, client: &'static str) {
