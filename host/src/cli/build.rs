@@ -23,7 +23,7 @@ pub(super) struct New {
     /// The language that it is written in
     #[arg(long, value_name = "LANGUAGE", value_parser = language)]
     lang: &'static Language,
-    /// What it does in the beginning: counter, kv, lock, queue or ledger
+    /// What it does in the beginning: counter, kv, lock, queue, config or ledger
     #[arg(long, value_name = "NAME", default_value = "counter")]
     template: String,
 }

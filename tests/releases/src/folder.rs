@@ -46,6 +46,14 @@ pub fn check_answers(cluster: &Cluster, answers: &Path) {
         let output = cluster.coracle(&words);
         let said = [output.stdout, output.stderr].concat();
         let said = String::from_utf8_lossy(&said);
-        assert_eq!(said.lines().next(), Some(wanted), "coracle {words:?}");
+        let said = said.lines().next().unwrap_or_default();
+        // An object may have gained members.
+        let object = serde_json::from_str::<serde_json::Map<String, serde_json::Value>>;
+        if let (Ok(mut now), Ok(then)) = (object(said), object(wanted)) {
+            now.retain(|name, _| then.contains_key(name));
+            assert_eq!(now, then, "coracle {words:?}");
+        } else {
+            assert_eq!(said, wanted, "coracle {words:?}");
+        }
     }
 }

@@ -103,13 +103,13 @@ impl Tracer<'_> {
         fields: Names,
         visitor: V,
     ) -> Result<V::Value, Asked> {
-        let (names, inner) = match self.0 {
-            [Step::Fields(names)] => (&names[..], None),
-            _ => {
-                let (index, inner) = self.part(asked)?;
-                (fields.get(index..=index).unwrap_or(&[]), Some(inner))
-            }
-        };
+        if let [Step::Fields(names)] = self.0 {
+            // It ends here in any case, or the record around it would say what it misses itself.
+            let read = visitor.visit_map(Fields { names, inner: None });
+            return read.and(Err(Asked::Unknown));
+        }
+        let (index, inner) = self.part(asked)?;
+        let (names, inner) = (fields.get(index..=index).unwrap_or(&[]), Some(inner));
         visitor.visit_map(Fields { names, inner })
     }
 }

@@ -188,7 +188,7 @@ fn a_timer_for_a_query_is_a_bug() {
 }
 
 #[test]
-#[should_panic(expected = "ring: `loud`: invalid type: integer `2`")]
+#[should_panic(expected = "ring: `loud`: invalid type: a number")]
 fn a_timer_with_a_wrong_argument_is_a_bug() {
     shop().apply(r#"set {"method":"ring","arguments":[1,2]}"#);
 }

@@ -81,6 +81,8 @@ fn new_types_are_non_exhaustive_and_old_ones_keep_their_shape() {
     let released = fs::read_to_string(kept("944e5cb").join("closed-types.txt")).unwrap();
     let renamed = |text: String, (old, new): &(&str, &str)| text.replace(old, new);
     let released = RENAMED.iter().fold(released, renamed);
+    // Authors and their macros build and match these, so they cannot grow either.
+    let released = released + include_str!("../../later-closed-types.txt");
     let released: BTreeSet<_> = released.lines().map(str::to_owned).collect();
     let changed: Vec<_> = released.difference(&today).collect();
     assert!(

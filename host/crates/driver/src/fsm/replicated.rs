@@ -349,13 +349,13 @@ impl Replicated {
         let mut forgotten = 0;
         for (ordinal, (header, verdict)) in batch.headers().iter().zip(&verdicts.all).enumerate() {
             // A last try may have repeated a tentative one of the same batch.
-            let outcome = match verdict {
-                Verdict::Applied(outcome)
-                | Verdict::Replayed {
-                    outcome: outcome @ Outcome::NotYet(_),
-                    ..
-                } => outcome,
-                _ => continue,
+            let (Verdict::Applied(outcome)
+            | Verdict::Replayed {
+                outcome: outcome @ Outcome::NotYet(_),
+                ..
+            }) = verdict
+            else {
+                continue;
             };
             if let Some(key) = header.key
                 && let Some(&(body, _)) = verdicts.keys.get(&key)
