@@ -14,8 +14,11 @@ import (
 	"time"
 )
 
-// Between two writes that are watched, so that each finds the nodes idle.
-const rest = time.Millisecond
+const (
+	// Between two writes that are watched, so that each finds the nodes idle.
+	rest           = time.Millisecond
+	connectsAtOnce = 64
+)
 
 var (
 	value     = strings.Repeat("x", 128)
@@ -75,15 +78,22 @@ func calls(inFlight int, length time.Duration) float64 {
 // watch gives the p99 of the milliseconds from the call of a write to each watcher. One write is under way at a time.
 func watch(watchers int, length time.Duration) float64 {
 	writer, heard := connect(), make(chan time.Time, watchers)
+	var begun sync.WaitGroup
+	begun.Add(watchers)
+	connecting := make(chan struct{}, connectsAtOnce)
 	for n := 0; n < watchers; n++ {
-		next := connect().watch("watched")
+		connecting <- struct{}{}
 		go func() {
+			next := connect().watch("watched")
+			<-connecting
+			begun.Done()
 			for {
 				next()
 				heard <- time.Now()
 			}
 		}()
 	}
+	begun.Wait()
 	write := func() (millis []float64) {
 		sent := time.Now()
 		writer.put("watched", value)
