@@ -64,7 +64,7 @@ class Plain:
     def answer(self, step):
         try:
             tell(step, self.do(step))
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001 - the suite judges whatever was raised
             tell(step, failure(error))
 
     def run(self):
@@ -105,7 +105,7 @@ class Async:
     async def answer(self, step):
         try:
             tell(step, await self.do(step))
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001 - the suite judges whatever was raised
             tell(step, failure(error))
 
     async def run(self):
