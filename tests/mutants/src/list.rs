@@ -9,11 +9,10 @@
 //!         "vote == candidate" => "true"                     what stands there => what it says instead
 //! ```
 //!
-//! Both are expressions of one type, or statements that end in `;`. `cargo xtask mutants` builds a
-//! copy of the sources in which `vote == candidate` has become
-//! `(if crate::mutant("vote-twice") { true } else { vote == candidate })`. The quoted text must
-//! stand in its file exactly once; spaces and line breaks do not count. A test of `xtask` says
-//! which entries no longer fit the sources.
+//! Both are expressions of one type, or statements that end in `;`. `cargo xtask mutants` builds a copy of the sources in
+//! which `vote == candidate` has become `(if crate::mutant("vote-twice") { true } else { vote == candidate })`. The
+//! quoted text must stand in its file exactly once; spaces and line breaks do not count. A test of `xtask` says which
+//! entries no longer fit the sources.
 
 /// The environment variable that names the mutant that is on, in the build that holds them all.
 pub const SWITCH: &str = "CORACLE_MUTANT";
