@@ -14,10 +14,12 @@ use super::worker::{Rig, list, with_methods};
 pub(super) fn undo() -> Outcome {
     let mut rig = Rig::with_methods(&[])?;
     rig.batch(&["add n 1", "add n 10;refuse", "add n 1"]);
+    // The rebuild would hide what the instance has kept.
+    let before = rig.outcome("get n", 0);
     rig.outcome("trap", 0);
-    let sum = rig.outcome("get n", 0);
+    let sum = Some((list("2"), false));
     rule(
-        sum == Some((list("2"), false)),
+        before == sum && rig.outcome("get n", 0) == sum,
         "undo: a refusal has left something behind",
     )
 }
