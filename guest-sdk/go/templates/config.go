@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"machine/coracle"
 	"slices"
@@ -30,6 +31,10 @@ type Filter struct {
 }
 
 func (c *Config) Set(change Change) (int, error) {
+	// The key becomes part of a topic.
+	if len(change.Key) > 200 || strings.ContainsFunc(change.Key, func(c rune) bool { return c < ' ' || c == 0x7f }) {
+		return 0, errors.New("a key has at most 200 bytes, and no control characters")
+	}
 	if version := c.Values[change.Key].Version; change.IfVersion != nil && *change.IfVersion != version {
 		return 0, fmt.Errorf("%s has version %d", change.Key, version)
 	}

@@ -19,6 +19,10 @@ export default class Config {
 
   /** Sets a key, and answers its new version. With `if_version`, only if it has that one; 0 means that it is absent. */
   set({ key, value, if_version }: Wanted<typeof Config.commands.set.takes>): number {
+    // The key becomes part of a topic.
+    if (new TextEncoder().encode(key).length > 200 || [...key].some((c) => c < " " || c === "\x7f")) {
+      throw new Refusal("a key has at most 200 bytes, and no control characters");
+    }
     const present = this.values.get(key)?.version ?? 0;
     if (if_version !== undefined && if_version !== present) throw new Refusal(`${key} has version ${present}`);
     const entry = { key, value, version: ++this.version };

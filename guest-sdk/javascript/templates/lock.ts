@@ -18,6 +18,10 @@ export default class Lock {
 
   /** Takes the lock for so many seconds, or waits until it is free. Answers the token. */
   acquire({ lock, owner, seconds = 30 }: Wanted<typeof Lock.commands.acquire.takes>): number {
+    // The name becomes part of a topic.
+    if (new TextEncoder().encode(lock).length > 200 || [...lock].some((c) => c < " " || c === "\x7f")) {
+      throw new Refusal("a name has at most 200 bytes, and no control characters");
+    }
     if (this.held.has(lock)) throw new Wait(`free/${lock}`);
     this.held.set(lock, { owner, token: ++this.tokens });
     after(seconds, "expire", { lock });

@@ -20,6 +20,9 @@ class Config:
     @command(checks_first=True)
     def set(self, key: str, value: str, if_version: int | None = None) -> int:
         """Sets a key, and tells its new version. A key that is absent has version 0."""
+        # The key becomes part of a topic.
+        if len(key.encode()) > 200 or any(c < " " or c == "\x7f" for c in key):
+            raise Refused("a key has at most 200 bytes, and no control characters")
         version = self.values[key].version if key in self.values else 0
         if if_version not in (None, version):
             raise Refused(f"{key} has version {version}")

@@ -17,6 +17,9 @@ class Lock:
     @command(checks_first=True)
     def acquire(self, lock: str, owner: str, seconds: float = 30) -> int:
         """Gives a token, larger than any before, to show to whatever the lock protects."""
+        # The name becomes part of a topic.
+        if len(lock.encode()) > 200 or any(c < " " or c == "\x7f" for c in lock):
+            raise Refused("a name has at most 200 bytes, and no control characters")
         if lock in self.held:
             raise Wait(f"free/{lock}")
         self.tokens += 1

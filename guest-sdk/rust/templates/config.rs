@@ -23,6 +23,10 @@ methods! {
         /// Sets a key and answers its version. With `if_version` only if it has that one, which is 0 if it is absent.
         #[command(checks_first)]
         fn set(&mut self, key: String, value: String, if_version: Option<u64>, context: &Context) -> Result<u64, Refusal> {
+            // The key becomes part of a topic.
+            if key.len() > 200 || key.contains(|c: char| c.is_ascii_control()) {
+                return Err("a key has at most 200 bytes, and no control characters".into());
+            }
             let version = self.values.get(&key).map_or(0, |entry| entry.version);
             if if_version.is_some_and(|wanted| wanted != version) {
                 return Err(format!("{key} has version {version}").into());

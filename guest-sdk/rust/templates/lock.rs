@@ -21,6 +21,10 @@ methods! {
         /// Takes a lock for some seconds, or waits until it is free. Answers the token.
         #[command(checks_first)]
         fn acquire(&mut self, lock: String, owner: String, seconds: f64 = 30.0, context: &Context) -> Result<u64, Refusal> {
+            // The name becomes part of a topic.
+            if lock.len() > 200 || lock.contains(|c: char| c.is_ascii_control()) {
+                return Err("a name has at most 200 bytes, and no control characters".into());
+            }
             if self.held.contains_key(&lock) {
                 return Err(Wait(format!("free/{lock}")).into());
             }

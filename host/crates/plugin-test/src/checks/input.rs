@@ -1,6 +1,6 @@
 //! Gives odd input, which must be refused or accepted, but not end in a trap.
 
-use coracle_contract::{Fault, MethodKind, Schema, method_of};
+use coracle_contract::{Fault, MAX_TOPIC_BYTES, MethodKind, Schema, method_of};
 use serde_json::{Map, Value};
 
 use super::play::{of_guest, of_timer, rule_of};
@@ -156,8 +156,10 @@ fn of_methods(schema: Option<&Schema>, history: &History) -> Vec<Call> {
 /// These arguments behind a blank, with one odd value each time.
 fn with_odd_arguments(given: &Map<String, Value>) -> Vec<String> {
     let values = ARGUMENTS.iter().filter_map(|text| text.parse().ok());
+    // Machines make topics of their arguments, and these fit into none.
+    let no_topics = ["a\nb".to_owned(), "é".repeat(MAX_TOPIC_BYTES / 2 + 1)];
     let mut all = Vec::new();
-    for value in values.collect::<Vec<Value>>() {
+    for value in values.chain(no_topics.map(Value::String)) {
         for name in given.keys() {
             let mut arguments = given.clone();
             arguments.insert(name.clone(), value.clone());
@@ -210,6 +212,7 @@ mod tests {
         let given = serde_json::from_str(r#"{"a":1,"b":"x"}"#).expect("an object");
         let all = with_odd_arguments(&given);
         assert_eq!(all[..2], [r#" {"a":null,"b":"x"}"#, r#" {"a":1,"b":null}"#]);
-        assert_eq!(all.len(), 2 * ARGUMENTS.len());
+        assert_eq!(all.len(), 2 * (ARGUMENTS.len() + 2));
+        assert!(all.contains(&r#" {"a":1,"b":"a\nb"}"#.to_owned()), "{all:?}");
     }
 }
