@@ -1,4 +1,4 @@
-//! Every decoder has a fuzz target (docs/testing.md).
+//! Every decoder has a fuzz target.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,12 +19,13 @@ const MARKS: &[&str] = &[
     "fn decode(",
 ];
 
+const TABLE: &str = "tests/fuzz/README.md";
+
 const TARGETS: &str = "tests/fuzz/tests/fuzz/";
 
 /// What stands between backticks in the rows of the table.
 fn table() -> BTreeSet<String> {
-    let text = fs::read_to_string(crate::root().join("docs/testing.md")).expect("docs");
-    let (_, text) = text.split_once("\n## Fuzzing\n").expect("the section");
+    let text = fs::read_to_string(crate::root().join(TABLE)).expect("the table");
     let rows = text.lines().filter(|line| line.starts_with('|'));
     let spans = rows.flat_map(|row| row.split('`').skip(1).step_by(2));
     spans.map(str::to_owned).collect()
@@ -59,9 +60,9 @@ fn the_table_of_fuzz_targets_names_them_all_and_no_others() {
     let targets = targets();
     assert!(!targets.is_empty(), "there are targets");
     let missing = targets.difference(&named);
-    let missing = missing.map(|it| format!("docs/testing.md does not name the target {it}"));
+    let missing = missing.map(|it| format!("{TABLE} does not name the target {it}"));
     let gone = named.difference(&targets);
-    let gone = gone.map(|it| format!("docs/testing.md names {it}, which is no target"));
+    let gone = gone.map(|it| format!("{TABLE} names {it}, which is no target"));
     none(missing.chain(gone).collect());
 }
 
