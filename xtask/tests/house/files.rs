@@ -239,6 +239,6 @@ fn tests_that_docs_name_exist() {
         let missing = test_names(line).find(|name| !known(name));
         missing.map(|name| format!("there is no `fn {name}(`"))
     };
-    let compare = files(&["compare.md"]);
+    let compare = files(&["compare.md", "features.md"]);
     none(lines(&compare, unknown));
 }
