@@ -23,16 +23,7 @@ pub(super) fn span(time: Duration) -> String {
 
 /// Parses the time for which a token or a ticket is good.
 pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
-    // Long ones are written in hours or days.
-    let long = [("h", 3600), ("d", 24 * 3600)].into_iter();
-    let mut long = long.filter_map(|(unit, seconds)| {
-        let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
-        Some(Duration::from_secs(seconds).saturating_mul(count))
-    });
-    let time = match long.next() {
-        Some(time) => time,
-        None => parse_duration(text).map_err(|e| e.to_string())?,
-    };
+    let time = parse_duration(text).map_err(|e| e.to_string())?;
     match time.as_secs() {
         0 => Err("must be 1s or more".to_owned()),
         _ => Ok(time),

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 /// Error for a text that is no duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a duration: want a whole number and a unit, like 500ms, 5s or 2m")]
+#[error("{text:?} is not a duration: want a whole number and a unit, like 500ms, 5s, 2m, 1h or 7d")]
 pub struct InvalidDuration {
     text: String,
 }
 
-/// Reads `500ms`, `5s`, `2m`.
+/// Reads `500ms`, `5s`, `2m`, `1h`, `7d`.
 ///
 /// # Errors
 ///
@@ -21,6 +21,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, InvalidDuration> {
         "ms" => 1,
         "s" => 1000,
         "m" => 60_000,
+        "h" => 3_600_000,
+        "d" => 86_400_000,
         _ => return Err(InvalidDuration { text: text.into() }),
     };
     let millis = number
@@ -41,12 +43,14 @@ mod tests {
         assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(parse_duration("5s"), Ok(Duration::from_secs(5)));
         assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
+        assert_eq!(parse_duration("1h"), Ok(Duration::from_secs(3600)));
+        assert_eq!(parse_duration("2d"), Ok(Duration::from_secs(172_800)));
         for bad in [
             "",
             "5",
             "s",
             "-5s",
-            "5h",
+            "5w",
             "1.5s",
             "5 s",
             "99999999999999999999s",
