@@ -324,8 +324,9 @@ impl Group {
         self.applied = index;
         self.gathering.applied(turn.now, index);
         self.checkpoint.reached(index);
+        let is_wanted = self.last > index || !self.queue.is_empty();
         self.alarm
-            .reached(turn.now, index, turn.config.timer_interval);
+            .reached(turn.now, index, is_wanted, turn.config.timer_interval);
         // If there is still none, the worker says so again.
         self.uncreated = false;
         self.create_at = self.create_at.filter(|at| *at > index);

@@ -213,6 +213,9 @@ mod tests {
         let all = with_odd_arguments(&given);
         assert_eq!(all[..2], [r#" {"a":null,"b":"x"}"#, r#" {"a":1,"b":null}"#]);
         assert_eq!(all.len(), 2 * (ARGUMENTS.len() + 2));
-        assert!(all.contains(&r#" {"a":1,"b":"a\nb"}"#.to_owned()), "{all:?}");
+        assert!(
+            all.contains(&r#" {"a":1,"b":"a\nb"}"#.to_owned()),
+            "{all:?}"
+        );
     }
 }

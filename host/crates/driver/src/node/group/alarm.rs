@@ -1,7 +1,8 @@
 //! When a leader has the timers of its fsm fired.
 //!
-//! One such entry is under way at a time, and the next follows after a pause that is at least as long as the last one
-//! took. So timers have a rate, and never more than half of the fsm's time, however often they set themselves again.
+//! One such entry is under way at a time, and the next follows after a pause. If anything was proposed meanwhile, the
+//! pause is at least as long as the last one took. So timers have a rate, and never more than half of a busy fsm's time,
+//! however often they set themselves again.
 
 use std::time::Duration;
 
@@ -12,6 +13,9 @@ const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
 /// The pause behind an entry that took long, at most: a change of leaders or a slow disk is not the timers' doing.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
+
+/// If nothing else wants the fsm, the pause is shorter by this factor.
+const HASTE: u32 = 8;
 
 /// When the next timer is due, and whether an entry for it may be proposed.
 #[derive(Debug, Default)]
@@ -66,10 +70,22 @@ impl Alarm {
         (self.proposed, self.deadline) = (Some((index, now)), None);
     }
 
-    /// The worker has applied everything up to `index`.
-    pub(super) fn reached(&mut self, now: Instant, index: Index, interval: Duration) {
-        if let Some((_, since)) = self.proposed.take_if(|(at, _)| *at <= index) {
-            self.paused_until = (since + interval).max(now + now.since(since).min(MAX_PAUSE));
+    /// The worker has applied everything up to `index`. `is_wanted`: there are entries or commands behind that.
+    pub(super) fn reached(
+        &mut self,
+        now: Instant,
+        index: Index,
+        is_wanted: bool,
+        interval: Duration,
+    ) {
+        if let Some((at, since)) = self.proposed.take_if(|(at, _)| *at <= index) {
+            let took = now.since(since).min(MAX_PAUSE);
+            let pause = if is_wanted || at < index {
+                took
+            } else {
+                took / HASTE
+            };
+            self.paused_until = (since + interval).max(now + pause);
             self.look_at(now);
         }
     }
@@ -108,8 +124,19 @@ mod tests {
         alarm.proposed(at(0), 9);
         alarm.set(at(30), Some(2));
         assert!(!alarm.rings(at(30), 30 * MS, INTERVAL));
-        alarm.reached(at(30), 9, INTERVAL);
+        alarm.reached(at(30), 9, true, INTERVAL);
         assert_eq!(alarm.deadline(), Some(at(60)));
+    }
+
+    #[test]
+    fn they_get_more_of_an_fsm_that_nobody_else_wants_but_keep_their_rate() {
+        for (took, applied, next) in [(40, 9, 45), (1, 9, 5), (40, 10, 80)] {
+            let mut alarm = Alarm::default();
+            alarm.set(at(0), Some(1));
+            alarm.proposed(at(0), 9);
+            alarm.reached(at(took), applied, false, INTERVAL);
+            assert_eq!(alarm.deadline(), Some(at(next)));
+        }
     }
 
     #[test]
