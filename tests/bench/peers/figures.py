@@ -173,6 +173,8 @@ def timers_at_once(cluster: Ours, count: int) -> float:
             fsm.call("schedule", method="ring", id=0, ms=max(0, round((due - time.time()) * 1000) + LONGEST_WAY_MS))
             last()
             ended = time.time()
+            # The node has closed it if it was idle for long. The next call opens another.
+            fsm.connection.close()
             if fsm.call("state")["fired"] == fired + count + rings:
                 return ended - due
     raise SystemExit(f"not each of {count} timers has come once")
