@@ -13,7 +13,7 @@ const RESERVED: &str = "False None True and as assert async await break class co
     Any AsyncWatch Callable EllipsisType Event Generic Literal NamedTuple Result TypeVar Watch \
     builtins coracle_client dataclass object tuple";
 
-/// Names of types that a method or a field may hide in its class.
+/// Names of types that a method, a field or a parameter may hide.
 const BUILTINS: [&str; 6] = ["bool", "dict", "float", "int", "list", "str"];
 
 const QUERY_OPTIONS: [&str; 2] = ["consistency", "min_index"];
@@ -52,7 +52,11 @@ pub(crate) fn write(model: &Model) -> String {
     let class = pascal(model.short_name());
     let classes = HABITS.map(|it| file.take(&format!("{}{class}", it.prefix)));
     let fields = model.records.iter().flat_map(|it| &it.fields);
-    let members = fields.map(|it| &it.name);
+    let params = model
+        .methods
+        .iter()
+        .flat_map(|it| it.params.iter().flatten());
+    let members = fields.chain(params).map(|it| &it.name);
     let members = members.chain(model.methods.iter().map(|it| &it.name));
     let writer = Writer {
         model,

@@ -121,3 +121,11 @@ fn many_records_of_one_title_each_get_a_name() {
         has(&source, &["R, R_, R_2, ", ", R_2999]"]);
     }
 }
+
+#[test]
+fn a_parameter_hides_no_type_of_python() {
+    let method = json!({"name": "count", "kind": "query", "params": [{"name": "int"}], "result": {"type": "integer"}});
+    let schema = Schema::decode(json!({"methods": [method]}).to_string().as_bytes());
+    let source = coracle_stubs::python("shop", &schema.expect("a schema"));
+    has(&source, &["_result: builtins.int = "]);
+}
