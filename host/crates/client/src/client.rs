@@ -14,6 +14,7 @@ mod native;
 pub(crate) mod operate;
 mod proxy;
 mod releases;
+mod saved;
 pub(crate) mod send;
 mod session;
 mod snapshots;
@@ -21,6 +22,7 @@ mod tenants;
 mod time;
 mod tries;
 mod verification;
+mod waiter;
 mod watch;
 
 use std::collections::BTreeMap;
@@ -74,6 +76,7 @@ pub struct Client {
 #[derive(Debug)]
 struct Inner {
     http: hyper_util::client::legacy::Client<HttpsConnector<HttpConnector>, Body>,
+    /// Those at the beginning. The links follow the members.
     endpoints: Vec<Endpoint>,
     links: Links,
     /// Goes with every request.
@@ -624,16 +627,17 @@ impl Client {
 
 impl Inner {
     fn current(&self) -> usize {
-        self.current.load(Ordering::Relaxed) % self.endpoints.len()
+        self.current.load(Ordering::Relaxed) % self.links.count()
     }
 
     /// Moves on from `failed`, once however many requests have seen it fail.
     fn move_on(&self, failed: usize) {
-        let next = (failed + 1) % self.endpoints.len();
-        // Losing the race means that another request has moved on already.
+        let count = self.links.count();
+        let next = |now| (now % count == failed).then_some((failed + 1) % count);
+        // Otherwise another request has moved on already.
         let _ = self
             .current
-            .compare_exchange(failed, next, Ordering::Relaxed, Ordering::Relaxed);
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 }
 

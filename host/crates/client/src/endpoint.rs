@@ -49,7 +49,10 @@ impl FromStr for Endpoint {
 
     fn from_str(text: &str) -> Result<Self, InvalidEndpoint> {
         let invalid = |reason| InvalidEndpoint {
-            text: text.to_owned(),
+            // A password may stand before an @.
+            text: text
+                .rsplit_once('@')
+                .map_or_else(|| text.to_owned(), |(_, rest)| format!("...@{rest}")),
             reason,
         };
         let uri: Uri = text.parse().map_err(|_| invalid("it is no URL"))?;

@@ -3,20 +3,25 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
-use std::{env, fs, io};
+use std::{env, io};
 
 use data_encoding::HEXLOWER;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
-use super::{Client, ClientBuilder, Token};
+use super::saved::{read, trimmed, variable};
+use super::{Client, ClientBuilder, Inner, Token};
 use crate::{ClientError, Endpoint, InvalidEndpoint, MemberList};
 
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7401";
 
 /// For a node to name the members. Nothing fails without them.
 const MEMBERS_PATIENCE: Duration = Duration::from_secs(1);
+
+/// After so long they are asked for again.
+const MEMBERS_KEPT: Duration = Duration::from_secs(30);
 
 /// Members that are taken from a list.
 const MAX_MEMBERS: usize = 256;
@@ -66,7 +71,7 @@ impl ClientBuilder {
             urls.split(',').map(|it| it.trim().parse()).collect();
         let mut builder = Client::builder(endpoints.map_err(|it| wrong(it.to_string()))?);
         let token = variable("CORACLE_TOKEN").or(context.token);
-        builder.token = token.map(|it| Token(it.trim().to_owned()));
+        builder.token = token.map(|it| Token(trimmed(&it).to_owned()));
         builder.authority = match variable("CORACLE_CA").map(PathBuf::from) {
             Some(file) => Some(read(&file).map_err(|it| unreadable(&file, &it))?),
             None => context.authority,
@@ -80,30 +85,55 @@ impl ClientBuilder {
         Self { endpoints, ..self }
     }
 
-    /// Like [`build`](Self::build), and the client also uses the other members that a node names now.
+    /// Like [`build`](Self::build), and the client also uses the other members, which it goes on asking for.
     ///
     /// # Errors
     /// As for `build`. That no node answers is none.
-    pub async fn connect(mut self) -> Result<Client, ClientError> {
-        for member in self.members().await? {
-            if !self.endpoints.contains(&member) {
-                self.endpoints.push(member);
-            }
-        }
-        self.build()
+    pub async fn connect(self) -> Result<Client, ClientError> {
+        let (found, pause) = self.members(&self.endpoints).await;
+        let endpoints = found.unwrap_or_else(|| self.endpoints.clone());
+        let client = self.clone().endpoints(endpoints).build()?;
+        tokio::spawn(self.follow_members(Arc::downgrade(&client.inner), pause));
+        Ok(client)
     }
 
-    async fn members(&self) -> Result<Vec<Endpoint>, ClientError> {
-        for asked in &self.endpoints {
-            let one = self.clone().endpoints(vec![asked.clone()]);
-            let one = one.retries(false).timeout(MEMBERS_PATIENCE).build()?;
-            let list = one.members().await.ok();
-            // A node that has just started or joined may know nobody yet.
-            if let Some(found) = list.and_then(|it| usable(&it, asked, self.authority.is_some())) {
-                return Ok(found);
+    /// For as long as there is the client.
+    async fn follow_members(self, client: Weak<Inner>, mut pause: Duration) {
+        loop {
+            tokio::time::sleep(pause).await;
+            let Some(client) = client.upgrade() else {
+                return;
+            };
+            let links = &client.links;
+            let known: Vec<_> = (0..links.count()).map(|at| links.endpoint(at)).collect();
+            let found;
+            (found, pause) = self.members(&known).await;
+            if let Some(found) = found {
+                links.replace(&found);
             }
         }
-        Ok(Vec::new())
+    }
+
+    /// Its endpoints with the members that one of `known` names, and how soon to ask again.
+    async fn members(&self, known: &[Endpoint]) -> (Option<Vec<Endpoint>>, Duration) {
+        for asked in known {
+            let one = self.clone().endpoints(vec![asked.clone()]);
+            let list = match one.retries(false).timeout(MEMBERS_PATIENCE).build() {
+                Ok(one) => one.members().await,
+                Err(error) => Err(error),
+            };
+            let found = match list {
+                // A node that has just started or joined may know nobody yet.
+                Ok(list) => usable(&list, asked, self.authority.is_some()),
+                Err(ClientError::Problem(it)) if !it.retryable => return (None, MEMBERS_KEPT),
+                Err(_) => None,
+            };
+            if let Some(mut found) = found {
+                found.retain(|it| !self.endpoints.contains(it));
+                return (Some([&self.endpoints[..], &found].concat()), MEMBERS_KEPT);
+            }
+        }
+        (None, MEMBERS_PATIENCE)
     }
 }
 
@@ -150,15 +180,9 @@ fn contexts_file() -> Option<PathBuf> {
             .map(PathBuf::from)
     };
     let folder = path("XDG_CONFIG_HOME").or_else(|| Some(path("HOME")?.join(".config")));
-    path("CORACLE_CONTEXTS").or_else(|| Some(folder?.join("coracle/contexts.toml")))
-}
-
-fn variable(name: &str) -> Option<String> {
-    env::var(name).ok().filter(|it| !it.is_empty())
-}
-
-fn read(file: &Path) -> io::Result<String> {
-    fs::read_to_string(file).map(|it| it.trim_start_matches('\u{feff}').to_owned())
+    let named = variable("CORACLE_CONTEXTS").map(PathBuf::from);
+    let named = named.or_else(|| path("CORACLE_CONTEXTS"));
+    named.or_else(|| Some(folder?.join("coracle/contexts.toml")))
 }
 
 fn wrong(reason: String) -> ClientError {

@@ -7,7 +7,7 @@ use http::header::{ACCEPT, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Client;
 use super::body::Body;
@@ -34,6 +34,8 @@ pub struct EventStream {
     scanned: usize,
     /// The message that is being read has a name that is no kind of event here, so it need not be one.
     is_foreign: bool,
+    /// Since when nothing has come, also if waits were cancelled meanwhile.
+    silent_since: Option<Instant>,
 }
 
 impl Client {
@@ -88,6 +90,7 @@ pub(crate) async fn opened(
             buffer: BytesMut::new(),
             scanned: 0,
             is_foreign: false,
+            silent_since: None,
         });
     }
     let failed = |reason: String| {
@@ -151,6 +154,8 @@ impl EventStream {
         &mut self,
         read: fn(&[u8]) -> serde_json::Result<T>,
     ) -> Result<Option<T>, ClientError> {
+        // This end is final, so the time in which nobody has read must not count.
+        self.silent_since = None;
         while let Some(line) = self.next_line(SILENCE, MAX_LINE_BYTES).await? {
             if line.as_ref() == b"event: goaway" {
                 return Ok(None);
@@ -181,8 +186,10 @@ impl EventStream {
             if let Some(line) = self.line(most)? {
                 return Ok(Some(line));
             }
-            match timeout(silence, self.body.frame()).await {
+            let since = *self.silent_since.get_or_insert_with(Instant::now);
+            match timeout_at(since + silence, self.body.frame()).await {
                 Ok(Some(Ok(frame))) => {
+                    self.silent_since = None;
                     if let Some(data) = frame.data_ref() {
                         self.buffer.extend_from_slice(data);
                     }

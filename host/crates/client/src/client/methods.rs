@@ -11,14 +11,9 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::send::Call;
+use super::waiter::Waiter;
 use super::{Client, Consistency, QueryOptions, fsm_path};
-use crate::{AttemptError, ClientError, Code, FsmTimers, Woken, exact_code, header};
-
-/// For so long one node is asked to wake a waiter; then it is asked again, or another one.
-const WAIT_SLICE: Duration = Duration::from_secs(20);
-
-/// Before a command is tried again because no node could wait for it.
-const BLIND_PAUSE: Duration = Duration::from_millis(250);
+use crate::{ClientError, Code, FsmTimers, exact_code, header};
 
 /// An fsm with methods, as [`Client::fsm`] gives it. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -69,9 +64,8 @@ impl Fsm {
         arguments: impl Serialize,
     ) -> Result<Called<T>, ClientError> {
         let command = command(method, &encoded(arguments)?)?;
-        let until = Instant::now().checked_add(self.wait);
+        let mut waiter = Waiter::new(self, self.wait);
         loop {
-            // Each try is a command of its own, so no node has one that it could send later.
             let error = match self.client.apply(&self.name, command.clone()).await {
                 Ok(applied) => return self.called(&applied.reply, applied.index),
                 Err(error) => error,
@@ -81,7 +75,7 @@ impl Fsm {
                 .filter(|it| it.exact_code() == exact_code::NOT_YET);
             let awaited = problem.and_then(|it| it.reply.as_deref().zip(it.index));
             match awaited {
-                Some((topic, index)) if self.woken(topic, index, until).await? => {}
+                Some((topic, index)) if Box::pin(waiter.woken(topic, index)).await? => {}
                 _ => return Err(error),
             }
         }
@@ -106,7 +100,7 @@ impl Fsm {
         let wait = self
             .wait
             .min(LONGEST.saturating_sub(self.client.inner.timeout));
-        call.set_header(header::WAIT, &format!("{}ms", wait.as_millis()))?;
+        call.held_until = (!wait.is_zero()).then(|| Instant::now() + wait);
         let reply = self.client.send(&call).await?;
         self.called(&reply.body, reply.index()?)
     }
@@ -177,54 +171,17 @@ impl Fsm {
         Ok(call)
     }
 
-    /// Whether the command that was told to wait at `index` is worth another try before the time is up.
-    async fn woken(
-        &self,
-        topic: &str,
-        index: u64,
-        until: Option<Instant>,
-    ) -> Result<bool, ClientError> {
-        loop {
-            let left = until.map_or(WAIT_SLICE, |it| {
-                it.saturating_duration_since(Instant::now())
-            });
-            if left.is_zero() {
-                return Ok(false);
-            }
-            let (slice, topic) = (left.min(WAIT_SLICE), escaped(topic));
-            let path = fsm_path(&self.name, &format!("/wait?topic={topic}&index={index}"))?;
-            let mut call = Call::new(Method::GET, path, slice + self.client.inner.timeout);
-            (call.repeatable, call.read_only, call.long) = (true, true, true);
-            call.set_header(header::WAIT, &format!("{}ms", slice.as_millis().max(1)))?;
-            match self
-                .client
-                .send(&call)
-                .await
-                .and_then(|it| it.json::<Woken>())
-            {
-                Ok(Woken { woken: false }) => {}
-                Ok(_) => return Ok(true),
-                // The try says what is wrong, if anything still is.
-                Err(_) => {
-                    tokio::time::sleep(BLIND_PAUSE).await;
-                    return Ok(true);
-                }
-            }
-        }
-    }
-
     fn called<T: DeserializeOwned>(
         &self,
         reply: &[u8],
         index: u64,
     ) -> Result<Called<T>, ClientError> {
         let value = serde_json::from_slice(reply).map_err(|error| {
-            ClientError::Protocol(AttemptError {
-                endpoint: self.client.inner.endpoints[self.client.inner.current()].clone(),
-                reason: format!(
-                    "the method has succeeded, but its result is not of the type asked for: {error}"
-                ),
-            })
+            let reason = format!(
+                "the method has succeeded, but its result is not of the type asked for: {error}"
+            );
+            let inner = &self.client.inner;
+            ClientError::Protocol(inner.links.attempt(inner.current(), &reason))
         })?;
         Ok(Called { value, index })
     }

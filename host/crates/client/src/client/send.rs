@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, HeaderName, HeaderValue};
+use http::header::{AUTHORIZATION, HeaderName, HeaderValue, SERVER, VIA};
 use http::uri::PathAndQuery;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -14,7 +14,7 @@ use super::body::{Body, OnProgress};
 use super::collect::collect;
 use super::tries::{Failed, GRACE, Tries};
 use super::{Client, header_number};
-use crate::{AttemptError, ClientError, Endpoint, Problem, header};
+use crate::{AttemptError, ClientError, Endpoint, Outcome, Problem, header};
 
 /// Largest reply taken.
 pub(super) const MAX_REPLY_BYTES: usize = 64 << 20;
@@ -33,6 +33,8 @@ pub(super) struct Call {
     pub(super) long: bool,
     /// Whether it only reads.
     pub(super) read_only: bool,
+    /// Until then a node may hold it on purpose.
+    pub(super) held_until: Option<Instant>,
     pub(super) on_progress: Option<OnProgress>,
 }
 
@@ -55,6 +57,7 @@ impl Call {
             repeatable: false,
             long: false,
             read_only: false,
+            held_until: None,
             on_progress: None,
         }
     }
@@ -79,7 +82,7 @@ impl Client {
         loop {
             let at = self.inner.current();
             match self
-                .attempt(call, &self.inner.endpoints[at], tries.limit())
+                .attempt(call, &self.inner.links.endpoint(at), tries.limit())
                 .await
             {
                 Ok(reply) => return Ok(reply),
@@ -96,7 +99,7 @@ impl Client {
         }
     }
 
-    async fn attempt(
+    pub(super) async fn attempt(
         &self,
         call: &Call,
         endpoint: &Endpoint,
@@ -118,7 +121,19 @@ impl Client {
                     Failed::Lost(failure(reason))
                 }
             })?;
-            receive(endpoint, response).await
+            let is_relayed = [SERVER, VIA]
+                .iter()
+                .any(|it| response.headers().contains_key(it));
+            let mut received = receive(endpoint, response).await;
+            // A proxy, which puts its name to an answer as no node does, may have sent a command to another node before.
+            if let Err(Failed::Problem(problem)) = &mut received
+                && problem.retryable
+                && is_relayed
+                && call.headers.contains_key(header::IDEMPOTENCY_KEY)
+            {
+                problem.outcome = Outcome::Unknown;
+            }
+            received
         };
         match timeout(limit + GRACE, exchange).await {
             Ok(result) => result,
@@ -139,12 +154,20 @@ fn request(call: &Call, endpoint: &Endpoint, limit: Duration) -> Result<Request<
     *request.method_mut() = call.method.clone();
     *request.uri_mut() = endpoint.uri(&path);
     *request.headers_mut() = call.headers.clone();
-    let millis = limit.as_millis().max(1);
-    let value = HeaderValue::from_str(&format!("{millis}ms")).map_err(|e| e.to_string())?;
-    request
-        .headers_mut()
-        .insert(HeaderName::from_static(header::TIMEOUT), value);
+    set_time(&mut request, header::TIMEOUT, limit);
+    if let Some(until) = call.held_until {
+        set_time(&mut request, header::WAIT, until - Instant::now());
+    }
     Ok(request)
+}
+
+pub(super) fn set_time(request: &mut Request<Body>, name: &'static str, time: Duration) {
+    // Digits and letters always are a value.
+    if let Ok(value) = HeaderValue::from_str(&format!("{}ms", time.as_millis().max(1))) {
+        request
+            .headers_mut()
+            .insert(HeaderName::from_static(name), value);
+    }
 }
 
 async fn receive(endpoint: &Endpoint, response: Response<Incoming>) -> Result<Reply, Failed> {

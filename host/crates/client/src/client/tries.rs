@@ -9,7 +9,8 @@ use crate::policy::{self, Failure, Next};
 use crate::{AttemptError, ClientError, Outcome, Problem};
 
 /// First and longest pause between attempts.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
+pub(super) const BACKOFF: (Duration, Duration) =
+    (Duration::from_millis(20), Duration::from_millis(500));
 /// An attempt that may be repeated elsewhere gets this share of the time, but not less than
 /// [`MIN_ATTEMPT`]: a node that hangs must not use it all up.
 const ATTEMPT_SHARE: u32 = 3;
@@ -21,6 +22,16 @@ pub(super) const GRACE: Duration = Duration::from_millis(500);
 const UNREACHABLE_PATIENCE: Duration = Duration::from_secs(2);
 /// Attempts kept for the error message.
 const MAX_ATTEMPTS_REPORTED: usize = 8;
+
+/// With a wait, this stays below the ten minutes that a node allows.
+const LONGEST_BEGINNING: Duration = Duration::from_secs(300);
+
+impl Inner {
+    /// The time that a node gets to begin a watch or a wait.
+    pub(super) fn time_to_begin(&self) -> Duration {
+        (self.timeout / ATTEMPT_SHARE).clamp(MIN_ATTEMPT, LONGEST_BEGINNING)
+    }
+}
 
 /// How an attempt ended without success.
 #[derive(Debug, Clone)]
@@ -77,7 +88,7 @@ impl<'a> Tries<'a> {
     pub(super) fn limit(&self) -> Duration {
         let remaining = self.deadline - Instant::now();
         let may_move = self.repeatable && !self.long && self.client.retries;
-        match may_move && self.client.endpoints.len() > 1 {
+        match may_move && self.client.links.count() > 1 {
             true => remaining.min(((self.deadline - self.began) / ATTEMPT_SHARE).max(MIN_ATTEMPT)),
             false => remaining,
         }
@@ -86,7 +97,7 @@ impl<'a> Tries<'a> {
     /// The attempt at this endpoint has failed. Returns when it is time for the next one, or with what the caller is told.
     pub(super) async fn again(&mut self, at: usize, failed: Failed) -> Result<(), ClientError> {
         let (next, problem) = self.judge(at, failed)?;
-        let nobody = self.unreachable >= self.client.endpoints.len();
+        let nobody = self.unreachable >= self.client.links.count();
         let exhausted =
             nobody && (!self.client.retries || self.began.elapsed() >= UNREACHABLE_PATIENCE);
         if nobody {
@@ -133,7 +144,7 @@ impl<'a> Tries<'a> {
             }
             Failed::Problem(problem) => {
                 self.note(AttemptError {
-                    endpoint: self.client.endpoints[at].clone(),
+                    endpoint: self.client.links.endpoint(at),
                     reason: format!("{}: {}", problem.title, problem.detail),
                 });
                 self.unreachable = 0;

@@ -4,20 +4,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Request;
+use http::uri::PathAndQuery;
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::body::Body;
 use super::events::{EventStream, opened};
-use super::fsm_path;
 use super::methods::{Fsm, escaped};
-use super::send::chain;
-use crate::{AttemptError, ClientError, FsmEvent, Problem};
+use super::send::{chain, set_time};
+use super::tries::{BACKOFF, GRACE};
+use super::{Client, fsm_path};
+use crate::{AttemptError, ClientError, Endpoint, FsmEvent, Problem, header};
 
 /// A node that says nothing for so long is gone. It sends a heartbeat every five seconds.
 const SILENCE: Duration = Duration::from_secs(12);
-
-/// Between two tries to go on.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// An event may be as large as a reply, and larger in base64.
 const MAX_LINE_BYTES: usize = 32 << 20;
@@ -41,8 +41,15 @@ pub struct Watch {
     fsm: Fsm,
     topics: Vec<String>,
     from: WatchFrom,
-    /// With the place of its endpoint among all.
-    stream: Option<(usize, EventStream)>,
+    /// The position of the endpoint that was asked last.
+    at: usize,
+    /// Before the next one is asked.
+    pause: Duration,
+    /// A task, so that it gets on although the waits for an event are cancelled.
+    opening: Option<JoinHandle<Result<EventStream, ClientError>>>,
+    stream: Option<EventStream>,
+    /// Whether this stream has said where it is.
+    has_heard: bool,
     frame: Frame,
 }
 
@@ -64,16 +71,21 @@ impl Fsm {
             fsm: self.clone(),
             topics: topics.iter().map(|it| (*it).to_owned()).collect(),
             from,
+            at: 0,
+            pause: Duration::ZERO,
+            opening: None,
             stream: None,
+            has_heard: false,
             frame: Frame::default(),
         };
         let until = Instant::now() + self.client.inner.timeout;
         // The first frame is a heartbeat, which says where it begins.
-        while let Err(error) = watch.step().await {
-            if is_final(&error) || Instant::now() >= until {
+        while !watch.has_heard {
+            if let Err(error) = watch.step().await
+                && (!watch.moves_on(&error) || Instant::now() >= until)
+            {
                 return Err(error);
             }
-            watch.move_on().await;
         }
         Ok(watch)
     }
@@ -84,14 +96,13 @@ impl Watch {
     ///
     /// # Errors
     /// [`RESET`](crate::exact_code::RESET) or [`COMPACTED`](crate::exact_code::COMPACTED): query again, and watch from
-    /// the index of that. Otherwise the fsm is gone, or the token is no longer good.
+    /// the index of that. Otherwise the fsm is gone, the token is no longer good, or an event cannot be read.
     pub async fn next(&mut self) -> Result<FsmEvent, ClientError> {
         loop {
             match self.step().await {
                 Ok(Some(event)) => return Ok(event),
-                Ok(None) => {}
-                Err(error) if is_final(&error) => return Err(error),
-                Err(_) => self.move_on().await,
+                Err(error) if !self.moves_on(&error) => return Err(error),
+                Ok(None) | Err(_) => {}
             }
         }
     }
@@ -101,23 +112,30 @@ impl Watch {
         &self.from
     }
 
-    async fn move_on(&mut self) {
-        let inner = &self.fsm.client.inner;
-        let failed = self
-            .stream
-            .take()
-            .map_or_else(|| inner.current(), |(at, _)| at);
-        inner.move_on(failed);
-        sleep(PAUSE).await;
+    /// Ends the stream, and turns to another node unless that would say the same.
+    fn moves_on(&mut self, error: &ClientError) -> bool {
+        let had_stream = self.stream.take().is_some();
+        let is_final = match error {
+            ClientError::Request(_) => true,
+            ClientError::Problem(problem) => !problem.retryable,
+            // Without a stream it is the page of a proxy.
+            ClientError::Protocol(_) => had_stream,
+            _ => false,
+        };
+        if !is_final {
+            self.fsm.client.inner.move_on(self.at);
+            self.pause = (2 * self.pause).clamp(BACKOFF.0, BACKOFF.1);
+        }
+        !is_final
     }
 
     /// Reads one frame; none if that is no event.
     async fn step(&mut self) -> Result<Option<FsmEvent>, ClientError> {
-        let (_, stream) = match &mut self.stream {
-            Some(open) => open,
+        let stream = match &mut self.stream {
+            Some(stream) => stream,
             None => {
-                self.frame = Frame::default();
-                let opened = self.open().await?;
+                let opened = self.next_stream().await?;
+                (self.frame, self.has_heard) = (Frame::default(), false);
                 self.stream.insert(opened)
             }
         };
@@ -141,7 +159,7 @@ impl Watch {
         let Frame { id, name, data } = std::mem::take(&mut self.frame);
         let wrong = |error| stream.nonsense(format!("an event: {error}"));
         let event = match &*name {
-            b"" => Some(serde_json::from_slice(&data).map_err(wrong)?),
+            b"" if !data.is_empty() => Some(serde_json::from_slice(&data).map_err(wrong)?),
             b"problem" => {
                 let problem: Problem = serde_json::from_slice(&data).map_err(wrong)?;
                 return Err(ClientError::Problem(Box::new(problem)));
@@ -150,14 +168,27 @@ impl Watch {
         };
         if let Some(id) = id {
             self.from = WatchFrom::Cursor(id);
+            // Every stream has a first frame, also one that always breaks off behind it.
+            if std::mem::replace(&mut self.has_heard, true) {
+                self.pause = Duration::ZERO;
+            }
         }
         Ok(event)
     }
 
-    async fn open(&self) -> Result<(usize, EventStream), ClientError> {
-        let (client, inner) = (&self.fsm.client, &self.fsm.client.inner);
-        let at = inner.current();
-        let endpoint = &inner.endpoints[at];
+    async fn next_stream(&mut self) -> Result<EventStream, ClientError> {
+        let (path, client) = (self.path()?, &self.fsm.client);
+        let opening = self.opening.get_or_insert_with(|| {
+            self.at = client.inner.current();
+            let endpoint = client.inner.links.endpoint(self.at);
+            tokio::spawn(open(client.clone(), endpoint, path, self.pause))
+        });
+        let opened = opening.await;
+        self.opening = None;
+        opened.unwrap_or_else(|_| Err(ClientError::NoAnswer(client.inner.unanswered())))
+    }
+
+    fn path(&self) -> Result<PathAndQuery, ClientError> {
         let from = match &self.from {
             WatchFrom::Now => None,
             WatchFrom::Index(index) => Some(format!("index={index}")),
@@ -169,29 +200,32 @@ impl Watch {
             .map(|it| format!("topic={}", escaped(it)));
         let query: Vec<_> = topics.chain(from).collect();
         let path = fsm_path(&self.fsm.name, &format!("/watch?{}", query.join("&")))?;
-        let path = path
-            .parse()
-            .map_err(|it| ClientError::Request(format!("{it}")))?;
-        let mut request = Request::new(Body::new(Bytes::new(), None));
-        *request.uri_mut() = endpoint.uri(&path);
-        client.sign(&mut request);
-        let failed = |reason| {
-            let endpoint = endpoint.clone();
-            vec![AttemptError { endpoint, reason }]
-        };
-        let asked = async {
-            let response = inner.http.request(request).await;
-            let response = response.map_err(|it| ClientError::Unreachable(failed(chain(&it))))?;
-            opened(endpoint, response).await
-        };
-        let answer = timeout(SILENCE, asked).await;
-        let stream =
-            answer.map_err(|_| ClientError::NoAnswer(failed("no answer in time".into())))?;
-        Ok((at, stream?))
+        path.parse()
+            .map_err(|it| ClientError::Request(format!("{it}")))
     }
 }
 
-/// Whether no other node would say anything else.
-fn is_final(error: &ClientError) -> bool {
-    matches!(error, ClientError::Request(_)) || error.problem().is_some_and(|it| !it.retryable)
+async fn open(
+    client: Client,
+    endpoint: Endpoint,
+    path: PathAndQuery,
+    pause: Duration,
+) -> Result<EventStream, ClientError> {
+    sleep(pause).await;
+    let limit = client.inner.time_to_begin();
+    let mut request = Request::new(Body::new(Bytes::new(), None));
+    *request.uri_mut() = endpoint.uri(&path);
+    set_time(&mut request, header::TIMEOUT, limit);
+    client.sign(&mut request);
+    let failed = |reason| {
+        let endpoint = endpoint.clone();
+        vec![AttemptError { endpoint, reason }]
+    };
+    let asked = async {
+        let response = client.inner.http.request(request).await;
+        let response = response.map_err(|it| ClientError::Unreachable(failed(chain(&it))))?;
+        opened(&endpoint, response).await
+    };
+    let answer = timeout(limit + GRACE, asked).await;
+    answer.map_err(|_| ClientError::NoAnswer(failed("no answer in time".into())))?
 }

@@ -21,7 +21,12 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const HTTP_ONLY: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
-pub(in crate::client) struct Links(Vec<Link>);
+pub(in crate::client) struct Links {
+    /// Never empty. A position may mean another link after a change of members, which costs one attempt at most.
+    all: Mutex<Vec<Arc<Link>>>,
+    tls: Arc<ClientConfig>,
+    token: Option<Token>,
+}
 
 #[derive(Debug)]
 struct Link {
@@ -94,30 +99,63 @@ impl Links {
     ) -> Self {
         // A server that knows none of them would end the handshake, and look like one that cannot be reached.
         tls.alpn_protocols = vec![ALPN.to_vec(), b"http/1.1".to_vec()];
-        let tls = Arc::new(tls);
-        let link = |endpoint: &Endpoint| Link {
+        let links = Self {
+            all: Mutex::default(),
+            tls: Arc::new(tls),
+            token: token.cloned(),
+        };
+        links.replace(endpoints);
+        links
+    }
+
+    /// From now on these are asked, of which there must be one. Those that stay keep their connections.
+    pub(in crate::client) fn replace(&self, endpoints: &[Endpoint]) {
+        let mut all = lock(&self.all);
+        let link = |endpoint: &Endpoint| {
+            let known = all.iter().find(|it| it.target.endpoint == *endpoint);
+            known.map_or_else(|| self.new_link(endpoint), Arc::clone)
+        };
+        let links = endpoints.iter().map(link).collect();
+        *all = links;
+    }
+
+    fn new_link(&self, endpoint: &Endpoint) -> Arc<Link> {
+        Arc::new(Link {
             target: Arc::new(Target {
                 endpoint: endpoint.clone(),
-                tls: Arc::clone(&tls),
-                token: token.cloned(),
+                tls: Arc::clone(&self.tls),
+                token: self.token.clone(),
                 node: AtomicU64::new(0),
                 has_welcomed: AtomicBool::new(false),
                 spoke_http: Mutex::default(),
             }),
             connection: Mutex::default(),
-        };
-        Self(endpoints.iter().map(link).collect())
+        })
     }
 
-    pub(super) fn attempt(&self, at: usize, reason: &str) -> AttemptError {
-        self.0[at].target.attempt(reason)
+    fn get(&self, at: usize) -> Arc<Link> {
+        let all = lock(&self.all);
+        Arc::clone(&all[at % all.len()])
+    }
+
+    pub(in crate::client) fn count(&self) -> usize {
+        lock(&self.all).len()
+    }
+
+    pub(in crate::client) fn endpoint(&self, at: usize) -> Endpoint {
+        self.get(at).target.endpoint.clone()
+    }
+
+    pub(in crate::client) fn attempt(&self, at: usize, reason: &str) -> AttemptError {
+        self.get(at).target.attempt(reason)
     }
 
     /// The endpoint of this node. If that is not known, the others are asked who they are, for the next time.
     pub(super) fn find(&self, node: u64) -> Option<usize> {
         let is = |link: &Link, node| link.target.node.load(Ordering::Relaxed) == node;
-        let found = self.0.iter().position(|link| is(link, node));
-        for link in self.0.iter().filter(|link| found.is_none() && is(link, 0)) {
+        let all = lock(&self.all);
+        let found = all.iter().position(|link| is(link, node));
+        for link in all.iter().filter(|link| found.is_none() && is(link, 0)) {
             let began = lock(&link.connection).as_ref().map(|(_, began)| *began);
             if began.is_none_or(|began| began.elapsed() >= LOOK_INTERVAL) {
                 link.connect(CONNECT_TIMEOUT);
@@ -139,7 +177,7 @@ impl Links {
             ask,
         };
         let (caller, heard) = oneshot::channel();
-        let connection = self.0[at].connect(limit + GRACE / 2);
+        let connection = self.get(at).connect(limit + GRACE / 2);
         let _waits = match connection.as_ref() {
             None => caller.send(Ok(None)),
             Some(open) => open.send((request, caller)).or_else(|closed| {
@@ -159,7 +197,7 @@ impl Links {
 
     /// Waits for the response, and checks that it fits the request. Nothing is lost if the wait is given up.
     pub(super) async fn hear(&self, pending: &mut Pending) -> Heard {
-        let (link, limit) = (&self.0[pending.at], pending.limit);
+        let (link, limit) = (self.get(pending.at), pending.limit);
         let heard = timeout_at(pending.sent + limit + GRACE, &mut pending.heard).await;
         let heard = heard.ok().and_then(Result::ok).unwrap_or_else(|| {
             // A node answers in time, if only to say that it is late. Later requests get a new connection.

@@ -1,0 +1,49 @@
+//! Files and variables as people save them (docs/configuration.md).
+
+use std::path::Path;
+use std::{env, fs, io};
+
+/// None if it is empty.
+pub(super) fn variable(name: &str) -> Option<String> {
+    let value = env::var(name).ok()?;
+    Some(trimmed(&value).to_owned()).filter(|it| !it.is_empty())
+}
+
+/// Without what a value brings along from the file that it was in.
+pub(super) fn trimmed(value: &str) -> &str {
+    value.trim_matches(|it: char| it.is_whitespace() || ['\u{feff}', '\u{200b}'].contains(&it))
+}
+
+/// Without marks, and with lines that end in LF and not in blanks.
+pub(super) fn read(file: &Path) -> io::Result<String> {
+    let wrong = || {
+        io::Error::new(
+            io::ErrorKind::InvalidData,
+            "it is no text: save it as UTF-8",
+        )
+    };
+    let text = narrowed(fs::read(file)?).ok_or_else(wrong)?;
+    let text = text.replace("\r\n", "\n").replace('\u{feff}', "");
+    let lines: Vec<_> = text.split(['\n', '\r']).map(str::trim_ascii_end).collect();
+    Ok(lines.join("\n"))
+}
+
+/// UTF-16 and UTF-32 are known by their marks, or by the zero bytes of a first letter.
+fn narrowed(bytes: Vec<u8>) -> Option<String> {
+    let is_big_endian = matches!(bytes[..], [0 | 0xfe, ..]);
+    let add = |unit: u32, byte: &u8| unit << 8 | u32::from(*byte);
+    let units = |width| {
+        bytes.chunks(width).map(move |unit| match is_big_endian {
+            true => unit.iter().fold(0, add),
+            false => unit.iter().rev().fold(0, add),
+        })
+    };
+    match bytes[..] {
+        [0, 0, _, _, ..] | [_, _, 0, 0, ..] => units(4).map(char::from_u32).collect(),
+        [0 | 0xfe | 0xff, _, ..] | [_, 0, ..] => {
+            let letters = char::decode_utf16(units(2).map(|it| it as u16));
+            letters.map(Result::ok).collect()
+        }
+        _ => String::from_utf8(bytes).ok(),
+    }
+}
