@@ -28,6 +28,8 @@ const (
 	grace = 500 * time.Millisecond
 	// Unused connections that are kept for each node.
 	maxIdle = 256
+	// More than any reply has, also in base64.
+	maxReplyBytes = 32 << 20
 )
 
 // Client is a cluster. Share one among goroutines: commands that are called at the same time are gathered.
@@ -61,6 +63,9 @@ func Connect(options Options) (*Client, error) {
 
 // Fsm gives the methods and events of one fsm.
 func (c *Client) Fsm(name string) *Fsm {
+	if fsm, ok := c.fsms.Load(name); ok {
+		return fsm.(*Fsm)
+	}
 	path := "/v1/fsms/" + url.PathEscape(name)
 	fsm, _ := c.fsms.LoadOrStore(name, &Fsm{client: c, path: path, lane: lane{client: c, path: path + "/apply"}})
 	return fsm.(*Fsm)
@@ -82,6 +87,8 @@ type attempt struct {
 	deadline time.Time
 	// For so long the node may hold it on purpose.
 	held time.Duration
+	// How many the response may have, if more than one.
+	replies int
 }
 
 // exchange is a response whose head has come. It ends when its timer fires, its caller gives up or the client is closed.
@@ -97,6 +104,11 @@ type answer struct {
 	header  http.Header
 	body    []byte
 	problem *problem
+}
+
+// isRelayed tells whether a proxy has put its name to it, as no node does.
+func (a answer) isRelayed() bool {
+	return a.header.Get("Server") != "" || a.header.Get("Via") != ""
 }
 
 func duration(d time.Duration) string {
@@ -146,8 +158,8 @@ func (c *Client) open(ctx context.Context, a attempt) (*exchange, *problem) {
 	var response *http.Response
 	if err == nil {
 		request.Header.Set("Coracle-Timeout", duration(limit))
-		if c.token != "" {
-			request.Header.Set("Authorization", "Bearer "+c.token)
+		if token := c.token(); token != "" {
+			request.Header.Set("Authorization", "Bearer "+token)
 		}
 		for name, value := range a.headers {
 			request.Header.Set(name, value)
@@ -170,14 +182,14 @@ func (e *exchange) close() {
 }
 
 // finish reads the rest.
-func (e *exchange) finish() answer {
+func (e *exchange) finish(replies int) answer {
 	defer e.close()
-	body, err := io.ReadAll(e.Body)
+	body, err := io.ReadAll(http.MaxBytesReader(nil, e.Body, maxReplyBytes*int64(max(1, replies))))
 	heard := answer{status: e.StatusCode, header: e.Header, body: body}
 	if err != nil {
 		heard.problem = lost("the answer of %s broke off: %v", e.Request.URL.Host, err)
 	} else if e.StatusCode != http.StatusOK {
-		heard.problem = readProblem(body)
+		heard.problem = readProblem(body, e.StatusCode)
 	}
 	return heard
 }
@@ -187,7 +199,7 @@ func (c *Client) send(ctx context.Context, a attempt) (heard answer) {
 	if opened, p := c.open(ctx, a); p != nil {
 		heard.problem = p
 	} else {
-		heard = opened.finish()
+		heard = opened.finish(a.replies)
 	}
 	if heard.problem != nil && heard.problem.retryable && ctx.Err() == nil {
 		c.nodes.moveOn(a.endpoint)

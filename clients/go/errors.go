@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 )
 
@@ -73,7 +74,8 @@ func badCall(format string, values ...any) error {
 	return &Error{Code: "bad-call", Message: fmt.Sprintf(format, values...), kind: ErrBadCall}
 }
 
-func readProblem(body []byte) *problem {
+// readProblem reads the body of a response with this status, or a part of one.
+func readProblem(body []byte, status int) *problem {
 	var said struct {
 		Type, Detail, Outcome, Hint, Reply string
 		Details                            []string
@@ -82,6 +84,9 @@ func readProblem(body []byte) *problem {
 		Bytes                              []byte `json:"reply_base64"`
 	}
 	if json.Unmarshal(body, &said) != nil || said.Outcome == "" {
+		if status == http.StatusRequestEntityTooLarge {
+			return &problem{code: "too-large", detail: "a proxy in front of the node takes no body of this size"}
+		}
 		// A proxy's page, say, which does not tell how far the request got.
 		return lost("the answer is not that of a Coracle node: %.80q", body)
 	}

@@ -6,18 +6,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-)
-
-const (
-	// For so long one node is asked to wake a waiter.
-	waitSlice = 20 * time.Second
-	// Before a command is tried again because no node could wait for it.
-	blindPause = 250 * time.Millisecond
 )
 
 // Fsm has the methods and events of one fsm. Several goroutines may use it at once.
@@ -46,6 +38,10 @@ func Consistency(level string) Option { return func(o *callOptions) { o.consiste
 func MinIndex(index uint64) Option { return func(o *callOptions) { o.minIndex = index } }
 
 func gathered(options []Option) callOptions {
+	if len(options) == 0 {
+		// Otherwise every call would allocate.
+		return callOptions{}
+	}
 	var all callOptions
 	for _, option := range options {
 		option(&all)
@@ -60,14 +56,13 @@ func (f *Fsm) Command(ctx context.Context, method string, args, result any, opti
 	if err != nil {
 		return 0, err
 	}
-	command, wait, began := slices.Concat([]byte(method), []byte(" "), body), gathered(options).wait, time.Now()
+	command, w := slices.Concat([]byte(method), []byte(" "), body), newWaiter(f, gathered(options).wait)
 	for {
-		// Each try is a command of its own, so no node has one that it could send later.
 		o := f.lane.apply(ctx, command)
 		if o.err == nil {
 			return o.index, decode(o.reply, o.index, result)
 		}
-		if e, ok := o.err.(*Error); !ok || e.kind != ErrNotYet || !f.woken(ctx, e, began, wait) {
+		if e, ok := o.err.(*Error); !ok || e.kind != ErrNotYet || !w.woken(ctx, e) {
 			return o.index, o.err
 		}
 	}
@@ -100,31 +95,6 @@ func (f *Fsm) Apply(ctx context.Context, command []byte) (reply []byte, index ui
 	// A copy, since it may be sent again after its caller has given up.
 	o := f.lane.apply(ctx, bytes.Clone(command))
 	return o.reply, o.index, o.err
-}
-
-// woken tells whether the command is worth another try before the time is up.
-func (f *Fsm) woken(ctx context.Context, notYet *Error, began time.Time, wait time.Duration) bool {
-	c := f.client
-	for left := wait - time.Since(began); left > 0; left = wait - time.Since(began) {
-		held := min(left, waitSlice)
-		heard := c.send(ctx, attempt{
-			endpoint: c.nodes.prefer(0),
-			path:     fmt.Sprintf("%s/wait?topic=%s&index=%d", f.path, url.QueryEscape(notYet.Topic), notYet.Index),
-			headers:  map[string]string{"Coracle-Wait": duration(held)},
-			deadline: time.Now().Add(c.timeout),
-			held:     held,
-		})
-		var said struct{ Woken bool }
-		if heard.problem != nil || json.Unmarshal(heard.body, &said) != nil {
-			// The try says what is wrong, if anything still is.
-			c.sleep(ctx, min(left, blindPause))
-			return true
-		}
-		if said.Woken {
-			return true
-		}
-	}
-	return false
 }
 
 func encoded(method string, args any) ([]byte, error) {

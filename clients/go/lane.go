@@ -50,12 +50,14 @@ type job struct {
 	command  []byte
 	deadline time.Time
 	state    atomic.Int32
-	told     chan outcome
+	outcome  outcome
+	told     chan struct{}
 }
 
 func (j *job) end(o outcome) {
 	if j.state.Swap(over) != over {
-		j.told <- o
+		j.outcome = o
+		close(j.told)
 	}
 }
 
@@ -83,7 +85,7 @@ func (l *lane) apply(ctx context.Context, command []byte) outcome {
 	if p := l.client.stopped(ctx); p != nil {
 		return outcome{err: p.err(false)}
 	}
-	j := &job{command: command, deadline: time.Now().Add(l.client.timeout), told: make(chan outcome, 1)}
+	j := &job{command: command, deadline: time.Now().Add(l.client.timeout), told: make(chan struct{})}
 	l.mutex.Lock()
 	if len(l.queue) >= maxQueued {
 		l.mutex.Unlock()
@@ -97,15 +99,14 @@ func (l *lane) apply(ctx context.Context, command []byte) outcome {
 	}
 	l.mutex.Unlock()
 	select {
-	case o := <-j.told:
-		return o
+	case <-j.told:
 	case <-ctx.Done():
-		was := j.state.Swap(over)
-		if was == over {
-			return <-j.told
+		if was := j.state.Swap(over); was != over {
+			return outcome{err: cancelled(ctx.Err()).err(was == taken)}
 		}
-		return outcome{err: cancelled(ctx.Err()).err(was == taken)}
+		<-j.told
 	}
+	return j.outcome
 }
 
 func (l *lane) drain() {
@@ -133,8 +134,9 @@ func (l *lane) drain() {
 func (l *lane) take() (jobs []*job, more bool) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	count, size := 0, 0
-	for _, j := range l.queue[:min(len(l.queue), maxBatch)] {
+	count, size, first := 0, 0, l.queue[:min(len(l.queue), maxBatch)]
+	jobs = make([]*job, 0, len(first))
+	for _, j := range first {
 		if size += lengthBytes + len(j.command); count > 0 && size > maxBatchBytes {
 			break
 		}
@@ -144,7 +146,12 @@ func (l *lane) take() (jobs []*job, more bool) {
 		}
 	}
 	clear(l.queue[:count])
-	l.queue, l.isRunning = l.queue[count:], count > 0
+	if l.isRunning = count > 0; count == len(l.queue) && cap(l.queue) <= 2*maxBatch {
+		// The next batch needs the same room.
+		l.queue = l.queue[:0]
+	} else {
+		l.queue = l.queue[count:]
+	}
 	return jobs, l.isRunning
 }
 
@@ -207,7 +214,11 @@ func (l *lane) attempt(jobs []*job, deadline time.Time) (count int, p *problem) 
 	if !l.inDoubt {
 		headers["Coracle-First-Attempt"] = "true"
 	}
-	a.body = le.AppendUint32(a.body, uint32(len(jobs)))
+	size := lengthBytes
+	for _, j := range jobs {
+		size += lengthBytes + len(j.command)
+	}
+	a.body, a.replies = le.AppendUint32(make([]byte, 0, size), uint32(len(jobs))), len(jobs)
 	for _, j := range jobs {
 		a.body = append(le.AppendUint32(a.body, uint32(len(j.command))), j.command...)
 	}
@@ -217,7 +228,8 @@ func (l *lane) attempt(jobs []*job, deadline time.Time) (count int, p *problem) 
 	}
 	l.answered += uint64(count)
 	if p != nil {
-		l.inDoubt = l.inDoubt || p.unknown
+		// A proxy may have sent it to another node before, and tells only what the last one has said.
+		l.inDoubt = l.inDoubt || p.unknown || p.retryable && heard.isRelayed()
 		if p.retryable {
 			c.nodes.moveOn(a.endpoint)
 		}
@@ -235,7 +247,7 @@ func (l *lane) deliver(jobs []*job, heard answer) (count int, p *problem) {
 		frame := rest[frameBytes:end]
 		rest = rest[end:]
 		if kind == kindProblem && len(frame) >= lengthBytes {
-			heard.problem = readProblem(frame[lengthBytes:])
+			heard.problem = readProblem(frame[lengthBytes:], http.StatusOK)
 		}
 		if kind != kindAnswers || len(frame) < answersBytes {
 			continue
@@ -270,7 +282,7 @@ func readOutcome(status byte, index uint64, reply []byte) outcome {
 	case statusRefused:
 		p = &problem{code: "refused", reply: string(reply), index: index}
 	case statusFailed:
-		p = readProblem(reply)
+		p = readProblem(reply, http.StatusOK)
 	case statusForgotten:
 		p = &problem{code: "forgotten", detail: "the command had its turn, and its answer is no longer kept", unknown: true}
 	default:

@@ -37,9 +37,10 @@ type Options struct {
 
 type settings struct {
 	endpoints []string
-	token     string
-	roots     *x509.CertPool
-	timeout   time.Duration
+	// A function, of which fmt shows only the address.
+	token   func() string
+	roots   *x509.CertPool
+	timeout time.Duration
 }
 
 func wrongSetting(format string, values ...any) error {
@@ -47,27 +48,32 @@ func wrongSetting(format string, values ...any) error {
 }
 
 func findSettings(given Options) (found settings, err error) {
-	kept, err := findContext(cmp.Or(given.Context, os.Getenv("CORACLE_CONTEXT")))
+	kept, err := findContext(cmp.Or(given.Context, variable("CORACLE_CONTEXT")))
 	if err != nil {
 		return found, err
 	}
 	if found.timeout = cmp.Or(given.Timeout, defaultTimeout); found.timeout < 0 {
 		return found, wrongSetting("the timeout is %v; want one above 0", given.Timeout)
 	}
-	found.token = strings.TrimSpace(cmp.Or(given.Token, os.Getenv("CORACLE_TOKEN"), kept.Token))
-	if strings.ContainsFunc(found.token, func(r rune) bool { return r < '!' || r > '~' }) {
+	token := trimmed(cmp.Or(given.Token, variable("CORACLE_TOKEN"), kept.Token))
+	found.token = func() string { return token }
+	if strings.ContainsFunc(token, func(r rune) bool { return r < '!' || r > '~' }) {
 		return found, wrongSetting("the token has characters that no token has; copy it again")
 	}
-	if found.roots, err = readRoots(cmp.Or(given.CA, os.Getenv("CORACLE_CA"), kept.CA)); err != nil {
+	if found.roots, err = readRoots(cmp.Or(given.CA, variable("CORACLE_CA"), kept.CA)); err != nil {
 		return found, err
 	}
 	urls := cmp.Or(
-		strings.Join(given.Endpoints, ","), os.Getenv("CORACLE_ENDPOINTS"), strings.Join(kept.Endpoints, ","), defaultEndpoint,
+		strings.Join(given.Endpoints, ","), variable("CORACLE_ENDPOINTS"), strings.Join(kept.Endpoints, ","), defaultEndpoint,
 	)
 	for url := range strings.SplitSeq(urls, ",") {
 		url = strings.TrimSuffix(strings.TrimSpace(url), "/")
 		switch {
 		case !isEndpoint(url):
+			if at := strings.LastIndexByte(url, '@'); at >= 0 {
+				// A password may stand before it.
+				url = "..." + url[at:]
+			}
 			return found, wrongSetting("%q is not an endpoint; want http://HOST:PORT or https://HOST:PORT", url)
 		case strings.HasPrefix(url, "https:") && found.roots == nil:
 			return found, wrongSetting("%s cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt", url)
@@ -97,13 +103,8 @@ func readRoots(ca string) (*x509.CertPool, error) {
 	return roots, nil
 }
 
-func readText(file string) (string, error) {
-	bytes, err := os.ReadFile(file)
-	return strings.TrimPrefix(string(bytes), "\ufeff"), err
-}
-
 func contextsFile() string {
-	if file := os.Getenv("CORACLE_CONTEXTS"); file != "" {
+	if file := variable("CORACLE_CONTEXTS"); file != "" {
 		return file
 	}
 	if folder := os.Getenv("XDG_CONFIG_HOME"); folder != "" {

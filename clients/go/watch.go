@@ -13,11 +13,8 @@ import (
 	"time"
 )
 
-const (
-	// A node that says nothing for so long is gone. It sends a heartbeat every five seconds.
-	silence      = 12 * time.Second
-	maxLineBytes = 32 << 20
-)
+// A node that says nothing for so long is gone. It sends a heartbeat every five seconds.
+const silence = 12 * time.Second
 
 // Event is what a machine has emitted.
 type Event struct {
@@ -50,6 +47,7 @@ type Watcher struct {
 	stream   *exchange
 	lines    *bufio.Scanner
 	pause    time.Duration
+	hasHeard bool
 	err      error
 }
 
@@ -128,7 +126,7 @@ func (w *Watcher) open() *problem {
 		return p
 	}
 	if opened.StatusCode != http.StatusOK {
-		return opened.finish().problem
+		return opened.finish(1).problem
 	}
 	// Not the caller's to clean up if it closes the watcher and never asks again.
 	detach, end := context.AfterFunc(w.ctx, opened.end), opened.end
@@ -136,9 +134,18 @@ func (w *Watcher) open() *problem {
 		detach()
 		end()
 	}
-	w.stream, w.lines = opened, bufio.NewScanner(opened.Body)
-	w.lines.Buffer(nil, maxLineBytes)
+	w.stream, w.lines, w.hasHeard = opened, bufio.NewScanner(patient{opened}), false
+	w.lines.Buffer(nil, maxReplyBytes)
 	return nil
+}
+
+// patient reads a stream until that falls silent. The time that the caller takes is not the node's silence.
+type patient struct{ *exchange }
+
+func (p patient) Read(buffer []byte) (int, error) {
+	p.timer.Reset(silence)
+	defer p.timer.Stop()
+	return p.Body.Read(buffer)
 }
 
 // step reads one frame, which need not be an event.
@@ -151,12 +158,10 @@ func (w *Watcher) step() (*Event, *problem) {
 			return nil, p
 		}
 	}
-	// The time that the caller takes is not the node's silence.
-	defer w.stream.timer.Stop()
 	var id, name string
 	var data []byte
 	for {
-		if w.stream.timer.Reset(silence); !w.lines.Scan() {
+		if !w.lines.Scan() {
 			return nil, lost("the stream of %s broke off", w.endpoint)
 		}
 		field, value, _ := bytes.Cut(w.lines.Bytes(), []byte(": "))
@@ -174,7 +179,7 @@ func (w *Watcher) step() (*Event, *problem) {
 	}
 	var event *Event
 	if name == "problem" {
-		return nil, readProblem(data)
+		return nil, readProblem(data, http.StatusOK)
 	} else if name == "" && data != nil {
 		if err := json.Unmarshal(data, &event); err != nil {
 			return nil, &problem{code: "bad-reply", detail: fmt.Sprintf("%s has sent no event: %v", w.endpoint, err)}
@@ -183,7 +188,11 @@ func (w *Watcher) step() (*Event, *problem) {
 	if id != "" {
 		w.query.Del("index")
 		w.query.Set("after", id)
-		w.pause = firstPause
+		// Every stream has a first frame, also one that always breaks off behind it.
+		if w.hasHeard {
+			w.pause = firstPause
+		}
+		w.hasHeard = true
 	}
 	return event, nil
 }

@@ -6,7 +6,7 @@ import ssl
 import aiohttp
 from yarl import URL
 
-from ._cluster import CONNECT_TIMEOUT, Request, Response
+from ._cluster import CONNECT_TIMEOUT, SILENCE, Request, Response
 from ._errors import CLOSED, Problem
 
 _BROKEN = (aiohttp.ClientError, OSError)
@@ -17,25 +17,32 @@ class Stream:
 
     def __init__(self, response: aiohttp.ClientResponse) -> None:
         self.response = response
+        # It outlasts a read that is cancelled, or a caller that polls would never notice the silence.
+        self._gone_at: float | None = None
 
-    async def read(self, timeout: float) -> bytes:
+    async def read(self) -> bytes:
         """What has come; nothing if the stream has ended, broken or fallen silent."""
+        self._gone_at = self._gone_at or asyncio.get_running_loop().time() + SILENCE
         try:
-            async with asyncio.timeout(timeout):
-                return await self.response.content.readany()
+            async with asyncio.timeout_at(self._gone_at):
+                piece = await self.response.content.readany()
         except _BROKEN:
             return b""
+        self._gone_at = None
+        return piece
 
-    async def finish(self, timeout: float) -> Response:
+    async def finish(self, request: Request) -> Response:
         """Reads the rest."""
-        head, pieces = self.response, []
+        head, pieces, room = self.response, [], request.most_bytes
         response = Response(head.status, head.headers)
         try:
-            async with asyncio.timeout(timeout):
+            async with asyncio.timeout(request.timeout):
                 while piece := await head.content.readany():
                     pieces.append(piece)
+                    if (room := room - len(piece)) < 0:
+                        raise aiohttp.ClientPayloadError("it does not end")
         except _BROKEN as error:
-            response.failure = Problem.lost(f"the answer of {head.url.origin()} broke off: {error!r}")
+            response.failure = Problem.lost(f"the answer of {request.endpoint} broke off: {error!r}")
         finally:
             head.release()
         response.body = b"".join(pieces)
@@ -52,10 +59,16 @@ class Connections:
         self._closed = False
 
     async def send(self, request: Request) -> Response:
-        stream = await self.open(request)
-        return Response(failure=stream) if isinstance(stream, Problem) else await stream.finish(request.timeout)
+        stream = await self._open(request)
+        return Response(failure=stream) if isinstance(stream, Problem) else await stream.finish(request)
 
-    async def open(self, request: Request) -> Stream | Problem:
+    async def watch(self, request: Request) -> Stream | Problem:
+        stream = await self._open(request)
+        if isinstance(stream, Problem) or stream.response.status == 200:
+            return stream
+        return (await stream.finish(request)).problem() or CLOSED
+
+    async def _open(self, request: Request) -> Stream | Problem:
         if self._closed:
             return CLOSED
         if self._session is None:

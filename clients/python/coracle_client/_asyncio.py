@@ -1,64 +1,44 @@
 """The client for asyncio. The tasks of one event loop may share it, and their commands are gathered."""
 
 import asyncio
+import importlib
 import os
-import time
-from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Self
 
-from . import _calls, _context
-from ._calls import Arguments, Consistency, Result
+from . import _calls
+from ._base import BaseClient
+from ._calls import Arguments, Consistency, Result, Waiter
 from ._cluster import Cluster, Flow, Request, Response, T
-from ._errors import CLOSED, CoracleError, NotYet, Problem
-from ._events import SILENCE, Event, Events
+from ._errors import CLOSED, CoracleError, Problem
+from ._events import Event, Events
 from ._lane import Lane, Outcome
 
 if TYPE_CHECKING:
     from ._aiohttp import Stream
 
 
-class AsyncClient:
-    """Like `Client`. A command whose task is cancelled may still be applied, at most once."""
+class Sender:
+    """The connections and sessions of one event loop in one process."""
 
-    def __init__(
-        self,
-        endpoints: str | Sequence[str] | None = None,
-        *,
-        token: str | None = None,
-        ca: str | os.PathLike[str] | None = None,
-        context: str | None = None,
-        timeout: float = 10.0,
-    ) -> None:
-        try:
-            from ._aiohttp import Connections
-        except ModuleNotFoundError as error:
-            raise CoracleError("AsyncClient needs aiohttp: pip install aiohttp", "settings") from error
-        self._cluster = Cluster(_context.find(endpoints, token, ca, context), timeout)
-        self._connections = Connections(self._cluster.settings.tls)
+    def __init__(self, cluster: Cluster) -> None:
+        from ._aiohttp import Connections
+
+        self.connections = Connections(cluster.settings.tls)
+        self.loop = asyncio.get_running_loop()
+        self._cluster = cluster
         self._lanes: dict[str, Lane] = {}
-        self._running: dict[Lane, asyncio.Task[None]] = {}
-
-    def fsm(self, name: str) -> "AsyncFsm":
-        return AsyncFsm(self, name)
+        self._tasks: dict[Lane, asyncio.Task[None]] = {}
 
     async def close(self) -> None:
-        """Ends the calls and watches that are on their way."""
-        self._cluster.closed = True
-        await self._connections.close()
-        await asyncio.gather(*self._running.values(), return_exceptions=True)
+        await self.connections.close()
+        await asyncio.gather(*self._tasks.values(), return_exceptions=True)
 
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
-
-    async def _run(self, flow: Flow[T]) -> T:
+    async def run(self, flow: Flow[T]) -> T:
         try:
             step = next(flow)
             while True:
                 if isinstance(step, Request):
-                    step = flow.send(await self._connections.send(step))
+                    step = flow.send(await self.connections.send(step))
                 else:
                     await asyncio.sleep(step)
                     step = flow.send(Response())
@@ -68,30 +48,56 @@ class AsyncClient:
         finally:
             flow.close()
 
-    async def _apply(self, fsm: str, command: bytes) -> tuple[bytes, int]:
-        told: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
+    def apply(self, fsm: str, command: bytes) -> asyncio.Future[Outcome]:
+        told: asyncio.Future[Outcome] = self.loop.create_future()
         lane = self._lanes.get(fsm) or self._lanes.setdefault(fsm, Lane(self._cluster, fsm))
-        job = lane.add(command, lambda outcome: None if told.done() else told.set_result(outcome))
-        if lane not in self._running:
-            self._running[lane] = asyncio.create_task(self._drain(lane))
-        try:
-            outcome = await told
-        finally:
-            job.is_over = True
-        if isinstance(outcome, CoracleError):
-            raise outcome
-        return outcome
+        lane.add(command, told)
+        task = self._tasks.get(lane)
+        if task is None or task.done():
+            self._tasks[lane] = self.loop.create_task(self._drain(lane))
+        return told
 
     async def _drain(self, lane: Lane) -> None:
         try:
             while lane.queue:
-                await self._run(lane.next_batch())
+                await self.run(lane.next_batch())
                 # Those who were just answered can join the next batch.
                 await asyncio.sleep(0)
         finally:
-            del self._running[lane]
-            while lane.queue:
-                lane.queue.popleft().end(CLOSED.error())
+            lane.give_up(CLOSED)
+
+
+class AsyncClient(BaseClient[Sender]):
+    """Like `Client`. A command whose task is cancelled may still be applied, at most once."""
+
+    def fsm(self, name: str) -> "AsyncFsm":
+        return AsyncFsm(self, name)
+
+    async def close(self) -> None:
+        """Ends the calls and watches that are on their way."""
+        self._cluster.closed = True
+        await self._sender().close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def _check_imports(self) -> None:
+        try:
+            importlib.import_module("._aiohttp", __package__)
+        except ModuleNotFoundError as error:
+            raise CoracleError("AsyncClient needs aiohttp: pip install aiohttp", "settings") from error
+
+    def _sender(self) -> Sender:
+        place = os.getpid(), asyncio.get_running_loop()
+        if sender := self._senders.get(place):
+            return sender
+        for other, sender in self._senders.copy().items():
+            if sender.loop.is_closed():
+                self._senders.pop(other, None)
+        return self._senders.setdefault(place, Sender(self._cluster))
 
 
 class AsyncFsm:
@@ -103,18 +109,11 @@ class AsyncFsm:
 
     async def command(self, method: str, arguments: Arguments = None, *, wait: float = 0.0) -> Any:
         """Calls a command exactly once. If it says "not yet", waits for up to `wait` seconds."""
-        return (await self.command_at(method, arguments, wait=wait)).value
+        return _calls.value(*await self._call(_calls.command(method, arguments), wait))
 
     async def command_at(self, method: str, arguments: Arguments = None, *, wait: float = 0.0) -> Result:
         """Like `command`, with the log index."""
-        client, command, until = self._client, _calls.command(method, arguments), time.monotonic() + wait
-        while True:
-            # Each try is a command of its own, so no node has one that it could send later.
-            try:
-                return _calls.result(*await client._apply(self.name, command))
-            except NotYet as not_yet:
-                if not await client._run(_calls.woken(client._cluster, self.name, not_yet, until)):
-                    raise
+        return _calls.result(*await self._call(_calls.command(method, arguments), wait))
 
     async def query(
         self,
@@ -136,16 +135,24 @@ class AsyncFsm:
         min_index: int | None = None,
     ) -> Result:
         """Like `query`, with the log index that it has seen."""
-        client = self._client
-        return await client._run(_calls.query(client._cluster, self.name, method, arguments, consistency, min_index))
+        query = _calls.query(self._client._cluster, self.name, method, arguments, consistency, min_index)
+        return await self._client._sender().run(query)
 
     async def apply(self, command: bytes) -> bytes:
         """Sends a command to a machine without methods, exactly once."""
-        return (await self._client._apply(self.name, bytes(memoryview(command))))[0]
+        return (await self._call(bytes(memoryview(command)), 0.0))[0]
 
     def watch(self, *topics: str, after: str | None = None, index: int | None = None) -> "AsyncWatch":
         """Like `Fsm.watch`. It begins with `async with`, or else when the first event is asked for."""
         return AsyncWatch(self._client, Events(self._client._cluster, self.name, topics, after, index))
+
+    async def _call(self, command: bytes, wait: float) -> tuple[bytes, int]:
+        sender = self._client._sender()
+        waiter = Waiter(self._client._cluster, self.name, wait) if wait else None
+        while not isinstance(outcome := await sender.apply(self.name, command), tuple):
+            if waiter is None or not await sender.run(waiter.woken(outcome)):
+                raise outcome
+        return outcome
 
 
 class AsyncWatch:
@@ -155,13 +162,15 @@ class AsyncWatch:
         self._client = client
         self._events = events
         self._stream: Stream | None = None
+        # A task of its own, so that it gets on although the waits for an event are cancelled.
+        self._opening: asyncio.Task[None] | None = None
+        self._process = os.getpid()
         self._closed = False
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> Event:
-        self._events.deadline = time.monotonic() + self._client._cluster.timeout
         while not (self._closed or self._client._cluster.closed):
             if self._events.ready:
                 return self._events.ready.popleft()
@@ -177,33 +186,42 @@ class AsyncWatch:
     aclose = close
 
     async def __aenter__(self) -> Self:
-        self._events.deadline = time.monotonic() + self._client._cluster.timeout
-        while not self._events.has_begun:
+        while not (self._events.has_begun or self._closed):
             await self._step()
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
+    def __del__(self) -> None:
+        # A loop that is left must not keep its place on the node.
+        if self._stream and self._process == os.getpid():
+            self._stream.close()
+
     def _hang_up(self) -> None:
+        if self._opening:
+            self._opening.cancel()
         stream, self._stream = self._stream, None
         if stream:
             stream.close()
 
     async def _step(self) -> None:
-        client, events = self._client, self._events
-        if events.problem:
-            self._hang_up()
-            await asyncio.sleep(events.recover(events.problem))
-        elif self._stream:
-            events.feed(await self._stream.read(SILENCE))
+        if opening := self._opening:
+            await asyncio.wait([opening])
+            self._opening = None
+            if not opening.cancelled():
+                opening.result()
+        elif self._stream and not self._events.problem:
+            self._events.feed(await self._stream.read())
         else:
-            await client._run(client._cluster.discover(time.monotonic() + client._cluster.timeout))
-            request = events.request()
-            opened = await client._connections.open(request)
-            if isinstance(opened, Problem):
-                events.problem = opened
-            elif opened.response.status != 200:
-                events.problem = (await opened.finish(request.timeout)).problem()
-            else:
-                self._stream = opened
+            self._hang_up()
+            self._events.check()
+            self._opening = asyncio.create_task(self._open())
+
+    async def _open(self) -> None:
+        sender = self._client._sender()
+        opened = await sender.connections.watch(await sender.run(self._events.next_request()))
+        if isinstance(opened, Problem):
+            self._events.problem = opened
+        else:
+            self._stream = opened

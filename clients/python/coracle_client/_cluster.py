@@ -25,21 +25,27 @@ MIN_ATTEMPT = 1.0
 LONGEST_ATTEMPT = 300.0
 # The node gives up so much before the client does, so that its answer arrives.
 GRACE = 0.5
+# A stream that says nothing for so long is gone. A node sends a heartbeat every five seconds.
+SILENCE = 12.0
 MEMBERS_PATIENCE = 1.0
 MEMBERS_KEPT = 30.0
 # For so long a node that gave no answer is not preferred for being the leader.
 SHUNNED = 10.0
 MAX_ENDPOINTS = 256
+# More than any reply has, also in base64.
+MAX_REPLY_BYTES = 32 << 20
 
 
 @dataclass
 class Request:
     endpoint: str
     path: str
-    headers: dict[str, str]
+    # The token is among them.
+    headers: dict[str, str] = field(repr=False)
     # None makes it a GET.
     body: bytes | None
     timeout: float
+    most_bytes: int = MAX_REPLY_BYTES
 
 
 @dataclass
@@ -52,7 +58,11 @@ class Response:
     failure: Problem | None = None
 
     def problem(self) -> Problem | None:
-        return self.failure or (None if self.status == 200 else Problem.read(self.body))
+        return self.failure or (None if self.status == 200 else Problem.read(self.body, self.status))
+
+    def is_relayed(self) -> bool:
+        """Whether a proxy has put its name to it, as no node does."""
+        return "server" in self.headers or "via" in self.headers
 
 
 T = TypeVar("T")
@@ -138,9 +148,11 @@ class Cluster:
         now = time.monotonic()
         if now < self._members_due:
             return
-        self._members_due = now + MEMBERS_KEPT
+        # This stays if the call is cancelled.
+        self._members_due = now + MEMBERS_PATIENCE
         request = self.request("/v1/members", None, min(deadline, now + MEMBERS_PATIENCE))
         response = yield request
+        self._members_due = now + MEMBERS_KEPT
         if problem := response.problem():
             if problem.retryable:
                 self._members_due = now

@@ -5,15 +5,15 @@ import selectors
 import socket
 import ssl
 import threading
+import time
 from http.client import (
     HTTPConnection,
     HTTPException,
-    HTTPResponse,
     HTTPSConnection,
     IncompleteRead,
 )
 
-from ._cluster import CONNECT_TIMEOUT, Request, Response
+from ._cluster import CONNECT_TIMEOUT, SILENCE, Request, Response
 from ._errors import CLOSED, Problem
 
 # Unused connections that are kept for each node.
@@ -26,11 +26,12 @@ _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 class Stream:
     """A response whose head has come."""
 
-    def __init__(self, endpoint: str, connection: HTTPConnection, sock: socket.socket, response: HTTPResponse) -> None:
-        self.endpoint = endpoint
+    def __init__(self, request: Request, connection: HTTPConnection) -> None:
+        self.request = request
         self.connection = connection
-        self.socket = sock
-        self.response = response
+        # First, since a connection lets go of it if the response is its last.
+        self.socket: socket.socket = connection.sock
+        self.response = connection.getresponse()
 
     def read(self) -> bytes:
         """What has come; nothing if the stream has ended, broken or fallen silent."""
@@ -55,10 +56,20 @@ class Connections:
         self._closed = False
 
     def send(self, request: Request) -> Response:
-        stream = self.open(request)
-        return Response(failure=stream) if isinstance(stream, Problem) else self.finish(stream)
+        stream = self._open(request)
+        return Response(failure=stream) if isinstance(stream, Problem) else self._finish(stream)
 
-    def open(self, request: Request) -> Stream | Problem:
+    def watch(self, request: Request) -> Stream | Problem:
+        stream = self._open(request)
+        if isinstance(stream, Problem):
+            return stream
+        if stream.response.status != 200:
+            return self._finish(stream).problem() or CLOSED
+        with contextlib.suppress(OSError):
+            stream.socket.settimeout(SILENCE)
+        return stream
+
+    def _open(self, request: Request) -> Stream | Problem:
         try:
             connection = self._connection(request)
         except OSError as error:
@@ -75,7 +86,7 @@ class Connections:
             with contextlib.suppress(BrokenPipeError, ConnectionResetError):
                 method = "GET" if request.body is None else "POST"
                 connection.request(method, request.path, request.body, request.headers)
-            return Stream(request.endpoint, connection, sock, connection.getresponse())
+            return Stream(request, connection)
         except BaseException as error:
             with self._lock:
                 self._busy.discard(sock)
@@ -84,18 +95,21 @@ class Connections:
                 return Problem.lost(f"{request.endpoint} gave no answer: {error}")
             raise
 
-    def finish(self, stream: Stream) -> Response:
+    def _finish(self, stream: Stream) -> Response:
         """Reads the rest."""
         head, pieces, is_whole = stream.response, [], False
         response = Response(head.status, {name.lower(): value for name, value in head.getheaders()})
+        room, deadline = stream.request.most_bytes, time.monotonic() + stream.request.timeout
         try:
             while piece := head.read1(PIECE_BYTES):
                 pieces.append(piece)
+                if (room := room - len(piece)) < 0 or time.monotonic() > deadline:
+                    raise HTTPException("it does not end")
             if head.length:
                 raise IncompleteRead(b"", head.length)
             is_whole = True
         except (OSError, HTTPException) as error:
-            response.failure = Problem.lost(f"the answer of {stream.endpoint} broke off: {error}")
+            response.failure = Problem.lost(f"the answer of {stream.request.endpoint} broke off: {error}")
         finally:
             self.release(stream, is_whole and not head.will_close)
         response.body = b"".join(pieces)
@@ -105,7 +119,7 @@ class Connections:
         stream.response.close()
         with self._lock:
             self._busy.discard(stream.socket)
-            idle = self._idle.setdefault(stream.endpoint, [])
+            idle = self._idle.setdefault(stream.request.endpoint, [])
             if is_reusable and not self._closed and len(idle) < MAX_IDLE:
                 idle.append(stream.connection)
                 return

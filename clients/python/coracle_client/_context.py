@@ -1,12 +1,13 @@
 """Finds the cluster as the command line does: arguments, then variables, then the context."""
 
 import hashlib
+import json
 import os
 import re
 import ssl
 import tomllib
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -14,12 +15,14 @@ from ._errors import CoracleError
 
 DEFAULT_ENDPOINT = "http://127.0.0.1:7401"
 ENDPOINT = re.compile(r"https?://(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9_.-]+)(?::([0-9]{1,5}))?")
+# What a value brings along from the file that it was in.
+UNSEEN = re.compile(r"^[\s\ufeff\u200b]+|[\s\ufeff\u200b]+$")
 
 
 @dataclass(frozen=True)
 class Settings:
     endpoints: list[str]
-    token: str | None
+    token: str | None = field(repr=False)
     tls: ssl.SSLContext | None
 
 
@@ -32,8 +35,8 @@ def find(
     endpoints: str | Sequence[str] | None, token: str | None, ca: str | os.PathLike[str] | None, name: str | None
 ) -> Settings:
     file = _file()
-    context = _context(file, name or os.environ.get("CORACLE_CONTEXT"))
-    given = endpoints or os.environ.get("CORACLE_ENDPOINTS")
+    context = _context(file, name or _variable("CORACLE_CONTEXT"))
+    given = endpoints or _variable("CORACLE_ENDPOINTS")
     if given:
         urls = given.split(",") if isinstance(given, str) else list(given)
     elif file and context:
@@ -41,13 +44,15 @@ def find(
     else:
         urls = [DEFAULT_ENDPOINT]
     urls = list(dict.fromkeys(url.strip().removesuffix("/") for url in urls))
-    token = (token or os.environ.get("CORACLE_TOKEN") or context.get("token", "")).strip()
+    token = UNSEEN.sub("", token or _variable("CORACLE_TOKEN") or context.get("token", ""))
     if not re.fullmatch(r"[!-~]*", token):
         raise _wrong("the token has characters that no token has; copy it again")
-    tls = _tls(ca or os.environ.get("CORACLE_CA") or context.get("authority"))
+    tls = _tls(ca or _variable("CORACLE_CA") or context.get("authority"))
     for url in urls:
         if not is_endpoint(url):
-            raise _wrong(f"{url!r} is not an endpoint; want http://HOST:PORT or https://HOST:PORT")
+            # A password may stand before an @.
+            shown = re.sub(r"(?s).*@", "...@", url, count=1)
+            raise _wrong(f"{shown!r} is not an endpoint; want http://HOST:PORT or https://HOST:PORT")
         if url.startswith("https:") and tls is None:
             raise _wrong(f"{url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt")
     return Settings(urls, token or None, tls)
@@ -57,8 +62,18 @@ def _wrong(message: str) -> CoracleError:
     return CoracleError(message, "settings")
 
 
+def _variable(name: str) -> str:
+    return UNSEEN.sub("", os.environ.get(name, ""))
+
+
+def _read(file: Path) -> str:
+    """Text as people save it (docs/configuration.md)."""
+    raw = file.read_bytes()
+    return re.sub(r"[ \t]*(\r\n?|\n)", "\n", raw.decode(json.detect_encoding(raw))).replace("\ufeff", "")
+
+
 def _file() -> Path | None:
-    if named := os.environ.get("CORACLE_CONTEXTS"):
+    if named := _variable("CORACLE_CONTEXTS"):
         return Path(named)
     if folder := os.environ.get("XDG_CONFIG_HOME"):
         return Path(folder, "coracle/contexts.toml")
@@ -68,7 +83,7 @@ def _file() -> Path | None:
 
 def _context(file: Path | None, name: str | None) -> dict[str, Any]:
     try:
-        known = tomllib.loads(file.read_text("utf-8-sig")) if file else {}
+        known = tomllib.loads(_read(file)) if file else {}
     except FileNotFoundError:
         known = {}
     except (OSError, ValueError) as error:
@@ -103,7 +118,7 @@ def _tls(ca: str | os.PathLike[str] | None) -> ssl.SSLContext | None:
     tls.minimum_version = ssl.TLSVersion.TLSv1_3
     pem = ca if isinstance(ca, str) and "-----BEGIN" in ca else None
     try:
-        tls.load_verify_locations(cadata=pem or Path(ca).read_text("utf-8-sig"))
+        tls.load_verify_locations(cadata=pem or _read(Path(ca)))
     except (OSError, ValueError, TypeError) as error:
         raise _wrong(f"cannot read {'the certificate' if pem else ca}: {error}; want ca.crt of the cluster") from None
     return tls

@@ -61,7 +61,7 @@ class Problem:
     index: int | None = None
 
     @staticmethod
-    def read(body: bytes) -> "Problem":
+    def read(body: bytes, status: int = 0) -> "Problem":
         try:
             said = json.loads(body)
             reply = said.get("reply")
@@ -72,6 +72,8 @@ class Problem:
             code = said["type"].rpartition(":")[2]
             return Problem(code, detail, unknown, said["retryable"], reply, said.get("index"))
         except (ValueError, KeyError, TypeError, AttributeError):
+            if status == 413:
+                return Problem("too-large", "a proxy in front of the node takes no body of this size")
             # A proxy's page, say, which does not tell how far the request got.
             return Problem.lost(f"the answer is not that of a Coracle node: {body[:80]!r}")
 

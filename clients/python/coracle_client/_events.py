@@ -9,12 +9,16 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from ._cluster import FIRST_PAUSE, LONGEST_PAUSE, Cluster, Request, fsm_path
+from ._cluster import (
+    FIRST_PAUSE,
+    LONGEST_PAUSE,
+    MAX_REPLY_BYTES,
+    Cluster,
+    Flow,
+    Request,
+    fsm_path,
+)
 from ._errors import BadCall, Problem
-
-# A node that says nothing for so many seconds is gone. It sends a heartbeat every five.
-SILENCE = 12.0
-MAX_FRAME_BYTES = 32 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +40,8 @@ class Events:
         self.has_begun = False
         # Why the stream has ended. It counts when the events before it are taken.
         self.problem: Problem | None = None
-        self.deadline = time.monotonic() + cluster.timeout
+        # For it to begin, from the first attempt on.
+        self._deadline: float | None = None
         self._cluster = cluster
         self._path = fsm_path(fsm) + "/watch?"
         self._topics = [("topic", topic) for topic in topics]
@@ -44,29 +49,36 @@ class Events:
         self._buffer = bytearray()
         self._endpoint = ""
         self._pause = FIRST_PAUSE
+        self._has_heard = False
 
-    def request(self) -> Request:
+    def check(self) -> None:
+        """Raises what no other node would say otherwise."""
+        is_late = not self.has_begun and self._deadline is not None and time.monotonic() >= self._deadline
+        if self.problem and (is_late or not self.problem.retryable):
+            self._deadline = None
+            raise self.problem.error()
+
+    def next_request(self) -> Flow[Request]:
+        """That for the next stream, when it is time."""
+        cluster = self._cluster
+        self._deadline = self._deadline or time.monotonic() + cluster.timeout
+        if self.problem:
+            self.problem, self._pause = None, min(2 * self._pause, LONGEST_PAUSE)
+            cluster.move_on(self._endpoint)
+            yield self._pause
+        yield from cluster.discover(time.monotonic() + cluster.timeout)
         self._buffer.clear()
         path = self._path + urlencode(self._topics + self._from, quote_via=quote)
-        request = self._cluster.request(path, None, time.monotonic() + self._cluster.timeout)
-        self._endpoint = request.endpoint
+        request = cluster.request(path, None, time.monotonic() + cluster.timeout)
+        self._endpoint, self._has_heard = request.endpoint, False
         return request
-
-    def recover(self, problem: Problem) -> float:
-        """The pause before another node is asked. Raises what no node would say otherwise."""
-        if not problem.retryable or (not self.has_begun and time.monotonic() >= self.deadline):
-            raise problem.error()
-        self.problem = None
-        self._cluster.move_on(self._endpoint)
-        self._pause = min(2 * self._pause, LONGEST_PAUSE)
-        return self._pause
 
     def feed(self, piece: bytes) -> None:
         """Takes more of the stream; nothing is its end."""
         searched = max(0, len(self._buffer) - 1)
         self._buffer += piece
         end = self._buffer.rfind(b"\n\n", searched)
-        if not piece or (end < 0 and len(self._buffer) > MAX_FRAME_BYTES):
+        if not piece or (end < 0 and len(self._buffer) > MAX_REPLY_BYTES):
             self.problem = Problem.lost(f"the stream of {self._endpoint} broke off")
         elif end >= 0:
             frames = bytes(self._buffer[:end]).split(b"\n\n")
@@ -74,7 +86,7 @@ class Events:
             try:
                 for frame in frames:
                     self._take(frame)
-            except (ValueError, KeyError, TypeError) as error:
+            except (ValueError, KeyError, TypeError, RecursionError) as error:
                 self.problem = Problem("bad-reply", f"{self._endpoint} has sent no event: {error!r}")
 
     def _take(self, frame: bytes) -> None:
@@ -88,4 +100,7 @@ class Events:
             self.ready.append(Event(said["topic"], data, said["index"], said["time_ms"], said["cursor"]))
         if b"id" in fields:
             self._from = [("after", fields[b"id"].decode())]
-            self.has_begun, self._pause = True, FIRST_PAUSE
+            # Every stream has a first frame, also one that always breaks off behind it.
+            if self._has_heard:
+                self._pause = FIRST_PAUSE
+            self.has_begun = self._has_heard = True

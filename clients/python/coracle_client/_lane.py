@@ -6,8 +6,8 @@ One batch is on its way at a time, and the calls that come meanwhile make the ne
 import struct
 import time
 from collections import deque
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Iterable
+from typing import Protocol
 
 from ._cluster import FIRST_PAUSE, LONGEST_PAUSE, Cluster, Flow, Response, fsm_path
 from ._errors import CLOSED, CoracleError, NotApplied, Problem, Refused, Unknown
@@ -31,18 +31,23 @@ _OK, _REFUSED, _FAILED, _FORGOTTEN, _REPLAYED = range(5)
 Outcome = tuple[bytes, int] | CoracleError
 
 
-@dataclass(slots=True)
-class Job:
-    command: bytes
-    deadline: float
-    tell: Callable[[Outcome], None]
-    # The caller has its outcome, or has gone.
-    is_over: bool = False
+class Caller(Protocol):
+    """Who waits for an outcome, as on a future."""
 
-    def end(self, outcome: Outcome) -> None:
-        if not self.is_over:
-            self.is_over = True
-            self.tell(outcome)
+    def done(self) -> bool:
+        """Whether it has its outcome, or has gone."""
+
+    def set_result(self, outcome: Outcome, /) -> None: ...
+
+
+# A command and its deadline. There is one for each call, and no class is made as fast.
+Job = tuple[bytes, float, Caller]
+
+
+def _end(jobs: Iterable[Job], problem: Problem, in_doubt: bool = False) -> None:
+    for _, _, caller in jobs:
+        if not caller.done():
+            caller.set_result(problem.error(in_doubt))
 
 
 class Lane:
@@ -57,24 +62,27 @@ class Lane:
         # Whether the commands without an answer may have been applied.
         self._in_doubt = False
 
-    def add(self, command: bytes, tell: Callable[[Outcome], None]) -> Job:
+    def add(self, command: bytes, caller: Caller) -> None:
         if self._cluster.closed:
             raise CLOSED.error()
         if len(self.queue) >= MAX_QUEUED:
             raise NotApplied(f"{MAX_QUEUED} commands wait in this client; make fewer calls at once", "busy")
-        job = Job(command, time.monotonic() + self._cluster.timeout, tell)
-        self.queue.append(job)
-        return job
+        self.queue.append((command, time.monotonic() + self._cluster.timeout, caller))
+
+    def give_up(self, problem: Problem) -> None:
+        """Ends the calls that are not yet on their way."""
+        _end(self.queue, problem)
+        self.queue.clear()
 
     def next_batch(self) -> Flow[None]:
         """Gives the first jobs of the queue their outcomes."""
         jobs: list[Job] = []
-        size = 0
-        while self.queue and len(jobs) < MAX_BATCH:
-            size += _LENGTH.size + len(self.queue[0].command)
-            if jobs and size > MAX_BATCH_BYTES:
+        queue, size = self.queue, 0
+        for _ in range(min(len(queue), MAX_BATCH)):
+            size += _LENGTH.size + len(queue[0][0])
+            if size > MAX_BATCH_BYTES and jobs:
                 break
-            jobs.append(self.queue.popleft())
+            jobs.append(queue.popleft())
         if time.monotonic() - self._used > SESSION_IDLE:
             self._session = None
         self._in_doubt = False
@@ -86,8 +94,7 @@ class Lane:
             if jobs:
                 # Nobody knows which numbers are used up.
                 self._session = None
-            for job in jobs:
-                job.end(problem.error(self._in_doubt))
+            _end(jobs, problem, self._in_doubt)
 
     def _conclude(self, jobs: list[Job]) -> Flow[Problem]:
         """Takes the jobs from the list as they are answered, and says what is wrong with the rest."""
@@ -95,16 +102,14 @@ class Lane:
         problem = Problem("busy", "earlier commands of this client took all of its time")
         while not cluster.closed:
             now = time.monotonic()
-            for job in jobs:
-                if job.deadline <= now:
-                    job.end(problem.error(self._in_doubt))
-            wanted = [job for job in jobs if not job.is_over]
+            _end([job for job in jobs if job[1] <= now], problem, self._in_doubt)
+            wanted = [job for job in jobs if not job[2].done()]
             if not self._in_doubt:
                 # Otherwise each has to keep its number.
                 jobs[:] = wanted
             if not wanted:
                 return problem
-            deadline = wanted[0].deadline
+            _, deadline, _ = wanted[0]
             yield from cluster.discover(deadline)
             before = len(jobs)
             failed = yield from self._attempt(jobs, deadline)
@@ -113,7 +118,7 @@ class Lane:
             problem = failed
             if problem.code == "too-large" and not self._in_doubt and jobs:
                 # The batch has ended before this command, which has used no number.
-                jobs.pop(0).end(problem.error())
+                _end([jobs.pop(0)], problem)
             elif problem.code == "session-ended" and not self._in_doubt and not is_renewed:
                 self._session, is_renewed = None, True
             elif not problem.retryable:
@@ -137,14 +142,17 @@ class Lane:
             if not self._in_doubt:
                 headers["Coracle-First-Attempt"] = "true"
             parts = [_LENGTH.pack(len(jobs))]
-            for job in jobs:
-                parts += (_LENGTH.pack(len(job.command)), job.command)
+            for command, _, _ in jobs:
+                parts += (_LENGTH.pack(len(command)), command)
             request = cluster.request(self._path, b"".join(parts), deadline, headers)
             request.endpoint = cluster.leader(self._leader) or request.endpoint
+            request.most_bytes *= len(jobs)
             earlier, self._in_doubt = self._in_doubt, True
             response = yield request
             problem = self._deliver(jobs, response) if response.status == 200 else response.problem()
-            self._in_doubt = earlier or (problem is not None and problem.unknown)
+            # A proxy may have sent it to another node before, and tells only what the last one has said.
+            is_open = problem is not None and (problem.unknown or (problem.retryable and response.is_relayed()))
+            self._in_doubt = earlier or is_open
         if problem and problem.retryable:
             cluster.move_on(request.endpoint)
         return problem
@@ -166,10 +174,12 @@ class Lane:
                     continue
                 self._leader, _, _, _, answers = _ANSWERS.unpack_from(body, start)
                 start += _ANSWERS.size
-                for job in jobs[count : count + answers]:
+                for _, _, caller in jobs[count : count + answers]:
                     status, index, size = _ANSWER.unpack_from(body, start)
                     start += _ANSWER.size + size
-                    job.end(_outcome(status, index, body[start - size : start]))
+                    if not caller.done():
+                        reply = body[start - size : start]
+                        caller.set_result((reply, index) if status == _OK else _outcome(status, index, reply))
                     count += 1
         except struct.error:
             pass
@@ -179,7 +189,7 @@ class Lane:
 
 
 def _outcome(status: int, index: int, reply: bytes) -> Outcome:
-    if status in (_OK, _REPLAYED):
+    if status == _REPLAYED:
         return reply, index
     if status == _REFUSED:
         return Refused(reply.decode(errors="replace"), index=index)

@@ -1,15 +1,12 @@
 // The client, and the calls of an fsm's methods.
 
-import { Cluster, duration, fsmPath, sleep, text } from "./cluster.js";
+import { Cluster, fsmPath, text } from "./cluster.js";
 import { findSettings, type Options } from "./context.js";
 import { BadCall, CoracleError, NotYet } from "./errors.js";
-import { Lane } from "./lane.js";
+import { fromJson, toJson } from "./json.js";
+import { type Applied, Lane } from "./lane.js";
+import { Waiter } from "./waiter.js";
 import { Watch, type WatchOptions } from "./watch.js";
-
-/** Milliseconds for which one node is asked to wake a waiter. */
-const WAIT_SLICE = 20_000;
-/** Milliseconds before a command is tried again because no node could wait for it. */
-const BLIND_PAUSE = 250;
 
 export type Consistency = "linearizable" | "leader" | "lease" | "stale";
 
@@ -48,8 +45,8 @@ export class Client {
   }
 
   fsm(name: string): Fsm {
-    const fsm = this.#fsms.get(name) ?? new Fsm(this.#cluster, name);
-    this.#fsms.set(name, fsm);
+    let fsm = this.#fsms.get(name);
+    if (!fsm) this.#fsms.set(name, (fsm = new Fsm(this.#cluster, name)));
     return fsm;
   }
 
@@ -74,22 +71,13 @@ export class Fsm {
 
   /** Calls a command exactly once. */
   async command<T = unknown>(method: string, args?: object, options?: CommandOptions): Promise<T> {
-    return (await this.commandAt<T>(method, args, options)).value;
+    return this.#value(await this.#call(method, args, options));
   }
 
   /** Like `command`, with the log index. */
   async commandAt<T = unknown>(method: string, args?: object, options: CommandOptions = {}): Promise<Result<T>> {
-    const { waitMs = 0, signal } = options;
-    const [command, until] = [`${method} ${encoded(method, args)}`, performance.now() + waitMs];
-    for (;;) {
-      // Each try is a command of its own, so no node has one that it could send later.
-      try {
-        const { reply, index } = await this.#lane.apply(command, signal);
-        return result(reply, index);
-      } catch (error) {
-        if (!(error instanceof NotYet && (await this.#woken(error, until, signal)))) throw error;
-      }
-    }
+    const applied = await this.#call(method, args, options);
+    return { value: this.#value(applied), index: applied.index };
   }
 
   /** Calls a query. */
@@ -106,7 +94,8 @@ export class Fsm {
     if (minIndex !== undefined) headers["coracle-min-index"] = `${minIndex}`;
     const path = `${fsmPath(this.name)}/call/${method}`;
     const response = await this.#cluster.read({ path, body, headers, signal, deadline: this.#cluster.deadline() });
-    return result(response.body, Number(response.header("coracle-index") ?? 0));
+    const index = Number(response.header("coracle-index") ?? 0);
+    return { value: this.#value({ reply: response.body, index }), index };
   }
 
   /** Sends a command to a machine without methods, exactly once. */
@@ -121,29 +110,30 @@ export class Fsm {
     return new Watch<T>(this.#cluster, this.name, options);
   }
 
-  /** Whether the command is worth another try before the time is up. */
-  async #woken({ topic, index }: NotYet, until: number, signal?: AbortSignal): Promise<boolean> {
-    const path = `${fsmPath(this.name)}/wait?topic=${encodeURIComponent(topic)}&index=${index}`;
-    for (let left; (left = until - performance.now()) > 0; ) {
-      const held = Math.min(left, WAIT_SLICE);
-      const [headers, deadline] = [{ "coracle-wait": duration(held) }, this.#cluster.deadline()];
-      const { problem, body } = await this.#cluster.send({ path, headers, deadline, held, signal });
-      signal?.throwIfAborted();
-      const woken = problem ? undefined : isWoken(body);
-      if (woken === false) continue;
-      // The try says what is wrong, if anything still is.
-      if (!woken) await sleep(Math.min(left, BLIND_PAUSE));
-      return true;
-    }
-    return false;
+  #call(method: string, args: object | undefined, options: CommandOptions | undefined): Promise<Applied> {
+    const command = `${method} ${encoded(method, args)}`;
+    if (!options?.waitMs) return this.#lane.apply(command, options?.signal);
+    return this.#waiting(command, new Waiter(this.#cluster, this.name, options.waitMs), options.signal);
   }
-}
 
-function isWoken(body: Uint8Array): boolean | undefined {
-  try {
-    return JSON.parse(text(body)).woken;
-  } catch {
-    return undefined;
+  async #waiting(command: string, waiter: Waiter, signal: AbortSignal | undefined): Promise<Applied> {
+    for (;;) {
+      try {
+        return await this.#lane.apply(command, signal);
+      } catch (error) {
+        if (!(error instanceof NotYet && (await waiter.woken(error, signal)))) throw error;
+      }
+    }
+  }
+
+  #value<T>({ reply, index }: Applied): T {
+    try {
+      return fromJson(text(reply), this.#cluster.settings.bigInts);
+    } catch {
+      const shown = JSON.stringify(text(reply.subarray(0, 80)));
+      const message = `the call has succeeded, but ${shown} is not JSON; use apply for an fsm without methods`;
+      throw new CoracleError(message, "bad-reply", index);
+    }
   }
 }
 
@@ -151,20 +141,10 @@ function encoded(method: string, args: object | undefined): string {
   if (!/^\w+$/.test(method)) throw new BadCall(`${JSON.stringify(method)} is no name of a method`, "bad-call");
   let why = "";
   try {
-    const json = JSON.stringify(args ?? {});
+    const json = toJson(args ?? {});
     if (json.startsWith("{")) return json;
   } catch (error) {
     why = `: ${error}`;
   }
   throw new BadCall(`the arguments of ${method}: want JSON values by name${why}`, "bad-call");
-}
-
-function result<T>(reply: Uint8Array, index: number): Result<T> {
-  try {
-    return { value: JSON.parse(text(reply)), index };
-  } catch {
-    const shown = JSON.stringify(text(reply.subarray(0, 80)));
-    const message = `the call has succeeded, but ${shown} is not JSON; use apply for an fsm without methods`;
-    throw new CoracleError(message, "bad-reply", index);
-  }
 }

@@ -2,6 +2,7 @@
 
 import { isEndpoint, type Settings } from "./context.js";
 import { CLOSED, errorOf, lost, type Problem, readProblem, unreachable } from "./errors.js";
+import { onAbort } from "./signals.js";
 import { NotSent, type Stream, type Transport, transportFor } from "./transport.js";
 
 export const FIRST_PAUSE = 20;
@@ -17,6 +18,8 @@ const MEMBERS_KEPT = 30_000;
 /** For so long a node that gave no answer is not preferred for being the leader. */
 const SHUNNED = 10_000;
 const MAX_ENDPOINTS = 256;
+/** More than any reply has, also in base64. */
+export const MAX_REPLY_BYTES = 32 << 20;
 
 export interface Attempt {
   path: string;
@@ -25,6 +28,8 @@ export interface Attempt {
   headers?: Record<string, string>;
   /** For so long the node may hold it on purpose. */
   held?: number;
+  /** How many the response may have. */
+  replies?: number;
   endpoint?: string;
   signal?: AbortSignal;
 }
@@ -56,6 +61,7 @@ export class Exchange {
   readonly #attempt: Attempt;
   readonly #controller = new AbortController();
   #timer: ReturnType<typeof setTimeout> | undefined;
+  #stopListening: (() => void) | undefined;
   readonly abort = (): void => {
     this.#controller.abort();
     this.end();
@@ -76,7 +82,7 @@ export class Exchange {
     const headers: Record<string, string> = { "coracle-timeout": duration(limit), ...this.#attempt.headers };
     if (token) headers.authorization = `Bearer ${token}`;
     this.#cluster.exchanges.add(this);
-    signal?.addEventListener("abort", this.abort);
+    this.#stopListening = signal && onAbort(signal, this.abort);
     this.allow(held + limit + GRACE);
     try {
       const url = this.endpoint + path;
@@ -92,19 +98,26 @@ export class Exchange {
   async finish({ status, header, body: stream }: Stream): Promise<Response> {
     const pieces: Uint8Array[] = [];
     let problem;
+    let size = 0;
     try {
-      for await (const piece of stream) pieces.push(piece);
+      for await (const piece of stream) {
+        pieces.push(piece);
+        size += piece.length;
+        if (size > MAX_REPLY_BYTES * (this.#attempt.replies ?? 1)) throw new RangeError("it does not end");
+      }
     } catch (error) {
       problem = lost(`the answer of ${this.endpoint} broke off: ${error}`);
+      this.abort();
     }
     this.end();
-    const body = new Uint8Array(pieces.reduce((sum, it) => sum + it.length, 0));
+    const body = new Uint8Array(size);
     let at = 0;
     for (const piece of pieces) {
       body.set(piece, at);
       at += piece.length;
     }
-    return { status, header, body, problem: problem ?? (status === 200 ? undefined : readProblem(text(body))) };
+    if (status !== 200) problem ??= readProblem(text(body), status);
+    return { status, header, body, problem };
   }
 
   /** Gives it so much time from now, or any. */
@@ -116,7 +129,7 @@ export class Exchange {
   end(): void {
     this.allow();
     this.#cluster.exchanges.delete(this);
-    this.#attempt.signal?.removeEventListener("abort", this.abort);
+    this.#stopListening?.();
   }
 }
 

@@ -17,6 +17,8 @@ export interface Options {
   context?: string;
   /** For a call with all its attempts, without its waits. 10 seconds by default. */
   timeoutMs?: number;
+  /** Results and events have a bigint for each integer beyond 2^53, which is otherwise rounded. */
+  bigInts?: boolean;
   /** Makes the requests, and then has to trust the cluster's certificate itself. */
   fetch?: typeof fetch;
 }
@@ -26,6 +28,7 @@ export interface Settings {
   token: string;
   ca: string | undefined;
   timeoutMs: number;
+  bigInts: boolean;
   /** None: the modules of Node.js, whose `fetch` cannot be given a certificate. */
   fetch: typeof fetch | undefined;
 }
@@ -47,25 +50,28 @@ function wrong(message: string): CoracleError {
 export function findSettings(options: Options): Settings {
   // Modules are asked for by this function, so that a bundler for browsers sees no import.
   const isNode = typeof globalThis.process?.getBuiltinModule === "function";
-  const variables = isNode ? process.env : {};
-  const context = isNode ? findContext(options.context || variables.CORACLE_CONTEXT) : {};
-  const given = options.endpoints?.length ? options.endpoints : variables.CORACLE_ENDPOINTS;
+  const variable = (name: string) => (isNode ? trimmed(process.env[name]) : "");
+  const context = isNode ? findContext(options.context || variable("CORACLE_CONTEXT")) : {};
+  const given = options.endpoints?.length ? options.endpoints : variable("CORACLE_ENDPOINTS");
   const urls = given || context.endpoints || (isNode ? DEFAULT_ENDPOINT : undefined);
   if (!urls) throw wrong("there is no context here; give `endpoints` and `token`");
-  const trimmed = (typeof urls === "string" ? urls.split(",") : urls).map((it) => it.trim().replace(/\/$/, ""));
-  const ca = options.ca || variables.CORACLE_CA || context.authority;
+  const endpoints = (typeof urls === "string" ? urls.split(",") : urls).map((it) => it.trim().replace(/\/$/, ""));
+  const ca = options.ca || variable("CORACLE_CA") || context.authority;
   const settings = {
-    endpoints: [...new Set(trimmed)],
-    token: (options.token || variables.CORACLE_TOKEN || context.token || "").trim(),
+    endpoints: [...new Set(endpoints)],
+    token: trimmed(options.token || variable("CORACLE_TOKEN") || context.token),
     ca: isNode && ca ? certificate(ca) : undefined,
     timeoutMs: options.timeoutMs ?? DEFAULT_TIMEOUT_MS,
+    bigInts: options.bigInts ?? false,
     fetch: options.fetch ?? (isNode ? undefined : fetch),
   };
   if (!(settings.timeoutMs > 0)) throw wrong(`timeoutMs is ${settings.timeoutMs}; want a number above 0`);
   if (!/^[!-~]*$/.test(settings.token)) throw wrong("the token has characters that no token has; copy it again");
   for (const url of settings.endpoints) {
     if (!isEndpoint(url)) {
-      throw wrong(`${JSON.stringify(url)} is not an endpoint; want http://HOST:PORT or https://HOST:PORT`);
+      // A password may stand before an @.
+      const shown = JSON.stringify(url.replace(/^.*@/s, "...@"));
+      throw wrong(`${shown} is not an endpoint; want http://HOST:PORT or https://HOST:PORT`);
     }
     if (url.startsWith("https:") && !settings.ca && !settings.fetch) {
       throw wrong(`${url} cannot be trusted without the certificate of its cluster; set CORACLE_CA to ca.crt`);
@@ -74,8 +80,25 @@ export function findSettings(options: Options): Settings {
   return settings;
 }
 
+/** Without what a value brings along from the file that it was in. */
+function trimmed(value = ""): string {
+  return value.replace(/^[\s\u200b]+|[\s\u200b]+$/g, "");
+}
+
+/** Text as people save it (docs/configuration.md). */
 function read(file: string): string {
-  return new TextDecoder().decode(process.getBuiltinModule("node:fs").readFileSync(file));
+  const bytes = process.getBuiltinModule("node:fs").readFileSync(file);
+  const isBigEndian = bytes[0] === 0 || bytes[0] === 0xfe;
+  let text = "";
+  if (bytes.length % 4 === 0 && bytes.length > 0 && bytes.readUInt16LE(isBigEndian ? 0 : 2) === 0) {
+    if (isBigEndian) bytes.swap32();
+    for (let at = 0; at < bytes.length; at += 4) text += String.fromCodePoint(bytes.readUInt32LE(at));
+  } else if (isBigEndian || bytes[0] === 0xff || bytes[1] === 0) {
+    text = (isBigEndian ? bytes.swap16() : bytes).toString("utf16le");
+  } else {
+    text = bytes.toString();
+  }
+  return text.replace(/[ \t]*(\r\n?|\n)/g, "\n").replaceAll("\ufeff", "");
 }
 
 function certificate(ca: string): string {
@@ -92,7 +115,7 @@ function certificate(ca: string): string {
 function findContext(wanted: string | undefined): Context {
   const { CORACLE_CONTEXTS, XDG_CONFIG_HOME, HOME } = process.env;
   const folder = XDG_CONFIG_HOME || (HOME && `${HOME}/.config`);
-  const file = CORACLE_CONTEXTS || (folder && `${folder}/coracle/contexts.toml`) || "";
+  const file = trimmed(CORACLE_CONTEXTS) || (folder && `${folder}/coracle/contexts.toml`) || "";
   let known = new Map<string, string[]>();
   try {
     if (file) known = readToml(read(file));

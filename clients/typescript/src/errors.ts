@@ -80,7 +80,7 @@ export function fromBase64(text: string): Uint8Array {
   return Uint8Array.from(atob(text), (it) => it.charCodeAt(0));
 }
 
-export function readProblem(text: string): Problem {
+export function readProblem(text: string, status = 0): Problem {
   try {
     const said = JSON.parse(text);
     if (typeof said.outcome !== "string") throw new TypeError("no outcome");
@@ -93,6 +93,7 @@ export function readProblem(text: string): Problem {
       index: said.index,
     };
   } catch {
+    if (status === 413) return { code: "too-large", detail: "a proxy in front of the node takes no body of this size" };
     // A proxy's page, say, which does not tell how far the request got.
     return lost(`the answer is not that of a Coracle node: ${JSON.stringify(text.slice(0, 80))}`);
   }

@@ -3,6 +3,7 @@
 
 import { type Cluster, FIRST_PAUSE, fsmPath, LONGEST_PAUSE, type Response, sleep, text } from "./cluster.js";
 import { CLOSED, errorOf, lost, NotApplied, type Problem, readProblem, Refused, Unknown } from "./errors.js";
+import { onAbort } from "./signals.js";
 
 /** What a node applies in one step. It would forget the first answers of a larger batch before they have arrived. */
 const MAX_BATCH = 256;
@@ -46,7 +47,10 @@ function fail(job: Job, error: unknown): void {
 export class Lane {
   readonly #cluster: Cluster;
   readonly #path: string;
-  readonly #queue: Job[] = [];
+  /** The batches that wait, of which the last takes further jobs. */
+  readonly #batches: Job[][] = [];
+  #lastBytes = 0;
+  #queued = 0;
   #isRunning = false;
   #session: string | undefined;
   #answered = 0;
@@ -61,29 +65,39 @@ export class Lane {
   }
 
   apply(command: Uint8Array | string, signal?: AbortSignal): Promise<Applied> {
-    let abort = () => {};
+    let stopListening: (() => void) | undefined;
     const applied = new Promise<Applied>((resolve, reject) => {
       signal?.throwIfAborted();
-      if (this.#queue.length >= MAX_QUEUED) {
+      if (this.#queued >= MAX_QUEUED) {
         throw new NotApplied(`${MAX_QUEUED} commands wait in this client; make fewer calls at once`, "busy");
       }
       const job = { command, deadline: this.#cluster.deadline(), resolve, reject, isOver: false };
-      if (signal) signal.addEventListener("abort", (abort = () => fail(job, signal.reason)));
-      this.#queue.push(job);
-      if (!this.#isRunning) void this.#drain();
+      stopListening = signal && onAbort(signal, () => fail(job, signal.reason));
+      this.#add(job);
     });
-    return signal ? applied.finally(() => signal.removeEventListener("abort", abort)) : applied;
+    return stopListening ? applied.finally(stopListening) : applied;
+  }
+
+  #add(job: Job): void {
+    const last = this.#batches.at(-1);
+    this.#lastBytes += room(job);
+    if (last && last.length < MAX_BATCH && this.#lastBytes <= MAX_BATCH_BYTES) {
+      last.push(job);
+    } else {
+      this.#batches.push([job]);
+      this.#lastBytes = room(job);
+    }
+    this.#queued++;
+    if (!this.#isRunning) void this.#drain();
   }
 
   async #drain(): Promise<void> {
     this.#isRunning = true;
-    while (this.#queue.length > 0) {
+    while (this.#queued > 0) {
       // Those who call in this turn, or were just answered, can join the batch.
       await (typeof setImmediate === "function" ? new Promise((resolve) => setImmediate(resolve)) : undefined);
-      let [count, size] = [1, room(this.#queue[0])];
-      const most = Math.min(MAX_BATCH, this.#queue.length);
-      while (count < most && (size += room(this.#queue[count])) <= MAX_BATCH_BYTES) count++;
-      const jobs = this.#queue.splice(0, count);
+      const jobs = this.#batches.shift() ?? [];
+      this.#queued -= jobs.length;
       if (performance.now() - this.#used > SESSION_IDLE) this.#session = undefined;
       this.#inDoubt = false;
       const problem = await this.#conclude(jobs).catch((error) => lost(`the client has failed: ${error}`));
@@ -104,7 +118,7 @@ export class Lane {
       for (const job of jobs) if (job.deadline <= now && !job.isOver) fail(job, errorOf(problem, this.#inDoubt));
       const wanted = jobs.filter((it) => !it.isOver);
       // Otherwise each has to keep its number.
-      if (!this.#inDoubt) jobs.splice(0, jobs.length, ...wanted);
+      if (!this.#inDoubt && wanted.length < jobs.length) jobs.splice(0, jobs.length, ...wanted);
       if (wanted.length === 0) return problem;
       const { deadline } = wanted[0];
       await this.#cluster.discover(deadline);
@@ -142,12 +156,16 @@ export class Lane {
       "coracle-omitted": `${this.#answered}`,
     };
     // A browser may send a request twice without saying so.
-    if (!this.#inDoubt && !this.#cluster.settings.fetch) headers["coracle-first-attempt"] = "true";
+    const isBrowser = this.#cluster.settings.fetch !== undefined;
+    if (!this.#inDoubt && !isBrowser) headers["coracle-first-attempt"] = "true";
     const [endpoint, body, earlier] = [this.#cluster.prefer(this.#leader), packed(jobs), this.#inDoubt];
+    const replies = jobs.length;
     this.#inDoubt = true;
-    const response = await this.#cluster.send({ path: this.#path, deadline, headers, endpoint, body });
+    const response = await this.#cluster.send({ path: this.#path, deadline, headers, endpoint, body, replies });
     const problem = response.status === 200 ? this.#deliver(jobs, response) : response.problem;
-    this.#inDoubt = earlier || problem?.unknown === true;
+    // So may a proxy, which puts its name to the answer as no node does. Only the last answer comes.
+    const isRelayed = isBrowser || (response.header("server") ?? response.header("via")) !== undefined;
+    this.#inDoubt = earlier || problem?.unknown === true || (problem?.retryable === true && isRelayed);
     if (problem?.retryable) this.#cluster.moveOn(endpoint);
     return problem;
   }

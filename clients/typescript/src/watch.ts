@@ -1,11 +1,11 @@
 // The events of an fsm, from whichever node answers.
 
-import { type Cluster, Exchange, FIRST_PAUSE, fsmPath, LONGEST_PAUSE, sleep } from "./cluster.js";
+import { type Cluster, Exchange, FIRST_PAUSE, fsmPath, LONGEST_PAUSE, MAX_REPLY_BYTES, sleep } from "./cluster.js";
 import { BadCall, errorOf, fromBase64, lost, type Problem, readProblem } from "./errors.js";
+import { fromJson } from "./json.js";
 
 /** A node that says nothing for so many milliseconds is gone. It sends a heartbeat every five seconds. */
 const SILENCE = 12_000;
-const MAX_FRAME_LENGTH = 32 << 20;
 
 export interface Event<T = unknown> {
   topic: string;
@@ -106,14 +106,16 @@ export class Watch<T = unknown> implements AsyncIterable<Event<T>> {
     if ("code" in opened) return opened;
     if (opened.status !== 200) return (await exchange.finish(opened)).problem ?? broken;
     const decoder = new TextDecoder();
-    let rest = "";
+    let [rest, last, isFirst] = ["", "", true];
     try {
       for await (const piece of opened.body) {
         // The time that the caller takes is not the node's silence.
         exchange.allow();
-        const frames = (rest + decoder.decode(piece, { stream: true })).split("\n\n");
-        rest = frames.pop() ?? "";
-        if (rest.length > MAX_FRAME_LENGTH) break;
+        const more = decoder.decode(piece, { stream: true });
+        // A long frame is not searched again with each of its pieces.
+        const frames = (last + more).includes("\n\n") ? (rest + more).split("\n\n") : [rest + more];
+        [rest, last] = [frames.pop() ?? "", more.at(-1) ?? last];
+        if (rest.length > MAX_REPLY_BYTES) break;
         for (const frame of frames) {
           if (!this.#goesOn()) return broken;
           const lines = frame.split("\n");
@@ -121,20 +123,27 @@ export class Watch<T = unknown> implements AsyncIterable<Event<T>> {
           const [id, name, data = ""] = [field("id: "), field("event: "), field("data: ")];
           if (name === "problem") return readProblem(data);
           if (id === undefined) continue;
-          const event = name === undefined ? readEvent<T>(data) : undefined;
-          [this.#from, this.#hasBegun, this.#pause] = [[`after=${encodeURIComponent(id)}`], true, FIRST_PAUSE];
+          const event = name === undefined ? readEvent<T>(data, this.#cluster.settings.bigInts) : undefined;
+          if (event === null) return { code: "bad-reply", detail: `${exchange.endpoint} has sent no event` };
+          // Every stream has a first frame, also one that always breaks off behind it.
+          if (!isFirst) this.#pause = FIRST_PAUSE;
+          [this.#from, this.#hasBegun, isFirst] = [[`after=${encodeURIComponent(id)}`], true, false];
           yield event;
         }
         exchange.allow(SILENCE);
       }
-    } catch (error) {
-      if (error instanceof SyntaxError) return { code: "bad-reply", detail: `${exchange.endpoint} has sent no event` };
+    } catch {
+      // However it broke, it goes on from the last cursor.
     }
     return broken;
   }
 }
 
-function readEvent<T>(text: string): Event<T> {
-  const { topic, data, data_base64: encoded, index, time_ms: timeMs, cursor } = JSON.parse(text);
-  return { topic, data: encoded === undefined ? data : fromBase64(encoded), index, timeMs, cursor };
+function readEvent<T>(text: string, bigInts: boolean): Event<T> | null {
+  try {
+    const { topic, data, data_base64: encoded, index, time_ms: timeMs, cursor } = fromJson(text, bigInts);
+    return { topic, data: encoded === undefined ? data : fromBase64(encoded), index, timeMs, cursor };
+  } catch {
+    return null;
+  }
 }

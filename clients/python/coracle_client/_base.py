@@ -1,0 +1,33 @@
+"""What the plain client and the one for asyncio have in common."""
+
+import os
+from collections.abc import Hashable, Sequence
+from typing import Generic, TypeVar
+
+from . import _context
+from ._cluster import Cluster
+
+S = TypeVar("S")
+
+
+class BaseClient(Generic[S]):
+    """A sender has connections and sessions, and so belongs to one process.
+
+    Two processes with one session would give different commands the same number, and get each other's answers.
+    """
+
+    def __init__(
+        self,
+        endpoints: str | Sequence[str] | None = None,
+        *,
+        token: str | None = None,
+        ca: str | os.PathLike[str] | None = None,
+        context: str | None = None,
+        timeout: float = 10.0,
+    ) -> None:
+        self._cluster = Cluster(_context.find(endpoints, token, ca, context), timeout)
+        self._senders: dict[Hashable, S] = {}
+        self._check_imports()
+
+    def _check_imports(self) -> None:
+        """Raises if a package is missing."""
