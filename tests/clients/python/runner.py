@@ -1,6 +1,7 @@
 """Carries out the steps of cases by the plain client or, given `asyncio`, by that for asyncio. See tests/runner.rs."""
 
 import asyncio
+import contextlib
 import dataclasses
 import json
 import os
@@ -100,7 +101,12 @@ class Async:
                 self.watch = await fsm.watch(*step.get("topics", []), **some(step, "after", "index")).__aenter__()
                 return {}
             case "next":
-                return {"events": [dataclasses.asdict(await anext(self.watch)) for _ in range(step["count"])]}
+                events = []
+                while len(events) < step["count"]:
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(step["poll_ms"] / 1000 if "poll_ms" in step else None):
+                            events.append(dataclasses.asdict(await anext(self.watch)))
+                return {"events": events}
 
     async def answer(self, step):
         try:

@@ -34,6 +34,7 @@ struct Step {
     after: Option<String>,
     index: Option<u64>,
     count: usize,
+    poll_ms: Option<u64>,
 }
 
 async fn connect(step: &Step) -> Result<Client, Box<dyn Error>> {
@@ -90,8 +91,11 @@ async fn carry_out(
             let mut watch = watch.lock().await;
             let watch = watch.as_mut().expect("`watch` comes before `next`");
             let mut events = Vec::new();
-            for _ in 0..step.count {
-                events.push(watch.next().await?);
+            let patience = step.poll_ms.map_or(Duration::MAX, Duration::from_millis);
+            while events.len() < step.count {
+                if let Ok(event) = tokio::time::timeout(patience, watch.next()).await {
+                    events.push(event?);
+                }
             }
             Ok(json!({"events": events}))
         }
@@ -103,6 +107,7 @@ fn failure(error: &ClientError) -> Value {
     let code = match error {
         ClientError::Request(_) => Some(exact_code::BAD_CALL),
         ClientError::Unreachable(_) => Some("unreachable"),
+        ClientError::Protocol(_) => Some("bad-reply"),
         _ => error.exact_code(),
     };
     let kind = match (code, error.outcome()) {

@@ -35,7 +35,7 @@ impl Language {
         FOLDERS[self as usize].get_or_init(|| self.install())
     }
 
-    /// Starts `runner` or `worker`.
+    /// Starts `runner`, `worker` or `habits`.
     pub(crate) fn program(self, name: &str) -> Command {
         let file = self.folder().join(name);
         let (interpreter, ending) = match self {

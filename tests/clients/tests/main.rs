@@ -1,9 +1,11 @@
 //! The client libraries, installed from the files of `cargo xtask clients`, against three real nodes.
 
 mod browser; // the TypeScript library in Chromium
+mod habits; // what only one language has: forks, event loops, signals
 mod installed; // installs the packages, and builds programs with them
 mod nodes; // the cluster, and how programs find it
 mod pattern; // what an answer has to be like
+mod proxy; // meddles with requests
 mod queue; // workers in three languages
 mod runner; // talks to the program that uses a library
 mod suite; // the cases, which all libraries have to pass

@@ -6,7 +6,7 @@
 //! | pattern | what fits it |
 //! |---|---|
 //! | `"?name"` | anything but null, which the variable then has |
-//! | `{"$has": TEXT}` | a text with this in it |
+//! | `{"$has": TEXT}`, `{"$lacks": TEXT}` | a text with this in it, or without |
 //! | `{"$any_of": [..]}` | one of these |
 //! | `{"$at_least": [..]}`, `{"$at_most": [..]}` | a number, against the sum of these |
 //! | `{"$range": [A, B]}` | the list of all numbers from A to B |
@@ -63,9 +63,11 @@ impl Variables {
         let number = |it: &Value| it.as_u64().expect("a number");
         let sum = || items().map(number).sum::<u64>();
         match name {
-            "$has" => {
+            "$has" | "$lacks" => {
                 let part = wanted.as_str().expect("a text");
-                value.as_str().is_some_and(|it| it.contains(part))
+                value
+                    .as_str()
+                    .is_some_and(|it| it.contains(part) == (name == "$has"))
             }
             "$any_of" => items().any(|it| it == value),
             "$at_least" => value.as_u64().is_some_and(|it| it >= sum()),
@@ -86,6 +88,7 @@ fn what_differs_does_not_fit() {
         ("n", json!({"$at_most": [2, 1]}), json!({"$at_most": [2]})),
         ("n", json!({"$at_least": [3]}), json!({"$at_least": [3, 1]})),
         ("text", json!({"$has": "oa"}), json!({"$has": "ao"})),
+        ("text", json!({"$lacks": "ao"}), json!({"$lacks": "oa"})),
         ("list", json!({"$range": [1, 3]}), json!({"$range": [1, 4]})),
         ("list", json!([1, "?n", 3]), json!([1, 2])),
         ("none", json!(null), json!("?n")),

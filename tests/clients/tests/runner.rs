@@ -10,7 +10,7 @@
 //! | `query` | `fsm`, `method`, `args`, `consistency`, `min_index` | `value`, `index` |
 //! | `apply` | `fsm`, `text` | `value` |
 //! | `watch` | `fsm`, `topics`, `after`, `index` | |
-//! | `next` | `count` | `events` |
+//! | `next` | `count`; `poll_ms`, after which a wait is cancelled and begun again where that can be done | `events` |
 //!
 //! A step that fails answers `error`, which is the name of its class, with `message`, `code`, `reason` and `topic`.
 

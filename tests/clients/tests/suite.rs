@@ -12,6 +12,8 @@
 //! | `coracle [..]` | the command line |
 //! | `kill NODES`, `pause NODES` | a list of ids, or `"leader"` |
 //! | `heal` | all nodes run again |
+//! | `proxy RULE`, `proxied` | gives the [proxy](crate::proxy) at `$proxy` a rule, or `null`; answers its counts |
+//! | `save {"bytes", "big_endian", "start", "end"}` | saves the contexts as `$new_file`, in units of so many bytes, with this start and end of lines |
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs;
@@ -25,6 +27,7 @@ use serde_json::{Value, json};
 use crate::installed::Language;
 use crate::nodes::{self, IDS};
 use crate::pattern::Variables;
+use crate::proxy::Proxy;
 use crate::runner::Runner;
 
 /// Of a client whose case names none: enough for elections on a busy machine.
@@ -32,6 +35,7 @@ const TIMEOUT_MS: u64 = 30_000;
 
 struct Case<'a> {
     cluster: &'a mut Cluster,
+    proxy: &'a Proxy,
     fsm: &'a str,
     program: Command,
     runner: Option<Runner>,
@@ -85,6 +89,12 @@ impl Case<'_> {
                 }
             }
             "heal" => heal(self.cluster),
+            "proxy" => {
+                let rule = serde_json::from_value(self.read(rest));
+                self.proxy.follow(rule.expect("a rule"));
+            }
+            "proxied" => return self.proxy.counts(),
+            "save" => self.save(&self.read(rest)),
             "many" => return self.many(&self.read(rest)),
             "begin" => {
                 let (verb, rest) = rest.split_once(' ').expect("a step");
@@ -101,6 +111,26 @@ impl Case<'_> {
             }
         }
         json!({})
+    }
+
+    fn save(&self, given: &Value) {
+        let text = |name: &str| given[name].as_str().unwrap_or_default();
+        let contexts = fs::read_to_string(self.cluster.folder().join("contexts.toml"));
+        let contexts = contexts.expect("the contexts").replace('\n', text("end"));
+        let contexts = format!("{}{contexts}", text("start"));
+        let width = given["bytes"].as_u64().expect("a number") as usize;
+        let unit = |letter: char| {
+            let mut unit = u32::from(letter).to_le_bytes()[..width].to_vec();
+            if given["big_endian"] == true {
+                unit.reverse();
+            }
+            unit
+        };
+        let bytes = match width {
+            1 => contexts.into_bytes(),
+            _ => contexts.chars().flat_map(unit).collect(),
+        };
+        fs::write(self.cluster.folder().join(self.fsm), bytes).expect("a file");
     }
 
     fn send(&mut self, verb: &str, given: Value) -> u64 {
@@ -214,20 +244,25 @@ fn variables(cluster: &Cluster, stranger: &Cluster, fsm: &str) -> Variables {
         variables.set(&format!("https{id}"), nodes::https(cluster, id));
     }
     variables.set("token", TOKEN);
+    variables.set("saved_token", format!("\u{feff}{TOKEN}\r"));
     variables.set("fsm", fsm);
     variables
 }
 
 fn passes(program: impl Fn() -> Command) {
     let (mut cluster, stranger) = (Cluster::start(3), Cluster::init(1));
-    let mut failed = Vec::new();
+    let (proxy, mut failed) = (Proxy::start(cluster.http(1)), Vec::new());
     for (number, (title, lines)) in cases().into_iter().enumerate() {
         let (fsm, mut program) = (format!("case-{number}"), program());
         nodes::select_context(&cluster);
         nodes::in_context(&cluster, &mut program);
         cluster.create_fsm(&fsm, "probe", &[]);
+        let mut variables = variables(&cluster, &stranger, &fsm);
+        variables.set("proxy", &*proxy.url);
+        proxy.follow(None);
         let mut case = Case {
-            variables: variables(&cluster, &stranger, &fsm),
+            variables,
+            proxy: &proxy,
             cluster: &mut cluster,
             fsm: &fsm,
             program,
