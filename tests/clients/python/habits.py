@@ -105,4 +105,6 @@ class Habits(unittest.TestCase):
             client.fsm("probe").command("add", arguments)
 
 
+# A process that waits for what another has failed to do must end too.
+signal.alarm(10 * PATIENCE)
 unittest.main(argv=sys.argv[:1])
