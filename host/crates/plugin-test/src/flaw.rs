@@ -81,7 +81,7 @@ macro_rules! rules {
 
 rules! {
     Answer "answer"
-        "An answer is not the one in the script."
+        "An answer is not what the script or the schema says."
         "Change the plugin, or the script.",
     Trap "trap"
         "A call ended in a trap."
@@ -126,7 +126,7 @@ rules! {
         "A method that declares `checks_first` changed the state, and then refused or waited."
         "Nodes do not undo such a method. Check everything before the first change, or take `checks_first` away.",
     Events "events"
-        "The events of a step are not those in the script."
+        "The events of a step are not what the script or the schema says."
         "Change the plugin, or the script. If a step has `~` lines, they are all of its events, in their order.",
     Timer "timer"
         "A timer ended in a trap."

@@ -14,6 +14,7 @@ mod history;
 mod script;
 mod subject;
 mod timers;
+mod typed; // what a schema says of results, events and arguments
 
 pub use checks::{Check, Finding, examine};
 pub use flaw::{Flaw, Rule, Values};

@@ -83,6 +83,21 @@ impl Expected {
         };
         mark == self.mark && (same(&self.text) || self.former.as_ref().is_some_and(same))
     }
+
+    /// The same for a result or an event of a method. That is JSON, where blanks and the order of fields mean nothing.
+    pub(crate) fn fits_as_json(&self, mark: char, text: &[u8]) -> bool {
+        let read = |text: &[u8]| {
+            let topic = match mark {
+                '=' => 0,
+                '~' => text.iter().position(|byte| *byte == b' ')?,
+                _ => return None,
+            };
+            let data: serde_json::Value = serde_json::from_slice(&text[topic..]).ok()?;
+            Some((text[..topic].to_vec(), data))
+        };
+        let is_equal = || read(text).is_some_and(|it| read(&self.text) == Some(it));
+        self.fits(mark, text) || mark == self.mark && is_equal()
+    }
 }
 
 /// A line of a script that cannot be understood.

@@ -9,6 +9,7 @@ use super::{Finding, MAX_FLAWS};
 use crate::flaw::{Flaw, Rule};
 use crate::history::{Call, Event, History, Kind};
 use crate::subject::Lab;
+use crate::typed;
 
 /// Most inputs that are made of those of the script.
 const MAX_MADE: usize = 400;
@@ -134,7 +135,7 @@ fn calls(history: &History) -> impl Iterator<Item = &Call> {
     calls.filter(|call| matches!(call.kind, Kind::Command | Kind::Query))
 }
 
-/// Odd calls of each method, and the first call of each in the script with odd arguments.
+/// Odd calls of each method, and the first call of each in the script, or a made-up one, with odd arguments.
 fn of_methods(schema: Option<&Schema>, history: &History) -> Vec<Call> {
     let methods = schema.into_iter().flat_map(Schema::public);
     let made = methods.flat_map(|method| {
@@ -145,8 +146,12 @@ fn of_methods(schema: Option<&Schema>, history: &History) -> Vec<Call> {
         let name = &method.name;
         let own = calls(history).filter(|call| method_of(&call.text) == name.as_bytes());
         let mut given = own.map(|call| serde_json::from_slice(&call.text[name.len()..]));
-        let given = given.find_map(Result::ok).unwrap_or_default();
+        let made_up = typed::arguments(method);
+        let given = given
+            .find_map(Result::ok)
+            .unwrap_or_else(|| made_up.clone());
         let bare = NO_ARGUMENTS.map(str::to_owned).into_iter();
+        let bare = bare.chain([format!(" {}", Value::Object(made_up))]);
         let texts = bare.chain(with_odd_arguments(&given));
         texts.map(move |rest| Call::made(kind, format!("{name}{rest}")))
     });
@@ -157,7 +162,7 @@ fn of_methods(schema: Option<&Schema>, history: &History) -> Vec<Call> {
 fn with_odd_arguments(given: &Map<String, Value>) -> Vec<String> {
     let values = ARGUMENTS.iter().filter_map(|text| text.parse().ok());
     // Machines make topics of their arguments, and these fit into none.
-    let no_topics = ["a\nb".to_owned(), "é".repeat(MAX_TOPIC_BYTES / 2 + 1)];
+    let no_topics = ["a\nb".to_owned(), "\u{e9}".repeat(MAX_TOPIC_BYTES / 2 + 1)];
     let mut all = Vec::new();
     for value in values.chain(no_topics.map(Value::String)) {
         for name in given.keys() {

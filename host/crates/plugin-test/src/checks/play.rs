@@ -8,6 +8,7 @@ use crate::flaw::{Flaw, Rule, Values};
 use crate::history::{Call, Event, History, Kind, apart, brief};
 use crate::script::{Action, Expected, Fill, Script, Step};
 use crate::subject::{Lab, Subject};
+use crate::typed;
 
 struct Player<'a> {
     lab: &'a Lab,
@@ -103,9 +104,11 @@ impl Player<'_> {
         };
         if let Some(answer) = answer {
             self.expect(step.expected.as_ref(), &answer, Some(call.clone()));
+            let schema = self.lab.schema();
+            let mistyped = schema.and_then(|it| typed::mistyped(it, &call, &answer));
             let events = step.events.as_deref();
-            self.flaws
-                .extend(events.and_then(|it| other_events(it, &answer, call)));
+            let other = events.and_then(|it| other_events(it, &answer, call));
+            self.flaws.extend(other.or(mistyped));
         }
         Ok(())
     }
@@ -141,10 +144,16 @@ impl Player<'_> {
     }
 
     fn expect(&mut self, expected: Option<&Expected>, answer: &Answer, call: Option<Call>) {
-        let Some(expected) = expected else { return };
+        let Some(expected) = expected else {
+            return self.flaws.extend(called_nothing(answer, call));
+        };
         self.compared += 1;
         let (mark, text) = answer.reply();
-        if expected.fits(mark, text) {
+        let fits = match self.lab.schema() {
+            Some(_) => Expected::fits_as_json,
+            None => Expected::fits,
+        };
+        if fits(expected, mark, text) {
             return;
         }
         let (first, second) = apart((expected.mark, &expected.text), (mark, text));
@@ -194,12 +203,27 @@ impl Player<'_> {
     }
 }
 
+/// The flaw of a step that fits no method, and so has tested nothing.
+fn called_nothing(answer: &Answer, call: Option<Call>) -> Option<Flaw> {
+    let Ending::BadCall(why) = &answer.ending else {
+        return None;
+    };
+    let detail = format!(
+        "No method has run: {}\nIf that is meant, expect it with `!`.",
+        brief(why)
+    );
+    Some(Flaw {
+        call,
+        ..Flaw::of(Rule::Answer, detail)
+    })
+}
+
 /// The flaw of a step whose events are not these.
 fn other_events(expected: &[Expected], answer: &Answer, call: Call) -> Option<Flaw> {
     let found: Vec<_> = answer.events().collect();
     let pairs = expected.iter().zip(&found);
     let same = pairs
-        .take_while(|(one, other)| one.fits('~', other))
+        .take_while(|(one, other)| one.fits_as_json('~', other))
         .count();
     let shown = |text: &[u8]| format!("~ {}", brief(text));
     let (first, second) = match (expected.get(same), found.get(same)) {
