@@ -3,12 +3,17 @@
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use std::thread;
 
 use clap::{Args, ValueEnum};
 use coracle_contract::{MAX_SCHEMA_BYTES, Schema};
+use coracle_runtime::{Engine, EngineOptions, STACK_BYTES};
 use serde_json::json;
 
-use super::{Failure, Global, call, console};
+use super::{Failure, Global, call, console, plugin};
+
+/// How every WebAssembly file begins.
+const MAGIC: &[u8] = b"\0asm";
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -19,7 +24,7 @@ upgrade that changes the methods.
 Examples:
   coracle client jobs --lang python --out jobs.py
   coracle client jobs --lang go --out jobs/jobs.go
-  coracle client jobs --lang typescript --schema jobs.json")]
+  coracle client jobs --lang typescript --schema jobs.wasm")]
 pub(super) struct Client {
     /// The fsm
     fsm: String,
@@ -29,7 +34,7 @@ pub(super) struct Client {
     /// Write this file instead of stdout
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Ask no cluster, and read what GET /v1/fsms/FSM/schema has answered
+    /// Ask no cluster, and read this plugin, or what GET /v1/fsms/FSM/schema has answered
     #[arg(long, value_name = "FILE")]
     schema: Option<PathBuf>,
     /// The package of a file of Go [default: the name of the fsm]
@@ -79,7 +84,27 @@ fn read(file: &Path) -> Result<Schema, Failure> {
     let most = MAX_SCHEMA_BYTES as u64 + 1;
     let read = File::open(file).and_then(|it| it.take(most).read_to_end(&mut bytes));
     read.map_err(|error| Failure::usage(format!("cannot read {name}: {error}")))?;
+    if bytes.starts_with(MAGIC) {
+        return of_plugin(file);
+    }
     Schema::decode(&bytes).map_err(|error| Failure::usage(format!("{name} is no schema: {error}")))
+}
+
+/// A plugin has to run to tell its methods.
+fn of_plugin(file: &Path) -> Result<Schema, Failure> {
+    let (name, bytes) = (file.display(), plugin::read(file)?);
+    let stage = move || {
+        let engine = Engine::new(EngineOptions::default()).map_err(|it| it.to_string())?;
+        let plugin = engine.stage(&bytes).map_err(|it| it.to_string())?;
+        Ok::<_, String>(plugin.schema().map(|it| Schema::clone(it)))
+    };
+    let worker = thread::Builder::new().stack_size(STACK_BYTES).spawn(stage);
+    let worker = worker.map_err(|e| Failure::other(format!("cannot start a thread: {e}")))?;
+    let staged = worker
+        .join()
+        .unwrap_or_else(|_| Err("this is a bug of Coracle".into()));
+    let schema = staged.map_err(|why| Failure::other(format!("{name} cannot be used: {why}")))?;
+    schema.ok_or_else(|| Failure::usage(format!("{name} has one `apply`, and no methods")))
 }
 
 fn write(file: &Path, source: &str) -> Result<(), Failure> {

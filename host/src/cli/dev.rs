@@ -37,7 +37,7 @@ Builds the plugin, runs it in a cluster in this process, and shows what it write
   apply 5
   query
 
-A machine with methods takes `METHOD {arguments}`, and its events and timers are shown as they happen:
+A machine with methods takes `METHOD {arguments}` or `METHOD NAME=VALUE`, and its events and timers are shown as they happen:
 
   push {\"job\":\"wash the sails\"}
   stats

@@ -11,7 +11,7 @@ use coracle_client::{
 use coracle_contract as contract;
 
 use super::failure::Exit;
-use super::{Failure, Global, console, members, plugin, progress, snapshot, verification};
+use super::{Failure, Global, console, members, methods, plugin, progress, snapshot, verification};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Fsm {
@@ -477,7 +477,19 @@ async fn resolve(client: &Client, plugin: &Path) -> Result<DigestHex, Failure> {
 impl Upgrade {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
+        let before = methods::of(&client, &self.fsm).await;
         let upgraded = upgrade(&client, &self.fsm, &self.plugin, self.force).await?;
+        if let Some((old, _)) = before
+            && let Some((new, timers)) = methods::of(&client, &self.fsm).await
+            && timers.pending + timers.dormant > 0
+        {
+            for name in methods::stranded(&old, &new) {
+                console::say(&format!(
+                    "warning: the timer method `{name}` is gone or takes other arguments. Timers that were set for it \
+                     may be dormant until an upgrade takes their arguments again; see `coracle status`"
+                ));
+            }
+        }
         if global.json() {
             console::json(&upgraded)
         } else {
@@ -514,11 +526,8 @@ pub(super) async fn upgrade(
 }
 
 async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failure> {
-    /// For the leader to say what the methods are. The rest is shown without one.
-    const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3);
     let info = client.get_fsm(name).await?;
-    let found = tokio::time::timeout(PATIENCE, super::methods::of(client, name)).await;
-    let found = found.ok().flatten();
+    let found = methods::of(client, name).await;
     if global.json() {
         let mut shown = serde_json::json!(info);
         if let Some((schema, timers)) = found {
@@ -531,9 +540,9 @@ async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failur
     let Some((schema, timers)) = found else {
         return Ok(());
     };
-    let mut lines = super::methods::lines(&schema);
-    lines.push(super::methods::summary(&timers));
-    lines.extend(super::methods::warning(&timers).map(|it| format!("warning: {it}")));
+    let mut lines = methods::lines(&schema);
+    lines.push(methods::summary(&timers));
+    lines.extend(methods::warning(&timers).map(|it| format!("warning: {it}")));
     console::data(&format!("\n{}", lines.join("\n")))
 }
 

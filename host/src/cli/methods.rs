@@ -1,15 +1,21 @@
 //! Methods and timers of an fsm, for people.
 
+use std::time::Duration;
+
 use coracle_client::{Client, FsmTimers};
-use coracle_contract::{MethodKind, Schema, printable};
+use coracle_contract::{Method, MethodKind, ON_MEMBERS, ON_START, Schema, printable};
 
 use super::call;
 use super::times::moment;
 
+/// For the leader to say what the methods are. Whoever asks goes on without them.
+const PATIENCE: Duration = Duration::from_secs(3);
+
 /// The schema and the timers of an fsm; none if it has no methods, or nobody can say now.
 pub(super) async fn of(client: &Client, name: &str) -> Option<(Schema, FsmTimers)> {
     let fsm = client.fsm(name);
-    Some((call::schema(&fsm).await.ok()?, fsm.timers().await.ok()?))
+    let both = async { Some((call::schema(&fsm).await.ok()?, fsm.timers().await.ok()?)) };
+    tokio::time::timeout(PATIENCE, both).await.ok()?
 }
 
 /// A line for each method and topic.
@@ -62,4 +68,68 @@ pub(super) fn warning(timers: &FsmTimers) -> Option<String> {
         );
     }
     Some(printable(&text).into_owned())
+}
+
+/// The timer methods of an old schema whose calls may not fit the new one.
+pub(super) fn stranded<'a>(old: &'a Schema, new: &Schema) -> impl Iterator<Item = &'a str> {
+    let own = old
+        .methods
+        .iter()
+        .filter(|it| it.kind == MethodKind::Timer && ![ON_START, ON_MEMBERS].contains(&&*it.name));
+    let stranded = own.filter(|old| {
+        let new = new.method(old.name.as_bytes());
+        !new.is_some_and(|new| takes_calls_of(new, old))
+    });
+    stranded.map(|it| &*it.name)
+}
+
+fn takes_calls_of(new: &Method, old: &Method) -> bool {
+    let (Some(wanted), Some(given)) = (&new.params, &old.params) else {
+        return new.kind != MethodKind::Query;
+    };
+    let is_known = given.iter().all(|old| {
+        let mut same = wanted.iter().filter(|it| it.name == old.name);
+        same.any(|it| it.shape.to_string() == old.shape.to_string())
+    });
+    let mut needed = wanted.iter().filter(|it| !it.optional);
+    let is_given = needed.all(|new| given.iter().any(|it| it.name == new.name && !it.optional));
+    new.kind != MethodKind::Query && is_known && is_given
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn schema(name: &str, params: &str) -> Schema {
+        let text =
+            format!(r#"{{"methods":[{{"name":"{name}","kind":"timer","params":[{params}]}}]}}"#);
+        Schema::decode(text.as_bytes()).expect("a schema")
+    }
+
+    #[test]
+    fn timers_are_stranded_unless_their_method_still_takes_their_arguments() {
+        let id = r#"{"name":"id"}"#;
+        let old = schema("expire", id);
+        for (new, is_stranded) in [
+            (schema("expire", id), false),
+            (
+                schema("expire", r#"{"name":"id"},{"name":"why","optional":true}"#),
+                false,
+            ),
+            (schema("expire", r#"{"name":"id"},{"name":"why"}"#), true),
+            (
+                schema("expire", r#"{"name":"id","type":{"type":"string"}}"#),
+                true,
+            ),
+            (schema("expire", r#"{"name":"hold"}"#), true),
+            (schema("end", id), true),
+        ] {
+            assert_eq!(
+                stranded(&old, &new).next(),
+                is_stranded.then_some("expire"),
+                "{new:?}"
+            );
+        }
+        assert_eq!(stranded(&schema(ON_START, ""), &old).next(), None);
+    }
 }

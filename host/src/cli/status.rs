@@ -200,7 +200,10 @@ pub(super) fn text(views: &[View]) -> String {
             text = format!("{text}\nwarning: {line}");
         }
         for line in report.timers.iter().filter_map(super::methods::warning) {
-            text = format!("{text}\nwarning: {line}");
+            // Every replica says the same.
+            if !text.contains(&line) {
+                text = format!("{text}\nwarning: {line}");
+            }
         }
         for it in &report.unexportable {
             let (fsm, node, index) = (&it.fsm, report.node, it.index);

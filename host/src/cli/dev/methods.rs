@@ -64,7 +64,7 @@ impl Methods {
         }
     }
 
-    /// The line for the shell: `METHOD {json}` becomes an `apply` or a `query`.
+    /// The line for the shell: `METHOD {json}` or `METHOD NAME=VALUE ...` becomes an `apply` or a `query`.
     pub(super) async fn for_shell(&self, line: &str) -> Result<String, Failure> {
         let line = line.trim();
         let (name, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
@@ -73,10 +73,17 @@ impl Methods {
         }
         let schema = call::schema(&self.fsm).await?;
         let method = schema.find(name);
-        let word = match method.map_err(|it| Failure::usage(it.to_string()))?.kind {
+        let method = method.map_err(|it| Failure::usage(it.to_string()))?;
+        let word = match method.kind {
             MethodKind::Query => "query",
             _ => "apply",
         };
-        Ok(format!("{word} {name} {}", rest.trim_start()))
+        let rest = rest.trim_start();
+        if rest.starts_with('{') || !rest.contains('=') {
+            return Ok(format!("{word} {name} {rest}"));
+        }
+        let words: Vec<_> = rest.split_whitespace().map(str::to_owned).collect();
+        let arguments = json!(call::arguments(method, &words)?);
+        Ok(format!("{word} {name} {arguments}"))
     }
 }

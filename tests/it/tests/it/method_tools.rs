@@ -122,6 +122,49 @@ apply wait_for {"total":3}
 }
 
 #[test]
+fn a_script_is_compared_as_json_and_fails_where_it_calls_nothing() {
+    let script = r#"apply set {"key":"a","value":"b"}
+  ~ key/a { "version": 1, "key": "a", "value": "b" }
+query entries
+  = [ {"version": 1, "value": "b", "key": "a"} ]
+apply sett {"key":"a","value":"c"}
+"#;
+    let (passed, report) = test("config", script, &[]);
+    assert!(!passed, "{report}");
+    assert_has(&report, &["No method has run", "(line 5)"]);
+    assert_eq!(report.matches("FAILED").count(), 1, "{report}");
+}
+
+#[test]
+fn an_upgrade_warns_of_timers_whose_method_is_gone_and_a_client_is_written_from_a_plugin() {
+    let cluster = start(1, "");
+    let mut bytes = fs::read(plugin("lock")).unwrap();
+    while let Some(at) = bytes.windows(6).position(|it| it == b"expire") {
+        bytes[at..at + 6].copy_from_slice(b"lapsed");
+    }
+    let renamed = cluster.folder().join("renamed.wasm");
+    fs::write(&renamed, bytes).unwrap();
+    cluster.coracle_ok(&["fsm", "create", "locks", text(&plugin("lock"))]);
+    cluster.coracle_ok(&[
+        "call",
+        "locks",
+        "acquire",
+        "lock=a",
+        "owner=b",
+        "seconds=9999",
+    ]);
+    let upgraded = cluster.coracle(&["upgrade", "locks", text(&renamed)]);
+    let said = String::from_utf8(upgraded.stderr).unwrap();
+    assert!(upgraded.status.success(), "{said}");
+    assert_has(&said, &["warning: the timer method `expire` is gone"]);
+
+    let asked = ["client", "locks", "--lang", "python"];
+    let read = cluster.coracle_ok(&[&asked[..], &["--schema", text(&renamed)]].concat());
+    assert_has(&read, &["def acquire("]);
+    assert_eq!(read, cluster.coracle_ok(&asked));
+}
+
+#[test]
 fn a_timer_that_never_rests_ends_the_step() {
     let script = r#"apply schedule {"method":"again","id":1,"ms":1000}
 wait 4000000000
