@@ -95,7 +95,9 @@ apply whoami
     for check in passed {
         assert_has(&report, &[&format!("ok       {check}: ")]);
     }
-    assert_has(&report, &["timers that refused: 1", "at command `trap`"]);
+    // The script has no `put`, whose key becomes a topic.
+    let odd = r#"at command `put {"key":"a\nb","#;
+    assert_has(&report, &["timers that refused: 1", odd]);
 }
 
 #[test]
