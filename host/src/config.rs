@@ -4,7 +4,6 @@
 mod ceilings;
 mod check;
 mod load;
-mod memory;
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +18,6 @@ use crate::address::{LOCAL_HOSTS, for_clients};
 pub(crate) use ceilings::within_ceilings;
 pub(crate) use check::zone_name;
 pub use load::ConfigError;
-pub(crate) use memory::memory_limit;
 pub use settings::{HOT, SettingError, parse_value};
 
 /// One node's settings.

@@ -329,6 +329,7 @@ fn engine(config: &Config, disk: &dyn Disk) -> anyhow::Result<Arc<Engine>> {
     }
     let (compiled, secret) = compiled(config)?;
     let memory = surroundings::memory(config);
+    let program = coracle_os::own_program().context("cannot find the file of this program")?;
     let options = EngineOptions {
         cache: Some(compiled),
         cache_reserve_bytes: config.storage.low_water_bytes,
@@ -337,8 +338,7 @@ fn engine(config: &Config, disk: &dyn Disk) -> anyhow::Result<Arc<Engine>> {
         guest_memory_bytes: memory.guests,
         memory_bytes: memory.with_compilers,
         unconfined: config.compiler.allow_without_seccomp,
-        // Also if the file was replaced since, by a newer release.
-        compiler: (!config.for_author).then(|| "/proc/self/exe".into()),
+        compiler: (!config.for_author).then_some(program),
         remember: config.for_author,
         ..EngineOptions::default()
     };

@@ -2,11 +2,12 @@
 //! start, and named.
 
 use anyhow::bail;
+use coracle_os::{IS_LINUX, memory_limit};
 use coracle_runtime::{Engine, Paging};
 use rustix::process::{Resource, getrlimit};
 use tracing::{info, warn};
 
-use crate::config::{Config, memory_limit};
+use crate::config::Config;
 
 /// With less, the caches of the log and the requests of clients do not fit into the quarter that is the node's own.
 const SMALL_BYTES: u64 = 512 << 20;
@@ -41,7 +42,7 @@ pub(super) fn check(config: &Config) -> anyhow::Result<()> {
     }
     match (
         coracle_runtime::check_seccomp(),
-        config.compiler.allow_without_seccomp,
+        config.compiler.allow_without_seccomp || !IS_LINUX,
     ) {
         _ if config.for_author => {}
         (Ok(()), _) => {}

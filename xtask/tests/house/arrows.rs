@@ -22,7 +22,8 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("coracle-transport", &["coracle-driver", "coracle-proto"]),
-    ("coracle-runtime", &["coracle-contract"]),
+    ("coracle-os", &[]),
+    ("coracle-runtime", &["coracle-contract", "coracle-os"]),
     ("coracle-plugin-build", &[]),
     (
         "coracle-plugin-test",
@@ -38,6 +39,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "coracle-doubles",
             "coracle-driver",
             "coracle-log",
+            "coracle-os",
             "coracle-plugin-build",
             "coracle-plugin-test",
             "coracle-proto",
@@ -145,6 +147,8 @@ const TESTS: &[&str] = &["coracle-golden", "coracle-hostile"];
 /// Dependencies with a type or a runtime that must not spread: only these may use them directly.
 const KEPT_IN: &[(&str, &[&str])] = &[
     ("redb", &["coracle-log"]),
+    ("seccompiler", &["coracle-os"]),
+    ("linux-raw-sys", &["coracle-os"]),
     ("quinn", &["coracle-transport"]),
     ("wasmtime", &["coracle-runtime"]),
     ("wasmparser", &["coracle-plugin-build", "coracle-runtime"]),

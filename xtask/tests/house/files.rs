@@ -152,6 +152,23 @@ fn nothing_that_decides_reads_a_sentence() {
 }
 
 #[test]
+fn one_crate_knows_what_only_linux_has() {
+    let mut products = files(&[".rs"]);
+    products.retain(|File { path, .. }| {
+        path.starts_with("host/")
+            && !path.starts_with("host/crates/os/")
+            && !path.contains("/tests")
+    });
+    none(lines(&products, |line| {
+        let marks = ["target_os", "target_env", "\"/proc/", "\"/sys/"];
+        let mark = marks.iter().find(|mark| line.contains(*mark))?;
+        Some(format!(
+            "{mark}: put it into host/crates/os, beside a portable way"
+        ))
+    }));
+}
+
+#[test]
 fn no_file_is_named_for_nothing() {
     let vague = files(&[".rs"]).into_iter().filter(|file| {
         let mut names = file.path.trim_end_matches(".rs").split('/');

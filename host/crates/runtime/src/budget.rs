@@ -73,16 +73,9 @@ impl Budgets {
 fn addresses() -> u64 {
     let limit = getrlimit(Resource::As).current;
     let granted = limit.map(|limit| limit.saturating_sub(OWN_ADDRESSES));
-    let there = top_of_stack().and_then(u64::checked_next_power_of_two);
+    let there = coracle_os::top_of_stack().and_then(u64::checked_next_power_of_two);
     let limits = granted.into_iter().chain(there.map(|all| all / 2));
     limits.fold(ADDRESSES, u64::min)
-}
-
-/// The stack of the first thread lies at the end of the address space.
-fn top_of_stack() -> Option<u64> {
-    let maps = std::fs::read_to_string("/proc/self/maps").ok()?;
-    let stack = maps.lines().find(|line| line.ends_with("[stack]"))?;
-    u64::from_str_radix(stack.split_once('-')?.0, 16).ok()
 }
 
 impl Budget {

@@ -16,7 +16,7 @@ use crate::depth::instrument;
 use crate::engine::deterministic_config;
 use crate::epoch::Epoch;
 use crate::exports::{Description, Guest};
-use crate::frames;
+use crate::frames::{self, MEASURED};
 use crate::functions::Functions;
 use crate::image::{self, Obstacle};
 use crate::inspect::{Inspection, inspect};
@@ -147,7 +147,6 @@ fn native(
     inspection: &Inspection,
     machine_code: impl Fn(OptLevel) -> Result<Component, StageError>,
 ) -> Result<Component, StageError> {
-    const MEASURED: bool = cfg!(target_arch = "x86_64");
     if order.optimiser && MEASURED {
         let component = machine_code(OptLevel::Speed)?;
         if frames::fit(&component, inspection)? {

@@ -9,13 +9,14 @@ use coracle_contract::{
     MachineSpec, OUTCOME_HEADER, Origin, Reply, Returned, Schema, Sink, Source, read_commands,
     read_outcomes, read_returns,
 };
+use coracle_os::page_faults;
 use wasmtime::Store;
 use wasmtime::component::TypedFunc;
 
 use crate::exchange::{with_sink, with_source};
 use crate::exports::{Answered, Applied, Functions, Guest, Started, copied_bytes};
 use crate::fault::{classify, failed};
-use crate::image::{Body, Frozen, Kind, Memory, page_faults};
+use crate::image::{Body, Frozen, Kind, Memory};
 use crate::imports::{SinkHandle, SourceHandle};
 use crate::random::{CONSTANT, Call, Random};
 use crate::stage::Plugin;

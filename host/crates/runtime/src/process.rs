@@ -14,7 +14,8 @@ use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use rustix::process::{Resource, Rlimit, Signal, set_parent_process_death_signal, setrlimit};
+use coracle_os::{IS_LINUX, confine};
+use rustix::process::{Resource, Rlimit, setrlimit};
 
 use crate::allowance::{
     Allowance, Compilers, FULL_BYTES, HELPER_STACK_BYTES, MEMORY_BYTES, PROCESSOR_SECONDS,
@@ -179,25 +180,28 @@ fn answer(stack_bytes: usize) -> io::Result<Vec<u8>> {
 }
 
 /// Gives up all that compiling does not need.
-fn restrict(memory_bytes: u64) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+fn restrict(memory_bytes: u64) -> io::Result<()> {
     let limit = |resource, most: u64| {
         // At the second one the process is killed without a word.
         let [current, maximum] =
             [most, most + most.div_ceil(8)].map(|it| Some(within_hard_limit(resource, it)));
         setrlimit(resource, Rlimit { current, maximum })
     };
-    // If memory runs out nevertheless, the kernel is to end this process and not the node. Neither this nor its
-    // niceness is needed for safety.
-    let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
+    // Whoever would read the answer is the thread that has started this process.
+    coracle_os::become_expendable()?;
+    // Not needed for safety.
     let _ = rustix::process::nice(10);
-    limit(Resource::Data, memory_bytes)?;
+    // macOS counts addresses against this limit, and refuses one below those that a process begins with.
+    if let Err(error) = limit(Resource::Data, memory_bytes)
+        && IS_LINUX
+    {
+        return Err(error.into());
+    }
     limit(Resource::Cpu, processor_seconds())?;
     limit(Resource::Fsize, 0)?;
     limit(Resource::Core, 0)?;
-    // Whoever would read the answer is the thread that has started this process.
-    set_parent_process_death_signal(Some(Signal::KILL))?;
     match confine() {
-        Err(error) if std::env::var_os(UNCONFINED_VARIABLE).is_none() => Err(error.into()),
+        Err(error) if IS_LINUX && std::env::var_os(UNCONFINED_VARIABLE).is_none() => Err(error),
         _ => Ok(()),
     }
 }
@@ -208,58 +212,5 @@ fn restrict(memory_bytes: u64) -> Result<(), Box<dyn std::error::Error + Send + 
 /// What the kernel says.
 pub fn check_seccomp() -> io::Result<()> {
     let trial = thread::Builder::new().spawn(confine)?.join();
-    let confined = trial.map_err(|_| io::Error::other("the trial panicked"))?;
-    confined.map_err(io::Error::other)
-}
-
-fn confine() -> Result<(), seccompiler::Error> {
-    seccompiler::apply_filter(&system_calls()?)
-}
-
-/// Memory, threads, time, and the two streams that are open. Everything else is refused, which whoever
-/// asks survives: the standard library looks for the number of processors, for instance.
-fn system_calls() -> Result<seccompiler::BpfProgram, seccompiler::BackendError> {
-    const EPERM: u32 = 1;
-    let allowed = [
-        libc::SYS_read,
-        libc::SYS_write,
-        libc::SYS_close,
-        libc::SYS_brk,
-        libc::SYS_mmap,
-        libc::SYS_munmap,
-        libc::SYS_mremap,
-        libc::SYS_mprotect,
-        libc::SYS_madvise,
-        libc::SYS_membarrier,
-        libc::SYS_futex,
-        libc::SYS_clone,
-        libc::SYS_clone3,
-        libc::SYS_rseq,
-        libc::SYS_set_robust_list,
-        libc::SYS_sched_yield,
-        libc::SYS_sched_getaffinity,
-        libc::SYS_exit,
-        libc::SYS_exit_group,
-        libc::SYS_getpid,
-        libc::SYS_gettid,
-        libc::SYS_tgkill,
-        libc::SYS_tkill,
-        libc::SYS_rt_sigaction,
-        libc::SYS_rt_sigprocmask,
-        libc::SYS_rt_sigreturn,
-        libc::SYS_sigaltstack,
-        libc::SYS_clock_gettime,
-        libc::SYS_clock_nanosleep,
-        libc::SYS_nanosleep,
-        libc::SYS_restart_syscall,
-        libc::SYS_getrandom,
-    ];
-    let rules = allowed.into_iter().map(|call| (call, Vec::new()));
-    let filter = seccompiler::SeccompFilter::new(
-        rules.collect(),
-        seccompiler::SeccompAction::Errno(EPERM),
-        seccompiler::SeccompAction::Allow,
-        std::env::consts::ARCH.try_into()?,
-    );
-    filter?.try_into()
+    trial.map_err(|_| io::Error::other("the trial panicked"))?
 }

@@ -10,8 +10,6 @@
 use std::io;
 use std::time::Duration;
 
-use rustix::process::{getpid, getpriority_process};
-
 /// How urgent the work of a thread is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Urgency {
@@ -49,34 +47,14 @@ impl Urgency {
     /// What the operating system says; nothing has changed then.
     pub fn apply(self) -> io::Result<()> {
         // The process's first thread is always the node's own.
-        let node = getpriority_process(Some(getpid()))?;
-        // SAFETY: all of its fields are numbers, for which zero is a value.
-        #[allow(unsafe_code, reason = "only the system call knows the length of turns")]
-        let mut attributes: libc::sched_attr = unsafe { std::mem::zeroed() };
-        attributes.size = size_of::<libc::sched_attr>() as u32;
-        attributes.sched_policy = libc::SCHED_OTHER as u32;
-        attributes.sched_nice = (node + self.niceness()).min(19);
-        attributes.sched_runtime = self.turn().as_nanos() as u64;
-        let this_thread = 0;
-        // SAFETY: the attributes live until the call is over, and say how long they are.
-        #[allow(unsafe_code, reason = "no library has this system call")]
-        let failed = unsafe {
-            libc::syscall(
-                libc::SYS_sched_setattr,
-                this_thread,
-                &raw const attributes,
-                0,
-            )
-        };
-        match failed {
-            0 => Ok(()),
-            _ => Err(io::Error::last_os_error()),
-        }
+        coracle_os::schedule(self.niceness(), self.turn())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use rustix::process::getpriority_process;
+
     use super::*;
 
     #[test]

@@ -73,9 +73,9 @@ fn socket(listen: SocketAddr) -> std::io::Result<std::net::UdpSocket> {
         Some(Protocol::UDP),
     )?;
     // Loss at high rates is mostly overflow of these; too small is slow, not wrong.
-    socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
-    socket.set_send_buffer_size(SOCKET_BUFFER_BYTES)?;
-    // Linux cuts it without a word, and reports twice what it has granted.
+    let _refused = socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES);
+    let _refused = socket.set_send_buffer_size(SOCKET_BUFFER_BYTES);
+    // macOS refuses too much. Linux cuts it without a word, and reports twice what it has granted.
     let granted = socket.recv_buffer_size()? / 2;
     if granted < SOCKET_BUFFER_BYTES {
         tracing::info!(

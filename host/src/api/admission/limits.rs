@@ -62,7 +62,11 @@ impl HttpLimits {
 /// The system allows a process more open files than it has at first, if it asks. Returns how many.
 fn allow_files() -> Option<u64> {
     let mut files = getrlimit(Resource::Nofile);
-    files.current = files.maximum;
+    let most = files
+        .maximum
+        .unwrap_or(u64::MAX)
+        .min(coracle_os::MAX_OPEN_FILES);
+    files.current = files.current.map(|granted| granted.max(most));
     if let Err(error) = setrlimit(Resource::Nofile, files) {
         tracing::warn!(%error, "cannot raise the number of files that may be open");
     }

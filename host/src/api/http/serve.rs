@@ -22,7 +22,6 @@ use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulConnection;
 use hyper_util::service::TowerToHyperService;
-use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
@@ -148,7 +147,7 @@ async fn enter(stream: TcpStream, from: SocketAddr, https: &Https) -> io::Result
 fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     // Little waits in the kernel for a client that takes nothing. A small buffer would also limit what is on its way.
-    SockRef::from(stream).set_tcp_notsent_lowat(PIECE_BYTES as u32)
+    coracle_os::limit_unsent(stream, PIECE_BYTES as u32)
 }
 
 async fn pause_after(error: &io::Error) {

@@ -11,11 +11,10 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coracle_contract::{PAGE_BYTES, Page};
-use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
-use rustix::process::{Resource, getrlimit};
+use coracle_os::Tracker;
 
 use super::lineage::bytes;
-use super::mapping::{Memory, Tracker};
+use super::mapping::Memory;
 
 /// Bytes of a plot: room for the largest memories that a component may have. Only what is written takes memory.
 const PLOT_BYTES: u64 = 64 << 30;
@@ -29,7 +28,7 @@ const CLEARED_BYTES: u64 = 4 << 20;
 /// Pages whose state is asked for at once.
 const ASKED_PAGES: usize = 8192;
 
-/// Bits of an entry of `/proc/self/pagemap`: in memory or swapped out, and a page of a file.
+/// Bits of an entry of the pagemap: in memory or swapped out, and a page of a file.
 const THERE: u64 = 0b11 << 62;
 const OF_FILE: u64 = 1 << 61;
 
@@ -46,7 +45,8 @@ pub enum Paging {
 
 #[derive(Debug)]
 pub(crate) struct Arena {
-    file: File,
+    /// None: the system has no such files.
+    file: Option<File>,
     /// None: pages are copied instead of shared, and all of them are compared to find those that have changed.
     pagemap: Option<File>,
     /// None: the pages that were written are found in the pagemap.
@@ -67,20 +67,13 @@ pub(super) struct Plot {
 impl Arena {
     /// One with the quickest paging that the kernel has, up to this one.
     pub(crate) fn new(best: Paging) -> io::Result<Self> {
-        let len = PLOTS * PLOT_BYTES;
-        // The kernel would end the process.
-        if getrlimit(Resource::Fsize)
-            .current
-            .is_some_and(|it| it < len)
-        {
-            let remedy = "the size of files is limited; run `ulimit -f unlimited` first";
-            return Err(io::Error::other(remedy));
-        }
-        let file = File::from(memfd_create("coracle-images", MemfdFlags::CLOEXEC)?);
-        file.set_len(len)?;
+        let file = match coracle_os::memory_file("coracle-images", PLOTS * PLOT_BYTES) {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => None,
+            file => Some(file?),
+        };
         let mut arena = Self {
             file,
-            pagemap: File::open("/proc/self/pagemap").ok(),
+            pagemap: coracle_os::pagemap().ok(),
             tracker: None,
             // The first one is for the trial.
             plots: Mutex::new((1, Vec::new())),
@@ -88,9 +81,9 @@ impl Arena {
         if best < Paging::Shared || !arena.passes_trial().unwrap_or(false) {
             arena.pagemap = None;
         }
-        let pagemap = arena.pagemap.as_ref().and_then(|it| it.try_clone().ok());
-        let pagemap = pagemap.filter(|_| best >= Paging::Tracked);
-        arena.tracker = pagemap.and_then(|it| Tracker::new(it).ok());
+        if arena.shares() && best >= Paging::Tracked {
+            arena.tracker = Tracker::new().ok();
+        }
         if arena.tracker.is_some() && !arena.tracker_passes_trial().unwrap_or(false) {
             arena.tracker = None;
         }
@@ -103,7 +96,7 @@ impl Arena {
         self.punch(0)?;
         let page = |number: usize| number * PAGE_BYTES..(number + 1) * PAGE_BYTES;
         let mut memory = Memory::alone(4 * PAGE_BYTES)?;
-        memory.map(0..4 * PAGE_BYTES, &self.file, 0)?;
+        memory.map(0..4 * PAGE_BYTES, self.file()?, 0)?;
         let zero = std::hint::black_box(memory.bytes(page(0))[0]);
         memory.bytes(page(1))[0] = zero + 1;
         memory.watch().detach(page(3))?;
@@ -113,7 +106,7 @@ impl Arena {
     /// Page 0 is read, 1 is a copy that is written again, 2 one that is not, and 3 is given a copy by another thread.
     fn tracker_passes_trial(&self) -> io::Result<bool> {
         let (mut memory, all) = (Memory::alone(4 * PAGE_BYTES)?, 0..4);
-        memory.map(bytes(&all), &self.file, 0)?;
+        memory.map(bytes(&all), self.file()?, 0)?;
         memory.bytes(bytes(&(1..3))).fill(1);
         self.track(&memory, &all)?;
         let zero = std::hint::black_box(memory.bytes(bytes(&all))[0]);
@@ -128,7 +121,7 @@ impl Arena {
         let tracked = self
             .tracker
             .as_ref()
-            .map(|it| it.track(memory, bytes(pages)));
+            .map(|it| it.track(memory.addresses(bytes(pages))));
         Ok(tracked.transpose()?.is_some())
     }
 
@@ -142,13 +135,20 @@ impl Arena {
         let Some(tracker) = &self.tracker else {
             return Ok(pages.clone().collect());
         };
-        let runs = tracker.written(memory, bytes(pages), forget)?;
-        Ok(runs.into_iter().flatten().collect())
+        let runs = tracker.written(memory.addresses(bytes(pages)), forget)?;
+        let page = |address| (address - memory.address()) / PAGE_BYTES;
+        Ok(runs
+            .iter()
+            .flat_map(|it| page(it.start)..page(it.end))
+            .collect())
     }
 
     fn punch(&self, at: u64) -> io::Result<()> {
-        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        Ok(fallocate(&self.file, flags, at, CLEARED_BYTES)?)
+        coracle_os::punch_hole(self.file()?, at, CLEARED_BYTES)
+    }
+
+    fn file(&self) -> io::Result<&File> {
+        Ok(self.file.as_ref().ok_or(io::ErrorKind::Unsupported)?)
     }
 
     pub(crate) fn paging(&self) -> Paging {
@@ -209,7 +209,7 @@ impl Plot {
 
     pub(super) fn read(&self, page: u32, into: &mut [u8]) -> io::Result<()> {
         let Some(own) = self.own() else {
-            return self.arena.file.read_exact_at(into, self.offset(page));
+            return self.arena.file()?.read_exact_at(into, self.offset(page));
         };
         for (into, page) in into.as_chunks_mut().0.iter_mut().zip(page..) {
             *into = own.get(&page).map_or([0; PAGE_BYTES], |it| **it);
@@ -219,7 +219,7 @@ impl Plot {
 
     pub(super) fn write(&self, page: u32, bytes: &[u8]) -> io::Result<()> {
         let Some(mut own) = self.own() else {
-            return self.arena.file.write_all_at(bytes, self.offset(page));
+            return self.arena.file()?.write_all_at(bytes, self.offset(page));
         };
         for (bytes, page) in bytes.as_chunks().0.iter().zip(page..) {
             own.insert(page, Box::new(*bytes));
@@ -238,7 +238,7 @@ impl Plot {
         memory: &mut Memory,
         bytes: Range<usize>,
     ) -> io::Result<()> {
-        memory.map(bytes, &self.arena.file, self.offset(page))
+        memory.map(bytes, self.arena.file()?, self.offset(page))
     }
 
     /// Gives it back, if nothing but these pages was ever used. One that cannot be cleared is never given out again.

@@ -20,8 +20,6 @@
     reason = "no library maps memory in the way that forks need"
 )]
 
-mod tracker;
-
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::ffi::c_void;
@@ -31,10 +29,8 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-use rustix::mm::{self, Advice, MapFlags, MprotectFlags, ProtFlags};
+use rustix::mm::{self, MapFlags, MprotectFlags, ProtFlags};
 use wasmtime::{LinearMemory, MemoryCreator, MemoryType};
-
-pub(super) use tracker::Tracker;
 
 /// Bytes that are unmapped at once. No other thread of the process can map anything meanwhile.
 const UNMAPPED_BYTES: usize = 16 << 20;
@@ -92,15 +88,6 @@ pub(crate) fn with_memories<T>(
     let memories: rustix::io::Result<_> = MADE.take().into_iter().collect();
     let memories = memories?;
     Ok((made?, memories))
-}
-
-/// How often the kernel has had to give this thread a page, or to let it write to one.
-pub(crate) fn page_faults() -> u64 {
-    // SAFETY: all of its fields are numbers, for which zero is a value.
-    let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
-    // SAFETY: this is what the call writes to. If it fails, the count stays zero.
-    unsafe { libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage) };
-    usage.ru_minflt as u64
 }
 
 impl Mapping {
@@ -175,7 +162,7 @@ impl Drop for Mapping {
         for at in (0..used - used % UNMAPPED_BYTES).step_by(UNMAPPED_BYTES) {
             // SAFETY: the addresses are its own (1), and neither the engine nor the host has it any more. What is left if
             // this fails goes below.
-            let _later = unsafe { mm::madvise(self.at(at), UNMAPPED_BYTES, Advice::LinuxDontNeed) };
+            let _later = unsafe { coracle_os::discard(self.at(at), UNMAPPED_BYTES) };
         }
         let start = self.at(0).wrapping_byte_sub(self.guard);
         // SAFETY: neither the engine nor the host has it any more. If this fails, only addresses are lost.
@@ -198,6 +185,12 @@ impl Memory {
     /// Its address, as the kernel knows it.
     pub(super) fn address(&self) -> usize {
         self.0.base
+    }
+
+    /// Those of these bytes.
+    pub(super) fn addresses(&self, bytes: Range<usize>) -> Range<usize> {
+        let start = self.0.start_of(&bytes).addr();
+        start..start + bytes.len()
     }
 
     /// From now on it grows into the bytes of its former instance, if it has had one.
@@ -237,7 +230,7 @@ impl Memory {
     pub(super) fn discard(&mut self, bytes: Range<usize>) -> io::Result<()> {
         let start = self.0.start_of(&bytes);
         // SAFETY: as in `map`.
-        Ok(unsafe { mm::madvise(start, bytes.len(), Advice::LinuxDontNeed) }?)
+        unsafe { coracle_os::discard(start, bytes.len()) }
     }
 }
 
@@ -251,7 +244,7 @@ impl Watch {
         if let Some(mapping) = self.0.upgrade() {
             let start = mapping.start_of(&bytes);
             // SAFETY: the addresses are its own (1). The kernel does what it would do before a write, and writes nothing (4).
-            unsafe { mm::madvise(start, bytes.len(), Advice::LinuxPopulateWrite) }?;
+            unsafe { coracle_os::detach(start, bytes.len()) }?;
         }
         Ok(())
     }

@@ -35,7 +35,7 @@ pub(crate) use arena::Arena;
 pub use arena::Paging;
 pub(crate) use handles::{Handles, Kind, release};
 pub(crate) use instrument::instrument;
-pub(crate) use mapping::{Creator, Memory, page_faults, with_memories};
+pub(crate) use mapping::{Creator, Memory, with_memories};
 pub use survey::Obstacle;
 
 /// How often a file may have all pages of its image. Those that nodes write have them twice at most.

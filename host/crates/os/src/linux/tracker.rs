@@ -8,7 +8,6 @@ use std::io;
 use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
 
-use coracle_contract::PAGE_BYTES;
 use linux_raw_sys::general::{
     PAGE_IS_WRITTEN, PM_SCAN_CHECK_WPASYNC, PM_SCAN_WP_MATCHING, UFFD_API, UFFD_FEATURE_WP_ASYNC,
     UFFD_USER_MODE_ONLY, UFFDIO_REGISTER_MODE_WP, page_region, pm_scan_arg, uffdio_api,
@@ -17,8 +16,6 @@ use linux_raw_sys::general::{
 use linux_raw_sys::ioctl::{UFFDIO_API, UFFDIO_REGISTER};
 use rustix::mm::{UserfaultfdFlags, userfaultfd};
 
-use super::Memory;
-
 /// The request that looks at a range of `/proc/self/pagemap`.
 const PAGEMAP_SCAN: u32 = 0xc060_6610;
 
@@ -26,13 +23,14 @@ const PAGEMAP_SCAN: u32 = 0xc060_6610;
 const ASKED_RUNS: usize = 512;
 
 #[derive(Debug)]
-pub(in crate::image) struct Tracker {
+pub struct Tracker {
     faults: OwnedFd,
     pagemap: File,
 }
 
 impl Tracker {
-    pub(in crate::image) fn new(pagemap: File) -> io::Result<Self> {
+    pub fn new() -> io::Result<Self> {
+        let pagemap = super::pagemap()?;
         let unprivileged = UserfaultfdFlags::from_bits_retain(UFFD_USER_MODE_ONLY);
         // SAFETY: with the feature below the kernel resolves each fault by itself, and no byte changes.
         let faults = unsafe { userfaultfd(UserfaultfdFlags::CLOEXEC | unprivileged) }?;
@@ -47,39 +45,33 @@ impl Tracker {
     }
 
     /// Begins to note writes to these whole pages. That ends where they are mapped anew.
-    pub(in crate::image) fn track(&self, memory: &Memory, bytes: Range<usize>) -> io::Result<()> {
-        if bytes.is_empty() {
+    pub fn track(&self, addresses: Range<usize>) -> io::Result<()> {
+        if addresses.is_empty() {
             return Ok(());
         }
         let mut register = uffdio_register {
             range: uffdio_range {
-                start: memory.0.start_of(&bytes).addr() as u64,
-                len: bytes.len() as u64,
+                start: addresses.start as u64,
+                len: addresses.len() as u64,
             },
             mode: UFFDIO_REGISTER_MODE_WP.into(),
             ioctls: 0,
         };
-        // SAFETY: this is the argument of that request, and the addresses are the memory's own (1).
+        // SAFETY: this is the argument of that request, which changes no byte.
         unsafe { ask(&self.faults, UFFDIO_REGISTER, &mut register) }?;
-        self.written(memory, bytes, true).map(drop)
+        self.written(addresses, true).map(drop)
     }
 
-    /// The runs of pages that were written since they were last forgotten, in ascending order.
-    pub(in crate::image) fn written(
-        &self,
-        memory: &Memory,
-        bytes: Range<usize>,
-        forget: bool,
-    ) -> io::Result<Vec<Range<usize>>> {
+    /// The addresses of the pages that were written since they were last forgotten, in ascending order.
+    pub fn written(&self, addresses: Range<usize>, forget: bool) -> io::Result<Vec<Range<usize>>> {
         let none = page_region {
             start: 0,
             end: 0,
             categories: 0,
         };
         let (mut runs, mut found) = (Vec::new(), [none; ASKED_RUNS]);
-        let mut start = memory.0.start_of(&bytes).addr() as u64;
-        let end = start + bytes.len() as u64;
-        let page = |address: u64| (address as usize - memory.address()) / PAGE_BYTES;
+        let mut start = addresses.start as u64;
+        let end = start + addresses.len() as u64;
         while start < end {
             let mut scan = pm_scan_arg {
                 size: size_of::<pm_scan_arg>() as u64,
@@ -98,7 +90,11 @@ impl Tracker {
             };
             // SAFETY: this is the argument of that request, and it points to as many regions as it says.
             let count = unsafe { ask(&self.pagemap, PAGEMAP_SCAN, &mut scan) }?;
-            runs.extend(found[..count].iter().map(|it| page(it.start)..page(it.end)));
+            runs.extend(
+                found[..count]
+                    .iter()
+                    .map(|it| it.start as usize..it.end as usize),
+            );
             start = scan.walk_end;
         }
         Ok(runs)

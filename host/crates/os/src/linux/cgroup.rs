@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use super::field;
+
 /// Where cgroups are, whatever the table of mounts says.
 const USUAL_MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/memory"];
 
@@ -10,7 +12,7 @@ const USUAL_MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/memory"];
 const LIMITS: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
 
 /// The least of all limits; none if none is known.
-pub(crate) fn memory_limit() -> Option<u64> {
+pub fn memory_limit() -> Option<u64> {
     least(&|path| fs::read_to_string(path).unwrap_or_default())
 }
 
@@ -65,12 +67,6 @@ fn membership(line: &str) -> Option<&str> {
     let (controllers, cgroup) = line.split_once(':')?.1.split_once(':')?;
     let has_memory = controllers.is_empty() || controllers.split(',').any(|it| it == "memory");
     has_memory.then_some(cgroup)
-}
-
-/// `MemTotal:       16303428 kB`
-fn field(text: &str, name: &str) -> Option<u64> {
-    let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
-    rest.split_whitespace().next()?.parse().ok()
 }
 
 #[cfg(test)]

@@ -1,0 +1,61 @@
+//! What this process holds, as `/proc` tells it.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+
+use super::field;
+use crate::Usage;
+
+/// The unit in which `stat` counts what a file takes.
+const BLOCK_BYTES: u64 = 512;
+
+pub fn usage() -> Usage {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let number = |name| field(&status, name).unwrap_or(0);
+    let files = fs::read_dir("/proc/self/fd").into_iter().flatten();
+    let files: Vec<_> = files.flatten().collect();
+    // Of files in memory, the kernel counts the pages that are mapped, and each as often as it is.
+    let own = number("VmRSS:").saturating_sub(number("RssShmem:")) * 1024;
+    Usage {
+        memory_bytes: own + in_memory(&files),
+        threads: number("Threads:"),
+        open_files: files.len() as u64,
+    }
+}
+
+/// Bytes of those of the open files that are nowhere but in memory. The images of fsms are in one.
+fn in_memory(files: &[fs::DirEntry]) -> u64 {
+    let is_one = |path: &PathBuf| {
+        fs::read_link(path).is_ok_and(|to| to.as_os_str().as_bytes().starts_with(b"/memfd:"))
+    };
+    let files = files.iter().map(fs::DirEntry::path).filter(is_one);
+    let files = files.filter_map(|path| fs::metadata(path).ok());
+    let blocks: BTreeMap<_, _> = files.map(|it| (it.ino(), it.blocks())).collect();
+    blocks.values().sum::<u64>() * BLOCK_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use rustix::fs::{MemfdFlags, memfd_create};
+
+    use super::*;
+
+    #[test]
+    fn a_file_in_memory_counts_once_though_nothing_of_it_is_mapped() {
+        let mut file = fs::File::from(memfd_create("images", MemfdFlags::CLOEXEC).unwrap());
+        file.write_all(&vec![1; 2 << 20]).unwrap();
+        file.set_len(1 << 40).unwrap();
+        let twin = file.try_clone().unwrap();
+        let numbers = [&file, &twin].map(|it| std::os::fd::AsRawFd::as_raw_fd(it).to_string());
+        let open = fs::read_dir("/proc/self/fd").unwrap().flatten();
+        let open: Vec<_> = open
+            .filter(|it| numbers.iter().any(|number| it.file_name() == **number))
+            .collect();
+        assert_eq!((open.len(), in_memory(&open)), (2, 2 << 20));
+    }
+}

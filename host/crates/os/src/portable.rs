@@ -1,0 +1,114 @@
+//! The way of any Unix. Pages cannot be shared, and a process cannot give up its system calls.
+
+use std::ffi::c_void;
+use std::fs::{self, File};
+use std::io;
+use std::ops::Range;
+use std::os::fd::AsFd;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::Usage;
+
+pub const IS_LINUX: bool = false;
+
+/// macOS calls its hard limit unlimited, and refuses a soft one above this.
+pub const MAX_OPEN_FILES: u64 = 10_240;
+
+/// On macOS it counts the time asleep.
+pub(crate) const BOOT_CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC;
+
+fn unsupported<T>() -> io::Result<T> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+pub fn memory_file(_name: &str, _len: u64) -> io::Result<File> {
+    unsupported()
+}
+
+pub fn punch_hole(_: &File, _at: u64, _len: u64) -> io::Result<()> {
+    unsupported()
+}
+
+pub fn pagemap() -> io::Result<File> {
+    unsupported()
+}
+
+/// # Safety
+/// As on Linux.
+pub unsafe fn discard(_: *mut c_void, _len: usize) -> io::Result<()> {
+    unsupported()
+}
+
+/// # Safety
+/// As on Linux.
+pub unsafe fn detach(_: *mut c_void, _len: usize) -> io::Result<()> {
+    unsupported()
+}
+
+/// There is none.
+#[derive(Debug)]
+pub enum Tracker {}
+
+impl Tracker {
+    pub fn new() -> io::Result<Self> {
+        unsupported()
+    }
+
+    pub fn track(&self, _: Range<usize>) -> io::Result<()> {
+        match *self {}
+    }
+
+    pub fn written(&self, _: Range<usize>, _forget: bool) -> io::Result<Vec<Range<usize>>> {
+        match *self {}
+    }
+}
+
+/// A page that was copied takes no fault when it is written.
+pub fn page_faults() -> u64 {
+    0
+}
+
+pub fn top_of_stack() -> Option<u64> {
+    None
+}
+
+pub fn confine() -> io::Result<()> {
+    unsupported()
+}
+
+/// A compiler that has lost its node ends when it answers, or when its time is over.
+pub fn become_expendable() -> io::Result<()> {
+    Ok(())
+}
+
+/// Niceness is the whole process's, so all threads stay equal.
+pub fn schedule(_niceness: i32, _turn: Duration) -> io::Result<()> {
+    Ok(())
+}
+
+pub fn own_program() -> io::Result<PathBuf> {
+    std::env::current_exe()
+}
+
+/// The buffer of the socket is the limit.
+pub fn limit_unsent(_: &impl AsFd, _bytes: u32) -> io::Result<()> {
+    Ok(())
+}
+
+pub fn memory_limit() -> Option<u64> {
+    // SAFETY: it only answers a number.
+    let number = |name| u64::try_from(unsafe { libc::sysconf(name) }).ok();
+    number(libc::_SC_PHYS_PAGES)?.checked_mul(number(libc::_SC_PAGESIZE)?)
+}
+
+pub fn usage() -> Usage {
+    Usage {
+        open_files: fs::read_dir("/dev/fd").map_or(0, |it| it.count() as u64),
+        ..Usage::default()
+    }
+}
+
+pub fn give_large_pieces_back() {}
+
+pub fn trim() {}
