@@ -238,12 +238,14 @@ impl SnapshotStore for SnapshotFiles {
         older: usize,
     ) -> Result<(), SnapshotError> {
         let named = |it: &SnapshotRef| self.0.named(group, it.last, &it.digest);
+        // The lowest name of each entry: a peer's file of the same entry may have arrived since `keep` was drawn up.
+        let lowest = |it: &SnapshotRef| self.0.named(group, it.last, &Digest([0; 32]));
+        let newest = keep.iter().map(lowest).max();
         let keep: Vec<_> = keep.iter().map(named).collect();
-        let newest = keep.iter().max();
         let name = self.0.path.display().to_string();
         let failed = || io_error("clearing the folder", &name);
         // A newer file was just finished and is about to be named, or is on its way in.
-        let superseded = |file: &PathBuf| newest.is_none_or(|newest| file < newest);
+        let superseded = |file: &PathBuf| newest.as_ref().is_none_or(|newest| file < newest);
         let _no_new_layer = self.0.layers();
         let all = self.0.of_group(group).map_err(failed())?;
         let mut files = all.clone();

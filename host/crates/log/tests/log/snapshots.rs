@@ -326,6 +326,25 @@ fn only_the_files_named_and_newer_ones_are_kept() {
 }
 
 #[test]
+fn another_file_of_the_newest_entry_stays_whatever_its_digest() {
+    let files = files(&MemoryDisk::new());
+    let keep = |index, digest| SnapshotRef {
+        last: at(index),
+        configuration: configuration(0),
+        digest,
+        plugin: PLUGIN,
+    };
+    for digest in [10, 20].map(|len| written(&files, 6, len)) {
+        files.retain(G, &[keep(6, digest)], 0).unwrap();
+        assert_eq!(files.list(G).unwrap().len(), 2);
+    }
+    files
+        .retain(G, &[keep(7, written(&files, 7, 10))], 0)
+        .unwrap();
+    assert_eq!(files.list(G).unwrap().len(), 1);
+}
+
+#[test]
 fn sections_are_written_in_order() {
     let files = files(&MemoryDisk::new());
     let mut writer = files.create(G, at(1), b"").unwrap();
