@@ -15,12 +15,29 @@ fn main() {
     println!("cargo::rerun-if-env-changed={GIVEN}");
     println!("cargo::rerun-if-changed=build.rs");
     let archived = || (!ARCHIVED.starts_with('$')).then(|| ARCHIVED.to_owned());
-    let commit = env::var(GIVEN).ok().or_else(archived).or_else(checked_out);
+    let commit = env::var(GIVEN)
+        .ok()
+        .or_else(archived)
+        .or_else(packaged)
+        .or_else(checked_out);
     let commit: String = commit.map_or_else(
         || "unknown commit".into(),
         |commit| commit.chars().take(DIGITS).collect(),
     );
     println!("cargo::rustc-env=BUILT_FROM={commit}");
+}
+
+/// `cargo package` notes the commit in a file.
+fn packaged() -> Option<String> {
+    let noted = std::fs::read_to_string(".cargo_vcs_info.json").ok()?;
+    Some(
+        noted
+            .split_once("\"sha1\"")?
+            .1
+            .split('"')
+            .nth(1)?
+            .to_owned(),
+    )
 }
 
 fn checked_out() -> Option<String> {

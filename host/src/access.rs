@@ -16,6 +16,11 @@ pub fn draw() -> io::Result<String> {
     Ok(format!("{PREFIX}{}", coracle_client::random_key()?))
 }
 
+/// The token with these bits, which nobody must be able to guess.
+pub(crate) fn from_bits(bits: &[u8; 16]) -> String {
+    format!("{PREFIX}{}", data_encoding::HEXLOWER.encode(bits))
+}
+
 /// Whether a text looks like a token that was drawn, and not like a word that somebody has chosen.
 pub fn is_token(text: &str) -> bool {
     let drawn = text.strip_prefix(PREFIX);

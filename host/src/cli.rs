@@ -26,6 +26,7 @@ mod init;
 mod leader;
 mod local;
 mod log;
+mod manuals;
 mod members;
 #[cfg(test)]
 mod mentions;
@@ -61,7 +62,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
 use coracle_client::{Client, ClientBuilder, Endpoint, parse_duration};
 
 use crate::text;
@@ -89,7 +90,7 @@ A node is one process of a cluster. An fsm (finite state machine) is a running p
 it runs on several nodes at once.
 
 Examples:
-  coracle demo kv.wasm              three nodes in this process, and a shell
+  coracle demo                      three nodes in this process, and a shell
   coracle init cluster              a folder with certificates and configuration for each node
   coracle start cluster/n1
   coracle fsm create kv kv.wasm
@@ -211,7 +212,7 @@ enum Command {
     /// Show which nodes lead, and hand leadership over
     #[command(subcommand)]
     Leader(leader::Leader),
-    /// Drain a node before it is stopped, or let it take part again
+    /// Ask whether a node is ready, drain it before it is stopped, or let it take part again
     #[command(subcommand)]
     Node(leader::Node),
     /// Wait until a node has applied everything that was acknowledged
@@ -251,6 +252,10 @@ enum Command {
     /// Measure commands and queries per second
     #[command(subcommand)]
     Bench(bench::Bench),
+    /// Print the script with which a shell completes commands
+    Completions(manuals::Completions),
+    /// Write the man pages into a folder
+    Man(manuals::Man),
 }
 
 impl Global {
@@ -268,7 +273,7 @@ impl Global {
         ])
     }
 
-    /// The access token: that of a cluster in this process, the variable's, or the context's.
+    /// The access token: that of a cluster in this process, the variable's, the context's, or the secret's.
     fn token(&self) -> Result<Option<String>, Failure> {
         if self.token.is_some() {
             return Ok(self.token.clone());
@@ -277,8 +282,10 @@ impl Global {
             return Ok(Some(token));
         }
         let kept = context::find(self.context.as_deref())?.and_then(|context| context.token);
-        let token = kept.map(|it| given_token::token("the token of the context", it.as_bytes()));
-        token.transpose()
+        match kept {
+            Some(kept) => given_token::token("the token of the context", kept.as_bytes()).map(Some),
+            None => Ok(given_token::secret_variable()?.map(|secret| secret.admin_token())),
+        }
     }
 
     /// The certificate in the given file, or that of the context.
@@ -429,13 +436,13 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Authority(command) => command.run(global).await,
         Command::Time(command) => command.run(global).await,
         Command::Bench(command) => command.run(global).await,
+        Command::Completions(command) => command.run(Cli::command()),
+        Command::Man(command) => command.run(Cli::command()),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     #[test]
@@ -497,6 +504,10 @@ mod tests {
             "coracle recover",
             "coracle recover d --survivors x",
             "coracle start",
+            "coracle start d --announce a",
+            "coracle start d --peers a",
+            "coracle start d --peers a --announce a --join t",
+            "coracle start d --peers a --announce a --zone z",
             "coracle snapshot save kv",
             "coracle snapshot save kv f --last --index 3",
             "coracle snapshot restore kv",

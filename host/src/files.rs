@@ -36,7 +36,10 @@ fn has_no_files(folder: &Path, depth: u32) -> bool {
     let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.all(|entry| {
         let path = entry.path();
+        // A node that was killed while it wrote its first file.
+        let name = entry.file_name().to_string_lossy().into_owned();
         is_of_the_file_system(&entry)
+            || (name.starts_with("node.key.") && name.ends_with(".tmp"))
             || (depth > 0 && path.is_dir() && has_no_files(&path, depth - 1))
     })
 }
@@ -120,6 +123,7 @@ mod tests {
         let at = |name| folder.path().join(name);
         fs::create_dir_all(at("lost+found/1")).expect("is made");
         fs::create_dir_all(at("data/lost+found")).expect("is made");
+        fs::write(at("node.key.1-0.tmp"), "").expect("is written");
         assert!(is_unused(folder.path()) && is_unused(&at("missing")));
         fs::write(at("data/precious"), "").expect("is written");
         assert!(!is_unused(folder.path()) && !is_unused(&at("data/precious")));

@@ -2,10 +2,10 @@
 //! configuration.
 
 use std::fmt;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use coracle_proto::NodeId;
@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use crate::access;
 use crate::address::{listener_for, url};
-use crate::files::{PRIVATE_FILE, PRIVATE_FOLDER, PUBLIC_FILE};
+use crate::files::{PRIVATE_FILE, PRIVATE_FOLDER, PUBLIC_FILE, replace};
 use crate::server::FIRST_START;
 
 /// The most nodes that a new cluster is laid out with.
@@ -215,13 +215,7 @@ pub fn init_for(
     if !crate::files::is_unused(dir) {
         return Err(InitError::NotEmpty(dir.into()));
     }
-    let cluster = match cluster {
-        Some(name) => name.to_owned(),
-        None => format!(
-            "c-{}",
-            &coracle_client::random_key().map_err(InitError::Random)?[..8]
-        ),
-    };
+    let cluster = cluster.map_or_else(draw_name, |name| Ok(name.to_owned()))?;
     let authority = Authority::generate(&cluster)?;
     make_folder(dir)?;
     write(&dir.join("ca.crt"), authority.cert_pem(), PUBLIC_FILE)?;
@@ -233,28 +227,8 @@ pub fn init_for(
     let nodes = numbered
         .map(|(id, at)| {
             let folder = dir.join(format!("n{id}"));
-            let credentials = authority.issue_node(NodeId(id))?;
-            make_folder(&folder)?;
-            write(&folder.join("ca.crt"), authority.cert_pem(), PUBLIC_FILE)?;
-            // Whoever leads signs the certificates of nodes that join.
-            write(&folder.join("ca.key"), authority.key_pem(), PRIVATE_FILE)?;
-            write(
-                &folder.join("node.crt"),
-                credentials.cert_pem(),
-                PUBLIC_FILE,
-            )?;
-            write(
-                &folder.join("node.key"),
-                credentials.key_pem(),
-                PRIVATE_FILE,
-            )?;
-            write(&folder.join(FIRST_START), FIRST_START_TEXT, PUBLIC_FILE)?;
-            let config = folder.join(CONFIGURATION);
-            write(
-                &config,
-                &configuration(&cluster, id, addresses, &extra),
-                PUBLIC_FILE,
-            )?;
+            let text = configuration(&cluster, id, addresses, at.quic.is_loopback(), &extra);
+            let config = lay_out_node(&folder, &authority, id, &text)?;
             Ok(Node {
                 id,
                 http: url(&at.http),
@@ -272,10 +246,45 @@ pub fn init_for(
     })
 }
 
+/// Lays out the only node of a new cluster in `folder`, over what an interrupted attempt has left. Answers its id.
+pub(crate) fn found_alone(folder: &Path, own: Addresses, token: &str) -> Result<u64, InitError> {
+    let (cluster, id) = (draw_name()?, 1);
+    let text = configuration(&cluster, id, &[own], false, &first_admin(token));
+    lay_out_node(folder, &Authority::generate(&cluster)?, id, &text).map(|_| id)
+}
+
+fn draw_name() -> Result<String, InitError> {
+    let drawn = coracle_client::random_key().map_err(InitError::Random)?;
+    Ok(format!("c-{}", &drawn[..8]))
+}
+
+/// Answers the configuration file. It comes last, because with it the node exists.
+fn lay_out_node(
+    folder: &Path,
+    authority: &Authority,
+    id: u64,
+    configuration: &str,
+) -> Result<PathBuf, InitError> {
+    let credentials = authority.issue_node(NodeId(id))?;
+    make_folder(folder)?;
+    for (name, text, mode) in [
+        ("node.key", credentials.key_pem(), PRIVATE_FILE),
+        ("node.crt", credentials.cert_pem(), PUBLIC_FILE),
+        ("ca.crt", authority.cert_pem(), PUBLIC_FILE),
+        // Whoever leads signs the certificates of nodes that join.
+        ("ca.key", authority.key_pem(), PRIVATE_FILE),
+        (FIRST_START, FIRST_START_TEXT, PUBLIC_FILE),
+        (CONFIGURATION, configuration, PUBLIC_FILE),
+    ] {
+        write(&folder.join(name), text, mode)?;
+    }
+    Ok(folder.join(CONFIGURATION))
+}
+
 fn first_admin(token: &str) -> String {
     let admin = access::digest(token);
     format!(
-        "\n# SHA-256 of the token in {TOKEN_FILE}, until the cluster knows it.\n[access]\nadmin = \"{admin}\"\n"
+        "\n# SHA-256 of the first admin's token, until the cluster knows it.\n[access]\nadmin = \"{admin}\"\n"
     )
 }
 
@@ -291,28 +300,25 @@ fn make_folder(path: &Path) -> Result<(), InitError> {
 }
 
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), InitError> {
-    let written = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(path)
-        .and_then(|mut file| {
-            file.write_all(text.as_bytes())
-                .and_then(|()| file.sync_all())
-        });
-    written.map_err(|source| InitError::Write {
+    replace(path, text, mode).map_err(|source| InitError::Write {
         path: path.into(),
         source,
     })
 }
 
-fn configuration(cluster: &str, id: u64, addresses: &[Addresses], extra: &str) -> String {
+fn configuration(
+    cluster: &str,
+    id: u64,
+    addresses: &[Addresses],
+    shares_code: bool,
+    extra: &str,
+) -> String {
     use std::fmt::Write as _;
 
     let own = usize::try_from(id - 1).expect("invariant: few nodes");
     let own = &addresses[own];
     let (quic, http) = (listener_for(&own.quic), listener_for(&own.http));
-    let compiled = match own.quic.is_loopback() {
+    let compiled = match shares_code {
         true => "compiled_dir = \"../compiled\"  # nodes of one machine may share it\n",
         false => "",
     };

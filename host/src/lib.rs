@@ -4,6 +4,7 @@ pub mod access;
 mod address;
 pub mod allocator;
 pub mod api;
+mod bootstrap;
 mod bundle;
 pub mod cli;
 pub mod config;
@@ -18,6 +19,7 @@ pub mod recover;
 mod renewal;
 pub mod server;
 pub mod signature;
+mod systemd;
 mod text;
 pub mod ticket;
 

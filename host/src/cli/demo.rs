@@ -23,6 +23,13 @@ use crate::text::{Lines, MAX_LINE_BYTES};
 /// The fsm of the demo.
 const FSM: &str = "kv";
 
+/// A store and its next version. `cargo xtask examples` builds them from `plugins/`; they are checked in, so that whoever
+/// compiles this program needs no target for WebAssembly.
+const EXAMPLES: [(&str, &[u8]); 2] = [
+    ("kv.wasm", include_bytes!("demo/kv.wasm")),
+    ("kv-v2.wasm", include_bytes!("demo/kv-v2.wasm")),
+];
+
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The nodes are real ones; their data is in a temporary folder, which is deleted at the end. Type
@@ -31,12 +38,11 @@ and the first that fails ends the demo with its exit code. Blank lines and those
 are skipped.
 
 Examples:
-  coracle demo kv.wasm
+  coracle demo
   coracle demo kv.wasm --exec script.txt
   coracle demo --languages")]
 pub(super) struct Demo {
-    /// The plugin that the fsm kv of the demo runs
-    #[arg(required_unless_present_any = ["languages", "former_plugin"])]
+    /// The plugin that the fsm kv of the demo runs [default: a key-value store that this program carries]
     plugin: Option<PathBuf>,
     #[arg(long = "plugin", value_name = "PLUGIN", hide = true, conflicts_with_all = ["plugin", "languages"])]
     former_plugin: Option<PathBuf>,
@@ -100,12 +106,24 @@ impl Demo {
         });
         let leader = progress::during("electing a leader", leader).await?;
         banner(cluster, leader, started);
+        for (name, bytes) in EXAMPLES {
+            let file = cluster.folder().join(name);
+            let failed = |e| Failure::other(format!("cannot write {}: {e}", file.display()));
+            std::fs::write(&file, bytes).map_err(failed)?;
+        }
         match self.plugin() {
             Some(plugin) => {
                 begin(&client, plugin).await?;
                 console::say(&format!("fsm {FSM} runs {}", plugin.display()));
             }
-            None => languages::relay(cluster, &client, global.json()).await?,
+            None if self.languages => languages::relay(cluster, &client, global.json()).await?,
+            None => {
+                let [(first, _), (next, _)] = EXAMPLES;
+                begin(&client, &cluster.folder().join(first)).await?;
+                console::say(&format!(
+                    "fsm {FSM} runs a key-value store; `.upgrade {FSM} {next}` brings its next version"
+                ));
+            }
         }
         let mut shell = Shell::new(cluster, client, FSM);
         match &self.exec {

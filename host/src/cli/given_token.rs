@@ -5,6 +5,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 
 use super::Failure;
+use crate::bootstrap::ClusterSecret;
 use crate::text;
 use crate::ticket::Ticket;
 
@@ -37,4 +38,19 @@ pub(super) fn token(place: &str, found: &[u8]) -> Result<String, Failure> {
 pub(super) fn ticket(given: &OsStr) -> Result<Ticket, Failure> {
     let wrong = |error| Failure::usage(format!("the ticket cannot be used: {error}"));
     Ok(text::value(given.as_bytes()).map_err(wrong)?.parse()?)
+}
+
+/// The variable with the secret of nodes that find each other.
+pub(super) const SECRET_VARIABLE: &str = "CORACLE_SECRET";
+
+/// The secret in the variable, if that is set.
+pub(super) fn secret_variable() -> Result<Option<ClusterSecret>, Failure> {
+    let Some(given) = std::env::var_os(SECRET_VARIABLE) else {
+        return Ok(None);
+    };
+    let wrong = |why: String| Failure::usage(format!("{SECRET_VARIABLE} cannot be used: {why}"));
+    let text = text::value(given.as_bytes()).map_err(|it| wrong(it.to_string()))?;
+    ClusterSecret::new(text)
+        .map(Some)
+        .map_err(|it| wrong(it.to_string()))
 }

@@ -163,12 +163,18 @@ pub(super) enum Node {
     Drain,
     /// Let the node take part again
     Undrain,
+    /// Succeed if /readyz does, as the health check of a container; needs no token
+    Ready,
 }
 
 impl Node {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.node_client()?;
-        let on = matches!(self, Self::Drain);
+        let on = match self {
+            Self::Drain => true,
+            Self::Undrain => false,
+            Self::Ready => return ready(&client, global).await,
+        };
         let drained = client.drain(on).await?;
         if global.json() {
             return console::json(&drained);
@@ -186,6 +192,22 @@ impl Node {
             "serving"
         };
         console::data(&format!("n{} {state}", drained.node))
+    }
+}
+
+async fn ready(client: &Client, global: &Global) -> Result<(), Failure> {
+    let probe = client.ready().await?;
+    if !probe.ok {
+        let failed = probe.checks.into_iter().filter(|check| !check.ok);
+        let failed = failed.map(|it| format!("{}: {}", it.name, it.detail.unwrap_or_default()));
+        return Err(Failure::other(format!(
+            "not ready: {}",
+            failed.collect::<Vec<_>>().join("; ")
+        )));
+    }
+    match global.json() {
+        true => console::json(&probe),
+        false => console::data("ready"),
     }
 }
 

@@ -49,6 +49,8 @@ fn texts(path: &str) -> Vec<(String, String)> {
         "examples",
         "mentions.rs",
         "node_modules",
+        // Links to `guest-sdk`.
+        "sdk",
         "target",
         "tests",
         "tests.rs",

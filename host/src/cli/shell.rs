@@ -68,7 +68,9 @@ impl<'a> Shell<'a> {
             Line::Kill(node) => self.kill(node).await?,
             Line::Restart(node) => self.restart(node).await?,
             Line::Upgrade(name, file) => {
-                let index = fsm::upgrade(&self.client, &name, &file, false)
+                let example = self.cluster.folder().join(&file);
+                let found = [&file, &example].into_iter().find(|it| it.is_file());
+                let index = fsm::upgrade(&self.client, &name, found.unwrap_or(&file), false)
                     .await?
                     .done
                     .index;

@@ -1,5 +1,6 @@
 //! `coracle start`: run a node.
 
+mod bootstrap;
 mod join;
 
 use std::ffi::OsString;
@@ -8,14 +9,15 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use coracle_transport::Address;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, fmt, reload};
 
-use super::{Failure, console, former, given_token};
+use super::{Failure, console, former, given_token, tidy};
+use crate::api::Service;
 use crate::config::{Config, ConfigError, zone_name};
 use crate::init::CONFIGURATION;
 use crate::output::{self, Json, LogFormat};
@@ -34,15 +36,21 @@ again.
 With --join the node first asks the cluster of the ticket to let it in, and writes its folder. Later
 starts need no ticket. The node is a learner, without a vote, until it has caught up.
 
+With --peers, nodes that have the same secret in CORACLE_SECRET become a cluster by themselves. The
+first of the list founds it once all have said that their folders are empty. A node whose folder is
+lost joins under a new id. They ask each other over TCP, two ports above the announced one.
+
 Examples:
   coracle start cluster/n1
+  coracle start node --peers db1,db2,db3 --announce db2
   coracle start node4 --join crc1... --announce db4.example.org
   coracle start node4")]
+#[command(group = ArgGroup::new("new").args(["join", "peers"]))]
 pub(super) struct Start {
     /// The folder of the node, which contains coracle.toml; or a configuration file
     #[arg(value_name = "NODE", required = true)]
     path: Option<PathBuf>,
-    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["path", "join"])]
+    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["path", "new"])]
     config: Option<PathBuf>,
     #[arg(long, value_name = "DIR", hide = true, conflicts_with = "path")]
     data_dir: Option<PathBuf>,
@@ -54,6 +62,19 @@ pub(super) struct Start {
         hide_env_values = true
     )]
     join: Option<OsString>,
+    /// Found or join the cluster of these nodes, with commas; the same list on each
+    #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_PEERS", value_delimiter = ',', value_parser = tidy::<String>())]
+    #[arg(requires = "announce", conflicts_with_all = ["quic", "http", "announce_http", "name", "zone"])]
+    peers: Vec<String>,
+    /// With --peers: settings to write into coracle.toml before the start, e.g. 'zone = "a"'
+    #[arg(
+        long,
+        value_name = "TOML",
+        env = "CORACLE_SETTINGS",
+        hide_env_values = true
+    )]
+    #[arg(requires = "peers", conflicts_with = "join")]
+    settings: Option<String>,
     /// Where a new node listens for the other nodes [default: this machine, a free port from 7400]
     #[arg(long, value_name = "HOST:PORT", requires = "join")]
     quic: Option<Address>,
@@ -61,7 +82,7 @@ pub(super) struct Start {
     #[arg(long, value_name = "HOST:PORT", requires = "join")]
     http: Option<Address>,
     /// Where the others reach a new node, by a name or through NAT [default: where it listens]
-    #[arg(long, value_name = "HOST[:PORT]", requires = "join")]
+    #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_ANNOUNCE", value_parser = tidy::<String>(), requires = "new")]
     announce: Option<String>,
     /// The same for clients [default: the host of --announce, the port of --http]
     #[arg(long, value_name = "HOST[:PORT]", requires = "join")]
@@ -95,10 +116,25 @@ impl Start {
         if let Some(ticket) = &self.join {
             return join::run(self, given_token::ticket(ticket)?, path).await;
         }
-        let mut config = Config::load(&configuration(path))?;
+        if let Some(announce) = &self.announce {
+            return bootstrap::run(self, announce, path).await;
+        }
+        self.serve(&configuration(path), async |_| {}).await
+    }
+
+    /// Runs the node of this configuration file, and something beside it.
+    async fn serve<F>(
+        &self,
+        file: &Path,
+        beside: impl FnOnce(Arc<dyn Service>) -> F,
+    ) -> Result<(), Failure>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let mut config = Config::load(file)?;
         config.trace_events.clone_from(&self.trace_events);
         let log = log_to_stderr(&config.log.level)?;
-        server::run(config, log)
+        server::run_with(config, log, beside)
             .await
             .map_err(|e| Failure::other(format!("{e:#}")))
     }

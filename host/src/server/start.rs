@@ -28,6 +28,7 @@ use crate::server::security::tokenless;
 use crate::server::settings::LogControl;
 use crate::server::steward::address_book::BookKeeper;
 use crate::server::storage;
+use crate::systemd;
 
 /// For other nodes to take leaderships over, when the node stops. Each takes a few round trips.
 const HANDOVER: Duration = Duration::from_secs(5);
@@ -87,10 +88,12 @@ where
     let beside = tokio::spawn(beside(node.service()));
     let failed = tokio::select! {
         () = reload_at(hangup, &node.owners.configurator) => None,
+        () = systemd::attend(node.service()) => None,
         _ = terminate.recv() => None,
         _ = tokio::signal::ctrl_c() => None,
         reason = alarm.raised() => reason,
     };
+    systemd::stopping();
     // It holds on to the node.
     beside.abort();
     match failed {

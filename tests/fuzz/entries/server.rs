@@ -207,6 +207,13 @@ pub fn read_join_answer(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(wire::encode_answer(&answer))
 }
 
+/// Whether this is a question, an answer, or settings of nodes with one secret.
+pub fn is_of_bootstrap(bytes: &[u8]) -> bool {
+    use crate::bootstrap::wire::{Answer, Question, decode};
+    let settings = crate::bootstrap::Settings::new(&String::from_utf8_lossy(bytes));
+    decode::<Question>(bytes).is_some() | decode::<Answer>(bytes).is_some() | settings.is_ok()
+}
+
 /// Whether this is the file of a quarantine, or the report of a bundle.
 pub fn tells_of_divergence(bytes: &[u8]) -> bool {
     serde_json::from_slice::<coracle_driver::divergence::Quarantine>(bytes).is_ok()

@@ -66,12 +66,13 @@ fn profile_folder() -> PathBuf {
         .to_path_buf()
 }
 
-/// The `coracle` binary, built beside this test.
+/// The `coracle` binary, built beside this test; or the one that `CORACLE_BINARY` names.
 ///
 /// # Panics
 /// If it is not there.
 pub fn binary() -> PathBuf {
-    let path = profile_folder().join("coracle");
+    let path = std::env::var_os("CORACLE_BINARY")
+        .map_or_else(|| profile_folder().join("coracle"), PathBuf::from);
     assert!(
         path.exists(),
         "{} is missing: run `cargo build -p coracle`",

@@ -11,5 +11,6 @@ mod wait;
 pub use cluster::{Cluster, TOKEN, binary, failpoints_binary, plugin};
 pub use hosts::Hosts;
 pub use load::Load;
+pub use ports::Ports;
 pub use skip::skip;
 pub use wait::{eventually, eventually_for};

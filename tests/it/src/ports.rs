@@ -19,14 +19,14 @@ static NEXT: AtomicU16 = AtomicU16::new(0);
 /// Consecutive ports for one cluster. Other test processes look for the same blocks, and a block
 /// whose guard is bound is taken.
 #[derive(Debug)]
-pub(crate) struct Ports {
-    pub(crate) base: u16,
+pub struct Ports {
+    pub base: u16,
     _guard: TcpListener,
 }
 
 impl Ports {
     /// At least `count` ports that are free for UDP and TCP on loopback.
-    pub(crate) fn take(count: u16) -> Self {
+    pub fn take(count: u16) -> Self {
         assert!(count <= MAX_PORTS, "a block has {BLOCK} ports");
         let start = u16::try_from(std::process::id() % u32::from(BLOCKS)).unwrap_or(0);
         for _ in 0..BLOCKS {

@@ -11,7 +11,7 @@ const TEMPLATES: [(&str, &str); 3] = [("queue", "jobs"), ("lock", "locks"), ("co
 
 macro_rules! text {
     ($folder:literal, $($name:literal),+) => {
-        include_str!(concat!("../../../../guest-sdk/", $folder, "/client/", $($name),+))
+        include_str!(concat!("../sdk/", $folder, "/client/", $($name),+))
     };
 }
 

@@ -11,10 +11,10 @@ use crate::module::{tidy, tidy_component};
 use crate::{BuildError, quickjs};
 
 /// The contract that every plugin is written against.
-pub(crate) const CONTRACT: &str = include_str!("../../../../wit/coracle-fsm.wit");
+pub(crate) const CONTRACT: &str = include_str!("../sdk/coracle-fsm.wit");
 
 /// What a core module may call that was built for WASI's first version.
-const ADAPTER: &str = include_str!("../../../../guest-sdk/adapter.wat");
+const ADAPTER: &str = include_str!("../sdk/adapter.wat");
 
 /// What the adapter calls.
 const ADAPTER_CALLS: &str = "package coracle:sdk;

@@ -14,27 +14,12 @@ const NAME: &str = "plugin-name";
 
 /// The scripts with which templates are tested.
 const SCRIPTS: &[(&str, &str)] = &[
-    (
-        "config",
-        include_str!("../../../../guest-sdk/scripts/config.txt"),
-    ),
-    (
-        "counter",
-        include_str!("../../../../guest-sdk/scripts/counter.txt"),
-    ),
-    ("kv", include_str!("../../../../guest-sdk/scripts/kv.txt")),
-    (
-        "lock",
-        include_str!("../../../../guest-sdk/scripts/lock.txt"),
-    ),
-    (
-        "queue",
-        include_str!("../../../../guest-sdk/scripts/queue.txt"),
-    ),
-    (
-        "ledger",
-        include_str!("../../../../guest-sdk/scripts/ledger.txt"),
-    ),
+    ("config", include_str!("../sdk/scripts/config.txt")),
+    ("counter", include_str!("../sdk/scripts/counter.txt")),
+    ("kv", include_str!("../sdk/scripts/kv.txt")),
+    ("lock", include_str!("../sdk/scripts/lock.txt")),
+    ("queue", include_str!("../sdk/scripts/queue.txt")),
+    ("ledger", include_str!("../sdk/scripts/ledger.txt")),
 ];
 
 /// A folder with a plugin's sources.

@@ -1,7 +1,6 @@
 //! The programs of languages: whether they are there, and how to get them.
 
-use std::ffi::OsStr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
@@ -41,20 +40,28 @@ impl Tool {
 
     /// The program, to be called in the project's folder.
     pub(crate) fn command(&self, project: &Path) -> Result<Command, BuildError> {
-        self.find(project).map(|(call, _)| at(project, call))
+        self.find(project).map(|(command, _)| command)
     }
 
-    fn find(&self, project: &Path) -> Result<(&'static [&'static str], String), BuildError> {
+    fn find(&self, project: &Path) -> Result<(Command, String), BuildError> {
         let mut unfit = None;
-        for call in self.calls {
-            let answer = at(project, call).args(self.probe).output();
+        let calls = self.calls.iter();
+        for (program, call) in
+            calls.flat_map(|call| places(project, call[0]).map(move |it| (it, call)))
+        {
+            let command = || {
+                let mut command = Command::new(&program);
+                command.current_dir(project).args(&call[1..]);
+                command
+            };
+            let answer = command().args(self.probe).output();
             let Some(answer) = answer.ok().filter(|answer| answer.status.success()) else {
                 continue;
             };
             let text = String::from_utf8_lossy(&answer.stdout);
             let version = text.lines().next().unwrap_or_default().trim().to_owned();
             if (self.fits)(&version) {
-                return Ok((call, version));
+                return Ok((command(), version));
             }
             unfit.get_or_insert(version);
         }
@@ -78,14 +85,17 @@ pub(crate) fn release(said: &str) -> [u32; 2] {
     [(); 2].map(|()| numbers.next().unwrap_or(0))
 }
 
-/// A command in the project's folder, which may have programs of its own.
-fn at(project: &Path, call: &[&str]) -> Command {
-    let own = [".venv/bin", "node_modules/.bin"].map(|folder| project.join(folder).join(call[0]));
+/// Where to look for a program: in the project or else on the path, and then beside this one. There pip has put what the
+/// wheel depends on, also if that is on no path.
+fn places(project: &Path, name: &str) -> impl Iterator<Item = PathBuf> {
+    let own = [".venv/bin", "node_modules/.bin"].map(|folder| project.join(folder).join(name));
     let own = own.into_iter().find(|program| program.is_file());
-    let program = own.as_deref().map_or(OsStr::new(call[0]), Path::as_os_str);
-    let mut command = Command::new(program);
-    command.current_dir(project).args(&call[1..]);
-    command
+    // Only in an environment of Python: others may write into a folder like /tmp.
+    let this = std::env::current_exe()
+        .ok()
+        .filter(|it| it.with_file_name("../pyvenv.cfg").is_file());
+    let beside = this.map(|it| it.with_file_name(name));
+    std::iter::once(own.unwrap_or_else(|| name.into())).chain(beside)
 }
 
 /// Runs a program, which tells people itself what is wrong. They know it by this name.

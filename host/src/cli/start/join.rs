@@ -11,11 +11,10 @@ use tokio::time::sleep;
 use super::super::failure::Exit;
 use super::super::progress::{Progress, Unit};
 use super::super::{Failure, console, progress};
-use super::{Start, log_to_stderr};
+use super::Start;
 use crate::api::Service;
 use crate::config::Config;
 use crate::join::{FolderError, JoinFailure, Joiner, NodeFolder, Wanted};
-use crate::server;
 use crate::ticket::Ticket;
 
 /// Between two looks at how far it has come.
@@ -54,16 +53,12 @@ pub(super) async fn run(start: &Start, ticket: Ticket, path: &Path) -> Result<()
         ));
         joins = true;
     }
-    let mut config = Config::load(&folder.config())?;
-    config.trace_events.clone_from(&start.trace_events);
-    let log = log_to_stderr(&config.log.level)?;
-    server::run_with(config, log, async move |service| {
+    let beside = async move |service| {
         if joins {
             watch(service).await;
         }
-    })
-    .await
-    .map_err(|e| Failure::other(format!("{e:#}")))
+    };
+    start.serve(&folder.config(), beside).await
 }
 
 /// What was asked for and is not so: a node that has joined is what its configuration says.

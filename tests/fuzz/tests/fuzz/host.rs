@@ -56,6 +56,23 @@ fn bulk_headers() {
 }
 
 #[test]
+fn bootstrap() {
+    let seeds = [
+        "\x08db1:7400",
+        "\x05\x04crc1",
+        "tls.names = ['db']\nzone = 'a'",
+    ]
+    .map(Vec::from);
+    assert!(seeds.iter().all(|seed| fuzzing::is_of_bootstrap(seed)));
+    fuzz!(5_000, 200, |tape: &[u8]| {
+        let bytes = input(&mut Tape::new(tape), &seeds);
+        within((1 << 20) + 1024 * bytes.len(), || {
+            fuzzing::is_of_bootstrap(&bytes)
+        });
+    });
+}
+
+#[test]
 fn joins() {
     let seeds = fuzzing::joins();
     let sound = fuzzing::read_join(&seeds[0]);

@@ -3,6 +3,7 @@
 
 mod access;
 mod addresses;
+mod bootstrap;
 mod browser;
 mod clocks;
 mod command_line;

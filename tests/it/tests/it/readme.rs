@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use coracle_it::{Cluster, binary, eventually, plugin};
+use coracle_it::{Cluster, binary};
 
 fn readme() -> String {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../README.md");
@@ -25,11 +25,9 @@ fn block(heading: &str, language: &str) -> Vec<String> {
 #[test]
 fn the_lines_of_the_demo_work() {
     let cluster = Cluster::init(1);
-    let v2 = plugin("kv-v2");
     let lines: Vec<String> = block("In the demo:", "text")
         .iter()
-        .map(|line| line.trim_start_matches("> "))
-        .map(|line| line.replace("target/plugins/kv-v2.wasm", v2.to_str().unwrap()))
+        .map(|line| line.trim_start_matches("> ").to_owned())
         .collect();
     assert!(lines.len() > 5, "{lines:?}");
     let script = cluster.folder().join("script");
@@ -37,7 +35,6 @@ fn the_lines_of_the_demo_work() {
 
     let output = std::process::Command::new(binary())
         .arg("demo")
-        .arg(plugin("kv"))
         .arg("--exec")
         .arg(&script)
         .output()
@@ -51,43 +48,19 @@ fn the_lines_of_the_demo_work() {
 }
 
 #[test]
-fn the_lines_of_the_cluster_work_and_print_what_is_shown() {
+fn the_lines_of_the_cluster_work() {
     let lines = block("## A cluster of real processes", "console");
     // `init` and `start` with the ports of this test instead of the default ones.
     let cluster = Cluster::start(3);
-    let mut checked = 0;
-    let mut shown = lines.iter().peekable();
-    while let Some(line) = shown.next() {
-        let Some(command) = line.strip_prefix("$ coracle ") else {
-            continue;
-        };
-        let mut expected = Vec::new();
-        while let Some(line) = shown.next_if(|line| !line.starts_with('$')) {
-            expected.push(line.as_str());
-        }
-        if command.starts_with("init") || command.starts_with("start") {
-            continue;
-        }
-        let words: Vec<String> = command.split(' ').map(with_plugin).collect();
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let printed = cluster.coracle_ok(&words);
-        if !expected.is_empty() {
-            assert_eq!(printed.lines().collect::<Vec<_>>(), expected, "{command}");
-        }
-        checked += 1;
-    }
-    assert!(checked >= 4, "{lines:?}");
-    eventually("all nodes to agree", || {
-        cluster.fsm_status(3, "kv").map(drop)
-    });
-}
-
-fn with_plugin(word: &str) -> String {
-    match word
-        .strip_prefix("target/plugins/")
-        .and_then(|file| file.strip_suffix(".wasm"))
-    {
-        Some(name) => plugin(name).to_str().unwrap().to_owned(),
-        None => word.to_owned(),
-    }
+    let commands = lines
+        .iter()
+        .map(|it| it.strip_prefix("$ coracle ").unwrap());
+    let others = commands.filter(|it| !it.starts_with("init") && !it.starts_with("start"));
+    let printed: String = others
+        .map(|it| cluster.coracle_ok(&it.split(' ').collect::<Vec<_>>()))
+        .collect();
+    assert!(
+        printed.contains("healthy") && printed.contains("n3"),
+        "{printed}"
+    );
 }

@@ -12,7 +12,7 @@ macro_rules! templates {
     ($folder:literal $extension:literal $($name:literal)+) => {
         &[$((
             $name,
-            include_str!(concat!("../../../../../guest-sdk/", $folder, "/templates/", $name, ".", $extension)),
+            include_str!(concat!("../../sdk/", $folder, "/templates/", $name, ".", $extension)),
         ),)+]
     };
 }
@@ -20,7 +20,7 @@ macro_rules! templates {
 /// Files of a language's SDK, and where they go in a project.
 macro_rules! files {
     ($($path:literal = $file:literal)+) => {
-        &[$(($path, include_str!(concat!("../../../../../guest-sdk/", $file))),)+]
+        &[$(($path, include_str!(concat!("../../sdk/", $file))),)+]
     };
 }
 

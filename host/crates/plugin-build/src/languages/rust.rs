@@ -34,13 +34,13 @@ static WASM: Tool = Tool {
 macro_rules! sdk {
     ($($file:literal)+) => {
         &[
-            ("Cargo.toml", include_str!("../../../../../guest-sdk/rust/project/Cargo.toml")),
+            ("Cargo.toml", include_str!("../../sdk/rust/project.toml")),
             (".gitignore", "/target\n/*.wasm\n"),
-            ("coracle-guest/Cargo.toml", include_str!("../../../../../guest-sdk/rust/Cargo.toml")),
+            ("coracle-guest/Cargo.toml", include_str!("../../sdk/rust/guest.toml")),
             ("coracle-guest/wit/coracle-fsm.wit", CONTRACT),
             $((
                 concat!("coracle-guest/src/", $file),
-                include_str!(concat!("../../../../../guest-sdk/rust/src/", $file)),
+                include_str!(concat!("../../sdk/rust/src/", $file)),
             ),)+
         ]
     };

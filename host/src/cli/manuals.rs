@@ -1,0 +1,47 @@
+//! `coracle completions` and `coracle man`: the help texts, for shells and for man(1).
+
+use std::fs;
+use std::path::PathBuf;
+
+use clap::{Args, Command};
+use clap_complete::Shell;
+
+use super::{Failure, console};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Save it where your shell looks, such as ~/.local/share/bash-completion/completions/coracle.
+
+Example:
+  coracle completions bash")]
+pub(super) struct Completions {
+    /// The shell
+    shell: Shell,
+}
+
+impl Completions {
+    pub(super) fn run(&self, mut all: Command) -> Result<(), Failure> {
+        // The library panics if it cannot write.
+        let mut script = Vec::new();
+        clap_complete::generate(self.shell, &mut all, "coracle", &mut script);
+        console::bytes(&script)
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Example:
+  coracle man ~/.local/share/man/man1")]
+pub(super) struct Man {
+    /// The folder, which gets a page for each command
+    dir: PathBuf,
+}
+
+impl Man {
+    pub(super) fn run(&self, all: Command) -> Result<(), Failure> {
+        let written =
+            fs::create_dir_all(&self.dir).and_then(|()| clap_mangen::generate_to(all, &self.dir));
+        written
+            .map_err(|it| Failure::other(format!("cannot write into {}: {it}", self.dir.display())))
+    }
+}

@@ -1,0 +1,207 @@
+//! Nodes that have only each other's addresses and a secret.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::{Child, Command};
+
+use coracle_client::{MemberList, MemberRole};
+use coracle_it::{Ports, binary, eventually, plugin};
+use tempfile::TempDir;
+
+const SECRET: &str = "00112233445566778899aabbccddeeff";
+
+/// Three machines, numbered from 0.
+struct Peers {
+    running: BTreeMap<u16, Child>,
+    home: TempDir,
+    ports: Ports,
+}
+
+impl Peers {
+    fn new() -> Self {
+        Self {
+            running: BTreeMap::new(),
+            home: tempfile::tempdir().unwrap(),
+            ports: Ports::take(9),
+        }
+    }
+
+    /// With a boat in the fsm kv.
+    fn founded() -> Self {
+        let mut peers = Self::new();
+        (0..3).for_each(|at| peers.start(at, SECRET));
+        peers.wait_for_voters([1, 2, 3]);
+        peers.until(0, &format!("fsm create kv {}", plugin("kv").display()));
+        peers.until(0, "apply kv put boat coracle");
+        peers
+    }
+
+    fn address(&self, at: u16, above: u16) -> String {
+        format!("127.0.0.1:{}", self.ports.base + 3 * at + above)
+    }
+
+    fn folder(&self, at: u16) -> PathBuf {
+        self.home.path().join(at.to_string())
+    }
+
+    fn coracle(&self, secret: &str) -> Command {
+        let mut command = Command::new(binary());
+        command
+            .env_clear()
+            .env("HOME", self.home.path())
+            .env("CORACLE_SECRET", secret);
+        command
+    }
+
+    fn node(&self, at: u16, secret: &str) -> Command {
+        let mut node = self.coracle(secret);
+        node.arg("start").arg(self.folder(at));
+        node.env(
+            "CORACLE_PEERS",
+            [0, 1, 2].map(|it| self.address(it, 0)).join(", "),
+        );
+        node.env("CORACLE_ANNOUNCE", self.address(at, 0));
+        node
+    }
+
+    fn start(&mut self, at: u16, secret: &str) {
+        let log = File::create(self.folder(at).with_extension("log")).unwrap();
+        self.running
+            .insert(at, self.node(at, secret).stderr(log).spawn().unwrap());
+    }
+
+    fn kill(&mut self, at: u16) {
+        let mut node = self.running.remove(&at).unwrap();
+        node.kill().and_then(|()| node.wait()).unwrap();
+    }
+
+    fn start_without_folder(&mut self, at: u16) {
+        self.kill(at);
+        fs::remove_dir_all(self.folder(at)).unwrap();
+        self.start(at, SECRET);
+    }
+
+    fn until(&self, at: u16, line: &str) -> String {
+        eventually(line, || {
+            let mut command = self.coracle(SECRET);
+            command.env(
+                "CORACLE_ENDPOINTS",
+                format!("http://{}", self.address(at, 1)),
+            );
+            let output = command.args(line.split(' ')).output().unwrap();
+            let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+            output
+                .status
+                .success()
+                .then(|| text(&output.stdout))
+                .ok_or(text(&output.stderr))
+        })
+    }
+
+    fn wait_for_voters(&self, ids: [u64; 3]) {
+        eventually("the voters", || {
+            let list: MemberList =
+                serde_json::from_str(&self.until(1, "members list -o json")).unwrap();
+            let voters = list
+                .members
+                .iter()
+                .filter(|it| it.role == MemberRole::Voter);
+            let settled = voters.map(|it| it.node).eq(ids) && list.pending.is_empty();
+            settled.then_some(()).ok_or(format!("{list:?}"))
+        });
+    }
+
+    /// The node says why it waits, and has made nothing.
+    fn waits(&self, at: u16, reason: &str) {
+        eventually(reason, || {
+            let log = fs::read_to_string(self.folder(at).with_extension("log")).unwrap();
+            assert!(!log.contains(SECRET));
+            log.contains(reason).then_some(()).ok_or(log)
+        });
+        assert!(!self.folder(at).exists());
+    }
+}
+
+impl Drop for Peers {
+    fn drop(&mut self) {
+        while let Some(&at) = self.running.keys().next() {
+            self.kill(at);
+        }
+    }
+}
+
+#[test]
+fn a_founder_without_its_folder_waits_for_silent_peers_and_returns_as_a_new_node() {
+    let mut peers = Peers::founded();
+    peers.kill(1);
+    peers.kill(2);
+    peers.start_without_folder(0);
+    peers.waits(0, "Connection refused");
+
+    peers.start(1, SECRET);
+    peers.waits(0, "coracle recover");
+
+    peers.start(2, SECRET);
+    peers.wait_for_voters([2, 3, 4]);
+    assert_eq!(peers.until(0, "node ready"), "ready");
+    assert_eq!(peers.until(0, "query kv get boat"), "coracle");
+}
+
+#[test]
+fn an_empty_majority_founds_nothing_and_joins_the_survivor_once_that_is_recovered() {
+    let mut peers = Peers::founded();
+    peers.until(2, "barrier kv");
+    peers.kill(2);
+    peers.start_without_folder(1);
+    peers.start_without_folder(0);
+    peers.waits(0, &format!("peers: {}", peers.address(2, 2)));
+
+    let config = fs::read_to_string(peers.folder(2).join("coracle.toml")).unwrap();
+    let survivor = if config.contains("\nnode = 2\n") {
+        2
+    } else {
+        3
+    };
+    peers.until(2, &format!("recover {} --yes", peers.folder(2).display()));
+    peers.start(2, SECRET);
+    peers.wait_for_voters([survivor, 4, 5]);
+    assert_eq!(peers.until(0, "query kv get boat"), "coracle");
+}
+
+#[test]
+fn a_node_with_another_secret_is_named_and_a_line_end_makes_none() {
+    let mut peers = Peers::new();
+    peers.start(0, SECRET);
+    peers.start(1, SECRET);
+    peers.start(2, &SECRET.replace('0', "x"));
+    peers.waits(
+        0,
+        &format!("{}: it has another secret", peers.address(2, 2)),
+    );
+
+    peers.kill(2);
+    peers.start(2, &format!("{SECRET}\r\n"));
+    peers.wait_for_voters([1, 2, 3]);
+}
+
+#[test]
+fn what_cannot_work_is_refused_at_once() {
+    let peers = Peers::new();
+    fs::create_dir_all(peers.folder(0).join("data")).unwrap();
+    for file in ["node.key", "data/log"] {
+        fs::write(peers.folder(0).join(file), "precious").unwrap();
+    }
+    for (variable, value, words) in [
+        ("CORACLE_SECRET", "hunter2", "32 random characters"),
+        ("CORACLE_PEERS", "localhost,localhost:7400", "twice"),
+        ("CORACLE_ANNOUNCE", "localhost:65534", "65533"),
+        ("CORACLE_SETTINGS", "log.levle = 'info'", "levle"),
+        ("CORACLE_SETTINGS", "", "holds data but no coracle.toml"),
+    ] {
+        let output = peers.node(0, SECRET).env(variable, value).output().unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{said}");
+        assert!(said.contains(words) && !said.contains("hunter2"), "{said}");
+    }
+}
