@@ -22,14 +22,10 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
             )));
         }
     };
-    // It builds its own plugins.
-    let languages = passed.iter().any(|argument| argument == "--languages");
-    let plugin = match languages {
-        true => None,
-        false => Some(plugins::build_examples()?.join("kv.wasm")),
-    };
+    // For `.upgrade kv target/plugins/kv-v2.wasm`, and a cluster afterwards.
+    plugins::build_examples()?;
     let mut demo = Command::new(build::node(release)?);
-    demo.arg("demo").args(plugin).args(passed);
+    demo.arg("demo").args(passed);
     say("starting three nodes");
     let error = demo.exec();
     Err(not_started(&demo, &error))

@@ -6,11 +6,13 @@ mod chaos; // real faults on real processes
 mod clients; // builds the packages of the client libraries
 mod demo; // builds a node and runs its demo
 mod dependencies; // licences, advisories and patches
+mod dist; // the files of a release
 mod failpoints; // nodes that fail at places in their code
 mod fuzz; // looks for inputs that break a decoder
 mod lint; // the languages beside Rust
 mod model; // searches slices of what the core can do
 mod mutants; // deliberate bugs that the tests must catch
+mod platforms; // macOS, aarch64 and the portable way
 mod plugins; // builds the components
 mod previous; // builds the previous release
 mod runs; // runs other programs and says so
@@ -28,7 +30,7 @@ use runs::{Failure, say};
 const USAGE: &str = "usage: cargo xtask VERB
 
   demo [--release] [-- ARGS]  three nodes in one process and a shell; ARGS go to `coracle demo`
-  build                       the program and the plugins of the README, as the demo uses them
+  build                       the program as the demo uses it, and the plugins kv and kv-v2
   test                        the quick tier of the tests
   test --long [SLICE ...]     the rest of them, or some slices of it; `test --list` names the slices
   test --turn                 the slices whose turn it is with this commit, as in CI
@@ -36,7 +38,10 @@ const USAGE: &str = "usage: cargo xtask VERB
   lint                        only the lints and type checks of the languages beside Rust
   fix                         format, and apply what clippy suggests
   plugins                     build the components into plugins/NAME.wasm of cargo's target folder
+  examples                    build the plugins that `coracle demo` carries again, to be checked in
   clients                     build the packages for Python, TypeScript and Go into clients/ of that folder
+  dist [--only PROCESSOR]     make all files of a release in dist/ of that folder, or those for x86_64 or aarch64
+  macos                       see that the program compiles and links for Apple silicon
   sim [--seeds N] [--minutes M] ...
                               fresh seeds and the corpus, optimised; arguments go to `coracle-sim`
   chaos [--minutes M] [--scenario NAME] [--seed S] [--all] [--list] ...
@@ -84,6 +89,8 @@ fn main() -> ExitCode {
 fn run(verb: &str, rest: &[String]) -> Result<(), Failure> {
     match verb {
         "demo" => demo::run(rest),
+        "dist" => dist::run(rest),
+        "macos" => alone(verb, rest).and_then(|()| platforms::macos()),
         "sim" => sim::run(rest),
         "chaos" => chaos::run(rest),
         "failpoints" => failpoints::run(rest),
@@ -97,6 +104,7 @@ fn run(verb: &str, rest: &[String]) -> Result<(), Failure> {
         "verify" => alone(verb, rest).and_then(|()| verify::run()),
         "fix" => alone(verb, rest).and_then(|()| verify::fix()),
         "plugins" => alone(verb, rest).and_then(|()| plugins::build().map(drop)),
+        "examples" => alone(verb, rest).and_then(|()| plugins::carry_examples()),
         "clients" => alone(verb, rest).and_then(|()| clients::build().map(drop)),
         "help" | "--help" | "-h" => {
             say(USAGE);

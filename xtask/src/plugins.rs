@@ -19,9 +19,47 @@ pub(crate) fn build() -> Result<PathBuf, Failure> {
     build_only(&names()?)
 }
 
-/// Like [`build`], for those that the README uses.
+/// Like [`build`], for those that the manual uses.
 pub(crate) fn build_examples() -> Result<PathBuf, Failure> {
     build_only(&["kv".into(), "kv-v2".into()])
+}
+
+/// Builds the plugins that `coracle demo` carries, into the sources of the program.
+pub(crate) fn carry_examples() -> Result<(), Failure> {
+    ensure_target()?;
+    let (target, home) = (
+        target_folder()?.join("examples"),
+        std::env::home_dir().unwrap_or_default(),
+    );
+    let mut build = cargo(&format!(
+        "build --profile {PROFILE} --target {TARGET} -p kv -p kv-v2 --target-dir"
+    ));
+    // The files are checked in, and the places of their panics would name this machine's registry.
+    let cargo_home = std::env::var_os("CARGO_HOME").map_or(home.join(".cargo"), PathBuf::from);
+    let registries = fs::read_dir(cargo_home.join("registry/src"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let flags = registries.map(|it| format!("--remap-path-prefix={}=crates", it.path().display()));
+    build.env(
+        "CARGO_ENCODED_RUSTFLAGS",
+        flags.collect::<Vec<_>>().join("\x1f"),
+    );
+    step("building the examples of the demo", build.arg(&target))?;
+    ["kv", "kv-v2"]
+        .iter()
+        .try_for_each(|name| collect(name, &target, &root().join("host/src/cli/demo")))
+}
+
+/// Copies a plugin from cargo's target folder to `folder`.
+fn collect(name: &str, target: &Path, folder: &Path) -> Result<(), Failure> {
+    let built = target
+        .join(TARGET)
+        .join(PROFILE)
+        .join(format!("{}.wasm", name.replace('-', "_")));
+    let placed = folder.join(format!("{name}.wasm"));
+    place(&built, &placed)
+        .map_err(|error| Failure::io(format_args!("write {}", placed.display()), &error))
 }
 
 fn build_only(names: &[String]) -> Result<PathBuf, Failure> {
@@ -39,13 +77,7 @@ fn build_only(names: &[String]) -> Result<PathBuf, Failure> {
     fs::create_dir_all(&folder)
         .map_err(|error| Failure::io(format_args!("create {}", folder.display()), &error))?;
     for name in names {
-        let built = target
-            .join(TARGET)
-            .join(PROFILE)
-            .join(format!("{}.wasm", name.replace('-', "_")));
-        let placed = folder.join(format!("{name}.wasm"));
-        place(&built, &placed)
-            .map_err(|error| Failure::io(format_args!("write {}", placed.display()), &error))?;
+        collect(name, &target, &folder)?;
     }
     say(&format!("the plugins are in {}", folder.display()));
     Ok(folder)
@@ -53,6 +85,10 @@ fn build_only(names: &[String]) -> Result<PathBuf, Failure> {
 
 /// Sees to it that rustc can build for wasm.
 pub(crate) fn ensure_target() -> Result<(), Failure> {
+    install_target(TARGET)
+}
+
+pub(crate) fn install_target(target: &str) -> Result<(), Failure> {
     let sysroot = output(
         Command::new("rustc")
             .current_dir(root())
@@ -60,20 +96,20 @@ pub(crate) fn ensure_target() -> Result<(), Failure> {
     )?;
     let installed = Path::new(sysroot.trim())
         .join("lib/rustlib")
-        .join(TARGET)
+        .join(target)
         .join("lib");
     if installed.is_dir() {
         return Ok(());
     }
     let mut add = Command::new("rustup");
-    add.current_dir(root()).args(["target", "add", TARGET]);
+    add.current_dir(root()).args(["target", "add", target]);
     if let Err(error) = Command::new("rustup").arg("--version").output() {
         return Err(Failure::Other(format!(
-            "the target {TARGET} is not installed, and {}; then run `rustup target add {TARGET}`",
+            "the target {target} is not installed, and {}; then run `rustup target add {target}`",
             not_started(&add, &error)
         )));
     }
-    step(&format!("installing the target {TARGET}"), &mut add)
+    step(&format!("installing the target {target}"), &mut add)
 }
 
 /// The folders of `plugins/`, which are the names of the packages.

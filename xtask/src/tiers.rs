@@ -4,7 +4,9 @@ pub(crate) mod suite; // the test programs that cargo has built
 
 use std::{collections::BTreeSet, path::Path};
 
-use crate::{chaos, clients, failpoints, model, mutants, previous, runs::Failure, sim};
+use crate::{
+    chaos, clients, dist, failpoints, model, mutants, platforms, previous, runs::Failure, sim,
+};
 use suite::{Suite, Test};
 
 /// How long a slice may take on two cores, and all those of one turn together.
@@ -44,6 +46,7 @@ pub(crate) const QUICK: Tier = Tier {
         ("tests/history", ""),
         ("tests/sim", "tests::a_few_seeds_with_methods"),
         ("tests/it", "access::"),
+        ("tests/it", "bootstrap::"),
         ("tests/it", "command_line::"),
         ("tests/it", "config::"),
         ("tests/it", "exactly_once::"),
@@ -217,6 +220,46 @@ pub(crate) const SLICES: &[Tier] = &[
             let alone = ("RUST_TEST_THREADS", Path::new("1"));
             suite.run(tests, &[(previous::VARIABLE, &previous::build()?), alone])
         },
+    },
+    Tier {
+        name: "packages",
+        about: "each package in an empty home, the unit under systemd, the manifests in namespaces; needs root",
+        minutes: 15,
+        rules: &[],
+        run: |_, _| {
+            dist::test(
+                std::env::consts::ARCH,
+                &["packages", "service", "manifests"],
+            )
+        },
+    },
+    Tier {
+        name: "sources",
+        about: "`cargo install` from git, and from the crates",
+        minutes: 15,
+        rules: &[],
+        run: |_, _| dist::pytest(&["sources"]),
+    },
+    Tier {
+        name: "portable",
+        about: "the program without what only Linux has",
+        minutes: 5,
+        rules: &[],
+        run: |suite, _| platforms::test_portable(suite),
+    },
+    Tier {
+        name: "aarch64",
+        about: "the sandbox and its golden fuel under qemu",
+        minutes: 10,
+        rules: &[],
+        run: |_, _| platforms::test_aarch64(),
+    },
+    Tier {
+        name: "mixed",
+        about: "a node from the release for aarch64, under qemu, in a cluster with two others",
+        minutes: 15,
+        rules: &[],
+        run: |_, _| dist::test("aarch64", &["mixed"]),
     },
 ];
 

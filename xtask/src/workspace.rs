@@ -1,7 +1,7 @@
 //! Where things are.
 
 use std::{
-    ffi::OsString,
+    ffi::{OsStr, OsString},
     path::{Path, PathBuf},
     process::Command,
 };
@@ -22,14 +22,17 @@ pub(crate) fn cargo_program() -> OsString {
 
 /// `git LINE`, in the workspace. The words of the line hold no spaces.
 pub(crate) fn git(line: &str) -> Command {
-    let mut command = Command::new("git");
-    command.current_dir(root()).args(line.split_whitespace());
-    command
+    command("git", line)
 }
 
 /// `cargo LINE`, in the workspace. The words of the line hold no spaces.
 pub(crate) fn cargo(line: &str) -> Command {
-    let mut command = Command::new(cargo_program());
+    command(cargo_program(), line)
+}
+
+/// The same for any program, which may run cargo.
+pub(crate) fn command(program: impl AsRef<OsStr>, line: &str) -> Command {
+    let mut command = Command::new(program);
     command.current_dir(root()).args(line.split_whitespace());
     // Cargo has set these for xtask. Build scripts that look at them, as that of `ring` does, would
     // run again after each change between `cargo` and `cargo xtask`, and what depends on them too.

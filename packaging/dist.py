@@ -1,0 +1,87 @@
+"""Makes the files of a release. `cargo xtask dist` runs this with the tools of requirements.txt."""
+
+import argparse
+import hashlib
+import os
+import platform
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import formats
+import image
+from program import ARCHITECTURES, ROOT, VERSION, Program, run, tree
+
+NEEDED = {"apt-get": "apt", "dpkg-deb": "dpkg", "npm": "npm", "umoci": "umoci"}
+
+
+def manuals(program: Program, share: Path) -> None:
+    """Has the program write its man pages and completions."""
+    command: list[str | Path] = [program.file]
+    if program.machine != platform.machine():
+        command = [f"qemu-{program.machine}", "-L", image.libc(program), *command]
+    run(*command, "man", share / "man/man1")
+    run("gzip", "-9nr", share / "man")
+    scripts = {
+        "bash-completion/completions/coracle": run(*command, "completions", "bash"),
+        "zsh/vendor-completions/_coracle": run(*command, "completions", "zsh"),
+        "fish/vendor_completions.d/coracle.fish": run(*command, "completions", "fish"),
+    }
+    tree(share, scripts)
+    tree(share / "doc/coracle", {name: ROOT / name for name in ["README.md", "LICENSE", "docs"]})
+
+
+def crates(work: Path, out: Path) -> None:
+    names = ["coracle", "coracle-proto", *(f"coracle-{it.name}" for it in (ROOT / "host/crates").iterdir())]
+    # The slice `sources` compiles them.
+    run("cargo", "package", "-q", "--locked", "--allow-dirty", "--no-verify", "--target-dir", work,
+        *(f"--package={name}" for name in names))
+    tree(out, {file: work / "package" / file for file in (f"{name}-{VERSION}.crate" for name in names)})
+
+
+def checksums(out: Path) -> None:
+    files = sorted(file for file in out.rglob("*") if file.is_file())
+    lines = (f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.relative_to(out)}\n" for file in files)
+    (out / "SHA256SUMS").write_text("".join(lines))
+
+
+def release(target: Path, machines: list[str]) -> None:
+    work = target / "dist-build/work"
+    shutil.rmtree(work, ignore_errors=True)
+    out, share = work / "dist", work / "share"
+    shutil.copytree(target / "clients", out / "clients")
+    tree(out, {name: ROOT / "packaging" / name for name in ["compose.yaml", "kubernetes.yaml"]})
+    crates(work, out / "crates")
+    # This machine's first: it needs no emulator to write the manuals.
+    for machine in sorted(machines, key=lambda it: it != platform.machine()):
+        program = Program(machine, work / machine)
+        program.build(target / "dist-build/cargo", out)
+        if not share.exists():
+            manuals(program, share)
+        formats.archive(program, share, out)
+        formats.deb(program, share, out)
+        formats.npm(program, out)
+        image.oci(program, out)
+    checksums(out)
+    shutil.rmtree(target / "dist", ignore_errors=True)
+    out.rename(target / "dist")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="cargo xtask dist", description="Makes the files of a release.")
+    parser.add_argument("--target-dir", type=Path, required=True, help=argparse.SUPPRESS)
+    parser.add_argument("--only", choices=ARCHITECTURES, help="one processor instead of all")
+    arguments = parser.parse_args()
+    if missing := [package for tool, package in NEEDED.items() if not shutil.which(tool)]:
+        sys.exit(f"a release is made on Debian or Ubuntu, after `apt-get install {' '.join(missing)}`")
+    os.umask(0o022)
+    try:
+        release(arguments.target_dir, [arguments.only] if arguments.only else list(ARCHITECTURES))
+    except (OSError, subprocess.CalledProcessError) as error:
+        sys.exit(str(error))
+    print(f"the release is in {arguments.target_dir / 'dist'}", file=sys.stderr)
+
+
+if __name__ == "__main__":
+    main()

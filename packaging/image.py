@@ -1,0 +1,98 @@
+"""The container image: the program and the C library, and no shell."""
+
+import json
+import tarfile
+from functools import cache
+from pathlib import Path
+
+from program import ROOT, SUMMARY, VERSION, Program, run, tree
+
+USER = 65532
+FOLDER = "var/lib/coracle"
+LIBRARIES = ["libc.so.6", "libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1", "libutil.so.1"]
+
+
+@cache
+def libc(program: Program) -> Path:
+    """A root with the glibc of this machine's distribution. apt gets lists of its own, so the machine stays as it is."""
+    apt, processor = program.work / "apt", program.architecture.debian
+    (apt / "lists/partial").mkdir(parents=True)
+    options = [f"-o={it}" for it in [
+        f"APT::Architecture={processor}", f"APT::Architectures={processor}", "Acquire::Languages=none",
+        f"Dir::State={apt}", "Dir::State::status=/dev/null", f"Dir::Cache={apt}",
+    ]]
+    run("apt-get", "-qq", *options, "update")
+    run("apt-get", "-qq", *options, "download", "libc6", at=apt)
+    [package] = apt.glob("libc6_*.deb")
+    run("dpkg-deb", "--extract", package, apt / "files")
+    libraries, loader = f"lib/{program.machine}-linux-gnu", program.architecture.loader
+    found = next((apt / "files").rglob("libc.so.6")).parent
+    return tree(program.work / "libc", {
+        **{f"{libraries}/{name}": found / name for name in LIBRARIES},
+        loader: found / Path(loader).name,
+        "usr/share/doc/libc6/copyright": apt / "files/usr/share/doc/libc6/copyright",
+        # Where scanners of images look for what is installed.
+        "var/lib/dpkg/status.d/libc6": run("dpkg-deb", "--field", package),
+        "etc/os-release": Path("/etc/os-release"),
+    })
+
+
+def owned(member: tarfile.TarInfo) -> tarfile.TarInfo:
+    member.uid = member.gid = USER if member.name == f"./{FOLDER}" else 0
+    member.uname = member.gname = ""
+    return member
+
+
+def layer(program: Program) -> Path:
+    top = tree(program.work / "rootfs", {
+        ".": libc(program),
+        "usr/bin/coracle": program.file,
+        "usr/share/doc/coracle/LICENSE": ROOT / "LICENSE",
+        "etc/passwd": f"root:x:0:0::/:/sbin/nologin\ncoracle:x:{USER}:{USER}::/tmp:/sbin/nologin\n",
+        "etc/group": f"root:x:0:\ncoracle:x:{USER}:\n",
+        "etc/nsswitch.conf": "hosts: files dns\n",
+    })
+    for folder, mode in [(FOLDER, 0o700), ("tmp", 0o1777)]:
+        (top / folder).mkdir()
+        (top / folder).chmod(mode)
+    file = program.work / "layer.tar"
+    with tarfile.open(file, "w") as packed:
+        packed.add(top, ".", filter=owned)
+    return file
+
+
+def oci(program: Program, out: Path) -> None:
+    layout, name = program.work / "oci", f"--image=oci:{VERSION}"
+    settings = [
+        f"user={USER}:{USER}", "entrypoint=/usr/bin/coracle", "cmd=start", f"cmd=/{FOLDER}", f"volume=/{FOLDER}",
+        "env=PATH=/usr/bin", "env=HOME=/tmp", "workingdir=/tmp",
+        "exposedports=7400/udp", "exposedports=7401/tcp", "exposedports=7402/tcp",
+        f"label=org.opencontainers.image.version={VERSION}", f"label=org.opencontainers.image.description={SUMMARY}",
+    ]
+    for step in [
+        ["init", "--layout=oci"],
+        ["new", name],
+        ["raw", "add-layer", name, str(layer(program))],
+        ["config", name, f"--architecture={program.architecture.debian}", *(f"--config.{it}" for it in settings)],
+        ["gc", "--layout=oci"],
+    ]:
+        run("umoci", *step, at=program.work)
+    name_for_engines(layout)
+    run("tar", "--owner=0", "--group=0", "--mode=a+rX", "-cf", out / f"{program.name}.oci.tar",
+        *sorted(it.name for it in layout.iterdir()), at=layout)
+
+
+def name_for_engines(layout: Path) -> None:
+    """OCI knows only the tag. containerd takes the name from an annotation, and `docker load` from manifest.json."""
+
+    def blob(descriptor: dict[str, str]) -> str:
+        return "blobs/" + descriptor["digest"].replace(":", "/")
+
+    # Under this host no engine asks a public registry for somebody else's image.
+    name = f"localhost/coracle:{VERSION}"
+    index = json.loads((layout / "index.json").read_text())
+    [entry] = index["manifests"]
+    entry["annotations"]["io.containerd.image.name"] = name
+    manifest = json.loads((layout / blob(entry)).read_text())
+    docker = {"Config": blob(manifest["config"]), "RepoTags": [name], "Layers": [blob(it) for it in manifest["layers"]]}
+    tree(layout, {"index.json": json.dumps(index), "manifest.json": json.dumps([docker])})

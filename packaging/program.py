@@ -1,0 +1,79 @@
+"""The one binary that all packages of a processor carry."""
+
+import shutil
+import subprocess
+import tomllib
+import zipfile
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+ROOT = Path(__file__).resolve().parent.parent
+VERSION: str = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+SUMMARY = "Replicated state machines as WebAssembly plugins"
+
+
+class Architecture(NamedTuple):
+    debian: str
+    """Also what images call it."""
+    npm: str
+    loader: str
+
+
+ARCHITECTURES = {
+    "x86_64": Architecture("amd64", "x64", "lib64/ld-linux-x86-64.so.2"),
+    "aarch64": Architecture("arm64", "arm64", "lib/ld-linux-aarch64.so.1"),
+}
+
+
+def run(*words: str | Path, at: Path = ROOT) -> str:
+    """What a program prints. Its complaints go to the terminal."""
+    return subprocess.run([str(it) for it in words], cwd=at, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def tree(top: Path, files: Mapping[str, str | Path]) -> Path:
+    """Fills a folder with texts, and with copies of files and folders. Modes do not depend on the checkout's."""
+    for name, source in files.items():
+        file = top / name
+        file.parent.mkdir(parents=True, exist_ok=True)
+        if isinstance(source, str):
+            file.write_text(source)
+        elif source.is_dir():
+            tree(file, {it.name: it for it in source.iterdir()})
+        else:
+            shutil.copyfile(source, file)
+            file.chmod(0o755 if source.stat().st_mode & 0o100 else 0o644)
+    return top
+
+
+@dataclass(frozen=True)
+class Program:
+    machine: str
+    work: Path
+
+    @property
+    def architecture(self) -> Architecture:
+        return ARCHITECTURES[self.machine]
+
+    @property
+    def name(self) -> str:
+        return f"coracle-{VERSION}-{self.machine}-linux"
+
+    @property
+    def file(self) -> Path:
+        return self.work / "coracle"
+
+    def build(self, cargo_folder: Path, out: Path) -> None:
+        """Makes the wheel and takes binary and SBOM from it: maturin has checked that an old glibc will do."""
+        target = f"{self.machine}-unknown-linux-gnu"
+        run("rustup", "-q", "target", "add", target)
+        run("maturin", "build", "--release", "--locked", "--zig", "--target", target, "--target-dir", cargo_folder,
+            "--out", self.work, at=ROOT / "packaging/wheel")
+        [wheel] = self.work.glob("*.whl")
+        tree(out, {wheel.name: wheel})
+        with zipfile.ZipFile(wheel) as packed:
+            for ending, file in [("/scripts/coracle", self.file), (".cyclonedx.json", out / f"{self.name}.cdx.json")]:
+                [member] = (it for it in packed.namelist() if it.endswith(ending))
+                file.write_bytes(packed.read(member))
+        self.file.chmod(0o755)

@@ -1,0 +1,11 @@
+"""The way of other systems does the main job, and says what it lacks."""
+
+from shell import TARGET
+
+
+def test_pages_are_copied_and_the_compiler_is_not_confined(home):
+    home.link(TARGET / "debug/coracle-portable")
+    home.journey("javascript")
+    log = (home.folder / "n1.log").read_text()
+    assert "cannot share pages" in log
+    assert "there is no seccomp" in log

@@ -1,0 +1,74 @@
+//! The systems and processors beside this machine's.
+
+use std::path::Path;
+
+use crate::{
+    dist,
+    plugins::install_target,
+    runs::{Failure, answers, skip, step},
+    tiers::suite::{Suite, Test},
+    workspace::{cargo, command, target_folder},
+};
+
+/// Where Debian's `libc6-arm64-cross` is.
+const AARCH64_ROOT: &str = "/usr/aarch64-linux-gnu";
+
+/// The tests with real processes that are run once more on the portable way.
+const PORTABLE: &[&str] = &[
+    "failover::",
+    "golden_folder::",
+    "methods::",
+    "readme::",
+    "timers::",
+    "upgrade::",
+    "whole_line::",
+];
+
+/// `macos`: compiles and links the whole program for Apple silicon.
+pub(crate) fn macos() -> Result<(), Failure> {
+    const TARGET: &str = "aarch64-apple-darwin";
+    install_target(TARGET)?;
+    let line =
+        format!("cargo-zigbuild zigbuild --locked -p coracle --profile cross --target {TARGET}");
+    step("building for macOS", &mut dist::tool(&line)?)
+}
+
+pub(crate) fn test_portable(suite: &Suite) -> Result<(), Failure> {
+    let build = "build --workspace --bin coracle-portable --features coracle/portable";
+    step(
+        "building a coracle without what only Linux has",
+        &mut cargo(build),
+    )?;
+    let is_chosen = |test: &&Test| {
+        test.package == "tests/it" && PORTABLE.iter().any(|it| test.name.starts_with(it))
+    };
+    let tests: Vec<_> = suite.tests.iter().filter(is_chosen).collect();
+    let program = target_folder()?.join("debug/coracle-portable");
+    suite.run(&tests, &[("CORACLE_BINARY", &program)])?;
+    dist::pytest(&["portable"])
+}
+
+/// Runs the tests of the sandbox, with the golden fuel of each epoch, on an emulated aarch64.
+pub(crate) fn test_aarch64() -> Result<(), Failure> {
+    const TARGET: &str = "aarch64-unknown-linux-gnu";
+    if !answers(&mut command("qemu-aarch64", "--version")) || !Path::new(AARCH64_ROOT).is_dir() {
+        return skip(
+            "qemu-aarch64",
+            "apt-get install qemu-user libc6-arm64-cross",
+        );
+    }
+    install_target(TARGET)?;
+    // The emulator ignores the limits of memory by which those tests starve a process.
+    let line = format!(
+        "cargo-zigbuild test -p coracle-runtime --test runtime --target {TARGET} -- --skip starved::"
+    );
+    let mut test = dist::tool(&line)?;
+    test.env(
+        "CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUNNER",
+        "qemu-aarch64",
+    );
+    step(
+        "testing the sandbox on aarch64",
+        test.env("QEMU_LD_PREFIX", AARCH64_ROOT),
+    )
+}
