@@ -6,10 +6,10 @@ use coracle_guest::{TestHost, check_restore};
 use counter::Counter;
 
 #[test]
-fn the_readme_shows_this_plugin_as_it_is() {
+fn the_manual_shows_this_plugin_as_it_is() {
     let source = include_str!("../../../guest-sdk/rust/templates/counter.rs");
     let begin = source.find("coracle_guest::").unwrap();
-    assert!(include_str!("../../../README.md").contains(source[begin..].trim()));
+    assert!(include_str!("../../../docs/authors/rust.md").contains(source[begin..].trim()));
 }
 
 #[test]
