@@ -53,7 +53,7 @@ class Engine(ExitStack):
             made.mkdir()
         (self.root / "etc/hosts").touch()
         _, self.network = self.new_network(self)
-        self.outside("sh", "-ec", "ip link add br up type bridge; ip address add 10.9.0.1/24 dev br")
+        self.outside("sh", "-ec", "ip link add net0 up type bridge; ip address add 10.9.0.1/24 dev net0")
 
     @staticmethod
     def new_network(owner):
@@ -74,7 +74,7 @@ class Engine(ExitStack):
         self.callback(container.running.close)
         number, (holder, network) = next(self.numbers), self.new_network(container.running)
         self.addresses[container.name] = address = f"10.9.0.{number}"
-        self.outside(*f"ip link add v{number} up master br type veth peer name eth0 netns {holder}".split())
+        self.outside(*f"ip link add v{number} up master net0 type veth peer name eth0 netns {holder}".split())
         run(*network, "sh", "-ec", f"ip address add {address}/24 dev eth0; ip link set eth0 up")
         (self.folder / "hosts").write_text("".join(f"{at} {name}\n" for name, at in self.addresses.items()))
         volume = self.folder / container.name

@@ -25,7 +25,7 @@ class Stream:
         self._gone_at = self._gone_at or asyncio.get_running_loop().time() + SILENCE
         try:
             async with asyncio.timeout_at(self._gone_at):
-                piece = await self.response.content.readany()
+                piece = await self._piece()
         except _BROKEN:
             return b""
         self._gone_at = None
@@ -37,7 +37,7 @@ class Stream:
         response = Response(head.status, head.headers)
         try:
             async with asyncio.timeout(request.timeout):
-                while piece := await head.content.readany():
+                while piece := await self._piece():
                     pieces.append(piece)
                     if (room := room - len(piece)) < 0:
                         raise aiohttp.ClientPayloadError("it does not end")
@@ -47,6 +47,13 @@ class Stream:
             head.release()
         response.body = b"".join(pieces)
         return response
+
+    async def _piece(self) -> bytes:
+        content = self.response.content
+        # aiohttp raises a break before it hands out what came ahead of it, and has no public way to that.
+        if content.exception() and (came := getattr(content, "_buffer", None)):
+            return bytes(came.popleft())
+        return await content.readany()
 
     def close(self) -> None:
         self.response.close()

@@ -93,6 +93,32 @@ class Habits(unittest.TestCase):
 
         asyncio.run(cancel())
 
+    def test_an_event_that_came_just_before_its_stream_broke_is_read(self):
+        async def read():
+            begun, broken = asyncio.Event(), asyncio.Event()
+            event = b'id: b\ndata: {"topic":"t","data":7,"index":1,"time_ms":1,"cursor":"b"}\n\n'
+
+            async def node(reader, writer):
+                if b"/watch" not in await reader.readuntil(b"\r\n\r\n") or broken.is_set():
+                    writer.write(b"HTTP/1.1 403 x\r\ncontent-length: 0\r\nconnection: close\r\n\r\n")
+                else:
+                    writer.write(b"HTTP/1.1 200 x\r\ntransfer-encoding: chunked\r\n\r\n7\r\nid: a\n\n\r\n")
+                    await begun.wait()
+                    writer.write(b"%x\r\n%b\r\n" % (len(event), event))
+                    writer.write_eof()
+                    await reader.read()
+                    broken.set()
+                writer.close()
+
+            server = await asyncio.start_server(node, "127.0.0.1", 0)
+            address = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+            async with server, AsyncClient(address, token=TOKEN) as client, client.fsm("probe").watch() as watch:
+                begun.set()
+                await broken.wait()
+                self.assertEqual((await anext(watch)).data, 7)
+
+        asyncio.run(asyncio.wait_for(read(), PATIENCE))
+
     def test_a_report_of_an_error_with_its_variables_has_no_token(self):
         with Client(token=TOKEN, timeout=PATIENCE) as client:
             self.assertNotIn(TOKEN, repr(client._cluster.settings))
