@@ -43,7 +43,7 @@ pub(crate) fn write(model: &Model) -> String {
         let name = members.take(&camel(&format!("watch {topic}")));
         let (topic, data) = (quoted(topic), writer.annotation(shape));
         parts.push(format!(
-            "{}  {name}(rest = \"\", options?: Omit<WatchOptions, \"topics\">): AsyncGenerator<Event<{data}>> {{\n    \
+            "{}  {name}(rest = \"\", options?: Omit<WatchOptions, \"topics\">): AsyncGenerator<Event<{data}>> & _Start {{\n    \
              return this.#watch({topic}, rest, options);\n  }}\n",
             comment(&format!("The events whose topics begin with {topic} and `rest`.")),
         ));

@@ -50,7 +50,7 @@ fn typescript_has_interfaces_and_is_no_promise() {
             "async findShapeAt(",
             "async then_(",
             "async constructor_(",
-            "AsyncGenerator<Event<Line>>",
+            "AsyncGenerator<Event<Line>> & _Start",
         ],
     );
 }
