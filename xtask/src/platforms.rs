@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::{
     dist,
     plugins::install_target,
-    runs::{Failure, answers, skip, step},
+    runs::{Failure, output, skip, step},
     tiers::suite::{Suite, Test},
     workspace::{cargo, command, target_folder},
 };
@@ -51,9 +51,14 @@ pub(crate) fn test_portable(suite: &Suite) -> Result<(), Failure> {
 /// Runs the tests of the sandbox, with the golden fuel of each epoch, on an emulated aarch64.
 pub(crate) fn test_aarch64() -> Result<(), Failure> {
     const TARGET: &str = "aarch64-unknown-linux-gnu";
-    if !answers(&mut command("qemu-aarch64", "--version")) || !Path::new(AARCH64_ROOT).is_dir() {
+    // qemu 7 never frees what it notes of the 4 GiB that each memory reserves.
+    let said = output(&mut command("qemu-aarch64", "--version")).unwrap_or_default();
+    let version = said
+        .split([' ', '.'])
+        .find_map(|word| word.parse::<u32>().ok());
+    if version < Some(8) || !Path::new(AARCH64_ROOT).is_dir() {
         return skip(
-            "qemu-aarch64",
+            "qemu-aarch64 8 or later",
             "apt-get install qemu-user libc6-arm64-cross",
         );
     }
