@@ -42,8 +42,8 @@ pub(crate) enum BootstrapError {
     Identity(&'static str),
     #[error("the settings are not taken: {0}")]
     Settings(#[source] ConfigError),
-    #[error("cannot update {}: {source}", path.display())]
-    Update { path: PathBuf, source: io::Error },
+    #[error("cannot make a copy of {} with the settings: {source}", path.display())]
+    Copy { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Found(#[from] InitError),
     #[error(transparent)]

@@ -35,7 +35,8 @@ const TICKET_SECONDS: u64 = 30;
 /// How far this node has come.
 #[derive(Debug, Clone)]
 pub(crate) enum Standing {
-    Empty,
+    /// With the node that is to found the cluster.
+    Empty(Address),
     Starting,
     Serving(Weak<dyn Service>),
 }
@@ -100,7 +101,7 @@ async fn serve(
     let (channel, question) = asked.await.map_err(io::Error::from)??;
     let standing = standing.borrow().clone();
     let answer = match standing {
-        Standing::Empty => Answer::Empty,
+        Standing::Empty(first) => Answer::Empty(first.to_string()),
         Standing::Serving(service) if let Some(service) = service.upgrade() => {
             let admitted = admit(service, &question).await;
             admitted.unwrap_or_else(|error| Answer::Unavailable(error.to_string()))

@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::answer::{DECISION_TIMEOUT, GREETING_TIMEOUT};
 use super::wire::{Answer, Channel, Question, Side, WireError};
 use super::{Answerer, BootstrapError, ClusterSecret, Standing, asked_at};
+use crate::address::listener_for;
 use crate::files::is_unused;
 use crate::init::{self, Addresses};
 use crate::join::{JoinFailure, Joiner, NodeFolder, Wanted};
@@ -54,10 +55,15 @@ impl Newcomer<'_> {
 
     /// One peer after the other: an answer that was still being made could remove this node when it has joined.
     async fn round(&self, reasons: &mut Vec<String>) -> Result<Option<u64>, BootstrapError> {
+        let first = self.peers.first().unwrap_or(self.own);
         for peer in self.peers.iter().filter(|peer| *peer != self.own) {
-            self.answerer.set(Standing::Empty);
+            self.answerer.set(Standing::Empty(first.clone()));
             let reason = match self.ask(peer).await {
-                Ok(Answer::Empty) => continue,
+                Ok(Answer::Empty(its)) if its == first.to_string() => continue,
+                // Both might found a cluster.
+                Ok(Answer::Empty(its)) => {
+                    format!("its list of peers begins with {its}, and this one with {first}")
+                }
                 Ok(Answer::Ticket(ticket)) => match self.join(&ticket).await {
                     Ok(node) => return Ok(Some(node)),
                     Err(error @ (JoinFailure::Folder(_) | JoinFailure::Place(_))) => {
@@ -78,10 +84,11 @@ impl Newcomer<'_> {
             reasons.push(format!("{}: {reason}", asked_at(peer)));
         }
         // A peer that is silent may have the cluster's data.
-        match self.peers.first().filter(|_| reasons.is_empty()) {
-            Some(first) if first == self.own => return self.found().map(Some),
-            Some(first) => reasons.push(format!("{first} is to found the cluster")),
-            None => {}
+        if reasons.is_empty() {
+            if first == self.own {
+                return self.found().map(Some);
+            }
+            reasons.push(format!("{first} is to found the cluster"));
         }
         Ok(None)
     }
@@ -108,17 +115,22 @@ impl Newcomer<'_> {
             zone: None,
             wanted: Wanted {
                 announce: Some(self.own.to_string()),
+                http: Some(listener_for(&self.http())),
                 ..Wanted::default()
             },
         };
         joiner.join(|_| {}).await
     }
 
+    fn http(&self) -> Address {
+        self.own.with_port(self.own.port().saturating_add(1))
+    }
+
     fn found(&self) -> Result<u64, BootstrapError> {
         self.answerer.set(Standing::Starting);
         let own = Addresses {
             quic: self.own.clone(),
-            http: self.own.with_port(self.own.port().saturating_add(1)),
+            http: self.http(),
         };
         Ok(init::found_alone(
             self.folder,

@@ -1,7 +1,6 @@
 //! Settings for a configuration that the node has written itself, in a volume where nobody can edit it.
 
-use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
 
@@ -9,6 +8,8 @@ use super::BootstrapError;
 use crate::config::Config;
 use crate::files::{PUBLIC_FILE, replace};
 use crate::{access, text};
+
+const EFFECTIVE: &str = "effective.toml";
 
 /// What the cluster has given the node.
 const IDENTITY: [&str; 5] = ["cluster", "node", "joined", "peers", "data_dir"];
@@ -38,27 +39,27 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Writes them into a configuration file, unless it has them.
-    pub(crate) fn write_to(&self, path: &Path) -> Result<(), BootstrapError> {
-        let failed = |source: io::Error| BootstrapError::Update {
+    /// Writes a copy of a configuration file with them, and answers it. The file stays, so that they can be taken back.
+    pub(crate) fn beside(&self, path: &Path) -> Result<PathBuf, BootstrapError> {
+        let failed = |source| BootstrapError::Copy {
             path: path.into(),
             source,
         };
-        match self.over(&text::read(path).map_err(failed)?)? {
-            Some(text) => replace(path, &text, PUBLIC_FILE).map_err(failed),
-            None => Ok(()),
+        let text = self.over(&text::read(path).map_err(failed)?)?;
+        let copy = path.with_file_name(EFFECTIVE);
+        // A node must start on a full disk too.
+        if text::read(&copy).ok().as_ref() != Some(&text) {
+            replace(&copy, &text, PUBLIC_FILE).map_err(failed)?;
         }
+        Ok(copy)
     }
 
-    /// That configuration with them, if they change it.
-    fn over(&self, configuration: &str) -> Result<Option<String>, BootstrapError> {
-        let before = table(configuration)?;
-        let mut after = before.clone();
-        merge(&mut after, self.0.clone());
-        let text = after.to_string();
-        Config::parse(&text, Path::new(crate::init::CONFIGURATION))
-            .map_err(BootstrapError::Settings)?;
-        Ok((after != before).then_some(text))
+    fn over(&self, configuration: &str) -> Result<String, BootstrapError> {
+        let mut all = table(configuration)?;
+        merge(&mut all, self.0.clone());
+        let text = format!("# Made at each start from coracle.toml and CORACLE_SETTINGS.\n{all}");
+        Config::parse(&text, Path::new(EFFECTIVE)).map_err(BootstrapError::Settings)?;
+        Ok(text)
     }
 }
 
@@ -81,15 +82,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_join_their_section_once() {
-        let settings = Settings::new("tls.names = ['db']").unwrap();
-        let text = settings.over(LEAST).unwrap().unwrap();
-        let tls = Config::parse(&text, Path::new("")).unwrap().tls;
-        assert_eq!(
-            (tls.names, tls.key),
-            (vec!["db".to_owned()], "node.key".into())
-        );
-        assert_eq!(settings.over(&text).unwrap(), None);
+    fn settings_join_their_section_and_can_be_taken_back() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("coracle.toml");
+        std::fs::write(&file, LEAST).unwrap();
+        let with =
+            |text| Config::load(&Settings::new(text).unwrap().beside(&file).unwrap()).unwrap();
+        assert_eq!(with("tls.names = ['db']").tls.names, ["db"]);
+        assert_eq!(with("").tls.names, [""; 0]);
     }
 
     #[test]

@@ -30,8 +30,8 @@ pub(crate) struct Question {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Answer {
-    /// So is that of the node that was asked.
-    Empty,
+    /// So is that of the node that was asked, whose list of peers begins with this one.
+    Empty(String),
     /// It belongs to a cluster, and does not serve yet.
     Starting,
     /// This member has the address, and still answers.
@@ -168,7 +168,7 @@ mod tests {
         coracle_golden::check(
             "golden/bootstrap-answer.v1.hex",
             &[
-                ("empty", Answer::Empty),
+                ("empty", Answer::Empty("db1:7400".into())),
                 ("starting", Answer::Starting),
                 ("taken", Answer::Taken(2)),
                 ("removing", Answer::Removing(2)),
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn a_message_counts_for_its_secret_its_connection_and_its_direction_only() {
-        let sealed = seal(&key(0, 0), Side::Answers, &Answer::Empty);
+        let sealed = seal(&key(0, 0), Side::Answers, &Answer::Starting);
         let opens = |key, from| unseal::<Answer>(&key, from, sealed.clone()).is_ok();
         assert!(opens(key(0, 0), Side::Answers));
         assert!(!opens(key(1, 0), Side::Answers));

@@ -41,7 +41,7 @@ pub(super) fn ticket(given: &OsStr) -> Result<Ticket, Failure> {
 }
 
 /// The variable with the secret of nodes that find each other.
-pub(super) const SECRET_VARIABLE: &str = "CORACLE_SECRET";
+const SECRET_VARIABLE: &str = "CORACLE_SECRET";
 
 /// The secret in the variable, if that is set.
 pub(super) fn secret_variable() -> Result<Option<ClusterSecret>, Failure> {
@@ -53,4 +53,11 @@ pub(super) fn secret_variable() -> Result<Option<ClusterSecret>, Failure> {
     ClusterSecret::new(text)
         .map(Some)
         .map_err(|it| wrong(it.to_string()))
+}
+
+pub(super) fn required_secret() -> Result<ClusterSecret, Failure> {
+    secret_variable()?.ok_or_else(|| {
+        Failure::usage(format!("{SECRET_VARIABLE} is not set"))
+            .hint("give all nodes the same, as from `openssl rand -hex 32`")
+    })
 }

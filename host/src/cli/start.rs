@@ -66,7 +66,7 @@ pub(super) struct Start {
     #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_PEERS", value_delimiter = ',', value_parser = tidy::<String>())]
     #[arg(requires = "announce", conflicts_with_all = ["quic", "http", "announce_http", "name", "zone"])]
     peers: Vec<String>,
-    /// With --peers: settings to write into coracle.toml before the start, e.g. 'zone = "a"'
+    /// With --peers: settings that go before those of coracle.toml, e.g. 'zone = "a"'
     #[arg(
         long,
         value_name = "TOML",

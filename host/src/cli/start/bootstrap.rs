@@ -11,16 +11,14 @@ use super::Start;
 use crate::bootstrap::{
     Answerer, BootstrapError, DEFAULT_PORT, Newcomer, PORT_DISTANCE, Settings, Standing,
 };
-use crate::cli::given_token::{SECRET_VARIABLE, secret_variable};
+use crate::cli::given_token::required_secret;
 use crate::cli::{Failure, console};
+use crate::config::Config;
 use crate::init::CONFIGURATION;
 use crate::systemd;
 
 pub(super) async fn run(start: &Start, announce: &str, folder: &Path) -> Result<(), Failure> {
-    let secret = &secret_variable()?.ok_or_else(|| {
-        Failure::usage(format!("--peers needs a secret in {SECRET_VARIABLE}"))
-            .hint("give all nodes the same, as from `openssl rand -hex 32`")
-    })?;
+    let secret = &required_secret()?;
     let (own, peers) = (&address(announce)?, &peers(&start.peers)?);
     let settings = start.settings.as_deref().map(Settings::new).transpose()?;
     let answerer = &Answerer::start(own, secret.clone()).await?;
@@ -49,9 +47,19 @@ pub(super) async fn run(start: &Start, announce: &str, folder: &Path) -> Result<
             _ = tokio::signal::ctrl_c() => return Ok(()),
         }
     }
-    if let Some(settings) = settings {
-        settings.write_to(&file)?;
+    if let Some(its) = Config::load(&file)?.own_peer().filter(|it| it.quic != *own) {
+        let text = format!(
+            "{} is of the node at {}, not {own}",
+            file.display(),
+            its.quic
+        );
+        let hint = "correct CORACLE_ANNOUNCE; or to move the node, `listen` and its entry of `peers` in that file";
+        return Err(Failure::usage(text).hint(hint));
     }
+    let file = match settings {
+        Some(settings) => settings.beside(&file)?,
+        None => file,
+    };
     let serves = |service| {
         answerer.set(Standing::Serving(Arc::downgrade(&service)));
         std::future::ready(())
@@ -99,7 +107,7 @@ impl From<BootstrapError> for Failure {
         match error {
             BootstrapError::Found(error) => error.into(),
             BootstrapError::Join(error) => error.into(),
-            BootstrapError::Listen { .. } | BootstrapError::Update { .. } => {
+            BootstrapError::Listen { .. } | BootstrapError::Copy { .. } => {
                 Self::other(error.to_string())
             }
             _ => Self::usage(error.to_string()),

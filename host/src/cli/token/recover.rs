@@ -9,6 +9,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::super::failure::Exit;
+use super::super::given_token::required_secret;
 use super::super::{Failure, Global, console, start};
 use crate::config::Config;
 use crate::server::admin_request::{self, Progress};
@@ -30,14 +31,21 @@ Example:
 pub(in crate::cli) struct Recover {
     /// The folder or configuration file of a node
     node: PathBuf,
+    /// Make no new token, but let CORACLE_SECRET act as an admin, after it was changed
+    #[arg(long)]
+    secret: bool,
 }
 
 impl Recover {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let config = Config::load(&start::configuration(&self.node))?;
         check_key(&config)?;
-        let token =
-            access::draw().map_err(|e| Failure::other(format!("cannot draw a token: {e}")))?;
+        let token = match self.secret {
+            true => required_secret()?.admin_token(),
+            false => {
+                access::draw().map_err(|e| Failure::other(format!("cannot draw a token: {e}")))?
+            }
+        };
         let (digest, data) = (access::digest(&token), &config.data_dir);
         let failed =
             |e| Failure::other(format!("cannot leave a request in {}: {e}", data.display()));

@@ -23,7 +23,7 @@ impl Peers {
         Self {
             running: BTreeMap::new(),
             home: tempfile::tempdir().unwrap(),
-            ports: Ports::take(9),
+            ports: Ports::take(3),
         }
     }
 
@@ -38,7 +38,7 @@ impl Peers {
     }
 
     fn address(&self, at: u16, above: u16) -> String {
-        format!("127.0.0.1:{}", self.ports.base + 3 * at + above)
+        format!("127.0.0.{}:{}", at + 1, self.ports.base + above)
     }
 
     fn folder(&self, at: u16) -> PathBuf {
@@ -66,9 +66,12 @@ impl Peers {
     }
 
     fn start(&mut self, at: u16, secret: &str) {
+        self.spawn(at, &mut self.node(at, secret));
+    }
+
+    fn spawn(&mut self, at: u16, node: &mut Command) {
         let log = File::create(self.folder(at).with_extension("log")).unwrap();
-        self.running
-            .insert(at, self.node(at, secret).stderr(log).spawn().unwrap());
+        self.running.insert(at, node.stderr(log).spawn().unwrap());
     }
 
     fn kill(&mut self, at: u16) {
@@ -183,6 +186,54 @@ fn a_node_with_another_secret_is_named_and_a_line_end_makes_none() {
     peers.kill(2);
     peers.start(2, &format!("{SECRET}\r\n"));
     peers.wait_for_voters([1, 2, 3]);
+}
+
+#[test]
+fn lists_that_begin_differently_found_nothing() {
+    let mut peers = Peers::new();
+    let other = [1, 0, 2].map(|it| peers.address(it, 0)).join(",");
+    peers.start(0, SECRET);
+    peers.spawn(1, peers.node(1, SECRET).env("CORACLE_PEERS", other));
+    peers.start(2, SECRET);
+    (0..3).for_each(|at| peers.waits(at, "list of peers begins with"));
+}
+
+#[test]
+fn a_new_secret_is_made_an_admin_and_a_new_name_is_refused() {
+    let mut peers = Peers::founded();
+    let (new, endpoint) = (
+        SECRET.replace('0', "x"),
+        format!("http://{}", peers.address(0, 1)),
+    );
+    let run = |words: &[&str]| {
+        peers
+            .coracle(&new)
+            .args(words)
+            .output()
+            .unwrap()
+            .status
+            .code()
+    };
+    let list = ["token", "list", "--endpoint", &endpoint];
+    assert_eq!(run(&list), Some(4));
+    assert_eq!(
+        run(&[
+            "token",
+            "recover",
+            "--secret",
+            peers.folder(0).to_str().unwrap()
+        ]),
+        Some(0)
+    );
+    assert_eq!(run(&list), Some(0));
+
+    peers.kill(0);
+    let moved = peers
+        .node(0, SECRET)
+        .env("CORACLE_ANNOUNCE", peers.address(3, 0))
+        .output()
+        .unwrap();
+    assert!(String::from_utf8_lossy(&moved.stderr).contains("correct CORACLE_ANNOUNCE"));
 }
 
 #[test]
