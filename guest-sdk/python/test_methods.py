@@ -310,6 +310,8 @@ class Templates(unittest.TestCase):
         listing = readme.split("## A job queue")[1].split("```python\n")[1].split("```")[0]
         with TemporaryDirectory() as folder, patch.object(sys, "path", [folder, *sys.path]):
             Path(folder, "short_queue.py").write_text(listing)
+            # Later machines read the sources of all modules.
+            self.addCleanup(sys.modules.pop, "short_queue", None)
             node = Host(self, import_module("short_queue").Machine.__wrapped__)
         self.assertEqual(node.apply('push {"job":"a"}', "take")[1][1], '[1,"a"]')
         self.assertEqual(node.wait(30), ['~ ready "a"'])
