@@ -70,7 +70,7 @@ pub(crate) fn test_aarch64() -> Result<(), Failure> {
     let mut test = dist::tool(&line)?;
     test.env(
         "CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUNNER",
-        "qemu-aarch64",
+        "qemu-aarch64 -cpu cortex-a72",
     );
     step(
         "testing the sandbox on aarch64",
