@@ -116,7 +116,6 @@ async fn admit(service: Arc<dyn Service>, question: &Question) -> Result<Answer,
     let deadline = Instant::now() + DECISION_TIMEOUT;
     let list = Arc::clone(&service).members().await?;
     match list.members.iter().find(|it| it.quic == question.quic) {
-        None if list.members.is_empty() => Ok(Answer::Starting),
         None => {
             let wanted = CreateTicket {
                 role: MemberRole::Voter,
