@@ -64,8 +64,8 @@ fn allow_files() -> Option<u64> {
     let mut files = getrlimit(Resource::Nofile);
     let most = files
         .maximum
-        .unwrap_or(u64::MAX)
-        .min(coracle_os::MAX_OPEN_FILES);
+        .into_iter()
+        .fold(coracle_os::MAX_OPEN_FILES, u64::min);
     files.current = files.current.map(|granted| granted.max(most));
     if let Err(error) = setrlimit(Resource::Nofile, files) {
         tracing::warn!(%error, "cannot raise the number of files that may be open");
