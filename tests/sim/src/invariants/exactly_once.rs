@@ -158,7 +158,7 @@ impl ExactlyOnce {
                 return Ok((self.runs && is_plain).then_some(fates));
             }
             Body::Activate(_) => self.upgrades += 1,
-            Body::Restore { image, .. } if self.runs => {
+            Body::Restore { image, .. } if self.runs && !self.skipped.contains(&entry.index) => {
                 let state = images.get(&image).cloned();
                 let state = state.ok_or_else(|| Violation {
                     invariant: NAME,
