@@ -23,6 +23,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("coracle-transport", &["coracle-driver", "coracle-proto"]),
     ("coracle-os", &[]),
+    ("coracle-backup", &[]),
     ("coracle-runtime", &["coracle-contract", "coracle-os"]),
     ("coracle-plugin-build", &[]),
     (
@@ -34,6 +35,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "coracle",
         &[
+            "coracle-backup",
             "coracle-client",
             "coracle-contract",
             "coracle-doubles",
@@ -147,6 +149,7 @@ const TESTS: &[&str] = &["coracle-golden", "coracle-hostile"];
 /// Dependencies with a type or a runtime that must not spread: only these may use them directly.
 const KEPT_IN: &[(&str, &[&str])] = &[
     ("redb", &["coracle-log"]),
+    ("object_store", &["coracle-backup"]),
     ("seccompiler", &["coracle-os"]),
     ("linux-raw-sys", &["coracle-os"]),
     ("quinn", &["coracle-transport"]),
@@ -157,6 +160,7 @@ const KEPT_IN: &[(&str, &[&str])] = &[
         "tokio",
         &[
             "coracle",
+            "coracle-backup",
             "coracle-client",
             "coracle-clients",
             "coracle-it",

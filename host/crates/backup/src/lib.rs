@@ -1,0 +1,1 @@
+//! Repositories of backups, in a folder or in S3.
