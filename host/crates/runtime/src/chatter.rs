@@ -29,6 +29,9 @@ pub trait Speaker: Debug + Send + Sync {
 
     /// Its tenant.
     fn tenant(&self) -> Option<&str>;
+
+    /// Hears each line that its guests write, whatever the level of the node's log. Levels go from 0, trace, to 4, error.
+    fn hear(&self, _level: u8, _line: &str) {}
 }
 
 /// What a plugin has written lately, by tenant. Nothing of this shows in a guest.
@@ -83,6 +86,9 @@ impl Voice {
 
     /// The names stand before the text, so that no guest can pass for another.
     pub(crate) fn log(&self, level: u8, line: &str) {
+        if let Some(speaker) = &self.speaker {
+            speaker.hear(level, line);
+        }
         let (fsm, group) = self.names();
         match level {
             0 => tracing::trace!(target: "coracle::guest", fsm, group, message = %line),
