@@ -1,6 +1,7 @@
-//! Finds out which commit is being built, for `coracle --version`.
+//! Finds out which commit is being built, for `coracle --version`, and lists the files of the console.
 
-use std::{env, path::Path, process::Command};
+use std::path::{Path, PathBuf};
+use std::{env, fs, io, process::Command};
 
 /// Names the commit where the sources came without their history.
 const GIVEN: &str = "CORACLE_BUILD_COMMIT";
@@ -11,7 +12,10 @@ const ARCHIVED: &str = "$Format:%H$";
 /// Digits of a commit that are shown.
 const DIGITS: usize = 7;
 
-fn main() {
+/// The folder of the console's pages, and the endings of the files in it that are served.
+const PAGES: (&str, [&str; 4]) = ("ui", ["html", "js", "css", "svg"]);
+
+fn main() -> io::Result<()> {
     println!("cargo::rerun-if-env-changed={GIVEN}");
     println!("cargo::rerun-if-changed=build.rs");
     let archived = || (!ARCHIVED.starts_with('$')).then(|| ARCHIVED.to_owned());
@@ -25,11 +29,38 @@ fn main() {
         |commit| commit.chars().take(DIGITS).collect(),
     );
     println!("cargo::rustc-env=BUILT_FROM={commit}");
+    list_pages()
+}
+
+/// Writes `pages.rs`: the name and the bytes of each file, sorted so that builds are reproducible.
+fn list_pages() -> io::Result<()> {
+    let (root, endings) = PAGES;
+    let (mut folders, mut rows) = (Vec::new(), Vec::new());
+    if Path::new(root).exists() {
+        println!("cargo::rerun-if-changed={root}");
+        folders.push(PathBuf::from(root));
+    }
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder)? {
+            let path = entry?.path();
+            let ending = path.extension().unwrap_or_default();
+            if path.is_dir() {
+                folders.push(path);
+            } else if endings.iter().any(|it| ending == *it) {
+                let name = format!("/{}", path.display());
+                let file = format!("concat!(env!(\"CARGO_MANIFEST_DIR\"), {name:?})");
+                rows.push(format!("({name:?}, include_bytes!({file})),\n"));
+            }
+        }
+    }
+    rows.sort();
+    let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
+    fs::write(out.join("pages.rs"), format!("&[\n{}]", rows.concat()))
 }
 
 /// `cargo package` notes the commit in a file.
 fn packaged() -> Option<String> {
-    let noted = std::fs::read_to_string(".cargo_vcs_info.json").ok()?;
+    let noted = fs::read_to_string(".cargo_vcs_info.json").ok()?;
     Some(
         noted
             .split_once("\"sha1\"")?

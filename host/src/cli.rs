@@ -47,6 +47,7 @@ mod ticket;
 mod time;
 mod times;
 mod token;
+mod ui;
 mod verification;
 mod watch;
 mod words;
@@ -226,6 +227,8 @@ enum Command {
     Status(status::Status),
     /// Say whether all is well, how many more failures the cluster survives, and what to do
     Health(health::Health),
+    /// Print a link to the console, for a browser
+    Ui(ui::Ui),
     /// List, add, promote, demote, replace and remove nodes
     #[command(subcommand)]
     Members(members::Members),
@@ -427,6 +430,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Config(command) => command.run(global).await,
         Command::Status(command) => command.run(global).await,
         Command::Health(command) => command.run(global).await,
+        Command::Ui(command) => command.run(global).await,
         Command::Members(command) => command.run(global).await,
         Command::Context(command) => command.run(global).await,
         Command::Token(command) => command.run(global).await,

@@ -56,6 +56,7 @@ mod tenants;
 #[cfg(test)]
 mod tests;
 mod time;
+pub(crate) mod ui;
 mod waiting;
 mod watch;
 
@@ -75,6 +76,7 @@ type Api = Arc<Shared>;
 struct Shared {
     admission: Admission,
     parts: Arc<parts::Parts>,
+    sessions: Arc<ui::sessions::Sessions>,
 }
 
 impl Shared {
@@ -113,6 +115,7 @@ fn operations() -> Vec<Operation> {
         time::operations(),
         leader::operations(),
         node::operations(),
+        ui::operations(),
     ];
     let today: Vec<_> = parts.into_iter().flatten().collect();
     let former: Vec<_> = today.iter().filter_map(former::operation).collect();
@@ -135,11 +138,12 @@ pub(crate) fn router(
     let api = Arc::new(Shared {
         admission: Admission::new(service, limits, Arc::clone(&metrics)),
         parts: Arc::default(),
+        sessions: Arc::default(),
     });
     let operations = operations();
     let described = Bytes::from(openapi::describe(&operations).to_string());
     let describe = move || ready(([(CONTENT_TYPE, "application/json")], described.clone()));
-    let mut all = Router::new().route(DESCRIPTION, get(describe));
+    let mut all = ui::files::routes().route(DESCRIPTION, get(describe));
     let mut paths = vec![DESCRIPTION];
     for operation in operations {
         paths.extend(operation.successor.is_none().then_some(operation.path));
@@ -159,6 +163,10 @@ pub(crate) fn router(
     let router = all
         .method_not_allowed_fallback(wrong_method)
         .fallback(unknown)
+        .layer(middleware::from_fn_with_state(
+            Arc::clone(&api.sessions),
+            ui::recognize,
+        ))
         .layer(middleware::from_fn(page::refuse))
         .layer(middleware::from_fn_with_state(api.clone(), cors::allow))
         .layer(middleware::from_fn_with_state(metrics, metrics::measure))

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::Instant;
 
 use clap::Args;
-use coracle_client::{Client, CreateFsm, DigestHex};
+use coracle_client::{Client, Code, CreateFsm, DigestHex};
 use serde_json::{Map, Value};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -18,6 +18,8 @@ use tokio::sync::mpsc;
 use super::local::LocalCluster;
 use super::shell::{Said, Shell};
 use super::{Failure, Global, console, fsm, plugin, progress, start};
+use crate::api::ApiError;
+use crate::api::http::ui::demo::{DemoConsole, Order};
 use crate::text::{Lines, MAX_LINE_BYTES};
 
 /// The fsm of the demo.
@@ -70,10 +72,10 @@ impl Demo {
         let started = Instant::now();
         let mut terminate = signal(SignalKind::terminate()).map_err(unheard)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(unheard)?;
-        let mut cluster = LocalCluster::start(self.nodes, None).await?;
+        let cluster = LocalCluster::start(self.nodes, None).await?;
         // Whatever ends it, the nodes stop and their folder goes.
         let result = tokio::select! {
-            result = self.with(&mut cluster, started, lines, global) => result,
+            result = self.with(&cluster, started, lines, global) => result,
             _ = interrupt.recv() => self.interrupted(),
             _ = terminate.recv() => self.interrupted(),
         };
@@ -91,7 +93,7 @@ impl Demo {
 
     async fn with(
         &self,
-        cluster: &mut LocalCluster,
+        cluster: &LocalCluster,
         started: Instant,
         lines: mpsc::Receiver<io::Result<String>>,
         global: &Global,
@@ -125,11 +127,34 @@ impl Demo {
                 ));
             }
         }
+        let served = DemoConsole::start(cluster.demo_nodes(), cluster.token()).await;
+        let (demo, orders) =
+            served.map_err(|e| Failure::other(format!("cannot serve the console: {e}")))?;
         let mut shell = Shell::new(cluster, client, FSM);
-        match &self.exec {
-            Some(_) => execute(&mut shell, lines, global.json()).await,
-            None => converse(&mut shell, lines, global.json()).await,
+        shell.demo = Some(&demo);
+        shell.show_link().await;
+        let typed = async {
+            match &self.exec {
+                Some(_) => execute(&mut shell, lines, global.json()).await,
+                None => converse(&mut shell, lines, global.json()).await,
+            }
+        };
+        tokio::select! {
+            result = typed => result,
+            () = obey(cluster, orders) => Ok(()),
         }
+    }
+}
+
+/// Kills and restarts nodes for the console.
+async fn obey(cluster: &LocalCluster, mut orders: mpsc::Receiver<Order>) {
+    while let Some(order) = orders.recv().await {
+        let result = match order.is_kill {
+            true => cluster.kill_node(order.node).await,
+            false => cluster.start_node(order.node).await,
+        };
+        let result = result.map_err(|it| ApiError::new(Code::Conflict, it.message()));
+        let _unheard = order.done.send(result);
     }
 }
 

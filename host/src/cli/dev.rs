@@ -58,9 +58,9 @@ impl Dev {
         start::log_to_stderr("error,coracle::guest=trace,coracle::timer=trace")?;
         let stamp = newest(&self.folder);
         let file = build(&self.folder).await?;
-        let mut cluster = LocalCluster::start_for_author(self.nodes).await?;
+        let cluster = LocalCluster::start_for_author(self.nodes).await?;
         let result = tokio::select! {
-            result = self.with(&mut cluster, file, stamp, global) => result,
+            result = self.with(&cluster, file, stamp, global) => result,
             _ = tokio::signal::ctrl_c() => Ok(()),
         };
         cluster.shutdown().await;
@@ -69,7 +69,7 @@ impl Dev {
 
     async fn with(
         &self,
-        cluster: &mut LocalCluster,
+        cluster: &LocalCluster,
         file: PathBuf,
         stamp: Stamp,
         global: &Global,
@@ -83,6 +83,7 @@ impl Dev {
             file.display()
         ));
         let mut shell = Shell::new(cluster, client.clone(), FSM);
+        shell.show_link().await;
         let mut lines = lines(None)?;
         // It outlasts a turn of the loop, or a steady flow of events would keep it from ever looking.
         let mut saved = Box::pin(change(&self.folder, stamp));

@@ -2,15 +2,19 @@
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use coracle_client::{Client, Endpoint};
 use tempfile::TempDir;
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Failure;
 use super::status::View;
+use super::{Failure, ui};
+use crate::api::http::ui::demo::DemoNode;
 use crate::config::Config;
 use crate::init::{self, Addresses};
 use crate::server::{self, Handle};
@@ -39,7 +43,9 @@ pub(super) struct LocalCluster {
 #[derive(Debug)]
 struct LocalNode {
     files: init::Node,
-    handle: Option<Handle>,
+    /// Locked while the node starts or ends: the shell and the console may both ask for that.
+    handle: Mutex<Option<Handle>>,
+    running: Arc<AtomicBool>,
 }
 
 impl LocalCluster {
@@ -73,10 +79,11 @@ impl LocalCluster {
             .into_iter()
             .map(|files| LocalNode {
                 files,
-                handle: None,
+                handle: Mutex::default(),
+                running: Arc::default(),
             })
             .collect();
-        let mut cluster = Self {
+        let cluster = Self {
             token: laid_out.token,
             nodes,
             folder,
@@ -107,31 +114,35 @@ impl LocalCluster {
         self.files().map(|files| files.id).collect()
     }
 
-    fn node(&mut self, id: u64) -> Result<&mut LocalNode, Failure> {
+    fn node(&self, id: u64) -> Result<&LocalNode, Failure> {
         let count = self.nodes.len();
-        let node = self.nodes.iter_mut().find(|node| node.files.id == id);
+        let node = self.nodes.iter().find(|node| node.files.id == id);
         node.ok_or_else(|| Failure::usage(format!("there is no node n{id}, only n1 to n{count}")))
     }
 
     /// Starts a node that is down.
-    pub(super) async fn start_node(&mut self, id: u64) -> Result<(), Failure> {
-        let for_author = self.for_author;
+    pub(super) async fn start_node(&self, id: u64) -> Result<(), Failure> {
         let node = self.node(id)?;
-        if node.handle.is_some() {
+        let mut handle = node.handle.lock().await;
+        if handle.is_some() {
             return Err(Failure::usage(format!("n{id} is running")));
         }
         let mut config = Config::load(&node.files.config)?;
-        config.for_author = for_author;
+        config.for_author = self.for_author;
         let started = server::start(config).await;
-        node.handle = Some(started.map_err(|e| Failure::other(format!("n{id}: {e:#}")))?);
+        *handle = Some(started.map_err(|e| Failure::other(format!("n{id}: {e:#}")))?);
+        node.running.store(true, Ordering::SeqCst);
         Ok(())
     }
 
     /// Ends a node as a crash does.
-    pub(super) async fn kill_node(&mut self, id: u64) -> Result<(), Failure> {
-        let Some(handle) = self.node(id)?.handle.take() else {
+    pub(super) async fn kill_node(&self, id: u64) -> Result<(), Failure> {
+        let node = self.node(id)?;
+        let mut locked = node.handle.lock().await;
+        let Some(handle) = locked.take() else {
             return Err(Failure::usage(format!("n{id} is not running")));
         };
+        node.running.store(false, Ordering::SeqCst);
         handle.kill().await;
         Ok(())
     }
@@ -140,7 +151,7 @@ impl LocalCluster {
     pub(super) fn running(&self) -> usize {
         self.nodes
             .iter()
-            .filter(|node| node.handle.is_some())
+            .filter(|node| node.running.load(Ordering::SeqCst))
             .count()
     }
 
@@ -156,13 +167,33 @@ impl LocalCluster {
         parsed.map_err(|e| Failure::other(e.to_string()))
     }
 
+    /// The nodes as the console of the demo follows them.
+    pub(super) fn demo_nodes(&self) -> Vec<DemoNode> {
+        let nodes = self.nodes.iter().map(|it| DemoNode {
+            node: it.files.id,
+            http: it.files.http.clone(),
+            running: Arc::clone(&it.running),
+        });
+        nodes.collect()
+    }
+
+    /// A link to the console of a node that runs.
+    pub(super) async fn link(&self) -> Result<String, Failure> {
+        Ok(ui::link(self.endpoints()?, |it| self.client_of(it), None)
+            .await?
+            .0)
+    }
+
+    fn client_of(&self, endpoint: Endpoint) -> Result<Client, Failure> {
+        let builder = Client::builder(vec![endpoint]).token(&self.token);
+        Ok(builder.timeout(LOOK_TIMEOUT).retries(false).build()?)
+    }
+
     /// The status of every node.
     pub(super) async fn views(&self) -> Result<Vec<View>, Failure> {
         let mut views = Vec::new();
         for endpoint in self.endpoints()? {
-            let builder = Client::builder(vec![endpoint.clone()]).token(&self.token);
-            let builder = builder.timeout(LOOK_TIMEOUT);
-            let client = builder.retries(false).build()?;
+            let client = self.client_of(endpoint.clone())?;
             views.push(View::of(&endpoint, &client).await);
         }
         Ok(views)
@@ -189,7 +220,11 @@ impl LocalCluster {
     /// Ends all nodes cleanly; the folder goes with the cluster.
     pub(super) async fn shutdown(mut self) {
         let mut tasks = JoinSet::new();
-        for handle in self.nodes.iter_mut().filter_map(|node| node.handle.take()) {
+        for handle in self
+            .nodes
+            .iter_mut()
+            .filter_map(|node| node.handle.get_mut().take())
+        {
             tasks.spawn(handle.shutdown());
         }
         tasks.join_all().await;

@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use super::local::LocalCluster;
 use super::status::{self, View};
 use super::{Failure, console, fsm};
+use crate::api::http::ui::demo::DemoConsole;
 
 const HELP: &str = "\
 apply COMMAND...     change the state:  apply put boat coracle
@@ -18,6 +19,7 @@ query [QUESTION...]  ask:               query get boat
 .restart nN          start it again
 .upgrade FSM FILE    replace the plugin
 .status              how each node sees the cluster
+.ui                  a new link to the console
 .help                this
 .quit                end it all";
 
@@ -30,6 +32,7 @@ enum Line {
     Restart(u64),
     Upgrade(String, PathBuf),
     Status,
+    Ui,
     Help,
     Quit,
 }
@@ -47,17 +50,35 @@ fn said(text: String, members: &[(&str, Value)]) -> Said {
 }
 
 pub(super) struct Shell<'a> {
-    cluster: &'a mut LocalCluster,
+    cluster: &'a LocalCluster,
     client: Client,
     fsm: &'static str,
+    /// The console that outlives the nodes; only the demo has one.
+    pub(super) demo: Option<&'a DemoConsole>,
 }
 
 impl<'a> Shell<'a> {
-    pub(super) fn new(cluster: &'a mut LocalCluster, client: Client, fsm: &'static str) -> Self {
+    pub(super) fn new(cluster: &'a LocalCluster, client: Client, fsm: &'static str) -> Self {
         Self {
             cluster,
             client,
             fsm,
+            demo: None,
+        }
+    }
+
+    /// Shows the way to the console. The shell is of use without it.
+    pub(super) async fn show_link(&self) {
+        match self.link().await {
+            Ok(link) => console::say(&format!("console: {link}")),
+            Err(failure) => failure.at("the console").print(false),
+        }
+    }
+
+    async fn link(&self) -> Result<String, Failure> {
+        match self.demo {
+            Some(demo) => demo.link().map_err(|it| Failure::other(it.to_string())),
+            None => self.cluster.link().await,
         }
     }
 
@@ -80,6 +101,10 @@ impl<'a> Shell<'a> {
             Line::Status => {
                 let views = self.cluster.views().await?;
                 Said::Result(status::text(&views), status::document(&views)?)
+            }
+            Line::Ui => {
+                let url = self.link().await?;
+                said(url.clone(), &[("url", url.into())])
             }
             Line::Help => said(HELP.to_owned(), &[("help", HELP.into())]),
             Line::Quit => Said::Quit,
@@ -214,6 +239,7 @@ fn parse(line: &str) -> Result<Line, Failure> {
             None => Err(Failure::usage("want .upgrade FSM FILE")),
         },
         ".status" => Ok(Line::Status),
+        ".ui" => Ok(Line::Ui),
         ".help" => Ok(Line::Help),
         ".quit" | ".exit" => Ok(Line::Quit),
         other => Err(Failure::usage(format!(

@@ -5,6 +5,7 @@ mod authority;
 mod body;
 mod collect;
 mod connect;
+pub(crate) mod console;
 pub(crate) mod events;
 mod exact;
 mod https;

@@ -77,6 +77,7 @@ pub use access::{
 };
 pub use audit::{AuditTrail, Deed};
 pub use authority::{AuthorityInfo, FinishAuthority};
+pub use client::console::{ConsoleLink, CreateConsoleLink, WhoAmI};
 pub use client::operate::*;
 pub use client::{
     Applied, Called, Client, ClientBuilder, Consistency, EventStream, ExactClient, Fsm,

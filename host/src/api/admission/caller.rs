@@ -26,7 +26,7 @@ pub(crate) enum Way {
 pub(crate) struct Came {
     pub(crate) way: Way,
     pub(crate) from: SocketAddr,
-    /// SHA-256 of the key for which the client has shown a certificate, if it has.
+    /// SHA-256 of the key for which the client has shown a certificate, or of the token of its session of the console.
     pub(crate) shown: Option<[u8; 32]>,
     pub(crate) client: Arc<Client>,
 }

@@ -15,7 +15,7 @@ use coracle_driver::directory::Scope;
 
 use super::gate::{self, Refusal};
 use super::operation::{Content, Operation, post};
-use super::{Api, batch, page, request, waiting};
+use super::{Api, batch, page, request, ui, waiting};
 use crate::api::admission::{Came, Inflight};
 use crate::api::exchange::APPLY;
 
@@ -47,8 +47,12 @@ pub(super) fn addressee(request: &Request) -> Option<String> {
         .strip_suffix("/apply")
         .filter(|name| !name.contains('/'))?;
     let name = name.replace("%2F", "/");
-    // The router knows which web pages are allowed.
-    let is_plain = request.method() == Method::POST && !request.headers().contains_key(ORIGIN);
+    // The router knows which web pages are allowed, and the sessions of the console.
+    let is_of_page = request
+        .headers()
+        .keys()
+        .any(|it| it == ORIGIN || it == ui::SECRET);
+    let is_plain = request.method() == Method::POST && !is_of_page;
     (is_plain && check_fsm_name(&name).is_ok()).then_some(name)
 }
 

@@ -8,6 +8,7 @@ mod browser;
 mod clocks;
 mod command_line;
 mod config;
+mod console_sessions;
 mod containers;
 mod damage;
 mod discards;

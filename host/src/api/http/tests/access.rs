@@ -85,7 +85,9 @@ fn a_monitor_only_looks_and_at_no_fsm() {
         "/v1/releases",
         "/v1/status",
         "/v1/version",
+        "/v1/whoami",
     ];
+    assert_eq!(open.pop().as_deref(), Some("post /v1/console/links"));
     assert_eq!(open, wanted.map(|path| format!("get {path}")));
 }
 

@@ -1,0 +1,240 @@
+//! The links and sessions of one node's console. They are in memory only, so they need no quorum.
+//!
+//! A session stands for the digest of a token, which admission judges anew for each request. Of its own secrets, too, only
+//! digests are kept.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use coracle_client::{Code, ConsoleLink, random_key};
+use coracle_contract::Digest;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+
+use crate::access::{self, digest};
+use crate::api::{ApiError, Caller};
+
+/// Links and sessions together.
+const MAX_CONSOLE_SESSIONS: usize = 1024;
+
+#[derive(Debug, Default)]
+pub(in crate::api::http) struct Sessions(Mutex<BTreeMap<Digest, Kept>>);
+
+/// Kept under the digest of a link's code, or of a session's secret.
+#[derive(Debug)]
+struct Kept {
+    token: Digest,
+    /// For whom it counts. Making more tokens gains nobody more room.
+    owner: Digest,
+    ends: Instant,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Link {
+        ttl: Duration,
+    },
+    Open {
+        cookie: Digest,
+        alive: watch::Sender<()>,
+    },
+}
+
+/// What a browser gets for a link.
+pub(super) struct Opened {
+    pub(super) secret: String,
+    /// As `NAME=VALUE`.
+    pub(super) cookie: String,
+    pub(super) ttl: Duration,
+}
+
+/// The session in which a request has come.
+#[derive(Debug, Clone)]
+pub(super) struct Session {
+    key: Digest,
+    pub(super) token: Digest,
+    pub(super) ends: Instant,
+    alive: watch::Receiver<()>,
+}
+
+impl Session {
+    pub(super) async fn ended(mut self) {
+        let _late_or_closed = timeout_at(self.ends, self.alive.changed()).await;
+    }
+}
+
+impl Sessions {
+    /// A link that has to be opened `within` some time, for a session that lasts for `ttl`.
+    pub(super) fn link(
+        &self,
+        caller: &Caller,
+        within: Duration,
+        ttl: Duration,
+    ) -> Result<ConsoleLink, ApiError> {
+        let (code, now) = (draw()?, Instant::now());
+        let kept = Kept {
+            token: caller.token,
+            owner: caller.access.parent.unwrap_or(caller.token),
+            ends: now + within,
+            stage: Stage::Link { ttl },
+        };
+        let mut all = self.all();
+        all.retain(|_, it| it.ends > now);
+        if all.len() >= MAX_CONSOLE_SESSIONS {
+            make_room(&mut all);
+        }
+        all.insert(digest(&code), kept);
+        let mut link = ConsoleLink::default();
+        // A fragment reaches no proxy's log, and a preview of the link does not use it up.
+        link.path = format!("/ui/#link={code}");
+        (link.link_seconds, link.ttl_seconds) = (within.as_secs(), ttl.as_secs());
+        Ok(link)
+    }
+
+    /// Uses a link up.
+    pub(super) fn open(&self, code: &str) -> Result<Opened, ApiError> {
+        let (secret, now) = (draw()?, Instant::now());
+        let (link, key) = (digest(code), digest(&secret));
+        let cookie = format!("{}={}", cookie_name(&key), draw()?);
+        let mut all = self.all();
+        let found = all.get(&link).filter(|it| it.ends > now);
+        let Some(&Kept {
+            token,
+            owner,
+            stage: Stage::Link { ttl },
+            ..
+        }) = found
+        else {
+            return Err(ended(
+                "this link was used already, is too old, or is another node's",
+            ));
+        };
+        all.remove(&link);
+        let stage = Stage::Open {
+            cookie: digest(&cookie),
+            alive: watch::Sender::new(()),
+        };
+        all.insert(
+            key,
+            Kept {
+                token,
+                owner,
+                ends: now + ttl,
+                stage,
+            },
+        );
+        Ok(Opened {
+            secret,
+            cookie,
+            ttl,
+        })
+    }
+
+    /// The session with this secret, if its cookie is among these.
+    pub(super) fn find<'a>(
+        &self,
+        secret: &str,
+        cookies: impl Iterator<Item = &'a str>,
+    ) -> Option<Session> {
+        let key = digest(secret);
+        let name = cookie_name(&key);
+        let shown: Vec<_> = cookies
+            .filter(|it| it.starts_with(&name))
+            .map(digest)
+            .collect();
+        let all = self.all();
+        let kept = all.get(&key).filter(|it| it.ends > Instant::now())?;
+        match &kept.stage {
+            Stage::Open { cookie, alive } if shown.contains(cookie) => Some(Session {
+                key,
+                token: kept.token,
+                ends: kept.ends,
+                alive: alive.subscribe(),
+            }),
+            _ => None,
+        }
+    }
+
+    /// Ends a session, and answers the name of its cookie.
+    pub(super) fn close(&self, session: &Session) -> String {
+        self.all().remove(&session.key);
+        cookie_name(&session.key)
+    }
+
+    fn all(&self) -> MutexGuard<'_, BTreeMap<Digest, Kept>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whoever has the most loses the one that would end first.
+fn make_room(all: &mut BTreeMap<Digest, Kept>) {
+    let mut counts: BTreeMap<Digest, usize> = BTreeMap::new();
+    for kept in all.values() {
+        *counts.entry(kept.owner).or_default() += 1;
+    }
+    let most = counts.into_iter().max_by_key(|it| it.1).map(|it| it.0);
+    let theirs = all.iter().filter(|(_, it)| Some(it.owner) == most);
+    if let Some((&key, _)) = theirs.min_by_key(|(_, it)| it.ends) {
+        all.remove(&key);
+    }
+}
+
+/// Each session has its own, because all nodes of a host, and all tabs, share their cookies.
+fn cookie_name(key: &Digest) -> String {
+    format!("coracle-{}", access::id(key))
+}
+
+fn draw() -> Result<String, ApiError> {
+    random_key().map_err(|error| ApiError::new(Code::Internal, error.to_string()))
+}
+
+pub(super) fn ended(detail: &str) -> ApiError {
+    ApiError::new(Code::Unauthorized, detail)
+        .with_hint("get a new link from `coracle ui`, or from `.ui` in the shell of `coracle demo` or `coracle dev`")
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_driver::directory::AccessToken;
+
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    fn code(sessions: &Sessions, token: &str, parent: Option<Digest>, within: Duration) -> String {
+        let access = AccessToken {
+            parent,
+            ..AccessToken::first()
+        }
+        .into();
+        let caller = Caller {
+            token: digest(token),
+            access,
+        };
+        let link = sessions.link(&caller, within, HOUR).unwrap();
+        link.path.split_once('=').unwrap().1.to_owned()
+    }
+
+    #[test]
+    fn a_link_that_is_too_old_opens_nothing() {
+        let sessions = Sessions::default();
+        assert!(
+            sessions
+                .open(&code(&sessions, "a", None, Duration::ZERO))
+                .is_err()
+        );
+    }
+
+    #[test]
+    fn whoever_makes_too_many_links_loses_only_their_own() {
+        let sessions = Sessions::default();
+        let admins = [(); 2].map(|()| code(&sessions, "admin", None, HOUR));
+        for child in 0..MAX_CONSOLE_SESSIONS + 10 {
+            code(&sessions, &child.to_string(), Some(digest("shop")), HOUR);
+        }
+        assert_eq!(sessions.all().len(), MAX_CONSOLE_SESSIONS);
+        assert!(admins.iter().all(|it| sessions.open(it).is_ok()));
+    }
+}

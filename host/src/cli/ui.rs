@@ -1,0 +1,64 @@
+//! `coracle ui`: a link to the console of a node.
+
+use std::time::Duration;
+
+use clap::Args;
+use coracle_client::{Client, Code, ConsoleLink, Endpoint};
+use serde_json::json;
+
+use super::times::{lifetime, span};
+use super::{Failure, Global, console};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The link is good once, at the first node that answers, also without a quorum. It begins a session with the
+rights of your token. The session ends with the token, and when that node stops.
+
+Examples:
+  coracle ui
+  coracle ui --endpoint https://db2:7401 --ttl 8h")]
+pub(super) struct Ui {
+    /// How long the session lasts, at most 12h [default: 1h]
+    #[arg(long, value_name = "DURATION", value_parser = lifetime)]
+    ttl: Option<Duration>,
+}
+
+impl Ui {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let client = |it| Ok(global.builder(vec![it])?.retries(false).build()?);
+        let (url, link) = link(global.known_endpoints()?, client, self.ttl).await?;
+        let (within, ttl) = (link.link_seconds, link.ttl_seconds);
+        if global.json() {
+            return console::json(
+                &json!({ "url": url, "link_seconds": within, "ttl_seconds": ttl }),
+            );
+        }
+        let [within, ttl] = [within, ttl].map(|it| span(Duration::from_secs(it)));
+        console::say(&format!(
+            "open this link within {within}; it is good once, for a session of {ttl}"
+        ));
+        console::data(&url)
+    }
+}
+
+/// Asks one node after the other, because the link has to name the one that has made it.
+pub(super) async fn link(
+    endpoints: Vec<Endpoint>,
+    client: impl Fn(Endpoint) -> Result<Client, Failure>,
+    ttl: Option<Duration>,
+) -> Result<(String, ConsoleLink), Failure> {
+    let mut last = Failure::usage("no endpoint is given");
+    for endpoint in endpoints {
+        last = match client(endpoint.clone())?.console_link(ttl).await {
+            Ok(link) => return Ok((format!("{endpoint}{}", link.path), link)),
+            Err(error) => error.into(),
+        };
+        if last.has_code(Code::Unauthorized) || last.has_code(Code::BadRequest) {
+            break;
+        }
+    }
+    Err(match last.has_code(Code::NotFound) {
+        true => last.hint("the node's release has no console: upgrade it"),
+        false => last,
+    })
+}
