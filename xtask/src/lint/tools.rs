@@ -52,12 +52,20 @@ pub(super) fn script(top: &Path, files: &[&str], sources: &[&str]) -> Result<(),
     eslint.arg(packages.join("eslint.config.mjs")).args(files);
     step("linting JavaScript and TypeScript", &mut eslint)?;
 
-    for source in sources.iter().map(|source| top.join(source)) {
+    // The console's modules import each other, so one run checks them all, and their tests.
+    let of_console = |file: &&str| file.starts_with("host/ui/") || file.starts_with("tests/ui/");
+    let console: Vec<&str> = files.iter().copied().filter(of_console).collect();
+    let others = sources.iter().copied().filter(|it| !of_console(it));
+    for together in others.map(|it| vec![it]).chain([console]) {
+        let together: Vec<PathBuf> = together.iter().map(|it| top.join(it)).collect();
+        let Some(source) = together.first() else {
+            continue;
+        };
         // A template is checked where it will stand: beside the SDK.
         let sdk = root().join("guest-sdk/javascript");
         let client = root().join("clients/typescript/src/index.ts");
         let project = format!(
-            r#"{{"extends": "./tsconfig.base.json", "files": [{source:?}],
+            r#"{{"extends": "./tsconfig.base.json", "files": {together:?},
                 "compilerOptions": {{"rootDirs": [{sdk:?}, {:?}],
                     "paths": {{"coracle-client": [{client:?}], "*": ["./node_modules/*"]}}}}}}"#,
             source.parent().unwrap_or(top)

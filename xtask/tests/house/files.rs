@@ -39,7 +39,7 @@ fn collect(folder: &Path, endings: &[&str], files: &mut Vec<File>) {
     for entry in fs::read_dir(folder).expect("a folder of the workspace") {
         let entry = entry.expect("an entry of the workspace");
         let name = entry.file_name().to_string_lossy().into_owned();
-        if name.starts_with('.') || name == "target" {
+        if name.starts_with('.') || name == "target" || name == "node_modules" {
             continue;
         }
         let path = entry.path();

@@ -1,0 +1,90 @@
+// Requests to the public HTTP interface of the node that served the page.
+
+/** @import { Problem } from "./model.js" */
+import { parse, stringify } from "./json.js";
+
+const READ_SECONDS = 3;
+const CHANGE_SECONDS = 15;
+/** For what compiles a plugin or moves a state. */
+export const LONG = { seconds: 300 };
+/** So long after its own deadline, a node counts as silent. */
+const GRACE_SECONDS = 5;
+
+/** @typedef {{headers?: Record<string, string>, seconds?: number, signal?: AbortSignal}} Options */
+
+export class ApiError extends Error {
+  /** @param {Problem} problem */
+  constructor(problem) {
+    super(problem.detail);
+    this.problem = problem;
+  }
+}
+
+/** @type {Record<string, string>} */
+let credentials = {};
+let onEnded = () => {};
+
+/** @param {string} secret Makes the session's cookie count. @param {() => void} ended */
+export function authorize(secret, ended) {
+  credentials = { "Coracle-Console": secret };
+  onEnded = ended;
+}
+
+/** Whether `error` is a problem with one of these codes, or exact codes. @param {unknown} error @param {string[]} codes */
+export function is(error, ...codes) {
+  if (!(error instanceof ApiError)) return false;
+  return codes.some((code) => error.problem.code === code || error.problem.type?.endsWith(`:${code}`));
+}
+
+/** A template tag that escapes what it is given. @param {TemplateStringsArray} raw @param {(string | number)[]} values */
+export const path = (raw, ...values) => String.raw(raw, ...values.map(encodeURIComponent));
+
+/** @template Answer @param {string} url @param {AbortSignal} [signal] @returns {Promise<Answer>} */
+export const get = (url, signal) => send("GET", url, undefined, { signal, seconds: READ_SECONDS });
+
+/**
+ * Sends and receives JSON.
+ * @template Answer
+ * @param {string} method @param {string} url @param {object} [body] @param {Options} options
+ * @returns {Promise<Answer>}
+ */
+export async function send(method, url, body, options = {}) {
+  const headers = body && { "Content-Type": "application/json" };
+  const response = await request(method, url, body && stringify(body), { ...options, headers });
+  return /** @type {Answer} */ (parse(await response.text()));
+}
+
+/** @param {string} method @param {string} url @param {BodyInit | undefined} body @param {Options} options */
+export function request(method, url, body, { headers, signal, seconds = CHANGE_SECONDS }) {
+  const late = AbortSignal.timeout((seconds + GRACE_SECONDS) * 1000);
+  return connect(url, {
+    method,
+    body,
+    headers: { "Coracle-Timeout": `${seconds}s`, ...headers },
+    signal: signal ? AbortSignal.any([signal, late]) : late,
+  });
+}
+
+/** A request without a deadline. Throws an `ApiError` unless it succeeds. @param {string} url @param {RequestInit} init */
+export async function connect(url, init) {
+  /** @param {string} detail @returns {Problem} */
+  const lost = (detail) => ({
+    code: "unreachable",
+    detail,
+    hint:
+      init.method === "GET"
+        ? "If it stays down, run `coracle ui` for a link to another node."
+        : "The request may have been carried out.",
+    outcome: "unknown",
+    retryable: true,
+  });
+  const response = await fetch(url, { ...init, cache: "no-store", headers: { ...init.headers, ...credentials } }).catch(
+    () => {
+      throw new ApiError(lost("The node does not answer."));
+    },
+  );
+  if (response.ok) return response;
+  if (response.status === 401) onEnded();
+  const problem = await response.json().catch(() => null);
+  throw new ApiError(typeof problem?.detail === "string" ? problem : lost(`The answer has status ${response.status}.`));
+}

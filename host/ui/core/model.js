@@ -1,0 +1,272 @@
+// The documents of the HTTP interface, as far as the pages read them. /openapi.json describes each in full.
+
+/**
+ * @typedef {object} Problem
+ * @property {string} code
+ * @property {string} detail
+ * @property {string} [hint]
+ * @property {string[]} [details]
+ * @property {string} [type]
+ * @property {string} [outcome]
+ * @property {boolean} [retryable]
+ * @property {string} [reply]
+ * @property {string} [reply_base64]
+ */
+
+/**
+ * @typedef {object} Identity
+ * @property {string} principal
+ * @property {string} role
+ * @property {string | null} tenant
+ * @property {string | null} fsm
+ * @property {string | null} token Its id.
+ * @property {number | null} session_seconds
+ * @property {number} node
+ */
+
+/** @typedef {{condition: string, problem: string, remedy: string}} Finding */
+
+/**
+ * @typedef {object} Health
+ * @property {number} node
+ * @property {string} condition
+ * @property {number} survives
+ * @property {number} nodes
+ * @property {number} answering
+ * @property {Finding[]} findings
+ */
+
+/**
+ * @typedef {object} Member
+ * @property {number} node
+ * @property {boolean} reachable
+ * @property {string} [name]
+ * @property {string} [role]
+ * @property {boolean} [leaving]
+ * @property {string} [http]
+ * @property {string} [quic]
+ * @property {number} [lag]
+ * @property {number} [fsms]
+ */
+
+/**
+ * @typedef {object} Members
+ * @property {number} view
+ * @property {string} [cluster]
+ * @property {number | null} leader
+ * @property {number} term
+ * @property {string[]} pending
+ * @property {Member[]} members
+ */
+
+/** @typedef {{nodes: {node: number, version?: string}[]}} Releases */
+
+/**
+ * @typedef {object} NodeEvent
+ * @property {string} type
+ * @property {string} [exact_type]
+ * @property {number} time_ms
+ * @property {number} node
+ * @property {string} [fsm]
+ * @property {number | null} [leader]
+ * @property {number} [term]
+ * @property {number} [peer]
+ * @property {string} [reason]
+ * @property {number[]} [voters]
+ * @property {boolean} [on]
+ * @property {string} [key]
+ * @property {string} [value]
+ */
+
+/** @typedef {{count: number, refused: number, failed: number, seconds: number, buckets: number[]}} Calls */
+
+/** @typedef {{fuel: number | bigint, memory_bytes: number, commands: Calls, queries: Calls}} Counters */
+
+/**
+ * @typedef {object} FsmSummary
+ * @property {string} name
+ * @property {string} state
+ * @property {number | null} leader
+ * @property {string} plugin
+ * @property {string} plugin_name
+ * @property {string} plugin_version
+ * @property {number} applied_index
+ * @property {(Calls & {method: string, kind: string})[]} [methods]
+ */
+
+/**
+ * @typedef {object} Stats
+ * @property {number} node
+ * @property {number} time_ms
+ * @property {number[]} nodes
+ * @property {number} matching
+ * @property {Record<string, number>} states
+ * @property {number[]} bounds_ms
+ * @property {Counters} total
+ * @property {(FsmSummary & Counters)[]} fsms
+ */
+
+/** @typedef {{plugin: string, config: Record<string, string>, limits: Record<string, number | bigint>}} Fsm */
+
+/**
+ * @typedef {object} Type
+ * @property {string} [type]
+ * @property {string} [title]
+ * @property {unknown[]} [enum]
+ * @property {Type[]} [anyOf]
+ * @property {number | bigint} [minimum]
+ * @property {number | bigint} [maximum]
+ * @property {Type} [items]
+ * @property {Type[]} [prefixItems]
+ * @property {Record<string, Type>} [properties]
+ * @property {string[]} [required]
+ * @property {Type} [additionalProperties]
+ */
+
+/** @typedef {{name: string, type?: Type, optional?: boolean}} Param */
+
+/** @typedef {{name: string, kind: string, doc?: string, params?: Param[], result?: Type}} Method */
+
+/** @typedef {{topic: string, index: number, time_ms: number, data?: unknown, data_base64?: string}} FsmEvent */
+
+/** @typedef {{method: string, due_ms: number, code: string, reason?: string}} FailedTimer */
+
+/** @typedef {{pending: number, dormant: number, failed: number, next_ms?: number, failures: FailedTimer[]}} Timers */
+
+/** @typedef {{time_ms: number, level: string, text: string}} OutputLine */
+
+/** @typedef {{command: string, bytes: number, caller: string | null}} Command */
+
+/**
+ * @typedef {object} Entry
+ * @property {number} index
+ * @property {number} term
+ * @property {number | null} time_ms
+ * @property {string | null} text
+ * @property {number} count
+ * @property {Command[]} commands
+ */
+
+/** @typedef {{fuel: number, queue_ms: number, log_ms: number, quorum_ms: number, guest_ms: number}} Phases */
+
+/**
+ * @typedef {object} SlowCommand
+ * @property {number} time_ms
+ * @property {string} fsm
+ * @property {string | null} method
+ * @property {string} principal
+ * @property {number} count
+ * @property {number | null} index
+ * @property {string} outcome
+ * @property {number} total_ms
+ * @property {Phases | null} entry
+ */
+
+/** @typedef {{digest: string, name: string, version: string, bytes?: number, signers?: string[]}} Plugin */
+
+/** @typedef {{index: number, command: string, was: string, would_be: string}} Difference */
+
+/** @typedef {{through: number, commands: number, differences: number, examples: Difference[]}} Replay */
+
+/** @typedef {{way: "code" | "replay", open: boolean, reason?: string}} Way */
+
+/** @typedef {{percent: number, duration_ms: number, state: string, reason?: string}} Probation */
+
+/**
+ * @typedef {object} Change
+ * @property {number} index
+ * @property {number} time_ms
+ * @property {string} by
+ * @property {string} kind
+ * @property {Plugin} from
+ * @property {Plugin} to
+ * @property {string[]} dropped
+ * @property {Probation} [probation]
+ */
+
+/** @typedef {{plugin: Plugin, until_ms: number, bytes: number, max_bytes: number}} Kept */
+
+/** @typedef {{changes: Change[], kept?: Kept, ways: Way[]}} History */
+
+/** @typedef {{verified: boolean, reason?: string}} Verification */
+
+/**
+ * @typedef {object} Plan
+ * @property {Plugin} from
+ * @property {Plugin} to
+ * @property {{name: string, before?: string, after?: string}[]} methods
+ * @property {string[]} added_fields
+ * @property {string[]} removed_fields
+ * @property {{name: string, limit: number, before?: number, after?: number}[]} limits
+ * @property {string} [refusal]
+ * @property {Verification} rehearsal
+ * @property {Replay} [replay]
+ * @property {string} [no_replay]
+ * @property {Way} way_back
+ */
+
+/**
+ * @typedef {object} RollbackPlan
+ * @property {number} upgrade
+ * @property {Plugin} from
+ * @property {Plugin} to
+ * @property {string[]} reset_fields
+ * @property {Replay} [replay]
+ * @property {string[]} losses
+ */
+
+/** @typedef {{to: string, every_seconds: number, keep: number, key_file: string | null}} Schedule */
+
+/**
+ * @typedef {object} BackupRun
+ * @property {number} began
+ * @property {number} ended
+ * @property {number} node
+ * @property {string | null} backup
+ * @property {number} fsms
+ * @property {number} bytes
+ * @property {number} written_bytes
+ * @property {string | null} error
+ */
+
+/**
+ * @typedef {object} Backups
+ * @property {Schedule | null} schedule
+ * @property {number | null} running_on
+ * @property {number | null} next
+ * @property {number | null} age_seconds
+ * @property {number} failures
+ * @property {BackupRun[]} runs
+ */
+
+/**
+ * @typedef {object} Tenant
+ * @property {string} name
+ * @property {Record<string, number | bigint>} quotas
+ * @property {Record<string, number | bigint>} used
+ * @property {string[]} [signers]
+ */
+
+/**
+ * @typedef {object} Token
+ * @property {string} id
+ * @property {string} principal
+ * @property {string} role
+ * @property {string} [exact_role]
+ * @property {string} [tenant]
+ * @property {string} [fsm]
+ * @property {number} [expires]
+ */
+
+/**
+ * @typedef {object} Deed
+ * @property {number} time_ms
+ * @property {string} principal
+ * @property {string} token
+ * @property {string} from
+ * @property {string} operation
+ * @property {string} target
+ * @property {string} [outcome]
+ */
+
+export {};

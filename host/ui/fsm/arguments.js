@@ -1,0 +1,115 @@
+// The fields for a method's arguments, made from its schema (docs/contract.md).
+
+/** @import { Param, Type } from "../core/model.js" */
+import { h } from "../core/dom.js";
+import { clipped } from "../core/format.js";
+import { stringify, verbatim } from "../core/json.js";
+import { field, select } from "../parts/controls.js";
+
+/** Objects that lie deeper are typed as JSON. */
+const MAX_DEPTH = 3;
+
+/** @typedef {{element: HTMLElement, read: () => unknown}} Editor `read` throws if the text does not fit. */
+
+/** @param {Param[] | undefined} params Without them the method takes any object. @returns {Editor} */
+export function argumentsEditor(params) {
+  if (params) return group(params, 0);
+  const any = single({ name: "arguments", type: { type: "object" }, optional: true }, 0);
+  return { ...any, read: () => any.read() ?? {} };
+}
+
+/** @param {Type} type @returns {string} */
+export function typeName(type = {}) {
+  if (type.title) return type.title;
+  if (type.anyOf) return type.anyOf.map(typeName).join(" or ");
+  if (type.prefixItems) return `[${type.prefixItems.map(typeName).join(", ")}]`;
+  if (type.items) return `list of ${typeName(type.items)}`;
+  return type.type ?? (type.enum ? "choice" : "any JSON");
+}
+
+/** @param {Param[]} params @param {number} depth @returns {Editor} */
+function group(params, depth) {
+  const editors = params.map((param) => single(param, depth));
+  return {
+    element: h(
+      "div",
+      "stack",
+      editors.map((it) => it.element),
+    ),
+    read: () => Object.fromEntries(params.map(({ name }, at) => [name, editors[at].read()])),
+  };
+}
+
+/** @param {Param} param @param {number} depth @returns {Editor} */
+function single({ name, type: declared = {}, optional }, depth) {
+  const label = [name, " ", h("small", "", clipped(typeName(declared), 80), optional && ", optional")];
+  const others = declared.anyOf?.filter((it) => it.type !== "null");
+  const nullable = declared.anyOf?.length === 2 && others?.length === 1;
+  const type = nullable ? others[0] : declared;
+  const required = !optional && !nullable;
+  if (type.properties && !type.additionalProperties && required && depth < MAX_DEPTH) {
+    const members = Object.entries(type.properties);
+    const inner = group(
+      members.map(([key, it]) => ({ name: key, type: it, optional: !type.required?.includes(key) })),
+      depth + 1,
+    );
+    return { ...inner, element: h("fieldset", "", h("legend", "", label), inner.element) };
+  }
+  const input = control(type, required ? "" : optional ? "left out" : "null");
+  const read = () => {
+    if (input.value === "" && !required) return optional ? undefined : null;
+    return value(name, type, input.value);
+  };
+  return { element: field(label, input), read };
+}
+
+/** @param {Type} type @param {string} blank What an empty field means, if it may be empty. */
+function control(type, blank) {
+  const choices = (type.enum ?? (type.type === "boolean" ? [false, true] : undefined))?.map((it) => stringify(it));
+  if (choices) return select(blank ? [["", blank], ...choices] : choices);
+  if (type.type === "string") return h("input", { placeholder: blank });
+  const sample = stringify(example(type));
+  // Not `type=number`, which rounds.
+  if (type.type === "integer" || type.type === "number")
+    return h("input", blank ? { placeholder: blank } : { value: sample });
+  return h("textarea", { rows: 3, placeholder: blank && `${blank}, or like ${sample}` }, !blank && sample);
+}
+
+/** @param {string} name @param {Type} type @param {string} text */
+function value(name, type, text) {
+  if (type.type === "string" && !type.enum) return text;
+  if (type.type === "integer") {
+    if (!/^-?\d+$/.test(text.trim())) throw new Error(`${name} must be a whole number.`);
+    const number = BigInt(text);
+    if (number < (type.minimum ?? number)) throw new Error(`${name} must be at least ${type.minimum}.`);
+    if (number > (type.maximum ?? number)) throw new Error(`${name} must be at most ${type.maximum}.`);
+    return number;
+  }
+  try {
+    return verbatim(text);
+  } catch (cause) {
+    const wanted = type.type === "number" ? "a number" : "JSON, with text in double quotes";
+    throw new Error(`${name} must be ${wanted}.`, { cause });
+  }
+}
+
+/** @param {Type} type @returns {unknown} */
+function example(type = {}) {
+  if (type.enum) return type.enum[0];
+  if (type.anyOf) return example(type.anyOf[0]);
+  switch (type.type) {
+    case "string":
+      return "";
+    case "boolean":
+      return false;
+    case "integer":
+    case "number":
+      return type.minimum && type.minimum > 0 ? type.minimum : 0;
+    case "array":
+      return (type.prefixItems ?? (type.items ? [type.items] : [])).map(example);
+    case "object":
+      return Object.fromEntries(Object.entries(type.properties ?? {}).map(([key, it]) => [key, example(it)]));
+    default:
+      return null;
+  }
+}

@@ -1,0 +1,82 @@
+// An fsm's calls by method, its limits and config, and its removal.
+
+/** @import { Fsm, Stats } from "../core/model.js" */
+import { LONG, get, path, send } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { NONE, amount, duration, whole } from "../core/format.js";
+import { quantile } from "../core/series.js";
+import { may } from "../core/session.js";
+import { card, empty, facts } from "../parts/blocks.js";
+import { ask, button, field } from "../parts/controls.js";
+import { live } from "../parts/live.js";
+import { table } from "../parts/table.js";
+
+/** @param {AbortSignal} signal @param {string} name */
+export function detailsTab(signal, name) {
+  return [
+    live(signal, () => get(path`/v1/stats?fsm=${name}`, signal), calls),
+    live(
+      signal,
+      () => get(path`/v1/fsms/${name}`, signal),
+      (fsm) => settings(name, fsm),
+    ),
+  ];
+}
+
+/** @param {Stats} stats */
+function calls({ fsms, bounds_ms }) {
+  const list = table(
+    fsms[0]?.methods?.filter((it) => it.count > 0) ?? [],
+    [
+      ["Method", (it) => h("code", "", it.method || NONE)],
+      ["Kind", (it) => it.kind],
+      ["Calls", (it) => whole(it.count), "number"],
+      ["Refused", (it) => whole(it.refused), "number"],
+      ["Failed", (it) => whole(it.failed), "number"],
+      ["Mean", (it) => duration((1000 * it.seconds) / it.count), "number"],
+      ["p99", (it) => duration(quantile(0.99, it.buckets, bounds_ms) ?? 0), "number"],
+    ],
+    "Nobody has called it yet.",
+  );
+  return card("Calls by method", list, h("small", "", "since the nodes started"));
+}
+
+/** @param {string} name @param {Fsm} fsm */
+function settings(name, { config, limits }) {
+  const amounts = Object.entries(limits).map(([key, value]) => [key, amount(key, value)]);
+  const removal = h(
+    "div",
+    "card padded row spread",
+    "Remove this fsm and its data, for good.",
+    button("Remove", () => remove(name), "danger"),
+  );
+  return h(
+    "div",
+    "halves",
+    card("Limits", facts(Object.fromEntries(amounts))),
+    h(
+      "div",
+      "stack",
+      card("Config", Object.keys(config).length ? facts(config) : empty("It has no config.")),
+      may("deploy") && removal,
+    ),
+  );
+}
+
+/** @param {string} name */
+function remove(name) {
+  const typed = h("input", { required: true });
+  const act = async () => {
+    if (typed.value !== name) throw new Error(`Type ${name} to remove it.`);
+    await send("DELETE", path`/v1/fsms/${name}`, undefined, LONG);
+    location.hash = "#/fsms";
+    return `Removed ${name}.`;
+  };
+  ask(
+    `Remove ${name}?`,
+    [h("p", "", "Its data is deleted on every node. Only a backup brings it back."), field("Type its name", typed)],
+    "Remove",
+    act,
+    { danger: true },
+  );
+}

@@ -1,0 +1,128 @@
+// The upgrades and restores of an fsm, and the two ways back. Each says first what it loses.
+
+/** @import { Change, History, RollbackPlan, Way } from "../core/model.js" */
+import { LONG, get, path, send } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { NONE, bytes, clock, duration, spaced } from "../core/format.js";
+import { may } from "../core/session.js";
+import { badge, card, notice, prose, time } from "../parts/blocks.js";
+import { ask, button, choice } from "../parts/controls.js";
+import { live } from "../parts/live.js";
+import { pluginName } from "../parts/plugin.js";
+import { table } from "../parts/table.js";
+import { replayReport } from "./replay.js";
+
+const WAYS = {
+  code: [
+    "Old code, today's state",
+    "Keeps what the new code has written. Fields and timers that the old code lacks are dropped.",
+  ],
+  replay: [
+    "Old state, commands replayed",
+    "The old code applies every command since the upgrade again. Answers that clients got may differ.",
+  ],
+};
+
+/** @param {AbortSignal} signal @param {string} fsm */
+export function historyTab(signal, fsm) {
+  /** @param {History} history */
+  const view = ({ changes, kept, ways }) => {
+    const list = table(
+      changes.toReversed(),
+      [
+        ["Time", (it) => time(it.time_ms)],
+        ["Change", (it) => badge(it.kind.replace("_", ": "), it.kind === "upgrade" ? "info" : "warn")],
+        [
+          "Plugin",
+          (it) => [pluginName(it.to), it.from.digest !== it.to.digest && h("small", "", "from ", pluginName(it.from))],
+          "wide",
+        ],
+        ["By", (it) => it.by || NONE],
+        ["Index", (it) => it.index],
+        ["Notes", notes, "wide"],
+      ],
+      "It has never been upgraded or restored.",
+    );
+    return [
+      card("Upgrades and restores", list),
+      changes.length > 0 &&
+        h(
+          "div",
+          "halves even",
+          ways.map((way) => wayCard(fsm, way)),
+        ),
+      kept &&
+        h(
+          "small",
+          "",
+          "The state of ",
+          pluginName(kept.plugin),
+          ` is kept until ${clock(kept.until_ms)}. With the commands since, it takes ${bytes(kept.bytes)} of ${bytes(kept.max_bytes)}.`,
+        ),
+    ];
+  };
+  return live(signal, () => get(path`/v1/fsms/${fsm}/history`, signal), view);
+}
+
+/** @param {Change} change */
+function notes({ probation, dropped }) {
+  return [
+    probation && [
+      `Probation ${spaced(probation.state)}`,
+      h("small", "", probation.reason ?? `${probation.percent} % may fail, for ${duration(probation.duration_ms)}`),
+    ],
+    dropped.length > 0 && h("small", "", `Dropped: ${dropped.join(", ")}`),
+  ];
+}
+
+/** @param {string} fsm @param {Way} way */
+function wayCard(fsm, { way, open, reason }) {
+  const [title, meaning] = WAYS[way];
+  const action =
+    open &&
+    may("deploy") &&
+    h(
+      "div",
+      "",
+      button("Roll back\u2026", () => rollBack(fsm, way)),
+    );
+  const body = h("div", "stack padded", h("p", "muted", meaning), reason && h("p", "", prose(reason)), action);
+  return card(title, body, open ? badge("open", "good") : badge("closed"));
+}
+
+/** @param {string} fsm @param {Way["way"]} way */
+async function rollBack(fsm, way) {
+  /** @type {RollbackPlan} */
+  const { from, to, losses, replay, upgrade } = await send("POST", path`/v1/fsms/${fsm}/rollback/plan`, { way }, LONG);
+  const accepted = h("input", { type: "checkbox", required: true });
+  const body = [
+    h("p", "", pluginName(from), " \u2192 ", pluginName(to)),
+    h("p", "muted", WAYS[way][1]),
+    replay && replayReport(replay),
+    losses.length === 0
+      ? notice("good", "Nothing is lost")
+      : [
+          notice(
+            "warn",
+            "What is lost",
+            h(
+              "ul",
+              "",
+              losses.map((loss) => h("li", "", loss)),
+            ),
+          ),
+          choice(accepted, "I accept these losses"),
+        ],
+  ];
+  const act = async () => {
+    // `upgrade` and `through` have the node refuse anything but the plan that was shown.
+    await send(
+      "POST",
+      path`/v1/fsms/${fsm}/rollback`,
+      { way, upgrade, through: replay?.through, accept_losses: accepted.checked },
+      LONG,
+    );
+    return `Rolled ${fsm} back.`;
+  };
+  ask(`Roll ${fsm} back?`, body, "Roll back", act, { danger: true });
+}

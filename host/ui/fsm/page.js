@@ -1,0 +1,63 @@
+// The page of one fsm: its state and charts, and a tab for everything else.
+
+/** @import { Child } from "../core/dom.js" */
+/** @import { Stats } from "../core/model.js" */
+import { get, path } from "../core/api.js";
+import { h, patch } from "../core/dom.js";
+import { DOT, nodeName } from "../core/format.js";
+import { navigation, outlet, segments } from "../core/route.js";
+import { record } from "../core/series.js";
+import { may } from "../core/session.js";
+import { slowCommands } from "../pages/slow.js";
+import { fsmAddress, heading, stateBadge } from "../parts/blocks.js";
+import { charts } from "../parts/chart.js";
+import { polled } from "../parts/live.js";
+import { pluginName } from "../parts/plugin.js";
+import { detailsTab } from "./details.js";
+import { eventsTab } from "./events.js";
+import { historyTab } from "./history.js";
+import { logTab } from "./log.js";
+import { methodsTab } from "./methods.js";
+import { outputTab } from "./output.js";
+import { timersTab } from "./timers.js";
+import { upgradeTab } from "./upgrade.js";
+
+/** @type {{id: string, title: string, role: string, make: (signal: AbortSignal, fsm: string) => Child}[]} */
+const TABS = [
+  { id: "methods", title: "Methods", role: "read", make: methodsTab },
+  { id: "events", title: "Events", role: "read", make: eventsTab },
+  { id: "timers", title: "Timers", role: "read", make: timersTab },
+  { id: "output", title: "Output", role: "deploy", make: outputTab },
+  { id: "log", title: "Log", role: "deploy", make: logTab },
+  { id: "slow", title: "Slow", role: "read", make: slowCommands },
+  { id: "history", title: "History", role: "read", make: historyTab },
+  { id: "upgrade", title: "Upgrade", role: "deploy", make: upgradeTab },
+  { id: "details", title: "Details", role: "read", make: detailsTab },
+];
+
+/** @param {AbortSignal} signal @param {string} name */
+export function fsmPage(signal, name) {
+  const tabs = TABS.filter((tab) => may(tab.role));
+  const [about, figures] = [h("div", "row"), h("div")];
+  const update = async () => {
+    /** @type {Stats} */
+    const stats = await get(path`/v1/stats?fsm=${name}`, signal);
+    const [fsm] = stats.fsms;
+    if (!fsm) throw new Error(`There is no fsm ${name} that your token may read.`);
+    const plugin = pluginName({ digest: fsm.plugin, name: fsm.plugin_name ?? "", version: fsm.plugin_version ?? "" });
+    const leader = fsm.leader ? `led by ${nodeName(fsm.leader)}` : "no leader";
+    patch(about, stateBadge(fsm.state), h("span", "", plugin, DOT, leader, DOT, `index ${fsm.applied_index}`));
+    patch(figures, charts(record(name, stats, fsm)));
+  };
+  return [
+    heading(name, about),
+    polled(signal, figures, update, 1000),
+    navigation(
+      signal,
+      "Parts of the fsm",
+      "tabs",
+      tabs.map(({ id, title }) => [fsmAddress(name, id), title]),
+    ),
+    outlet(signal, 3, (life) => (tabs.find((tab) => tab.id === segments()[2]) ?? tabs[0]).make(life, name)),
+  ];
+}

@@ -1,0 +1,118 @@
+// Upgrading an fsm. The plan always comes first, and the upgrade is of the very plugin that was planned.
+
+/** @import { Plan } from "../core/model.js" */
+import { LONG, path, send } from "../core/api.js";
+import { h, put } from "../core/dom.js";
+import { NONE, amount } from "../core/format.js";
+import { card, empty, fsmAddress, notice, prose } from "../parts/blocks.js";
+import { choice, field, form, toast } from "../parts/controls.js";
+import { pluginName, pluginPicker } from "../parts/plugin.js";
+import { table } from "../parts/table.js";
+import { replayReport } from "./replay.js";
+
+/** @param {AbortSignal} signal @param {string} fsm */
+export function upgradeTab(signal, fsm) {
+  const [picker, review, last] = [pluginPicker(), h("div"), h("div")];
+  let choices = 0;
+  const forget = () => {
+    choices += 1;
+    put(review, empty("The plan tries the new plugin on a copy of the state. It changes nothing."));
+    put(last);
+  };
+  const makePlan = async () => {
+    forget();
+    const mine = choices;
+    /** @type {Plan} */
+    const plan = await send(
+      "POST",
+      path`/v1/fsms/${fsm}/upgrade/plan`,
+      { plugin: await picker.read() },
+      { ...LONG, signal },
+    );
+    if (mine !== choices) return;
+    put(review, report(plan));
+    put(last, !plan.refusal && card("3. Upgrade", h("div", "padded", confirmation(signal, fsm, plan))));
+  };
+  forget();
+  const first = card(
+    "1. Choose the plugin",
+    h("div", { class: "padded", onchange: forget }, form(picker.element, "Show the plan", makePlan)),
+  );
+  return h("div", "steps", first, h("div", "stack", card("2. Read the plan", review), last));
+}
+
+/** @param {Plan} plan */
+function report(plan) {
+  const { refusal, rehearsal, replay, way_back } = plan;
+  const outcomes = refusal
+    ? notice("bad", "The upgrade would be refused", prose(refusal))
+    : [
+        rehearsal.verified
+          ? notice("good", "Rehearsal: the new plugin takes over the state")
+          : notice("warn", "Rehearsal: the state is not verified", rehearsal.reason),
+        replay ? replayReport(replay) : notice("info", "Replay: not possible", plan.no_replay),
+        way_back.open
+          ? notice("good", "Way back: the old code can read the new state", way_back.reason)
+          : notice("warn", "Way back: not with the new state, so no probation", way_back.reason),
+      ];
+  const limits = table(
+    plan.limits,
+    [
+      ["Use of limits", (it) => it.name],
+      ["Now", (it) => (it.before === undefined ? NONE : amount(it.name, it.before)), "number"],
+      ["After", (it) => (it.after === undefined ? NONE : amount(it.name, it.after)), "number"],
+      ["Limit", (it) => amount(it.name, it.limit), "number"],
+    ],
+    "",
+  );
+  return h(
+    "div",
+    "stack padded",
+    h("p", "", pluginName(plan.from), " \u2192 ", pluginName(plan.to)),
+    h("div", "stack tight", outcomes),
+    difference("Methods", plan.methods),
+    !refusal &&
+      difference("Fields", [
+        ...plan.removed_fields.map((before) => ({ before })),
+        ...plan.added_fields.map((after) => ({ after })),
+      ]),
+    plan.limits.length > 0 && h("div", "card", limits),
+  );
+}
+
+/** @param {string} title @param {{before?: string, after?: string}[]} changes */
+function difference(title, changes) {
+  if (changes.length === 0) return h("h3", "", title, " ", h("span", "muted", "show no change."));
+  const lines = changes.map(({ before, after }) => [
+    before && h("del", "bad", `- ${before}`),
+    after && h("ins", "good", `+ ${after}`),
+  ]);
+  return h("div", "stack tight", h("h3", "", title), h("pre", { tabindex: 0 }, lines));
+}
+
+/** @param {AbortSignal} signal @param {string} fsm @param {Plan} plan */
+function confirmation(signal, fsm, plan) {
+  const percent = h("input", { type: "number", min: 0, max: 99, required: true, value: 5 });
+  const minutes = h("input", { type: "number", min: 1, required: true, value: 10 });
+  const terms = h(
+    "fieldset",
+    { class: "pairs", hidden: true, disabled: true },
+    field("Percent that may fail", percent),
+    field("Minutes to watch", minutes),
+  );
+  const wanted = h("input", { type: "checkbox", disabled: !plan.way_back.open });
+  wanted.onchange = () => void (terms.hidden = terms.disabled = !wanted.checked);
+  const fields = [
+    choice(wanted, "On probation: go back to the old code by itself if too many commands trap or exceed a limit"),
+    terms,
+  ];
+  return form(fields, "Upgrade now", async () => {
+    const probation = wanted.checked
+      ? { percent: percent.valueAsNumber, duration_ms: minutes.valueAsNumber * 60_000 }
+      : undefined;
+    /** @type {{index: number}} */
+    const { index } = await send("POST", path`/v1/fsms/${fsm}/upgrade`, { plugin: plan.to.digest, probation }, LONG);
+    toast(`Upgraded ${fsm} at index ${index}.`);
+    if (!signal.aborted) location.hash = fsmAddress(fsm, "history");
+  });
+}

@@ -1,0 +1,36 @@
+// Opens the session, and then the console.
+
+/** @import { Child } from "./core/dom.js" */
+import { is } from "./core/api.js";
+import { h, put } from "./core/dom.js";
+import { keepsDigits } from "./core/json.js";
+import { begin, hasLink } from "./core/session.js";
+import { failure, listing, prose } from "./parts/blocks.js";
+import { restoreTheme } from "./parts/theme.js";
+import { brand, shell } from "./shell.js";
+
+const life = new AbortController();
+
+restoreTheme();
+addEventListener("hashchange", () => hasLink() && location.reload());
+try {
+  if (!keepsDigits)
+    door("This browser is too old", h("p", "", "It lacks JSON.rawJSON, and would round 64-bit integers."));
+  else if (await begin(() => door("The session has ended"))) put(document.body, shell(life.signal));
+  else door("Open the console with a link");
+} catch (error) {
+  if (is(error, "unauthorized")) door("This link is used up or too old");
+  else door("The console cannot start", failure(error));
+}
+
+/** Takes everything off the screen, and says how to get in. @param {string} title @param {Child} [why] */
+function door(title, why) {
+  life.abort();
+  document.title = "Coracle";
+  const how = [
+    h("p", "muted", "This command prints a link. It is good once, and gives the page the rights of your token."),
+    listing("coracle ui"),
+    h("p", "muted", prose("In `coracle demo` and `coracle dev`, type `.ui` instead.")),
+  ];
+  put(document.body, h("main", "door stack", brand(), h("h1", "", title), why, how));
+}

@@ -1,0 +1,141 @@
+// The schedule of backups, and its runs.
+
+/** @import { BackupRun, Backups, Schedule } from "../core/model.js" */
+import { LONG, get, send } from "../core/api.js";
+import { quoted } from "../core/curl.js";
+import { h } from "../core/dom.js";
+import { NONE, bytes, counted, duration, nodeName, relative, whole } from "../core/format.js";
+import { badge, card, empty, facts, heading, notice, time } from "../parts/blocks.js";
+import { ask, button, copyable, field, select, tell, toast } from "../parts/controls.js";
+import { live } from "../parts/live.js";
+import { table } from "../parts/table.js";
+
+const UNITS = Object.entries({ days: 86400, hours: 3600, minutes: 60, seconds: 1 });
+
+/** @param {AbortSignal} signal */
+export function backupsPage(signal) {
+  return [
+    heading("Backups", "States, plugins, tenants, tokens and settings, saved while the cluster serves."),
+    live(signal, () => get("/v1/backups", signal), view),
+  ];
+}
+
+/** @param {Backups} backups */
+function view({ schedule, running_on, next, age_seconds, failures, runs }) {
+  const figures = {
+    "Last good backup": age_seconds === null ? "never" : `${duration(Math.max(1, age_seconds) * 1000)} ago`,
+    Next: running_on
+      ? `running on ${nodeName(running_on)}`
+      : next === null
+        ? NONE
+        : relative(Math.max(Date.now(), next * 1000)),
+    "Failures in a row": failures,
+  };
+  return [
+    h(
+      "div",
+      "",
+      failures > 0 &&
+        notice("bad", `The last ${failures > 1 ? counted(failures, "run") : "run"} failed`, runs[0]?.error),
+    ),
+    h("div", "card padded", facts(figures, "figures")),
+    scheduleCard(schedule),
+    card("Runs", runTable(runs, schedule)),
+  ];
+}
+
+/** @param {Schedule | null} schedule */
+function scheduleCard(schedule) {
+  if (!schedule) {
+    const none = empty("Nothing is backed up by itself. For a single backup, run `coracle backup FOLDER`.");
+    return card(
+      "Schedule",
+      none,
+      button("Set a schedule", () => edit(null), "primary"),
+    );
+  }
+  const settings = facts({
+    Destination: h("code", "", schedule.to),
+    Every: duration(schedule.every_seconds * 1000),
+    Keeps: counted(schedule.keep, "backup"),
+    Encrypted: schedule.key_file ? ["with ", h("code", "", schedule.key_file)] : "no",
+  });
+  const run = () => send("POST", "/v1/backups/run").then(() => toast("A backup begins."));
+  return card(
+    "Schedule",
+    settings,
+    button("Back up now", run, "primary"),
+    button("Edit", () => edit(schedule)),
+    button("Stop", stop, "danger"),
+  );
+}
+
+/** @param {BackupRun[]} runs @param {Schedule | null} schedule */
+function runTable(runs, schedule) {
+  return table(
+    runs,
+    [
+      ["Began", (it) => time(it.began * 1000)],
+      ["Outcome", (it) => (it.error ? badge("failed", "bad") : badge("ok", "good"))],
+      ["Backup", (it) => [h("code", "", it.backup), it.error && h("small", "", it.error)], "wide"],
+      ["Node", (it) => nodeName(it.node)],
+      ["Took", (it) => (it.ended > it.began ? duration((it.ended - it.began) * 1000) : "< 1 s"), "number"],
+      ["Fsms", (it) => whole(it.fsms), "number"],
+      ["Size", (it) => bytes(it.bytes), "number"],
+      ["Written", (it) => bytes(it.written_bytes), "number"],
+      ["Actions", ({ backup }) => backup && button("Restore\u2026", () => showCommands(backup, schedule)), "actions"],
+    ],
+    "No scheduled backup has run yet.",
+  );
+}
+
+/** @param {string} id @param {Schedule | null} schedule */
+function showCommands(id, schedule) {
+  const key = schedule?.key_file ? ` --key ${quoted(schedule.key_file)}` : "";
+  const which = `${schedule ? quoted(schedule.to) : "DESTINATION"} --id ${quoted(id)}${key}`;
+  tell("Restore this backup", [
+    h(
+      "p",
+      "",
+      "Run these where the backup can be read. They assume today's destination and key, and that it is still kept.",
+    ),
+    copyable("Check it first", `coracle backup verify ${which}`),
+    copyable("Restore it", `coracle restore ${which}`),
+  ]);
+}
+
+/** @param {Schedule | null} schedule */
+function edit(schedule) {
+  const seconds = schedule?.every_seconds ?? 3600;
+  const unit = select(UNITS.map(([name, size]) => [String(size), name]));
+  unit.selectedIndex = UNITS.findIndex(([, size]) => seconds % size === 0);
+  const every = h("input", { type: "number", min: 1, required: true, value: seconds / Number(unit.value) });
+  const keep = h("input", { type: "number", min: 1, required: true, value: schedule?.keep ?? 24 });
+  const [to, key] = [
+    h("input", { required: true, value: schedule?.to }),
+    h("input", { value: schedule?.key_file ?? "" }),
+  ];
+  const fields = [
+    field("Destination", to, "`s3://bucket/prefix`, or the absolute path of a folder that all nodes share."),
+    h("div", "pairs", field("Every", every), field("Unit", unit)),
+    field("Backups to keep", keep, "Older ones are deleted."),
+    field("Key file", key, "Its path on every node. Without one, backups are not encrypted."),
+  ];
+  ask("Schedule of backups", fields, "Save", async () => {
+    const every_seconds = every.valueAsNumber * Number(unit.value);
+    await send(
+      "PUT",
+      "/v1/backups/schedule",
+      { to: to.value.trim(), every_seconds, keep: keep.valueAsNumber, key_file: key.value.trim() || null },
+      LONG,
+    );
+    return "The schedule is set.";
+  });
+}
+
+function stop() {
+  const act = () => send("DELETE", "/v1/backups/schedule").then(() => "The schedule is stopped.");
+  ask("Stop the schedule?", h("p", "", "No further backup is made. Those that exist stay."), "Stop", act, {
+    danger: true,
+  });
+}

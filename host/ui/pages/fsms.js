@@ -1,0 +1,106 @@
+// The list of fsms. The node filters and pages it, so its length costs the browser nothing.
+
+/** @import { Stats } from "../core/model.js" */
+import { LONG, get, path, send } from "../core/api.js";
+import { h, patch } from "../core/dom.js";
+import { nodeName, spaced, whole } from "../core/format.js";
+import { refresh } from "../core/poll.js";
+import { record } from "../core/series.js";
+import { may, session } from "../core/session.js";
+import { fsmPage } from "../fsm/page.js";
+import { fsmAddress, fsmLink, heading, stateBadge } from "../parts/blocks.js";
+import { charts, sparkline } from "../parts/chart.js";
+import { ask, button, field } from "../parts/controls.js";
+import { polled } from "../parts/live.js";
+import { pluginPicker } from "../parts/plugin.js";
+import { PAGE_ROWS, filterBox, pager, table } from "../parts/table.js";
+
+/** @param {AbortSignal} signal @param {string} [name] */
+export function fsmsPage(signal, name) {
+  if (name) return fsmPage(signal, name);
+  let first = 0;
+  /** @param {number} to */
+  const turn = (to) => {
+    first = to;
+    refresh();
+  };
+  const [filter, about, totals, pages, rows] = [filterBox(() => turn(0)), h("span"), h("div"), h("div"), h("div")];
+  const update = async () => {
+    const [text, offset] = [filter.value.trim().toLowerCase(), first];
+    /** @type {Stats} */
+    const stats = await get(path`/v1/stats?contains=${text}&offset=${offset}&limit=${PAGE_ROWS}`, signal);
+    if (offset > 0 && offset >= stats.matching) return turn(0);
+    const states = Object.entries(stats.states).map(([state, count]) => `${whole(count)} ${spaced(state)}`);
+    patch(about, states.join(", ") || "None");
+    patch(totals, charts(record(`*${text}`, stats, stats.total)));
+    patch(pages, pager(offset, stats.matching, turn));
+    patch(
+      rows,
+      list(stats, text ? "Nothing matches the filter." : "There is no fsm yet. `coracle new` begins a plugin for one."),
+    );
+  };
+  return [
+    heading("State machines", about, may("deploy") && button("New fsm", create, "primary")),
+    polled(signal, h("div", "stack", totals, h("section", "card", h("header", "", filter, pages), rows)), update),
+  ];
+}
+
+/** @param {Stats} stats @param {string} none */
+function list(stats, none) {
+  const fsms = stats.fsms.map((it) => ({ ...it, points: record(it.name, stats, it) }));
+  return table(
+    fsms,
+    [
+      ["Name", (it) => [fsmLink(it.name), h("small", "", it.plugin_name, " ", it.plugin_version)]],
+      ["State", (it) => stateBadge(it.state)],
+      ["Leader", (it) => nodeName(it.leader)],
+      ["Commands", (it) => sparkline(it.points, "rate", "info"), "number"],
+      ["Latency", (it) => sparkline(it.points, "mean", "violet"), "number"],
+      ["Memory", (it) => sparkline(it.points, "memory", "blue"), "number"],
+      ["Fuel", (it) => sparkline(it.points, "fuel", "amber"), "number"],
+    ],
+    none,
+  );
+}
+
+function create() {
+  const prefix = session.tenant && session.tenant !== "default" ? `${session.tenant}/` : "";
+  const name = h("input", { required: true, value: session.fsm ?? prefix });
+  const [plugin, config, limits] = [pluginPicker(), h("textarea", { rows: 2 }), h("textarea", { rows: 2 })];
+  const fields = [
+    field("Name", name, "Such as `orders`, or `shop/orders` for a tenant."),
+    plugin.element,
+    h(
+      "div",
+      "pairs",
+      field("Config", config, "Optional: a `key=value` on each line."),
+      field("Limits", limits, "Optional: `memory_bytes=67108864`"),
+    ),
+  ];
+  ask("New fsm", fields, "Create", async () => {
+    const numbers = pairs(limits.value, /^\s*(\w+)\s*=\s*(\d+)\s*$/, "name=number").map(([key, value]) => [
+      key,
+      BigInt(value),
+    ]);
+    const settings = pairs(config.value, /^\s*([^=]+)=(.*)$/, "key=value");
+    const body = {
+      config: Object.fromEntries(settings),
+      limits: Object.fromEntries(numbers),
+      plugin: await plugin.read(),
+    };
+    const fsm = name.value.trim();
+    await send("PUT", path`/v1/fsms/${fsm}`, body, LONG);
+    location.hash = fsmAddress(fsm);
+    return `Created ${fsm}.`;
+  });
+}
+
+/** @param {string} text @param {RegExp} pattern Has two groups. @param {string} wanted */
+function pairs(text, pattern, wanted) {
+  const lines = text.split("\n").filter((line) => line.trim());
+  return lines.map((line) => {
+    const found = pattern.exec(line);
+    if (!found) throw new Error(`Write "${line}" as ${wanted}.`);
+    return found.slice(1);
+  });
+}

@@ -1,0 +1,82 @@
+// The nodes, and moving leadership between them.
+
+/** @import { Cluster, ClusterNode } from "../core/cluster.js" */
+/** @import { Releases } from "../core/model.js" */
+import { LONG, get, send } from "../core/api.js";
+import { loadCluster } from "../core/cluster.js";
+import { h } from "../core/dom.js";
+import { NONE, counted, nodeName, whole } from "../core/format.js";
+import { may } from "../core/session.js";
+import { activity } from "../parts/activity.js";
+import { badge, card, heading, notice, prose } from "../parts/blocks.js";
+import { ask, button } from "../parts/controls.js";
+import { demoSwitch } from "../parts/demo.js";
+import { live } from "../parts/live.js";
+import { standing, standingTone } from "../parts/ring.js";
+import { table } from "../parts/table.js";
+
+/** @param {AbortSignal} signal */
+export function nodesPage(signal) {
+  // The list is worth showing without the versions.
+  const load = () => Promise.all([loadCluster(signal), get("/v1/releases", signal).catch(() => ({ nodes: [] }))]);
+  return [
+    heading(
+      "Nodes",
+      prose("To add one, begin with `coracle ticket create`."),
+      may("admin") && button("Spread leaders", spread),
+    ),
+    live(signal, load, view),
+    may("read") && activity(signal),
+  ];
+}
+
+/** @param {[Cluster, Releases]} loaded */
+function view([cluster, releases]) {
+  /** @param {ClusterNode} it */
+  const canLead = (it) => may("admin") && standing(cluster, it) === "follower";
+  const list = table(
+    cluster.members,
+    [
+      ["Node", (it) => [h("strong", "", nodeName(it.node)), it.name && h("small", "", it.name)]],
+      ["State", (it) => badge(standing(cluster, it), standingTone(cluster, it))],
+      ["Role", (it) => [it.role ?? NONE, it.leaving && ", leaving"]],
+      ["Address", (it) => [it.http ?? NONE, it.quic && h("small", "", `peers: ${it.quic}`)]],
+      ["Version", (it) => releases.nodes.find(({ node }) => node === it.node)?.version ?? NONE],
+      ["Fsms", (it) => whole(it.fsms), "number"],
+      ["Entries behind", (it) => whole(it.lag), "number"],
+      ["Actions", (it) => [canLead(it) && button("Make leader", () => transfer(it.node)), demoSwitch(it)], "actions"],
+    ],
+    "No node is known.",
+  );
+  const whose = cluster.view > 0 && h("small", "", `as ${nodeName(cluster.view)} sees them, in term ${cluster.term}`);
+  return [card("Members", list, whose), cluster.pending.map((change) => notice("info", "Under way", change))];
+}
+
+/** @param {number} to */
+function transfer(to) {
+  const effect = h(
+    "p",
+    "",
+    "It will lead the directory, which lists nodes, fsms and tokens. Each fsm keeps its own leader.",
+  );
+  ask(`Make ${nodeName(to)} the leader?`, effect, "Hand over", async () => {
+    await send("POST", "/v1/leader/transfer", { to });
+    return `${nodeName(to)} leads now.`;
+  });
+}
+
+function spread() {
+  const effect = h(
+    "p",
+    "",
+    "Each node will lead about as many fsms. An fsm pauses briefly while its leadership moves.",
+  );
+  ask("Spread the leaders?", effect, "Spread", async () => {
+    /** @type {{moved: unknown[], failed: {fsm: string, reason: string}[]}} */
+    const { moved, failed } = await send("POST", "/v1/leader/spread", undefined, LONG);
+    const done = `Moved ${counted(moved.length, "leader")}.`;
+    if (failed.length > 0)
+      throw new Error(`${done} ${failed.length} stayed, such as that of ${failed[0].fsm}: ${failed[0].reason}`);
+    return done;
+  });
+}

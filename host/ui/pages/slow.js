@@ -1,0 +1,79 @@
+// Slow commands, and where their time went.
+
+/** @import { SlowCommand } from "../core/model.js" */
+import { get, path } from "../core/api.js";
+import { h, patch, svg } from "../core/dom.js";
+import { NONE, compact, duration, nodeName } from "../core/format.js";
+import { badge, fsmLink, heading, prose, time } from "../parts/blocks.js";
+import { liveTable } from "../parts/table.js";
+
+const PHASES = /** @type {const} */ ([
+  ["queue", "amber"],
+  ["log", "blue"],
+  ["quorum", "violet"],
+  ["guest", "info"],
+]);
+
+/** @param {AbortSignal} signal */
+export function slowPage(signal) {
+  return [
+    heading("Slow commands", prose("The setting `metrics.slow_command_ms` says what counts as slow.")),
+    slowCommands(signal),
+  ];
+}
+
+/** @param {AbortSignal} signal @param {string} [fsm] */
+export function slowCommands(signal, fsm) {
+  const note = h("small", "row");
+  const load = async () => {
+    /** @type {{threshold_ms: number, missing: number[], commands: SlowCommand[]}} */
+    const { threshold_ms, missing, commands } = await get(fsm ? path`/v1/slow?fsm=${fsm}` : "/v1/slow", signal);
+    const gap = missing.length > 0 && badge(`without those of ${missing.map(nodeName).join(", ")}`, "warn");
+    patch(note, threshold_ms ? `Above ${duration(threshold_ms)}` : "Recording is off", gap);
+    return commands;
+  };
+  return liveTable(signal, load, {
+    columns: [
+      ["Time", (it) => time(it.time_ms)],
+      [
+        "Command",
+        (it) => [
+          !fsm && [fsmLink(it.fsm), " "],
+          h("code", "", it.method ?? "apply"),
+          h("small", "", it.count > 1 && `${it.count} in a batch, `, `by ${it.principal}`),
+        ],
+      ],
+      ["Outcome", (it) => badge(it.outcome, it.outcome === "ok" ? "good" : it.outcome === "refused" ? "warn" : "bad")],
+      ["Index", (it) => it.index ?? NONE, "number"],
+      ["Fuel", (it) => (it.entry ? compact(it.entry.fuel) : NONE), "number"],
+      ["Took", (it) => h("strong", "", duration(it.total_ms)), "number"],
+      ["Spent in", phases, "wide"],
+    ],
+    words: (it) => [it.fsm, it.method, it.principal, it.outcome],
+    none: "No command was slow.",
+    tools: note,
+  });
+}
+
+/** @param {SlowCommand} command */
+function phases({ entry, total_ms }) {
+  if (!entry) return h("span", "muted", "not known");
+  let end = 0;
+  const bars = PHASES.map(([name, tone]) => {
+    const [x, width] = [end, entry[`${name}_ms`]];
+    end += width;
+    return svg("rect", { class: tone, x, width, height: 1 });
+  });
+  return [
+    svg(
+      "svg",
+      { class: "bar", viewBox: `0 0 ${Math.max(end, total_ms)} 1`, preserveAspectRatio: "none", "aria-hidden": "true" },
+      bars,
+    ),
+    h(
+      "div",
+      "legend",
+      PHASES.map(([name, tone]) => h("span", tone, `${name} ${duration(entry[`${name}_ms`])}`)),
+    ),
+  ];
+}

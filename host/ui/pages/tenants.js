@@ -1,0 +1,122 @@
+// Tenants, and how much of their quotas they use.
+
+/** @import { Tenant } from "../core/model.js" */
+/** @import { Column } from "../parts/table.js" */
+import { get, is, path, send } from "../core/api.js";
+import { h, svg } from "../core/dom.js";
+import { bytes, compact } from "../core/format.js";
+import { mayOnCluster } from "../core/session.js";
+import { heading } from "../parts/blocks.js";
+import { ask, button, field } from "../parts/controls.js";
+import { liveTable } from "../parts/table.js";
+
+const QUOTAS = {
+  fsms: "Fsms",
+  plugins: "Plugins",
+  memory_bytes: "Memory",
+  snapshot_bytes: "Snapshots",
+  commands_per_second: "Commands/s",
+  fuel_per_second: "Fuel/s",
+  connections: "Connections",
+};
+
+/** @param {AbortSignal} signal */
+export function tenantsPage(signal) {
+  const admin = mayOnCluster("admin");
+  /** @returns {Promise<Tenant[]>} */
+  const load = async () => (await get("/v1/tenants", signal)).tenants;
+  /** @type {Column<Tenant>[]} */
+  const usages = Object.entries(QUOTAS).map(([quota, title]) => [title, (it) => usage(it, quota)]);
+  return [
+    heading(
+      "Tenants",
+      "Memory and snapshots count the limits of fsms. Rates and connections are this node's.",
+      admin && button("New tenant", () => edit(), "primary"),
+    ),
+    liveTable(signal, load, {
+      columns: [
+        [
+          "Tenant",
+          (it) => [h("strong", "", it.name), Boolean(it.signers?.length) && h("small", "", "signed plugins only")],
+        ],
+        ...usages,
+        [
+          "Actions",
+          (it) =>
+            admin && [
+              it.name !== "default" && button("Remove", () => remove(it), "danger"),
+              button("Quotas", () => edit(it)),
+            ],
+          "actions",
+        ],
+      ],
+      words: (it) => [it.name],
+      none: "There is no tenant.",
+    }),
+  ];
+}
+
+/** @param {Tenant} tenant @param {string} quota */
+function usage(tenant, quota) {
+  const [used, limit, unit] = [
+    tenant.used[quota] ?? 0,
+    tenant.quotas[quota],
+    quota.endsWith("_bytes") ? bytes : compact,
+  ];
+  if (limit === undefined) return unit(used);
+  const share = used >= limit ? 1 : Number(used) / Number(limit);
+  const filled = svg("rect", {
+    class: share === 1 ? "bad" : share > 0.8 ? "amber" : "info",
+    width: `${share * 100}%`,
+    height: "100%",
+  });
+  return [
+    h("span", "nowrap", unit(used), h("span", "muted", ` of ${unit(limit)}`)),
+    svg("svg", { class: "bar quota", "aria-hidden": "true" }, filled),
+  ];
+}
+
+/** @param {Tenant} [tenant] */
+function edit(tenant) {
+  const name = h("input", { required: true, value: tenant?.name });
+  // The request replaces all quotas, so those that this page does not know get a field too.
+  const inputs = Object.keys({ ...QUOTAS, weight: "", ...tenant?.quotas }).map((quota) =>
+    h("input", {
+      name: quota,
+      pattern: "[0-9]+",
+      title: "A whole number",
+      inputmode: "numeric",
+      placeholder: quota === "weight" ? "1" : "no limit",
+      value: tenant?.quotas[quota]?.toString(),
+    }),
+  );
+  const fields = [
+    !tenant && field("Name", name),
+    h(
+      "div",
+      "pairs",
+      inputs.map((input) => field(input.name, input)),
+    ),
+  ];
+  ask(tenant ? `Quotas of ${tenant.name}` : "New tenant", fields, "Save", async () => {
+    const url = path`/v1/tenants/${name.value.trim()}`;
+    if (!tenant && (await get(url).catch((error) => !is(error, "not-found") && Promise.reject(error)))) {
+      throw new Error(`${name.value} exists already. Change its quotas in the list.`);
+    }
+    const given = inputs.filter((input) => input.value).map((input) => [input.name, BigInt(input.value)]);
+    await send("PUT", url, { quotas: Object.fromEntries(given) });
+    return `Saved ${name.value}.`;
+  });
+}
+
+/** @param {Tenant} tenant */
+function remove({ name }) {
+  const act = () => send("DELETE", path`/v1/tenants/${name}`).then(() => `Removed ${name}.`);
+  ask(
+    `Remove ${name}?`,
+    h("p", "", "Its tokens end with it. A tenant that still has fsms cannot be removed."),
+    "Remove",
+    act,
+    { danger: true },
+  );
+}

@@ -1,0 +1,90 @@
+// Access tokens: listing, making and revoking them.
+
+/** @import { Token } from "../core/model.js" */
+import { get, path, send } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { relative } from "../core/format.js";
+import { ROLES, may, mayOnCluster, scope, session } from "../core/session.js";
+import { badge, heading, notice } from "../parts/blocks.js";
+import { ask, button, copyable, field, select, tell } from "../parts/controls.js";
+import { liveTable } from "../parts/table.js";
+
+/** @param {AbortSignal} signal */
+export function tokensPage(signal) {
+  const load = async () => {
+    /** @type {{tokens: Token[]}} */
+    const { tokens } = await get("/v1/access", signal);
+    return tokens.sort((a, b) => a.principal.localeCompare(b.principal));
+  };
+  return [
+    heading("Tokens", "Who may do what, and for how long.", button("New token", create, "primary")),
+    liveTable(signal, load, {
+      columns: [
+        ["Name", (it) => [h("strong", "", it.principal), " ", it.id === session.token && badge("yours", "info")]],
+        ["Role", (it) => badge(it.exact_role ?? it.role)],
+        ["Good for", scope],
+        ["Ends", (it) => (it.expires ? relative(it.expires * 1000) : "never")],
+        ["Id", (it) => h("code", "", it.id)],
+        ["Actions", (it) => button("Revoke", () => revoke(it), "danger"), "actions"],
+      ],
+      words: (it) => [it.principal, it.exact_role ?? it.role, scope(it), it.id],
+      none: "There is no token.",
+    }),
+  ];
+}
+
+function create() {
+  const name = h("input", { required: true });
+  const role = select(ROLES.filter((it) => (it === "monitor" ? mayOnCluster(it) : may(it))));
+  role.value = "read";
+  const [tenant, fsm] = [session.tenant, session.fsm].map((own) =>
+    h("input", { placeholder: "all", value: own ?? "", readonly: Boolean(own) }),
+  );
+  const life = select([
+    ["3600", "1 hour"],
+    ["86400", "1 day"],
+    ["2592000", "30 days"],
+    ["31536000", "1 year"],
+    ["", "no end"],
+  ]);
+  life.value = "2592000";
+  const fields = [
+    field("Name", name, "Plugins and the audit trail see it as the caller."),
+    h(
+      "div",
+      "pairs",
+      field("Role", role),
+      field("Lifetime", life),
+      field("Only this tenant", tenant),
+      field("Only this fsm", fsm),
+    ),
+  ];
+  ask("New token", fields, "Create", async () => {
+    const [owner, only] = [tenant.value.trim(), fsm.value.trim()];
+    // Without its tenant, the name would mean another's fsm.
+    const fullName = owner && owner !== "default" && !only.startsWith(`${owner}/`) ? `${owner}/${only}` : only;
+    const where = only ? { fsm: fullName } : { tenant: owner || undefined };
+    /** @type {{token: string}} */
+    const { token } = await send("POST", "/v1/access", {
+      principal: name.value.trim(),
+      role: role.value,
+      ttl_seconds: Number(life.value) || undefined,
+      ...where,
+    });
+    tell("The new token", [notice("warn", "Copy it now. It is never shown again."), copyable("Token", token)]);
+  });
+}
+
+/** @param {Token} token */
+function revoke({ id, principal }) {
+  const effect = [
+    h(
+      "p",
+      "",
+      "Its bearer is locked out at once. Tokens that were made with it end too, unless it is a cluster admin's.",
+    ),
+    id === session.token && notice("warn", "This is your own token. Your session ends with it."),
+  ];
+  const act = () => send("DELETE", path`/v1/access/${id}`).then(() => `Revoked ${principal}.`);
+  ask(`Revoke the token of ${principal}?`, effect, "Revoke", act, { danger: true });
+}

@@ -1,0 +1,80 @@
+// The small pieces of which pages are made.
+
+/** @import { Child } from "../core/dom.js" */
+import { ApiError } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { clipped, clock, short, spaced } from "../core/format.js";
+import { icon } from "./icon.js";
+
+/** @typedef {"good" | "warn" | "bad" | "info"} Tone */
+
+/** Of one reply or reason. Laying out megabytes would freeze the page. */
+const MAX_SHOWN_CHARACTERS = 100_000;
+
+/** @param {Child} title @param {Child} about @param {Child[]} actions */
+export function heading(title, about, ...actions) {
+  return h("header", "heading", h("div", "", h("h1", "", title), h("div", "muted", about)), h("div", "row", actions));
+}
+
+/** @param {string} title @param {Child} body @param {Child[]} beside */
+export function card(title, body, ...beside) {
+  const head = h("header", "", h("h2", "", title), h("div", "row muted", beside));
+  return h("section", { class: "card", "aria-label": title }, head, body);
+}
+
+/** @param {string} text @param {Tone | ""} tone */
+export const badge = (text, tone = "") => h("span", `badge ${tone}`, text);
+
+/** @param {string} text */
+export const empty = (text) => h("p", "empty", prose(text));
+
+/** @param {string} sha256 */
+export const digest = (sha256) => h("code", { title: sha256, class: "nowrap" }, short(sha256));
+
+/** @param {number} ms Since 1970. */
+export const time = (ms) => h("time", { title: new Date(Number(ms)).toUTCString() }, clock(ms));
+
+/** @param {string} text */
+export const listing = (text) => h("pre", { tabindex: 0 }, clipped(text, MAX_SHOWN_CHARACTERS));
+
+/** @param {string} name @param {string[]} rest */
+export const fsmAddress = (name, ...rest) => `#/fsms/${[name, ...rest].map(encodeURIComponent).join("/")}`;
+
+/** @param {string} name */
+export const fsmLink = (name) => h("a", { href: fsmAddress(name), class: "name" }, name);
+
+/** Sets what stands between backticks as code. @param {string} text */
+export function prose(text) {
+  return text.split(/`([^`]+)`/).map((part, at) => (at % 2 ? h("code", "inline", part) : part));
+}
+
+/** @param {string} state Of an fsm. */
+export function stateBadge(state) {
+  if (state === "running") return badge(state, "good");
+  if (["elsewhere", "retired"].includes(state)) return badge(state);
+  return badge(spaced(state), ["starting", "awaiting_plugin", "waiting"].includes(state) ? "warn" : "bad");
+}
+
+/** Named values; those that are missing are left out. @param {Record<string, Child>} values @param {string} look */
+export function facts(values, look = "facts") {
+  const known = Object.entries(values).filter(([, value]) => value !== undefined && value !== null && value !== false);
+  return h(
+    "dl",
+    look,
+    known.map(([name, value]) => h("div", "", h("dt", "", name), h("dd", "", value))),
+  );
+}
+
+/** @param {Tone} tone @param {Child} title @param {Child[]} more */
+export function notice(tone, title, ...more) {
+  const lines = more.filter(Boolean).map((it) => h("div", "", it));
+  return h("div", `notice ${tone}`, icon(tone), h("div", "", h("strong", "", title), lines));
+}
+
+/** What went wrong, and the remedy. @param {unknown} error @param {Child} [more] */
+export function failure(error, more) {
+  if (!(error instanceof ApiError)) return notice("bad", error instanceof Error ? error.message : String(error), more);
+  const { detail, hint, details, retryable } = error.problem;
+  const trace = details?.length ? listing(details.join("\n")) : null;
+  return notice(retryable ? "warn" : "bad", prose(clipped(detail, 2000)), hint && prose(hint), trace, more);
+}

@@ -1,0 +1,276 @@
+// Calling an fsm, and seeing what it does.
+
+import assert from "node:assert/strict";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { launch, open } from "./browser.js";
+import { Cluster, eventually, plugin } from "./nodes.js";
+
+const MARKUP = "<img src=x onerror=alert(1)></pre><script>alert(2)</script>";
+
+const [browser, cluster] = [await launch(), new Cluster()];
+after(() => Promise.all([browser.close(), cluster.stop()]));
+before(async () => {
+  await cluster.start(1);
+  for (const name of ["probe", "kv", "hostile"]) await cluster.run(`fsm create ${name}`, plugin(name));
+});
+
+test("64-bit integers keep every digit in forms, replies and events", async (t) => {
+  await cluster.run("fsm create sums probe");
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("fsms/sums");
+  await ui.fill({ n: "1.5" });
+  await ui.press("Send command");
+  await ui.sees("n must be a whole number", ui.page.getByRole("alert"));
+  await ui.fill({ n: "9223372036854775807" });
+  await ui.sees('{"n":9223372036854775807}', ui.part("With curl"));
+  await ui.press("Send command");
+  await ui.sees("9223372036854775807", ui.part("Answer"));
+  await ui.go("fsms/sums/methods/state");
+  await ui.field("Consistency").selectOption("stale");
+  await ui.press("Run query");
+  await ui.sees('"total": 9223372036854775807', ui.part("Answer"));
+  await ui.sees("Coracle-Consistency: stale", ui.part("With curl"));
+  await ui.go("fsms/sums/methods/emit");
+  await ui.fill({ topic: "big", data: '{"a": [-9007199254740993]}' });
+  await ui.press("Send command");
+  await ui.sees("ok", ui.part("Answer"));
+  await ui.inspect("methods");
+  await ui.go("fsms/sums/events");
+  await ui.sees('{"a":[-9007199254740993]}');
+  await cluster.run("call sums add n=-2");
+  await ui.sees("total 9223372036854775805");
+  await ui.inspect("events");
+});
+
+test("refusals, waits and traps are told apart", async (t) => {
+  const ui = await open(t, browser, await cluster.link());
+  for (const [method, said] of [
+    ["refuse", "refused no"],
+    ["wait_for", "not yet waits for this topic total"],
+    ["trap", "trap was called"],
+  ]) {
+    await ui.go(`fsms/probe/methods/${method}`);
+    if (method === "wait_for") await ui.fill({ total: "999999" });
+    await ui.press("Send command");
+    await ui.sees(said, ui.part("Answer"));
+  }
+  await ui.inspect("trap");
+  await ui.go("fsms/probe/details");
+  await ui.sees("trap command 1 0 1");
+  await ui.sees("memory_bytes 256 MiB");
+  await ui.inspect("details");
+});
+
+test("a command whose answer was lost counts once when it is sent again", async (t) => {
+  await cluster.run("fsm create once probe");
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("fsms/once");
+  await ui.fill({ n: "7" });
+  await ui.page.route("**/call/add", (route) => route.fetch().then(() => route.abort()), { times: 1 });
+  for (const answer of [/may have been applied/, /earlier try 7$/, / 14$/]) {
+    await ui.press("Send command");
+    await ui.sees(answer, ui.part("Answer"));
+  }
+});
+
+test("the line for curl does in a shell what the form would, and holds no secret", async (t) => {
+  const ui = await open(t, browser, await cluster.link());
+  const { secret } = JSON.parse(await ui.page.evaluate(() => sessionStorage["coracle.session"]));
+  const runLine = async () => {
+    await ui.page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+    await ui.press("Copy");
+    const line = await ui.part("With curl").locator("pre").innerText();
+    await eventually(async () => assert.equal(await ui.page.evaluate(() => navigator.clipboard.readText()), line));
+    assert.ok(!line.includes(secret) && !line.includes(cluster.token));
+    return cluster.shell(line);
+  };
+  const value = "'; touch made; ' $(touch made) `touch made` \"\\ %s !! \u00e9";
+  await ui.go("fsms/probe/methods/put");
+  await ui.fill({ key: "quotes", value });
+  await runLine();
+  assert.equal(JSON.parse(await cluster.run("call probe get key=quotes")), value);
+  await ui.go("fsms/kv");
+  await ui.fill({ Command: `put k \u001b[2J\t\u202e${value}` });
+  await runLine();
+  assert.equal(await (await cluster.ask("POST", "/v1/fsms/kv/query", "get k")).text(), `\u001b[2J\t\u202e${value}`);
+  await ui.fill({ Command: "@no-such-file" });
+  assert.match((await runLine()).stdout, /unknown command/);
+  assert.ok(!existsSync(join(cluster.folder, "made")));
+});
+
+test("markup in replies, topics, the log, config and addresses stays text", async (t) => {
+  const name = "w".repeat(63);
+  await cluster.run(`fsm create ${name} probe --config`, `note=${MARKUP}`);
+  await cluster.ask("POST", `/v1/fsms/${name}/call/put`, { key: MARKUP, value: `${MARKUP}\u202e${"W".repeat(3000)}` });
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go(`fsms/${name}/methods/get`);
+  await ui.fill({ key: MARKUP });
+  await ui.press("Run query");
+  await ui.sees(`${MARKUP}\\u202eWWW`, ui.part("Answer"));
+  await ui.inspect("hostile-reply");
+  for (const [at, address] of [
+    `${name}/events`,
+    `${name}/log`,
+    `${name}/details`,
+    encodeURIComponent(MARKUP),
+  ].entries()) {
+    await ui.go(`fsms/${address}`);
+    await ui.sees(MARKUP);
+    assert.equal(await ui.page.locator("main img, main script").count(), 0);
+    await ui.inspect(`hostile-${at}`);
+  }
+});
+
+test("a plugin's own name and output stay text", async (t) => {
+  // Texts of the same length leave the file valid.
+  const [line, file] = ["<img src=x>\u001b[2J<script>", join(cluster.folder, "marked.wasm")];
+  const marked = readFileSync(plugin("hostile"), "latin1")
+    .replace("hostile was told to log", line)
+    .replaceAll("hostile", "<b>x<i>");
+  writeFileSync(file, marked, "latin1");
+  await cluster.run("fsm create marked", file);
+  await cluster.run("apply marked log");
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("fsms/marked/output");
+  await ui.sees(/<img src=x>\\\S+\[2J<script>/);
+  await ui.sees("<b>x<i> was told to print");
+  await ui.inspect("output");
+  for (const address of ["fsms/marked/output", "fsms", "plugins"]) {
+    await ui.go(address);
+    await ui.sees("<b>x<i> 0.");
+    assert.equal(await ui.page.locator("main :is(img, script, b, i)").count(), 0);
+  }
+});
+
+test("every kind of type gets a fitting field (the schema is mocked)", async (t) => {
+  const ui = await open(t, browser, await cluster.link());
+  const params = [
+    { name: "__proto__", type: { type: "string", title: MARKUP } },
+    { name: "urgent", type: { type: "boolean" } },
+    { name: "size", type: { type: "string", enum: ["small", MARKUP] } },
+    { name: "note", type: { anyOf: [{ type: "string" }, { type: "null" }] } },
+    { name: "tries", type: { type: "integer", maximum: 9 }, optional: true },
+    { name: "tags", type: { type: "array", items: { type: "string" } } },
+    { name: "place", type: { type: "object", properties: { x: { type: "number" } }, required: ["x"] } },
+  ];
+  await ui.page.route("**/schema", (route) =>
+    route.fulfill({ json: { methods: [{ name: "order", kind: "command", doc: MARKUP, params }] } }),
+  );
+  await ui.go("fsms/probe");
+  await ui.fill({ tries: "10" });
+  await ui.sees("tries must be at most 9");
+  await ui.fill({ tries: "", x: "1.5", tags: '["a"]' });
+  await ui.field("urgent").selectOption("true");
+  await ui.field("size").selectOption({ index: 1 });
+  await ui.sees(`{"__proto__":"","urgent":true,"size":"${MARKUP}","note":null,"tags":["a"],"place":{"x":1.5}}`);
+  await ui.inspect("types");
+});
+
+test("timers are counted, and one that failed is named", async (t) => {
+  await cluster.run("call probe schedule method=ring id=1 ms=7200000 count=3");
+  await cluster.run("call probe schedule method=boom id=7 ms=0");
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("fsms/probe/timers");
+  await ui.sees(/Pending 3 Next is due in [\d.]+ h Dormant 1.* boom trap/);
+  await ui.inspect("timers");
+  for (const tab of ["timers", "events"]) {
+    await ui.go(`fsms/kv/${tab}`);
+    await ui.sees("Only an fsm with methods");
+  }
+});
+
+test("charts follow the commands, and the log pages back through them", async (t) => {
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("fsms/kv/log");
+  await eventually(async () => {
+    for (let n = 0; n < 15; n++) await cluster.ask("POST", "/v1/fsms/kv/apply", `put boat ${n}`);
+    const figures = await ui.page.locator(".chart strong").allInnerTexts();
+    assert.match(figures.join("|"), /^[1-9]\S*\/s\|[\d.]+ .?s\|[\d.]+ .iB\|[1-9]\S*\/s$/);
+    assert.match((await ui.part("Latency").locator(".line").first().getAttribute("d")) ?? "", /L/);
+  });
+  await ui.sees("put boat 14");
+  await ui.inspect("log");
+  await eventually(async () => {
+    await ui.button("Older").click({ force: true });
+    assert.match(await ui.part("Entries").innerText(), /created with plugin/);
+  });
+  await ui.press("Newest");
+  await ui.sees("put boat 14", ui.row(""));
+});
+
+test("a slow command shows where its time went", async (t) => {
+  await cluster.run("config set metrics.slow_command_ms 1");
+  await cluster.ask("POST", "/v1/fsms/hostile/apply", "spin");
+  await cluster.run("call probe grow mib=8");
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("slow");
+  await ui.sees(/hostile apply by admin fuel .* queue .* log .* quorum .* guest /, ui.row("hostile"));
+  await ui.inspect("slow");
+  await ui.go("fsms/probe/slow");
+  await ui.sees("grow by admin ok");
+  assert.equal(await ui.row("apply").count(), 0);
+});
+
+test("the keyboard alone finds an fsm and calls it, and updates leave the focus alone", async (t) => {
+  const ui = await open(t, browser, await cluster.link());
+  const { keyboard } = ui.page;
+  /** @param {import("playwright-core").Locator} target */
+  const tabTo = (target) =>
+    eventually(async () => {
+      await keyboard.press("Tab");
+      assert.ok(await target.evaluate((it) => it.matches(":focus-visible")));
+    });
+  await keyboard.type("?");
+  await ui.sees("State machines g f");
+  await ui.inspect("keys");
+  await keyboard.press("Escape");
+  await keyboard.type("gf");
+  await ui.row("kv").waitFor();
+  await keyboard.type("/kv");
+  await ui.sees("1 of 1");
+  await tabTo(ui.row("kv").getByRole("link"));
+  for (let update = 0; update < 2; update++) await ui.page.waitForResponse(/stats/);
+  await keyboard.press("Enter");
+  await tabTo(ui.field("Command"));
+  await keyboard.type("put typed go/?");
+  await keyboard.press("Control+Enter");
+  await ui.sees("ok", ui.part("Answer"));
+  assert.equal(await cluster.run("query kv get typed"), "go/?");
+});
+
+test("10,000 fsms are fetched and drawn a page at a time (the listing is mocked)", async (t) => {
+  const real = await cluster.get("/v1/stats?limit=1");
+  const all = Array.from({ length: 10_000 }, (_, n) => ({ ...real.fsms[0], name: `cart-${n}` }));
+  const ui = await open(t, browser, await cluster.link());
+  ui.page.on("request", (it) => /\/v1\/(fsms|status|leader)$|\/metrics/.test(it.url()) && ui.faults.push(it.url()));
+  await ui.page.route(/\/v1\/stats/, (route) => {
+    const { contains = "", offset = "0", limit } = Object.fromEntries(new URL(route.request().url()).searchParams);
+    const found = all.filter((it) => it.name.includes(contains));
+    const fsms = found.slice(Number(offset)).slice(0, Number(limit));
+    return route.fulfill({ json: { ...real, matching: found.length, states: { running: found.length }, fsms } });
+  });
+  await ui.page.getByRole("link", { name: "Show all 10,000" }).click();
+  await ui.press("Next");
+  await ui.sees(/26.50 of 10,000.* cart-25 /);
+  assert.ok((await ui.page.locator("*").count()) < 2000);
+  await ui.part("Filter").fill("9999");
+  await ui.sees(/1 of 1 .* cart-9999 /);
+});
+
+test("charts show the exact rates, and no spike when a node joins the sum (the counters are mocked)", async (t) => {
+  const real = await cluster.get("/v1/stats?fsm=kv");
+  const ui = await open(t, browser, await cluster.link());
+  let step = 0;
+  await ui.page.route(/stats\?fsm=steady/, (route) => {
+    step += 1;
+    const [nodes, count] = step < 3 ? [[1], 100 * step] : [[1, 2], 100 * step + 1e6];
+    const commands = { count, refused: 0, failed: 0, seconds: count * 0.015, buckets: [0, count, 0] };
+    const fsms = [{ ...real.fsms[0], commands, fuel: 6000 * step, memory_bytes: 3 << 20 }];
+    return route.fulfill({ json: { ...real, time_ms: real.time_ms + 2000 * step, nodes, bounds_ms: [10, 20], fsms } });
+  });
+  await ui.go("fsms/steady");
+  await eventually(() => assert.ok(step > 4));
+  await ui.sees(/Commands 50\/s .* peak 50\/s Latency 15 ms p99 19.9 ms .* Memory 3 MiB .* Fuel 3K\/s/);
+});
