@@ -227,7 +227,7 @@ test("the keyboard alone finds an fsm and calls it, and updates leave the focus 
   await ui.inspect("keys");
   await keyboard.press("Escape");
   await keyboard.type("gf");
-  await ui.row("kv").waitFor();
+  await ui.part("Filter").waitFor();
   await keyboard.type("/kv");
   await ui.sees("1 of 1");
   await tabTo(ui.row("kv").getByRole("link"));
