@@ -32,7 +32,7 @@ test("it follows a cluster from health to no quorum, where a new session still b
   await ui.sees(/Degraded .* no further failure.* 2 of 3 .* n3 does not answer Remedy: start it/);
   await cluster.kill(cluster.children[1]);
   // After half a minute alone, a node refuses most requests.
-  await eventually(async () => assert.equal((await cluster.ask("GET", "/v1/members")).status, 503), 120_000);
+  await eventually(async () => assert.equal((await cluster.ask("GET", "/v1/fsms/kv")).status, 503), 120_000);
   const late = await open(t, browser, await cluster.link());
   await late.sees(/Unavailable .* Leader none .* 1 of 3 .* no majority .* Remedy: start the nodes/);
   await late.inspect("no-quorum");
@@ -40,7 +40,7 @@ test("it follows a cluster from health to no quorum, where a new session still b
   await late.sees(/n1 no leader .* n2 no answer .* n3 no answer/);
   await late.go("fsms");
   await late.page.getByRole("link", { name: "kv" }).click();
-  await late.sees(/no leader . index/);
+  await late.sees(/no leader kv .* index/);
   await late.inspect("no-quorum-fsm");
 
   for (const node of ["n2", "n3"]) cluster.spawn("start", `cluster/${node}`);

@@ -185,19 +185,19 @@ test("charts follow the commands, and the log pages back through them", async (t
   const ui = await open(t, browser, await cluster.link());
   await ui.go("fsms/kv/log");
   await eventually(async () => {
-    for (let n = 0; n < 15; n++) await cluster.ask("POST", "/v1/fsms/kv/apply", `put boat ${n}`);
+    for (let n = 0; n < 30; n++) await cluster.ask("POST", "/v1/fsms/kv/apply", `put boat ${n}`);
     const figures = await ui.page.locator(".chart strong").allInnerTexts();
     assert.match(figures.join("|"), /^[1-9]\S*\/s\|[\d.]+ .?s\|[\d.]+ .iB\|[1-9]\S*\/s$/);
-    assert.match((await ui.part("Latency").locator(".line").first().getAttribute("d")) ?? "", /L/);
+    assert.match((await ui.part("Mean latency").locator(".line").first().getAttribute("d")) ?? "", /L/);
   });
-  await ui.sees("put boat 14");
+  await ui.sees("put boat 29");
   await ui.inspect("log");
   await eventually(async () => {
     await ui.button("Older").click({ force: true });
     assert.match(await ui.part("Entries").innerText(), /created with plugin/);
   });
   await ui.press("Newest");
-  await ui.sees("put boat 14", ui.row(""));
+  await ui.sees("put boat 29", ui.row(""));
 });
 
 test("a slow command shows where its time went", async (t) => {
@@ -272,5 +272,5 @@ test("charts show the exact rates, and no spike when a node joins the sum (the c
   });
   await ui.go("fsms/steady");
   await eventually(() => assert.ok(step > 4));
-  await ui.sees(/Commands 50\/s .* peak 50\/s Latency 15 ms p99 19.9 ms .* Memory 3 MiB .* Fuel 3K\/s/);
+  await ui.sees(/Commands 50\/s .* peak 50\/s Mean latency 15 ms p99 19.9 ms .* Memory 3 MiB .* Fuel 3K\/s/);
 });

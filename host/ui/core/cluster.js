@@ -1,7 +1,7 @@
 // Who belongs to the cluster and who leads, as well as that can be known just now.
 
-/** @import { Member, Members, Releases } from "./model.js" */
-import { get, is, send } from "./api.js";
+/** @import { Member, Members } from "./model.js" */
+import { get, send } from "./api.js";
 import { session } from "./session.js";
 
 /** @typedef {Member & {running?: boolean}} ClusterNode Only the demo knows `running`. */
@@ -29,19 +29,7 @@ export async function loadCluster(signal) {
 }
 
 /** @param {AbortSignal} signal @returns {Promise<Members>} */
-async function members(signal) {
-  try {
-    return await send("GET", "/v1/members", undefined, { signal, seconds: 1 });
-  } catch (error) {
-    if (!is(error, "unavailable", "timeout", "not-leader")) throw error;
-  }
-  // A node that has long been without a leader refuses that list, but still answers these.
-  /** @type {[{node: number, leader: number | null, term: number}, Releases, {nodes: number[]}]} */
-  const [status, releases, answering] = await Promise.all([
-    get("/v1/status", signal),
-    get("/v1/releases", signal),
-    get("/v1/stats?limit=0", signal),
-  ]);
-  const known = releases.nodes.map(({ node }) => ({ node, reachable: answering.nodes.includes(node) }));
-  return { view: status.node, leader: status.leader, term: status.term, pending: [], members: known };
+function members(signal) {
+  // Short, so that the node does not wait long for a leader that has died.
+  return send("GET", "/v1/members", undefined, { signal, seconds: 1 });
 }

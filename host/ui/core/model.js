@@ -210,7 +210,6 @@
  * @property {number} upgrade
  * @property {Plugin} from
  * @property {Plugin} to
- * @property {string[]} reset_fields
  * @property {Replay} [replay]
  * @property {string[]} losses
  */

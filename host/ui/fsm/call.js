@@ -56,9 +56,10 @@ export function callForm(method, { url, json, fields, body }) {
   showLine();
   return h(
     "div",
-    { class: "halves padded", oninput: showLine },
+    { class: "call padded", oninput: showLine },
     form([about, inputs], isQuery ? "Run query" : "Send command", submit, { disabled }),
-    h("div", "stack", line, answer),
+    line,
+    answer,
   );
 }
 

@@ -45,8 +45,8 @@ export function fsmPage(signal, name) {
     const [fsm] = stats.fsms;
     if (!fsm) throw new Error(`There is no fsm ${name} that your token may read.`);
     const plugin = pluginName({ digest: fsm.plugin, name: fsm.plugin_name ?? "", version: fsm.plugin_version ?? "" });
-    const leader = fsm.leader ? `led by ${nodeName(fsm.leader)}` : "no leader";
-    patch(about, stateBadge(fsm.state), h("span", "", plugin, DOT, leader, DOT, `index ${fsm.applied_index}`));
+    const leader = fsm.leader ? `${DOT}led by ${nodeName(fsm.leader)}` : "";
+    patch(about, stateBadge(fsm), h("span", "", plugin, leader, DOT, `index ${fsm.applied_index}`));
     patch(figures, charts(record(name, stats, fsm)));
   };
   return [

@@ -52,7 +52,7 @@ function list(stats, none) {
     fsms,
     [
       ["Name", (it) => [fsmLink(it.name), h("small", "", it.plugin_name, " ", it.plugin_version)]],
-      ["State", (it) => stateBadge(it.state)],
+      ["State", (it) => stateBadge(it)],
       ["Leader", (it) => nodeName(it.leader)],
       ["Commands", (it) => sparkline(it.points, "rate", "info"), "number"],
       ["Latency", (it) => sparkline(it.points, "mean", "violet"), "number"],

@@ -49,7 +49,12 @@ function view([cluster, releases]) {
     "No node is known.",
   );
   const whose = cluster.view > 0 && h("small", "", `as ${nodeName(cluster.view)} sees them, in term ${cluster.term}`);
-  return [card("Members", list, whose), cluster.pending.map((change) => notice("info", "Under way", change))];
+  return [
+    card("Members", list, whose),
+    cluster.view !== cluster.leader &&
+      h("small", "", "Only the console of the leader knows how far each node is behind."),
+    cluster.pending.map((change) => notice("info", "Under way", change)),
+  ];
 }
 
 /** @param {number} to */

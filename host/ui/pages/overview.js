@@ -2,18 +2,19 @@
 
 /** @import { Cluster } from "../core/cluster.js" */
 /** @import { Health, Stats } from "../core/model.js" */
-import { get, is } from "../core/api.js";
+import { get, is, send } from "../core/api.js";
 import { loadCluster } from "../core/cluster.js";
 import { h, patch } from "../core/dom.js";
 import { NONE, counted, nodeName, whole } from "../core/format.js";
+import { repeat } from "../core/poll.js";
 import { record } from "../core/series.js";
 import { may, session } from "../core/session.js";
 import { activity } from "../parts/activity.js";
-import { card, facts, fsmLink, heading, notice, prose, stateBadge } from "../parts/blocks.js";
+import { card, facts, failure, fsmLink, heading, notice, prose, stateBadge } from "../parts/blocks.js";
 import { charts, sparkline } from "../parts/chart.js";
 import { demoSwitch } from "../parts/demo.js";
 import { icon } from "../parts/icon.js";
-import { live, polled } from "../parts/live.js";
+import { polled } from "../parts/live.js";
 import { ring, standing } from "../parts/ring.js";
 import { table } from "../parts/table.js";
 
@@ -22,50 +23,45 @@ const MAX_FINDINGS = 20;
 
 /** @param {AbortSignal} signal */
 export function overviewPage(signal) {
-  const [about, figures, switches] = [h("span"), h("div"), h("div", "row")];
-  const [drawing, judgement, findings] = [h("div"), h("div", { role: "status" }), h("div", "stack tight")];
+  const [about, figures, switches, drawing] = [h("span"), h("div"), h("div", "row"), h("div")];
+  const judgement = h("div", { role: "status" }, h("p", "loading muted", "Asking the nodes\u2026"));
+  const findings = h("div", "stack tight");
   // Asked apart: health waits for silent nodes, and an election should show at once.
   const showCluster = async () => {
     const cluster = await loadCluster(signal);
-    patch(
-      about,
-      cluster.view ? `${cluster.cluster ?? "The cluster"}, as ${nodeName(cluster.view)} sees it` : "No node is running",
-    );
+    patch(about, cluster.view ? `${cluster.cluster}, as ${nodeName(cluster.view)} sees it` : "No node is running");
     patch(drawing, ring(cluster));
     patch(figures, clusterFigures(cluster));
     patch(switches, cluster.members.map(demoSwitch));
   };
-  const showHealth = async () => {
-    /** @type {Health} */
-    const health = await get("/v1/health", signal).catch((error) => {
-      patch(findings);
-      patch(judgement, verdict("bad", is(error, "unavailable") ? "Unavailable" : "Unknown", "No node has answered."));
-      throw error;
-    });
-    patch(judgement, judge(health));
-    patch(findings, remedies(health));
-  };
-  const summary = h("div", "stack", polled(signal, judgement, showHealth), figures);
+  repeat(signal, session.demo ? 500 : 3000, async () => {
+    try {
+      /** @type {Health} */
+      const health = await send("GET", "/v1/health", undefined, { signal });
+      patch(judgement, judge(health));
+      patch(findings, remedies(health));
+    } catch (error) {
+      patch(
+        judgement,
+        verdict("bad", is(error, "unavailable") ? "Unavailable" : "Unknown", "No node has said how the cluster is."),
+      );
+      // If no node answers at all, the other parts say so already.
+      patch(findings, !is(error, "unreachable", "unavailable") && failure(error));
+    }
+  });
   const picture = h("div", "", polled(signal, drawing, showCluster, session.demo ? 300 : 2000));
-  const demo =
-    session.demo &&
-    h(
-      "footer",
-      "row spread",
-      h("span", "muted", "This is the demo. Kill the leader, and watch the others elect a new one."),
-      switches,
-    );
-  return [
-    heading("Overview", about),
-    h("section", "card hero", summary, picture, demo),
-    findings,
-    may("read") && work(signal),
-  ];
+  const invitation = h("span", "muted", "This is the demo. Kill the leader, and watch the others elect a new one.");
+  const demo = session.demo && h("footer", "row spread", invitation, switches);
+  const hero = h("section", "card hero", h("div", "stack", judgement, figures), picture, demo);
+  return [heading("Overview", about), hero, findings, may("read") && work(signal)];
 }
 
 /** @param {Health} health */
 function judge({ condition, survives }) {
-  const margin = survives > 0 ? `survives the failure of ${counted(survives, "node")}` : "survives no further failure";
+  const margin =
+    survives > 0
+      ? `survives the failure of ${counted(survives, "node")}`
+      : `survives no ${condition === "healthy" ? "" : "further "}failure`;
   if (condition === "healthy") return verdict("good", "Healthy", `Everything serves. The cluster ${margin}.`);
   if (condition === "degraded") return verdict("warn", "Degraded", `Something needs attention. The cluster ${margin}.`);
   return verdict("bad", "Unavailable", "Some or all commands cannot be taken. The remedy is below.");
@@ -105,27 +101,28 @@ function clusterFigures(cluster) {
 
 /** @param {AbortSignal} signal */
 function work(signal) {
-  const [fsms, all] = [h("div"), h("a", { href: "#/fsms" }, "Show all")];
-  /** @param {Stats} stats */
-  const view = (stats) => {
+  const [totals, fsms, all] = [h("div"), h("div"), h("a", { href: "#/fsms" })];
+  const update = async () => {
+    /** @type {Stats} */
+    const stats = await get(`/v1/stats?limit=${SHOWN_FSMS}`, signal);
+    patch(totals, charts(record("*", stats, stats.total)));
     patch(all, `Show all ${whole(stats.matching)}`);
-    patch(
-      fsms,
-      table(
-        stats.fsms,
-        [
-          ["Name", (it) => fsmLink(it.name)],
-          ["State", (it) => stateBadge(it.state)],
-          ["Leader", (it) => nodeName(it.leader)],
-          ["Commands", (it) => sparkline(record(it.name, stats, it), "rate", "info"), "number"],
-        ],
-        "There is no fsm yet.",
-      ),
-    );
-    return charts(record("*", stats, stats.total));
+    patch(fsms, firstFsms(stats));
   };
-  return [
-    live(signal, () => get(`/v1/stats?limit=${SHOWN_FSMS}`, signal), view),
-    h("div", "halves even", card("State machines", fsms, all), activity(signal)),
-  ];
+  const lists = h("div", "halves even", card("State machines", fsms, all), activity(signal));
+  return polled(signal, h("div", "stack", totals, lists), update);
+}
+
+/** @param {Stats} stats */
+function firstFsms(stats) {
+  return table(
+    stats.fsms,
+    [
+      ["Name", (it) => fsmLink(it.name)],
+      ["State", (it) => stateBadge(it)],
+      ["Leader", (it) => nodeName(it.leader)],
+      ["Commands", (it) => sparkline(record(it.name, stats, it), "rate", "info"), "number"],
+    ],
+    "There is no fsm yet.",
+  );
 }

@@ -13,7 +13,7 @@ const RETRY_MS = 1000;
 
 /** @param {AbortSignal} signal @param {string} [fsm] */
 export function activity(signal, fsm) {
-  const [body, state] = [h("div", "", empty("Nothing has happened lately.")), h("small")];
+  const [body, state] = [h("div", "", empty("The node has reported nothing.")), h("small")];
   const url = `/v1/events?from=0&kinds=leader,membership,fsm,peer,node${fsm ? path`&fsm=${fsm}` : ""}`;
   repeat(signal, RETRY_MS, async () => {
     // Each connection begins anew, since in the demo it may reach another node.

@@ -48,9 +48,9 @@ export function prose(text) {
   return text.split(/`([^`]+)`/).map((part, at) => (at % 2 ? h("code", "inline", part) : part));
 }
 
-/** @param {string} state Of an fsm. */
-export function stateBadge(state) {
-  if (state === "running") return badge(state, "good");
+/** @param {{state: string, leader: number | null}} fsm */
+export function stateBadge({ state, leader }) {
+  if (state === "running") return leader ? badge(state, "good") : badge("no leader", "warn");
   if (["elsewhere", "retired"].includes(state)) return badge(state);
   return badge(spaced(state), ["starting", "awaiting_plugin", "waiting"].includes(state) ? "warn" : "bad");
 }

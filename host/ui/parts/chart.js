@@ -33,8 +33,8 @@ export function charts(points) {
     "div",
     "charts",
     chart("Commands", "info", points, ["rate", "queries"], failing),
-    chart("Latency", "violet", points, ["mean", "p99"]),
-    chart("Memory", "blue", points, ["memory"]),
+    chart("Mean latency", "violet", points, ["mean", "p99"]),
+    chart("Memory", "blue", points, ["memory"], now?.memory === 0 && h("small", "", "not loaded")),
     chart("Fuel", "amber", points, ["fuel"]),
   );
 }
@@ -45,8 +45,8 @@ export function sparkline(points, measure, tone) {
   return h("span", `spark ${tone}`, h("span", "", reading(points.at(-1), measure)), canvas(lines));
 }
 
-/** @param {string} title @param {string} tone @param {Point[]} points @param {Measure[]} measures @param {Child} [alarm] */
-function chart(title, tone, points, measures, alarm) {
+/** @param {string} title @param {string} tone @param {Point[]} points @param {Measure[]} measures @param {Child} [note] */
+function chart(title, tone, points, measures, note) {
   const [[first, second], now] = [measures, points.at(-1)];
   const { lines, x, peak, spanMs } = plot(points, measures);
   const tips = points.map((point, at) => {
@@ -57,7 +57,7 @@ function chart(title, tone, points, measures, alarm) {
   return h(
     "figure",
     { class: `card chart ${tone}`, "aria-label": title },
-    h("figcaption", "row spread muted", title, alarm),
+    h("figcaption", "row spread muted", title, note),
     h(
       "div",
       "row spread",
@@ -95,10 +95,12 @@ function plot(points, measures) {
     points.forEach((point, at) => {
       const value = point[measure];
       if (value === undefined) return;
-      const to = `${x(point).toFixed(1)} ${(HEIGHT * (1 - value / (peak * 1.15 || 1))).toFixed(1)}`;
+      const y = (HEIGHT * (1 - value / (peak * 1.15 || 1))).toFixed(1);
       const [begins, ends] = [at - 1, at + 1].map((beside) => points[beside]?.[measure] === undefined);
-      line += begins ? `M${to}h0` : `L${to}`;
-      area += `${begins ? `M${x(point)} ${HEIGHT}` : ""}L${to}${ends ? `V${HEIGHT}z` : ""}`;
+      // A value stands for the step before it, which also gives a lone one some width.
+      const [left, to] = [x(points[at - 1] ?? point), `L${x(point).toFixed(1)} ${y}`];
+      line += `${begins ? `M${left} ${y}` : ""}${to}`;
+      area += `${begins ? `M${left} ${HEIGHT}V${y}` : ""}${to}${ends ? `V${HEIGHT}z` : ""}`;
     });
     if (rank > 0) return svg("path", { class: "line second", d: line });
     return [svg("path", { class: "area", d: area }), svg("path", { class: "line", d: line })];
