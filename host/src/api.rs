@@ -10,6 +10,7 @@ pub mod http;
 pub mod members;
 pub mod methods;
 mod native;
+pub mod observe;
 pub mod service;
 pub mod snapshots;
 pub mod tenants;

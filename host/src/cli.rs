@@ -38,6 +38,7 @@ mod query;
 mod recover;
 mod replay;
 mod shell;
+mod slow;
 mod snapshot;
 mod start;
 mod status;
@@ -50,7 +51,7 @@ mod token;
 mod ui;
 mod verification;
 mod watch;
-mod words;
+pub(crate) mod words;
 
 use std::error::Error;
 use std::ffi::OsString;
@@ -227,6 +228,8 @@ enum Command {
     Status(status::Status),
     /// Say whether all is well, how many more failures the cluster survives, and what to do
     Health(health::Health),
+    /// Show the commands that were slow, and where their time went
+    Slow(slow::Slow),
     /// Print a link to the console, for a browser
     Ui(ui::Ui),
     /// List, add, promote, demote, replace and remove nodes
@@ -430,6 +433,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Config(command) => command.run(global).await,
         Command::Status(command) => command.run(global).await,
         Command::Health(command) => command.run(global).await,
+        Command::Slow(command) => command.run(global).await,
         Command::Ui(command) => command.run(global).await,
         Command::Members(command) => command.run(global).await,
         Command::Context(command) => command.run(global).await,

@@ -282,11 +282,16 @@ pub struct Log {
 pub struct Metrics {
     /// Fsms with series of their own, the first by name; 0: none but group 0.
     pub max_fsms: u64,
+    /// A command that takes so long leaves a record; 0: none does.
+    pub slow_command_ms: u64,
 }
 
 impl Default for Metrics {
     fn default() -> Self {
-        Self { max_fsms: 100 }
+        Self {
+            max_fsms: 100,
+            slow_command_ms: 500,
+        }
     }
 }
 

@@ -10,12 +10,14 @@ mod clock;
 mod events;
 mod fsm;
 mod labels;
+mod methods;
 mod net;
 mod per_group;
 mod process;
 mod raft;
 mod scene;
 mod store;
+mod timeline;
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -30,11 +32,13 @@ pub(crate) use clock::Clock;
 pub(crate) use events::Events;
 pub(crate) use fsm::Fsms;
 pub(crate) use labels::{Direction, Ended, Joined};
+pub(crate) use methods::{BOUNDS_MS, ByMethod, CallKind, Calls, Methods};
 pub(crate) use net::Net;
 pub(crate) use process::Process;
 pub(crate) use raft::Raft;
 pub(crate) use scene::{GroupScene, PeerScene, Scene, StoreScene};
 pub(crate) use store::Store;
+pub(crate) use timeline::{Cost, Timeline};
 
 /// Media type of the text.
 pub(crate) const MEDIA_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -53,6 +57,10 @@ pub(crate) struct Metrics {
     pub(crate) store: Store,
     /// State machines and plugins.
     pub(crate) fsms: Fsms,
+    /// Calls by method.
+    pub(crate) methods: Methods,
+    /// Where the time of the latest entries went.
+    pub(crate) timeline: Timeline,
     /// Connections to peers.
     pub(crate) net: Net,
     /// HTTP and forwarding.
@@ -73,6 +81,8 @@ impl Metrics {
             raft: Raft::new(&mut catalogue),
             store: Store::new(&mut catalogue),
             fsms: Fsms::new(&mut catalogue),
+            methods: Methods::new(&mut catalogue),
+            timeline: Timeline::default(),
             net: Net::new(&mut catalogue),
             api: Api::new(&mut catalogue),
             events: Events::new(&mut catalogue),
@@ -89,6 +99,7 @@ impl Metrics {
         self.raft.show(scene);
         self.store.show(scene);
         self.fsms.show(scene);
+        self.methods.show(scene);
         self.net.show(scene);
         self.process.show(scene);
         let mut text = String::new();
@@ -130,6 +141,7 @@ mod tests {
         Raft::new(&mut catalogue);
         Store::new(&mut catalogue);
         Fsms::new(&mut catalogue);
+        Methods::new(&mut catalogue);
         Net::new(&mut catalogue);
         Api::new(&mut catalogue);
         Events::new(&mut catalogue);

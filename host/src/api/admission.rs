@@ -48,6 +48,9 @@ const MAX_UPLOADS: usize = 4;
 /// snapshot has replaced it.
 const MAX_DOWNLOADS: usize = 64;
 
+/// Slots for requests that look at all fsms or ask all nodes.
+const MAX_SURVEYS: usize = 64;
+
 /// How an operation takes requests in.
 #[derive(Clone, Copy)]
 pub(crate) struct Entrance {
@@ -163,6 +166,7 @@ pub(crate) struct Admission {
     requests: Arc<Slots>,
     uploads: Arc<Slots>,
     downloads: Arc<Slots>,
+    surveys: Arc<Slots>,
     watchers: Arc<Slots>,
     denials: Denials,
 }
@@ -189,6 +193,7 @@ impl Admission {
             requests: Arc::default(),
             uploads: Arc::default(),
             downloads: Arc::default(),
+            surveys: Arc::default(),
             watchers: Arc::default(),
             denials: Denials::default(),
         }
@@ -279,6 +284,14 @@ impl Admission {
     pub(crate) fn upload_slot(&self, caller: &Caller) -> Result<Slot, ApiError> {
         let slot = self.take(&self.uploads, &beside_fsms(caller), 0, MAX_UPLOADS);
         slot.ok_or_else(|| ApiError::new(Code::Busy, "too many uploads are in progress"))
+    }
+
+    /// A slot for a look at counters or slow commands, which is wanted most when those for requests are taken.
+    pub(crate) fn survey_slot(&self, caller: &Caller) -> Result<Slot, ApiError> {
+        let slot = self.take(&self.surveys, &beside_fsms(caller), 0, MAX_SURVEYS);
+        slot.ok_or_else(|| {
+            ApiError::new(Code::Busy, "too many requests for counters are in progress")
+        })
     }
 
     /// A slot for a snapshot of this fsm that is fetched.

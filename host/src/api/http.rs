@@ -42,6 +42,7 @@ mod methods;
 mod metrics;
 
 mod node;
+mod observe;
 mod openapi;
 mod operation;
 mod page;
@@ -115,6 +116,7 @@ fn operations() -> Vec<Operation> {
         time::operations(),
         leader::operations(),
         node::operations(),
+        observe::operations(),
         ui::operations(),
     ];
     let today: Vec<_> = parts.into_iter().flatten().collect();

@@ -16,6 +16,7 @@ use coracle_client::{
 use tokio::time::Instant;
 
 use super::methods::NoMethods;
+use super::observe::{ObserveService, Unobserved};
 use super::{
     AccessService, ApiError, AuthorityService, Caller, MemberService, MethodService,
     SnapshotService, TenantService, TimeService,
@@ -168,6 +169,11 @@ pub trait Service:
     /// What serves fsms with methods.
     fn methods(self: Arc<Self>) -> Arc<dyn MethodService> {
         Arc::new(NoMethods)
+    }
+
+    /// What says what goes on in fsms.
+    fn observer(self: Arc<Self>) -> Arc<dyn ObserveService> {
+        Arc::new(Unobserved)
     }
 
     /// Answers once everything that was acknowledged before is applied here.

@@ -10,7 +10,7 @@ use super::console;
 
 /// What an entry holds.
 #[derive(Debug)]
-pub(super) enum Content {
+pub(crate) enum Content {
     /// Commands of clients.
     Commands(Batch),
     /// Something else, in words.
@@ -18,7 +18,7 @@ pub(super) enum Content {
 }
 
 /// Decodes an entry. Answers with the time of it as well, in nanoseconds since 1970, if it has one.
-pub(super) fn content(entry: &Entry) -> (Option<u64>, Content) {
+pub(crate) fn content(entry: &Entry) -> (Option<u64>, Content) {
     let payload = match entry.kind {
         EntryKind::Noop => return (None, Content::Other("(a leader began its term)".into())),
         EntryKind::Configuration => {

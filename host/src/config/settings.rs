@@ -8,13 +8,14 @@ use toml::{Table, Value};
 use super::{Config, check};
 
 /// Settings that may change while the node runs, ascending.
-pub const HOT: [&str; 18] = [
+pub const HOT: [&str; 19] = [
     "limits.http_requests",
     "limits.queued_bytes",
     "limits.queued_commands",
     "limits.request_timeout_ms",
     "log.level",
     "metrics.max_fsms",
+    "metrics.slow_command_ms",
     "raft.commit_zones",
     "raft.election_timeout_ms",
     "raft.heartbeat_ms",

@@ -57,7 +57,13 @@ impl Catalogue {
         &self.names
     }
 
-    fn add<M: Metric + Clone>(&mut self, kind: &str, name: &str, help: &str, metric: M) -> M {
+    pub(super) fn add<M: Metric + Clone>(
+        &mut self,
+        kind: &str,
+        name: &str,
+        help: &str,
+        metric: M,
+    ) -> M {
         let full = match kind {
             "counter" => format!("{}_{name}_total", self.prefix),
             "info" => format!("{}_{name}_info", self.prefix),

@@ -3,6 +3,7 @@
 use coracle_driver::GroupStatus;
 use coracle_driver::fsm::WorkerStatus;
 use coracle_driver::shares::Totals;
+use coracle_proto::GroupId;
 use coracle_transport::{PeerStats, Stats};
 
 /// The state of a node at one moment.
@@ -10,6 +11,8 @@ use coracle_transport::{PeerStats, Stats};
 pub(crate) struct Scene {
     /// Groups that are shown, by name.
     pub(crate) groups: Vec<GroupScene>,
+    /// The fsms that have series of their own, also those that run elsewhere.
+    pub(crate) named: Vec<(String, GroupId)>,
     /// What tenants have used, by name.
     pub(crate) tenants: Vec<(String, Totals)>,
     /// All groups hosted here, also those that are not shown.

@@ -277,6 +277,7 @@ fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
         tokio::spawn(Arc::clone(&owners.tokenless).watch_tokenless()),
         tokio::spawn(Arc::clone(&owners.certificates).keep()),
         tokio::spawn(Arc::clone(&owners.audit).follow()),
+        tokio::spawn(Arc::clone(&owners.slow).keep()),
         tokio::spawn(Arc::clone(&owners.divergence).compare_chains()),
         tokio::spawn(Arc::clone(&owners.clocks).compare_clocks()),
         tokio::spawn(Arc::clone(&owners.leaderships).look_for_successors()),

@@ -2,6 +2,7 @@
 
 pub(super) mod commands;
 pub(super) mod feeds;
+pub(super) mod meter;
 pub(super) mod methods;
 pub(super) mod queries;
 pub(super) mod throttle;

@@ -80,6 +80,7 @@ impl Dispatch {
                 }
             }
         }
+        self.metrics.timeline.decided(&out.tasks);
         self.backlog.add(&mut out.writes, &self.metrics);
         #[cfg(feature = "failpoints")]
         pass_places(out);
@@ -178,8 +179,9 @@ impl Dispatch {
 
     /// Starts the worker and the reader of a group.
     pub(crate) fn start_worker(&self, group: GroupId, floor: &Floor) {
+        let output = Some(Arc::clone(&self.reports.known.output));
         let context = WorkerContext {
-            machines: self.sandboxes.of(group).for_workers(),
+            machines: self.sandboxes.writing_to(group, output).for_workers(),
             ..self.context.clone()
         };
         let worker = Worker::new(group, context.clone(), floor);
@@ -252,6 +254,7 @@ impl Dispatch {
 
     fn remove(&self, group: GroupId) {
         self.fsms.remove(group);
+        self.metrics.timeline.forget(group);
         self.reports.known.tell(group, Happening::FsmRemoved);
         self.reports.known.forget(group);
         self.transfer(Transfer::Retain {

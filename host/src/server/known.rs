@@ -3,6 +3,8 @@
 
 mod freshness;
 pub(super) mod lag;
+pub(super) mod output;
+pub(super) mod recent;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +24,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::freshness::Freshness;
 use self::lag::Lag;
+use self::output::Output;
 use self::usage::Usage;
 use crate::config::Config;
 use crate::events::Events;
@@ -42,6 +45,8 @@ pub(super) struct Known {
     pub(super) lag: Lag,
     /// What has happened here, for those who follow it.
     pub(super) events: Events,
+    /// What guests have written.
+    pub(super) output: Arc<Output>,
     /// What tenants use by the second.
     pub(super) usage: Usage,
     /// The nodes that the configuration names, this one included, in ascending order.
@@ -99,10 +104,12 @@ impl Known {
             .map(NodeId)
             .collect();
         founders.sort_unstable();
+        let time = Arc::new(Time::new(config));
         Self {
             node: NodeId(config.node),
             recovered,
-            time: Arc::new(Time::new(config)),
+            output: Arc::new(Output::new(Arc::clone(&time))),
+            time,
             freshness: Freshness::start(),
             lag: Lag::default(),
             events: Events::new(config.node, metrics),
@@ -224,8 +231,14 @@ impl Known {
     }
 
     /// The sender's name, unless the fsm is known not to ask for it.
-    pub(super) fn name_for(&self, group: GroupId, caller: Option<String>) -> Option<String> {
-        caller.filter(|_| self.asks_caller(group) != Some(false))
+    pub(super) fn name_for(
+        &self,
+        group: GroupId,
+        caller: Option<impl Into<String>>,
+    ) -> Option<String> {
+        caller
+            .filter(|_| self.asks_caller(group) != Some(false))
+            .map(Into::into)
     }
 
     /// Whether the fsm of a group has what is behind a gate of epochs; none if this node cannot say that.
@@ -301,6 +314,7 @@ impl Known {
         self.workers().remove(&group);
         self.leaders().remove(&group);
         self.freshness.forget(group);
+        self.output.forget(group);
         self.lag.forget(group);
         self.usage.with(|shares, _, _| shares.forget(group));
         self.note_change(group);

@@ -9,7 +9,7 @@
 //! | `service`, `responder` | which owner serves what clients ask, and what peers ask |
 //! | `owners` | all of the owners below, in one value |
 //! | `leadership`, `steward` | who leads; what the driver's steward wants |
-//! | `health` | how this node and the cluster are |
+//! | `health`, `observe` | how this node and the cluster are; what goes on in fsms |
 //! | `deploy`, `membership` | plugins, fsms and snapshots; the nodes of the cluster |
 //! | `clocks`, `security` | whether time is right; tokens, tenants, certificates and the audit trail |
 //! | `data`, `features`, `repair`, `configurator` | commands and queries; features; stuck and diverged replicas; changes of settings |
@@ -46,6 +46,7 @@ mod known;
 mod leadership;
 mod library;
 mod membership;
+mod observe;
 mod owners;
 mod parts;
 mod peers;

@@ -7,6 +7,7 @@ use crate::server::clocks::rewind::Rewinds;
 use crate::server::configurator::Configurator;
 use crate::server::data::commands::Commands;
 use crate::server::data::feeds::Feeds;
+use crate::server::data::meter::Meter;
 use crate::server::data::methods::Methods;
 use crate::server::data::queries::Queries;
 use crate::server::data::throttle::Throttle;
@@ -29,6 +30,9 @@ use crate::server::membership::joins::Joins;
 use crate::server::membership::members::Members;
 use crate::server::membership::roster::Roster;
 use crate::server::membership::tickets::Tickets;
+use crate::server::observe::slow::SlowLog;
+use crate::server::observe::stats::Statistics;
+use crate::server::observe::tails::Tails;
 use crate::server::parts::Parts;
 use crate::server::repair::divergence::Divergence;
 use crate::server::repair::skips::Skips;
@@ -50,6 +54,9 @@ pub(crate) struct Owners {
     pub(crate) methods: Arc<Methods>,
     pub(crate) feeds: Arc<Feeds>,
     pub(crate) waits: Arc<Waits>,
+    pub(crate) slow: Arc<SlowLog>,
+    pub(crate) statistics: Arc<Statistics>,
+    pub(crate) tails: Arc<Tails>,
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) rotation: Arc<Rotation>,
     pub(crate) tokenless: Arc<Tokenless>,
@@ -83,6 +90,8 @@ impl Owners {
         let features = Features::new(&parts);
         let clocks = Clocks::new(&parts);
         let throttle = Throttle::new(&parts);
+        let methods = Methods::new(&parts);
+        let (meter, noticed) = Meter::new(&parts, &methods);
         let feeds = Feeds::new(&parts);
         let certificates = Certificates::new(&parts);
         let tokenless = Tokenless::new(&parts, &features);
@@ -92,9 +101,12 @@ impl Owners {
         let leaderships = Leaderships::new(&parts);
         Arc::new(Self {
             rewinds: Rewinds::new(&parts, &features, &clocks),
-            commands: Commands::new(&parts, &throttle),
-            queries: Queries::new(&parts, &throttle),
-            methods: Methods::new(&parts),
+            commands: Commands::new(&parts, &throttle, &meter),
+            queries: Queries::new(&parts, &throttle, &meter),
+            methods,
+            slow: SlowLog::new(&parts, noticed),
+            statistics: Statistics::new(&parts),
+            tails: Tails::new(&parts),
             waits: Waits::new(&parts, &feeds),
             rotation: Rotation::new(&parts, &certificates, &tokenless),
             tokens: Tokens::new(&parts, &features, &certificates, &tokenless),

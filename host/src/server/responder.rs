@@ -19,6 +19,7 @@ use crate::server::known::Known;
 use crate::server::library::Library;
 use crate::server::library::plugins::PluginError;
 use crate::server::library::transfers::{SnapshotSource, blocking};
+use crate::server::observe::survey::tell;
 use crate::server::owners::Owners;
 use crate::server::parts::Parts;
 use crate::server::rpc::bulk::Bulk;
@@ -239,6 +240,9 @@ async fn execute(owners: &Owners, from: NodeId, call: Call) -> Result<CallReply,
         Transfer(it) => owners.leaderships.transfer_here(it.group, it.to, deadline).await?,
         Draining(_) => Unwilling(parts.fitness.is_unwilling()),
         Health(_) => owners.monitor.tell_health(),
+        Timings(it) => tell(&owners.slow.timings_here(&it.entries)),
+        SlowRecords(it) => tell(&owners.slow.list_here(&it)),
+        Counters(it) => tell(&owners.statistics.count_here(&it)),
         Configure(it) => owners.configurator.configure_here(&it.set).await?,
     })
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_client::FsmTimers;
 use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     AccessCreated, AccessRevoked, AuditTrail, AuthorityInfo, Barrier, ChangeMember, Check, Checked,
@@ -16,15 +15,17 @@ use coracle_client::{
     TakeSnapshot, TenantInfo, TenantList, TenantRemoved, TicketCreated, TicketRevoked, TokenList,
     TokensEnabled, Trust, Trusted, Upgraded, UploadReceived, Verification, Version,
 };
+use coracle_client::{FsmTimers, SlowCommands};
 use coracle_contract::Digest;
 use coracle_contract::Schema;
-use coracle_driver::directory::Deed;
+use coracle_driver::directory::{Deed, Scope};
 use coracle_driver::events::Page;
 use coracle_driver::shares::weight;
 use coracle_runtime::CONTRACTS;
 use tokio::time::Instant;
 
 use crate::api::access::AccessList;
+use crate::api::observe::{FsmOutput, LogPage, ObserveService, Selection, Stats};
 use crate::api::{
     AccessService, ApiError, Applied, AuthorityService, Caller, Connected, Future, LeaderAction,
     MemberService, Message, MethodService, OpenSnapshot, Queried, Service, SnapshotService,
@@ -102,6 +103,10 @@ impl Service for Owners {
         self
     }
 
+    fn observer(self: Arc<Self>) -> Arc<dyn ObserveService> {
+        self
+    }
+
     fn spread(self: Arc<Self>, deadline: Instant) -> Future<Spread> {
         Box::pin(async move { Ok(self.spreader.spread_leaders(deadline).await) })
     }
@@ -171,6 +176,18 @@ impl MethodService for Owners {
     fn allows_origin(&self, origin: &str) -> bool {
         let mut allowed = self.parts.settings.file.allowed_origins.iter();
         allowed.any(|it| it.trim_end_matches('/').eq_ignore_ascii_case(origin))
+    }
+}
+
+impl ObserveService for Owners {
+    serve! {
+        fn stats(wanted: Selection, deadline: Instant) -> Stats = statistics.stats(wanted, deadline);
+        fn slow(scope: Scope, limit: usize, deadline: Instant) -> SlowCommands
+            = slow.list(scope, limit, deadline);
+        fn output(fsm: String, after: u64, deadline: Instant) -> FsmOutput
+            = tails.output(&fsm, after, deadline);
+        fn log(fsm: String, before: u64, limit: usize, deadline: Instant) -> LogPage
+            = tails.log(&fsm, before, limit, deadline);
     }
 }
 

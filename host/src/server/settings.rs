@@ -130,6 +130,12 @@ impl Settings {
         self.http.subscribe()
     }
 
+    /// Whether a command that has taken so long leaves a record.
+    pub(super) fn is_slow(&self, took: Duration) -> bool {
+        let threshold = self.current.borrow().metrics.slow_command_ms;
+        threshold > 0 && took >= Duration::from_millis(threshold)
+    }
+
     /// When checkpoints and freezes are due.
     pub(super) fn worker_options(&self) -> WorkerOptions {
         let current = self.current.borrow();

@@ -142,6 +142,9 @@ pub fn read_answer(bytes: &[u8]) -> Vec<u8> {
     let answer = decode_result(bytes);
     if let Ok(CallReply::Health { json }) = &answer {
         let _ = serde_json::from_str::<super::health::Report>(json);
+        let _ = serde_json::from_str::<super::observe::stats::Counted>(json);
+        let _ = serde_json::from_str::<super::observe::slow::Timings>(json);
+        let _ = serde_json::from_str::<Vec<coracle_client::SlowCommand>>(json);
     }
     encode_result(&answer).to_vec()
 }

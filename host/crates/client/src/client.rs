@@ -18,6 +18,7 @@ mod releases;
 mod saved;
 pub(crate) mod send;
 mod session;
+pub(crate) mod slow;
 mod snapshots;
 mod tenants;
 mod time;

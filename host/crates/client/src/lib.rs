@@ -79,6 +79,7 @@ pub use audit::{AuditTrail, Deed};
 pub use authority::{AuthorityInfo, FinishAuthority};
 pub use client::console::{ConsoleLink, CreateConsoleLink, WhoAmI};
 pub use client::operate::*;
+pub use client::slow::{SlowCommand, SlowCommands, SlowEntry};
 pub use client::{
     Applied, Called, Client, ClientBuilder, Consistency, EventStream, ExactClient, Fsm,
     PROXY_BODY_BYTES, Queried, QueryOptions, Session, SessionOptions, Watch, WatchFrom,

@@ -58,7 +58,7 @@ pub(crate) enum Needs {
 
 impl Needs {
     /// Refuses a caller who may not do this in `scope`.
-    pub(super) fn check(self, caller: &Caller, scope: &Scope) -> Result<(), ApiError> {
+    pub(crate) fn check(self, caller: &Caller, scope: &Scope) -> Result<(), ApiError> {
         let access = &caller.access;
         let (role, scope, is_allowed) = match self {
             Self::Nothing => return Ok(()),

@@ -130,6 +130,7 @@ fn run<S: Store>(
             if let Err(error) = store.commit(&batch) {
                 return fail(error);
             }
+            metrics.timeline.stored(&batch);
             let kept = &metrics.store;
             kept.append.observe(began.elapsed().as_secs_f64());
             kept.commits.inc();

@@ -14,6 +14,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
 use crate::api::{self, ApiError, Caller, Message};
+use crate::server::data::meter::{Ending, Meter, Sent};
 use crate::server::data::throttle::Throttle;
 use crate::server::known::Known;
 use crate::server::parts::Parts;
@@ -31,16 +32,18 @@ pub(crate) struct Commands {
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     throttle: Arc<Throttle>,
+    meter: Arc<Meter>,
 }
 
 impl Commands {
-    pub(crate) fn new(parts: &Parts, throttle: &Arc<Throttle>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Parts, throttle: &Arc<Throttle>, meter: &Arc<Meter>) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
             known: Arc::clone(&parts.known),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             throttle: Arc::clone(throttle),
+            meter: Arc::clone(meter),
         })
     }
 
@@ -55,9 +58,13 @@ impl Commands {
         let apply = request::Apply {
             group,
             key: key.map(|key| hash_key(&key)),
-            caller: self.known.name_for(group, command.caller),
-            body: command.body,
+            caller: self.known.name_for(group, command.caller.as_deref()),
+            body: command.body.clone(),
         };
+        let sent = Sent::CommandsBy(command.caller.as_deref().unwrap_or_default());
+        let mut metered = self
+            .meter
+            .begin(group, sent, std::slice::from_ref(&command.body));
         // Without the feature no method could say "not yet", and the leader may not know the request.
         let applied =
             if is_tentative && Box::pin(self.router.uses(Feature::Methods, deadline)).await? {
@@ -71,7 +78,10 @@ impl Commands {
                 let here = |it| self.apply_here(it, deadline);
                 self.router.propose(group, apply, deadline, here).await
             };
-        let applied = applied.map_err(|failure| failure.of(fsm))?;
+        let applied = applied
+            .inspect_err(|it| metered.fail(it))
+            .map_err(|failure| failure.of(fsm))?;
+        metered.end([Ending::ok(applied.index, applied.replayed)]);
         Ok(api::Applied {
             index: applied.index,
             term: applied.term,
@@ -142,7 +152,11 @@ impl Commands {
         if group.0 != run.session.group {
             return Err(Why::SessionEnded.into());
         }
-        let principal = caller.access.principal.clone();
+        let principal = caller.access.principal.as_str();
+        let bodies = self.throttle.at_once(fsm, run.bodies)?;
+        let mut metered = self
+            .meter
+            .begin(group, Sent::CommandsBy(principal), &bodies);
         let run = request::Run {
             group,
             sequence: Sequence {
@@ -153,10 +167,12 @@ impl Commands {
                 strict: run.strict,
             },
             caller: self.known.name_for(group, Some(principal)),
-            bodies: self.throttle.at_once(fsm, run.bodies)?,
+            bodies: Arc::clone(&bodies),
         };
         let here = |it| self.run_here(it, deadline);
-        let Ran { each, withheld } = self.router.propose(group, run, deadline, here).await?;
+        let ran = self.router.propose(group, run, deadline, here).await;
+        let Ran { each, withheld } = ran.inspect_err(|it| metered.fail(it))?;
+        metered.end(each.iter().map(Ending::from));
         Ok(Answers {
             node: self.known.leader(group).map(|leader| leader.0),
             term: self.known.term(group),

@@ -1,6 +1,7 @@
 //! What is known of an fsm with methods: its schema, and its timers.
 
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use coracle_client::{Code, FailedTimer, FsmTimers, exact_code};
 use coracle_contract::Schema;
@@ -19,12 +20,17 @@ use crate::server::rpc::{Failure, Why, request};
 
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
+/// Schemas of fsms on other nodes that are remembered.
+const MAX_FETCHED: usize = 64;
+
 /// Describes fsms with methods.
 #[derive(Debug)]
 pub(crate) struct Methods {
     known: Arc<Known>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
+    /// The newest first.
+    fetched: Mutex<VecDeque<(GroupId, Arc<Schema>)>>,
 }
 
 impl Methods {
@@ -33,6 +39,7 @@ impl Methods {
             known: Arc::clone(&parts.known),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
+            fetched: Mutex::default(),
         })
     }
 
@@ -51,7 +58,26 @@ impl Methods {
         }
         let described = self.describe(group, deadline).await?;
         let schema = serde_json::from_str(&described.schema).map_err(|_| Why::Nonsense)?;
-        Ok(Arc::new(schema))
+        let schema = Arc::new(schema);
+        if self.known.worker(group).is_none() {
+            let mut fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
+            fetched.retain(|it| it.0 != group);
+            fetched.push_front((group, Arc::clone(&schema)));
+            fetched.truncate(MAX_FETCHED);
+        }
+        Ok(schema)
+    }
+
+    /// The schema that this node has last seen of a group, without asking anybody.
+    pub(crate) fn last_schema(&self, group: GroupId) -> Option<Arc<Schema>> {
+        if let Some(status) = self.known.worker(group) {
+            return status.schema.clone();
+        }
+        let fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
+        fetched
+            .iter()
+            .find(|it| it.0 == group)
+            .map(|it| Arc::clone(&it.1))
     }
 
     pub(crate) async fn timers(&self, fsm: &str, deadline: Instant) -> Result<FsmTimers, Failure> {

@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
 use crate::api::{ApiError, Caller, Message, Queried};
+use crate::server::data::meter::{Ending, Meter, Sent};
 use crate::server::data::throttle::Throttle;
 use crate::server::fsms::{Batch, Found, Fsms};
 use crate::server::known::Known;
@@ -46,10 +47,11 @@ pub(crate) struct Queries {
     router: Arc<Router>,
     fsms: Arc<Fsms>,
     throttle: Arc<Throttle>,
+    meter: Arc<Meter>,
 }
 
 impl Queries {
-    pub(crate) fn new(parts: &Parts, throttle: &Arc<Throttle>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Parts, throttle: &Arc<Throttle>, meter: &Arc<Meter>) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
             known: Arc::clone(&parts.known),
@@ -57,6 +59,7 @@ impl Queries {
             router: Arc::clone(&parts.router),
             fsms: Arc::clone(&parts.fsms),
             throttle: Arc::clone(throttle),
+            meter: Arc::clone(meter),
         })
     }
 
@@ -125,10 +128,23 @@ impl Queries {
         deadline: Instant,
     ) -> Result<Answered, Failure> {
         let group = self.router.group_of(fsm, deadline).await?;
-        let batch = (
-            self.throttle.at_once(fsm, queries)?,
-            self.known.name_for(group, caller),
-        );
+        let queries = self.throttle.at_once(fsm, queries)?;
+        let mut metered = self.meter.begin(group, Sent::Queries, &queries);
+        let batch = (Arc::clone(&queries), self.known.name_for(group, caller));
+        let answered = self.answer_in(group, batch, options, deadline).await;
+        let answered = answered.inspect_err(|it| metered.fail(it))?;
+        let failures = answered.each.iter().map(|it| it.as_ref().err());
+        metered.end(failures.map(|it| it.map(Ending::from).unwrap_or_default()));
+        Ok(answered)
+    }
+
+    async fn answer_in(
+        &self,
+        group: GroupId,
+        batch: Batch,
+        options: QueryOptions,
+        deadline: Instant,
+    ) -> Result<Answered, Failure> {
         let Some(point) = self.point_here(group, options, deadline).await? else {
             return Ok(self.ask_leader(group, batch, options, deadline).await);
         };

@@ -8,14 +8,14 @@ use coracle_client::Happening;
 use coracle_contract::{Digest, MachineSpec};
 use coracle_driver::Event;
 use coracle_driver::directory::tenant_of;
-use coracle_driver::fsm::{Published, Saver, Worker, WorkerState, WorkerStatus};
+use coracle_driver::fsm::{Published, Saver, Totals, Worker, WorkerState, WorkerStatus};
 use coracle_driver::task::{Progress, Report, Task};
 use coracle_proto::GroupId;
 use coracle_runtime::Share;
 use prometheus_client::metrics::histogram::Histogram;
 use tracing::{error, info, trace, warn};
 
-use crate::metrics::Metrics;
+use crate::metrics::{Cost, Metrics};
 use crate::server::alarm::Alarm;
 use crate::server::consensus::Inbox;
 use crate::server::fsms::Fsms;
@@ -234,6 +234,19 @@ impl WorkerActor {
             .charge(self.group, (commands, fuel));
     }
 
+    fn note_cost(&self, before: &WorkerStatus, now: &WorkerStatus, began: Instant) {
+        let more = |of: fn(&Totals) -> u64| of(&now.totals).saturating_sub(of(&before.totals));
+        let cost = Cost {
+            time: began.elapsed(),
+            commands: more(|it| it.commands),
+            fuel: more(|it| it.fuel + it.fuel_of_failed + it.fuel_of_undone),
+        };
+        self.reports
+            .metrics
+            .timeline
+            .applied(self.group, now.applied, cost);
+    }
+
     fn tell(&self, what: Happening) {
         self.reports.known.tell(self.group, what);
     }
@@ -284,7 +297,11 @@ impl Actor for WorkerActor {
         self.worker.set_options(options);
         let (began, before_run) = (Instant::now(), processor_time());
         // No answer waits for the entries behind its own.
-        let entries = self.worker.until_an_answer().unwrap_or(ENTRIES_PER_TURN);
+        let entries = match self.worker.until_an_answer() {
+            // A command's entry gets a turn of its own, so that its time and fuel are known.
+            Some(entries @ 2..) if self.reports.metrics.timeline.follows(self.group) => entries - 1,
+            entries => entries.unwrap_or(ENTRIES_PER_TURN),
+        };
         let (reports, more) = self.worker.run(entries.min(ENTRIES_PER_TURN));
         let took = processor_time().saturating_sub(before_run);
         self.memory.set(self.worker.remembered_bytes());
@@ -314,6 +331,7 @@ impl Actor for WorkerActor {
         let changed = turned || self.group == GroupId::SYSTEM;
         self.count(before.as_deref(), &status, took);
         if let Some(before) = &before {
+            self.note_cost(before, &status, began);
             self.note_quarantine(before, &status);
         }
         // First what can be seen, then the answers: who was answered may look at once.

@@ -83,8 +83,10 @@ impl Scraper {
         let peers = self.known.staying_nodes().into_iter();
         let peers = peers.filter(|node| *node != self.node);
         let most = usize::try_from(self.settings.get().metrics.max_fsms).unwrap_or(usize::MAX);
+        let named = first_fsms(&directory, most);
         Scene {
-            groups: self.group_scenes(&directory, statuses, most),
+            groups: self.group_scenes(&directory, statuses, &named),
+            named,
             tenants: self.known.usage.with(|shares, _, _| {
                 let first = shares.totals().take(most);
                 first
@@ -109,28 +111,18 @@ impl Scraper {
         }
     }
 
-    /// Group 0 and the first groups by the names of their fsms: one of each tenant, then a second one of each, and so
-    /// on, so that no tenant takes the places of others.
+    /// Group 0, and those of these groups that are hosted here.
     fn group_scenes(
         &self,
         directory: &DirectoryState,
         statuses: Vec<GroupStatus>,
-        most: usize,
+        named: &[(String, GroupId)],
     ) -> Vec<GroupScene> {
         let mut all: BTreeMap<GroupId, GroupStatus> =
             statuses.into_iter().map(|s| (s.group, s)).collect();
         let system = std::iter::once((SYSTEM, GroupId::SYSTEM));
-        let mut before: BTreeMap<&str, usize> = BTreeMap::new();
-        let fsms = directory.fsms.iter().map(|(name, fsm)| {
-            let before = before.entry(tenant_of(name)).or_default();
-            *before += 1;
-            (*before, name.as_str(), fsm.group)
-        });
-        let mut fsms: Vec<_> = fsms.collect();
-        fsms.sort_unstable();
-        let fsms = fsms.into_iter().map(|(_, name, group)| (name, group));
-        let named = system.chain(fsms.take(most));
-        named
+        system
+            .chain(named.iter().map(|(name, group)| (name.as_str(), *group)))
             .filter_map(|(name, group)| {
                 let status = all.remove(&group)?;
                 Some(self.group_scene(directory, name, status))
@@ -181,6 +173,23 @@ impl Scraper {
             plugin,
         }
     }
+}
+
+/// The first fsms by name: one of each tenant, then a second one of each, and so on, so that no tenant takes the places of
+/// others.
+fn first_fsms(directory: &DirectoryState, most: usize) -> Vec<(String, GroupId)> {
+    let mut before: BTreeMap<&str, usize> = BTreeMap::new();
+    let fsms = directory.fsms.iter().map(|(name, fsm)| {
+        let before = before.entry(tenant_of(name)).or_default();
+        *before += 1;
+        (*before, name.as_str(), fsm.group)
+    });
+    let mut fsms: Vec<_> = fsms.collect();
+    fsms.sort_unstable();
+    let first = fsms.into_iter().take(most);
+    first
+        .map(|(_, name, group)| (name.to_owned(), group))
+        .collect()
 }
 
 /// When certificates end. Files that cannot be read have no series.

@@ -12,6 +12,7 @@ use coracle_proto::GroupId;
 use coracle_runtime::{Instance, Plugin, Speaker};
 
 use crate::metrics::Metrics;
+use crate::server::known::output::Output;
 use crate::server::library::plugins::Plugins;
 
 /// Starts instances of this node's plugins.
@@ -28,6 +29,7 @@ struct Named {
     group: GroupId,
     directory: DirectoryHandle,
     name: OnceLock<String>,
+    output: Option<Arc<Output>>,
 }
 
 impl Speaker for Named {
@@ -47,6 +49,12 @@ impl Speaker for Named {
     fn tenant(&self) -> Option<&str> {
         self.fsm().map(tenant_of)
     }
+
+    fn hear(&self, level: u8, line: &str) {
+        if let Some(output) = &self.output {
+            output.add(self.group, level, line);
+        }
+    }
 }
 
 impl Sandboxes {
@@ -60,7 +68,13 @@ impl Sandboxes {
 
     /// Those whose guests write into the log in the name of this group's fsm.
     pub(crate) fn of(&self, group: GroupId) -> Self {
+        self.writing_to(group, None)
+    }
+
+    /// The same, and what they write is also kept there.
+    pub(crate) fn writing_to(&self, group: GroupId, output: Option<Arc<Output>>) -> Self {
         let named = Named {
+            output,
             group,
             directory: self.plugins.directory.clone(),
             name: OnceLock::new(),

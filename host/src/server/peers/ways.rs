@@ -46,6 +46,7 @@ impl Party {
             Call::RemoveFsm(fsm) => named(&fsm.name),
             // No fsm has these names.
             Call::Stage(stage) => named(&format!("{}/", directory.first_owner(&stage.plugin))),
+            Call::SlowRecords(_) | Call::Counters(_) => named("(surveys)"),
             Call::StageImage(_) => named("(images)"),
             _ => match call.group().filter(|group| *group != GroupId::SYSTEM) {
                 Some(group) => named(directory.fsm_of(group).map_or("(gone)", |(name, _)| name)),

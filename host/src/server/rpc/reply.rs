@@ -63,6 +63,7 @@ replies! {
     WasHeld: [Self(was_held)] = [Accepted { was_held }];
     TimeIfAhead: [Self(time)] = [Ahead { time }];
     HealthJson: [Self(json)] = [Health { json }];
+    Observed: [Self(json)] = [Health { json }];
     Page: [page] = [Events(page)];
     Described: [Self { schema, tables }] = [Described { schema, tables }];
 }
@@ -155,6 +156,10 @@ pub(crate) struct TimeIfAhead(pub(crate) Option<u64>);
 #[derive(Debug)]
 pub(crate) struct HealthJson(pub(crate) String);
 
+/// What a node has seen of fsms, as JSON too.
+#[derive(Debug)]
+pub(crate) struct Observed(pub(crate) String);
+
 /// The methods of an fsm as JSON, and its timers.
 #[derive(Debug)]
 pub(crate) struct Described {
@@ -225,7 +230,7 @@ pub(crate) enum CallReply {
     Accepted { was_held: bool },
     /// The time of a group, if it was far ahead.
     Ahead { time: Option<u64> },
-    /// How a node is.
+    /// How a node is, or what it has seen.
     Health { json: String },
     /// Events of an fsm.
     Events(Page),

@@ -1,11 +1,12 @@
 //! What one node can ask of another, and what it gets for each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_contract::{Digest, Limits};
 use coracle_driver::Sequence;
+use coracle_driver::directory::Scope;
 use coracle_driver::divergence::{Ruling, Testimony};
 use coracle_driver::events::{Page, Start};
 use coracle_driver::timekeeper::Told;
@@ -89,6 +90,9 @@ calls! {
     Try -> Applied,
     Events -> Page,
     Describe -> Described,
+    Timings -> reply::Observed,
+    SlowRecords -> reply::Observed,
+    Counters -> reply::Observed,
 }
 
 /// Apply a command at the leader of the group.
@@ -343,6 +347,27 @@ pub(crate) struct Rewind {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Health;
 
+/// Where the time of these entries went. Only to a node that names the feature `observe`, like the next two.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Timings {
+    pub(crate) entries: BTreeSet<(GroupId, Index)>,
+}
+
+/// The newest slow commands of the asked node's clients.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct SlowRecords {
+    pub(crate) scope: Scope,
+    pub(crate) limit: usize,
+}
+
+/// What the asked node has counted: in sum for the fsms of a scope with a text in their name, and for each of a page.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Counters {
+    pub(crate) scope: Scope,
+    pub(crate) contains: String,
+    pub(crate) page: Vec<GroupId>,
+}
+
 /// Like `Apply`, but "not yet" does not use the key up. Only with the feature `methods`, like the next two.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Try(pub(crate) Apply);
@@ -415,6 +440,9 @@ impl Call {
             | Self::Clock(_)
             | Self::AcceptClock(_)
             | Self::Health(_)
+            | Self::Timings(_)
+            | Self::SlowRecords(_)
+            | Self::Counters(_)
             | Self::Testify(_)
             | Self::Rule(_)
             | Self::Staging(_)
@@ -453,6 +481,9 @@ impl Call {
             | Self::Clock(_)
             | Self::AcceptClock(_)
             | Self::Health(_)
+            | Self::Timings(_)
+            | Self::SlowRecords(_)
+            | Self::Counters(_)
             | Self::Testify(_)
             | Self::Rule(_)
             | Self::Staging(_)

@@ -35,6 +35,7 @@ mod methods;
 mod metrics;
 mod migrating;
 mod modes;
+mod observing;
 mod openapi;
 mod output;
 mod probe;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use coracle_client::{Code, Stage};
 use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, Limits};
 use coracle_driver::Sequence;
-use coracle_driver::directory::{Quota, Refusal};
+use coracle_driver::directory::{Quota, Refusal, Scope};
 use coracle_driver::divergence::{Finding, Quarantine, Ruling, Testimony};
 use coracle_driver::events::{Page, Start};
 use coracle_driver::fsm::TableStatus;
@@ -170,6 +170,18 @@ fn calls() -> Vec<Call> {
             wait_ms: 250,
         }),
         C::Describe(request::Describe { group }),
+        C::Timings(request::Timings {
+            entries: [(group, 300)].into(),
+        }),
+        C::SlowRecords(request::SlowRecords {
+            scope: Scope::Tenant("shop".into()),
+            limit: 300,
+        }),
+        C::Counters(request::Counters {
+            scope: Scope::Cluster,
+            contains: "k".into(),
+            page: vec![group],
+        }),
     ]
 }
 
@@ -460,7 +472,7 @@ fn who_gives_a_command_stands_before_it_in_these_bytes() {
 #[test]
 fn every_call_has_its_golden_bytes() {
     check_variants(
-        "golden/calls.v4.hex",
+        "golden/calls.v5.hex",
         calls(),
         |call| call.encode().into(),
         |bytes| Call::decode(&Bytes::copy_from_slice(bytes)),
@@ -473,6 +485,7 @@ fn the_calls_of_earlier_releases_are_written_as_before() {
     assert!(kept("golden/calls.v2.hex").starts_with(&kept("golden/calls.v1.hex")));
     assert!(kept("golden/calls.v3.hex").starts_with(&kept("golden/calls.v2.hex")));
     assert!(kept("golden/calls.v4.hex").starts_with(&kept("golden/calls.v3.hex")));
+    assert!(kept("golden/calls.v5.hex").starts_with(&kept("golden/calls.v4.hex")));
     assert!(kept("golden/replies.v3.hex").starts_with(&kept("golden/replies.v2.hex")));
     let reasons = kept("golden/failure-reasons.v2.hex");
     assert!(reasons.starts_with(&kept("golden/failure-reasons.v1.hex")));

@@ -1,0 +1,186 @@
+//! What goes on in fsms: counters, slow commands, output, and the log in words.
+
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::HeaderMap;
+use axum::{Extension, Json};
+use coracle_client::{SlowCommands, check_fsm_name};
+use coracle_driver::directory::Scope;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::Api;
+use super::operation::{ANY_TOKEN, DEPLOY, MONITOR, Operation, READ, SOMEWHERE, get};
+use super::request::{bad_request, fsm_name};
+use crate::api::admission::Needs;
+use crate::api::observe::{FsmOutput, LogPage, MAX_ROWS, Selection, Stats};
+use crate::api::{ApiError, Caller};
+
+/// Rows of an answer, by default and at most.
+const PAGE: (usize, usize) = (50, MAX_ROWS);
+const SLOW_PAGE: (usize, usize) = (100, 1000);
+
+type Name = Result<Path<String>, PathRejection>;
+type Asked<T> = Result<Query<T>, QueryRejection>;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct WhichStats {
+    /// Only this fsm, with its methods.
+    fsm: Option<String>,
+    /// Only fsms with this text in their name.
+    contains: Option<String>,
+    /// How many to leave out.
+    offset: Option<usize>,
+    /// How many to show, at most 200.
+    limit: Option<usize>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct WhichSlow {
+    /// Only those of this fsm.
+    fsm: Option<String>,
+    /// How many to show, at most 1000.
+    limit: Option<usize>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct WhichLines {
+    /// Only lines with a higher number.
+    after: Option<u64>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct WhichEntries {
+    /// Only entries with a lower index.
+    before: Option<u64>,
+    /// How many to show, at most 200.
+    limit: Option<usize>,
+}
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        get(
+            ANY_TOKEN,
+            "/v1/stats",
+            stats,
+            "getStats",
+            "A page of the caller's fsms, with their counters.",
+        )
+        .open()
+        .asks::<WhichStats>()
+        .answers::<Stats>(),
+        get(
+            SOMEWHERE,
+            "/v1/slow",
+            slow,
+            "listSlowCommands",
+            "The latest slow commands of the caller's fsms, from all nodes.",
+        )
+        .open()
+        .asks::<WhichSlow>()
+        .answers::<SlowCommands>(),
+        get(
+            DEPLOY,
+            "/v1/fsms/{fsm}/output",
+            output,
+            "getOutput",
+            "What an fsm has written lately on the asked node.",
+        )
+        .asks::<WhichLines>()
+        .answers::<FsmOutput>(),
+        get(
+            DEPLOY,
+            "/v1/fsms/{fsm}/log",
+            log,
+            "getLog",
+            "The latest committed entries of the log, in words.",
+        )
+        .asks::<WhichEntries>()
+        .answers::<LogPage>(),
+    ]
+}
+
+async fn stats(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    asked: Asked<WhichStats>,
+    headers: HeaderMap,
+) -> Result<Json<Stats>, ApiError> {
+    let (asked, time) = (query(asked)?, api.time(&headers)?);
+    let wanted = Selection {
+        scope: scope(&caller, MONITOR, asked.fsm)?,
+        contains: asked.contains.unwrap_or_default(),
+        offset: asked.offset.unwrap_or(0),
+        limit: limit(asked.limit, PAGE)?,
+    };
+    let _slot = api.admission.survey_slot(&caller)?;
+    let stats = api.service().observer().stats(wanted, time.deadline());
+    time.read(stats).await.map(Json)
+}
+
+async fn slow(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    asked: Asked<WhichSlow>,
+    headers: HeaderMap,
+) -> Result<Json<SlowCommands>, ApiError> {
+    let (asked, time) = (query(asked)?, api.time(&headers)?);
+    let scope = scope(&caller, READ, asked.fsm)?;
+    let limit = limit(asked.limit, SLOW_PAGE)?;
+    let _slot = api.admission.survey_slot(&caller)?;
+    let slow = api.service().observer().slow(scope, limit, time.deadline());
+    time.read(slow).await.map(Json)
+}
+
+async fn output(
+    State(api): State<Api>,
+    name: Name,
+    asked: Asked<WhichLines>,
+    headers: HeaderMap,
+) -> Result<Json<FsmOutput>, ApiError> {
+    let (fsm, time) = (fsm_name(name)?, api.time(&headers)?);
+    let after = query(asked)?.after.unwrap_or(0);
+    let output = api.service().observer().output(fsm, after, time.deadline());
+    time.read(output).await.map(Json)
+}
+
+async fn log(
+    State(api): State<Api>,
+    name: Name,
+    asked: Asked<WhichEntries>,
+    headers: HeaderMap,
+) -> Result<Json<LogPage>, ApiError> {
+    let (fsm, asked, time) = (fsm_name(name)?, query(asked)?, api.time(&headers)?);
+    let (before, limit) = (asked.before.unwrap_or(u64::MAX), limit(asked.limit, PAGE)?);
+    let page = api
+        .service()
+        .observer()
+        .log(fsm, before, limit, time.deadline());
+    time.read(page).await.map(Json)
+}
+
+fn query<T>(asked: Asked<T>) -> Result<T, ApiError> {
+    asked
+        .map(|it| it.0)
+        .map_err(|error| bad_request(format!("the query: {error}")))
+}
+
+fn limit(given: Option<usize>, (default, most): (usize, usize)) -> Result<usize, ApiError> {
+    match given.unwrap_or(default) {
+        limit if limit > most => Err(bad_request(format!("limit {limit}: want at most {most}"))),
+        limit => Ok(limit),
+    }
+}
+
+/// The fsm that is named, or all that the caller's token is for.
+fn scope(caller: &Caller, needs: Needs, fsm: Option<String>) -> Result<Scope, ApiError> {
+    fsm.as_deref()
+        .map_or(Ok(()), check_fsm_name)
+        .map_err(|error| bad_request(error.to_string()))?;
+    let scope = fsm.map_or_else(|| caller.access.scope.clone(), Scope::Fsm);
+    needs.check(caller, &scope).map(|()| scope)
+}

@@ -1,0 +1,82 @@
+//! `coracle slow`: which commands were slow, and where their time went.
+
+use clap::Args;
+use coracle_client::SlowCommand;
+
+use super::times::moment;
+use super::{Failure, Global, console};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Asks all nodes, and shows the fsms that you may read. Nodes forget their records when they stop, but also write
+them into their log. Times are in milliseconds:
+
+  QUEUE   waiting for a leader, a quota or earlier commands, and the way to the leader
+  LOG     the leader's disk
+  QUORUM  after that, the network and the disks of a majority
+  GUEST   the plugin, for all commands of the entry (SHARED); FUEL is theirs too
+
+Examples:
+  coracle slow
+  coracle slow kv --limit 5
+  coracle config set metrics.slow_command_ms 100 --all-nodes")]
+pub(super) struct Slow {
+    /// Only those of this fsm
+    fsm: Option<String>,
+    /// How many of the newest to show
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    limit: u16,
+}
+
+impl Slow {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let slow = global
+            .client()?
+            .slow_commands(self.fsm.as_deref(), self.limit.into())
+            .await?;
+        if global.json() {
+            return console::json(&slow);
+        }
+        for node in &slow.missing {
+            console::say(&format!(
+                "the records of n{node} are missing: it does not answer, or runs an older release"
+            ));
+        }
+        match (slow.threshold_ms, slow.commands.len()) {
+            (0, _) => console::say("nothing is recorded while metrics.slow_command_ms is 0"),
+            (ms, 0) => console::say(&format!("no command of {ms} ms or more is on record")),
+            _ => {}
+        }
+        if slow.commands.is_empty() {
+            return Ok(());
+        }
+        let head = "TIME FSM METHOD WHO INDEX RESULT TOTAL_MS QUEUE LOG QUORUM GUEST FUEL SHARED";
+        let mut rows = vec![head.split(' ').map(str::to_owned).collect()];
+        rows.extend(slow.commands.iter().rev().map(row));
+        console::data(&console::table(&rows))
+    }
+}
+
+fn row(command: &SlowCommand) -> Vec<String> {
+    let (none, millis) = (|| "-".to_owned(), |it: f64| format!("{it:.1}"));
+    let mut row = vec![
+        moment(command.time_ms / 1000),
+        command.fsm.clone(),
+        command.method.clone().unwrap_or_else(none),
+        command.principal.clone(),
+        command.index.map_or_else(none, |it| it.to_string()),
+        match command.count {
+            1 => command.outcome.clone(),
+            count => format!("{} x{count}", command.outcome),
+        },
+        millis(command.total_ms),
+    ];
+    match &command.entry {
+        Some(it) => {
+            row.extend([it.queue_ms, it.log_ms, it.quorum_ms, it.guest_ms].map(millis));
+            row.extend([it.fuel, it.commands].map(|it| it.to_string()));
+        }
+        None => row.extend(vec![none(); 6]),
+    }
+    row
+}

@@ -1,0 +1,229 @@
+//! The records of slow commands. They are completed after the client has its answer, with what the leader has measured.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use coracle_client::{Problem, SlowCommand, SlowCommands, SlowEntry};
+use coracle_driver::directory::Scope;
+use coracle_proto::{GroupId, Index};
+use futures_util::StreamExt as _;
+use tokio::sync::{Mutex as AsyncMutex, mpsc};
+use tokio::time::{Instant, interval, sleep};
+use tracing::warn;
+
+use super::survey::{PATIENCE, Survey, within};
+use crate::metrics::Metrics;
+use crate::server::data::meter::{MAX_UNRECORDED, Slow};
+use crate::server::known::Known;
+use crate::server::known::recent::Recent;
+use crate::server::parts::Parts;
+use crate::server::rpc::{Failure, request};
+use crate::server::settings::Settings;
+
+/// Records that a node keeps for one fsm, and for all.
+const FSM_SLOW_RECORDS: usize = 256;
+const NODE_SLOW_RECORDS: usize = 8192;
+
+/// Records that go into the node's log within a period: when the disk stalls, every command is slow.
+const MAX_LOGGED: usize = 100;
+const PERIOD: Duration = Duration::from_secs(10);
+
+/// Between two rounds of questions to the leaders.
+const PAUSE: Duration = Duration::from_millis(20);
+
+type Records = Recent<SlowCommand, FSM_SLOW_RECORDS, NODE_SLOW_RECORDS>;
+type Place = (GroupId, Index);
+pub(crate) type Timings = Vec<(Place, SlowEntry)>;
+
+#[derive(Debug)]
+pub(crate) struct SlowLog {
+    known: Arc<Known>,
+    settings: Arc<Settings>,
+    metrics: Arc<Metrics>,
+    survey: Survey,
+    noticed: AsyncMutex<mpsc::Receiver<Slow>>,
+    records: Mutex<Records>,
+}
+
+impl SlowLog {
+    pub(crate) fn new(parts: &Parts, noticed: mpsc::Receiver<Slow>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            settings: Arc::clone(&parts.settings),
+            metrics: Arc::clone(&parts.metrics),
+            survey: Survey::new(parts),
+            noticed: AsyncMutex::new(noticed),
+            records: Mutex::new(Records::new()),
+        })
+    }
+
+    /// The newest records of all nodes.
+    pub(crate) async fn list(
+        &self,
+        scope: Scope,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<SlowCommands, Failure> {
+        self.survey.check(&scope)?;
+        let wanted = request::SlowRecords { scope, limit };
+        let mut all = SlowCommands::default();
+        let mut answers = self.survey.ask::<Vec<SlowCommand>, _>(&wanted, deadline);
+        while let Some((node, answer)) = answers.next().await {
+            match answer {
+                Some(records) => all.commands.extend(records),
+                None => all.missing.push(node.0),
+            }
+        }
+        all.commands.extend(self.list_here(&wanted));
+        all.commands
+            .sort_by_key(|it| Reverse((it.time_ms, it.index)));
+        all.commands.truncate(limit);
+        all.missing.sort_unstable();
+        all.threshold_ms = self.settings.get().metrics.slow_command_ms;
+        Ok(all)
+    }
+
+    pub(crate) fn list_here(&self, wanted: &request::SlowRecords) -> Vec<SlowCommand> {
+        let (directory, records) = (self.known.directory(), self.records());
+        let found = within(&directory, &wanted.scope).flat_map(|(_, fsm)| records.of(fsm.group));
+        let mut found: Vec<_> = found.collect();
+        found.sort_by_key(|it| Reverse((it.time_ms, it.index)));
+        found.into_iter().take(wanted.limit).cloned().collect()
+    }
+
+    /// What this node has measured of these entries as their leader.
+    pub(crate) fn timings_here(&self, entries: &BTreeSet<Place>) -> Timings {
+        let found = self.metrics.timeline.find(entries).into_iter();
+        let found = found.map(|timed| {
+            let mut entry = SlowEntry::default();
+            entry.leader = self.known.node.0;
+            (entry.commands, entry.fuel) = (timed.guest.commands, timed.guest.fuel);
+            [entry.log_ms, entry.quorum_ms, entry.guest_ms] =
+                [timed.log, timed.quorum, timed.guest.time].map(millis);
+            (timed.at, entry)
+        });
+        found.collect()
+    }
+
+    /// Makes the records, for as long as the node runs.
+    pub(crate) async fn keep(self: Arc<Self>) {
+        let mut noticed = self.noticed.lock().await;
+        let (mut periods, mut lately) = (interval(PERIOD), 0);
+        loop {
+            let mut round = Vec::new();
+            tokio::select! {
+                1.. = noticed.recv_many(&mut round, MAX_UNRECORDED) => {}
+                _ = periods.tick() => {
+                    if lately > MAX_LOGGED {
+                        warn!(count = lately - MAX_LOGGED, "more commands were slow: see `coracle slow`");
+                    }
+                    lately = 0;
+                    self.forget_removed();
+                    continue;
+                }
+            }
+            let timings = self.timings(round.iter().filter_map(place).collect()).await;
+            for slow in round {
+                let (group, entry) = (slow.group, place(&slow).and_then(|it| timings.get(&it)));
+                let Some(record) = self.record(slow, entry) else {
+                    continue;
+                };
+                lately += 1;
+                if lately <= MAX_LOGGED {
+                    log(&record);
+                }
+                self.records().push(group, record, 1);
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// All nodes are asked, because another may lead by now, and this one may not run the fsm at all.
+    async fn timings(&self, mut entries: BTreeSet<Place>) -> BTreeMap<Place, SlowEntry> {
+        let (wanted, mut found) = (
+            entries.len(),
+            BTreeMap::from_iter(self.timings_here(&entries)),
+        );
+        entries.retain(|it| !found.contains_key(it));
+        let mut answers = self
+            .survey
+            .ask::<Timings, _>(&request::Timings { entries }, Instant::now() + 2 * PATIENCE);
+        while found.len() < wanted
+            && let Some((_, answer)) = answers.next().await
+        {
+            found.extend(answer.into_iter().flatten());
+        }
+        found
+    }
+
+    /// None if the fsm is gone.
+    fn record(&self, slow: Slow, entry: Option<&SlowEntry>) -> Option<SlowCommand> {
+        let mut record = SlowCommand::default();
+        record.fsm = self.known.directory().fsm_of(slow.group)?.0.into();
+        (record.time_ms, record.node) = (slow.time / 1_000_000, self.known.node.0);
+        (record.method, record.principal) = (slow.method, slow.principal);
+        (record.count, record.index) = (slow.count, slow.ending.index);
+        record.outcome = match slow.ending.problem {
+            None => "ok".into(),
+            Some(code) => Problem::new(code, "").exact_code().into(),
+        };
+        record.total_ms = millis(slow.took);
+        record.entry = entry.cloned().map(|mut it| {
+            let rest = record.total_ms - it.log_ms - it.quorum_ms - it.guest_ms;
+            it.queue_ms = (rest.max(0.0) * 1e3).round() / 1e3;
+            it
+        });
+        Some(record)
+    }
+
+    /// Every fsm with a record also has counted calls.
+    fn forget_removed(&self) {
+        let groups: Vec<_> = self.metrics.methods.groups().keys().copied().collect();
+        let directory = self.known.directory();
+        for group in groups
+            .into_iter()
+            .filter(|it| directory.fsm_of(*it).is_none())
+        {
+            self.metrics.methods.groups().remove(&group);
+            self.records().forget(group);
+        }
+    }
+
+    fn records(&self) -> MutexGuard<'_, Records> {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The entry that a command has waited for. A repeated outcome names an earlier one.
+fn place(slow: &Slow) -> Option<Place> {
+    Some((
+        slow.group,
+        slow.ending.index.filter(|_| !slow.ending.replayed)?,
+    ))
+}
+
+fn millis(time: Duration) -> f64 {
+    time.as_micros() as f64 / 1e3
+}
+
+fn log(record: &SlowCommand) {
+    let entry = record.entry.as_ref();
+    warn!(
+        target: "coracle::slow",
+        fsm = record.fsm,
+        method = record.method,
+        principal = record.principal,
+        count = record.count,
+        index = record.index,
+        outcome = record.outcome,
+        fuel = entry.map(|it| it.fuel),
+        total_ms = record.total_ms,
+        queue_ms = entry.map(|it| it.queue_ms),
+        log_ms = entry.map(|it| it.log_ms),
+        quorum_ms = entry.map(|it| it.quorum_ms),
+        guest_ms = entry.map(|it| it.guest_ms),
+        "a command was slow"
+    );
+}

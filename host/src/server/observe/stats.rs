@@ -1,0 +1,229 @@
+//! Fsms with their counters, a page at a time. Only the page and one sum travel, however many fsms there are.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use coracle_client::FsmState;
+use coracle_driver::directory::{DirectoryState, Fsm, Scope};
+use coracle_driver::fsm::WorkerStatus;
+use coracle_proto::GroupId;
+use futures_util::StreamExt as _;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::survey::{Survey, within};
+use crate::api::observe::{Counters, FsmStats, MAX_ROWS, Replica, Selection, Stats, Traffic, Work};
+use crate::metrics::{BOUNDS_MS, ByMethod, CallKind, Metrics};
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::replicas::state_of;
+use crate::server::rpc::{Failure, request};
+
+#[derive(Debug)]
+pub(crate) struct Statistics {
+    known: Arc<Known>,
+    metrics: Arc<Metrics>,
+    survey: Survey,
+}
+
+/// What one node has counted.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Counted {
+    total: Traffic,
+    /// In the order of the request.
+    page: Vec<Row>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Row {
+    replica: Option<Replica>,
+    traffic: Traffic,
+    methods: ByMethod,
+}
+
+impl Statistics {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            metrics: Arc::clone(&parts.metrics),
+            survey: Survey::new(parts),
+        })
+    }
+
+    pub(crate) async fn stats(
+        &self,
+        wanted: Selection,
+        deadline: Instant,
+    ) -> Result<Stats, Failure> {
+        self.survey.check(&wanted.scope)?;
+        let (directory, time_ms) = (self.known.directory(), self.known.time.now() / 1_000_000);
+        let mut matching: Vec<_> = within(&directory, &wanted.scope).collect();
+        matching.retain(|(name, _)| name.contains(&wanted.contains));
+        let (mut work, mut states) = (Work::default(), BTreeMap::new());
+        for (_, fsm) in &matching {
+            let status = self.known.worker(fsm.group);
+            let state = self.state(&directory, fsm, status.as_deref());
+            *states.entry(state.to_string()).or_default() += 1;
+            add_work(&mut work, status.as_deref());
+        }
+        let page: Vec<_> = matching
+            .iter()
+            .skip(wanted.offset)
+            .take(wanted.limit)
+            .collect();
+        let request = request::Counters {
+            scope: wanted.scope.clone(),
+            contains: wanted.contains,
+            page: page.iter().map(|(_, fsm)| fsm.group).collect(),
+        };
+        let (nodes, counted) = self.count_everywhere(&request, deadline).await;
+        let fsms = page
+            .into_iter()
+            .zip(counted.page)
+            .map(|((name, fsm), row)| FsmStats {
+                name: (*name).clone(),
+                replica: row
+                    .replica
+                    .unwrap_or_else(|| self.replica(&directory, fsm, None)),
+                traffic: row.traffic,
+                methods: row.methods,
+            });
+        Ok(Stats {
+            node: self.known.node.0,
+            time_ms,
+            nodes,
+            matching: matching.len(),
+            states,
+            bounds_ms: BOUNDS_MS.into(),
+            total: Counters {
+                work,
+                traffic: counted.total,
+            },
+            fsms: fsms.collect(),
+        })
+    }
+
+    /// The nodes that have answered, and their sum.
+    async fn count_everywhere(
+        &self,
+        request: &request::Counters,
+        deadline: Instant,
+    ) -> (Vec<u64>, Counted) {
+        let (mut nodes, mut sum) = (vec![self.known.node.0], self.count_here(request));
+        // By id, so that the same replica stands in each time for one that is not here.
+        let answers: BTreeMap<_, Option<Counted>> =
+            self.survey.ask(request, deadline).collect().await;
+        for (node, answer) in answers {
+            let Some(counted) = answer else { continue };
+            nodes.push(node.0);
+            merge(&mut sum.total, &counted.total);
+            for (sum, row) in sum.page.iter_mut().zip(counted.page) {
+                sum.replica = sum.replica.take().or(row.replica);
+                merge(&mut sum.traffic, &row.traffic);
+                for it in row.methods.0 {
+                    sum.methods.of(&it.method, it.kind).merge(&it.calls);
+                }
+            }
+        }
+        nodes.sort_unstable();
+        (nodes, sum)
+    }
+
+    pub(crate) fn count_here(&self, wanted: &request::Counters) -> Counted {
+        let (directory, mut counted) = (self.known.directory(), Counted::default());
+        for (name, fsm) in within(&directory, &wanted.scope) {
+            if name.contains(&wanted.contains) {
+                self.add_traffic(&mut counted.total, fsm.group);
+            }
+        }
+        for &group in wanted.page.iter().take(MAX_ROWS) {
+            let hosted = directory.fsm_of(group).zip(self.known.worker(group));
+            let replica =
+                hosted.map(|((_, fsm), status)| self.replica(&directory, fsm, Some(&status)));
+            let mut row = Row {
+                replica,
+                ..Row::default()
+            };
+            self.add_traffic(&mut row.traffic, group);
+            if matches!(wanted.scope, Scope::Fsm(_)) {
+                row.methods = self
+                    .metrics
+                    .methods
+                    .groups()
+                    .get(&group)
+                    .cloned()
+                    .unwrap_or_default();
+            }
+            counted.page.push(row);
+        }
+        counted
+    }
+
+    /// Locks for one fsm at a time, because commands need the same lock.
+    fn add_traffic(&self, sum: &mut Traffic, group: GroupId) {
+        let groups = self.metrics.methods.groups();
+        for it in groups.get(&group).into_iter().flat_map(|it| &it.0) {
+            match it.kind {
+                CallKind::Command => sum.commands.merge(&it.calls),
+                CallKind::Query => sum.queries.merge(&it.calls),
+            }
+        }
+    }
+
+    fn state(
+        &self,
+        directory: &DirectoryState,
+        fsm: &Fsm,
+        status: Option<&WorkerStatus>,
+    ) -> FsmState {
+        match status {
+            _ if fsm.retiring => FsmState::Retired,
+            Some(status) => state_of(status),
+            None if self.known.is_elsewhere(directory, fsm) => FsmState::Elsewhere,
+            None => FsmState::Starting,
+        }
+    }
+
+    fn replica(
+        &self,
+        directory: &DirectoryState,
+        fsm: &Fsm,
+        status: Option<&WorkerStatus>,
+    ) -> Replica {
+        let digest = status
+            .and_then(|it| it.spec.as_ref())
+            .map_or(fsm.plugin, |it| it.plugin);
+        let (plugin, mut work) = (directory.plugins.get(&digest), Work::default());
+        add_work(&mut work, status);
+        Replica {
+            state: self.state(directory, fsm, status).to_string(),
+            leader: self.known.leader(fsm.group).map(|it| it.0),
+            plugin: digest.to_string(),
+            plugin_name: plugin.map(|it| it.name.clone()).unwrap_or_default(),
+            plugin_version: plugin.map(|it| it.version.clone()).unwrap_or_default(),
+            applied_index: status.map_or(0, |it| it.applied),
+            timers: status.and_then(|it| Some(it.tables.as_ref()?.timers.pending)),
+            work,
+        }
+    }
+}
+
+fn add_work(sum: &mut Work, status: Option<&WorkerStatus>) {
+    let Some(WorkerStatus {
+        totals,
+        memory_bytes,
+        ..
+    }) = status
+    else {
+        return;
+    };
+    sum.applied += totals.commands;
+    sum.failed += totals.failed;
+    sum.fuel += totals.fuel + totals.fuel_of_failed + totals.fuel_of_undone;
+    sum.memory_bytes += memory_bytes;
+}
+
+fn merge(sum: &mut Traffic, more: &Traffic) {
+    sum.commands.merge(&more.commands);
+    sum.queries.merge(&more.queries);
+}

@@ -1,0 +1,96 @@
+//! Asks all nodes what they have seen. Nothing of this is stored, so it needs neither a leader nor a feature in use.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_driver::directory::{DirectoryState, Fsm, Scope, tenant_of};
+use coracle_driver::features::Feature;
+use coracle_proto::NodeId;
+use futures_util::Stream;
+use futures_util::stream::FuturesUnordered;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::rpc::reply::Observed;
+use crate::server::rpc::{Failure, Request, Why};
+
+/// For a node to answer.
+pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(super) struct Survey {
+    known: Arc<Known>,
+    peers: Arc<Peers>,
+}
+
+impl Survey {
+    pub(super) fn new(parts: &Parts) -> Self {
+        Self {
+            known: Arc::clone(&parts.known),
+            peers: Arc::clone(&parts.peers),
+        }
+    }
+
+    /// What each other node answers, if it does, in the order in which that is known.
+    pub(super) fn ask<T: DeserializeOwned, R: Request<Reply = Observed>>(
+        &self,
+        request: &R,
+        deadline: Instant,
+    ) -> impl Stream<Item = (NodeId, Option<T>)> + Unpin + use<T, R> {
+        // A silent node must leave time to tell the client what the others have said.
+        let now = Instant::now();
+        let deadline = now + PATIENCE.min((deadline - now) / 2);
+        let asked = FuturesUnordered::new();
+        for node in self.known.staying_nodes() {
+            if node != self.known.node {
+                let (peers, request) = (Arc::clone(&self.peers), request.clone());
+                asked.push(async move { (node, ask_one(&peers, node, request, deadline).await) });
+            }
+        }
+        asked
+    }
+
+    /// Refuses the name of an fsm that this node does not know.
+    pub(super) fn check(&self, scope: &Scope) -> Result<(), Failure> {
+        match scope {
+            Scope::Fsm(name) if !self.known.directory().fsms.contains_key(name) => {
+                Err(Why::NoFsm { name: name.clone() }.into())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+async fn ask_one<T: DeserializeOwned>(
+    peers: &Peers,
+    node: NodeId,
+    request: impl Request<Reply = Observed>,
+    deadline: Instant,
+) -> Option<T> {
+    peers
+        .introduction(node)
+        .filter(|it| it.features.contains(Feature::Observe.name()))?;
+    let Observed(json) = peers.ask(node, request, deadline).await.ok()?;
+    serde_json::from_str(&json).ok()
+}
+
+/// What this node answers.
+pub(crate) fn tell(seen: &impl Serialize) -> Observed {
+    Observed(serde_json::to_string(seen).expect("invariant: plain data encodes"))
+}
+
+/// The fsms in a scope, by name.
+pub(super) fn within<'a>(
+    directory: &'a DirectoryState,
+    scope: &'a Scope,
+) -> impl Iterator<Item = (&'a String, &'a Fsm)> {
+    directory.fsms.iter().filter(move |(name, _)| match scope {
+        Scope::Cluster => true,
+        Scope::Tenant(tenant) => tenant_of(name) == tenant,
+        Scope::Fsm(fsm) => *name == fsm,
+    })
+}

@@ -1,0 +1,134 @@
+//! The end of an fsm's output and of its log, as this node has them.
+
+use std::sync::Arc;
+
+use coracle_client::Code;
+use coracle_driver::{LogError, LogReader as _};
+use coracle_log::Reader;
+use coracle_proto::{Entry, GroupId, Index};
+use tokio::time::Instant;
+
+use crate::api::observe::{FsmOutput, LogPage, LoggedCommand, LoggedEntry};
+use crate::cli::words::{Content, content};
+use crate::server::consensus::Inbox;
+use crate::server::known::Known;
+use crate::server::library::transfers::blocking;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why};
+
+/// A page ends early once so much of the log was read for it.
+const READ_BYTES: usize = 4 << 20;
+
+/// Commands of an entry that are shown, and bytes of each.
+const SHOWN_COMMANDS: usize = 16;
+const SHOWN_BYTES: usize = 512;
+
+#[derive(Debug)]
+pub(crate) struct Tails {
+    known: Arc<Known>,
+    inbox: Inbox,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    log: Reader,
+}
+
+impl Tails {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            log: parts.library.log.clone(),
+        })
+    }
+
+    pub(crate) async fn output(
+        &self,
+        fsm: &str,
+        after: u64,
+        deadline: Instant,
+    ) -> Result<FsmOutput, Failure> {
+        let group = self.hosted(fsm, deadline).await?;
+        Ok(FsmOutput {
+            node: self.known.node.0,
+            lines: self.known.output.after(group, after),
+        })
+    }
+
+    pub(crate) async fn log(
+        &self,
+        fsm: &str,
+        before: Index,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<LogPage, Failure> {
+        let group = self.hosted(fsm, deadline).await?;
+        let status = self.inbox.status(group).await.ok_or(Why::NotHosted)?;
+        let (first, last, log) = (status.floor.index + 1, status.raft.commit, self.log.clone());
+        let indexes = (first..before.min(last + 1)).rev().take(limit);
+        let entries = blocking(move || read_back(&log, group, indexes)).await;
+        let entries = entries.map_err(|reason| Failure::not_applied(Code::Internal, reason))?;
+        Ok(LogPage {
+            first,
+            last,
+            entries,
+        })
+    }
+
+    async fn hosted(&self, fsm: &str, deadline: Instant) -> Result<GroupId, Failure> {
+        let group = self.router.group_of(fsm, deadline).await?;
+        self.known
+            .worker(group)
+            .map(|_| group)
+            .ok_or_else(|| self.replicas.not_hosted(group))
+    }
+}
+
+fn read_back(
+    log: &Reader,
+    group: GroupId,
+    indexes: impl Iterator<Item = Index>,
+) -> Result<Vec<LoggedEntry>, LogError> {
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    for index in indexes {
+        let read = match log.entries(group, index, index, READ_BYTES) {
+            // It is not on this disk yet, or has just gone into a snapshot.
+            Err(LogError::Compacted { .. }) => continue,
+            read => read?,
+        };
+        entries.extend(read.iter().map(in_words));
+        bytes += read.iter().map(|it| it.payload.len()).sum::<usize>();
+        if bytes >= READ_BYTES {
+            break;
+        }
+    }
+    entries.reverse();
+    Ok(entries)
+}
+
+fn in_words(entry: &Entry) -> LoggedEntry {
+    let shown = |it: &[u8]| String::from_utf8_lossy(&it[..it.len().min(SHOWN_BYTES)]).into_owned();
+    let (time, content) = content(entry);
+    let (text, count, commands) = match content {
+        Content::Other(text) => (Some(text), 0, Vec::new()),
+        Content::Commands(batch) => {
+            let commands = (0..batch.len().min(SHOWN_COMMANDS)).map(|at| LoggedCommand {
+                command: shown(batch.body(at)),
+                bytes: batch.body(at).len(),
+                caller: batch.caller(at).map(shown),
+            });
+            (None, batch.len(), commands.collect())
+        }
+    };
+    LoggedEntry {
+        index: entry.index,
+        term: entry.term,
+        time_ms: time.map(|it| it / 1_000_000),
+        text,
+        count,
+        commands,
+    }
+}
