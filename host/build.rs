@@ -35,11 +35,8 @@ fn main() -> io::Result<()> {
 /// Writes `pages.rs`: the name and the bytes of each file, sorted so that builds are reproducible.
 fn list_pages() -> io::Result<()> {
     let (root, endings) = PAGES;
-    let (mut folders, mut rows) = (Vec::new(), Vec::new());
-    if Path::new(root).exists() {
-        println!("cargo::rerun-if-changed={root}");
-        folders.push(PathBuf::from(root));
-    }
+    println!("cargo::rerun-if-changed={root}");
+    let (mut folders, mut rows) = (vec![PathBuf::from(root)], Vec::new());
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coracle_client::SlowCommands;
+use coracle_client::{FsmState, SlowCommands};
 use coracle_driver::directory::Scope;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -61,6 +61,7 @@ impl ObserveService for Unobserved {}
 pub struct Selection {
     pub(crate) scope: Scope,
     pub(crate) contains: String,
+    pub(crate) state: Option<FsmState>,
     pub(crate) offset: usize,
     pub(crate) limit: usize,
 }

@@ -4,7 +4,7 @@ use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
-use coracle_client::{SlowCommands, check_fsm_name};
+use coracle_client::{FsmState, SlowCommands, check_fsm_name};
 use coracle_driver::directory::Scope;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -30,6 +30,8 @@ struct WhichStats {
     fsm: Option<String>,
     /// Only fsms with this text in their name.
     contains: Option<String>,
+    /// Only fsms in this state on the asked node. `states` and `total` still count the others.
+    state: Option<FsmState>,
     /// How many to leave out.
     offset: Option<usize>,
     /// How many to show, at most 200.
@@ -114,6 +116,7 @@ async fn stats(
     let wanted = Selection {
         scope: scope(&caller, MONITOR, asked.fsm)?,
         contains: asked.contains.unwrap_or_default(),
+        state: asked.state,
         offset: asked.offset.unwrap_or(0),
         limit: limit(asked.limit, PAGE)?,
     };

@@ -60,12 +60,13 @@ impl Statistics {
         let mut matching: Vec<_> = within(&directory, &wanted.scope).collect();
         matching.retain(|(name, _)| name.contains(&wanted.contains));
         let (mut work, mut states) = (Work::default(), BTreeMap::new());
-        for (_, fsm) in &matching {
+        matching.retain(|(_, fsm)| {
             let status = self.known.worker(fsm.group);
             let state = self.state(&directory, fsm, status.as_deref());
             *states.entry(state.to_string()).or_default() += 1;
             add_work(&mut work, status.as_deref());
-        }
+            wanted.state.is_none_or(|it| it == state)
+        });
         let page: Vec<_> = matching
             .iter()
             .skip(wanted.offset)

@@ -1,5 +1,6 @@
 //! The way into the console: its files, links and sessions, on nodes and in the demo.
 
+use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
@@ -184,6 +185,69 @@ fn each_node_has_its_own_sessions_also_without_a_quorum() {
     for path in ["whoami", "status", "health", "members", "stats", "slow"] {
         assert_eq!(last.get(&format!("/v1/{path}")).status, 200, "{path}");
     }
+}
+
+#[test]
+fn in_a_cluster_without_tokens_a_session_lasts_until_they_are_turned_on() {
+    let mut cluster = Cluster::init(1);
+    fs::remove_file(cluster.folder().join("contexts.toml")).unwrap();
+    let config = fs::read_to_string(cluster.config(1)).unwrap();
+    fs::write(cluster.config(1), config.split_once("[access]").unwrap().0).unwrap();
+    fs::create_dir_all(cluster.data(1)).unwrap();
+    fs::write(cluster.data(1).join("migrated-from"), "461fb13").unwrap();
+    cluster.start_node(1);
+    let run = |arguments: &[&str]| {
+        eventually("the command", || {
+            let done = cluster
+                .command(arguments)
+                .env_remove("CORACLE_TOKEN")
+                .output()
+                .unwrap();
+            let printed = String::from_utf8_lossy(&done.stdout).into_owned();
+            done.status
+                .success()
+                .then_some(printed)
+                .ok_or(format!("{done:?}"))
+        })
+    };
+    let local = Visitor::following(&run(&["ui"]));
+    let who = local.get("/v1/whoami").body;
+    assert!(who["role"] == "admin" && who["token"].is_null(), "{who}");
+    run(&["token", "enable"]);
+    assert_eq!(local.get("/v1/whoami").status, 401);
+}
+
+#[test]
+fn the_pages_come_from_the_program_under_a_strict_policy() {
+    let cluster = Cluster::start(1);
+    let stranger = Visitor::at(cluster.http(1));
+    let mut page = String::new();
+    stranger
+        .send("GET /ui/", "")
+        .read_to_string(&mut page)
+        .unwrap();
+    assert!(page.ends_with(include_str!("../../../../host/ui/index.html")));
+    for (path, kind) in [
+        ("/ui/", "text/html"),
+        ("/ui/pages/fsms.js", "text/javascript"),
+    ] {
+        let head = stranger.get(path).head;
+        let wanted = [
+            kind,
+            "default-src 'none'",
+            "frame-ancestors 'none'",
+            "nosniff",
+        ];
+        assert!(
+            wanted.iter().all(|it| head.contains(it)) && !head.contains("unsafe"),
+            "{head}"
+        );
+    }
+    assert!(stranger.get("/ui").head.contains("location: /ui/"));
+    assert_eq!(
+        ["/ui/none.js", "/ui/../Cargo.toml"].map(|it| stranger.get(it).status),
+        [404; 2]
+    );
 }
 
 struct Demo(Child);

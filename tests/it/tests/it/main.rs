@@ -3,6 +3,7 @@
 
 mod access;
 mod addresses;
+mod alerts;
 mod bootstrap;
 mod browser;
 mod clocks;

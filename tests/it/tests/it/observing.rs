@@ -215,6 +215,7 @@ fn counters_are_summed_over_the_nodes_within_the_rights_of_the_token() {
     for (query, name) in [
         ("limit=1", "shop/a"),
         ("offset=1", "shop/b"),
+        ("state=elsewhere", "shop/b"),
         ("contains=b", "shop/b"),
     ] {
         assert_eq!(

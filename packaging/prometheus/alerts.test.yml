@@ -1,0 +1,182 @@
+# Run with `promtool test rules alerts.test.yml`. In each case one alert fires, for the job "bad" only, and not at once.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: CoracleNodeDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="bad"}', values: 1 0x40}
+      - {series: 'coracle_build_info{job="bad"}', values: 1 stale}
+      - {series: 'up{job="good"}', values: 1x40}
+      - {series: 'coracle_build_info{job="good"}', values: 1x40}
+      - {series: 'up{job="another-program"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: &firing 'count by (alertname, job) (ALERTS{alertstate="firing"})'}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleNodeDown",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleNoLeader
+    interval: 1m
+    input_series:
+      - {series: 'coracle_raft_has_leader{job="bad",fsm="kv",instance="n1"}', values: 0x40}
+      - {series: 'coracle_raft_has_leader{job="bad",fsm="kv",instance="n2"}', values: 0x40}
+      - {series: 'coracle_raft_has_leader{job="good",fsm="kv",instance="n1"}', values: 0x40}
+      - {series: 'coracle_raft_has_leader{job="good",fsm="kv",instance="n2"}', values: 1x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleNoLeader",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleQuorumAtRisk
+    interval: 1m
+    input_series:
+      - {series: 'coracle_raft_quorum_tolerance{job="bad",fsm="kv"}', values: 0x40}
+      - {series: 'coracle_raft_peer_match_index{job="bad",fsm="kv",peer="2"}', values: 9x40}
+      - {series: 'coracle_raft_quorum_tolerance{job="good",fsm="kv"}', values: 1x40}
+      - {series: 'coracle_raft_peer_match_index{job="good",fsm="kv",peer="2"}', values: 9x40}
+      - {series: 'coracle_raft_quorum_tolerance{job="good",fsm="single"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleQuorumAtRisk",job="bad"}', value: 1}], expr: *firing}
+  - name: CoraclePeerUnreachable
+    interval: 1m
+    input_series:
+      - {series: 'coracle_quic_connected{job="bad",peer="2"}', values: 0x40}
+      - {series: 'coracle_quic_connected{job="good",peer="2"}', values: 1x27 0x10}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoraclePeerUnreachable",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleFrequentElections
+    interval: 1m
+    input_series:
+      - {series: 'coracle_raft_term{job="bad",fsm="kv"}', values: 1+1x40}
+      - {series: 'coracle_raft_term{job="good",fsm="kv"}', values: 1x20 4x20}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleFrequentElections",job="bad"}', value: 1}], expr: *firing}
+  - name: CoraclePacketLoss
+    interval: 1m
+    input_series:
+      - {series: 'coracle_quic_lost_packets_total{job="bad",peer="2"}', values: 0+900x40}
+      - {series: 'coracle_quic_lost_packets_total{job="good",peer="2"}', values: 0+60x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoraclePacketLoss",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleFollowerLags
+    interval: 1m
+    input_series:
+      - {series: 'coracle_raft_peer_lag_entries{job="bad",fsm="kv",peer="2"}', values: 0+500x40}
+      - {series: 'coracle_raft_peer_lag_entries{job="good",fsm="kv",peer="2"}', values: 20x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleFollowerLags",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleDiskSlow
+    interval: 1m
+    input_series:
+      - {series: 'coracle_log_fsync_seconds_bucket{job="bad",le="0.0243"}', values: 0+50x40}
+      - {series: 'coracle_log_fsync_seconds_bucket{job="bad",le="0.0729"}', values: 0+100x40}
+      - {series: 'coracle_log_fsync_seconds_bucket{job="bad",le="+Inf"}', values: 0+100x40}
+      - {series: 'coracle_log_fsync_seconds_bucket{job="good",le="0.0243"}', values: 0+100x40}
+      - {series: 'coracle_log_fsync_seconds_bucket{job="good",le="0.0729"}', values: 0+100x40}
+      - {series: 'coracle_log_fsync_seconds_bucket{job="good",le="+Inf"}', values: 0+100x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleDiskSlow",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleDiskFilling
+    interval: 1m
+    input_series:
+      - {series: 'coracle_disk_used_ratio{job="bad"}', values: 0.85x40}
+      - {series: 'coracle_disk_used_ratio{job="good"}', values: 0.75x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleDiskFilling",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleDiskFull
+    interval: 1m
+    input_series:
+      - {series: 'coracle_store_low_space{job="bad"}', values: 1x40}
+      - {series: 'coracle_store_low_space{job="good"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleDiskFull",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleClockWrong
+    interval: 1m
+    input_series:
+      - {series: 'coracle_clock_wrong{job="bad"}', values: 1x27 0x10}
+      - {series: 'coracle_clock_held{job="bad"}', values: 0x27 1x10}
+      - {series: 'coracle_clock_wrong{job="good"}', values: 0x40}
+      - {series: 'coracle_clock_held{job="good"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleClockWrong",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleTimeAhead
+    interval: 1m
+    input_series:
+      - {series: 'coracle_clock_log_ahead_seconds{job="bad"}', values: 9000x40}
+      - {series: 'coracle_clock_log_ahead_seconds{job="good"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleTimeAhead",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleCertificateExpires
+    interval: 1m
+    input_series:
+      - {series: 'coracle_tls_cert_expiry_timestamp_seconds{job="bad",cert="node"}', values: 2500000x40}
+      - {series: 'coracle_tls_cert_expiry_timestamp_seconds{job="good",cert="node"}', values: 2700000x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleCertificateExpires",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleFsmStopped
+    interval: 1m
+    input_series:
+      - {series: 'coracle_fsm_state{job="bad",fsm="kv",state="halted"}', values: 1x40}
+      - {series: 'coracle_fsm_state{job="good",fsm="kv",state="running"}', values: 1x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleFsmStopped",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleReplicaDiverged
+    interval: 1m
+    input_series:
+      - {series: 'coracle_fsm_quarantines_total{job="bad"}', values: 0x10 1x30}
+      - {series: 'coracle_fsm_quarantines_total{job="good"}', values: 1x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleReplicaDiverged",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleFsmUnexportable
+    interval: 1m
+    input_series:
+      - {series: 'coracle_fsm_unexportable{job="bad",fsm="kv"}', values: 1x40}
+      - {series: 'coracle_fsm_unexportable{job="good",fsm="kv"}', values: 0x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleFsmUnexportable",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleCommandsFail
+    interval: 1m
+    input_series:
+      - {series: 'coracle_fsm_apply_total{job="bad",fsm="kv",result="failed"}', values: 0+50x40}
+      - {series: 'coracle_fsm_apply_total{job="bad",fsm="kv",result="refused"}', values: 0+900x40}
+      - {series: 'coracle_fsm_apply_total{job="good",fsm="kv",result="failed"}', values: 0+1x40}
+      - {series: 'coracle_fsm_apply_total{job="good",fsm="kv",result="refused"}', values: 0+900x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleCommandsFail",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleCommandsSlow
+    interval: 1m
+    input_series:
+      - {series: 'coracle_slow_commands_total{job="bad"}', values: 0+5x40}
+      - {series: 'coracle_slow_commands_total{job="good"}', values: 0x20 90x20}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleCommandsSlow",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleBackupOverdue
+    interval: 1m
+    input_series:
+      - {series: 'coracle_backup_age_seconds{job="bad"}', values: 7000+60x40}
+      - {series: 'coracle_backup_interval_seconds{job="bad"}', values: 3600x40}
+      - {series: 'coracle_backup_age_seconds{job="good"}', values: 3600+60x40}
+      - {series: 'coracle_backup_interval_seconds{job="good"}', values: 3600x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleBackupOverdue",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleBackupFails
+    interval: 1m
+    input_series:
+      - {series: 'coracle_backup_failures{job="bad"}', values: 0 1 2x40}
+      - {series: 'coracle_backup_failures{job="good"}', values: 0x20 1x3 0x20}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleBackupFails",job="bad"}', value: 1}], expr: *firing}

@@ -1,0 +1,149 @@
+# Alerts for Prometheus. Give each cluster a job of its own.
+# Put the address of your copy of the manual before each runbook_url.
+groups:
+  - name: coracle
+    rules:
+      # Whatever its job is called, a node is a target that has had this metric.
+      - alert: CoracleNodeDown
+        expr: up == 0 and on (job, instance) last_over_time(coracle_build_info[1d])
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+          runbook_url: docs/alerts.md#nodes
+      - alert: CoracleNoLeader
+        expr: max by (job, fsm) (coracle_raft_has_leader) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.fsm }} has no leader"
+          runbook_url: docs/alerts.md#nodes
+      # An fsm on a single node has no peers, and is meant to be so.
+      - alert: CoracleQuorumAtRisk
+        expr: coracle_raft_quorum_tolerance == 0 and on (job, instance, fsm) coracle_raft_peer_match_index
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.fsm }} survives no further failure"
+          runbook_url: docs/alerts.md#nodes
+      - alert: CoraclePeerUnreachable
+        expr: coracle_quic_connected == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach node {{ $labels.peer }}"
+          runbook_url: docs/alerts.md#network
+      - alert: CoracleFrequentElections
+        expr: delta(coracle_raft_term[15m]) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.fsm }} keeps electing leaders"
+          runbook_url: docs/alerts.md#network
+      - alert: CoraclePacketLoss
+        expr: rate(coracle_quic_lost_packets_total[5m]) > 10
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} loses packets to node {{ $labels.peer }}"
+          runbook_url: docs/alerts.md#network
+      - alert: CoracleFollowerLags
+        expr: coracle_raft_peer_lag_entries > 1000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.peer }} is far behind in {{ $labels.fsm }}"
+          runbook_url: docs/alerts.md#network
+      - alert: CoracleDiskSlow
+        expr: histogram_quantile(0.99, rate(coracle_log_fsync_seconds_bucket[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} takes over 50 ms to sync"
+          runbook_url: docs/alerts.md#disks
+      - alert: CoracleDiskFilling
+        expr: coracle_disk_used_ratio > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is over 80 % full"
+          runbook_url: docs/alerts.md#disks
+      - alert: CoracleDiskFull
+        expr: coracle_store_low_space == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no room for commands"
+          runbook_url: docs/alerts.md#disks
+      - alert: CoracleClockWrong
+        expr: coracle_clock_wrong + coracle_clock_held > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is wrong, or has jumped"
+          runbook_url: docs/alerts.md#clocks-and-certificates
+      - alert: CoracleTimeAhead
+        expr: coracle_clock_log_ahead_seconds > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The time of a log on {{ $labels.instance }} has run ahead"
+          runbook_url: docs/alerts.md#clocks-and-certificates
+      - alert: CoracleCertificateExpires
+        expr: coracle_tls_cert_expiry_timestamp_seconds - time() < 30 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.cert }} certificate of {{ $labels.instance }} ends within 30 days"
+          runbook_url: docs/alerts.md#clocks-and-certificates
+      - alert: CoracleFsmStopped
+        expr: coracle_fsm_state{state=~"halted|waiting|awaiting_plugin|suspended|quarantined|diverged"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.fsm }} is {{ $labels.state }} on {{ $labels.instance }}"
+          runbook_url: docs/alerts.md#fsms
+      - alert: CoracleReplicaDiverged
+        expr: increase(coracle_fsm_quarantines_total[1h]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A replica on {{ $labels.instance }} was quarantined"
+          runbook_url: docs/alerts.md#fsms
+      - alert: CoracleFsmUnexportable
+        expr: coracle_fsm_unexportable == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "An export of {{ $labels.fsm }} would be refused"
+          runbook_url: docs/alerts.md#fsms
+      - alert: CoracleCommandsFail
+        expr: |-
+          sum by (job, fsm) (rate(coracle_fsm_apply_total{result="failed"}[5m]))
+            / sum by (job, fsm) (rate(coracle_fsm_apply_total[5m])) > 0.01
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Over 1 % of the commands of {{ $labels.fsm }} trap or exceed a limit"
+          runbook_url: docs/alerts.md#failing-commands
+      - alert: CoracleCommandsSlow
+        expr: increase(coracle_slow_commands_total[5m]) > 10
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Commands sent to {{ $labels.instance }} are slow"
+          runbook_url: docs/alerts.md#slow-commands
+      - alert: CoracleBackupOverdue
+        expr: min by (job) (coracle_backup_age_seconds / coracle_backup_interval_seconds) > 2
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The last backup is older than two intervals"
+          runbook_url: docs/alerts.md#backups
+      - alert: CoracleBackupFails
+        expr: max by (job) (coracle_backup_failures) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Scheduled backups fail"
+          runbook_url: docs/alerts.md#backups
