@@ -32,6 +32,16 @@ fn records(cluster: &Cluster, count: usize) -> Vec<SlowCommand> {
     })
 }
 
+/// On a busy machine, threads go on for a moment after the signal.
+fn freeze(cluster: &Cluster, node: u64) {
+    cluster.pause(node);
+    let status = format!("/proc/{}/status", cluster.process_id(node).unwrap());
+    eventually("the stop", || match std::fs::read_to_string(&status) {
+        Ok(status) if !status.contains("(stopped)") => Err(status),
+        _ => Ok(()),
+    });
+}
+
 /// One member of each object in a list.
 fn each(list: &Value, member: &str) -> Value {
     list.as_array()
@@ -121,7 +131,7 @@ fn a_wait_for_the_quorum_is_named_and_a_timeout_leaves_a_record_too() {
     cluster.converged_chain("probe");
     let leader = cluster.wait_for_fsm_leader("probe");
     let add = "POST /v1/fsms/probe/call/add";
-    cluster.pause(3 - leader);
+    freeze(&cluster, 3 - leader);
     let held = probe::send(&cluster, leader, add, r#"{"n":1}"#);
     let late = http(
         &cluster,
