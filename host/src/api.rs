@@ -21,7 +21,7 @@ pub use authority::AuthorityService;
 pub use error::ApiError;
 pub use members::MemberService;
 pub use methods::{MethodService, Wanted};
-pub use service::{Applied, Future, LeaderAction, Message, Queried, Service};
+pub use service::{Applied, Care, Future, LeaderAction, Message, Queried, Service};
 pub use snapshots::{OpenSnapshot, SnapshotService};
 pub use tenants::{Connected, TenantService};
 pub use time::TimeService;

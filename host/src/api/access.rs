@@ -7,7 +7,7 @@ use coracle_client::{
     AccessCreated, AccessInfo, AccessRevoked, AuditTrail, EnableTokens, Grant, TokensEnabled,
 };
 use coracle_contract::Digest;
-use coracle_driver::directory::{AccessToken, Deed, FIRST_PRINCIPAL, Role, Scope};
+use coracle_driver::directory::{AccessToken, Author, Deed, FIRST_PRINCIPAL, Role, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -34,6 +34,11 @@ impl Caller {
             body,
             caller: Some(self.access.principal.clone()),
         }
+    }
+
+    /// The caller, for the history of an fsm.
+    pub fn author(&self) -> Author {
+        Author::Principal(self.access.principal.clone())
     }
 
     /// An error of this fsm as the caller may see it.

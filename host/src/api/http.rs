@@ -36,6 +36,7 @@ mod fsm;
 pub mod fuzzing;
 mod gate;
 mod half_closed;
+mod history;
 mod leader;
 mod members;
 mod methods;
@@ -106,6 +107,7 @@ const DESCRIPTION: &str = "/openapi.json";
 fn operations() -> Vec<Operation> {
     let parts = [
         fsm::operations(),
+        history::operations(),
         methods::operations(),
         snapshots::operations(),
         plugin::operations(),

@@ -9,9 +9,10 @@ use bytes::Bytes;
 use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     Barrier, Check, Checked, Code, ConfigChange, ConfigChanged, ConfigView, Consistency, CreateFsm,
-    DigestHex, Drained, EventFilter, FsmInfo, Health, Leaders, Leadership, LimitsSet, PluginInfo,
-    QueryOptions, Releases, Removed, SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread,
-    Staging, StatusReport, TakeSnapshot, Trust, Trusted, Upgraded, Version,
+    DigestHex, Drained, EventFilter, FsmHistory, FsmInfo, Health, Leaders, Leadership, LimitsSet,
+    PluginInfo, Probation, QueryOptions, Releases, Removed, Rollback, RollbackPlan, RolledBack,
+    SessionId, SignPlugin, Skip, Skipped, Snapshotted, Spread, Staging, StatusReport, TakeSnapshot,
+    Trust, Trusted, UpgradePlan, Upgraded, Version, Way,
 };
 use tokio::time::Instant;
 
@@ -50,6 +51,17 @@ pub enum LeaderAction {
     Forget,
     /// Have a majority confirm the leader.
     Verify,
+}
+
+/// The care that is taken of an upgrade.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Care {
+    /// None.
+    Forced,
+    /// It is rehearsed.
+    Rehearsed,
+    /// So is the way back, which is taken if too many calls fail.
+    Probation(Probation),
 }
 
 /// A command or a query for an fsm.
@@ -302,14 +314,56 @@ pub trait Service:
         not_served()
     }
 
-    /// Replaces the plugin of an fsm at a log index; answers when the new one serves. `force`: without a rehearsal.
+    /// Replaces the plugin of an fsm at a log index; answers when the new one serves.
     fn upgrade(
+        self: Arc<Self>,
+        caller: Caller,
+        name: String,
+        plugin: DigestHex,
+        care: Care,
+        deadline: Instant,
+    ) -> Future<Checked<Upgraded>> {
+        not_served()
+    }
+
+    /// What an upgrade would change.
+    fn plan_upgrade(
         self: Arc<Self>,
         name: String,
         plugin: DigestHex,
-        force: bool,
         deadline: Instant,
-    ) -> Future<Checked<Upgraded>> {
+    ) -> Future<UpgradePlan> {
+        not_served()
+    }
+
+    /// The upgrades, restores and rollbacks of an fsm.
+    fn history(
+        self: Arc<Self>,
+        caller: Caller,
+        name: String,
+        deadline: Instant,
+    ) -> Future<FsmHistory> {
+        not_served()
+    }
+
+    /// What a way back from the last upgrade would lose.
+    fn plan_rollback(
+        self: Arc<Self>,
+        name: String,
+        way: Way,
+        deadline: Instant,
+    ) -> Future<RollbackPlan> {
+        not_served()
+    }
+
+    /// Undoes the last upgrade; answers when the old plugin serves.
+    fn roll_back(
+        self: Arc<Self>,
+        caller: Caller,
+        name: String,
+        rollback: Rollback,
+        deadline: Instant,
+    ) -> Future<RolledBack> {
         not_served()
     }
 

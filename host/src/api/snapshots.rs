@@ -77,6 +77,7 @@ pub trait SnapshotService: Send + Sync {
     /// Restores an fsm from an image; answers with the entry that did it.
     fn restore(
         self: Arc<Self>,
+        caller: Caller,
         fsm: String,
         restore: Restore,
         deadline: Instant,

@@ -2,16 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use coracle_client::{
     Checked, Client, ClientError, Code, CreateFsm, DigestHex, FsmInfo, MAX_INDEX_ABOVE, Outcome,
-    PlaceFsm, Restore, Skip, Upgraded,
+    PlaceFsm, Probation, Restore, Skip, Upgraded,
 };
 use coracle_contract as contract;
 
 use super::failure::Exit;
-use super::{Failure, Global, console, members, methods, plugin, progress, snapshot, verification};
+use super::{
+    Failure, Global, console, members, methods, plan, plugin, progress, rollback, snapshot, times,
+    verification,
+};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Fsm {
@@ -26,6 +30,13 @@ pub(super) enum Fsm {
     },
     /// Show the limits of an fsm, or change them while it runs
     Limits(Limits),
+    /// List the upgrades, restores and rollbacks of an fsm, and the ways back that are open
+    History {
+        /// The fsm
+        name: String,
+    },
+    /// Undo the last upgrade
+    Rollback(rollback::Rollback),
     /// Choose the nodes on which an fsm runs; it moves there without a stop
     Place(Place),
     /// Skip an entry of the log at which an fsm stands still on every node
@@ -86,10 +97,12 @@ at that index.
 
 The upgrade is rehearsed on a copy first, while commands go on. If the new plugin cannot restore the
 data, or is the same build and does not give it back as it was, nothing changes and the exit code is
-9.
+9. `coracle fsm rollback` undoes an upgrade.
 
-Example:
-  coracle upgrade kv kv-v2.wasm")]
+Examples:
+  coracle upgrade kv kv-v2.wasm --plan
+  coracle upgrade kv kv-v2.wasm
+  coracle upgrade jobs queue.wasm --probation 5% --probation-for 1h")]
 pub(super) struct Upgrade {
     /// The fsm
     fsm: String,
@@ -98,6 +111,25 @@ pub(super) struct Upgrade {
     /// Do not rehearse it
     #[arg(long)]
     force: bool,
+    /// Only show what would change: methods, fields, use of limits, and the answers to the latest commands
+    #[arg(long, conflicts_with_all = ["force", "probation"])]
+    plan: bool,
+    /// Go back to the old code if more than this share of the calls trap or exceed a limit
+    #[arg(long, value_name = "PERCENT", value_parser = percent, conflicts_with = "force")]
+    probation: Option<u8>,
+    /// How long the probation lasts [default: 10m]
+    #[arg(long, value_name = "TIME", value_parser = times::lifetime, requires = "probation")]
+    probation_for: Option<Duration>,
+    /// The fewest calls on which the probation decides [default: 20]
+    #[arg(long, value_name = "N", requires = "probation")]
+    probation_calls: Option<u64>,
+}
+
+fn percent(text: &str) -> Result<u8, String> {
+    let share = text.strip_suffix('%').unwrap_or(text).parse().ok();
+    share
+        .filter(|it| *it < 100)
+        .ok_or_else(|| "want a whole number from 0% to 99%".into())
 }
 
 #[derive(Debug, Args)]
@@ -294,6 +326,8 @@ impl Fsm {
             }
             Self::Show { name } => show(&client, name, global).await,
             Self::Limits(limits) => limits.run(&client, global).await,
+            Self::History { name } => rollback::history(&client, name, global).await,
+            Self::Rollback(rollback) => rollback.run(&client, global).await,
             Self::Place(place) => place.run(&client, global).await,
             Self::Trust(trust) => trust.run(&client, global).await,
             Self::Skip(skip) => skip.run(&client, global).await,
@@ -475,10 +509,32 @@ async fn resolve(client: &Client, plugin: &Path) -> Result<DigestHex, Failure> {
 }
 
 impl Upgrade {
+    fn probation(&self) -> Option<Probation> {
+        let mut terms = Probation::new(self.probation?);
+        terms.min_calls = self.probation_calls.unwrap_or(terms.min_calls);
+        if let Some(time) = self.probation_for {
+            terms.duration_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        }
+        Some(terms)
+    }
+
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
+        if self.plan {
+            let plugin = resolve(&client, &self.plugin).await?;
+            return plan::show(&client, &self.fsm, plugin, global).await;
+        }
+        let ran = client.get_fsm(&self.fsm).await.ok().map(|it| it.plugin);
         let before = methods::of(&client, &self.fsm).await;
-        let upgraded = upgrade(&client, &self.fsm, &self.plugin, self.force).await?;
+        let upgraded = upgrade_with(
+            &client,
+            &self.fsm,
+            &self.plugin,
+            self.force,
+            self.probation(),
+        )
+        .await?;
+        rollback::warn_if_unrecorded(&client, &self.fsm, ran).await;
         if let Some((old, _)) = before
             && let Some((new, timers)) = methods::of(&client, &self.fsm).await
             && timers.pending + timers.dormant > 0
@@ -505,10 +561,23 @@ pub(super) async fn upgrade(
     plugin: &Path,
     force: bool,
 ) -> Result<Checked<Upgraded>, Failure> {
+    upgrade_with(client, fsm, plugin, force, None).await
+}
+
+async fn upgrade_with(
+    client: &Client,
+    fsm: &str,
+    plugin: &Path,
+    force: bool,
+    probation: Option<Probation>,
+) -> Result<Checked<Upgraded>, Failure> {
     coracle_client::check_fsm_name(fsm).map_err(|e| Failure::usage(e.to_string()))?;
     let digest = resolve(client, plugin).await?;
     let label = format!("upgrading {fsm}");
-    let upgraded = progress::during(&label, client.upgrade_checked(fsm, digest, force)).await?;
+    let upgraded = match probation {
+        Some(it) => progress::during(&label, client.upgrade_on_probation(fsm, digest, &it)).await?,
+        None => progress::during(&label, client.upgrade_checked(fsm, digest, force)).await?,
+    };
     if let Some(why) = &upgraded.done.unsaved {
         console::say(&format!(
             "warning: the old plugin could not save its state: {why}\n\

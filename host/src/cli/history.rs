@@ -181,7 +181,7 @@ fn beginning<'a>(
                 has_left = true
             }
             Some(Body::Activate(_)) if has_left => (after, has_left) = (entry.index, false),
-            Some(Body::Restore { .. }) => after = entry.index,
+            Some(Body::Restore { .. } | Body::Rollback(_)) => after = entry.index,
             _ => {}
         }
     }

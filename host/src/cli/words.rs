@@ -51,6 +51,7 @@ fn of_body(body: Body) -> Content {
         Body::Retire => "(removed)".into(),
         Body::Rewind => "(time is brought back)".into(),
         Body::Restore { image, .. } => format!("(asked to restore snapshot {})", short(&image)),
+        Body::Rollback(it) => format!("(asked to roll back to plugin {})", short(&it.plugin)),
         Body::Skip { index } => format!("(entry {index} is skipped)"),
     })
 }

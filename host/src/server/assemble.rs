@@ -28,6 +28,8 @@ use crate::server::consensus::event_trace::EventTrace;
 use crate::server::consensus::fitness::Fitness;
 use crate::server::consensus::log_writer::{Backlog, LogWriter};
 use crate::server::consensus::{Consensus, Inbox};
+use crate::server::deploy::probations::Probations;
+use crate::server::deploy::retention::Retention;
 use crate::server::dispatch::Dispatch;
 use crate::server::epochs::epochs;
 use crate::server::fsms::Fsms;
@@ -273,6 +275,8 @@ fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
     vec![
         tokio::spawn(Arc::clone(&parts.fsms).sweep(known, settings)),
         tokio::spawn(Arc::clone(&parts.checks).watch(parts.settings.check_interval())),
+        tokio::spawn(Retention::new(parts, &owners.revisions).run()),
+        tokio::spawn(Probations::new(parts, &owners.revisions, &owners.rollbacks).run()),
         tokio::spawn(Arc::clone(&owners.tokens).learn_access()),
         tokio::spawn(Arc::clone(&owners.tokenless).watch_tokenless()),
         tokio::spawn(Arc::clone(&owners.certificates).keep()),

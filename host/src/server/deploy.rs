@@ -2,8 +2,15 @@
 
 pub(super) mod catalog;
 pub(super) mod checkpoints;
+pub(super) mod histories;
 pub(super) mod lifecycle;
+pub(super) mod plans;
+pub(super) mod probations;
+pub(super) mod replays;
 pub(super) mod restores;
+pub(super) mod retention;
+pub(super) mod revisions;
+pub(super) mod rollbacks;
 pub(super) mod snapshots;
 pub(super) mod turns;
 pub(super) mod upgrades;

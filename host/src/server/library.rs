@@ -3,6 +3,7 @@
 
 pub(super) mod converter;
 mod images;
+pub(super) mod kept;
 pub(super) mod machines;
 pub(super) mod plugins;
 pub(super) mod room;
@@ -26,6 +27,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use self::converter::Converter;
+use self::kept::KeptStates;
 use self::machines::Sandboxes;
 use self::plugins::{PluginError, Plugins};
 use self::room::Room;
@@ -49,6 +51,7 @@ pub(super) struct Library {
     pub(super) log: Reader,
     pub(super) room: Room,
     pub(super) converter: Arc<Converter>,
+    pub(super) kept: Arc<KeptStates>,
     peers: Arc<Peers>,
     known: Arc<Known>,
     /// Bytes of a plugin that is fetched.
@@ -93,6 +96,7 @@ impl Library {
         let images = files.images()?.into_iter().map(Attachment::Image);
         let uses = Uses::of(stored.chain(images));
         let low_water_bytes = config.storage.low_water_bytes;
+        let kept = KeptStates::open(&config.data_dir, &disk, files.clone(), log.clone())?;
         let room = Room {
             node: NodeId(config.node),
             disk,
@@ -107,6 +111,7 @@ impl Library {
             log,
             room,
             converter: Arc::new(converter),
+            kept: Arc::new(kept),
             peers,
             known,
             max_plugin_bytes: usize::try_from(config.limits.plugin_bytes).unwrap_or(usize::MAX),

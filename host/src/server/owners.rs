@@ -14,8 +14,13 @@ use crate::server::data::throttle::Throttle;
 use crate::server::data::waits::Waits;
 use crate::server::deploy::catalog::Catalog;
 use crate::server::deploy::checkpoints::Checkpoints;
+use crate::server::deploy::histories::Histories;
 use crate::server::deploy::lifecycle::Lifecycle;
+use crate::server::deploy::plans::Plans;
+use crate::server::deploy::replays::Replays;
 use crate::server::deploy::restores::Restores;
+use crate::server::deploy::revisions::Revisions;
+use crate::server::deploy::rollbacks::Rollbacks;
 use crate::server::deploy::snapshots::Snapshots;
 use crate::server::deploy::turns::Turns;
 use crate::server::deploy::upgrades::Upgrades;
@@ -73,6 +78,10 @@ pub(crate) struct Owners {
     pub(crate) verifier: Arc<Verifier>,
     pub(crate) checkpoints: Arc<Checkpoints>,
     pub(crate) upgrades: Arc<Upgrades>,
+    pub(crate) revisions: Arc<Revisions>,
+    pub(crate) histories: Arc<Histories>,
+    pub(crate) plans: Arc<Plans>,
+    pub(crate) rollbacks: Arc<Rollbacks>,
     pub(crate) restores: Arc<Restores>,
     pub(crate) skips: Arc<Skips>,
     pub(crate) divergence: Arc<Divergence>,
@@ -97,6 +106,11 @@ impl Owners {
         let tokenless = Tokenless::new(&parts, &features);
         let snapshots = Snapshots::new(&parts);
         let verifier = Verifier::new(&parts, &snapshots);
+        let checkpoints = Checkpoints::new(&parts, &verifier);
+        let revisions = Revisions::new(&parts, &features, &turns);
+        let histories = Histories::new(&parts);
+        let replays = Replays::new(&parts);
+        let plans = Plans::new(&parts, &verifier, &replays, &checkpoints, &snapshots);
         let monitor = Monitor::new(&parts, &clocks);
         let leaderships = Leaderships::new(&parts);
         Arc::new(Self {
@@ -118,9 +132,9 @@ impl Owners {
             joins: Joins::new(&parts, &features, &certificates),
             catalog: Catalog::new(&parts, &features, &tokenless),
             lifecycle: Lifecycle::new(&parts, &features),
-            checkpoints: Checkpoints::new(&parts, &verifier),
-            upgrades: Upgrades::new(&parts, &features, &turns, &verifier),
-            restores: Restores::new(&parts, &turns),
+            upgrades: Upgrades::new(&parts, &features, &revisions, &verifier, &plans),
+            restores: Restores::new(&parts, &turns, &revisions),
+            rollbacks: Rollbacks::new(&parts, &revisions, &histories, &plans, &replays),
             skips: Skips::new(&parts),
             divergence: Divergence::new(&parts),
             configurator: Configurator::new(&parts),
@@ -134,6 +148,10 @@ impl Owners {
             tokenless,
             snapshots,
             verifier,
+            checkpoints,
+            revisions,
+            histories,
+            plans,
             monitor,
             leaderships,
             parts,

@@ -15,6 +15,7 @@ use coracle_client::{
     TakeSnapshot, TenantInfo, TenantList, TenantRemoved, TicketCreated, TicketRevoked, TokenList,
     TokensEnabled, Trust, Trusted, Upgraded, UploadReceived, Verification, Version,
 };
+use coracle_client::{FsmHistory, Rollback, RollbackPlan, RolledBack, UpgradePlan, Way};
 use coracle_client::{FsmTimers, SlowCommands};
 use coracle_contract::Digest;
 use coracle_contract::Schema;
@@ -24,6 +25,7 @@ use coracle_driver::shares::weight;
 use coracle_runtime::CONTRACTS;
 use tokio::time::Instant;
 
+use crate::api::Care;
 use crate::api::access::AccessList;
 use crate::api::observe::{FsmOutput, LogPage, ObserveService, Selection, Stats};
 use crate::api::{
@@ -78,8 +80,16 @@ impl Service for Owners {
             = lifecycle.list(caller, deadline);
         fn get_fsm(name: String, deadline: Instant) -> FsmInfo = lifecycle.get(name, deadline);
         fn upgrade(
-            name: String, plugin: DigestHex, force: bool, deadline: Instant
-        ) -> Checked<Upgraded> = upgrades.upgrade(name, plugin, force, deadline);
+            caller: Caller, name: String, plugin: DigestHex, care: Care, deadline: Instant
+        ) -> Checked<Upgraded> = upgrades.upgrade(caller.author(), name, plugin, care, deadline);
+        fn plan_upgrade(name: String, plugin: DigestHex, deadline: Instant) -> UpgradePlan
+            = plans.of_upgrade(&name, Digest(plugin.0), deadline);
+        fn history(caller: Caller, name: String, deadline: Instant) -> FsmHistory
+            = histories.show(&caller, name, deadline);
+        fn plan_rollback(name: String, way: Way, deadline: Instant) -> RollbackPlan
+            = rollbacks.plan(&name, way, deadline);
+        fn roll_back(caller: Caller, name: String, rollback: Rollback, deadline: Instant) -> RolledBack
+            = rollbacks.roll_back(caller.author(), &name, &rollback, deadline);
         fn set_limits(name: String, limits: BTreeMap<String, u64>, deadline: Instant) -> LimitsSet
             = upgrades.set_limits(name, limits, deadline);
         fn snapshot(
@@ -196,8 +206,8 @@ impl SnapshotService for Owners {
         fn add_to_image(caller: Caller, image: DigestHex, offset: u64, part: Bytes) -> UploadReceived
             = restores.add_to_upload(caller, image, offset, part);
         fn finish_image(image: DigestHex) -> UploadReceived = restores.finish_upload(image);
-        fn restore(fsm: String, restore: Restore, deadline: Instant) -> Restored
-            = restores.restore(fsm, restore, deadline);
+        fn restore(caller: Caller, fsm: String, restore: Restore, deadline: Instant) -> Restored
+            = restores.restore_by(caller.author(), fsm, restore, deadline);
         fn snapshots(fsm: String, deadline: Instant) -> SnapshotList
             = snapshots.list(fsm, deadline);
         fn open_snapshot(

@@ -8,6 +8,7 @@ mod connect;
 pub(crate) mod console;
 pub(crate) mod events;
 mod exact;
+mod history;
 mod https;
 mod members;
 mod methods;

@@ -54,6 +54,7 @@ pub mod fuzzing;
 mod grant;
 pub mod header;
 mod health;
+mod history;
 mod key;
 mod limit_overrides;
 mod members;
@@ -93,6 +94,10 @@ pub use exact::Exact;
 pub use former::{CreateToken, ImageReceived, TokenCreated, TokenInfo, TokenList, TokenRevoked};
 pub use grant::{AccessRole, Grant, UnknownAccessRole};
 pub use health::{Condition, Finding, Health};
+pub use history::{
+    FsmChange, FsmHistory, KeptState, LimitUse, MethodChange, OtherAnswer, PluginName, Probation,
+    ProbationInfo, Replayed, Rollback, RollbackPlan, RolledBack, UpgradePlan, Way, WayBack,
+};
 pub use key::random_key;
 #[allow(deprecated, reason = "programs of the first release use it")]
 pub use limit_overrides::LimitOverrides;

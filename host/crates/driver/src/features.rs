@@ -48,6 +48,8 @@ features! {
     /// Plugins that import the interface `methods`, and with them timers, events and waiting; the limits `timer_bytes` and
     /// `event_bytes`.
     Methods = "methods",
+    /// The directory has the [history](crate::directory::History) of fsms, and their logs may have rollbacks.
+    History = "history",
     /// A node that names it tells another of its slow commands and its counters. That writes nothing and waits for nobody.
     Observe = "observe",
 }

@@ -18,6 +18,7 @@ mod log;
 mod node;
 pub mod payload;
 pub mod recording;
+pub mod rollback;
 mod run;
 pub mod shares;
 mod snapshot;

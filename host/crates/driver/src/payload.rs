@@ -11,6 +11,7 @@
 //! Checkpoint, Export, Retire, Rewind: nothing
 //! Epoch:             epoch u32
 //! Restore:           digest of the image [32] | fresh u8
+//! Rollback:          a Rollback in postcard
 //! Skip:              index u64
 //! Timers:            n u8 | n x node u64
 //! ```
@@ -24,6 +25,7 @@ use std::ops::Range;
 use bytes::{BufMut, Bytes};
 use coracle_proto::{Index, NodeId};
 
+use crate::rollback::{Rollback, StateAfter};
 use crate::task::Command;
 use crate::{Proposal, Run, Sequence};
 
@@ -54,6 +56,7 @@ const SKIP: u8 = 8;
 const EXPORT: u8 = 9;
 const REWIND: u8 = 10;
 const TIMERS: u8 = 11;
+const ROLLBACK: u8 = 12;
 
 const HAS_KEY: u8 = 1;
 const HAS_CALLER: u8 = 2;
@@ -128,6 +131,8 @@ pub enum Body {
         /// that joins later must tell the machine the same.
         founders: Vec<NodeId>,
     },
+    /// Go on with an earlier plugin. Only with the feature `history`.
+    Rollback(Rollback),
 }
 
 impl Body {
@@ -220,6 +225,13 @@ impl Batch {
             .get(ordinal)
             .and_then(|place| self.frame.get(place.clone()))
             .unwrap_or_default()
+    }
+
+    /// The same commands of the same callers, without keys and sessions.
+    pub(crate) fn unkeyed(mut self) -> Self {
+        self.headers.iter_mut().for_each(|it| it.key = None);
+        (self.runs, self.tentative) = (Vec::new(), Vec::new());
+        self
     }
 
     /// A frame of only these commands, in this order.
@@ -390,6 +402,7 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         Body::Export => EXPORT,
         Body::Rewind => REWIND,
         Body::Timers { .. } => TIMERS,
+        Body::Rollback(_) => ROLLBACK,
     };
     let mut out = Vec::with_capacity(HEAD);
     put_head(&mut out, kind, time, seed);
@@ -397,6 +410,9 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         Body::Commands(batch) => put_batch(&mut out, batch),
         Body::Create(spec) | Body::Activate(spec) => {
             out.extend(postcard::to_stdvec(spec).expect("invariant: plain data encodes"));
+        }
+        Body::Rollback(rollback) => {
+            out.extend(postcard::to_stdvec(rollback).expect("invariant: plain data encodes"));
         }
         Body::Epoch(epoch) => out.put_u32_le(*epoch),
         Body::Restore { image, fresh } => {
@@ -458,8 +474,15 @@ pub fn attachment_of(payload: &[u8]) -> Option<Attachment> {
     };
     match reader.head().ok()?.0 {
         CREATE | ACTIVATE => {
-            let plugin = reader.spec().ok()?.plugin;
+            let plugin = reader.record::<MachineSpec>().ok()?.plugin;
             (plugin != MachineSpec::NATIVE).then_some(Attachment::Plugin(plugin))
+        }
+        ROLLBACK => {
+            let Rollback { plugin, state } = reader.record().ok()?;
+            Some(match state {
+                StateAfter::Present { .. } => Attachment::Plugin(plugin),
+                StateAfter::Replayed { image, .. } => Attachment::Image(image),
+            })
         }
         RESTORE => match reader.restore().ok()? {
             Body::Restore { image, .. } => Some(Attachment::Image(image)),
@@ -478,13 +501,14 @@ pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
     let (kind, time, seed) = reader.head()?;
     let body = match kind {
         COMMANDS => Body::Commands(batch(payload, &mut reader)?),
-        CREATE => Body::Create(reader.spec()?),
-        ACTIVATE => Body::Activate(reader.spec()?),
+        CREATE => Body::Create(reader.record()?),
+        ACTIVATE => Body::Activate(reader.record()?),
         CHECKPOINT => Body::Checkpoint,
         EXPORT => Body::Export,
         REWIND => Body::Rewind,
         EPOCH => Body::Epoch(reader.u32()?),
         RETIRE => Body::Retire,
+        ROLLBACK => Body::Rollback(reader.record()?),
         TIMERS => reader.timers()?,
         RESTORE => reader.restore()?,
         SKIP => Body::Skip {
@@ -625,14 +649,14 @@ impl<'a> Reader<'a> {
         Ok((header, flags))
     }
 
-    fn spec(&mut self) -> Result<MachineSpec, PayloadError> {
+    fn record<T: serde::Deserialize<'a>>(&mut self) -> Result<T, PayloadError> {
         let rest = self.take(self.left())?;
-        let (spec, extra) =
+        let (record, extra) =
             postcard::take_from_bytes(rest).map_err(|error| PayloadError::Spec {
                 reason: error.to_string(),
             })?;
         self.at -= extra.len();
-        Ok(spec)
+        Ok(record)
     }
 
     fn restore(&mut self) -> Result<Body, PayloadError> {

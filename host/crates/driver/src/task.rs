@@ -345,4 +345,6 @@ pub enum Progress {
     /// When the next timer is due, in nanoseconds since the Unix epoch, if there is one. A leader then proposes
     /// [`Body::Timers`](crate::payload::Body::Timers).
     NextTimer(Option<u64>),
+    /// The log is to keep the entries from this index on, or none, for a rollback. The host says so before each checkpoint.
+    Keep(Option<Index>),
 }

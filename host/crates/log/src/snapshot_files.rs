@@ -81,6 +81,11 @@ impl SnapshotFiles {
         self.named(group, last, digest)?.verify()
     }
 
+    /// Where a file is on the disk. One without layers is a snapshot of any folder in which it has this name.
+    pub fn path(&self, group: GroupId, last: LogId, digest: &Digest) -> PathBuf {
+        self.0.named(group, last, digest)
+    }
+
     pub(crate) fn begin(
         &self,
         group: GroupId,

@@ -9,8 +9,9 @@ use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    Barrier, Checked, CreateFsm, DigestHex, FsmInfo, FsmList, LimitsSet, MAX_INDEX_ABOVE, Removed,
-    SetLimits, Skip, Skipped, Snapshotted, TakeSnapshot, Trust, Trusted, Upgrade, Upgraded, header,
+    Barrier, Checked, CreateFsm, DigestHex, FsmInfo, FsmList, LimitsSet, MAX_INDEX_ABOVE,
+    Probation, Removed, SetLimits, Skip, Skipped, Snapshotted, TakeSnapshot, Trust, Trusted,
+    Upgraded, header,
 };
 use coracle_contract::Limits;
 use schemars::JsonSchema;
@@ -18,12 +19,12 @@ use serde::Deserialize;
 
 use super::operation::{DEPLOY, Operation, READ, SOMEWHERE, delete, get, patch, post, put};
 use super::{Api, request};
-use crate::api::{ApiError, Caller, Queried};
+use crate::api::{ApiError, Caller, Care, Queried};
 
 /// Time for creation, upgrade, snapshot and removal that name none: plugins are compiled.
-const ADMIN_TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const ADMIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-type Name = Result<Path<String>, PathRejection>;
+pub(super) type Name = Result<Path<String>, PathRejection>;
 
 /// What may stand behind the question mark of an upgrade or an export. Nodes that check nothing ignore it there, but would
 /// refuse it in the body.
@@ -282,8 +283,20 @@ async fn remove(
     time.act(removed).await.map(Json)
 }
 
+/// Body of `POST /v1/fsms/{fsm}/upgrade`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Upgrade {
+    /// The new plugin; it must have been uploaded.
+    plugin: DigestHex,
+    /// Undo the upgrade if too many calls fail.
+    #[serde(default)]
+    probation: Option<Probation>,
+}
+
 async fn upgrade(
     State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
     name: Name,
     headers: HeaderMap,
     query: Result<Query<Forced>, QueryRejection>,
@@ -291,9 +304,20 @@ async fn upgrade(
 ) -> Result<Json<Checked<Upgraded>>, ApiError> {
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
-    let Upgrade { plugin } = request::json(&body)?;
-    let force = is_forced(query)?;
-    let upgraded = api.service().upgrade(name, plugin, force, time.deadline());
+    let Upgrade { plugin, probation } = request::json(&body)?;
+    let care = match (is_forced(query)?, probation) {
+        (true, None) => Care::Forced,
+        (false, None) => Care::Rehearsed,
+        (false, Some(probation)) => Care::Probation(probation),
+        (true, Some(_)) => {
+            return Err(request::bad_request(
+                "a probation needs the rehearsal: leave out `force`".into(),
+            ));
+        }
+    };
+    let upgraded = api
+        .service()
+        .upgrade(caller, name, plugin, care, time.deadline());
     time.act(upgraded).await.map(Json)
 }
 

@@ -306,6 +306,7 @@ impl TryFrom<RestoreBody> for Restore {
 
 async fn restore(
     State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
     name: Given<String>,
     headers: HeaderMap,
     body: Bytes,
@@ -313,7 +314,9 @@ async fn restore(
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
     let restore = request::json::<RestoreBody>(&body)?.try_into()?;
-    let restored = api.service().restore(name, restore, time.deadline());
+    let restored = api
+        .service()
+        .restore(caller, name, restore, time.deadline());
     time.act(restored).await.map(Json)
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_client::{Code, DigestHex, Restore, Restored, UploadReceived};
 use coracle_contract::{Digest, MachineSpec};
-use coracle_driver::directory::{DirectoryState, tenant_of};
+use coracle_driver::directory::{Author, DirectoryState, RevisionKind, tenant_of};
 use coracle_driver::fsm::{Mode, SnapshotHeader};
 use coracle_driver::payload::{Attachment, Body};
 use coracle_proto::{GroupId, ReadMode};
@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::api::{ApiError, Caller};
+use crate::server::deploy::revisions::Revisions;
 use crate::server::deploy::turns::Turns;
 use crate::server::known::Known;
 use crate::server::library::Library;
@@ -35,16 +36,18 @@ pub(crate) struct Restores {
     router: Arc<Router>,
     library: Arc<Library>,
     turns: Arc<Turns>,
+    revisions: Arc<Revisions>,
 }
 
 impl Restores {
-    pub(crate) fn new(parts: &Parts, turns: &Arc<Turns>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Parts, turns: &Arc<Turns>, revisions: &Arc<Revisions>) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             library: Arc::clone(&parts.library),
             turns: Arc::clone(turns),
+            revisions: Arc::clone(revisions),
         })
     }
 
@@ -67,8 +70,21 @@ impl Restores {
         Ok(UploadReceived { received })
     }
 
+    /// For a restore that has no principal.
+    #[allow(dead_code, reason = "clients always have one")]
     pub(crate) async fn restore(
         &self,
+        fsm: String,
+        restore: Restore,
+        deadline: Instant,
+    ) -> Result<Restored, ApiError> {
+        self.restore_by(Author::Unknown, fsm, restore, deadline)
+            .await
+    }
+
+    pub(crate) async fn restore_by(
+        &self,
+        by: Author,
         fsm: String,
         restore: Restore,
         deadline: Instant,
@@ -79,10 +95,16 @@ impl Restores {
             image: Digest(restore.image.0),
             fresh: restore.fresh,
         };
-        let restored = self
-            .router
-            .at_leader(restore, deadline, |it| self.restore_here(it, deadline));
-        let index = restored.await.map_err(|failure| failure.of(&fsm))?.index;
+        let restored = if self.revisions.are_noted(true, deadline).await {
+            let here = |it| self.restore_here_by(it, deadline);
+            self.router
+                .at_leader(request::RestoreBy(restore, by), deadline, here)
+                .await
+        } else {
+            let here = |it| self.restore_here(it, deadline);
+            self.router.at_leader(restore, deadline, here).await
+        };
+        let index = restored.map_err(|failure| failure.of(&fsm))?.index;
         self.replicas.wait_applied(group, index, deadline).await?;
         Ok(Restored { index })
     }
@@ -93,6 +115,15 @@ impl Restores {
         restore: request::Restore,
         deadline: Instant,
     ) -> Result<Entered, Failure> {
+        self.restore_here_by(request::RestoreBy(restore, Author::Unknown), deadline)
+            .await
+    }
+
+    pub(crate) async fn restore_here_by(
+        &self,
+        request::RestoreBy(restore, by): request::RestoreBy,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
         let (group, brought, fresh) = (restore.group, restore.image, restore.fresh);
         let point = self
             .replicas
@@ -101,7 +132,7 @@ impl Restores {
         let library = &self.library;
         let _brought = library.uses.hold(Attachment::Image(brought)).await;
         let file = library.image_here(brought, &self.known.all_nodes()).await?;
-        let (image, _turn) = match SnapshotHeader::decode(&file.header) {
+        let (image, turn) = match SnapshotHeader::decode(&file.header) {
             Ok(header) if !header.has_state() => {
                 self.replicas.wait_applied(group, point, deadline).await?;
                 let (image, turn) = self.fitting(group, brought, header, deadline).await?;
@@ -113,8 +144,24 @@ impl Restores {
         };
         let _held = library.uses.hold(Attachment::Image(image)).await;
         library.image_everywhere(image, deadline).await?;
-        let entry = Body::Restore { image, fresh };
-        let restored = self.replicas.host_entry(group, entry, deadline).await;
+        let turn = match turn {
+            Some(turn) => turn,
+            None => self.turns.turn(group, deadline).await?,
+        };
+        let revisions = Arc::clone(&self.revisions);
+        let enter = move |runs: MachineSpec, seen, deadline| async move {
+            let revision =
+                revisions.draft(RevisionKind::Restore, by, (runs.plugin, runs.plugin), seen);
+            revisions
+                .enter(group, revision, Body::Restore { image, fresh }, deadline)
+                .await
+        };
+        let directory = self.known.directory();
+        let name = directory.fsm_of(group).map_or("the fsm", |it| it.0);
+        let restored = self
+            .revisions
+            .change_in(turn, group, name, deadline, enter)
+            .await;
         if restored.is_ok() {
             info!(%group, %image, after = point, "an fsm was restored from an upload");
             if point < file.last.index {

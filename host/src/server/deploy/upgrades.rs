@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use coracle_client::{Checked, Code, DigestHex, LimitsSet, Outcome, Upgraded};
 use coracle_contract::{Digest, Limits, MachineSpec};
-use coracle_driver::directory::DirectoryCommand;
+use coracle_driver::directory::{Author, DirectoryCommand, Probation, Revision, RevisionKind};
 use coracle_driver::features::Feature;
 use coracle_driver::payload::Body;
 use coracle_proto::{GroupId, Index, ReadMode};
-use tokio::time::{Duration, Instant, timeout_at};
+use tokio::time::Instant;
 use tracing::warn;
 
-use crate::api::ApiError;
-use crate::server::deploy::turns::Turns;
+use crate::api::{ApiError, Care};
+use crate::server::deploy::plans::Plans;
+use crate::server::deploy::revisions::Revisions;
 use crate::server::deploy::verifier::{Verifier, forced};
 use crate::server::features::Features;
 use crate::server::known::Known;
@@ -23,11 +24,8 @@ use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::reply::Entered;
-use crate::server::rpc::{Failure, Why, request};
+use crate::server::rpc::{Failure, request};
 use crate::server::settings::Settings;
-
-/// How long a change that has begun is waited for, whatever its client does.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Changes the plugin and the limits of fsms.
 #[derive(Debug)]
@@ -38,7 +36,8 @@ pub(crate) struct Upgrades {
     library: Arc<Library>,
     settings: Arc<Settings>,
     features: Arc<Features>,
-    turns: Arc<Turns>,
+    revisions: Arc<Revisions>,
+    plans: Arc<Plans>,
     verifier: Arc<Verifier>,
 }
 
@@ -46,8 +45,9 @@ impl Upgrades {
     pub(crate) fn new(
         parts: &Parts,
         features: &Arc<Features>,
-        turns: &Arc<Turns>,
+        revisions: &Arc<Revisions>,
         verifier: &Arc<Verifier>,
+        plans: &Arc<Plans>,
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
@@ -56,23 +56,25 @@ impl Upgrades {
             library: Arc::clone(&parts.library),
             settings: Arc::clone(&parts.settings),
             features: Arc::clone(features),
-            turns: Arc::clone(turns),
+            revisions: Arc::clone(revisions),
+            plans: Arc::clone(plans),
             verifier: Arc::clone(verifier),
         })
     }
 
     pub(crate) async fn upgrade(
         self: &Arc<Self>,
+        by: Author,
         name: String,
         plugin: DigestHex,
-        force: bool,
+        care: Care,
         deadline: Instant,
     ) -> Result<Checked<Upgraded>, ApiError> {
         let (group, plugin) = (
             self.router.group_of(&name, deadline).await?,
             Digest(plugin.0),
         );
-        let verification = match force {
+        let verification = match care == Care::Forced {
             true => forced(),
             false => {
                 self.verifier
@@ -85,10 +87,21 @@ impl Upgrades {
             name: name.clone(),
             plugin,
         };
-        let upgraded = self
-            .router
-            .at_leader(upgrade, deadline, |it| self.upgrade_here(it, deadline));
-        let Entered { index, unsaved } = upgraded.await.map_err(|failure| failure.of(&name))?;
+        let is_other = self.runs(group) != Some(plugin);
+        let probation = match care {
+            Care::Probation(terms) => Some(self.probation(&upgrade, &terms, deadline).await?),
+            _ => None,
+        };
+        let upgraded = if self.revisions.are_noted(is_other, deadline).await {
+            let here = |it| self.upgrade_here_by(it, deadline);
+            self.router
+                .at_leader(request::UpgradeBy(upgrade, by, probation), deadline, here)
+                .await
+        } else {
+            let here = |it| self.upgrade_here(it, deadline);
+            self.router.at_leader(upgrade, deadline, here).await
+        };
+        let Entered { index, unsaved } = upgraded.map_err(|failure| failure.of(&name))?;
         let unsaved = unsaved.map(|why| why.to_string());
         if self.known.worker(group).is_some() {
             self.replicas.wait_applied(group, index, deadline).await?;
@@ -97,6 +110,49 @@ impl Upgrades {
             Upgraded { index, unsaved },
             Some(verification),
         ))
+    }
+
+    fn runs(&self, group: GroupId) -> Option<Digest> {
+        let here = self
+            .known
+            .worker(group)
+            .and_then(|it| Some(it.spec.as_ref()?.plugin));
+        here.or_else(|| Some(self.known.directory().fsm_of(group)?.1.plugin))
+    }
+
+    /// Refuses a probation that could not do what it promises.
+    async fn probation(
+        &self,
+        upgrade: &request::Upgrade,
+        terms: &coracle_client::Probation,
+        deadline: Instant,
+    ) -> Result<Probation, Failure> {
+        let (percent, duration_ms) = (terms.percent, terms.duration_ms);
+        let most = self.settings.file.snapshot.rollback_ms;
+        if percent >= 100 || !(1..=most).contains(&duration_ms) {
+            let words = format!(
+                "a probation of {percent}% for {duration_ms} ms: want 0 to 99%, and 1 to {most} ms (`snapshot.rollback_ms`)"
+            );
+            return Err(Failure::not_applied(Code::BadRequest, words));
+        }
+        let tried = self
+            .plans
+            .there_and_back(&upgrade.name, upgrade.plugin, deadline);
+        if let Some(why) = tried.await?.no_way_back {
+            let words = format!(
+                "the probation is refused, because its way back fails the rehearsal: {why}; everything is as before"
+            );
+            return Err(Failure::not_applied(Code::Conflict, words));
+        }
+        self.features
+            .use_feature(Feature::History, deadline)
+            .await?;
+        Ok(Probation {
+            percent,
+            min_calls: terms.min_calls,
+            duration_ms,
+            end: None,
+        })
     }
 
     pub(crate) async fn set_limits(
@@ -123,13 +179,23 @@ impl Upgrades {
 
     pub(crate) async fn upgrade_here(
         self: &Arc<Self>,
-        request::Upgrade {
+        upgrade: request::Upgrade,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        self.upgrade_here_by(request::UpgradeBy(upgrade, Author::Unknown, None), deadline)
+            .await
+    }
+
+    pub(crate) async fn upgrade_here_by(
+        self: &Arc<Self>,
+        request::UpgradeBy(upgrade, by, probation): request::UpgradeBy,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        let request::Upgrade {
             group,
             name,
             plugin,
-        }: request::Upgrade,
-        deadline: Instant,
-    ) -> Result<Entered, Failure> {
+        } = upgrade;
         self.replicas.check_leads(group)?;
         self.replicas
             .read_point(group, ReadMode::Index, deadline)
@@ -138,12 +204,16 @@ impl Upgrades {
         let plan = DirectoryCommand::PlanUpgrade { group, plugin };
         self.router.record(plan, deadline).await?;
         self.library.stage_everywhere(plugin, deadline).await?;
-        let this = Arc::clone(self);
-        let upgrade = move |current, _, deadline| async move {
+        let revisions = Arc::clone(&self.revisions);
+        let upgrade = move |current: MachineSpec, seen, deadline| async move {
+            let revision = Revision {
+                probation: probation.filter(|_| current.plugin != plugin),
+                ..revisions.draft(RevisionKind::Upgrade, by, (current.plugin, plugin), seen)
+            };
             let entry = Body::Activate(MachineSpec { plugin, ..current });
-            this.replicas.host_entry(group, entry, deadline).await
+            revisions.enter(group, revision, entry, deadline).await
         };
-        self.change(group, &name, deadline, upgrade).await
+        self.revisions.change(group, &name, deadline, upgrade).await
     }
 
     /// Has an fsm go on under other limits from its next entry on; if it cannot, it keeps those it has.
@@ -161,46 +231,7 @@ impl Upgrades {
         let limit = move |current, seen, deadline| async move {
             this.limit(group, current, seen, &limits, deadline).await
         };
-        self.change(group, &name, deadline, limit).await
-    }
-
-    /// Makes a change when its turn has come. It is given what the group runs, how far its log is committed, and a
-    /// deadline of its own.
-    ///
-    /// It goes on when its client has given up. Otherwise a tenant could ask for 300 MB, hang up while that entry is on its way,
-    /// and ask for something that fails: the second change would see the old 10 MB, and have the directory count those.
-    async fn change<F>(
-        &self,
-        group: GroupId,
-        name: &str,
-        deadline: Instant,
-        change: impl FnOnce(MachineSpec, Index, Instant) -> F,
-    ) -> Result<Entered, Failure>
-    where
-        F: Future<Output = Result<Entered, Failure>> + Send + 'static,
-    {
-        let turn = self.turns.turn(group, deadline).await?;
-        let seen = self
-            .replicas
-            .read_point(group, ReadMode::Index, deadline)
-            .await?;
-        self.replicas.wait_applied(group, seen, deadline).await?;
-        let current = self
-            .known
-            .worker(group)
-            .and_then(|status| status.spec.clone());
-        let current = current.ok_or_else(|| Why::Starting { fsm: name.into() })?;
-        let change = change(current, seen, deadline.max(Instant::now() + CHANGE_TIMEOUT));
-        let task = tokio::spawn(async move {
-            let _turn = turn;
-            change.await
-        });
-        match timeout_at(deadline, task).await {
-            Ok(Ok(changed)) => changed,
-            _ => Err(Failure::unknown(format!(
-                "the change of {name} is still under way"
-            ))),
-        }
+        self.revisions.change(group, &name, deadline, limit).await
     }
 
     async fn limit(

@@ -196,7 +196,7 @@ pub(super) fn forced() -> Verification {
 }
 
 /// A check leaves half of the time to what was asked for.
-fn halfway(deadline: Instant) -> Instant {
+pub(super) fn halfway(deadline: Instant) -> Instant {
     deadline - deadline.saturating_duration_since(Instant::now()) / 2
 }
 

@@ -8,7 +8,7 @@ use coracle_contract::Digest;
 use coracle_driver::SnapshotReader;
 use coracle_driver::directory::DirectoryHandle;
 use coracle_driver::fsm::{
-    Finding, Published, RoundTrip, Unverified, WorkerContext, WorkerOptions,
+    Allowance, Finding, Published, RoundTrip, Unverified, WorkerContext, WorkerOptions,
 };
 use coracle_proto::GroupId;
 use coracle_runtime::{Engine, STACK_BYTES, Urgency, time_beside};
@@ -38,6 +38,14 @@ pub(crate) enum Subject {
     /// The state that an fsm has now, in its own plugin or in this one.
     Running(Option<Digest>),
     File(Box<dyn SnapshotReader>),
+}
+
+/// What work beside an fsm is given.
+pub(crate) struct Beside<'a> {
+    pub(crate) context: &'a WorkerContext,
+    pub(crate) published: &'a Published,
+    /// It also fails once nobody waits any more.
+    pub(crate) allowance: Allowance<'a>,
 }
 
 #[derive(Debug)]
@@ -90,6 +98,17 @@ impl Checks {
         subject: Subject,
         deadline: Instant,
     ) -> Finding {
+        self.beside(group, deadline, self.checking(group, subject))
+            .await?
+    }
+
+    /// Calls guests for a client, in the place of a check and at its tenant's cost.
+    pub(crate) async fn beside<T: Send + 'static>(
+        self: &Arc<Self>,
+        group: GroupId,
+        deadline: Instant,
+        work: impl FnOnce(Beside<'_>) -> T + Send + 'static,
+    ) -> Result<T, Unverified> {
         let turn = {
             let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
             turns.retain(|_, turn| Arc::strong_count(turn) > 1);
@@ -98,9 +117,9 @@ impl Checks {
         let checked = timeout_at(deadline, async {
             let turn = turn.lock_owned().await;
             let place = Arc::clone(&self.places).acquire_owned().await;
-            self.apart(group, subject, (turn, place)).await
+            self.apart(group, work, (turn, place)).await
         });
-        let late = |_| Err(Unverified::Host("the check took too long".into()).into());
+        let late = |_| Err(Unverified::Host("the check took too long".into()));
         checked.await.unwrap_or_else(late)
     }
 
@@ -111,7 +130,8 @@ impl Checks {
             let all = awake.borrow_and_update().clone();
             for (group, idle) in all {
                 if self.begins(group, idle, interval) {
-                    let _noted = self.apart(group, Subject::Running(None), ()).await;
+                    let check = self.checking(group, Subject::Running(None));
+                    let _noted = self.apart(group, check, ()).await;
                 }
             }
         }
@@ -144,12 +164,12 @@ impl Checks {
     }
 
     /// A guest cannot be interrupted, so its thread keeps what is `held` if nobody waits any more.
-    async fn apart(
+    async fn apart<T: Send + 'static>(
         self: &Arc<Self>,
         group: GroupId,
-        subject: Subject,
+        work: impl FnOnce(Beside<'_>) -> T + Send + 'static,
         held: impl Send + 'static,
-    ) -> Finding {
+    ) -> Result<T, Unverified> {
         let published = self
             .fsms
             .hosted()
@@ -163,25 +183,24 @@ impl Checks {
             if let Err(error) = Urgency::Background.apply() {
                 warn!(%error, "the urgency of a thread cannot be changed");
             }
-            let finding = checks.run((group, &published), subject, || answer.is_closed());
+            let done = checks.run((group, &published), work, || answer.is_closed());
             // A nanosecond is worth a unit of fuel, as for a worker.
             let took = (processor_time() + time_beside()).as_nanos();
             let (known, fuel) = (&checks.known, u64::try_from(took).unwrap_or(u64::MAX));
             known.usage.charge(group, (0, fuel));
-            checks.metrics.fsms.checked(&finding);
-            let _gone = answer.send(finding);
+            let _gone = answer.send(done);
         });
         spawned.map_err(|error| Unverified::Host(format!("cannot start a thread: {error}")))?;
         let ended = |_| Unverified::Host("the thread of the check has ended".into());
-        answered.await.map_err(ended)?
+        answered.await.map_err(ended)
     }
 
-    fn run(
+    fn run<T>(
         &self,
         (group, published): (GroupId, &Published),
-        subject: Subject,
+        work: impl FnOnce(Beside<'_>) -> T,
         is_given_up: impl Fn() -> bool,
-    ) -> Finding {
+    ) -> T {
         let (mut share, mut taken) = (self.engine.share(), 0);
         let mut allowance = |bytes: u64| {
             let (used, limit) = self.engine.memory();
@@ -201,17 +220,43 @@ impl Checks {
             machines: Arc::new(self.sandboxes.of(group)),
             ..self.context.clone()
         };
+        work(Beside {
+            context: &context,
+            published,
+            allowance: &mut allowance,
+        })
+    }
+
+    fn checking(
+        self: &Arc<Self>,
+        group: GroupId,
+        subject: Subject,
+    ) -> impl FnOnce(Beside<'_>) -> Finding + use<> {
+        let checks = Arc::clone(self);
+        move |beside| {
+            let finding = checks.round_trip(group, subject, beside);
+            checks.metrics.fsms.checked(&finding);
+            finding
+        }
+    }
+
+    fn round_trip(&self, group: GroupId, subject: Subject, beside: Beside<'_>) -> Finding {
+        let Beside {
+            context,
+            published,
+            allowance,
+        } = beside;
         let machines = &*context.machines;
         let successor = match subject {
             Subject::File(mut file) => {
-                return RoundTrip::new(machines, None, &mut allowance).of_file(file.as_mut());
+                return RoundTrip::new(machines, None, allowance).of_file(file.as_mut());
             }
             Subject::Running(successor) => successor,
         };
         let status = self.known.worker(group).ok_or(Unverified::NotRunning)?;
         let now = self.known.time.now();
-        let trip = RoundTrip::new(machines, successor, &mut allowance);
-        let finding = trip.of_running(&context, (group, published), now);
+        let trip = RoundTrip::new(machines, successor, allowance);
+        let finding = trip.of_running(context, (group, published), now);
         // What another plugin makes of the state says nothing of exports.
         if successor.is_none() || successor == status.spec.as_ref().map(|it| it.plugin) {
             let news = self.fsms.hosted().get_mut(&group).and_then(|hosted| {

@@ -25,6 +25,7 @@ use crate::server::fsms::quarantines::{self, Quarantines};
 use crate::server::fsms::savers::Savers;
 use crate::server::known::Known;
 use crate::server::library::Library;
+use crate::server::library::kept::KeptStates;
 use crate::server::settings::Settings;
 
 /// Entries one fsm may apply before another has its turn on the thread.
@@ -41,6 +42,7 @@ pub(crate) struct Reports {
     settings: Arc<Settings>,
     pub(crate) alarm: Alarm,
     pub(super) metrics: Arc<Metrics>,
+    kept: Arc<KeptStates>,
     quarantines: Arc<Quarantines>,
     pub(super) bundles: Arc<Bundles>,
     savers: Arc<Savers>,
@@ -72,6 +74,7 @@ impl Reports {
             settings: Arc::clone(settings),
             alarm: alarm.clone(),
             metrics: Arc::clone(metrics),
+            kept: Arc::clone(&library.kept),
             quarantines: Arc::new(Quarantines::open(data, groups)?),
             bundles: Arc::new(bundles),
             savers: Arc::clone(&fsms.savers),
@@ -153,6 +156,18 @@ impl WorkerActor {
             index: is.ruling.index,
             outvoted: is.is_outvoted(),
         });
+    }
+
+    /// Keeps what a rollback needs of new snapshots. Whoever sees their entries as applied finds that done.
+    fn keep_snapshots(&self, reports: &[Report]) {
+        let (group, to) = (self.group, &self.reports);
+        for report in reports {
+            if let Report::Progress(Progress::Checkpointed(snapshot)) = report
+                && let Err(error) = to.kept.note(group, snapshot, &to.inbox)
+            {
+                warn!(%group, %error, "this node cannot keep a state for a rollback");
+            }
+        }
     }
 
     fn deliver(&self, report: Report) {
@@ -334,6 +349,7 @@ impl Actor for WorkerActor {
             self.note_cost(before, &status, began);
             self.note_quarantine(before, &status);
         }
+        self.keep_snapshots(&reports);
         // First what can be seen, then the answers: who was answered may look at once.
         self.reports
             .known

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_contract::{Digest, Limits};
 use coracle_driver::Sequence;
-use coracle_driver::directory::Scope;
+use coracle_driver::directory::{Author, Dropped, Probation, Scope};
 use coracle_driver::divergence::{Ruling, Testimony};
 use coracle_driver::events::{Page, Start};
+use coracle_driver::rollback::Rollback;
 use coracle_driver::timekeeper::Told;
 use coracle_proto::{GroupId, Index, NodeId};
 use serde::{Deserialize, Serialize};
@@ -93,6 +94,10 @@ calls! {
     Timings -> reply::Observed,
     SlowRecords -> reply::Observed,
     Counters -> reply::Observed,
+    UpgradeBy -> Entered,
+    RestoreBy -> Entered,
+    RollBack -> Entered,
+    Keeps -> Option<Index>,
 }
 
 /// Apply a command at the leader of the group.
@@ -391,6 +396,36 @@ pub(crate) struct Describe {
     pub(crate) group: GroupId,
 }
 
+/// Like `Upgrade`, for the fsm's history. Only with the feature `history`, like the next three.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct UpgradeBy(
+    pub(crate) Upgrade,
+    pub(crate) Author,
+    pub(crate) Option<Probation>,
+);
+
+/// Like `Restore`, for the fsm's history.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct RestoreBy(pub(crate) Restore, pub(crate) Author);
+
+/// Undo the upgrade with this index: at the leader of the group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct RollBack {
+    pub(crate) group: GroupId,
+    pub(crate) name: String,
+    pub(crate) upgrade: Index,
+    pub(crate) entry: Rollback,
+    pub(crate) by: Author,
+    pub(crate) dropped: Vec<Dropped>,
+}
+
+/// Answered with the index if the node that is asked has the state from before this upgrade, and the log since.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Keeps {
+    pub(crate) group: GroupId,
+    pub(crate) upgrade: Index,
+}
+
 impl Call {
     /// Whether it changes nothing.
     pub(crate) fn is_read(&self) -> bool {
@@ -417,6 +452,10 @@ impl Call {
             | Self::ReadPoint(ReadPoint { group, .. })
             | Self::Transfer(Transfer { group, .. })
             | Self::Upgrade(Upgrade { group, .. })
+            | Self::UpgradeBy(UpgradeBy(Upgrade { group, .. }, ..))
+            | Self::RestoreBy(RestoreBy(Restore { group, .. }, _))
+            | Self::RollBack(RollBack { group, .. })
+            | Self::Keeps(Keeps { group, .. })
             | Self::SetLimits(SetLimits { group, .. })
             | Self::Restore(Restore { group, .. })
             | Self::Skip(Skip { group, .. })
@@ -488,6 +527,7 @@ impl Call {
             | Self::Rule(_)
             | Self::Staging(_)
             | Self::IsStuck(_)
+            | Self::Keeps(_)
             | Self::Rewind(_)
             | Self::Named(_)
             | Self::Moved(_)
@@ -498,6 +538,9 @@ impl Call {
             | Self::RemoveFsm(_)
             | Self::Transfer(_)
             | Self::Restore(_)
+            | Self::UpgradeBy(_)
+            | Self::RestoreBy(_)
+            | Self::RollBack(_)
             | Self::Skip(_)
             | Self::SetLimits(_)
             | Self::Upgrade(_) => false,

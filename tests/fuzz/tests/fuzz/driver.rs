@@ -9,6 +9,7 @@ use coracle_driver::directory::{
 use coracle_driver::fsm::{SnapshotHeader, fuzzing};
 use coracle_driver::payload::{self, Body};
 use coracle_driver::recording;
+use coracle_driver::rollback::{Field, Rollback, StateAfter};
 use coracle_driver::task::Command;
 use coracle_fuzz::{Tape, damaged, input, within};
 use coracle_proto::{Entry, EntryKind, GroupId, NodeId, ReplicaId};
@@ -49,6 +50,13 @@ fn payloads() -> Vec<Vec<u8>> {
             fresh: true,
         },
         Body::Skip { index: 5 },
+        Body::Rollback(Rollback {
+            plugin: Digest([4; 32]),
+            state: StateAfter::Present {
+                dropped: vec![Field(vec![None, Some(b"age".to_vec())])],
+                drops_timers: true,
+            },
+        }),
         Body::Timers {
             founders: vec![NodeId(1), NodeId(300)],
         },

@@ -47,6 +47,7 @@ mod recipes;
 mod recover;
 mod replay;
 mod requests;
+mod rollback;
 mod saved_text;
 mod sessions;
 mod shutdown;

@@ -171,6 +171,7 @@ impl ExactlyOnce {
             Body::Checkpoint
             | Body::Export
             | Body::Rewind
+            | Body::Rollback(_)
             | Body::Timers { .. }
             | Body::Epoch(_)
             | Body::Restore { .. }

@@ -10,6 +10,7 @@ use super::access::AccessToken;
 use super::audit::Deed;
 use super::authority::AuthorityStep;
 use super::fsm::{GroupMembers, NewFsm, Placement};
+use super::history::HistoryStep;
 use super::node::{Founder, NewNode, NodeRole};
 use super::plugins::Plugin;
 use super::refusal::Refusal;
@@ -161,6 +162,8 @@ pub enum DirectoryCommand {
     /// The cluster's time is about to be brought back `from` the latest that it had reached. No token is good for longer
     /// by that; repeating it only ends them sooner. Only with the feature `clocks`.
     RewindTokens { from: u64, to: u64 },
+    /// Changes the history of an fsm. Only with the feature `history`.
+    Revise { group: GroupId, step: HistoryStep },
 }
 
 impl DirectoryCommand {

@@ -196,7 +196,32 @@ fn commands() -> Vec<DirectoryCommand> {
             from: 70_000,
             to: 300,
         },
+        C::Revise {
+            group: GroupId(9),
+            step: HistoryStep::Begin(revision()),
+        },
     ]
+}
+
+fn revision() -> Revision {
+    Revision {
+        index: 300,
+        time: 70_000,
+        by: Author::Principal("alice".into()),
+        kind: RevisionKind::Upgrade,
+        from: PLUGIN,
+        to: Digest([8; 32]),
+        probation: Some(Probation {
+            percent: 5,
+            min_calls: 20,
+            duration_ms: 600,
+            end: Some(ProbationEnd::Failed("no".into())),
+        }),
+        dropped: vec![
+            Dropped::Field("/age".into()),
+            Dropped::Timers("ring".into()),
+        ],
+    }
 }
 
 const SIGNER: Signer = Signer([4; 32]);
@@ -360,13 +385,14 @@ fn state() -> DirectoryState {
         limits: BTreeMap::from([(GroupId(9), (limits(), 7))]),
         features: BTreeSet::new(),
         bases: BTreeMap::new(),
+        histories: Histories::default(),
     }
 }
 
 #[test]
 fn every_command_has_its_golden_bytes() {
     check_variants(
-        "golden/directory-commands.v4.hex",
+        "golden/directory-commands.v5.hex",
         commands(),
         DirectoryCommand::encode,
         DirectoryCommand::decode,
@@ -380,8 +406,9 @@ fn the_commands_of_earlier_releases_are_written_as_before() {
         "golden/directory-commands.v1.hex",
         "golden/directory-commands.v2.hex",
         "golden/directory-commands.v3.hex",
+        "golden/directory-commands.v4.hex",
     ] {
-        assert!(kept("golden/directory-commands.v4.hex").starts_with(&kept(before)));
+        assert!(kept("golden/directory-commands.v5.hex").starts_with(&kept(before)));
     }
 }
 
@@ -480,4 +507,25 @@ fn a_state_from_before_there_were_access_tokens_is_read() {
     read("golden/directory-state.v1.hex", &states, |bytes| {
         DirectoryState::decode(bytes).expect("a state")
     });
+}
+
+#[test]
+fn a_state_with_a_history_has_its_golden_bytes() {
+    let mut with = state();
+    for step in [
+        HistoryStep::End(revision()),
+        HistoryStep::Measure(300, 4096),
+        HistoryStep::Begin(Revision {
+            index: 400,
+            ..revision()
+        }),
+    ] {
+        with.histories.take(GroupId(9), step);
+    }
+    check(
+        "golden/directory-state.v7.hex",
+        &[("full", with)],
+        DirectoryState::encode,
+        |bytes| DirectoryState::decode(bytes).expect("a state"),
+    );
 }

@@ -10,6 +10,7 @@ mod command;
 mod deeds;
 mod fsm;
 mod fsms;
+mod history;
 mod machine;
 mod machines;
 mod members;
@@ -31,6 +32,10 @@ pub use command::DirectoryCommand;
 pub use deeds::{Deeds, MAX_DEEDS};
 pub use fsm::{Fsm, GroupMembers, NewFsm, Placement, Wanted};
 pub use fsms::Fsms;
+pub use history::{
+    Author, Dropped, Histories, History, HistoryStep, Kept, MAX_REVISIONS, Probation, ProbationEnd,
+    Release, Revision, RevisionKind,
+};
 pub use machine::{Directory, DirectoryHandle};
 pub use machines::NativeMachines;
 pub use members::{ClusterMembers, MAX_CLUSTER_NODES, MAX_CLUSTER_VOTERS, MAX_NODE_TEXT};

@@ -59,7 +59,8 @@ impl DirectoryState {
         Ok(Vec::new())
     }
 
-    /// The plugins of a tenant that have to go for a new one: those that it has not used for longest.
+    /// The plugins of a tenant that have to go for a new one: those that it has not used for longest, and last those
+    /// that are kept for a rollback.
     ///
     /// # Errors
     /// It uses as many as it may have.
@@ -72,7 +73,15 @@ impl DirectoryState {
             return Ok(Vec::new());
         }
         let fsms = self.fsms_of(tenant).filter_map(|name| self.fsm(name));
-        let used: BTreeSet<_> = fsms.flat_map(plugins).collect();
+        let (mut used, mut kept) = (BTreeSet::new(), BTreeSet::new());
+        for fsm in fsms {
+            used.extend(plugins(fsm));
+            match self.histories.get(fsm.group) {
+                Some(history) if history.probation().is_some() => used.extend(history.plugins()),
+                Some(history) => kept.extend(history.plugins()),
+                None => {}
+            }
+        }
         let (used, mut unused): (Vec<_>, Vec<_>) =
             self.plugins_of(tenant).partition(|it| used.contains(it));
         let (used, all) = (used.len() as u64, (used.len() + unused.len()) as u64);
@@ -85,7 +94,12 @@ impl DirectoryState {
                 most: *most,
             });
         }
-        unused.sort_by_key(|plugin| self.unused.iter().position(|it| it == plugin));
+        unused.sort_by_key(|plugin| {
+            (
+                kept.contains(plugin),
+                self.unused.iter().position(|it| it == plugin),
+            )
+        });
         let gone = usize::try_from((all + 1).saturating_sub(*most)).unwrap_or(usize::MAX);
         Ok(unused.into_iter().take(gone).collect())
     }
@@ -159,7 +173,11 @@ impl DirectoryState {
     /// Forgets plugins that no fsm uses, if there are too many of them.
     pub(super) fn forget_plugins(&mut self) {
         let mut unused: BTreeSet<_> = self.plugins.keys().chain(&self.unused).copied().collect();
-        for used in self.fsms.values().flat_map(plugins) {
+        let kept = self
+            .histories
+            .iter()
+            .flat_map(|(_, history)| history.plugins());
+        for used in self.fsms.values().flat_map(plugins).chain(kept) {
             // There may be many thousands of fsms, and mostly they have few plugins.
             if unused.remove(&used) && unused.is_empty() {
                 break;
@@ -321,6 +339,43 @@ mod tests {
             apply(&mut state, 20, large(number, 200 * MIB));
         }
         assert_eq!(known(&state), [3, 4, 99]);
+    }
+
+    #[test]
+    fn what_a_rollback_needs_stays_until_it_expires_however_long_the_history_is() {
+        use crate::directory::{Author, HistoryStep, MAX_REVISIONS, Revision, RevisionKind};
+        let mut state = running();
+        let fsm = state.fsms.values().next().unwrap();
+        let (group, to) = (fsm.group, fsm.plugin);
+        let take = |state: &mut _, step| apply(state, 50, DirectoryCommand::Revise { group, step });
+        let flood = |state: &mut _| {
+            (100..103).for_each(|it| apply(state, 50, large(it, MAX_UNUSED_PLUGIN_BYTES)))
+        };
+        apply(&mut state, 50, large(77, 1));
+        for index in 1..100 {
+            let from = if index == 1 { digest(77) } else { to };
+            let revision = Revision {
+                index,
+                time: 0,
+                by: Author::Unknown,
+                kind: RevisionKind::Upgrade,
+                from,
+                to,
+                probation: None,
+                dropped: Vec::new(),
+            };
+            take(&mut state, HistoryStep::End(revision));
+        }
+        flood(&mut state);
+        assert!(known(&state).contains(&77));
+        assert_eq!(
+            state.histories.get(group).unwrap().revisions.len(),
+            MAX_REVISIONS
+        );
+
+        take(&mut state, HistoryStep::Expire(1));
+        flood(&mut state);
+        assert!(!known(&state).contains(&77));
     }
 
     #[test]

@@ -12,6 +12,7 @@ use super::authority::Authorities;
 use super::command::DirectoryCommand;
 use super::fsm::{Fsm, GroupMembers, NewFsm, Placement, Wanted};
 use super::fsms::Fsms;
+use super::history::Histories;
 use super::members::ClusterMembers;
 use super::node::NodeRole;
 use super::plugins::Plugin;
@@ -57,6 +58,8 @@ pub struct DirectoryState {
     pub features: BTreeSet<String>,
     /// The index before the first entry, for logs that do not begin at 1.
     pub(super) bases: BTreeMap<GroupId, Index>,
+    /// The upgrades, restores and rollbacks of fsms.
+    pub histories: Histories,
 }
 
 impl DirectoryState {
@@ -91,6 +94,7 @@ impl DirectoryState {
             limits: !self.limits.is_empty(),
             features: !self.features.is_empty(),
             bases: !self.bases.is_empty(),
+            histories: self.histories.iter().next().is_some(),
         };
         versions::pack(&present, in_use)
     }
@@ -198,6 +202,7 @@ impl DirectoryState {
             C::SetSigners { tenant, signers } => self.set_signers(tenant, signers),
             C::SignPlugin { plugin, signer } => self.sign_plugin(plugin, signer),
             C::ReplaceAuthority(step) => self.replace_authority(step),
+            C::Revise { group, step } => self.revise(group, step),
             C::UseFeature { name, members } => self.use_feature(name, members),
             C::RewindTokens { from, to } => self.rewind_tokens(from.max(time), to),
         }
@@ -250,7 +255,8 @@ impl DirectoryState {
             placement: Placement::All,
             members: None,
         };
-        self.fsms.insert(new.name, fsm);
+        self.fsms.insert(new.name.clone(), fsm);
+        self.fit_kept(tenant_of(&new.name));
         self.bases.extend((base > 0).then_some((group, base)));
         self.forget_plugins();
         Ok(reply(group))
@@ -378,6 +384,7 @@ impl DirectoryState {
                 self.fsms.remove(&name);
                 self.limits.remove(&group);
                 self.bases.remove(&group);
+                self.histories.remove(group);
                 self.forget_plugins();
                 Ok(Vec::new())
             }

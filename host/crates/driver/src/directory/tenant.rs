@@ -32,7 +32,7 @@ pub enum Quota {
     Plugins,
     /// The limits `memory_bytes` of its fsms together, and what their `timer_bytes` and `event_bytes` were raised by.
     MemoryBytes,
-    /// The limits `snapshot_bytes` of its fsms together.
+    /// The limits `snapshot_bytes` of its fsms together, and what is kept for rollbacks.
     SnapshotBytes,
     CommandsPerSecond,
     FuelPerSecond,
@@ -118,7 +118,8 @@ impl DirectoryState {
         if self.tenants.len() >= MAX_TENANTS && !self.tenants.contains_key(&name) {
             return Err(Refusal::TooManyTenants);
         }
-        self.tenants.insert(name, quotas);
+        self.tenants.insert(name.clone(), quotas);
+        self.fit_kept(&name);
         Ok(Vec::new())
     }
 
@@ -145,6 +146,18 @@ impl DirectoryState {
 
     /// What a tenant has of everything that is counted here and not by the second.
     pub fn usage(&self, tenant: &str) -> Quotas {
+        let mut used = self.reserved(tenant);
+        if let Some(bytes) = used.get_mut(&Quota::SnapshotBytes) {
+            let fsms = self.fsms_of(tenant).filter_map(|name| self.fsm(name));
+            *bytes = fsms
+                .map(|it| self.histories.bytes(it.group))
+                .fold(*bytes, u64::saturating_add);
+        }
+        used
+    }
+
+    /// The same without what is kept for rollbacks, which gives way.
+    fn reserved(&self, tenant: &str) -> Quotas {
         let mut used = Quotas::from([(Quota::Plugins, self.plugins_of(tenant).count() as u64)]);
         for fsm in self.fsms_of(tenant).filter_map(|name| self.fsm(name)) {
             for (quota, more) in needs(&self.limits_of(fsm)) {
@@ -181,8 +194,10 @@ impl DirectoryState {
         for ((_, more), (_, had)) in more.iter_mut().zip(needs(&self.limits_of(fsm))) {
             *more = more.saturating_sub(had);
         }
-        self.check_quotas(tenant_of(name), more)?;
+        let tenant = tenant_of(name).to_owned();
+        self.check_quotas(&tenant, more)?;
         self.limits.insert(group, (limits, seen));
+        self.fit_kept(&tenant);
         Ok(Vec::new())
     }
 
@@ -191,7 +206,7 @@ impl DirectoryState {
         let Some(quotas) = self.tenants.get(tenant).filter(|it| !it.is_empty()) else {
             return Ok(());
         };
-        let used = self.usage(tenant);
+        let used = self.reserved(tenant);
         // Who has more than he may since his quotas were lowered keeps it.
         for (quota, more) in more.into_iter().filter(|(_, more)| *more > 0) {
             let used = used.get(&quota).copied().unwrap_or_default();

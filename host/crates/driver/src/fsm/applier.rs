@@ -3,7 +3,7 @@
 //! Nothing that is replicated changes before an entry is done with, though the live instance may be gone: an entry that
 //! stops half way is simply applied again.
 
-use coracle_contract::{Environment, MachineSpec};
+use coracle_contract::{Digest, Environment, MachineSpec};
 use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId, NodeId};
 
 use super::base::Base;
@@ -51,6 +51,17 @@ pub(super) struct Applier {
     unpublished: Unpublished,
     /// What the last entry has done to timers and events.
     changes: Vec<Change>,
+    /// Only in a replay beside the fsm.
+    lockstep: Option<Lockstep>,
+}
+
+/// What keeps two replicas in step that run different plugins.
+#[derive(Debug, Default)]
+pub(super) struct Lockstep {
+    /// The ordinals of the commands in the next batch that the guest does not get.
+    pub(super) withheld: Vec<usize>,
+    /// Those of the last batch.
+    pub(super) verdicts: Vec<Verdict>,
 }
 
 /// An entry whose calls are made and recorded.
@@ -83,6 +94,7 @@ impl Applier {
             totals: Totals::default(),
             unpublished: Unpublished::default(),
             changes: Vec::new(),
+            lockstep: None,
             context,
         }
     }
@@ -127,6 +139,33 @@ impl Applier {
             tables.and_then(|it| it.timers().next()),
             self.totals.firings,
         )
+    }
+
+    pub(super) fn lockstep(&mut self) -> &mut Lockstep {
+        self.lockstep.get_or_insert_default()
+    }
+
+    /// Skips the next entry, for a replica that is not given the log far enough to find that out.
+    pub(super) fn skip_next(&mut self) {
+        self.lookahead.skip(self.applied() + 1, 0);
+    }
+
+    /// The guest has restored the snapshot of an upgrade, and is the plugin from before it.
+    pub(super) fn undo_upgrade(&mut self) {
+        if let Some((tables, schema)) = self.replicated.tables_mut().zip(self.guest.schema()) {
+            tables.undo_begin(&schema);
+        }
+    }
+
+    fn plugin(&self) -> Option<Digest> {
+        self.replicated.spec().map(|it| it.plugin)
+    }
+
+    /// Calls are counted anew for a plugin that is not the one from `before`.
+    fn note_plugin(&mut self, before: Option<Digest>) {
+        if self.plugin() != before {
+            self.totals.before_plugin = (self.totals.calls(), self.totals.failed);
+        }
     }
 
     pub(super) fn is_stuck(&self) -> bool {
@@ -212,7 +251,9 @@ impl Applier {
         self.unpublished = Unpublished::anew(replicated.chain());
         self.totals.failed_at_snapshot = self.totals.failed;
         self.totals.time = replicated.time();
+        let plugin = self.plugin();
         self.replicated = replicated;
+        self.note_plugin(plugin);
         self.guest.reset(Some(Base::of(&header, &snapshot)));
         self.guest.wake();
         self.snapshots.install(&header, snapshot, outbox);
@@ -350,9 +391,11 @@ impl Applier {
             Body::Checkpoint | Body::Export | Body::Epoch(_) | Body::Restore { .. } => {
                 self.checkpoint(position, environment, outbox).apply(body)?
             }
-            Body::Activate(_) => {
+            Body::Activate(_) | Body::Rollback(_) => {
+                let plugin = self.plugin();
                 let conclusion = self.checkpoint(position, environment, outbox).apply(body)?;
                 self.replicated.mark_used();
+                self.note_plugin(plugin);
                 conclusion
             }
             Body::Retire => {
@@ -379,7 +422,10 @@ impl Applier {
         environment: &Environment,
         batch: &Batch,
     ) -> Result<Applied, Stop> {
-        let (plan, failures) = (self.replicated.plan(batch), self.replicated.failures());
+        let (mut plan, failures) = (self.replicated.plan(batch), self.replicated.failures());
+        if let Some(lockstep) = &self.lockstep {
+            plan.withhold(&lockstep.withheld);
+        }
         let mut effects = if self.lookahead.skips(position.index) {
             // Whoever comes later should not have to know.
             self.snapshots.make_urgent();
@@ -392,6 +438,9 @@ impl Applier {
         };
         let applied = self.record_changes(environment, &mut effects);
         let recorded = self.replicated.record(position, batch, plan, effects);
+        if let Some(lockstep) = &mut self.lockstep {
+            lockstep.verdicts.clone_from(&recorded.result.verdicts);
+        }
         self.totals.forgotten += recorded.forgotten as u64;
         self.guest
             .note_calls(position.index, recorded.detour, recorded.failed);

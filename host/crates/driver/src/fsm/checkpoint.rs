@@ -1,4 +1,4 @@
-//! The host entries that save the state: checkpoints, upgrades and restores. Each has its effect at one index on every
+//! The host entries that save the state: checkpoints, upgrades, restores and rollbacks. Each has its effect at one index on every
 //! replica, and if the guest fails the old history goes on.
 //!
 //! An fsm that is imaged freezes its instance and goes on with it. Otherwise, and for another plugin, the logical form
@@ -18,6 +18,7 @@ use super::lookahead::Lookahead;
 use super::options::{MAX_SAVES, WorkerContext};
 use super::outbox::Outbox;
 use super::replicated::Replicated;
+use super::round_trip::Dropping;
 use super::saver::Save;
 use super::snapshots::Snapshots;
 use super::status::Mode;
@@ -28,6 +29,7 @@ use super::upload::Upload;
 use super::verdict::Verdict;
 use crate::SnapshotRef;
 use crate::payload::Body;
+use crate::rollback::{Rollback, StateAfter};
 use crate::task::{Progress, Step};
 
 /// One such entry, and the parts of the worker that it has borrowed.
@@ -80,7 +82,7 @@ impl Checkpoint<'_> {
             return Ok(self.replicated.refusal().into());
         };
         match body {
-            Body::Activate(_) | Body::Restore { .. } if self.is_skipped() => {
+            Body::Activate(_) | Body::Restore { .. } | Body::Rollback(_) if self.is_skipped() => {
                 // Whoever comes later should not have to know.
                 self.snapshots.make_urgent();
                 Ok(Verdict::SKIPPED.into())
@@ -94,16 +96,24 @@ impl Checkpoint<'_> {
             }
             Body::Restore { image, .. } => {
                 let tried = self.restore(&spec, *image);
-                let conclusion = self.conclude(tried.map(Conclusion::from))?;
-                if conclusion.saved.is_none() {
-                    // Whoever comes by this entry again finds out by the upload, which is not kept for long; behind
-                    // a checkpoint nobody does.
-                    self.snapshots.make_urgent();
-                }
-                Ok(conclusion)
+                self.conclude_upload(tried)
+            }
+            Body::Rollback(rollback) => {
+                let tried = self.roll_back(spec, rollback);
+                self.conclude_upload(tried)
             }
             _ => self.take(spec, body),
         }
+    }
+
+    fn conclude_upload(&mut self, tried: Result<Link, Trouble>) -> Result<Conclusion, Stop> {
+        let conclusion = self.conclude(tried.map(Conclusion::from))?;
+        if conclusion.saved.is_none() {
+            // Whoever comes by this entry again finds out by the upload, which is not kept for long; behind
+            // a checkpoint nobody does.
+            self.snapshots.make_urgent();
+        }
+        Ok(conclusion)
     }
 
     fn is_skipped(&self) -> bool {
@@ -245,6 +255,52 @@ impl Checkpoint<'_> {
         self.begin_from_logical(&header, snapshot, next)
     }
 
+    /// Goes on with an earlier plugin. Keys and sessions stay, so that a retry gets the answer that was acknowledged.
+    fn roll_back(&mut self, present: MachineSpec, rollback: &Rollback) -> Result<Link, Trouble> {
+        let (plugin, index) = (rollback.plugin, self.position.index);
+        if matches!(rollback.state, StateAfter::Replayed { after, .. } if after != index - 1) {
+            return Err(in_use().into());
+        }
+        if !self.context.machines.has(&plugin) {
+            return Err(Stop::PluginMissing(plugin).into());
+        }
+        let (spec, entry) = (MachineSpec { plugin, ..present }, self.environment);
+        let schema = self.context.machines.schema(&spec);
+        let schema = schema.map_err(|fault| Trouble::of(Step::Restore, fault))?;
+        let schema = schema.as_deref();
+        self.save_until(0)?;
+        let mut back = self.replicated.clone();
+        let header = self.header(&back, &spec);
+        let stranded = back.tables_mut().map_or(0, |it| it.drop_stranded(schema));
+        back.begin(entry, schema);
+        let file = match &rollback.state {
+            StateAfter::Present {
+                drops_timers: false,
+                ..
+            } if stranded > 0 => {
+                return Err(refusal(format!("it has no method for {stranded} timers")).into());
+            }
+            StateAfter::Present { dropped, .. } => {
+                back.activate(entry, &spec);
+                self.snapshots.write(&header, &back, |file| {
+                    let mut state = Dropping::new(dropped, file);
+                    self.guest.write_state(entry, &spec, &mut state)?;
+                    Ok(state.end()?)
+                })?
+            }
+            StateAfter::Replayed { image, .. } => {
+                let mut upload = Upload::open(&*self.context.snapshots, *image, &spec)?;
+                back.replace_tables(index, upload.remembered(schema.is_some())?.1);
+                // The timers of its hooks have gone with the others.
+                back.begin(entry, schema);
+                let most = spec.limits.snapshot_bytes;
+                self.snapshots
+                    .write(&header, &back, |file| upload.copy_state(most, file))?
+            }
+        };
+        self.begin_from_logical(&header, file, back)
+    }
+
     /// Saves the logical form and goes on from it, as `spec`.
     pub(super) fn save_logical(&mut self, spec: &MachineSpec) -> Result<Link, Trouble> {
         self.save_logical_with(spec, self.replicated.clone())
@@ -335,9 +391,12 @@ impl Checkpoint<'_> {
 
 /// The refusal of a plugin without methods, which no timer could call.
 pub(super) fn has_timers(count: usize) -> GuestFailure {
-    let words = format!(
+    refusal(format!(
         "it has no methods, and the fsm has {count} timers: have the machine cancel them first"
-    );
+    ))
+}
+
+fn refusal(words: String) -> GuestFailure {
     GuestFailure {
         step: Step::Restore,
         class: None,

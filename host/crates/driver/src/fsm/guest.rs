@@ -83,6 +83,12 @@ impl Guest {
         self.base.as_deref()
     }
 
+    /// The entry after which the next rebuild begins.
+    pub(super) fn rebuilds_after(&self) -> Index {
+        let base = self.base().map_or(0, |it| it.from);
+        self.frozen.as_ref().map_or(base, |it| it.at)
+    }
+
     pub(super) fn live(&self) -> Option<&Instance> {
         self.live.as_ref()
     }

@@ -121,6 +121,7 @@ pub(super) fn can_be_skipped(entry: &Entry) -> bool {
         | Body::Export
         | Body::Epoch(_)
         | Body::Activate(_)
+        | Body::Rollback(_)
         | Body::Restore { .. } => true,
         Body::Create(_) | Body::Retire | Body::Skip { .. } | Body::Rewind => false,
     })

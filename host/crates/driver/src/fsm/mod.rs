@@ -45,6 +45,7 @@ mod plan;
 mod quarantine;
 mod reader;
 mod replicated;
+mod rerun;
 mod round_trip;
 mod runs;
 mod saver;
@@ -74,11 +75,14 @@ pub use options::{
     WorkerOptions,
 };
 pub use reader::{Clocks, QueryError, Reader, ReaderStatus};
-pub use round_trip::{Allowance, FailedCall, Finding, Objection, RoundTrip, Unverified};
+pub use rerun::{Comparison, Difference, Other, Rerun};
+pub use round_trip::{
+    Allowance, FailedCall, Finding, Handover, Objection, Relay, RoundTrip, Unverified,
+};
 pub use saver::Saver;
 pub use shared::Published;
 pub use solo::{Applied, Solo, SoloError};
-pub use state_file::read_label;
+pub use state_file::{read_label, stranded_timers};
 pub use status::{Mode, WorkerState, WorkerStatus};
 pub use tables::TableStatus;
 pub use timers::{TimerFailure, TimerStatus};

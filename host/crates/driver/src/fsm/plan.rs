@@ -138,6 +138,13 @@ impl Plan {
         }
     }
 
+    /// The guest does not get the commands with these ordinals.
+    pub(super) fn withhold(&mut self, ordinals: &[usize]) {
+        for ordinal in ordinals {
+            self.actions[*ordinal] = Action::Cut(Verdict::SKIPPED);
+        }
+    }
+
     /// The ordinals of the commands that the guest gets.
     pub(super) fn calls(&self) -> Vec<usize> {
         let ordinals = 0..self.actions.len();

@@ -195,6 +195,11 @@ impl Replicated {
         self.tables.as_ref()
     }
 
+    /// For a rollback.
+    pub(super) fn tables_mut(&mut self) -> Option<&mut Tables> {
+        self.tables.as_mut()
+    }
+
     /// For a sleep, in which they are not in memory.
     pub(super) fn events_mut(&mut self) -> Option<&mut Events> {
         self.tables.as_mut().map(Tables::events_mut)

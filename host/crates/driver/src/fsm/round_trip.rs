@@ -5,7 +5,9 @@
 
 mod buffer;
 mod difference;
+mod fields;
 mod finding;
+mod handover;
 mod json;
 #[cfg(test)]
 mod tests;
@@ -18,7 +20,9 @@ use coracle_proto::GroupId;
 
 pub use self::buffer::Allowance;
 use self::buffer::{Buffer, Pieces};
+pub(super) use self::fields::Dropping;
 pub use self::finding::{FailedCall, Objection, Unverified};
+pub use self::handover::{Handover, Relay};
 use self::json::Json;
 use super::base::Base;
 use super::header::SnapshotHeader;

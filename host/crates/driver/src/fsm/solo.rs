@@ -185,6 +185,23 @@ impl Solo {
         self.applier.status(self.applier.state())
     }
 
+    pub(super) fn applier(&mut self) -> &mut Applier {
+        &mut self.applier
+    }
+
+    /// Applies one more entry, and forgets those that no rebuild needs.
+    pub(super) fn pass(&mut self, entry: Entry, is_skipped: bool) -> Result<(), SoloError> {
+        self.commit([entry]);
+        if is_skipped {
+            self.applier.skip_next();
+        }
+        self.step()?;
+        let (mut given, after) = (self.log.entries(), self.applier.guest().rebuilds_after());
+        let unneeded = given.partition_point(|it| it.index <= after);
+        given.drain(..unneeded);
+        Ok(())
+    }
+
     fn forget_before(&self, newest: SnapshotRef) -> Result<(), Stop> {
         let snapshots = &self.applier.context().snapshots;
         Ok(snapshots.retain(self.group, &[newest], 0)?)

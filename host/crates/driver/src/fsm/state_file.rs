@@ -1,6 +1,8 @@
 //! Sessions and state on their way into a snapshot file and out of it.
 
-use coracle_contract::{Digest, Sink, Source};
+use std::collections::BTreeMap;
+
+use coracle_contract::{Digest, Schema, Sink, Source, method_of};
 use coracle_proto::GroupId;
 
 use super::header::{HeaderError, SnapshotHeader};
@@ -227,6 +229,24 @@ pub fn read_label(reader: &mut dyn SnapshotReader) -> Result<Option<Label>, Snap
         Ok(())
     })?;
     Ok(label)
+}
+
+/// How many timers in a file that was just opened have no method in this schema, by the name that they call.
+///
+/// # Errors
+/// Why the file cannot be read.
+pub fn stranded_timers(
+    reader: &mut dyn SnapshotReader,
+    schema: Option<&Schema>,
+) -> Result<BTreeMap<String, u64>, String> {
+    let read = read_sessions(reader).map_err(|it| it.to_string())?;
+    let (_, tables) = read.map_err(|it| it.to_string())?;
+    let mut counts = BTreeMap::new();
+    for command in tables.iter().flat_map(|it| it.stranded(schema)) {
+        let method = String::from_utf8_lossy(method_of(command));
+        *counts.entry(method.into_owned()).or_default() += 1;
+    }
+    Ok(counts)
 }
 
 type Take<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), SessionsError>;

@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use coracle_contract::{Effect, Environment, Limits, ON_MEMBERS, ON_START, Schema, method_of};
+use coracle_contract::{
+    Effect, Environment, Limits, MethodKind, ON_MEMBERS, ON_START, Schema, method_of,
+};
 use coracle_proto::{Configuration, Index, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +65,29 @@ impl Tables {
     pub(super) fn own_timers(&self) -> impl Iterator<Item = &Bytes> {
         let all = self.timers.all().map(|(command, ..)| command);
         all.filter(|it| !HOOKS.map(str::as_bytes).contains(&method_of(it)))
+    }
+
+    /// The commands of those for which a plugin with this schema, or without one, has no method.
+    pub(super) fn stranded(&self, schema: Option<&Schema>) -> impl Iterator<Item = &Bytes> {
+        self.own_timers().filter(move |command| {
+            let method = schema.and_then(|it| it.method(method_of(command)));
+            method.is_none_or(|it| it.kind == MethodKind::Query)
+        })
+    }
+
+    /// Cancels them, and answers how many they were.
+    pub(super) fn drop_stranded(&mut self, schema: Option<&Schema>) -> usize {
+        let stranded: Vec<_> = self.stranded(schema).cloned().collect();
+        stranded.iter().for_each(|it| self.timers.cancel(it));
+        stranded.len()
+    }
+
+    /// Takes back what an upgrade has just done for the hooks of its plugin. `before`: the schema of the old one.
+    pub(super) fn undo_begin(&mut self, before: &Schema) {
+        self.hears_members = before.method(ON_MEMBERS.as_bytes()).is_some();
+        for name in HOOKS {
+            self.timers.cancel(name.as_bytes());
+        }
     }
 
     pub(super) fn timers(&self) -> &Timers {

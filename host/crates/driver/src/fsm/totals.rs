@@ -28,6 +28,8 @@ pub struct Totals {
     pub fuel_of_failed: u64,
     /// What `failed` was at the last snapshot.
     pub failed_at_snapshot: u64,
+    /// What [`calls`](Self::calls) and `failed` were when the plugin began that runs now.
+    pub before_plugin: (u64, u64),
     /// Time of the last entry, nanoseconds since the Unix epoch.
     pub time: u64,
     /// Entries that were to fire timers.
@@ -38,6 +40,11 @@ pub struct Totals {
 }
 
 impl Totals {
+    /// Commands and timers that the guest was called for.
+    pub fn calls(&self) -> u64 {
+        self.ok + self.refused + self.failed
+    }
+
     pub(super) fn count(&mut self, verdicts: &[Verdict]) {
         self.entries += 1;
         self.commands += verdicts.len() as u64;

@@ -265,6 +265,7 @@ impl Groups<'_> {
             Progress::CheckpointDue { urgent } => replica.checkpoint_due(urgent),
             Progress::CheckpointFailed { tail } => replica.checkpoint_failed(turn, tail),
             Progress::NextTimer(due) => replica.next_timer(turn, due),
+            Progress::Keep(from) => replica.keep(turn, from),
             Progress::NotCreated => replica.not_created(),
             Progress::NoRoom => replica.no_room(turn),
             Progress::Starved(reason) => replica.starved(turn, reason),

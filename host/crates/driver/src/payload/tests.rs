@@ -291,3 +291,26 @@ proptest! {
         let _ = decode(&Bytes::from(raw));
     }
 }
+
+#[test]
+fn rollbacks_have_their_golden_bytes() {
+    let present = StateAfter::Present {
+        dropped: vec![crate::rollback::Field(vec![None, Some(b"age".to_vec())])],
+        drops_timers: true,
+    };
+    let (plugin, image, after) = (Digest([1; 32]), Digest([2; 32]), 300);
+    let body = |state| Body::Rollback(Rollback { plugin, state });
+    coracle_golden::check(
+        "golden/payload-rollback.v1.hex",
+        &[
+            ("present", body(present)),
+            ("replayed", body(StateAfter::Replayed { image, after })),
+        ],
+        |body| encode_host(7, [3; 32], body).to_vec(),
+        |bytes| {
+            decode(&Bytes::copy_from_slice(bytes))
+                .expect("decodes")
+                .body
+        },
+    );
+}

@@ -309,9 +309,10 @@ impl Service for Fake {
 
     fn upgrade(
         self: Arc<Self>,
+        _: Caller,
         _: String,
         _: DigestHex,
-        _: bool,
+        _: crate::api::Care,
         _: Instant,
     ) -> Future<Checked<Upgraded>> {
         let upgraded = Upgraded {

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use coracle_client::{Code, Stage};
 use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, Limits};
 use coracle_driver::Sequence;
-use coracle_driver::directory::{Quota, Refusal, Scope};
+use coracle_driver::directory::{Author, Dropped, Quota, Refusal, Scope};
 use coracle_driver::divergence::{Finding, Quarantine, Ruling, Testimony};
 use coracle_driver::events::{Page, Start};
 use coracle_driver::fsm::TableStatus;
+use coracle_driver::rollback::{Rollback, StateAfter};
 use coracle_driver::task::{Doubt, Step};
 use coracle_driver::timekeeper::Told;
 use coracle_golden::{check, check_variants};
@@ -181,6 +182,41 @@ fn calls() -> Vec<Call> {
             scope: Scope::Cluster,
             contains: "k".into(),
             page: vec![group],
+        }),
+        C::UpgradeBy(request::UpgradeBy(
+            request::Upgrade {
+                group,
+                name: "fsm".into(),
+                plugin: Digest([7; 32]),
+            },
+            Author::Principal("alice".into()),
+            None,
+        )),
+        C::RestoreBy(request::RestoreBy(
+            request::Restore {
+                group,
+                image: Digest([8; 32]),
+                fresh: true,
+            },
+            Author::Unknown,
+        )),
+        C::RollBack(request::RollBack {
+            group,
+            name: "fsm".into(),
+            upgrade: 300,
+            entry: Rollback {
+                plugin: Digest([7; 32]),
+                state: StateAfter::Replayed {
+                    image: Digest([8; 32]),
+                    after: 400,
+                },
+            },
+            by: Author::Probation,
+            dropped: vec![Dropped::Timers("ring".into())],
+        }),
+        C::Keeps(request::Keeps {
+            group,
+            upgrade: 300,
         }),
     ]
 }

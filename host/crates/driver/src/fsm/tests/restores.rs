@@ -6,6 +6,7 @@ use super::memory::Stage;
 use super::rig::{Rig, ok, outcome};
 use crate::fsm::WorkerState;
 use crate::payload::Body;
+use crate::rollback::{Rollback, StateAfter};
 use crate::task::{Answer, NotApplied, Outcome, Progress, Report, Step, Task};
 use crate::{Section, SnapshotRef};
 
@@ -238,4 +239,38 @@ fn a_damaged_snapshot_is_waited_out_and_replaced_by_a_newer_one() {
     rig.run();
     assert_eq!(rig.status().state, WorkerState::Running);
     assert_eq!(rig.ask("get a"), "12");
+}
+
+#[test]
+fn the_result_of_a_replay_counts_only_right_behind_it_and_leaves_the_keys() {
+    let mut rig = Rig::created(&[]);
+    let SnapshotRef {
+        digest: image,
+        plugin,
+        last,
+        ..
+    } = image(&mut rig);
+    rig.keyed(&[("put a 2", Some("later"))]);
+    let roll_back = |rig: &mut Rig, after| {
+        let state = StateAfter::Replayed { image, after };
+        let entry = rig.append_host(&Body::Rollback(Rollback { plugin, state }));
+        outcome(rig.apply(entry, 1).remove(0))
+    };
+
+    let late = roll_back(&mut rig, last.index);
+    assert!(
+        matches!(
+            late,
+            Outcome::HostEntryFailed {
+                step: Step::Begin,
+                ..
+            }
+        ),
+        "{late:?}"
+    );
+    assert_eq!(rig.ask("get a"), "2");
+
+    assert_eq!(roll_back(&mut rig, last.index + 2), Outcome::Done);
+    rig.keyed(&[("put a 2", Some("later"))]);
+    assert_eq!(rig.ask("get a"), "1");
 }

@@ -23,6 +23,8 @@ pub(super) struct Snapshotting {
     durable: Option<SnapshotRef>,
     /// The floor that was last asked for.
     floor: Index,
+    /// The first entry that is kept for a rollback.
+    kept: Option<Index>,
     /// Received, and not yet wanted by the core.
     arrived: Option<SnapshotRef>,
     /// Floor rows on their way to the disk.
@@ -222,6 +224,18 @@ impl Group {
         }
     }
 
+    /// Keeps the entries from this one on. Those that were kept below it go at once: an idle fsm has no next checkpoint.
+    pub(in super::super) fn keep(&mut self, turn: &mut Turn<'_>, from: Option<Index>) {
+        self.snapshots.kept = from;
+        let (present, is_full) = (self.snapshots.floor, self.kind == ReplicaKind::Full);
+        let above = self.snapshots.newest.clone();
+        let above = above.filter(|it| is_full && it.last.index > present);
+        let higher = above.and_then(|it| self.floor_below(turn, it));
+        if let Some(higher) = higher.filter(|it| it.last.index > present) {
+            self.compact(turn, higher);
+        }
+    }
+
     /// What was to be sent is damaged here. A follower that needs it would wait until enough was
     /// written for the next checkpoint, and in a group at rest for ever.
     pub(in super::super) fn snapshot_damaged(&mut self, turn: &mut Turn<'_>, last: LogId) {
@@ -272,11 +286,15 @@ impl Group {
 
     fn floor_below(&self, turn: &Turn<'_>, snapshot: SnapshotRef) -> Option<Floor> {
         let covered = snapshot.last.index;
-        let (entries, bytes) = match turn.shared.fitness.has(crate::Unfit::Disk) {
+        let is_short = turn.shared.fitness.has(crate::Unfit::Disk);
+        let (entries, bytes) = match is_short {
             true => (0, 0),
             false => (turn.config.retained_entries, turn.config.retained_bytes),
         };
         let index = self.tail.floor(covered, entries, bytes);
+        let kept = self.snapshots.kept;
+        let kept = kept.filter(|from| !is_short && *from > self.snapshots.floor);
+        let index = kept.map_or(index, |from| index.min(from - 1));
         let index = index.clamp(self.snapshots.floor, covered);
         let term = self.raft.term_at(index)?;
         let configuration = self.raft.configuration_at(index)?.clone();

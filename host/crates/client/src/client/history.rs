@@ -1,0 +1,87 @@
+//! Plans of upgrades, probations, histories and rollbacks.
+
+use http::Method;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::send::Call;
+use super::{Client, ClientError, fsm_path};
+use crate::{
+    Checked, DigestHex, FsmHistory, Probation, Rollback, RollbackPlan, RolledBack, UpgradePlan,
+    Upgraded, Way,
+};
+
+impl Client {
+    /// The upgrades, restores and rollbacks of an fsm, and which ways back are open.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn history(&self, fsm: &str) -> Result<FsmHistory, ClientError> {
+        self.get(fsm_path(fsm, "/history")?).await
+    }
+
+    /// What an upgrade to a plugin that was uploaded would change.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]. That the upgrade would be refused is part of the plan.
+    pub async fn plan_upgrade(
+        &self,
+        fsm: &str,
+        plugin: DigestHex,
+    ) -> Result<UpgradePlan, ClientError> {
+        self.plan(fsm_path(fsm, "/upgrade/plan")?, json!({ "plugin": plugin }))
+            .await
+    }
+
+    /// An [`upgrade`](Self::upgrade) that the cluster undoes if too many calls fail.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]; `Conflict` if the way back fails its rehearsal.
+    pub async fn upgrade_on_probation(
+        &self,
+        fsm: &str,
+        plugin: DigestHex,
+        probation: &Probation,
+    ) -> Result<Checked<Upgraded>, ClientError> {
+        let (limit, path) = (self.inner.admin_timeout, fsm_path(fsm, "/upgrade")?);
+        let body = json!({ "plugin": plugin, "probation": probation });
+        self.send_json_within(limit, Method::POST, path, &body)
+            .await
+    }
+
+    /// What a way back from the last upgrade would lose.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]; `Conflict` if that way is closed.
+    pub async fn plan_rollback(&self, fsm: &str, way: Way) -> Result<RollbackPlan, ClientError> {
+        self.plan(fsm_path(fsm, "/rollback/plan")?, json!({ "way": way }))
+            .await
+    }
+
+    /// Undoes the last upgrade.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]; `Conflict` if the way is closed, its losses are not accepted, or commands came during a replay.
+    pub async fn roll_back(
+        &self,
+        fsm: &str,
+        rollback: &Rollback,
+    ) -> Result<RolledBack, ClientError> {
+        let (limit, path) = (self.inner.admin_timeout, fsm_path(fsm, "/rollback")?);
+        self.send_json_within(limit, Method::POST, path, rollback)
+            .await
+    }
+
+    async fn plan<T: DeserializeOwned>(&self, path: String, body: Value) -> Result<T, ClientError> {
+        let mut call = Call::new(Method::POST, path, self.inner.admin_timeout);
+        (call.repeatable, call.read_only, call.long) = (true, true, true);
+        call.body = body.to_string().into();
+        call.set_header("content-type", "application/json")?;
+        self.send(&call).await?.json()
+    }
+}

@@ -1,0 +1,342 @@
+//! The history of an fsm, the plan of an upgrade, and the ways back from one.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Verification;
+
+/// A way back from an upgrade.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Way {
+    /// The old code with today's state.
+    #[default]
+    Code,
+    /// The old state, with the commands since then applied by the old code.
+    Replay,
+}
+
+/// Reply of `GET /v1/fsms/{fsm}/history`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct FsmHistory {
+    /// Its name.
+    pub fsm: String,
+    /// The latest upgrades, restores and rollbacks, the oldest first.
+    pub changes: Vec<FsmChange>,
+    /// What is kept from before the last upgrade.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept: Option<KeptState>,
+    /// Whether each way back still has what it needs.
+    pub ways: Vec<WayBack>,
+}
+
+/// An upgrade, a restore or a rollback.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct FsmChange {
+    /// Its entry in the log.
+    pub index: u64,
+    /// Milliseconds since 1970.
+    pub time_ms: u64,
+    /// The principal who asked for it, or `(probation)`. Empty if that is not known.
+    pub by: String,
+    /// `upgrade`, `restore`, `rollback_code` or `rollback_replay`.
+    pub kind: String,
+    /// The plugin before it.
+    pub from: PluginName,
+    /// The plugin after it.
+    pub to: PluginName,
+    /// The fields and timers that a rollback has dropped, for people.
+    pub dropped: Vec<String>,
+    /// That of an upgrade.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probation: Option<ProbationInfo>,
+}
+
+/// A plugin. Name and version are empty once the cluster has forgotten it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PluginName {
+    /// Its SHA-256, in hex.
+    pub digest: String,
+    /// What it calls itself.
+    pub name: String,
+    /// Its version.
+    pub version: String,
+}
+
+/// What is kept from before an upgrade.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct KeptState {
+    /// The log index of the upgrade.
+    pub upgrade: u64,
+    /// The old plugin.
+    pub plugin: PluginName,
+    /// When all of it goes, in milliseconds since 1970.
+    pub until_ms: u64,
+    /// Of the old state and the commands since, on each node.
+    pub bytes: u64,
+    /// Beyond this, only the plugin stays.
+    pub max_bytes: u64,
+    /// The nodes that answer, and have state and commands.
+    pub nodes: Vec<u64>,
+}
+
+/// Whether a way back is open.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct WayBack {
+    /// Which.
+    pub way: Way,
+    /// Whether it is.
+    pub open: bool,
+    /// Why not, for people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+/// An upgrade is undone with the old code if too many calls trap or exceed a limit.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Probation {
+    /// The share of commands and timers that may fail.
+    #[schemars(range(max = 99))]
+    pub percent: u8,
+    /// For how long they are counted.
+    #[serde(default = "ten_minutes")]
+    pub duration_ms: u64,
+    /// Nothing is decided on fewer calls.
+    #[serde(default = "twenty")]
+    pub min_calls: u64,
+}
+
+/// The terms of a probation, and what has become of it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct ProbationInfo {
+    /// The share of calls that may fail.
+    pub percent: u8,
+    /// For how long they are counted.
+    pub duration_ms: u64,
+    /// Nothing is decided on fewer calls.
+    pub min_calls: u64,
+    /// `running`, `passed`, `rolled_back`, `failed` (the way back did), or `ended` (by another change).
+    pub state: String,
+    /// Why the way back failed. Only for those who may deploy the fsm.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+/// Reply of `POST /v1/fsms/{fsm}/upgrade/plan`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct UpgradePlan {
+    /// The plugin that runs.
+    pub from: PluginName,
+    /// The new one.
+    pub to: PluginName,
+    /// Those that come, go or change.
+    pub methods: Vec<MethodChange>,
+    /// The paths of the fields that come, if the state is JSON.
+    pub added_fields: Vec<String>,
+    /// Those that go.
+    pub removed_fields: Vec<String>,
+    /// How much of its limits the fsm needs. The limits themselves stay.
+    pub limits: Vec<LimitUse>,
+    /// Why the upgrade would be refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
+    /// What the rehearsal has shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rehearsal: Option<Verification>,
+    /// What the new plugin makes of the latest commands.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay: Option<Replayed>,
+    /// Why there is no replay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub no_replay: Option<String>,
+    /// Whether the old code could take the state back at once, as a probation requires.
+    pub way_back: WayBack,
+}
+
+/// A method that differs between two plugins.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct MethodChange {
+    /// Its name.
+    pub name: String,
+    /// Its kind and signature, unless it is new.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<String>,
+    /// The same in the new plugin, unless it is gone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+}
+
+/// How much of a limit an fsm needs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct LimitUse {
+    /// That of the limit.
+    pub name: String,
+    /// Its value.
+    pub limit: u64,
+    /// With the plugin that runs.
+    pub before: u64,
+    /// With the new one.
+    pub after: u64,
+}
+
+/// What another plugin makes of commands that were acknowledged.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Replayed {
+    /// The first log index.
+    pub from: u64,
+    /// The last one.
+    pub through: u64,
+    /// How many it has applied.
+    pub commands: u64,
+    /// Those that had failed or were told to wait, and stay without effect.
+    pub left_out: u64,
+    /// How many answers differ.
+    pub differences: u64,
+    /// The first of them.
+    pub examples: Vec<OtherAnswer>,
+}
+
+/// A command that another plugin answers otherwise. The texts are shortened, for people.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct OtherAnswer {
+    /// Its log index.
+    pub index: u64,
+    /// The command.
+    pub command: String,
+    /// The answer that was acknowledged.
+    pub was: String,
+    /// That of the other plugin.
+    pub would_be: String,
+}
+
+/// Reply of `POST /v1/fsms/{fsm}/rollback/plan`: what a way back loses.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RollbackPlan {
+    /// Which.
+    pub way: Way,
+    /// The log index of the upgrade that it undoes.
+    pub upgrade: u64,
+    /// The plugin that runs.
+    pub from: PluginName,
+    /// The old one.
+    pub to: PluginName,
+    /// The paths of the fields that the old plugin does not have.
+    pub dropped_fields: Vec<String>,
+    /// Those that only the old plugin has, which get their defaults.
+    pub reset_fields: Vec<String>,
+    /// How many timers go, by the method that the old plugin does not have.
+    pub dropped_timers: BTreeMap<String, u64>,
+    /// Only for that way.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay: Option<Replayed>,
+    /// All that has to be accepted, for people.
+    pub losses: Vec<String>,
+}
+
+/// Body of `POST /v1/fsms/{fsm}/rollback`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Rollback {
+    /// Which way to take.
+    pub way: Way,
+    /// Without this, a rollback that loses anything is refused.
+    #[serde(default)]
+    pub accept_losses: bool,
+    /// Refuse it unless the last upgrade has this log index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<u64>,
+    /// Refuse a replay if commands came after this log index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub through: Option<u64>,
+}
+
+/// Reply to a rollback that is in force.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RolledBack {
+    /// The log index from which the old plugin serves.
+    pub index: u64,
+    /// What it has lost.
+    #[serde(flatten)]
+    pub plan: RollbackPlan,
+}
+
+impl Probation {
+    /// Allows this share of failures among 20 calls or more, for ten minutes.
+    pub fn new(percent: u8) -> Self {
+        Self {
+            percent,
+            duration_ms: ten_minutes(),
+            min_calls: twenty(),
+        }
+    }
+}
+
+fn ten_minutes() -> u64 {
+    600_000
+}
+
+fn twenty() -> u64 {
+    20
+}
+
+impl WayBack {
+    /// One that is open unless there is a reason.
+    pub fn new(way: Way, reason: Option<String>) -> Self {
+        Self {
+            way,
+            open: reason.is_none(),
+            reason,
+        }
+    }
+}
+
+impl Rollback {
+    /// One that takes this way.
+    pub fn new(way: Way, accept_losses: bool) -> Self {
+        Self {
+            way,
+            accept_losses,
+            ..Self::default()
+        }
+    }
+}
+
+impl RollbackPlan {
+    /// The rollback that accepts this plan.
+    pub fn accept(&self) -> Rollback {
+        Rollback {
+            upgrade: Some(self.upgrade),
+            through: self.replay.as_ref().map(|it| it.through),
+            ..Rollback::new(self.way, !self.losses.is_empty())
+        }
+    }
+}
+
+impl fmt::Display for Way {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Code => "code",
+            Self::Replay => "replay",
+        })
+    }
+}

@@ -1,0 +1,45 @@
+//! The entry that undoes an upgrade (docs/rollback.md). Only with the feature `history`.
+
+use std::fmt;
+
+use coracle_contract::{Digest, printable};
+use coracle_proto::Index;
+use serde::{Deserialize, Serialize};
+
+/// An fsm goes on with an earlier plugin. Config, limits, keys and sessions stay.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollback {
+    pub plugin: Digest,
+    pub state: StateAfter,
+}
+
+/// The state that the earlier plugin gets.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StateAfter {
+    /// The one that the fsm has.
+    Present {
+        /// Without these.
+        dropped: Vec<Field>,
+        /// Whether timers may go for which the plugin has no method. Otherwise they make the entry fail.
+        drops_timers: bool,
+    },
+    /// State and timers of an upload, which one node has computed.
+    Replayed {
+        image: Digest,
+        /// The entry fails unless it follows this one directly: the upload knows nothing of later ones.
+        after: Index,
+    },
+}
+
+/// Members of a state that is JSON, by the keys that lead to them. `None` stands for every key, and every item of a list.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Field(pub Vec<Option<Vec<u8>>>);
+
+impl fmt::Display for Field {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|step| {
+            let key = String::from_utf8_lossy(step.as_deref().unwrap_or(b"*"));
+            write!(f, "/{}", printable(&key))
+        })
+    }
+}

@@ -1,0 +1,132 @@
+//! `coracle upgrade --plan`: what an upgrade would change.
+
+use coracle_client::{Client, DigestHex, PluginName, Replayed, UpgradePlan, WayBack};
+use coracle_contract::printable;
+
+use super::failure::Exit;
+use super::{Failure, Global, console, progress, verification};
+
+pub(super) async fn show(
+    client: &Client,
+    fsm: &str,
+    plugin: DigestHex,
+    global: &Global,
+) -> Result<(), Failure> {
+    let label = format!("planning the upgrade of {fsm}");
+    let plan = progress::during(&label, client.plan_upgrade(fsm, plugin)).await?;
+    match global.json() {
+        true => console::json(&plan)?,
+        false => console::data(&text(&plan))?,
+    }
+    match plan.refusal {
+        Some(_) => Err(Failure::new(Exit::Refused, "the upgrade would be refused")),
+        None => Ok(()),
+    }
+}
+
+fn text(plan: &UpgradePlan) -> String {
+    let methods = plan
+        .methods
+        .iter()
+        .flat_map(|it| signed(it.before.as_slice(), it.after.as_slice()));
+    let limits = plan.limits.iter();
+    let limits = limits.map(|it| {
+        format!(
+            "{}: needs {} -> {} of {}",
+            it.name, it.before, it.after, it.limit
+        )
+    });
+    let rehearsal = match &plan.refusal {
+        Some(why) => format!("refused: {why}"),
+        None => verification::words(plan.rehearsal.as_ref()),
+    };
+    let replay = plan
+        .replay
+        .iter()
+        .flat_map(replay_lines)
+        .chain(plan.no_replay.clone());
+    let or = |lines: Vec<String>, word: &str| {
+        if lines.is_empty() {
+            vec![word.into()]
+        } else {
+            lines
+        }
+    };
+    let fields = if plan.limits.is_empty() {
+        "unknown"
+    } else {
+        "no change found"
+    };
+    sections(&[
+        (
+            "plugin",
+            vec![format!("{} -> {}", plugin(&plan.from), plugin(&plan.to))],
+        ),
+        ("methods", or(methods.collect(), "no change")),
+        (
+            "fields",
+            or(signed(&plan.removed_fields, &plan.added_fields), fields),
+        ),
+        ("limits", or(limits.collect(), "unknown")),
+        ("rehearsal", vec![rehearsal]),
+        ("replay", replay.collect()),
+        ("way back", vec![way(&plan.way_back)]),
+    ])
+}
+
+fn signed(gone: &[String], new: &[String]) -> Vec<String> {
+    let gone = gone.iter().map(|it| format!("- {it}"));
+    gone.chain(new.iter().map(|it| format!("+ {it}"))).collect()
+}
+
+/// Lines beside their headings. A guest may have chosen any of their words.
+pub(super) fn sections(all: &[(&str, Vec<String>)]) -> String {
+    let lines = all.iter().flat_map(|(heading, lines)| {
+        let headings = std::iter::once(*heading).chain(std::iter::repeat(""));
+        headings
+            .zip(lines)
+            .map(|(heading, line)| format!("{heading:<10} {}", printable(line)))
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+pub(super) fn plugin(plugin: &PluginName) -> String {
+    let words = format!("{} {} {:.12}", plugin.name, plugin.version, plugin.digest);
+    printable(words.trim_start()).into_owned()
+}
+
+pub(super) fn way(way: &WayBack) -> String {
+    match &way.reason {
+        Some(why) => format!("{} is closed: {why}", way.way),
+        None => format!("{} is open", way.way),
+    }
+}
+
+pub(super) fn replay_lines(replay: &Replayed) -> Vec<String> {
+    let Replayed {
+        from,
+        through,
+        commands,
+        differences,
+        left_out,
+        ..
+    } = replay;
+    let mut lines = vec![match commands {
+        0 => "there are no commands to compare".to_owned(),
+        _ => format!(
+            "entries {from} to {through}, commands: {commands}, answers that differ: {differences}"
+        ),
+    }];
+    for it in &replay.examples {
+        lines.push(format!(
+            "  at {}: `{}` was `{}`, would be `{}`",
+            it.index, it.command, it.was, it.would_be
+        ));
+    }
+    if *left_out > 0 {
+        lines.push(format!(
+            "commands that had failed or waited, and stay without effect: {left_out}"
+        ));
+    }
+    lines
+}

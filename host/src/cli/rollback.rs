@@ -1,0 +1,217 @@
+//! `coracle fsm history` and `coracle fsm rollback`.
+
+use std::io::{self, IsTerminal as _};
+use std::time::Duration;
+
+use clap::Args;
+use coracle_client::{
+    Client, ClientError, Code, DigestHex, FsmChange, Rollback as Order, RollbackPlan, Way, WayBack,
+};
+use coracle_contract::printable;
+use serde_json::json;
+
+use super::failure::Exit;
+use super::plan::{self, plugin, replay_lines, sections};
+use super::times::{moment, span};
+use super::{Failure, Global, console, progress};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Without --code or --replay it shows what each way would lose, and changes nothing. With one of them it
+shows that too, asks if anything is lost, and prints the log index from which the old plugin serves.
+
+A replay is refused if commands come while it is computed: pause the fsm's writers first.
+
+Examples:
+  coracle fsm rollback kv
+  coracle fsm rollback kv --code
+  coracle fsm rollback kv --replay --yes")]
+pub(super) struct Rollback {
+    /// The fsm
+    name: String,
+    /// Run the old code with today's state
+    #[arg(long, group = "way")]
+    code: bool,
+    /// Go back to the old state, and have the old code apply the commands since
+    #[arg(long, group = "way")]
+    replay: bool,
+    /// Accept what is lost, without a question
+    #[arg(long, requires = "way")]
+    yes: bool,
+}
+
+impl Rollback {
+    pub(super) async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
+        let way = match (self.code, self.replay) {
+            (true, _) => Way::Code,
+            (_, true) => Way::Replay,
+            _ => return self.compare(client, global).await,
+        };
+        let order = match self.yes {
+            true => Order::new(way, true),
+            false => ask(&self.plan(client, way).await?).await?,
+        };
+        let label = format!("rolling {} back", self.name);
+        let done = progress::during(&label, client.roll_back(&self.name, &order)).await?;
+        if global.json() {
+            return console::json(&done);
+        }
+        if self.yes {
+            console::say(&text(&done.plan));
+        }
+        console::data(&done.index.to_string())
+    }
+
+    async fn plan(&self, client: &Client, way: Way) -> Result<RollbackPlan, ClientError> {
+        let label = format!("trying --{way} beside {}", self.name);
+        progress::during(&label, client.plan_rollback(&self.name, way)).await
+    }
+
+    async fn compare(&self, client: &Client, global: &Global) -> Result<(), Failure> {
+        let (mut plans, mut closed) = (Vec::new(), Vec::new());
+        for way in [Way::Code, Way::Replay] {
+            match self.plan(client, way).await {
+                Err(ClientError::Problem(it)) if it.code == Code::Conflict => {
+                    closed.push(WayBack::new(way, Some(it.detail)))
+                }
+                planned => plans.push(planned?),
+            }
+        }
+        if global.json() {
+            console::json(&json!({ "plans": plans, "closed": closed }))?;
+        } else {
+            let closed = closed
+                .into_iter()
+                .map(|it| sections(&[(&format!("--{}", it.way), Vec::from_iter(it.reason))]));
+            console::data(
+                &plans
+                    .iter()
+                    .map(text)
+                    .chain(closed)
+                    .collect::<Vec<_>>()
+                    .join("\n\n"),
+            )?;
+        }
+        if plans.is_empty() {
+            return Err(Failure::new(Exit::Conflict, "no way back is open"));
+        }
+        console::say("nothing has changed: choose a way with --code or --replay");
+        Ok(())
+    }
+}
+
+/// Shows a plan, and asks about its losses.
+async fn ask(plan: &RollbackPlan) -> Result<Order, Failure> {
+    console::say(&text(plan));
+    if plan.losses.is_empty() {
+        // Further commands do no harm as long as nothing is lost.
+        let mut order = plan.accept();
+        order.through = None;
+        return Ok(order);
+    }
+    if io::stdin().is_terminal() {
+        console::say("Accept these losses? [y/N]");
+        let line = tokio::task::spawn_blocking(|| io::stdin().lines().next()?.ok()).await;
+        if line
+            .ok()
+            .flatten()
+            .is_some_and(|it| matches!(&*it.trim().to_lowercase(), "y" | "yes"))
+        {
+            return Ok(plan.accept());
+        }
+    }
+    Err(Failure::new(Exit::Conflict, "nothing has changed").hint("--yes accepts these losses"))
+}
+
+fn text(plan: &RollbackPlan) -> String {
+    let (old, upgrade) = (plugin(&plan.to), plan.upgrade);
+    let mut lines = vec![match plan.replay {
+        None => format!("{old} with today's state; what the new code did to it stays"),
+        Some(_) => format!(
+            "{old} with the state of index {upgrade} and the commands since; watchers are reset"
+        ),
+    }];
+    lines.extend(plan.replay.iter().flat_map(replay_lines));
+    let losses = match plan.losses.is_empty() {
+        true => vec!["none".to_owned()],
+        false => plan.losses.clone(),
+    };
+    sections(&[(&format!("--{}", plan.way), lines), ("losses", losses)])
+}
+
+pub(super) async fn history(client: &Client, fsm: &str, global: &Global) -> Result<(), Failure> {
+    let history = client.history(fsm).await?;
+    if global.json() {
+        return console::json(&history);
+    }
+    let head = ["INDEX", "TIME", "BY", "CHANGE", "PLUGIN", "NOTES"]
+        .map(str::to_owned)
+        .to_vec();
+    let rows: Vec<_> = std::iter::once(head)
+        .chain(history.changes.iter().map(row))
+        .collect();
+    let kept = history.kept.iter().map(|it| {
+        let (old, until) = (plugin(&it.plugin), moment(it.until_ms / 1000));
+        format!(
+            "{old} until {until}, with {} of at most {} bytes",
+            it.bytes, it.max_bytes
+        )
+    });
+    let ways = history.ways.iter().map(plan::way);
+    let below = sections(&[("kept", kept.collect()), ("ways back", ways.collect())]);
+    console::data(&format!("{}\n\n{below}", console::table(&rows)))
+}
+
+fn row(change: &FsmChange) -> Vec<String> {
+    let probation = change.probation.iter().map(|it| {
+        let (time, state) = (
+            span(Duration::from_millis(it.duration_ms)),
+            it.state.replace('_', " "),
+        );
+        let why = it
+            .reason
+            .as_ref()
+            .map(|why| format!(": {why}"))
+            .unwrap_or_default();
+        format!("probation of {}% for {time}: {state}{why}", it.percent)
+    });
+    let dropped =
+        (!change.dropped.is_empty()).then(|| format!("dropped {}", change.dropped.join(", ")));
+    let cells = [
+        change.index.to_string(),
+        moment(change.time_ms / 1000),
+        if change.by.is_empty() {
+            "-"
+        } else {
+            &change.by
+        }
+        .to_owned(),
+        change.kind.replace('_', " --"),
+        plugin(&change.to),
+        probation.chain(dropped).collect(),
+    ];
+    cells.iter().map(|it| printable(it).into_owned()).collect()
+}
+
+/// After an upgrade from the plugin that `ran`: says so if the cluster keeps no histories yet.
+pub(super) async fn warn_if_unrecorded(client: &Client, fsm: &str, ran: Option<DigestHex>) {
+    if let Ok(history) = client.history(fsm).await
+        && let (
+            [],
+            [
+                WayBack {
+                    reason: Some(why), ..
+                },
+                ..,
+            ],
+        ) = (&history.changes[..], &history.ways[..])
+        && client
+            .get_fsm(fsm)
+            .await
+            .is_ok_and(|it| Some(it.plugin) != ran)
+    {
+        console::say(&format!(
+            "warning: this upgrade cannot be rolled back: {why}"
+        ));
+    }
+}

@@ -1,0 +1,253 @@
+//! The history of an fsm as its clients see it, and which ways back it leaves open.
+
+use std::sync::Arc;
+
+use coracle_client::{
+    Code, FsmChange, FsmHistory, KeptState, PluginName, ProbationInfo, Way, WayBack,
+};
+use coracle_contract::Digest;
+use coracle_driver::directory::{
+    Author, DirectoryState, Dropped, Probation, ProbationEnd, Refusal, Release, Revision,
+    RevisionKind, Role, Scope,
+};
+use coracle_driver::features::Feature;
+use coracle_proto::{GroupId, Index};
+use tokio::task::JoinSet;
+use tokio::time::{Duration, Instant};
+
+use crate::api::Caller;
+use crate::server::deploy::verifier::halfway;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, request};
+use crate::server::settings::Settings;
+
+/// For other nodes to answer. A history is shown without them too.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// In nanoseconds.
+pub(super) const MILLISECOND: u64 = 1_000_000;
+
+/// Why a way back is closed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Closed {
+    #[error(
+        "no upgrade is on record; records begin with the first one at which all nodes are up and know the feature history"
+    )]
+    NoRecords,
+    #[error("no upgrade to another plugin is on record")]
+    NoUpgrade,
+    #[error("the last upgrade was rolled back already")]
+    Undone,
+    #[error("the last upgrade is older than `snapshot.rollback_ms`")]
+    Expired,
+    #[error("a plugin that it needs may not run: {0}")]
+    Plugin(Refusal),
+    #[error("the old state and the commands since have outgrown `snapshot.rollback_bytes`")]
+    TooLarge,
+    #[error(
+        "the old state and the commands since have outgrown the tenant's quota `snapshot_bytes`"
+    )]
+    OverQuota,
+    #[error("a restore has come since the upgrade")]
+    Restored,
+    #[error("no node that answers has the old state and the commands since")]
+    Nowhere,
+    #[error("the last upgrade is that at index {0} by now")]
+    Superseded(Index),
+}
+
+impl From<Closed> for Failure {
+    fn from(closed: Closed) -> Self {
+        Self::not_applied(Code::Conflict, format!("this way back is closed: {closed}"))
+    }
+}
+
+/// Reads the histories of fsms.
+#[derive(Debug)]
+pub(crate) struct Histories {
+    known: Arc<Known>,
+    router: Arc<Router>,
+    library: Arc<Library>,
+    settings: Arc<Settings>,
+    peers: Arc<Peers>,
+}
+
+impl Histories {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            router: Arc::clone(&parts.router),
+            library: Arc::clone(&parts.library),
+            settings: Arc::clone(&parts.settings),
+            peers: Arc::clone(&parts.peers),
+        })
+    }
+
+    pub(crate) async fn show(
+        &self,
+        caller: &Caller,
+        fsm: String,
+        deadline: Instant,
+    ) -> Result<FsmHistory, Failure> {
+        let _without_quorum = self.router.catch_up(soon(deadline)).await;
+        let group = self.router.group_of(&fsm, deadline).await?;
+        let directory = self.known.directory();
+        let history = directory.histories.get(group).cloned().unwrap_or_default();
+        let may_deploy = caller.access.allows(Role::Deploy, &Scope::Fsm(fsm.clone()));
+        let mut shown = FsmHistory::default();
+        shown.fsm = fsm;
+        shown.changes = history
+            .revisions
+            .iter()
+            .map(|it| change(&directory, it, may_deploy))
+            .collect();
+        let [code, mut replay] =
+            [Way::Code, Way::Replay].map(|it| undoable(&directory, group, it, None).err());
+        if let Some((upgrade, kept)) = history.upgrade().zip(history.kept) {
+            let (state, limits) = (
+                shown.kept.insert(KeptState::default()),
+                &self.settings.file.snapshot,
+            );
+            (state.upgrade, state.plugin) = (upgrade.index, plugin_name(&directory, upgrade.from));
+            state.until_ms = (upgrade.time / MILLISECOND).saturating_add(limits.rollback_ms);
+            (state.bytes, state.max_bytes) = (kept.bytes, limits.rollback_bytes);
+            if replay.is_none() {
+                state.nodes = self.keepers(group, upgrade.index, deadline).await;
+                replay = state.nodes.is_empty().then_some(Closed::Nowhere);
+            }
+        }
+        let ways = [(Way::Code, code), (Way::Replay, replay)];
+        shown.ways = ways
+            .map(|(way, closed)| WayBack::new(way, closed.map(|it| it.to_string())))
+            .into();
+        Ok(shown)
+    }
+
+    /// The nodes that could compute a replay from this upgrade, ascending.
+    pub(super) async fn keepers(
+        &self,
+        group: GroupId,
+        upgrade: Index,
+        deadline: Instant,
+    ) -> Vec<u64> {
+        let (own, deadline, mut asked) = (self.known.node, soon(deadline), JoinSet::new());
+        for node in self.known.all_nodes() {
+            if node != own && self.peers.reaches(node) {
+                let peers = Arc::clone(&self.peers);
+                asked.spawn(async move {
+                    let answer = peers
+                        .ask(node, request::Keeps { group, upgrade }, deadline)
+                        .await;
+                    answer.ok().flatten().map(|_| node.0)
+                });
+            }
+        }
+        let mut nodes: Vec<_> = asked.join_all().await.into_iter().flatten().collect();
+        nodes.extend(self.library.kept.get(group, upgrade).map(|_| own.0));
+        nodes.sort_unstable();
+        nodes
+    }
+}
+
+fn soon(deadline: Instant) -> Instant {
+    halfway(deadline).min(Instant::now() + PATIENCE)
+}
+
+/// The upgrade that a way undoes, as far as the directory can tell. `expected`: the index that it must have.
+pub(super) fn undoable(
+    directory: &DirectoryState,
+    group: GroupId,
+    way: Way,
+    expected: Option<Index>,
+) -> Result<Revision, Closed> {
+    if !directory.uses(Feature::History) {
+        return Err(Closed::NoRecords);
+    }
+    let found = directory.fsm_of(group).zip(directory.histories.get(group));
+    let ((name, _), history) = found.ok_or(Closed::NoUpgrade)?;
+    let last = history
+        .revisions
+        .iter()
+        .rfind(|it| it.from != it.to)
+        .ok_or(Closed::NoUpgrade)?;
+    let upgrade = match (history.upgrade(), last.kind, way) {
+        (Some(it), RevisionKind::Upgrade, _) | (Some(it), _, Way::Replay) => it,
+        (None, RevisionKind::Upgrade, _) => return Err(Closed::Expired),
+        _ => return Err(Closed::Undone),
+    };
+    if expected.is_some_and(|it| it != upgrade.index) {
+        return Err(Closed::Superseded(upgrade.index));
+    }
+    directory
+        .check_upgrade(name, upgrade.from)
+        .map_err(Closed::Plugin)?;
+    match history.kept.and_then(|it| it.released) {
+        _ if way != Way::Replay => Ok(upgrade.clone()),
+        Some(Release::TooLarge) => Err(Closed::TooLarge),
+        Some(Release::OverQuota) => Err(Closed::OverQuota),
+        Some(Release::Restored) => Err(Closed::Restored),
+        None if directory.wants_plugin(&upgrade.to) => Ok(upgrade.clone()),
+        None => Err(Closed::Plugin(Refusal::UnknownPlugin {
+            plugin: upgrade.to,
+        })),
+    }
+}
+
+pub(super) fn plugin_name(directory: &DirectoryState, digest: Digest) -> PluginName {
+    let mut named = PluginName::default();
+    named.digest = digest.to_string();
+    if let Some(plugin) = directory.plugins.get(&digest) {
+        (named.name, named.version) = (plugin.name.clone(), plugin.version.clone());
+    }
+    named
+}
+
+fn change(directory: &DirectoryState, revision: &Revision, may_deploy: bool) -> FsmChange {
+    let mut shown = FsmChange::default();
+    (shown.index, shown.time_ms) = (revision.index, revision.time / MILLISECOND);
+    shown.by = match &revision.by {
+        Author::Unknown => String::new(),
+        Author::Principal(name) => name.clone(),
+        Author::Probation => "(probation)".into(),
+    };
+    shown.kind = String::from(match revision.kind {
+        RevisionKind::Upgrade => "upgrade",
+        RevisionKind::Restore => "restore",
+        RevisionKind::RollbackCode => "rollback_code",
+        RevisionKind::RollbackReplay => "rollback_replay",
+    });
+    shown.from = plugin_name(directory, revision.from);
+    shown.to = plugin_name(directory, revision.to);
+    shown
+        .dropped
+        .extend(revision.dropped.iter().map(|it| match it {
+            Dropped::Field(path) => format!("field {path}"),
+            Dropped::Timers(method) => format!("timers of {method}"),
+        }));
+    shown.probation = revision
+        .probation
+        .as_ref()
+        .map(|it| probation(it, may_deploy));
+    shown
+}
+
+fn probation(probation: &Probation, may_deploy: bool) -> ProbationInfo {
+    let mut shown = ProbationInfo::default();
+    (shown.percent, shown.min_calls) = (probation.percent, probation.min_calls);
+    shown.duration_ms = probation.duration_ms;
+    shown.state = String::from(match &probation.end {
+        None => "running",
+        Some(ProbationEnd::Passed) => "passed",
+        Some(ProbationEnd::RolledBack) => "rolled_back",
+        Some(ProbationEnd::Superseded) => "ended",
+        Some(ProbationEnd::Failed(reason)) => {
+            shown.reason = may_deploy.then(|| reason.clone());
+            "failed"
+        }
+    });
+    shown
+}

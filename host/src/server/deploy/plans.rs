@@ -1,0 +1,270 @@
+//! What another plugin would make of an fsm, found out beside it on the node that was asked.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use coracle_client::{
+    Code, LimitUse, MethodChange, TakeSnapshot, UpgradePlan, Verification, Way, WayBack,
+};
+use coracle_contract::{Digest, MachineSpec, MethodKind, Schema};
+use coracle_driver::directory::tenant_of;
+use coracle_driver::fsm::{Handover, Objection, Relay, RoundTrip, stranded_timers};
+use coracle_proto::GroupId;
+use tokio::time::Instant;
+
+use crate::api::ApiError;
+use crate::server::deploy::checkpoints::Checkpoints;
+use crate::server::deploy::histories::plugin_name;
+use crate::server::deploy::replays::Replays;
+use crate::server::deploy::snapshots::Snapshots;
+use crate::server::deploy::verifier::Verifier;
+use crate::server::fsms::checks::Checks;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::library::transfers::blocking;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why};
+
+/// The rehearsal of an upgrade and of its rollback.
+#[derive(Debug)]
+pub(super) struct ThereAndBack {
+    there: Option<Handover>,
+    /// Why the old plugin would not get its state back.
+    pub(super) no_way_back: Option<String>,
+}
+
+/// Tries other plugins on the states of fsms.
+#[derive(Debug)]
+pub(crate) struct Plans {
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    library: Arc<Library>,
+    checks: Arc<Checks>,
+    verifier: Arc<Verifier>,
+    replays: Arc<Replays>,
+    checkpoints: Arc<Checkpoints>,
+    snapshots: Arc<Snapshots>,
+}
+
+impl Plans {
+    pub(crate) fn new(
+        parts: &Parts,
+        verifier: &Arc<Verifier>,
+        replays: &Arc<Replays>,
+        checkpoints: &Arc<Checkpoints>,
+        snapshots: &Arc<Snapshots>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            library: Arc::clone(&parts.library),
+            checks: Arc::clone(&parts.checks),
+            verifier: Arc::clone(verifier),
+            replays: Arc::clone(replays),
+            checkpoints: Arc::clone(checkpoints),
+            snapshots: Arc::clone(snapshots),
+        })
+    }
+
+    pub(crate) async fn of_upgrade(
+        &self,
+        name: &str,
+        plugin: Digest,
+        deadline: Instant,
+    ) -> Result<UpgradePlan, ApiError> {
+        let (group, runs) = self.current(name, deadline).await?;
+        self.known
+            .usage
+            .check(tenant_of(name))
+            .map_err(Failure::from)?;
+        let mut plan = UpgradePlan::default();
+        plan.rehearsal = Some(
+            match self
+                .verifier
+                .rehearse((name, group), plugin, deadline)
+                .await
+            {
+                Err(error)
+                    if matches!(
+                        error.problem().code,
+                        Code::RestoreFailed | Code::CheckpointFailed
+                    ) =>
+                {
+                    Verification::not_verified(
+                        plan.refusal.insert(error.problem().detail.clone()).clone(),
+                    )
+                }
+                other => other?,
+            },
+        );
+        let directory = self.known.directory();
+        (plan.from, plan.to) = (
+            plugin_name(&directory, runs.plugin),
+            plugin_name(&directory, plugin),
+        );
+        let (old, new) = (self.schema(runs.plugin).await?, self.schema(plugin).await?);
+        plan.methods = changed_methods(old.as_deref(), new.as_deref());
+        if let (None, timers @ 1..) = (new, self.timers(group)) {
+            plan.refusal.get_or_insert(format!(
+                "the plugin has no methods, and the fsm has {timers} timers"
+            ));
+        }
+        let tried = self.there_and_back(name, plugin, deadline).await?;
+        plan.way_back = WayBack::new(Way::Code, tried.no_way_back);
+        if let Some(there) = tried.there {
+            plan.limits = vec![
+                limit_use("memory_bytes", runs.limits.memory_bytes, there.memory_bytes),
+                limit_use(
+                    "snapshot_bytes",
+                    runs.limits.snapshot_bytes,
+                    there.state_bytes,
+                ),
+            ];
+            (plan.added_fields, plan.removed_fields) = (there.added, there.removed);
+        }
+        match self
+            .replays
+            .forward(group, (runs.plugin, plugin), deadline)
+            .await
+        {
+            Ok(replayed) => plan.replay = Some(replayed),
+            Err(failure) => plan.no_replay = Some(failure.to_string()),
+        }
+        Ok(plan)
+    }
+
+    /// The group of an fsm and what it runs, once this node has applied all that was acknowledged.
+    pub(super) async fn current(
+        &self,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<(GroupId, MachineSpec), Failure> {
+        self.router.catch_up(deadline).await?;
+        let group = self.router.group_of(name, deadline).await?;
+        let acknowledged = self.router.confirm(group, false, deadline).await?;
+        self.replicas
+            .wait_applied(group, acknowledged, deadline)
+            .await?;
+        let spec = self.known.worker(group).and_then(|it| it.spec.clone());
+        Ok((
+            group,
+            spec.ok_or_else(|| Why::Starting { fsm: name.into() })?,
+        ))
+    }
+
+    /// Stages a plugin here, and answers its methods.
+    pub(super) async fn schema(&self, plugin: Digest) -> Result<Option<Arc<Schema>>, Failure> {
+        let staged = self
+            .library
+            .stage_here(plugin, &self.known.all_nodes())
+            .await?;
+        Ok(staged.schema().cloned())
+    }
+
+    /// For a plugin that is staged here.
+    pub(super) async fn there_and_back(
+        &self,
+        name: &str,
+        new: Digest,
+        deadline: Instant,
+    ) -> Result<ThereAndBack, Failure> {
+        let (group, MachineSpec { plugin: old, .. }) = self.current(name, deadline).await?;
+        let both = self.relay(group, deadline, move |mut it| {
+            Ok((it.forward(new)?, it.back(old)))
+        });
+        let (there, back) = match both.await {
+            Ok((there, back)) => (Some(there), back),
+            Err(objection) => (None, Err(objection)),
+        };
+        let no_way_back = match (back, self.known.directory().check_upgrade(name, old)) {
+            _ if old == new => Some("the fsm runs this plugin already".to_owned()),
+            (_, Err(refusal)) => Some(refusal.to_string()),
+            (Err(objection), _) => Some(objection.to_string()),
+            (Ok(back), _) => lost_for_good(&back.added),
+        };
+        Ok(ThereAndBack { there, no_way_back })
+    }
+
+    /// Works on the state that an fsm has now.
+    pub(super) async fn relay<T: Send + 'static>(
+        &self,
+        group: GroupId,
+        deadline: Instant,
+        work: impl FnOnce(Relay<'_>) -> Result<T, Objection> + Send + 'static,
+    ) -> Result<T, Objection> {
+        let now = self.known.time.now();
+        let done = self.checks.beside(group, deadline, move |it| {
+            let trip = RoundTrip::new(&*it.context.machines, None, it.allowance);
+            work(Relay::begin(trip, it.context, (group, it.published), now)?)
+        });
+        done.await?
+    }
+
+    fn timers(&self, group: GroupId) -> u64 {
+        let status = self.known.worker(group);
+        let tables = status.as_ref().and_then(|it| it.tables.as_ref());
+        tables.map_or(0, |it| it.timers.pending + it.timers.dormant)
+    }
+
+    /// The timers of an fsm for which a plugin has no method. Only a snapshot shows them, so one is taken if there are any timers.
+    pub(super) async fn stranded_timers(
+        &self,
+        (name, group): (&str, GroupId),
+        plugin: Digest,
+        deadline: Instant,
+    ) -> Result<BTreeMap<String, u64>, ApiError> {
+        if self.timers(group) == 0 {
+            return Ok(BTreeMap::new());
+        }
+        let schema = self.schema(plugin).await?;
+        self.checkpoints
+            .take(name.into(), TakeSnapshot::default(), true, deadline)
+            .await?;
+        let mut file = self.snapshots.opened(name, None, deadline).await?.reader;
+        let read = blocking(move || stranded_timers(file.as_mut(), schema.as_deref())).await;
+        read.map_err(|reason| ApiError::new(Code::Internal, reason))
+    }
+}
+
+/// Why no probation goes back to a plugin that would begin these fields anew. They were renamed or dropped.
+pub(super) fn lost_for_good(reset: &[String]) -> Option<String> {
+    (!reset.is_empty()).then(|| {
+        format!(
+            "the old plugin would not get back its fields {}",
+            reset.join(", ")
+        )
+    })
+}
+
+fn changed_methods(old: Option<&Schema>, new: Option<&Schema>) -> Vec<MethodChange> {
+    let mut all = BTreeMap::<&str, [Option<String>; 2]>::new();
+    for (side, schema) in [old, new].into_iter().enumerate() {
+        for method in schema.into_iter().flat_map(|it| &it.methods) {
+            let kind = match method.kind {
+                MethodKind::Command => "command",
+                MethodKind::Query => "query",
+                MethodKind::Timer => "timer",
+            };
+            all.entry(&method.name).or_default()[side] = Some(format!("{kind} {method}"));
+        }
+    }
+    let changed = all
+        .into_iter()
+        .filter(|(_, [before, after])| before != after);
+    let shown = changed.map(|(name, [before, after])| {
+        let mut change = MethodChange::default();
+        (change.name, change.before, change.after) = (name.into(), before, after);
+        change
+    });
+    shown.collect()
+}
+
+fn limit_use(name: &str, limit: u64, [before, after]: [u64; 2]) -> LimitUse {
+    let mut used = LimitUse::default();
+    (used.name, used.limit, used.before, used.after) = (name.into(), limit, before, after);
+    used
+}

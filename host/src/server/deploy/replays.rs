@@ -1,0 +1,312 @@
+//! Has another plugin apply the commands of an fsm, beside it: the latest for a plan, and all since an upgrade for a rollback.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use anyhow::{Context as _, anyhow};
+use coracle_client::{Code, OtherAnswer, Replayed};
+use coracle_contract::{Digest, printable};
+use coracle_driver::fsm::{Allowance, Difference, Other, Rerun, SnapshotHeader, SoloError};
+use coracle_driver::payload::{self, Attachment, Body};
+use coracle_driver::task::Outcome;
+use coracle_driver::{LogReader as _, SnapshotReader, SnapshotRef, SnapshotStore};
+use coracle_log::{Reader, SnapshotFiles};
+use coracle_proto::{Entry, EntryKind, GroupId, Index};
+use tempfile::TempDir;
+use tokio::time::{Duration, Instant};
+
+use crate::server::deploy::verifier::halfway;
+use crate::server::fsms::checks::{Beside, Checks};
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::parts::Parts;
+use crate::server::rpc::Failure;
+
+/// Bytes of the log or of a snapshot that are read at once.
+const PIECE_BYTES: usize = 1 << 20;
+
+/// The replay of a plan ends after so long, and shows how far it has come.
+const PLAN_TIME: Duration = Duration::from_secs(20);
+
+/// How often the replay of a rollback goes on with entries that have come meanwhile.
+const MAX_ROUNDS: usize = 4;
+
+/// Bytes of a guest's text that are shown or kept.
+const MAX_TEXT_BYTES: usize = 200;
+
+/// The replay of a rollback.
+#[derive(Debug)]
+pub(super) struct Backward {
+    /// That of the upgrade.
+    pub(super) snapshot: SnapshotRef,
+    pub(super) old: Digest,
+    /// None: as far as the log goes.
+    pub(super) through: Option<Index>,
+    /// Whether the result becomes an upload of this node.
+    pub(super) is_wanted: bool,
+}
+
+/// A replay under way.
+struct Run<'a> {
+    rerun: Rerun,
+    log: &'a Reader,
+    group: GroupId,
+    allowance: Allowance<'a>,
+    /// It has applied the entries above the first, through the second.
+    range: (Index, Index),
+    /// That of the other plugin is the second.
+    scratch: [(SnapshotFiles, TempDir); 2],
+}
+
+/// Replays logs of this node.
+#[derive(Debug)]
+pub(crate) struct Replays {
+    known: Arc<Known>,
+    library: Arc<Library>,
+    checks: Arc<Checks>,
+}
+
+impl Replays {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            library: Arc::clone(&parts.library),
+            checks: Arc::clone(&parts.checks),
+        })
+    }
+
+    /// What a new plugin makes of the commands that the log still has for the one that `runs`.
+    pub(super) async fn forward(
+        self: &Arc<Self>,
+        group: GroupId,
+        (runs, new): (Digest, Digest),
+        deadline: Instant,
+    ) -> Result<Replayed, Failure> {
+        self.apart(group, deadline, move |this, beside| {
+            let through = this.applied(group);
+            let (after, snapshot) = this.beginning(group, runs, through)?;
+            let from = (after, snapshot, &this.library.files);
+            let mut run = this.begin(group, from, Other::Successor(new), beside)?;
+            run.advance(
+                through,
+                Some(halfway(deadline).min(Instant::now() + PLAN_TIME)),
+            )?;
+            Ok(run.shown())
+        })
+        .await
+    }
+
+    /// What the old plugin makes of the commands since an upgrade, and the digest of its state then.
+    pub(super) async fn backward(
+        self: &Arc<Self>,
+        group: GroupId,
+        asked: Backward,
+        deadline: Instant,
+    ) -> Result<(Replayed, Digest), Failure> {
+        self.apart(group, deadline, move |this, beside| {
+            let library = &this.library;
+            let from = (
+                asked.snapshot.last.index,
+                Some(asked.snapshot),
+                &library.kept.files,
+            );
+            let mut run = this.begin(group, from, Other::Predecessor(asked.old), beside)?;
+            for _ in 0..MAX_ROUNDS {
+                run.advance(
+                    this.applied(group).min(asked.through.unwrap_or(Index::MAX)),
+                    None,
+                )?;
+            }
+            let (shown, saved) = (run.shown(), run.rerun.save()?);
+            let image = saved.digest;
+            if asked.is_wanted {
+                let file = run.scratch[1].0.open(group, saved.last, &image)?;
+                library.uses.note(Attachment::Image(image));
+                copy(file, |at, piece| {
+                    Ok(library.files.add_to_image(&image, at, piece).map(drop)?)
+                })?;
+                library.files.finish_image(&image)?;
+            }
+            Ok((shown, image))
+        })
+        .await
+    }
+
+    async fn apart<T: Send + 'static>(
+        self: &Arc<Self>,
+        group: GroupId,
+        deadline: Instant,
+        work: impl FnOnce(&Self, Beside<'_>) -> anyhow::Result<T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let this = Arc::clone(self);
+        let done = self
+            .checks
+            .beside(group, deadline, move |it| work(&this, it))
+            .await;
+        done.unwrap_or_else(|why| Err(why.into())).map_err(|error| {
+            let code = match error.downcast_ref() {
+                Some(SoloError::Guest(_)) => Code::Conflict,
+                // Another node may have more memory, or a sound file.
+                _ => Code::Unavailable,
+            };
+            Failure::not_applied(
+                code,
+                format!("the replay on {} has failed: {error}", self.known.node),
+            )
+        })
+    }
+
+    fn applied(&self, group: GroupId) -> Index {
+        self.known.worker(group).map_or(0, |it| it.applied)
+    }
+
+    /// The earliest place after which no upgrade or restore has succeeded: a snapshot, or the beginning of the fsm.
+    fn beginning(
+        &self,
+        group: GroupId,
+        runs: Digest,
+        through: Index,
+    ) -> anyhow::Result<(Index, Option<SnapshotRef>)> {
+        let floor = self.library.log.floor(group).context("the fsm is gone")?;
+        let mut after = floor.last.index;
+        read_log(&self.library.log, group, (after, through), |entry| {
+            if let Some(Body::Activate(_) | Body::Restore { .. } | Body::Rollback(_)) = body(entry)
+            {
+                after = entry.index;
+            }
+            Ok(true)
+        })?;
+        let mut places = Vec::from_iter(floor.base().map(|base| (base, None)));
+        for file in self.library.files.list(group)? {
+            let (header, index) = (SnapshotHeader::decode(&file.header)?, file.last.index);
+            if header.spec.plugin != runs {
+                places.clear();
+            } else if index >= floor.last.index {
+                places.push((index, Some(header.reference(file.digest))));
+            }
+        }
+        // What no snapshot follows has failed.
+        let place = places.iter().find(|it| it.0 >= after).or(places.last());
+        place
+            .cloned()
+            .context("it has no snapshot of the plugin that runs")
+    }
+
+    fn begin<'a, 'b: 'a>(
+        &'a self,
+        group: GroupId,
+        (after, snapshot, files): (Index, Option<SnapshotRef>, &SnapshotFiles),
+        other: Other,
+        beside: Beside<'b>,
+    ) -> anyhow::Result<Run<'a>> {
+        let library = &self.library;
+        let scratch = [library.kept.scratch()?, library.kept.scratch()?];
+        if let Some(SnapshotRef { last, digest, .. }) = &snapshot {
+            for (store, _) in &scratch {
+                let (file, mut receiver) =
+                    (files.open(group, *last, digest)?, store.receive(group)?);
+                library.room.check(file.file_len(), 0)?;
+                copy(file, |_, piece| Ok(receiver.write(piece)?))?;
+                receiver.finish(Some((*last, *digest)))?;
+            }
+        }
+        let stores = scratch
+            .each_ref()
+            .map(|it| Arc::new(it.0.clone()) as Arc<dyn SnapshotStore>);
+        Ok(Run {
+            rerun: Rerun::begin(group, &beside.context.machines, stores, snapshot, other)?,
+            log: &library.log,
+            group,
+            allowance: beside.allowance,
+            range: (after, after),
+            scratch,
+        })
+    }
+}
+
+impl Run<'_> {
+    fn advance(&mut self, through: Index, until: Option<Instant>) -> anyhow::Result<()> {
+        let (range, mut skipped) = ((self.range.1, through), BTreeSet::new());
+        read_log(self.log, self.group, range, |entry| {
+            skipped
+                .extend(payload::skips(&entry.payload).filter(|_| entry.kind == EntryKind::Normal));
+            Ok(true)
+        })?;
+        read_log(self.log, self.group, range, |entry| {
+            (self.allowance)(0).map_err(|why| anyhow!(why))?;
+            self.rerun.step(entry, skipped.contains(&entry.index))?;
+            self.range.1 = entry.index;
+            Ok(until.is_none_or(|it| Instant::now() < it))
+        })
+    }
+
+    fn shown(&self) -> Replayed {
+        let (found, mut shown) = (self.rerun.comparison(), Replayed::default());
+        (shown.from, shown.through) = (self.range.0 + 1, self.range.1);
+        (shown.commands, shown.left_out) = (found.commands, found.left_out);
+        shown.differences = found.differences;
+        shown.examples = found.examples.iter().map(example).collect();
+        shown
+    }
+}
+
+/// Gives the entries above one index and through another to `take`, for as long as that answers true.
+pub(super) fn read_log(
+    log: &Reader,
+    group: GroupId,
+    (mut after, through): (Index, Index),
+    mut take: impl FnMut(&Entry) -> anyhow::Result<bool>,
+) -> anyhow::Result<()> {
+    while after < through {
+        let entries = log.entries(group, after + 1, through, PIECE_BYTES)?;
+        after = entries.last().context("the log has lost entries")?.index;
+        for entry in &entries {
+            if !take(entry)? {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// None for an entry of the consensus.
+pub(super) fn body(entry: &Entry) -> Option<Body> {
+    let payload = (entry.kind == EntryKind::Normal).then(|| payload::decode(&entry.payload));
+    Some(payload?.ok()?.body)
+}
+
+fn copy(
+    mut file: Box<dyn SnapshotReader>,
+    mut write: impl FnMut(u64, &[u8]) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let bytes = file.file_len();
+    (0..bytes).step_by(PIECE_BYTES).try_for_each(|at| {
+        let mut piece = vec![0; (bytes - at).min(PIECE_BYTES as u64) as usize];
+        file.read_raw(at, &mut piece)?;
+        write(at, &piece)
+    })
+}
+
+fn example(difference: &Difference) -> OtherAnswer {
+    let words = |outcome: Option<&Outcome>| match outcome {
+        Some(Outcome::Ok(reply)) => format!("ok: {}", short(reply)),
+        Some(Outcome::Refused(reply)) => format!("refused: {}", short(reply)),
+        Some(Outcome::NotYet(topic)) => format!("not-yet: {}", short(topic)),
+        Some(Outcome::BadCall(words)) => format!("bad-call: {}", short(words)),
+        Some(Outcome::Failed(class)) => class.to_string(),
+        _ => "not applied".to_owned(),
+    };
+    let mut shown = OtherAnswer::default();
+    (shown.index, shown.command) = (difference.index, short(&difference.command));
+    shown.was = words(Some(&difference.was));
+    shown.would_be = words(difference.would_be.as_ref());
+    shown
+}
+
+/// The beginning of anybody's bytes, as harmless text.
+pub(super) fn short(bytes: impl AsRef<[u8]>) -> String {
+    let bytes = bytes.as_ref();
+    let (first, rest) = bytes.split_at(bytes.len().min(MAX_TEXT_BYTES));
+    let more = if rest.is_empty() { "" } else { "..." };
+    format!("{}{more}", printable(&String::from_utf8_lossy(first)))
+}

@@ -1,0 +1,251 @@
+//! Puts upgrades, restores and rollbacks into the log of a group that this node leads: one at a time, and each into the history.
+
+use std::sync::Arc;
+
+use coracle_client::Outcome;
+use coracle_contract::{Digest, MachineSpec};
+use coracle_driver::directory::{
+    Author, DirectoryCommand, HistoryStep, Release, Revision, RevisionKind,
+};
+use coracle_driver::features::Feature;
+use coracle_driver::payload::{Attachment, Body};
+use coracle_proto::{GroupId, Index, ReadMode};
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::{Duration, Instant, timeout_at};
+use tracing::warn;
+
+use crate::server::deploy::turns::Turns;
+use crate::server::features::Features;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::reply::Entered;
+use crate::server::rpc::{Failure, Why};
+use crate::server::settings::Settings;
+
+/// How long a change that has begun is waited for, whatever its client does.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// For the directory to note something.
+pub(super) const NOTE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Changes what groups run, and writes their histories.
+#[derive(Debug)]
+pub(crate) struct Revisions {
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    library: Arc<Library>,
+    settings: Arc<Settings>,
+    features: Arc<Features>,
+    turns: Arc<Turns>,
+}
+
+impl Revisions {
+    pub(crate) fn new(parts: &Parts, features: &Arc<Features>, turns: &Arc<Turns>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            library: Arc::clone(&parts.library),
+            settings: Arc::clone(&parts.settings),
+            features: Arc::clone(features),
+            turns: Arc::clone(turns),
+        })
+    }
+
+    /// Whether histories are kept. Something that is `worth` one brings the feature into use if it can, and else goes without.
+    pub(super) async fn are_noted(&self, worth: bool, deadline: Instant) -> bool {
+        if worth
+            && self.settings.file.snapshot.rollback_ms > 0
+            && let Err(failure) = self.features.use_feature(Feature::History, deadline).await
+        {
+            warn!(%failure, "an fsm is changed without a history or a way back");
+        }
+        self.known.directory().uses(Feature::History)
+    }
+
+    /// Makes a change when its turn has come. It is given what the group runs, how far its log is committed, and a
+    /// deadline of its own.
+    ///
+    /// It goes on when its client has given up. Otherwise a tenant could ask for 300 MB, hang up while that entry is on its way,
+    /// and ask for something that fails: the second change would see the old 10 MB, and have the directory count those.
+    pub(super) async fn change<F>(
+        &self,
+        group: GroupId,
+        name: &str,
+        deadline: Instant,
+        change: impl FnOnce(MachineSpec, Index, Instant) -> F,
+    ) -> Result<Entered, Failure>
+    where
+        F: Future<Output = Result<Entered, Failure>> + Send + 'static,
+    {
+        let turn = self.turns.turn(group, deadline).await?;
+        self.change_in(turn, group, name, deadline, change).await
+    }
+
+    /// The same for somebody who has the turn.
+    pub(super) async fn change_in<F>(
+        &self,
+        turn: OwnedMutexGuard<()>,
+        group: GroupId,
+        name: &str,
+        deadline: Instant,
+        change: impl FnOnce(MachineSpec, Index, Instant) -> F,
+    ) -> Result<Entered, Failure>
+    where
+        F: Future<Output = Result<Entered, Failure>> + Send + 'static,
+    {
+        let seen = self
+            .replicas
+            .read_point(group, ReadMode::Index, deadline)
+            .await?;
+        self.replicas.wait_applied(group, seen, deadline).await?;
+        let current = self
+            .known
+            .worker(group)
+            .and_then(|status| status.spec.clone());
+        let current = current.ok_or_else(|| Why::Starting { fsm: name.into() })?;
+        self.settle(group, current.plugin, deadline).await?;
+        let change = change(current, seen, deadline.max(Instant::now() + CHANGE_TIMEOUT));
+        let task = tokio::spawn(async move {
+            let _turn = turn;
+            change.await
+        });
+        match timeout_at(deadline, task).await {
+            Ok(Ok(changed)) => changed,
+            _ => Err(Failure::unknown(format!(
+                "the change of {name} is still under way"
+            ))),
+        }
+    }
+
+    /// A revision that is to follow the entry `seen`.
+    pub(super) fn draft(
+        &self,
+        kind: RevisionKind,
+        by: Author,
+        (from, to): (Digest, Digest),
+        seen: Index,
+    ) -> Revision {
+        Revision {
+            index: seen + 1,
+            time: self.known.time.now(),
+            by,
+            kind,
+            from,
+            to,
+            probation: None,
+            dropped: Vec::new(),
+        }
+    }
+
+    /// Proposes the entry of a revision, within a [`change`](Self::change).
+    pub(super) async fn enter(
+        &self,
+        group: GroupId,
+        revision: Revision,
+        entry: Body,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        // Only a node that has seen the feature in use names an author.
+        if revision.by == Author::Unknown && !self.known.directory().uses(Feature::History) {
+            return self.replicas.host_entry(group, entry, deadline).await;
+        }
+        self.note(group, HistoryStep::Begin(revision.clone()))
+            .await?;
+        let entered = self.replicas.host_entry(group, entry, deadline).await;
+        let step = match &entered {
+            Ok(it) => HistoryStep::End(Revision {
+                index: it.index,
+                time: self.known.time.now(),
+                ..revision
+            }),
+            Err(it) if it.outcome() == Outcome::NotApplied => HistoryStep::Abandon(revision.index),
+            Err(_) => return entered,
+        };
+        if let Err(failure) = self.note(group, step).await {
+            warn!(%group, %failure, "the history of an fsm is completed later");
+        }
+        entered
+    }
+
+    pub(super) async fn note(&self, group: GroupId, step: HistoryStep) -> Result<(), Failure> {
+        let command = DirectoryCommand::Revise { group, step };
+        self.router
+            .record(command, Instant::now() + NOTE_TIMEOUT)
+            .await
+    }
+
+    /// Settles a revision that an earlier leader has left pending, unless a change is under way.
+    pub(super) async fn settle_left(&self, group: GroupId) -> Result<(), Failure> {
+        let _turn = self.turns.turn(group, Instant::now()).await?;
+        let deadline = Instant::now() + NOTE_TIMEOUT;
+        let seen = self
+            .replicas
+            .read_point(group, ReadMode::Index, deadline)
+            .await?;
+        self.replicas.wait_applied(group, seen, deadline).await?;
+        let runs = self
+            .known
+            .worker(group)
+            .and_then(|it| Some(it.spec.as_ref()?.plugin));
+        self.settle(group, runs.ok_or(Why::NotHosted)?, deadline)
+            .await
+    }
+
+    /// For a leader that has the turn and has applied all: what is pending has happened by now, or never will.
+    async fn settle(&self, group: GroupId, runs: Digest, deadline: Instant) -> Result<(), Failure> {
+        if !self.known.directory().uses(Feature::History) {
+            return Ok(());
+        }
+        self.router.catch_up(deadline).await?;
+        let directory = self.known.directory();
+        let history = directory.histories.get(group);
+        let Some((pending, kept)) = history.and_then(|it| Some((it.pending.clone()?, it.kept)))
+        else {
+            return Ok(());
+        };
+        // Or else it is that of a later leader, who is still at it.
+        self.replicas
+            .read_point(group, ReadMode::Index, deadline)
+            .await?;
+        let has_changed = pending.from != pending.to && runs == pending.to;
+        if let Some(index) = self
+            .entry_of(group, &pending)
+            .or(has_changed.then_some(pending.index))
+        {
+            return self
+                .note(group, HistoryStep::End(Revision { index, ..pending }))
+                .await;
+        }
+        // A replica that got past the entry by a snapshot cannot tell, and a replay must never undo a restore.
+        if let Some(kept) = kept.filter(|_| pending.kind == RevisionKind::Restore) {
+            self.note(group, HistoryStep::Release(kept.upgrade, Release::Restored))
+                .await?;
+        }
+        self.note(group, HistoryStep::Abandon(pending.index)).await
+    }
+
+    /// The entry at which a pending revision has succeeded here.
+    fn entry_of(&self, group: GroupId, pending: &Revision) -> Option<Index> {
+        let kept = &self.library.kept;
+        let has_upload = matches!(
+            pending.kind,
+            RevisionKind::Restore | RevisionKind::RollbackReplay
+        );
+        let later = kept
+            .list()
+            .into_iter()
+            .filter(|it| it.0 == group && it.1 >= pending.index);
+        later
+            .map(|(_, index)| index)
+            .find(|index| match kept.named_by(group, *index) {
+                Some(Attachment::Plugin(plugin)) => !has_upload && plugin == pending.to,
+                Some(Attachment::Image(_)) => has_upload,
+                None => false,
+            })
+    }
+}

@@ -1,0 +1,331 @@
+//! The two ways back from an upgrade. The node that was asked prepares one entry, and the leader proposes it. Until that
+//! entry nothing has changed, so a crash at any step loses nothing.
+
+use std::sync::Arc;
+
+use coracle_client::{Code, Rollback as Order, RollbackPlan, RolledBack, Way};
+use coracle_contract::MachineSpec;
+use coracle_driver::directory::{
+    Author, DirectoryCommand, Dropped, Revision, RevisionKind, tenant_of,
+};
+use coracle_driver::fsm::Objection;
+use coracle_driver::payload::Body;
+use coracle_driver::rollback::{Field, Rollback, StateAfter};
+use coracle_driver::task::Step;
+use coracle_proto::{GroupId, Index};
+use tokio::time::Instant;
+use tracing::info;
+
+use crate::api::ApiError;
+use crate::server::deploy::histories::{Closed, Histories, plugin_name, undoable};
+use crate::server::deploy::plans::{Plans, lost_for_good};
+use crate::server::deploy::replays::{Backward, Replays, body, read_log, short};
+use crate::server::deploy::revisions::Revisions;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::library::transfers::blocking;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::reply::Entered;
+use crate::server::rpc::{Failure, Why, request};
+
+/// Dropped fields and timers that the history names for one rollback.
+const MAX_DROPPED: usize = 16;
+
+/// Undoes upgrades.
+#[derive(Debug)]
+pub(crate) struct Rollbacks {
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    library: Arc<Library>,
+    revisions: Arc<Revisions>,
+    histories: Arc<Histories>,
+    plans: Arc<Plans>,
+    replays: Arc<Replays>,
+}
+
+impl Rollbacks {
+    pub(crate) fn new(
+        parts: &Parts,
+        revisions: &Arc<Revisions>,
+        histories: &Arc<Histories>,
+        plans: &Arc<Plans>,
+        replays: &Arc<Replays>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            library: Arc::clone(&parts.library),
+            revisions: Arc::clone(revisions),
+            histories: Arc::clone(histories),
+            plans: Arc::clone(plans),
+            replays: Arc::clone(replays),
+        })
+    }
+
+    pub(crate) async fn plan(
+        &self,
+        name: &str,
+        way: Way,
+        deadline: Instant,
+    ) -> Result<RollbackPlan, ApiError> {
+        self.known
+            .usage
+            .check(tenant_of(name))
+            .map_err(Failure::from)?;
+        let (_, plan, _) = self
+            .prepare(name, &Order::new(way, false), false, deadline)
+            .await?;
+        Ok(plan)
+    }
+
+    pub(crate) async fn roll_back(
+        self: &Arc<Self>,
+        by: Author,
+        name: &str,
+        order: &Order,
+        deadline: Instant,
+    ) -> Result<RolledBack, ApiError> {
+        let (group, plan, entry) = self.prepare(name, order, true, deadline).await?;
+        if !plan.losses.is_empty() && !order.accept_losses {
+            let error = ApiError::new(
+                Code::Conflict,
+                "this way back has losses; everything is as before",
+            );
+            return Err(error
+                .with_details(plan.losses)
+                .with_hint("accept them with `--yes`, or `accept_losses`"));
+        }
+        if let Some(why) = lost_for_good(&plan.reset_fields).filter(|_| by == Author::Probation) {
+            return Err(ApiError::new(Code::Conflict, why));
+        }
+        let fields = plan.dropped_fields.iter().map(short).map(Dropped::Field);
+        let timers = plan.dropped_timers.keys().map(short).map(Dropped::Timers);
+        let dropped = fields.chain(timers).take(MAX_DROPPED).collect();
+        let asked = request::RollBack {
+            group,
+            name: name.into(),
+            upgrade: plan.upgrade,
+            entry,
+            by,
+            dropped,
+        };
+        let entered = self
+            .router
+            .at_leader(asked, deadline, |it| self.roll_back_here(it, deadline));
+        let index = entered.await.map_err(|failure| failure.of(name))?.index;
+        // It has happened, however far this node is.
+        let _behind = self.replicas.wait_applied(group, index, deadline).await;
+        let mut done = RolledBack::default();
+        (done.index, done.plan) = (index, plan);
+        Ok(done)
+    }
+
+    /// Goes the way beside the fsm. `is_wanted`: the entry is going to be proposed.
+    async fn prepare(
+        &self,
+        name: &str,
+        order: &Order,
+        is_wanted: bool,
+        deadline: Instant,
+    ) -> Result<(GroupId, RollbackPlan, Rollback), ApiError> {
+        let (group, runs) = self.plans.current(name, deadline).await?;
+        let directory = self.known.directory();
+        let upgrade =
+            undoable(&directory, group, order.way, order.upgrade).map_err(Failure::from)?;
+        let (plugin, mut plan) = (upgrade.from, RollbackPlan::default());
+        (plan.way, plan.upgrade) = (order.way, upgrade.index);
+        (plan.from, plan.to) = (
+            plugin_name(&directory, runs.plugin),
+            plugin_name(&directory, plugin),
+        );
+        for needed in [upgrade.from, upgrade.to] {
+            self.plans.schema(needed).await?;
+        }
+        let state = if order.way == Way::Replay {
+            let Some(snapshot) = self.library.kept.get(group, upgrade.index) else {
+                return Err(self.not_kept(group, upgrade.index, deadline).await.into());
+            };
+            let asked = Backward {
+                snapshot,
+                old: plugin,
+                through: order.through,
+                is_wanted,
+            };
+            let (replayed, image) = self.replays.backward(group, asked, deadline).await?;
+            StateAfter::Replayed {
+                image,
+                after: plan.replay.insert(replayed).through,
+            }
+        } else {
+            let back = self.plans.relay(group, deadline, move |it| it.back(plugin));
+            let back = back.await.map_err(no_handover)?;
+            plan.dropped_fields = back
+                .dropped
+                .iter()
+                .map(Field::to_string)
+                .chain(back.removed)
+                .collect();
+            plan.reset_fields = back.added;
+            plan.dropped_timers = self
+                .plans
+                .stranded_timers((name, group), plugin, deadline)
+                .await?;
+            StateAfter::Present {
+                dropped: back.dropped,
+                drops_timers: order.accept_losses,
+            }
+        };
+        plan.losses = losses(&plan);
+        Ok((group, plan, Rollback { plugin, state }))
+    }
+
+    /// This node has joined, or caught up by a snapshot, after the upgrade. The client goes on to another.
+    async fn not_kept(&self, group: GroupId, upgrade: Index, deadline: Instant) -> Failure {
+        let nodes = self.histories.keepers(group, upgrade, deadline).await;
+        let nodes: Vec<_> = nodes.iter().map(|node| format!("n{node}")).collect();
+        if nodes.is_empty() {
+            return Closed::Nowhere.into();
+        }
+        let words = format!(
+            "{} lacks the state from before the upgrade: ask {}",
+            self.known.node,
+            nodes.join(" or ")
+        );
+        Failure::not_applied(Code::Unavailable, words)
+    }
+
+    pub(crate) async fn roll_back_here(
+        self: &Arc<Self>,
+        asked: request::RollBack,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        let (group, plugin, name) = (asked.group, asked.entry.plugin, asked.name.clone());
+        self.replicas.check_leads(group)?;
+        self.router
+            .record(DirectoryCommand::PlanUpgrade { group, plugin }, deadline)
+            .await?;
+        self.library.stage_everywhere(plugin, deadline).await?;
+        if let StateAfter::Replayed { image, after } = asked.entry.state {
+            // Before a large file travels in vain.
+            let applied = self.known.worker(group).map_or(0, |it| it.applied);
+            self.check_quiet(group, (after, applied)).await?;
+            self.library.image_everywhere(image, deadline).await?;
+        }
+        let this = Arc::clone(self);
+        let enter = move |runs, seen, deadline| async move {
+            this.enter(asked, runs, seen, deadline).await
+        };
+        self.revisions.change(group, &name, deadline, enter).await
+    }
+
+    async fn enter(
+        &self,
+        asked: request::RollBack,
+        runs: MachineSpec,
+        seen: Index,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        let request::RollBack {
+            group,
+            upgrade,
+            mut entry,
+            by,
+            dropped,
+            ..
+        } = asked;
+        let (way, kind) = match &mut entry.state {
+            StateAfter::Present { .. } => (Way::Code, RevisionKind::RollbackCode),
+            StateAfter::Replayed { after, .. } => {
+                self.check_quiet(group, (*after, seen)).await?;
+                *after = seen;
+                (Way::Replay, RevisionKind::RollbackReplay)
+            }
+        };
+        undoable(&self.known.directory(), group, way, Some(upgrade))?;
+        let revision = Revision {
+            dropped,
+            ..self
+                .revisions
+                .draft(kind, by, (runs.plugin, entry.plugin), seen)
+        };
+        match self
+            .revisions
+            .enter(group, revision, Body::Rollback(entry), deadline)
+            .await
+        {
+            Err(Failure {
+                why: Why::HostEntry {
+                    step: Step::Begin, ..
+                },
+                ..
+            }) => Err(overtaken(seen)),
+            entered => entered.inspect(
+                |it| info!(%group, upgrade, index = it.index, %way, "an upgrade was rolled back"),
+            ),
+        }
+    }
+
+    /// Refuses a replay unless all that has followed it are elections, changes of members and snapshots.
+    async fn check_quiet(&self, group: GroupId, range: (Index, Index)) -> Result<(), Failure> {
+        let (log, mut is_quiet) = (self.library.log.clone(), true);
+        let read = blocking(move || {
+            read_log(&log, group, range, |entry| {
+                is_quiet = matches!(body(entry), None | Some(Body::Checkpoint | Body::Export));
+                Ok(is_quiet)
+            })
+            .map(|()| is_quiet)
+        });
+        match read.await {
+            Ok(true) => Ok(()),
+            // Entries that are gone may have been commands.
+            _ => Err(overtaken(range.0)),
+        }
+    }
+}
+
+fn overtaken(after: Index) -> Failure {
+    let words = format!(
+        "commands or timers came after index {after}, where the replay ends, so everything is as before: pause the fsm's \
+         writers and try again"
+    );
+    Failure::not_applied(Code::Conflict, words)
+}
+
+fn no_handover(objection: Objection) -> Failure {
+    match objection.refuses() {
+        true => Failure::not_applied(
+            Code::Conflict,
+            format!("the old plugin cannot take today's state: {objection}"),
+        ),
+        false => Failure::not_applied(
+            Code::Unavailable,
+            format!("the way back cannot be tried now: {objection}"),
+        ),
+    }
+}
+
+fn losses(plan: &RollbackPlan) -> Vec<String> {
+    let dropped = plan
+        .dropped_fields
+        .iter()
+        .map(|it| format!("the field {it} is dropped"));
+    let reset = plan
+        .reset_fields
+        .iter()
+        .map(|it| format!("the field {it} begins anew, with its default"));
+    let timers = plan.dropped_timers.iter();
+    let timers = timers
+        .map(|(method, count)| format!("the timers of `{}` are dropped: {count}", short(method)));
+    let answers = plan.replay.iter().filter(|it| it.differences > 0);
+    let answers = answers.map(|it| {
+        format!(
+            "{} of {} acknowledged answers would differ",
+            it.differences, it.commands
+        )
+    });
+    dropped.chain(reset).chain(timers).chain(answers).collect()
+}

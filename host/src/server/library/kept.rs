@@ -1,0 +1,189 @@
+//! The snapshots of upgrades, restores and rollbacks, under a second name that later snapshots leave alone.
+//!
+//! That of an upgrade is the state which the old plugin wrote. The others only prove that their entry has succeeded. A replica
+//! keeps each of them, and the log from there on, until it learns that the directory does not want it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use anyhow::Context as _;
+use coracle_driver::fsm::SnapshotHeader;
+use coracle_driver::payload::{Attachment, attachment_of};
+use coracle_driver::task::Progress;
+use coracle_driver::{Disk, Event, LogReader as _, SnapshotRef, SnapshotStore as _};
+use coracle_log::{Reader, SnapshotFiles};
+use coracle_proto::{EntryKind, GroupId, Index};
+use tempfile::TempDir;
+
+use crate::files::create_private_folder;
+use crate::server::consensus::Inbox;
+
+const FOLDER: &str = "rollback";
+
+/// In it, the snapshots of replays.
+const SCRATCH: &str = "scratch";
+
+type All = BTreeMap<(GroupId, Index), SnapshotRef>;
+
+#[derive(Debug)]
+pub(crate) struct KeptStates {
+    pub(crate) files: SnapshotFiles,
+    data: PathBuf,
+    disk: Arc<dyn Disk>,
+    snapshots: SnapshotFiles,
+    log: Reader,
+    all: Mutex<All>,
+}
+
+impl KeptStates {
+    pub(super) fn open(
+        data: &Path,
+        disk: &Arc<dyn Disk>,
+        snapshots: SnapshotFiles,
+        log: Reader,
+    ) -> anyhow::Result<Self> {
+        let files = SnapshotFiles::open(Arc::clone(disk), Path::new(FOLDER))?;
+        let scratch = data.join(FOLDER).join(SCRATCH);
+        if scratch.exists() {
+            fs::remove_dir_all(&scratch)
+                .with_context(|| format!("cannot remove {}", scratch.display()))?;
+        }
+        let mut unread = BTreeSet::from_iter(disk.list(Path::new(FOLDER))?);
+        let groups: BTreeSet<_> = unread.iter().filter_map(|it| group_of(it)).collect();
+        let mut all = All::new();
+        for group in groups {
+            for file in files.list(group)? {
+                if let Ok(header) = SnapshotHeader::decode(&file.header) {
+                    unread.remove(&files.path(group, file.last, &file.digest));
+                    all.insert((group, file.last.index), header.reference(file.digest));
+                }
+            }
+        }
+        // A damaged one closes a way back on this node, and does no other harm.
+        let mut damaged = unread.iter().filter(|it| group_of(it).is_some());
+        damaged.try_for_each(|it| disk.remove(it))?;
+        Ok(Self {
+            files,
+            data: data.to_owned(),
+            disk: Arc::clone(disk),
+            snapshots,
+            log,
+            all: Mutex::new(all),
+        })
+    }
+
+    /// Takes a new snapshot in, before the log may be shortened for it. After a crash before that, the entry is applied again.
+    pub(crate) fn note(
+        &self,
+        group: GroupId,
+        snapshot: &SnapshotRef,
+        inbox: &Inbox,
+    ) -> io::Result<()> {
+        let (place, mut linked) = ((group, snapshot.last.index), Ok(()));
+        if self.named_by(group, place.1).is_some() && !self.all().contains_key(&place) {
+            linked = self.link(group, snapshot);
+            self.all()
+                .extend(linked.is_ok().then(|| (place, snapshot.clone())));
+        }
+        let all = self.all();
+        if of(&all, group).next().is_some() {
+            self.hold_log(&all, group, inbox);
+        }
+        linked
+    }
+
+    fn link(&self, group: GroupId, snapshot: &SnapshotRef) -> io::Result<()> {
+        let path = |files: &SnapshotFiles| {
+            self.data
+                .join(files.path(group, snapshot.last, &snapshot.digest))
+        };
+        let (from, to) = (path(&self.snapshots), path(&self.files));
+        if fs::hard_link(&from, &to).is_err() {
+            // Not every file system has links.
+            let draft = tempfile::Builder::new()
+                .suffix(".tmp")
+                .tempfile_in(self.data.join(FOLDER))?;
+            fs::copy(from, &draft)?;
+            draft.as_file().sync_all()?;
+            draft.persist(to)?;
+        }
+        self.disk.sync_dir(Path::new(FOLDER))
+    }
+
+    /// Under the lock, so that the last word is the true one.
+    fn hold_log(&self, all: &All, group: GroupId, inbox: &Inbox) {
+        let first = of(all, group)
+            .map(|it| it.last.index)
+            .find(|it| self.has_log(group, *it));
+        inbox.push(Event::Worker {
+            group,
+            progress: Progress::Keep(first),
+        });
+    }
+
+    fn has_log(&self, group: GroupId, from: Index) -> bool {
+        self.log.floor(group).is_some_and(|it| it.last.index < from)
+    }
+
+    /// The plugin or upload that an entry names.
+    pub(crate) fn named_by(&self, group: GroupId, index: Index) -> Option<Attachment> {
+        let entry = self.log.entries(group, index, index, 0).ok()?.pop()?;
+        attachment_of(&entry.payload).filter(|_| entry.kind == EntryKind::Normal)
+    }
+
+    /// The snapshot of an entry, if it is here with the log since.
+    pub(crate) fn get(&self, group: GroupId, index: Index) -> Option<SnapshotRef> {
+        let found = self.all().get(&(group, index)).cloned();
+        found.filter(|_| self.has_log(group, index))
+    }
+
+    /// The entries whose snapshots are here, ascending.
+    pub(crate) fn list(&self) -> Vec<(GroupId, Index)> {
+        self.all().keys().copied().collect()
+    }
+
+    /// Removes one, and lets the log go.
+    pub(crate) fn remove(&self, group: GroupId, index: Index, inbox: &Inbox) -> anyhow::Result<()> {
+        let mut all = self.all();
+        let removed = all.remove(&(group, index));
+        self.hold_log(&all, group, inbox);
+        drop(all);
+        Ok(removed.map_or(Ok(()), |it| self.files.discard(group, &it))?)
+    }
+
+    /// An empty store for a replay. It goes with its folder, or at the next start.
+    pub(crate) fn scratch(&self) -> anyhow::Result<(SnapshotFiles, TempDir)> {
+        let parent = Path::new(FOLDER).join(SCRATCH);
+        create_private_folder(&self.data.join(&parent))?;
+        let folder = tempfile::tempdir_in(self.data.join(&parent))?;
+        let name = folder
+            .path()
+            .file_name()
+            .context("a folder without a name")?;
+        Ok((
+            SnapshotFiles::open(Arc::clone(&self.disk), &parent.join(name))?,
+            folder,
+        ))
+    }
+
+    fn all(&self) -> MutexGuard<'_, All> {
+        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn of(all: &All, group: GroupId) -> impl Iterator<Item = &SnapshotRef> {
+    all.range((group, 0)..=(group, Index::MAX))
+        .map(|(_, it)| it)
+}
+
+fn group_of(file: &Path) -> Option<GroupId> {
+    let (group, _) = file
+        .file_name()?
+        .to_str()?
+        .strip_prefix('g')?
+        .split_once('-')?;
+    group.parse().ok().map(GroupId)
+}

@@ -1,0 +1,550 @@
+//! Plans, histories, probations and both ways back from a bad upgrade.
+
+use std::path::Path;
+use std::process::{Output, Stdio};
+
+use coracle_client::{Code, FsmHistory, Rollback, WatchFrom, Way};
+use coracle_it::{Cluster, eventually, plugin};
+use serde_json::json;
+
+use crate::probe::{self, call};
+
+/// Each snapshot would take the whole log away.
+const SHORT_LOG: &str = "[snapshot]\nretained_entries = 0\n";
+
+/// Exit codes.
+const DENIED: i32 = 4;
+const CONFLICT: i32 = 6;
+
+/// Runs a command line in which `@NAME` is the file of a plugin.
+fn run_as(cluster: &Cluster, token: &str, line: &str) -> Output {
+    let words = line
+        .split(' ')
+        .map(|word| word.strip_prefix('@').map_or(word.into(), plugin));
+    cluster
+        .command(&[])
+        .args(words)
+        .env("CORACLE_TOKEN", token.trim())
+        .output()
+        .unwrap()
+}
+
+/// It must end with this code and say all of this. Answers what it has said.
+fn expect(cluster: &Cluster, line: &str, code: i32, parts: &[&str]) -> String {
+    let output = run_as(cluster, coracle_it::TOKEN, line);
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    println!("$ coracle {line}\n{said}");
+    assert_eq!(output.status.code(), Some(code));
+    for part in parts {
+        assert!(said.contains(part), "{part}");
+    }
+    said
+}
+
+fn ok(cluster: &Cluster, line: &str) -> String {
+    expect(cluster, line, 0, &[])
+}
+
+fn game(player: &str, points: u64) -> String {
+    json!([player, points]).to_string()
+}
+
+/// Answers whether the command has succeeded.
+fn play(cluster: &Cluster, fsm: &str, player: &str, points: u64) -> bool {
+    cluster
+        .run(cluster.client().apply(fsm, game(player, points).into()))
+        .is_ok()
+}
+
+fn total(cluster: &Cluster, fsm: &str) -> u64 {
+    cluster.coracle_ok(&["query", fsm]).trim().parse().unwrap()
+}
+
+/// Makes an fsm whose total is 10, and should be 16.
+fn spoil(cluster: &Cluster, fsm: &str) {
+    cluster.create_fsm(fsm, "scores", &[]);
+    assert!(play(cluster, fsm, "ann", 7) && play(cluster, fsm, "bo", 3));
+    ok(cluster, &format!("upgrade {fsm} @scores-flawed"));
+    assert!((1..=3).all(|points| play(cluster, fsm, "ann", points)));
+}
+
+fn history_when(cluster: &Cluster, fsm: &str, is: impl Fn(&FsmHistory) -> bool) -> FsmHistory {
+    eventually("the history to change", || {
+        match cluster.run(cluster.client().history(fsm)) {
+            Ok(history) if is(&history) => Ok(history),
+            other => Err(format!("{other:?}")),
+        }
+    })
+}
+
+fn kinds(history: &FsmHistory) -> Vec<&str> {
+    history.changes.iter().map(|it| &*it.kind).collect()
+}
+
+fn files(folder: &Path, part: &str) -> usize {
+    let all = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    all.filter(|it| it.file_name().to_string_lossy().contains(part))
+        .count()
+}
+
+fn wait_until_nothing_is_kept(cluster: &Cluster) {
+    for id in cluster.ids() {
+        eventually("kept states to go", || {
+            match files(&cluster.data(id).join("rollback"), ".snapshot") {
+                0 => Ok(()),
+                count => Err(format!("n{id} has {count}")),
+            }
+        });
+    }
+}
+
+fn crash(cluster: &mut Cluster, nodes: &[u64], fsm: &str) {
+    nodes.iter().for_each(|id| cluster.kill(*id));
+    nodes.iter().for_each(|id| cluster.start_node(*id));
+    cluster.wait_for_leader();
+    cluster.wait_for_fsm_leader(fsm);
+}
+
+#[test]
+fn a_replay_gives_the_right_value_after_snapshots_and_restarts() {
+    let mut cluster = Cluster::start_with(3, SHORT_LOG);
+    spoil(&cluster, "s");
+    let client = cluster.client();
+    let keyed = || client.apply_with_key("s", game("bo", 1).into(), "once");
+    let first = cluster.run(keyed()).unwrap();
+    assert!(!play(&cluster, "s", "cy", 0), "it traps");
+    ok(&cluster, "fsm limits s command_bytes=4096");
+    expect(&cluster, "upgrade s @kv --force", 9, &[]);
+    for round in 0..4 {
+        assert!(play(&cluster, "s", "bo", 2) && cluster.run(keyed()).unwrap().replayed);
+        ok(&cluster, "snapshot take s");
+        if round % 2 == 1 {
+            crash(&mut cluster, &[1, 2, 3], "s");
+        }
+    }
+    // A client has one session for all its commands.
+    let in_session = |points| cluster.run(client.apply("s", game("di", points).into()));
+    in_session(100).unwrap();
+
+    expect(
+        &cluster,
+        "fsm history s",
+        0,
+        &["admin", "code is open", "replay is open"],
+    );
+    let losses = [
+        "/players/*/games is dropped",
+        "8 of 9 acknowledged answers",
+        "without effect: 1",
+    ];
+    expect(&cluster, "fsm rollback s", 0, &losses);
+    expect(&cluster, "fsm rollback s --replay", CONFLICT, &["--yes"]);
+    assert_eq!(total(&cluster, "s"), 110);
+    ok(&cluster, "fsm rollback s --replay --yes");
+
+    assert_eq!(total(&cluster, "s"), 125);
+    let again = cluster.run(keyed()).unwrap();
+    assert_eq!((again.replayed, again.reply), (true, first.reply));
+    assert_eq!(&in_session(100).unwrap().reply[..], b"200");
+    history_when(&cluster, "s", |it| {
+        kinds(it) == ["upgrade", "rollback_replay"]
+    });
+    expect(
+        &cluster,
+        "fsm rollback s",
+        CONFLICT,
+        &["rolled back already"],
+    );
+    wait_until_nothing_is_kept(&cluster);
+    crash(&mut cluster, &[1, 2, 3], "s");
+    assert_eq!(total(&cluster, "s"), 225);
+    cluster.converged_chain("s");
+}
+
+#[test]
+fn a_replay_follows_the_old_code_and_is_refused_if_commands_came_between() {
+    let cluster = Cluster::start(1);
+    spoil(&cluster, "s");
+    let client = cluster.client();
+    let roll_back = |order| {
+        cluster
+            .run(client.roll_back("s", &order))
+            .map(drop)
+            .map_err(|it| it.code())
+    };
+    let plan = || cluster.run(client.plan_rollback("s", Way::Replay)).unwrap();
+    assert_eq!(
+        roll_back(Rollback::new(Way::Code, false)),
+        Err(Some(Code::Conflict))
+    );
+    assert_eq!(roll_back(Rollback::new(Way::Code, true)), Ok(()));
+
+    let stale = plan();
+    assert!(play(&cluster, "s", "ann", 1));
+    assert_eq!(roll_back(stale.accept()), Err(Some(Code::Conflict)));
+    assert_eq!(total(&cluster, "s"), 11);
+
+    let fresh = plan();
+    ok(&cluster, "snapshot take s");
+    assert_eq!(roll_back(fresh.accept()), Ok(()));
+    assert_eq!(total(&cluster, "s"), 17);
+}
+
+#[test]
+fn the_old_code_drops_fields_and_timers_only_when_told_to() {
+    let cluster = Cluster::start(3);
+    cluster.create_fsm("probe", "probe-plain", &[]);
+    expect(
+        &cluster,
+        "upgrade probe @probe --plan",
+        0,
+        &["+ timer ring(", "+ /total", "code is open"],
+    );
+    ok(&cluster, "upgrade probe @probe");
+    call(&cluster, "put", json!({"key": "total", "value": "kept"}));
+    call(
+        &cluster,
+        "schedule",
+        json!({"method": "ring", "id": 1, "ms": 3_600_000, "count": 3}),
+    );
+
+    let losses = ["the field /total is dropped", "`ring` are dropped: 3"];
+    expect(&cluster, "fsm rollback probe --code", CONFLICT, &losses);
+    expect(&cluster, "fsm rollback probe --code --yes", 0, &losses);
+
+    expect(&cluster, r#"query probe get {"key":"total"}"#, 0, &["kept"]);
+    expect(
+        &cluster,
+        "fsm history probe",
+        0,
+        &["rollback --code", "timers of ring", "code is closed"],
+    );
+    ok(&cluster, "fsm rollback probe --replay --yes");
+    expect(&cluster, r#"query probe get {"key":"total"}"#, 0, &["kept"]);
+    cluster.converged_chain("probe");
+}
+
+#[test]
+fn a_replay_keeps_timers_and_random_numbers_repeats_no_event_and_resets_watchers() {
+    let cluster = probe::start(1, "");
+    probe::until(&cluster, "starts", &json!(1));
+    // An empty custom section makes it another plugin.
+    let other = cluster.folder().join("other.wasm");
+    let bytes = std::fs::read(plugin("probe")).unwrap();
+    std::fs::write(&other, [bytes, b"\0\x05\x04next".to_vec()].concat()).unwrap();
+    cluster.coracle_ok(&["upgrade", "probe", other.to_str().unwrap()]);
+    let mut totals = probe::watch(&cluster, &[1], "total", WatchFrom::Now);
+    call(&cluster, "add", json!({"n": 5}));
+    let roll = call(&cluster, "roll", json!({}));
+    for (id, ms) in [(1, 0), (2, 3_600_000)] {
+        call(
+            &cluster,
+            "schedule",
+            json!({"method": "ring", "id": id, "ms": ms}),
+        );
+    }
+    probe::until(&cluster, "rang", &json!([1]));
+    assert_eq!(probe::next(&cluster, &mut totals).data, 5);
+
+    let index = cluster.coracle_ok(&["fsm", "rollback", "probe", "--replay"]);
+
+    let error = probe::try_next(&cluster, &mut totals).unwrap_err();
+    assert_eq!(error.exact_code(), Some("reset"), "{error}");
+    let mut totals = probe::watch(
+        &cluster,
+        &[1],
+        "total",
+        WatchFrom::Index(index.trim().parse().unwrap()),
+    );
+    call(&cluster, "add", json!({"n": 1}));
+    assert_eq!(probe::next(&cluster, &mut totals).data, 6);
+    probe::until(&cluster, "starts", &json!(2));
+    let state = probe::state(&cluster).value;
+    assert_eq!(
+        (&state["rang"], &state["rolls"]),
+        (&json!([1]), &json!([roll]))
+    );
+    assert_eq!(
+        cluster
+            .run(probe::probe(&cluster).timers())
+            .unwrap()
+            .pending,
+        1
+    );
+}
+
+#[test]
+fn a_plan_shows_fields_limits_and_other_answers_and_changes_nothing() {
+    let cluster = Cluster::start_with(1, SHORT_LOG);
+    cluster.create_fsm("s", "scores", &[]);
+    // From the first entry, and then from a snapshot.
+    for replay in [
+        "commands: 2, answers that differ: 1",
+        "was `ok: 4`, would be `ok: 3`",
+    ] {
+        assert!(play(&cluster, "s", "ann", 1) && play(&cluster, "s", "ann", 1));
+        let parts = [
+            "+ /players/ann/games",
+            "snapshot_bytes: needs 32 -> 42",
+            "rehearsal  verified",
+            replay,
+        ];
+        expect(&cluster, "upgrade s @scores-flawed --plan", 0, &parts);
+        ok(&cluster, "snapshot take s");
+    }
+    expect(
+        &cluster,
+        "upgrade s @counter --plan",
+        9,
+        &["refused", "`players`"],
+    );
+    history_when(&cluster, "s", |it| it.changes.is_empty());
+    assert_eq!(total(&cluster, "s"), 4);
+}
+
+#[test]
+fn a_probation_goes_back_once_for_traps_and_never_for_refusals() {
+    let mut cluster = Cluster::start(3);
+    let state = |history: &FsmHistory| history.changes[0].probation.clone().unwrap().state;
+    for (fsm, time) in [("bad", "1h"), ("good", "4s")] {
+        cluster.create_fsm(fsm, "scores", &[]);
+        ok(
+            &cluster,
+            &format!(
+                "upgrade {fsm} @scores-flawed --probation 50% --probation-calls 4 --probation-for {time}"
+            ),
+        );
+        assert!(play(&cluster, fsm, "ann", 1) && play(&cluster, fsm, "bo", 1));
+        assert!(!play(&cluster, fsm, "ann", 0) && !play(&cluster, fsm, "ann", 0));
+    }
+    for _ in 0..10 {
+        let refused = cluster.run(cluster.client().apply("good", "nonsense".into()));
+        assert_eq!(refused.unwrap_err().code(), Some(Code::Refused));
+    }
+    history_when(&cluster, "good", |it| state(it) == "passed");
+    history_when(&cluster, "bad", |it| state(it) == "running");
+
+    cluster.kill(cluster.wait_for_fsm_leader("bad"));
+    cluster.wait_for_fsm_leader("bad");
+    assert!(!play(&cluster, "bad", "ann", 0));
+
+    let history = history_when(&cluster, "bad", |it| state(it) == "rolled_back");
+    assert_eq!(kinds(&history), ["upgrade", "rollback_code"]);
+    expect(
+        &cluster,
+        "fsm history bad",
+        0,
+        &["(probation)", "field /players/*/games"],
+    );
+    assert!(play(&cluster, "bad", "ann", 0) && play(&cluster, "bad", "ann", 1));
+    assert_eq!(total(&cluster, "bad"), 3);
+}
+
+#[test]
+fn a_probation_is_refused_if_the_old_code_cannot_read_the_new_state() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "kv", &[]);
+    expect(
+        &cluster,
+        "upgrade kv @kv-v2 --probation 5",
+        CONFLICT,
+        &["fails the rehearsal"],
+    );
+    expect(
+        &cluster,
+        "upgrade kv @kv-v2 --probation 5 --probation-for 999h",
+        1,
+        &["rollback_ms"],
+    );
+    history_when(&cluster, "kv", |it| it.changes.is_empty());
+
+    ok(&cluster, "upgrade kv @kv-v2");
+    ok(&cluster, "apply kv put a one");
+    expect(
+        &cluster,
+        "fsm rollback kv --code --yes",
+        CONFLICT,
+        &["cannot take today's state"],
+    );
+    ok(&cluster, "fsm rollback kv --replay");
+    expect(&cluster, "query kv get a", 0, &["one"]);
+}
+
+#[test]
+fn bytes_a_quota_and_a_restore_close_the_replay_and_leave_the_old_code() {
+    let cluster = Cluster::start_with(1, &format!("{SHORT_LOG}rollback_bytes = 20000\n"));
+    ok(&cluster, "tenant create shop");
+    let closed = [
+        ("big", "rollback_bytes"),
+        ("shop/s", "quota"),
+        ("restored", "a restore"),
+    ];
+    closed.iter().for_each(|(fsm, _)| spoil(&cluster, fsm));
+
+    ok(&cluster, "snapshot take big");
+    expect(&cluster, "log big", 0, &["ann"]);
+    assert!(play(&cluster, "big", &"x".repeat(20_000), 1));
+
+    history_when(&cluster, "shop/s", |it| it.kept.as_ref().unwrap().bytes > 0);
+    let client = cluster.client();
+    let limit = cluster.run(client.get_fsm("shop/s")).unwrap().limits["snapshot_bytes"];
+    assert!(cluster.run(client.get_tenant("shop")).unwrap().used["snapshot_bytes"] > limit);
+    let mut tenant = coracle_client::SetTenant::default();
+    tenant.quotas.insert("snapshot_bytes".into(), limit + 1);
+    cluster.run(client.set_tenant("shop", &tenant)).unwrap();
+
+    let file = cluster.folder().join("saved");
+    for verb in ["save", "restore"] {
+        cluster.coracle_ok(&["snapshot", verb, "restored", file.to_str().unwrap()]);
+    }
+    history_when(&cluster, "restored", |it| {
+        kinds(it) == ["upgrade", "restore"] && it.changes[1].by == "admin"
+    });
+
+    wait_until_nothing_is_kept(&cluster);
+    eventually("the log to be shortened", || {
+        let log = cluster.coracle_ok(&["log", "big"]);
+        (!log.contains("ann")).then_some(()).ok_or(log)
+    });
+    for (fsm, why) in closed {
+        expect(
+            &cluster,
+            &format!("fsm rollback {fsm} --replay --yes"),
+            CONFLICT,
+            &[why],
+        );
+        ok(&cluster, &format!("fsm rollback {fsm} --code --yes"));
+    }
+}
+
+#[test]
+fn time_closes_both_ways() {
+    let cluster = Cluster::start_with(1, "[snapshot]\nrollback_ms = 1000\n");
+    spoil(&cluster, "s");
+    history_when(&cluster, "s", |it| {
+        it.kept.is_none() && kinds(it) == ["upgrade"]
+    });
+    expect(&cluster, "fsm rollback s", CONFLICT, &["rollback_ms"]);
+    wait_until_nothing_is_kept(&cluster);
+}
+
+#[test]
+fn readers_see_the_history_and_only_deployers_go_back() {
+    let cluster = Cluster::start(1);
+    ok(&cluster, "tenant create shop");
+    spoil(&cluster, "shop/s");
+    cluster.create_fsm("other", "scores", &[]);
+    let [writer, deployer] = [("walt", "write"), ("dora", "deploy")].map(|(name, role)| {
+        cluster.coracle_ok(&[
+            "token", "create", "access", name, "--role", role, "--tenant", "shop",
+        ])
+    });
+    for (token, line, code) in [
+        (&writer, "fsm history shop/s", 0),
+        (&writer, "upgrade shop/s scores --plan", DENIED),
+        (&writer, "fsm rollback shop/s", DENIED),
+        (&writer, "fsm rollback shop/s --code --yes", DENIED),
+        (&deployer, "fsm history other", DENIED),
+        (&deployer, "fsm rollback other --code --yes", DENIED),
+        (&deployer, "fsm rollback shop/s --replay --yes", 0),
+    ] {
+        assert_eq!(
+            run_as(&cluster, token, line).status.code(),
+            Some(code),
+            "{line}"
+        );
+    }
+    history_when(&cluster, "shop/s", |it| it.changes[1].by == "dora");
+}
+
+#[test]
+fn a_node_that_is_down_stops_no_upgrade_and_no_rollback() {
+    let mut cluster = Cluster::start_with(3, SHORT_LOG);
+    cluster.create_fsm("early", "scores", &[]);
+    cluster.kill(1);
+    expect(
+        &cluster,
+        "upgrade early @scores-flawed",
+        0,
+        &["cannot be rolled back"],
+    );
+    cluster.start_node(1);
+    ok(&cluster, "health --wait 1m");
+    spoil(&cluster, "first");
+
+    cluster.create_fsm("s", "scores", &[]);
+    cluster.kill(1);
+    ok(&cluster, "fsm rollback first --replay --yes");
+    assert!(play(&cluster, "s", "ann", 1));
+    ok(&cluster, "upgrade s @scores-flawed");
+    assert!(play(&cluster, "s", "ann", 1));
+    cluster.start_node(1);
+    cluster.converged_chain("first");
+    cluster.converged_chain("s");
+
+    // The node that is asked first has caught up by a snapshot.
+    history_when(&cluster, "s", |it| {
+        it.kept.as_ref().unwrap().nodes == [2, 3]
+    });
+    ok(&cluster, "fsm rollback s --replay --yes");
+    assert_eq!((total(&cluster, "first"), total(&cluster, "s")), (16, 2));
+    cluster.kill(2);
+    cluster.kill(3);
+    expect(&cluster, "fsm history first", 0, &["rollback --replay"]);
+}
+
+#[test]
+fn a_kill_at_any_step_of_a_rollback_loses_nothing() {
+    let mut cluster = Cluster::start_with(3, SHORT_LOG);
+    // Each step shows by a new file: the replay runs, its result is stored, it has travelled, the entry is being applied,
+    // it is applied and not yet in the history.
+    let steps = [
+        ("replay", 1, "rollback/scratch", ""),
+        ("replay", 1, "snapshots", ".image"),
+        ("replay", 2, "snapshots", ".image"),
+        ("replay", 1, "snapshots", "GROUP"),
+        ("replay", 1, "rollback", "GROUP"),
+        ("code", 1, "snapshots", "GROUP"),
+        ("code", 1, "rollback", "GROUP"),
+    ];
+    for (step, (way, node, folder, part)) in steps.into_iter().enumerate() {
+        let fsm = &format!("s{step}");
+        spoil(&cluster, fsm);
+        // So that each step takes a while.
+        assert!(play(&cluster, fsm, &"x".repeat(900_000), 100));
+        cluster.converged_chain(fsm);
+        let group = cluster.run(cluster.client().get_fsm(fsm)).unwrap().group;
+        let (folder, part) = (
+            cluster.data(node).join(folder),
+            part.replace("GROUP", &format!("g{group}-")),
+        );
+        let (before, line) = (
+            files(&folder, &part),
+            ["fsm", "rollback", fsm, &format!("--{way}"), "--yes"],
+        );
+        let mut asking = cluster
+            .command(&line)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        while files(&folder, &part) <= before && asking.try_wait().unwrap().is_none() {
+            std::thread::yield_now();
+        }
+        asking.kill().unwrap();
+        crash(&mut cluster, &[1, 2, 3], fsm);
+        asking.wait().unwrap();
+
+        let (found, right) = (total(&cluster, fsm), if way == "code" { 110 } else { 116 });
+        assert!([110, right].contains(&found), "step {step}: {found}");
+        let again = cluster.coracle(&line);
+        let said = String::from_utf8_lossy(&again.stderr);
+        println!("step {step}: {found}, then {said:.200}");
+        assert!(again.status.success() || said.contains("rolled back already"));
+        assert_eq!(total(&cluster, fsm), right);
+        history_when(&cluster, fsm, |it| {
+            kinds(it) == ["upgrade", &format!("rollback_{way}")]
+        });
+        cluster.converged_chain(fsm);
+    }
+}
