@@ -1,1 +1,28 @@
-//! Repositories of backups, in a folder or in S3.
+//! Repositories of backups, in a folder or in S3. `README.md` of this crate has the format.
+//!
+//! A backup is a [`Manifest`] that names *chunks* by their contents, so backups share what has not changed. Chunks are
+//! written first and the manifest last; a prune goes the other way. So whatever is interrupted leaves only whole backups.
+
+mod chunk;
+mod error;
+mod inventory;
+mod key;
+mod location;
+mod lock;
+mod manifest;
+mod prune;
+mod repository;
+mod s3;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+pub use chunk::{Hash, MAX_CHUNK_BYTES};
+pub use error::Error;
+pub use inventory::{FsmRecord, Inventory, PluginRecord, Scope, TenantRecord, TokenRecord};
+pub use key::Key;
+pub use location::Location;
+pub use manifest::{FORMAT, Manifest, State};
+pub use prune::Pruned;
+pub use repository::Repository;
+pub use writer::{Packing, Writer};

@@ -1,0 +1,100 @@
+//! Chunks: pieces of states and plugins, named by their contents.
+
+use std::fmt;
+
+use bytes::Bytes;
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use lz4_flex::block;
+use ring::digest::{SHA256, digest};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::key::SEAL_BYTES;
+use crate::{Key, Packing};
+
+/// Bytes of one chunk. That is what the header of a snapshot may have; all others are far smaller.
+pub const MAX_CHUNK_BYTES: usize = 16 << 20;
+
+/// Bytes of its file.
+pub(crate) const MAX_FILE_BYTES: usize = 1 + MAX_CHUNK_BYTES + SEAL_BYTES;
+
+const AS_IS: u8 = 0;
+const LZ4: u8 = 1;
+
+/// 32 bytes, written in hex: the name of a chunk, a digest or a public key.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(try_from = "String", into = "String")]
+pub struct Hash(pub [u8; 32]);
+
+impl Hash {
+    /// The SHA-256 of these bytes.
+    pub fn of(bytes: &[u8]) -> Self {
+        Self::of_digest(digest(&SHA256, bytes).as_ref())
+    }
+
+    pub(crate) fn of_digest(digest: &[u8]) -> Self {
+        Self(digest.try_into().expect("invariant: SHA-256 has 32 bytes"))
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()?;
+        bytes.try_into().ok().map(Self)
+    }
+}
+
+impl fmt::Display for Hash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&HEXLOWER.encode(&self.0))
+    }
+}
+
+impl From<Hash> for String {
+    fn from(hash: Hash) -> Self {
+        hash.to_string()
+    }
+}
+
+impl TryFrom<String> for Hash {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        Self::parse(&text).ok_or("want 64 hex digits")
+    }
+}
+
+pub(crate) fn name(key: Option<&Key>, contents: &[u8]) -> Hash {
+    key.map_or_else(|| Hash::of(contents), |key| key.name(contents))
+}
+
+/// The file of a chunk, before it is sealed.
+pub(crate) fn pack(contents: &[u8], packing: Packing) -> Vec<u8> {
+    let packed = (packing == Packing::Compress).then(|| block::compress_prepend_size(contents));
+    let (method, body) = match &packed {
+        Some(packed) if packed.len() < contents.len() => (LZ4, &packed[..]),
+        _ => (AS_IS, contents),
+    };
+    let mut file = Vec::with_capacity(1 + body.len() + SEAL_BYTES);
+    file.push(method);
+    file.extend_from_slice(body);
+    file
+}
+
+/// The contents of a file; none unless they are those that its name stands for.
+pub(crate) fn unpack(key: Option<&Key>, id: Hash, file: Bytes) -> Option<Bytes> {
+    let file = match key {
+        Some(key) => key.open(&id.0, &file)?.into(),
+        None => file,
+    };
+    let contents = match file.split_first()? {
+        (&AS_IS, _) => file.slice(1..),
+        (&LZ4, packed) => {
+            let sized = block::uncompressed_size(packed).ok();
+            let (size, packed) = sized.filter(|(size, _)| *size <= MAX_CHUNK_BYTES)?;
+            block::decompress(packed, size).ok()?.into()
+        }
+        _ => return None,
+    };
+    (name(key, &contents) == id).then_some(contents)
+}

@@ -1,0 +1,44 @@
+//! What can go wrong with a repository.
+
+use crate::{FORMAT, Location};
+
+/// Why a repository cannot be read or written.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The text is not repeated, since it may hold a password.
+    #[error("want a folder or s3://BUCKET/PREFIX, without credentials or a query")]
+    Location,
+    #[error("there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")]
+    NoCredentials,
+    #[error("no certificate to trust was found in {0}: name a file in AWS_CA_BUNDLE")]
+    NoRoots(String),
+    #[error("want a key of 64 hex digits, as `coracle backup key` writes it")]
+    BadKey,
+    #[error("the operating system has no random bytes to give")]
+    NoRandom,
+    #[error("{0} holds no backups: check the name")]
+    NoRepository(Location),
+    #[error("{0} is encrypted: give its key with --key")]
+    KeyNeeded(Location),
+    #[error("{0} was encrypted with another key: give that one")]
+    WrongKey(Location),
+    #[error("{0} is not encrypted: leave the key out, or choose another location")]
+    NotEncrypted(Location),
+    #[error("{file} has format {format}, and this release reads up to {FORMAT}: use a newer one")]
+    Newer { file: String, format: u32 },
+    #[error("{file} is damaged or cut short ({reason}): use another backup, and remove this file")]
+    Damaged { file: String, reason: String },
+    #[error("{file} is missing: use another backup")]
+    Missing { file: String },
+    #[error("{file} has {bytes} bytes, and may have {most}")]
+    TooLarge { file: String, bytes: u64, most: u64 },
+    #[error("{file} was pruned while this backup was written: take the backup again")]
+    Pruned { file: String },
+    #[error("another backup or prune holds the lock of {0}: try again later")]
+    Locked(Location),
+    #[error("the lock of {0} could not be renewed in time: try again")]
+    LockLost(Location),
+    #[error("cannot use {location}: {reason}")]
+    Store { location: Location, reason: String },
+}

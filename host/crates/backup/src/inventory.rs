@@ -1,0 +1,94 @@
+//! All that a backup holds beside states and the files of plugins.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Hash;
+
+/// What a backup is of, or where a token holds.
+#[derive(
+    Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Scope {
+    #[default]
+    Cluster,
+    Tenant(String),
+    Fsm(String),
+}
+
+impl fmt::Display for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Cluster => f.write_str("the cluster"),
+            Self::Tenant(name) => write!(f, "tenant {}", name.escape_debug()),
+            Self::Fsm(name) => write!(f, "fsm {}", name.escape_debug()),
+        }
+    }
+}
+
+/// A part of the directory at one index. Only that of the whole cluster has tokens, settings and features.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Inventory {
+    pub cluster: String,
+    pub scope: Scope,
+    /// Of the directory.
+    pub index: u64,
+    /// The cluster's, in microseconds since 1970.
+    pub time: u64,
+    /// The nodes that could run fsms, in ascending order.
+    pub nodes: Vec<u64>,
+    /// The highest id that a node ever had.
+    pub last_node: u64,
+    pub fsms: BTreeMap<String, FsmRecord>,
+    pub plugins: BTreeMap<Hash, PluginRecord>,
+    pub tenants: BTreeMap<String, TenantRecord>,
+    /// By their SHA-256, with which nobody gets in.
+    pub tokens: BTreeMap<Hash, TokenRecord>,
+    /// Those of the asked node that are not the defaults, and do not describe its machine.
+    pub settings: BTreeMap<String, serde_json::Value>,
+    pub features: BTreeSet<String>,
+}
+
+/// An fsm. Its plugin, config and limits are in its state, because they change with its own log.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FsmRecord {
+    /// None: it runs on all nodes.
+    pub placement: Option<Vec<u64>>,
+}
+
+/// A plugin.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PluginRecord {
+    pub name: String,
+    pub version: String,
+    /// The tenants that alone may use it; if there is none, all may.
+    pub owners: BTreeSet<String>,
+    /// Whose signatures the cluster had verified.
+    pub signers: BTreeSet<Hash>,
+    /// Whether the caller may fetch its file. A tenant may only run what was uploaded for all.
+    pub is_readable: bool,
+}
+
+/// A tenant.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TenantRecord {
+    pub quotas: BTreeMap<String, u64>,
+    /// Whom it trusts.
+    pub signers: BTreeSet<Hash>,
+}
+
+/// An access token, or the key of a client's certificate.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TokenRecord {
+    pub principal: String,
+    pub role: String,
+    pub scope: Scope,
+    /// In nanoseconds since 1970.
+    pub expires: Option<u64>,
+    /// The token with which it is revoked.
+    pub parent: Option<Hash>,
+}

@@ -1,0 +1,87 @@
+//! The key of an encrypted repository.
+
+use std::fmt;
+use std::str::FromStr;
+
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, UnboundKey};
+use ring::rand::{SecureRandom as _, SystemRandom};
+use ring::{hkdf, hmac};
+
+use crate::{Error, Hash};
+
+/// Bytes that sealing adds.
+pub(crate) const SEAL_BYTES: usize = NONCE_LEN + MAX_TAG_LEN;
+
+/// Encrypts files, and names chunks so that nobody without it can confirm a guess of their contents.
+#[derive(Clone)]
+pub struct Key {
+    seal: LessSafeKey,
+    names: hmac::Key,
+    check: hmac::Key,
+}
+
+pub(crate) fn random<const N: usize>() -> Result<[u8; N], Error> {
+    let mut bytes = [0; N];
+    let filled = SystemRandom::new().fill(&mut bytes);
+    filled.map(|()| bytes).map_err(|_| Error::NoRandom)
+}
+
+impl Key {
+    /// The text of a new key.
+    pub fn draw() -> Result<String, Error> {
+        Ok(Hash(random()?).to_string())
+    }
+
+    /// Tells this key from others, and reveals nothing of it.
+    pub(crate) fn check(&self) -> Hash {
+        Hash::of_digest(hmac::sign(&self.check, &[]).as_ref())
+    }
+
+    pub(crate) fn name(&self, contents: &[u8]) -> Hash {
+        Hash::of_digest(hmac::sign(&self.names, contents).as_ref())
+    }
+
+    /// The result opens only under the same name, so that no file can stand in for another.
+    pub(crate) fn seal(&self, name: &[u8], mut bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
+        let drawn = random()?;
+        let nonce = Nonce::assume_unique_for_key(drawn);
+        self.seal
+            .seal_in_place_append_tag(nonce, Aad::from(name), &mut bytes)
+            .expect("invariant: files are far below the limit of GCM");
+        bytes.extend(drawn);
+        Ok(bytes)
+    }
+
+    pub(crate) fn open(&self, name: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
+        let (bytes, nonce) = sealed.split_last_chunk()?;
+        let (mut bytes, nonce) = (bytes.to_vec(), Nonce::assume_unique_for_key(*nonce));
+        let opened = self.seal.open_in_place(nonce, Aad::from(name), &mut bytes);
+        let length = opened.ok()?.len();
+        bytes.truncate(length);
+        Some(bytes)
+    }
+}
+
+impl FromStr for Key {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let secret = Hash::parse(text.trim()).ok_or(Error::BadKey)?;
+        let root = hkdf::Salt::new(hkdf::HKDF_SHA256, b"coracle backup").extract(&secret.0);
+        let derive = || {
+            let seal = UnboundKey::from(root.expand(&[b"seal"], &AES_256_GCM).ok()?);
+            Some(Self {
+                seal: LessSafeKey::new(seal),
+                names: root.expand(&[b"names"], hmac::HMAC_SHA256).ok()?.into(),
+                check: root.expand(&[b"check"], hmac::HMAC_SHA256).ok()?.into(),
+            })
+        };
+        derive().ok_or(Error::BadKey)
+    }
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Key")
+    }
+}
