@@ -52,6 +52,8 @@ features! {
     History = "history",
     /// A node that names it tells another of its slow commands and its counters. That writes nothing and waits for nobody.
     Observe = "observe",
+    /// The directory may have a schedule of backups.
+    Backups = "backups",
 }
 
 impl Feature {

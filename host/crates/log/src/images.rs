@@ -98,6 +98,16 @@ pub fn inspect_snapshot(path: &Path) -> Result<Inspected, SnapshotError> {
     })
 }
 
+/// Like [`SnapshotFiles::layers`], for a whole file anywhere. `name` is what errors call it.
+pub fn layers_of_file(
+    file: fs::File,
+    name: String,
+) -> Result<Vec<Box<dyn SnapshotReader>>, SnapshotError> {
+    Ok(FileReader::new(Box::new(ReadOnly(file)), name)?
+        .0
+        .into_layers())
+}
+
 fn section_bytes(reader: &mut FileReader, section: Section) -> Result<u64, SnapshotError> {
     let mut bytes = 0;
     loop {

@@ -86,6 +86,16 @@ impl SnapshotFiles {
         self.0.named(group, last, digest)
     }
 
+    /// Opens a snapshot with a reader for each layer, the lowest first. Their bytes stay if the files are removed.
+    pub fn layers(
+        &self,
+        group: GroupId,
+        last: LogId,
+        digest: &Digest,
+    ) -> Result<Vec<Box<dyn SnapshotReader>>, SnapshotError> {
+        Ok(self.named(group, last, digest)?.into_layers())
+    }
+
     pub(crate) fn begin(
         &self,
         group: GroupId,

@@ -89,6 +89,24 @@ impl FileReader {
         self.top.head.last
     }
 
+    /// A reader for each layer alone, the lowest first.
+    pub(crate) fn into_layers(self) -> Vec<Box<dyn SnapshotReader>> {
+        let alone = |top| -> Box<dyn SnapshotReader> {
+            let (below, needs) = (Vec::new(), Vec::new());
+            Box::new(Self {
+                top,
+                below,
+                read: 0,
+                needs,
+            })
+        };
+        self.below
+            .into_iter()
+            .chain([self.top])
+            .map(alone)
+            .collect()
+    }
+
     pub(crate) fn into_head(self) -> Head {
         self.top.head
     }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::access::AccessToken;
 use super::audit::Deed;
 use super::authority::AuthorityStep;
+use super::backups::BackupStep;
 use super::fsm::{GroupMembers, NewFsm, Placement};
 use super::history::HistoryStep;
 use super::node::{Founder, NewNode, NodeRole};
@@ -164,6 +165,8 @@ pub enum DirectoryCommand {
     RewindTokens { from: u64, to: u64 },
     /// Changes the history of an fsm. Only with the feature `history`.
     Revise { group: GroupId, step: HistoryStep },
+    /// Changes the schedule of backups, or notes a run of it. Only with the feature `backups`.
+    Backups(BackupStep),
 }
 
 impl DirectoryCommand {

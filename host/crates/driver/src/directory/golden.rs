@@ -200,6 +200,7 @@ fn commands() -> Vec<DirectoryCommand> {
             group: GroupId(9),
             step: HistoryStep::Begin(revision()),
         },
+        C::Backups(backups::tests::hourly()),
     ]
 }
 
@@ -386,6 +387,7 @@ fn state() -> DirectoryState {
         features: BTreeSet::new(),
         bases: BTreeMap::new(),
         histories: Histories::default(),
+        backups: None,
     }
 }
 
@@ -524,6 +526,22 @@ fn a_state_with_a_history_has_its_golden_bytes() {
     }
     check(
         "golden/directory-state.v7.hex",
+        &[("full", with)],
+        DirectoryState::encode,
+        |bytes| DirectoryState::decode(bytes).expect("a state"),
+    );
+}
+
+#[test]
+fn a_state_with_a_schedule_of_backups_has_its_golden_bytes() {
+    use backups::tests::{hourly, run, step};
+    let mut with = state();
+    step(&mut with, 1, hourly());
+    run(&mut with, 2, None);
+    run(&mut with, 20, Some("away"));
+    step(&mut with, 40, BackupStep::Begin(NodeId(3)));
+    check(
+        "golden/directory-state.v8.hex",
         &[("full", with)],
         DirectoryState::encode,
         |bytes| DirectoryState::decode(bytes).expect("a state"),

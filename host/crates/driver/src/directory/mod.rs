@@ -6,6 +6,7 @@
 mod access;
 mod audit;
 mod authority;
+mod backups;
 mod command;
 mod deeds;
 mod fsm;
@@ -28,6 +29,9 @@ mod versions;
 pub use access::{AccessToken, AccessTokens, FIRST_PRINCIPAL, MAX_ACCESS_TOKENS, Role, Scope};
 pub use audit::{Deed, Trail, Written};
 pub use authority::{Authorities, AuthorityStep};
+pub use backups::{
+    BackupOutcome, BackupRun, BackupSchedule, BackupStart, BackupStep, Backups, MAX_BACKUP_RUNS,
+};
 pub use command::DirectoryCommand;
 pub use deeds::{Deeds, MAX_DEEDS};
 pub use fsm::{Fsm, GroupMembers, NewFsm, Placement, Wanted};

@@ -104,6 +104,11 @@ impl DirectoryState {
         Ok(unused.into_iter().take(gone).collect())
     }
 
+    /// The tenants that alone may use a plugin; if there is none, all may.
+    pub fn owners_of(&self, plugin: &Digest) -> impl Iterator<Item = &String> {
+        self.owners.get(plugin).into_iter().flatten()
+    }
+
     /// Whether the tenant has uploaded the plugin for itself.
     pub fn owns(&self, tenant: &str, plugin: &Digest) -> bool {
         let owners = self.owners.get(plugin);

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::access::AccessTokens;
 use super::audit::Trail;
 use super::authority::Authorities;
+use super::backups::Backups;
 use super::command::DirectoryCommand;
 use super::fsm::{Fsm, GroupMembers, NewFsm, Placement, Wanted};
 use super::fsms::Fsms;
@@ -60,6 +61,8 @@ pub struct DirectoryState {
     pub(super) bases: BTreeMap<GroupId, Index>,
     /// The upgrades, restores and rollbacks of fsms.
     pub histories: Histories,
+    /// The schedule of backups, if there is one.
+    pub backups: Option<Backups>,
 }
 
 impl DirectoryState {
@@ -95,6 +98,7 @@ impl DirectoryState {
             features: !self.features.is_empty(),
             bases: !self.bases.is_empty(),
             histories: self.histories.iter().next().is_some(),
+            backups: self.backups.is_some(),
         };
         versions::pack(&present, in_use)
     }
@@ -205,6 +209,7 @@ impl DirectoryState {
             C::Revise { group, step } => self.revise(group, step),
             C::UseFeature { name, members } => self.use_feature(name, members),
             C::RewindTokens { from, to } => self.rewind_tokens(from.max(time), to),
+            C::Backups(step) => self.step_backups(index, time, step),
         }
     }
 

@@ -4,17 +4,18 @@
 use std::borrow::Cow;
 
 /// The version that has all fields.
-const PRESENT: u8 = 7;
+const PRESENT: u8 = 8;
 
 /// Each version after the first, and the bytes that its fields take while they are empty: one for a map, two for the
 /// trail and for the authorities.
-const ADDED: [(u8, usize); 6] = [
+const ADDED: [(u8, usize); 7] = [
     (2, 7), // `access` to `trail`
     (3, 2), // `authorities`
     (4, 1), // `limits`
     (5, 1), // `features`
     (6, 1), // `bases`
     (7, 1), // `histories`
+    (8, 1), // `backups`
 ];
 
 /// The last fields of a state, and whether each is in use.
@@ -24,11 +25,13 @@ pub(super) struct InUse {
     pub(super) features: bool,
     pub(super) bases: bool,
     pub(super) histories: bool,
+    pub(super) backups: bool,
 }
 
 /// Puts the present form into the oldest version that loses nothing: older nodes can read that, and write the same.
 pub(super) fn pack(present: &[u8], in_use: InUse) -> Vec<u8> {
     let version = match in_use {
+        InUse { backups: true, .. } => 8,
         InUse {
             histories: true, ..
         } => 7,

@@ -18,7 +18,7 @@ use crate::task::Step;
 use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotWriter};
 
 /// Pages that are compressed together, at most.
-const BLOCK_PAGES: usize = 16;
+pub(super) const BLOCK_PAGES: usize = 16;
 
 /// Digests of pages that are put together between two pauses.
 const BLOCK_LEAVES: usize = 1024;
@@ -92,18 +92,24 @@ pub(super) fn write_pages(
 ) -> Result<(), Stop> {
     let mut pages = vec![[0; PAGE_BYTES]; BLOCK_PAGES];
     for numbers in numbers.chunks(BLOCK_PAGES) {
-        let mut head = vec![numbers.len() as u8];
         for (number, page) in numbers.iter().zip(&mut pages) {
-            head.extend(number.to_le_bytes());
             read(image, *number, page)?;
         }
-        let packed = block::compress(pages[..numbers.len()].as_flattened());
-        head.extend((packed.len() as u32).to_le_bytes());
-        writer.write(Section::Pages, &head)?;
-        writer.write(Section::Pages, &packed)?;
+        for part in block(numbers, &pages) {
+            writer.write(Section::Pages, &part)?;
+        }
         pause();
     }
     Ok(())
+}
+
+/// The head and the body of a block. It has the first of `pages`, one for each number.
+pub(super) fn block(numbers: &[u32], pages: &[Page]) -> [Vec<u8>; 2] {
+    let packed = block::compress(pages[..numbers.len()].as_flattened());
+    let mut head = vec![numbers.len() as u8];
+    head.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
+    head.extend((packed.len() as u32).to_le_bytes());
+    [head, packed]
 }
 
 fn read(image: &dyn Image, number: u32, into: &mut Page) -> Result<(), Stop> {

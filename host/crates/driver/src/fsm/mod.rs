@@ -26,6 +26,7 @@ mod convert;
 mod effects;
 mod entries;
 mod firing;
+mod flatten;
 mod freshness;
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../../tests/fuzz/entries/driver.rs"]
@@ -49,6 +50,7 @@ mod rerun;
 mod round_trip;
 mod runs;
 mod saver;
+mod seed;
 mod sessions;
 mod shared;
 mod snapshots;
@@ -67,6 +69,7 @@ mod worker;
 pub use chain::{CHAIN_INTERVAL, CHAIN_KEPT, ChainHead};
 pub use convert::{ConvertError, convert};
 pub use effects::Change;
+pub use flatten::Extents;
 pub use freshness::Freshness;
 pub use header::{HeaderError, ImageSummary, SNAPSHOT_FORMAT, SessionSummary, SnapshotHeader};
 pub use label::Label;
@@ -80,6 +83,7 @@ pub use round_trip::{
     Allowance, FailedCall, Finding, Handover, Objection, Relay, RoundTrip, Unverified,
 };
 pub use saver::Saver;
+pub use seed::{Seed, restore_and_compare};
 pub use shared::Published;
 pub use solo::{Applied, Solo, SoloError};
 pub use state_file::{read_label, stranded_timers};

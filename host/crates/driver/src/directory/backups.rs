@@ -1,0 +1,230 @@
+//! The cluster's schedule of backups, and how its last runs went. Only with the feature `backups`.
+//!
+//! Times are seconds since 1970.
+
+use std::collections::VecDeque;
+use std::num::NonZeroU32;
+
+use coracle_proto::{Index, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::state::{CommandResult, DirectoryState};
+
+/// Runs that are remembered.
+pub const MAX_BACKUP_RUNS: usize = 20;
+
+/// From a failure to the next try. It doubles with each further one, up to the interval.
+const FIRST_RETRY_SECONDS: u64 = 30;
+
+/// What an admin has asked for. It holds no secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupSchedule {
+    pub to: String,
+    pub every_seconds: u64,
+    pub keep: NonZeroU32,
+    /// A path on every node.
+    pub key_file: Option<String>,
+}
+
+/// What came of a run. It may have both a backup and an error.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupOutcome {
+    pub backup: Option<String>,
+    pub fsms: u64,
+    pub bytes: u64,
+    pub written_bytes: u64,
+    pub error: Option<String>,
+}
+
+/// The beginning of a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupStart {
+    /// Of the entry that has begun it.
+    pub index: Index,
+    pub node: NodeId,
+    pub time: u64,
+}
+
+/// A run that has ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupRun {
+    pub start: BackupStart,
+    pub ended: u64,
+    pub outcome: BackupOutcome,
+}
+
+/// A schedule, and how far it has come.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backups {
+    pub schedule: BackupSchedule,
+    /// When it was set.
+    pub since: u64,
+    /// A run is wanted now, whatever the interval says.
+    pub is_wanted: bool,
+    pub running: Option<BackupStart>,
+    /// When the last run without an error began.
+    pub last_good: Option<u64>,
+    /// In a row.
+    pub failures: u32,
+    /// The newest first.
+    pub runs: VecDeque<BackupRun>,
+}
+
+/// A change of [`Backups`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackupStep {
+    /// Sets the schedule, which then runs at once, or ends it.
+    Set(Option<BackupSchedule>),
+    /// Asks for a run now.
+    Want,
+    /// This node begins a run, in the place of any that is under way.
+    Begin(NodeId),
+    /// The run that began at this index has ended. Without effect if it was replaced.
+    End(Index, BackupOutcome),
+}
+
+impl Backups {
+    /// When a leader that runs no backup is to begin one.
+    pub fn due(&self, now: u64) -> u64 {
+        let every = self.schedule.every_seconds;
+        // A run that seems to be under way has lost its node. One in the future is from before a rewind of the time.
+        let waits = |last: &&BackupRun| {
+            !self.is_wanted && self.running.is_none() && last.ended <= now.saturating_add(every)
+        };
+        match (
+            self.runs.front().filter(waits),
+            self.failures.checked_sub(1),
+        ) {
+            (None, _) => now,
+            (Some(last), None) => last.start.time.saturating_add(every),
+            (Some(last), Some(before)) => {
+                let pause = FIRST_RETRY_SECONDS.saturating_mul(2_u64.saturating_pow(before));
+                last.ended.saturating_add(pause.min(every))
+            }
+        }
+    }
+
+    /// For how long there has been no good backup.
+    pub fn age(&self, now: u64) -> u64 {
+        now.saturating_sub(self.last_good.unwrap_or(self.since))
+    }
+
+    fn end(&mut self, index: Index, ended: u64, outcome: BackupOutcome) {
+        let Some(start) = self.running.take_if(|it| it.index == index) else {
+            return;
+        };
+        match outcome.error {
+            Some(_) => self.failures = self.failures.saturating_add(1),
+            None => (self.failures, self.last_good) = (0, Some(start.time)),
+        }
+        self.runs.push_front(BackupRun {
+            start,
+            ended,
+            outcome,
+        });
+        self.runs.truncate(MAX_BACKUP_RUNS);
+    }
+}
+
+impl DirectoryState {
+    pub(super) fn step_backups(
+        &mut self,
+        index: Index,
+        nanos: u64,
+        step: BackupStep,
+    ) -> CommandResult {
+        let time = nanos / 1_000_000_000;
+        match (step, &mut self.backups) {
+            (BackupStep::Set(Some(schedule)), Some(it)) if it.schedule.to == schedule.to => {
+                (it.schedule, it.is_wanted, it.running) = (schedule, true, None);
+            }
+            (BackupStep::Set(schedule), backups) => {
+                *backups = schedule.map(|schedule| Backups {
+                    schedule,
+                    since: time,
+                    is_wanted: true,
+                    running: None,
+                    last_good: None,
+                    failures: 0,
+                    runs: VecDeque::new(),
+                });
+            }
+            (BackupStep::Want, Some(it)) => it.is_wanted = true,
+            (BackupStep::Begin(node), Some(it)) => {
+                (it.running, it.is_wanted) = (Some(BackupStart { index, node, time }), false);
+            }
+            (BackupStep::End(began, outcome), Some(it)) => it.end(began, time, outcome),
+            (_, None) => {}
+        }
+        Ok(Vec::new())
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub(in super::super) fn hourly() -> BackupStep {
+        BackupStep::Set(Some(BackupSchedule {
+            to: "s3://bucket".into(),
+            every_seconds: 3600,
+            keep: NonZeroU32::MIN,
+            key_file: Some("/key".into()),
+        }))
+    }
+
+    /// Runs a backup that takes ten seconds.
+    pub(in super::super) fn run(
+        state: &mut DirectoryState,
+        at: u64,
+        error: Option<&str>,
+    ) -> Backups {
+        let outcome = BackupOutcome {
+            backup: Some("id".into()),
+            fsms: 1,
+            bytes: 2,
+            written_bytes: 3,
+            error: error.map(String::from),
+        };
+        step(state, at, BackupStep::Begin(NodeId(2)));
+        step(state, at + 10, BackupStep::End(at, outcome))
+    }
+
+    pub(in super::super) fn step(state: &mut DirectoryState, at: u64, step: BackupStep) -> Backups {
+        state.step_backups(at, at * 1_000_000_000, step).unwrap();
+        state.backups.clone().unwrap()
+    }
+
+    #[test]
+    fn a_run_is_due_after_the_interval_and_sooner_after_a_failure() {
+        let state = &mut DirectoryState::default();
+        assert_eq!(step(state, 50, hourly()).due(60), 60);
+        assert_eq!(run(state, 100, None).due(200), 3700);
+        let pauses = (1..10)
+            .map(|n| n * 10_000)
+            .map(|at| run(state, at, Some("away")).due(at) - at - 10);
+        assert_eq!(
+            Vec::from_iter(pauses),
+            [30, 60, 120, 240, 480, 960, 1920, 3600, 3600]
+        );
+        let failing = step(state, 100_000, BackupStep::Want);
+        assert_eq!((failing.failures, failing.age(100_000)), (9, 99_900));
+        let good = run(state, 200_000, None);
+        assert_eq!((good.failures, good.age(200_010)), (0, 10));
+        assert_eq!(good.due(7), 7, "the time was brought back");
+    }
+
+    #[test]
+    fn a_new_leader_takes_a_run_over_and_the_old_one_cannot_end_it() {
+        let state = &mut DirectoryState::default();
+        step(state, 1, hourly());
+        run(state, 2, None);
+        assert_eq!(step(state, 20, BackupStep::Begin(NodeId(1))).due(21), 21);
+        step(state, 30, BackupStep::Begin(NodeId(3)));
+        let late = step(state, 40, BackupStep::End(20, BackupOutcome::default()));
+        assert_eq!(
+            (late.running.unwrap().node, late.runs.len()),
+            (NodeId(3), 1)
+        );
+    }
+}

@@ -1,0 +1,83 @@
+//! The pages of an image in a form that depends on them alone, and not on the layers in which a replica has written them.
+//!
+//! Each *extent* is a fixed range of page numbers, in the blocks of a snapshot file. So a change in one place changes one
+//! extent, which is what lets backups share the others.
+
+use coracle_contract::{Fault, PAGE_BYTES, Page, Pages as _};
+
+use super::image_file::{BLOCK_PAGES, PageSource, block};
+use crate::SnapshotReader;
+
+/// Page numbers of one extent. With another value, the next backup would share nothing with those before it.
+const EXTENT_PAGES: u32 = 128;
+
+/// Gives the extents of an image, in ascending order.
+pub struct Extents<'a> {
+    /// The lowest first.
+    layers: Vec<Layer<'a>>,
+    pages: Vec<Page>,
+}
+
+struct Layer<'a> {
+    source: PageSource<'a>,
+    /// The first page that belongs to a later extent.
+    next: Option<(u32, Page)>,
+}
+
+impl<'a> Extents<'a> {
+    /// `layers`: a reader for each layer of one snapshot, the lowest first.
+    pub fn of(layers: &'a mut [Box<dyn SnapshotReader>]) -> Result<Self, Fault> {
+        let layers = layers.iter_mut().map(|reader| {
+            let mut source = PageSource::new(reader.as_mut());
+            let next = source.next()?.map(|(number, page)| (number, *page));
+            Ok(Layer { source, next })
+        });
+        Ok(Self {
+            layers: layers.collect::<Result<_, Fault>>()?,
+            pages: vec![[0; PAGE_BYTES]; EXTENT_PAGES as usize],
+        })
+    }
+
+    /// The next extent; none at the end. It is empty if all its pages have become zeros.
+    pub fn next_extent(&mut self) -> Result<Option<Vec<u8>>, Fault> {
+        let firsts = self
+            .layers
+            .iter()
+            .filter_map(|it| Some(it.next.as_ref()?.0));
+        let Some(first) = firsts.min().map(|it| it - it % EXTENT_PAGES) else {
+            return Ok(None);
+        };
+        let mut is_used = [false; EXTENT_PAGES as usize];
+        for layer in &mut self.layers {
+            let held = layer.next.take();
+            let mut next = held.as_ref().map(|(number, page)| (*number, page));
+            while let Some((number, page)) = next {
+                let disorder =
+                    || Fault::Host(format!("page {number} of the image is out of order"));
+                let at = number.checked_sub(first).ok_or_else(disorder)? as usize;
+                if at >= is_used.len() {
+                    layer.next = Some((number, *page));
+                    break;
+                }
+                (self.pages[at], is_used[at]) = (*page, *page != [0; PAGE_BYTES]);
+                next = layer.source.next()?;
+            }
+        }
+        let mut numbers = Vec::new();
+        for at in (0..is_used.len()).filter(|at| is_used[*at]) {
+            self.pages.copy_within(at..=at, numbers.len());
+            numbers.push(first + at as u32);
+        }
+        let blocks = numbers
+            .chunks(BLOCK_PAGES)
+            .zip(self.pages.chunks(BLOCK_PAGES));
+        let parts = blocks.flat_map(|(numbers, pages)| block(numbers, pages));
+        Ok(Some(Vec::from_iter(parts).concat()))
+    }
+}
+
+impl std::fmt::Debug for Extents<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Extents").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,133 @@
+//! The snapshots with which the groups of a cluster begin that is made from a backup, and the trial of such a state.
+
+use coracle_contract::{Environment, Limits, MachineSpec, Machines};
+use coracle_proto::{Configuration, GroupId, LogId};
+
+use super::chain::Chain;
+use super::header::{SessionSummary, SnapshotHeader};
+use super::image_file::{PageTree, load};
+use super::instance::Frozen;
+use super::label::Label;
+use super::options::CHUNK_BYTES;
+use super::round_trip::{Objection, RoundTrip, Unverified};
+use super::sessions::Sessions;
+use super::solo::SoloError;
+use super::state_file::{Remembered, read_sessions, write_sessions};
+use super::stop::Stop;
+use crate::directory::DirectoryState;
+use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotStore};
+
+/// Where a group begins. All its replicas get the same file, so none of this need follow from a log.
+#[derive(Debug, Clone)]
+pub struct Seed {
+    pub group: GroupId,
+    pub configuration: Configuration,
+    /// That of the entry which the snapshot stands for.
+    pub environment: Environment,
+}
+
+impl Seed {
+    /// Writes the first snapshot of group 0.
+    pub fn of_directory(
+        &self,
+        state: &DirectoryState,
+        files: &dyn SnapshotStore,
+    ) -> Result<SnapshotRef, SnapshotError> {
+        let header = self.header(MachineSpec {
+            plugin: MachineSpec::NATIVE,
+            config: Vec::new(),
+            limits: Limits::default(),
+            contract: String::new(),
+            epoch: 0,
+        });
+        let mut file = files.create(self.group, header.last, &header.encode())?;
+        file.write(Section::State, &state.encode())?;
+        Ok(header.reference(file.finish()?))
+    }
+
+    /// Writes the first snapshot of an fsm. State, keys and timers are those of `saved`; sessions and events end.
+    pub fn of_fsm(
+        &self,
+        saved: &mut dyn SnapshotReader,
+        label: Label,
+        files: &dyn SnapshotStore,
+    ) -> Result<SnapshotRef, SoloError> {
+        let (old, (remembered, mut tables)) = beginning(saved)?;
+        let mut sessions = Sessions::default();
+        sessions.keys = remembered.keys;
+        let mut header = self.header(old.spec);
+        header.image = old.image;
+        header.sessions.commands = sessions.keys.len() as u64;
+        header.environment.time = header.environment.time.max(old.environment.time);
+        if let Some(tables) = &mut tables {
+            tables.replace(header.last.index, Some(tables.clone()));
+            tables.configure(&self.configuration, header.environment.time);
+        }
+        let mut write = || -> Result<_, Stop> {
+            let mut file = files.create(self.group, header.last, &header.encode())?;
+            write_sessions(
+                file.as_mut(),
+                (&sessions, tables.as_ref()),
+                Some(label.clone()),
+            )?;
+            for section in [Section::State, Section::Pages] {
+                while let bytes = saved.read(section, CHUNK_BYTES)?
+                    && !bytes.is_empty()
+                {
+                    file.write(section, &bytes)?;
+                }
+            }
+            Ok(file.finish()?)
+        };
+        Ok(header.reference(write()?))
+    }
+
+    fn header(&self, spec: MachineSpec) -> SnapshotHeader {
+        let index = self.environment.index;
+        SnapshotHeader {
+            group: self.group,
+            last: LogId { term: 1, index },
+            configuration: self.configuration.clone(),
+            environment: self.environment,
+            spec,
+            sessions: SessionSummary { commands: 0 },
+            chain: Chain::new(),
+            skipped: 0,
+            image: None,
+        }
+    }
+}
+
+/// Restores a state in its plugin, and compares: an image with the digest that its replicas had computed, and a logical
+/// form with what the plugin saves again. Answers why it could not be compared, if so. It needs the stack of machines.
+pub fn restore_and_compare(
+    machines: &dyn Machines,
+    saved: &mut dyn SnapshotReader,
+) -> Result<Option<Unverified>, SoloError> {
+    let (header, _) = beginning(saved)?;
+    let Some(summary) = &header.image else {
+        return match RoundTrip::new(machines, None, &mut |_| Ok(())).of_file(saved) {
+            Ok(()) => Ok(None),
+            Err(Objection::Unverified(Unverified::Host(reason))) => Err(SoloError::Host(reason)),
+            Err(Objection::Unverified(why)) => Ok(Some(why)),
+            Err(objection) => Err(SoloError::Guest(objection.to_string())),
+        };
+    };
+    let image = load(machines, &header.spec, &summary.outline, saved).map_err(Stop::from)??;
+    let mut tree = PageTree::default();
+    tree.follow(&*image, &mut || {})?;
+    let (found, wanted) = (tree.digest(&*image, &mut || {}), summary.digest);
+    if found != wanted {
+        let words = format!("its image has the digest {found}, and had {wanted} in the cluster");
+        return Err(SoloError::Guest(words));
+    }
+    Frozen::behind(&header.environment, image).fork(machines, &header.spec, false)?;
+    Ok(None)
+}
+
+fn beginning(saved: &mut dyn SnapshotReader) -> Result<(SnapshotHeader, Remembered), SoloError> {
+    let header = SnapshotHeader::decode(saved.header());
+    let header = header.map_err(|it| SoloError::Host(it.to_string()))?;
+    let remembered = read_sessions(saved)?.map_err(|it| SoloError::Host(it.to_string()))?;
+    Ok((header, remembered))
+}
