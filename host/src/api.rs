@@ -4,6 +4,7 @@
 pub mod access;
 pub(crate) mod admission;
 pub mod authority;
+pub mod backups;
 pub mod error;
 mod exchange;
 pub mod http;
@@ -18,6 +19,7 @@ pub mod time;
 
 pub use access::{AccessService, Caller};
 pub use authority::AuthorityService;
+pub use backups::BackupService;
 pub use error::ApiError;
 pub use members::MemberService;
 pub use methods::{MethodService, Wanted};

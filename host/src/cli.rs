@@ -4,6 +4,7 @@
 mod apply;
 mod audit;
 mod authority;
+mod backup;
 mod bench;
 mod build;
 mod call;
@@ -38,6 +39,7 @@ mod progress;
 mod query;
 mod recover;
 mod replay;
+mod restore;
 mod rollback;
 mod shell;
 mod slow;
@@ -205,6 +207,10 @@ enum Command {
     Fsm(fsm::Fsm),
     /// Replace the plugin of a running fsm
     Upgrade(fsm::Upgrade),
+    /// Back up the cluster, a tenant or an fsm, to a folder or to S3
+    Backup(backup::Backup),
+    /// Bring a backup back, into a running cluster or as a new one
+    Restore(restore::Restore),
     /// Save the data of an fsm to a file, and restore it
     Snapshot(snapshot::Snapshot),
     /// Show what an fsm was given: the entries of its log
@@ -424,6 +430,8 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Plugin(command) => command.run(global).await,
         Command::Fsm(command) => command.run(global).await,
         Command::Upgrade(command) => command.run(global).await,
+        Command::Backup(command) => command.run(global).await,
+        Command::Restore(command) => command.run(global).await,
         Command::Snapshot(command) => command.run(global).await,
         Command::Log(command) => command.run(global).await,
         Command::Replay(command) => command.run(global).await,

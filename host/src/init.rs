@@ -66,6 +66,16 @@ pub struct LaidOut {
     pub authority: String,
 }
 
+impl LaidOut {
+    /// Its folder has got another name.
+    pub(crate) fn move_to(&mut self, from: &Path, to: &Path) {
+        let configs = self.nodes.iter_mut().map(|node| &mut node.config);
+        for path in configs.chain([&mut self.token_file]) {
+            *path = to.join(path.strip_prefix(from).unwrap_or(path));
+        }
+    }
+}
+
 // The token is a secret.
 impl fmt::Debug for LaidOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -215,20 +225,42 @@ pub fn init_for(
     if !crate::files::is_unused(dir) {
         return Err(InitError::NotEmpty(dir.into()));
     }
+    lay_out(token, dir, &(new_authority(cluster)?, 1), addresses, extra)
+}
+
+/// That of a cluster with this name, or with a random one.
+pub(crate) fn new_authority(cluster: Option<&str>) -> Result<Authority, InitError> {
     let cluster = cluster.map_or_else(draw_name, |name| Ok(name.to_owned()))?;
-    let authority = Authority::generate(&cluster)?;
+    Ok(Authority::generate(&cluster)?)
+}
+
+/// Lays out nodes of this authority, with ids from `first` on.
+pub(crate) fn lay_out(
+    token: String,
+    dir: &Path,
+    (authority, first): &(Authority, u64),
+    addresses: &[Addresses],
+    extra: &str,
+) -> Result<LaidOut, InitError> {
+    let cluster = authority.cluster().as_str().to_owned();
     make_folder(dir)?;
     write(&dir.join("ca.crt"), authority.cert_pem(), PUBLIC_FILE)?;
     write(&dir.join("ca.key"), authority.key_pem(), PRIVATE_FILE)?;
     let token_file = dir.join(TOKEN_FILE);
     write(&token_file, &token, PRIVATE_FILE)?;
     let extra = format!("{extra}{}", first_admin(&token));
-    let numbered = (1..).zip(addresses);
+    let numbered = (*first..).zip(addresses);
     let nodes = numbered
         .map(|(id, at)| {
             let folder = dir.join(format!("n{id}"));
-            let text = configuration(&cluster, id, addresses, at.quic.is_loopback(), &extra);
-            let config = lay_out_node(&folder, &authority, id, &text)?;
+            let text = configuration(
+                &cluster,
+                (id, *first),
+                addresses,
+                at.quic.is_loopback(),
+                &extra,
+            );
+            let config = lay_out_node(&folder, authority, id, &text)?;
             Ok(Node {
                 id,
                 http: url(&at.http),
@@ -249,7 +281,7 @@ pub fn init_for(
 /// Lays out the only node of a new cluster in `folder`, over what an interrupted attempt has left. Answers its id.
 pub(crate) fn found_alone(folder: &Path, own: Addresses, token: &str) -> Result<u64, InitError> {
     let (cluster, id) = (draw_name()?, 1);
-    let text = configuration(&cluster, id, &[own], false, &first_admin(token));
+    let text = configuration(&cluster, (id, id), &[own], false, &first_admin(token));
     lay_out_node(folder, &Authority::generate(&cluster)?, id, &text).map(|_| id)
 }
 
@@ -308,14 +340,14 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), InitError> {
 
 fn configuration(
     cluster: &str,
-    id: u64,
+    (id, first): (u64, u64),
     addresses: &[Addresses],
     shares_code: bool,
     extra: &str,
 ) -> String {
     use std::fmt::Write as _;
 
-    let own = usize::try_from(id - 1).expect("invariant: few nodes");
+    let own = usize::try_from(id - first).expect("invariant: few nodes");
     let own = &addresses[own];
     let (quic, http) = (listener_for(&own.quic), listener_for(&own.http));
     let compiled = match shares_code {
@@ -328,7 +360,7 @@ fn configuration(
          [listen]\nquic = \"{quic}\"  # peers, mutual TLS\nhttp = \"{http}\"  # clients, HTTPS and local HTTP\n\n\
          [tls]\ncert = \"node.crt\"\nkey = \"node.key\"\nca = \"ca.crt\"\n"
     );
-    for (id, Addresses { quic, http }) in (1..).zip(addresses) {
+    for (id, Addresses { quic, http }) in (first..).zip(addresses) {
         write!(
             text,
             "\n[[peers]]\nid = {id}\nquic = \"{quic}\"\nhttp = \"{http}\"\n"

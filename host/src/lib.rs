@@ -4,6 +4,7 @@ pub mod access;
 mod address;
 pub mod allocator;
 pub mod api;
+mod backup;
 mod bootstrap;
 mod bundle;
 pub mod cli;

@@ -5,6 +5,7 @@
 //! when somebody asks, from a [`Scene`].
 
 mod api;
+mod backups;
 mod catalogue;
 mod clock;
 mod events;
@@ -28,6 +29,7 @@ use prometheus_client::registry::Registry;
 use catalogue::Catalogue;
 
 pub(crate) use api::Api;
+pub(crate) use backups::Backups;
 pub(crate) use clock::Clock;
 pub(crate) use events::Events;
 pub(crate) use fsm::Fsms;
@@ -67,6 +69,8 @@ pub(crate) struct Metrics {
     pub(crate) api: Api,
     /// Events and who follows them.
     pub(crate) events: Events,
+    /// The schedule of backups.
+    pub(crate) backups: Backups,
     /// The clock.
     pub(crate) clock: Clock,
     /// The process.
@@ -86,6 +90,7 @@ impl Metrics {
             net: Net::new(&mut catalogue),
             api: Api::new(&mut catalogue),
             events: Events::new(&mut catalogue),
+            backups: Backups::new(&mut catalogue),
             clock: Clock::new(&mut catalogue),
             process: Process::new(&mut catalogue),
             scraping: Mutex::new(()),

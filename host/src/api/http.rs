@@ -4,6 +4,7 @@ mod access;
 mod apply;
 mod audit;
 mod authority;
+mod backups;
 mod batch;
 mod bodies;
 
@@ -111,6 +112,7 @@ fn operations() -> Vec<Operation> {
         methods::operations(),
         snapshots::operations(),
         plugin::operations(),
+        backups::operations(),
         members::operations(),
         access::operations(),
         authority::operations(),

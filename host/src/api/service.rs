@@ -193,6 +193,11 @@ pub trait Service:
         not_served()
     }
 
+    /// What serves backups.
+    fn backups(self: Arc<Self>) -> Arc<dyn super::BackupService> {
+        Arc::new(super::backups::NoBackups)
+    }
+
     /// Who leads, as this node knows: one fsm's group, or all.
     fn leaders(self: Arc<Self>, fsm: Option<String>, deadline: Instant) -> Future<Leaders> {
         not_served()

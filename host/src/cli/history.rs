@@ -210,7 +210,7 @@ pub(super) fn repeated(entry: &Entry, plugin: Option<Digest>) -> Entry {
     }
 }
 
-fn body(entry: &Entry) -> Option<Body> {
+pub(super) fn body(entry: &Entry) -> Option<Body> {
     let payload = (entry.kind == EntryKind::Normal).then(|| decode(&entry.payload));
     Some(payload?.ok()?.body)
 }

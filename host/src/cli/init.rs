@@ -8,7 +8,9 @@ use serde::Serialize;
 
 use super::context::{self, Context};
 use super::{Failure, Global, console, former, token_variable};
-use crate::init::{InitError, Node, host_addresses, init, init_for, local_addresses};
+use crate::init::{
+    Addresses, InitError, LaidOut, Node, host_addresses, init, init_for, local_addresses,
+};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -55,82 +57,109 @@ pub(super) struct Init {
 struct Document<'a> {
     nodes: &'a [Node],
     token_file: &'a Path,
+    #[serde(flatten)]
+    more: Option<serde_json::Value>,
 }
 
 impl Init {
     pub(super) fn run(&self, global: &Global) -> Result<(), Failure> {
         let dir = former::either(&self.dir, &self.former_dir);
-        let addresses = match self.hosts.is_empty() {
-            true => local_addresses(self.nodes, self.base_port)?,
-            false => host_addresses(&self.hosts, self.base_port)?,
-        };
-        let is_local = addresses.iter().all(|its| its.quic.is_loopback());
-        let used = addresses
-            .iter()
-            .find(|its| is_local && !super::local::is_free(its));
-        if let Some(its) = used {
-            console::say(&format!(
-                "{} or {} is in use, perhaps by another cluster; --base-port chooses other ports",
-                its.quic, its.http
-            ));
-        }
+        let addresses = addresses(&self.hosts, self.nodes, self.base_port)?;
         let cluster = self.cluster.as_deref();
         let laid_out = match token_variable()? {
             Some(token) => init_for(token, dir, cluster, &addresses, "")?,
             None => init(dir, cluster, &addresses, "")?,
         };
-        let (nodes, token_file) = (&laid_out.nodes, &laid_out.token_file);
-        let endpoints = nodes.iter().map(|node| node.http.clone()).collect();
-        let context = Context::new(
-            endpoints,
-            Some(laid_out.token.clone()),
-            Some(laid_out.authority.clone()),
-        );
-        let kept = context::add(&laid_out.cluster, context);
-        if global.json() {
-            return console::json(&Document { nodes, token_file });
-        }
-        let head = ["NODE", "QUIC", "HTTP", "FOLDER"]
-            .map(str::to_owned)
-            .to_vec();
-        let rows = nodes.iter().map(|node| {
-            let folder = dir.join(format!("n{}", node.id));
-            vec![
-                format!("n{}", node.id),
-                node.quic.to_string(),
-                node.http.clone(),
-                folder.display().to_string(),
-            ]
-        });
-        console::data(&console::table(
-            &std::iter::once(head).chain(rows).collect::<Vec<_>>(),
-        ))?;
-        console::say(match is_local {
-            true => "next: start each node with `coracle start FOLDER`",
-            false => "next: carry each folder to its machine, and run `coracle start FOLDER` there",
-        });
-        match kept {
-            Ok(_) => console::say(&format!(
-                "`coracle` on this machine uses this cluster now (context {})",
-                laid_out.cluster
-            )),
-            Err(failure) => console::say(&format!(
-                "`coracle` does not know this cluster: {}; set CORACLE_TOKEN to the token in {}",
-                failure.message(),
-                token_file.display()
-            )),
-        }
-        let trust = match is_local {
-            true => String::new(),
-            false => format!(" --cacert {}", dir.join("ca.crt").display()),
-        };
-        console::say(&format!(
-            "without `coracle`: curl{trust} -H \"Authorization: Bearer $(cat {})\" {}/v1/status",
-            token_file.display(),
-            nodes[0].http
-        ));
-        Ok(())
+        announce(global, dir, &laid_out, None)
     }
+}
+
+/// Of a node on each of these hosts, or else of so many on this machine.
+pub(super) fn addresses(
+    hosts: &[String],
+    nodes: u64,
+    base_port: u16,
+) -> Result<Vec<Addresses>, Failure> {
+    let addresses = match hosts.is_empty() {
+        true => local_addresses(nodes, base_port)?,
+        false => host_addresses(hosts, base_port)?,
+    };
+    let is_local = addresses.iter().all(|its| its.quic.is_loopback());
+    let used = addresses
+        .iter()
+        .find(|its| is_local && !super::local::is_free(its));
+    if let Some(its) = used {
+        console::say(&format!(
+            "{} or {} is in use, perhaps by another cluster; --base-port chooses other ports",
+            its.quic, its.http
+        ));
+    }
+    Ok(addresses)
+}
+
+/// Makes a new cluster the context, and says how to go on. `more`: further members of the JSON.
+pub(super) fn announce(
+    global: &Global,
+    dir: &Path,
+    laid_out: &LaidOut,
+    more: Option<serde_json::Value>,
+) -> Result<(), Failure> {
+    let is_local = laid_out.nodes.iter().all(|its| its.quic.is_loopback());
+    let (nodes, token_file) = (&laid_out.nodes, &laid_out.token_file);
+    let endpoints = nodes.iter().map(|node| node.http.clone()).collect();
+    let context = Context::new(
+        endpoints,
+        Some(laid_out.token.clone()),
+        Some(laid_out.authority.clone()),
+    );
+    let kept = context::add(&laid_out.cluster, context);
+    if global.json() {
+        return console::json(&Document {
+            nodes,
+            token_file,
+            more,
+        });
+    }
+    let head = ["NODE", "QUIC", "HTTP", "FOLDER"]
+        .map(str::to_owned)
+        .to_vec();
+    let rows = nodes.iter().map(|node| {
+        let folder = dir.join(format!("n{}", node.id));
+        vec![
+            format!("n{}", node.id),
+            node.quic.to_string(),
+            node.http.clone(),
+            folder.display().to_string(),
+        ]
+    });
+    console::data(&console::table(
+        &std::iter::once(head).chain(rows).collect::<Vec<_>>(),
+    ))?;
+    console::say(match is_local {
+        true => "next: start each node with `coracle start FOLDER`",
+        false => "next: carry each folder to its machine, and run `coracle start FOLDER` there",
+    });
+    match kept {
+        Ok(_) => console::say(&format!(
+            "`coracle` on this machine uses this cluster now (context {})",
+            laid_out.cluster
+        )),
+        Err(failure) => console::say(&format!(
+            "`coracle` does not know this cluster: {}; set CORACLE_TOKEN to the token in {}",
+            failure.message(),
+            token_file.display()
+        )),
+    }
+    let trust = match is_local {
+        true => String::new(),
+        false => format!(" --cacert {}", dir.join("ca.crt").display()),
+    };
+    console::say(&format!(
+        "without `coracle`: curl{trust} -H \"Authorization: Bearer $(cat {})\" {}/v1/status",
+        token_file.display(),
+        nodes[0].http
+    ));
+    Ok(())
 }
 
 impl From<InitError> for Failure {

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
@@ -29,6 +30,7 @@ pub(super) struct Progress {
     unit: Unit,
     total: Option<u64>,
     shown: Shown,
+    added: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -60,7 +62,13 @@ impl Progress {
             unit,
             total,
             shown,
+            added: AtomicU64::new(0),
         }
+    }
+
+    /// So much more is done.
+    pub(super) fn add(&self, more: u64) {
+        self.set(self.added.fetch_add(more, Ordering::Relaxed) + more);
     }
 
     /// So much is done.

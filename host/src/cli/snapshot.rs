@@ -10,7 +10,7 @@ use super::{Failure, Global, console, former, progress, verification};
 
 mod file;
 
-pub(super) use file::{Image, bring, inspect, must_not_exist, save};
+pub(super) use file::{Image, bring, inspect, limits_for_new, must_not_exist, save};
 
 #[derive(Debug, Args)]
 #[command(

@@ -23,6 +23,7 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::migration::saved;
 use crate::server::alarm::Alarm;
+use crate::server::backups::runner::Runner;
 use crate::server::clock::Clock;
 use crate::server::consensus::event_trace::EventTrace;
 use crate::server::consensus::fitness::Fitness;
@@ -287,6 +288,7 @@ fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
         tokio::spawn(Arc::clone(&owners.leaderships).look_for_successors()),
         tokio::spawn(Arc::clone(&owners.spreader).spread_after_absence()),
         tokio::spawn(Arc::clone(&owners.spreader).hand_over_while_compiling()),
+        tokio::spawn(Runner::new(parts, &owners.inventories, &owners.states).run()),
         tokio::spawn(AdminRequests::new(parts, &owners.certificates).watch()),
         tokio::spawn(Watcher::new(parts).run()),
     ]

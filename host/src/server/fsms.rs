@@ -33,7 +33,7 @@ use crate::server::rpc::{Failure, Why};
 
 mod idle;
 
-mod pace;
+pub(super) mod pace;
 pub(super) mod pool;
 pub(super) mod quarantines;
 pub(super) mod readers;

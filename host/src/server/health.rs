@@ -1,5 +1,6 @@
 //! How this node and the cluster are: `/readyz`, what a node tells another of itself, and `coracle health`.
 
+mod backups;
 pub(super) mod scrape;
 pub(super) mod status;
 mod verdict;
@@ -274,7 +275,16 @@ impl Monitor {
     pub(crate) async fn cluster_health(&self, deadline: Instant) -> Health {
         let survey = self.survey(deadline).await;
         let nodes = self.known.staying_nodes();
-        let mut health = verdict::judge(&self.known.directory(), &nodes, &survey);
+        let (directory, now) = (self.known.directory(), self.known.time.seconds());
+        let mut health = verdict::judge(&directory, &nodes, &survey);
+        if let Some(finding) = directory
+            .backups
+            .as_ref()
+            .and_then(|it| backups::finding(it, now))
+        {
+            health.condition = health.condition.max(finding.condition);
+            health.findings.push(finding);
+        }
         health.node = self.node.0;
         health
     }

@@ -8,7 +8,7 @@
 //! | `assemble` | how it is put together |
 //! | `service`, `responder` | which owner serves what clients ask, and what peers ask |
 //! | `owners` | all of the owners below, in one value |
-//! | `leadership`, `steward` | who leads; what the driver's steward wants |
+//! | `backups`, `leadership`, `steward` | what goes into backups, and their schedule; who leads; what the driver's steward wants |
 //! | `health`, `observe` | how this node and the cluster are; what goes on in fsms |
 //! | `deploy`, `membership` | plugins, fsms and snapshots; the nodes of the cluster |
 //! | `clocks`, `security` | whether time is right; tokens, tenants, certificates and the audit trail |
@@ -24,6 +24,7 @@
 
 mod alarm;
 mod assemble;
+mod backups;
 mod clock;
 mod clocks;
 mod configurator;

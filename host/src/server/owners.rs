@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::server::backups::inventory::Inventories;
+use crate::server::backups::schedule::Schedules;
+use crate::server::backups::states::States;
 use crate::server::clocks::Clocks;
 use crate::server::clocks::rewind::Rewinds;
 use crate::server::configurator::Configurator;
@@ -85,6 +88,9 @@ pub(crate) struct Owners {
     pub(crate) restores: Arc<Restores>,
     pub(crate) skips: Arc<Skips>,
     pub(crate) divergence: Arc<Divergence>,
+    pub(crate) inventories: Arc<Inventories>,
+    pub(crate) states: Arc<States>,
+    pub(crate) schedules: Arc<Schedules>,
     pub(crate) configurator: Arc<Configurator>,
     pub(crate) monitor: Arc<Monitor>,
     pub(crate) reporter: Arc<Reporter>,
@@ -137,6 +143,9 @@ impl Owners {
             rollbacks: Rollbacks::new(&parts, &revisions, &histories, &plans, &replays),
             skips: Skips::new(&parts),
             divergence: Divergence::new(&parts),
+            inventories: Inventories::new(&parts),
+            states: States::new(&parts, &checkpoints),
+            schedules: Schedules::new(&parts, &features),
             configurator: Configurator::new(&parts),
             reporter: Reporter::new(&parts, &clocks),
             scraper: Scraper::new(&parts),

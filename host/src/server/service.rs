@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coracle_backup::Inventory;
 use coracle_client::wire::{Answers, Run};
 use coracle_client::{
     AccessCreated, AccessRevoked, AuditTrail, AuthorityInfo, Barrier, ChangeMember, Check, Checked,
@@ -15,6 +16,7 @@ use coracle_client::{
     TakeSnapshot, TenantInfo, TenantList, TenantRemoved, TicketCreated, TicketRevoked, TokenList,
     TokensEnabled, Trust, Trusted, Upgraded, UploadReceived, Verification, Version,
 };
+use coracle_client::{BackupOf, BackupSchedule, BackupStatus};
 use coracle_client::{FsmHistory, Rollback, RollbackPlan, RolledBack, UpgradePlan, Way};
 use coracle_client::{FsmTimers, SlowCommands};
 use coracle_contract::Digest;
@@ -23,10 +25,12 @@ use coracle_driver::directory::{Deed, Scope};
 use coracle_driver::events::Page;
 use coracle_driver::shares::weight;
 use coracle_runtime::CONTRACTS;
+use futures_util::stream::BoxStream;
 use tokio::time::Instant;
 
 use crate::api::Care;
 use crate::api::access::AccessList;
+use crate::api::backups::BackupService;
 use crate::api::observe::{FsmOutput, LogPage, ObserveService, Selection, Stats};
 use crate::api::{
     AccessService, ApiError, Applied, AuthorityService, Caller, Connected, Future, LeaderAction,
@@ -119,6 +123,10 @@ impl Service for Owners {
 
     fn spread(self: Arc<Self>, deadline: Instant) -> Future<Spread> {
         Box::pin(async move { Ok(self.spreader.spread_leaders(deadline).await) })
+    }
+
+    fn backups(self: Arc<Self>) -> Arc<dyn BackupService> {
+        self
     }
 
     fn drain(self: Arc<Self>, on: bool, deadline: Instant) -> Future<Drained> {
@@ -217,6 +225,26 @@ impl SnapshotService for Owners {
             = verifier.verify_file(&fsm, index, deadline);
         fn entries(fsm: String, from: u64, deadline: Instant) -> Bytes
             = snapshots.recorded(&fsm, from, deadline);
+    }
+}
+
+impl BackupService for Owners {
+    serve! {
+        fn inventory(caller: Caller, of: BackupOf, deadline: Instant) -> Inventory
+            = inventories.of(&caller.access, of, deadline);
+        fn pieces(fsm: String, deadline: Instant) -> BoxStream<'static, Bytes>
+            = states.pieces(&fsm, deadline);
+        fn restore_signer(
+            caller: Caller, plugin: DigestHex, signer: [u8; 32], deadline: Instant
+        ) -> PluginInfo = catalog.note_signer(caller, plugin, signer, deadline);
+        fn set_schedule(schedule: BackupSchedule, deadline: Instant) -> BackupStatus
+            = schedules.set(schedule, deadline);
+        fn end_schedule(deadline: Instant) -> BackupStatus = schedules.end(deadline);
+        fn run_schedule(deadline: Instant) -> BackupStatus = schedules.want(deadline);
+    }
+
+    fn backup_status(self: Arc<Self>) -> Future<BackupStatus> {
+        Box::pin(async move { Ok(self.schedules.status()) })
     }
 }
 

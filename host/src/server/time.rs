@@ -44,6 +44,11 @@ impl Time {
         self.with(Timekeeper::time)
     }
 
+    /// Since 1970.
+    pub(super) fn seconds(&self) -> u64 {
+        self.now() / 1_000_000_000
+    }
+
     pub(super) fn date(&self) -> SystemTime {
         UNIX_EPOCH + Duration::from_nanos(self.now())
     }

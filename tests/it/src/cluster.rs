@@ -126,13 +126,40 @@ impl Cluster {
 
     /// Like `init_with`, with another build of `coracle`.
     pub fn init_from(program: &Path, count: u64, arguments: &[&str]) -> Self {
+        let count = count.to_string();
+        Self::lay_out(
+            program,
+            &[&["init", "--nodes", &count], arguments].concat(),
+            None,
+        )
+        .0
+    }
+
+    /// Starts a new cluster from a backup, and waits until it is healthy. Also answers what `coracle restore` has printed.
+    /// Here its nodes are numbered from 1, whatever their ids.
+    pub fn restore(arguments: &[&str]) -> (Self, serde_json::Value) {
+        let line = [&["restore"], arguments].concat();
+        let (mut cluster, told) = Self::lay_out(&binary(), &line, Some("--new-cluster"));
+        for id in cluster.ids() {
+            cluster.start_node(id);
+        }
+        cluster.coracle_ok(&["health", "--wait", "2m"]);
+        (cluster, told)
+    }
+
+    /// `flag`: what stands before the folder.
+    fn lay_out(
+        program: &Path,
+        arguments: &[&str],
+        flag: Option<&str>,
+    ) -> (Self, serde_json::Value) {
         let folder = tempfile::tempdir().expect("a temporary folder");
         // Room for nodes that join later.
         let ports = Ports::take(MAX_PORTS);
         let output = Command::new(program)
-            .args(["init", "-o", "json", "--nodes", &count.to_string()])
             .args(arguments)
-            .args(["--base-port", &ports.base.to_string()])
+            .args(["-o", "json", "--base-port", &ports.base.to_string()])
+            .args(flag)
             .arg(folder.path().join("cluster"))
             .env("CORACLE_TOKEN", TOKEN)
             .env("CORACLE_CONTEXTS", folder.path().join(CONTEXTS))
@@ -140,7 +167,7 @@ impl Cluster {
             .expect("coracle init runs");
         assert!(
             output.status.success(),
-            "coracle init: {}",
+            "coracle {arguments:?}: {}",
             text(&output.stderr)
         );
         let json: serde_json::Value =
@@ -160,12 +187,13 @@ impl Cluster {
             .enable_all()
             .build()
             .expect("a runtime");
-        Self {
+        let cluster = Self {
             nodes,
             runtime,
             folder,
             ports,
-        }
+        };
+        (cluster, json)
     }
 
     /// Where `coracle init` has written what the command line knows of this cluster.

@@ -2,6 +2,7 @@
 
 mod access;
 mod authority;
+mod backups;
 mod body;
 mod collect;
 mod connect;
@@ -411,7 +412,8 @@ impl Client {
         on_progress: impl Fn(u64) + Send + Sync + 'static,
     ) -> Result<PluginInfo, ClientError> {
         let digest = DigestHex(Sha256::digest(&plugin).into());
-        self.upload(plugin, digest, Arc::new(on_progress)).await
+        self.upload(plugin, (digest, None), Arc::new(on_progress))
+            .await
     }
 
     /// Vouches for a plugin that the cluster has.

@@ -41,6 +41,7 @@
 mod access;
 mod audit;
 mod authority;
+mod backups;
 mod client;
 mod duration;
 mod endpoint;
@@ -78,6 +79,7 @@ pub use access::{
 };
 pub use audit::{AuditTrail, Deed};
 pub use authority::{AuthorityInfo, FinishAuthority};
+pub use backups::{BackupOf, BackupRun, BackupSchedule, BackupStatus};
 pub use client::console::{ConsoleLink, CreateConsoleLink, WhoAmI};
 pub use client::operate::*;
 pub use client::slow::{SlowCommand, SlowCommands, SlowEntry};

@@ -1,5 +1,6 @@
 //! `/v1/plugins`: uploads by digest.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -12,8 +13,10 @@ use coracle_client::{
     UploadReceived,
 };
 use coracle_contract::Digest;
+use coracle_driver::directory::Scope;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use tokio::time::Instant;
 
 use super::operation::{Operation, UPLOAD, get, post, put};
 use super::{Api, request};
@@ -94,6 +97,29 @@ pub(super) fn operations() -> Vec<Operation> {
 struct Sent {
     /// The plugin has so many bytes, and they have come in parts instead of as the body.
     in_parts: Option<usize>,
+    /// It is for this tenant alone, also if the token is good for the whole cluster.
+    tenant: Option<String>,
+}
+
+/// The caller, with no more than a token of this tenant would have.
+async fn as_tenant(
+    api: &Api,
+    mut caller: Caller,
+    tenant: String,
+    deadline: Instant,
+) -> Result<Caller, ApiError> {
+    match caller.access.scope.tenant() {
+        Some(own) if own == tenant => {}
+        Some(own) => {
+            let detail = format!("a token of tenant {own} cannot upload for {tenant:?}");
+            return Err(ApiError::new(Code::Forbidden, detail));
+        }
+        None => {
+            let found = api.service().get_tenant(tenant, deadline).await?;
+            Arc::make_mut(&mut caller.access).scope = Scope::Tenant(found.name);
+        }
+    }
+    Ok(caller)
 }
 
 async fn upload(
@@ -107,6 +133,10 @@ async fn upload(
     let wanted = digest(path)?;
     let Query(sent) = sent.map_err(|e| request::bad_request(format!("the query: {e}")))?;
     let time = api.time_or(&headers, UPLOAD_TIMEOUT)?;
+    let caller = match sent.tenant {
+        Some(tenant) => as_tenant(&api, caller, tenant, time.deadline()).await?,
+        None => caller,
+    };
     let key = (caller.token, Digest(wanted.0));
     // The plugin may be compiled for long after its client has gone, and keeps its place.
     let body = match sent.in_parts {

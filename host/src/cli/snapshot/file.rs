@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use coracle_client::{Client, ClientError, Code, DigestHex, PROXY_BODY_BYTES, SnapshotInfo};
-use coracle_contract::{Limits, is_first_epoch};
+use coracle_contract::{Limits, MachineSpec, is_first_epoch};
 use coracle_log::inspect_snapshot;
 use serde::Serialize;
 
@@ -148,6 +148,14 @@ impl Image {
     pub(in super::super) fn lower_limits(&self) -> Option<BTreeMap<String, u64>> {
         let lower = within_ceilings(self.limits);
         (is_first_epoch(self.epoch) && lower != self.limits).then(|| by_name(lower))
+    }
+}
+
+/// The limits of an fsm for a new one, lowered if they are of the first engine epoch.
+pub(in super::super) fn limits_for_new(spec: &MachineSpec) -> BTreeMap<String, u64> {
+    match is_first_epoch(spec.epoch) {
+        true => by_name(within_ceilings(spec.limits)),
+        false => by_name(spec.limits),
     }
 }
 

@@ -111,9 +111,22 @@ impl Catalog {
         let bad = |e: SignatureError| ApiError::new(Code::BadRequest, e.to_string());
         let signature: Signature = signature.signature.parse().map_err(bad)?;
         signature.verify(&plugin).map_err(bad)?;
+        self.note_signer(caller, digest, signature.signer, deadline)
+            .await
+    }
+
+    /// Notes a signature that was verified, or for which the cluster's admin vouches.
+    pub(crate) async fn note_signer(
+        &self,
+        caller: Caller,
+        digest: DigestHex,
+        signer: [u8; 32],
+        deadline: Instant,
+    ) -> Result<PluginInfo, ApiError> {
+        let plugin = Digest(digest.0);
         self.router.catch_up(deadline).await?;
         self.known_plugin(&caller, &plugin)?;
-        let signer = Signer(signature.signer);
+        let signer = Signer(signer);
         let command = DirectoryCommand::SignPlugin { plugin, signer };
         self.tokenless.founded(deadline).await?;
         self.router.record(command, deadline).await?;

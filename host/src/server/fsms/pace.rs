@@ -22,7 +22,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(125);
 
 /// The pace of one saver while it writes one file.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(crate) struct Pace {
     /// When the stretch began, by the clock and by this thread's processor time.
     began: (Instant, Duration),
     /// What its fsm had applied when the last stretch ended.
@@ -32,7 +32,7 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub(super) fn begin(applied: Index) -> Self {
+    pub(crate) fn begin(applied: Index) -> Self {
         Self {
             began: (Instant::now(), processor_time()),
             applied,
@@ -41,7 +41,7 @@ impl Pace {
     }
 
     /// Sleeps if it is time to. `applied`: asks the fsm.
-    pub(super) fn keep(&mut self, applied: impl FnOnce() -> Index) {
+    pub(crate) fn keep(&mut self, applied: impl FnOnce() -> Index) {
         let took = self.began.0.elapsed();
         if took < STRETCH {
             return;
@@ -51,6 +51,13 @@ impl Pace {
             std::thread::sleep(self.pause(worked, took, applied()));
             self.began = (Instant::now(), processor_time());
         }
+    }
+
+    /// Waits for something else than a processor, which says nothing of how crowded those are.
+    pub(crate) fn aside<T>(&mut self, wait: impl FnOnce() -> T) -> T {
+        let (since, result) = (Instant::now(), wait());
+        self.began.0 += since.elapsed();
+        result
     }
 
     /// The pause behind a stretch. A single one without waiting may be luck.

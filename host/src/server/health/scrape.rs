@@ -67,6 +67,8 @@ impl Scraper {
         let on_disk = tokio::task::spawn_blocking(move || (sizes(&folder), ends(&files)));
         let (store, certificates) = on_disk.await.unwrap_or_default();
         let scene = self.scene(statuses, store, certificates);
+        let (directory, now) = (self.known.directory(), self.known.time.seconds());
+        self.metrics.backups.show(directory.backups.as_ref(), now);
         Ok(self.metrics.encode(&scene))
     }
 

@@ -142,7 +142,7 @@ impl Topic {
             }
             Self::Unexportable => (
                 Degraded,
-                "a backup would be refused".into(),
+                "an upgrade or an export would be refused".into(),
                 "`coracle status` says why",
             ),
         };

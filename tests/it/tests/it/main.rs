@@ -4,6 +4,7 @@
 mod access;
 mod addresses;
 mod alerts;
+mod backups;
 mod bootstrap;
 mod browser;
 mod clocks;

@@ -36,7 +36,7 @@ impl Client {
     pub(super) async fn upload(
         &self,
         plugin: Bytes,
-        digest: DigestHex,
+        (digest, tenant): (DigestHex, Option<&str>),
         on_progress: Arc<dyn Fn(u64) + Send + Sync>,
     ) -> Result<PluginInfo, ClientError> {
         let put = |rest: &str, body: Bytes| {
@@ -45,7 +45,12 @@ impl Client {
             (call.body, call.repeatable, call.long) = (body, true, true);
             call
         };
-        let mut whole = put("", plugin.clone());
+        let owner = |before| {
+            tenant
+                .map(|it| format!("{before}tenant={it}"))
+                .unwrap_or_default()
+        };
+        let mut whole = put(&owner('?'), plugin.clone());
         whole.on_progress = Some(OnProgress(Arc::clone(&on_progress)));
         match self.send(&whole).await {
             Err(ClientError::Problem(it)) if it.detail == TOO_LARGE => {}
@@ -59,7 +64,10 @@ impl Client {
                 self.send(&part).await?;
                 on_progress(end as u64);
             }
-            let end = put(&format!("?in_parts={}", plugin.len()), Bytes::new());
+            let end = put(
+                &format!("?in_parts={}{}", plugin.len(), owner('&')),
+                Bytes::new(),
+            );
             match self.send(&end).await {
                 // The proxy gave up while it was compiled, and the node has let the parts go since.
                 Err(error) if may_repeat && error.code() == Some(Code::Conflict) => {

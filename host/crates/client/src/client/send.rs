@@ -91,6 +91,30 @@ impl Client {
         }
     }
 
+    /// One attempt at a read whose answer is too long to be held.
+    pub(super) async fn open(&self, call: &Call) -> Result<Incoming, ClientError> {
+        let endpoint = self.inner.links.endpoint(self.inner.current());
+        let silent = |reason: String| {
+            let endpoint = endpoint.clone();
+            ClientError::NoAnswer(vec![AttemptError { endpoint, reason }])
+        };
+        let mut request = request(call, &endpoint, call.limit).map_err(ClientError::Request)?;
+        self.sign(&mut request);
+        let exchange = async {
+            let response = self.inner.http.request(request).await;
+            let response = response.map_err(|e| silent(chain(&e)))?;
+            match response.status() {
+                StatusCode::OK => Ok(response.into_body()),
+                status => Err(match receive(&endpoint, response).await {
+                    Err(Failed::Problem(problem)) => ClientError::Problem(problem),
+                    _ => silent(format!("status {status}")),
+                }),
+            }
+        };
+        let answer = timeout(call.limit + GRACE, exchange).await;
+        answer.map_err(|_| silent(format!("no answer within {:.1?}", call.limit)))?
+    }
+
     /// Says who asks.
     pub(super) fn sign(&self, request: &mut Request<Body>) {
         if let Some(authorization) = &self.inner.authorization {

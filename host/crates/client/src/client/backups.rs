@@ -1,0 +1,140 @@
+//! The schedule of backups, and the requests of which backups and restores are made.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::stream::{self, Stream};
+use http::Method;
+use http_body_util::BodyExt as _;
+use serde::de::DeserializeOwned;
+use sha2::{Digest as _, Sha256};
+use tokio::time::timeout;
+
+use super::send::Call;
+use super::{Client, ClientError, fsm_path};
+use crate::{BackupOf, BackupSchedule, BackupStatus, DigestHex, PluginInfo, check_fsm_name};
+
+const SCHEDULE: &str = "/v1/backups/schedule";
+
+impl Client {
+    /// Shows the schedule of backups, and its last runs. Needs no leader.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn backup_status(&self) -> Result<BackupStatus, ClientError> {
+        self.get("/v1/backups".into()).await
+    }
+
+    /// Has the cluster take backups by itself, the first one now.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]; `BadRequest` if the asked node cannot use the location or the key.
+    pub async fn set_backup_schedule(
+        &self,
+        schedule: &BackupSchedule,
+    ) -> Result<BackupStatus, ClientError> {
+        self.send_json_within(
+            self.inner.admin_timeout,
+            Method::PUT,
+            SCHEDULE.into(),
+            schedule,
+        )
+        .await
+    }
+
+    /// Ends the schedule. Its backups stay.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn end_backup_schedule(&self) -> Result<BackupStatus, ClientError> {
+        self.send(&self.repeatable(Method::DELETE, SCHEDULE.into()))
+            .await?
+            .json()
+    }
+
+    /// Has the schedule run now, and returns at once.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]; `Conflict` without a schedule.
+    pub async fn run_backup_schedule(&self) -> Result<BackupStatus, ClientError> {
+        self.send(&self.repeatable(Method::POST, "/v1/backups/run".into()))
+            .await?
+            .json()
+    }
+
+    /// Fetches all that a backup holds beside states and files: the `Inventory` of the crate `coracle-backup`.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn backup_inventory<T: DeserializeOwned>(
+        &self,
+        of: &BackupOf,
+    ) -> Result<T, ClientError> {
+        let mut call = self.repeatable(Method::POST, "/v1/backups/inventory".into());
+        let body = serde_json::to_vec(of).map_err(|it| ClientError::Request(it.to_string()))?;
+        (call.body, call.read_only) = (body.into(), true);
+        call.set_header("content-type", "application/json")?;
+        self.send(&call).await?.json()
+    }
+
+    /// Fetches the present state of an fsm, in the pieces of a backup. If the connection breaks, the stream ends before
+    /// the piece that marks the end.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]. It is tried once, at the node that has answered last.
+    pub async fn backup_state(
+        &self,
+        fsm: &str,
+    ) -> Result<impl Stream<Item = Bytes> + use<>, ClientError> {
+        let limit = self.inner.admin_timeout;
+        let body = self
+            .open(&Call::new(Method::POST, fsm_path(fsm, "/backup")?, limit))
+            .await?;
+        Ok(stream::unfold(body, move |mut body| async move {
+            let frame = timeout(limit, body.frame()).await.ok()??.ok()?;
+            Some((frame.into_data().ok()?, body))
+        }))
+    }
+
+    /// Uploads a plugin for one tenant alone, as if with its token.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`]. A node that knows no backups takes it for all tenants.
+    pub async fn put_plugin_for(
+        &self,
+        tenant: &str,
+        plugin: Bytes,
+    ) -> Result<PluginInfo, ClientError> {
+        check_fsm_name(tenant).map_err(|it| ClientError::Request(it.to_string()))?;
+        let digest = DigestHex(Sha256::digest(&plugin).into());
+        self.upload(plugin, (digest, Some(tenant)), Arc::new(drop))
+            .await
+    }
+
+    /// Notes without proof that this public key has signed a plugin. Only for the cluster's admin.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn restore_signer(
+        &self,
+        plugin: DigestHex,
+        signer: [u8; 32],
+    ) -> Result<PluginInfo, ClientError> {
+        let path = format!("/v1/plugins/{plugin}/signers/{}", DigestHex(signer));
+        self.send(&self.repeatable(Method::PUT, path)).await?.json()
+    }
+
+    fn repeatable(&self, method: Method, path: String) -> Call {
+        let mut call = Call::new(method, path, self.inner.timeout);
+        call.repeatable = true;
+        call
+    }
+}

@@ -1,0 +1,183 @@
+//! `/v1/backups`, and what else `coracle backup` and `coracle restore` ask for.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::HeaderMap;
+use axum::response::{IntoResponse as _, Response};
+use axum::{Extension, Json};
+use bytes::Bytes;
+use coracle_backup::Inventory;
+use coracle_client::{BackupOf, BackupSchedule, BackupStatus, DigestHex, PluginInfo};
+use futures_util::StreamExt as _;
+
+use super::operation::{CLUSTER_ADMIN, DEPLOY, OCTETS, Operation, UPLOAD, delete, get, post, put};
+use super::{Api, UNBUFFERED, request};
+use crate::api::{ApiError, Caller};
+
+/// Time for a snapshot, or for a first look at S3.
+const LONG_TIMEOUT: Duration = Duration::from_secs(300);
+
+type Status = Result<Json<BackupStatus>, ApiError>;
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        get(
+            CLUSTER_ADMIN,
+            "/v1/backups",
+            status,
+            "getBackups",
+            "The schedule of backups, and its last runs.",
+        )
+        .open()
+        .answers::<BackupStatus>(),
+        put(
+            CLUSTER_ADMIN,
+            "/v1/backups/schedule",
+            set,
+            "setBackupSchedule",
+            "Has the cluster take backups by itself, the first one now.",
+        )
+        .takes::<BackupSchedule>()
+        .answers::<BackupStatus>(),
+        delete(
+            CLUSTER_ADMIN,
+            "/v1/backups/schedule",
+            end,
+            "endBackupSchedule",
+            "Ends the schedule. Its backups stay.",
+        )
+        .answers::<BackupStatus>(),
+        post(
+            CLUSTER_ADMIN,
+            "/v1/backups/run",
+            run,
+            "runBackupSchedule",
+            "Has the schedule run now, and answers at once.",
+        )
+        .answers::<BackupStatus>(),
+        post(
+            UPLOAD,
+            "/v1/backups/inventory",
+            inventory,
+            "takeInventory",
+            "All that a backup holds beside states and the files of plugins.",
+        )
+        .may_take::<BackupOf>()
+        .answers::<Inventory>(),
+        post(
+            DEPLOY,
+            "/v1/fsms/{fsm}/backup",
+            pieces,
+            "backUpFsm",
+            "The present state of an fsm, in the pieces of a backup.",
+        )
+        .unrecorded()
+        .answers_bytes(),
+        put(
+            CLUSTER_ADMIN,
+            "/v1/plugins/{sha256}/signers/{signer}",
+            restore_signer,
+            "restoreSigner",
+            "Notes without proof that this key has signed a plugin, as a backup says.",
+        )
+        .answers::<PluginInfo>(),
+    ]
+}
+
+async fn status(State(api): State<Api>) -> Status {
+    api.service().backups().backup_status().await.map(Json)
+}
+
+/// Replies may get further fields, but a misspelt `key_file` must not leave backups unencrypted.
+#[derive(serde::Deserialize)]
+struct Strict {
+    #[serde(flatten)]
+    schedule: BackupSchedule,
+    #[serde(flatten)]
+    unknown: serde_json::Map<String, serde_json::Value>,
+}
+
+async fn set(State(api): State<Api>, headers: HeaderMap, body: Bytes) -> Status {
+    let time = api.time_or(&headers, LONG_TIMEOUT)?;
+    let Strict { schedule, unknown } = request::json(&body)?;
+    if let Some(name) = unknown.keys().next() {
+        return Err(request::bad_request(format!(
+            "the body: unknown field {name:?}"
+        )));
+    }
+    let set = api
+        .service()
+        .backups()
+        .set_schedule(schedule, time.deadline());
+    time.act(set).await.map(Json)
+}
+
+async fn end(State(api): State<Api>, headers: HeaderMap) -> Status {
+    let time = api.time(&headers)?;
+    let ended = api.service().backups().end_schedule(time.deadline());
+    time.act(ended).await.map(Json)
+}
+
+async fn run(State(api): State<Api>, headers: HeaderMap) -> Status {
+    let time = api.time(&headers)?;
+    let wanted = api.service().backups().run_schedule(time.deadline());
+    time.act(wanted).await.map(Json)
+}
+
+async fn inventory(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<Inventory>, ApiError> {
+    let (time, of) = (api.time(&headers)?, request::json_or_default(&body)?);
+    let taken = api
+        .service()
+        .backups()
+        .inventory(caller, of, time.deadline());
+    time.read(taken).await.map(Json)
+}
+
+async fn pieces(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    name: Result<Path<String>, PathRejection>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let name = request::fsm_name(name)?;
+    let time = api.time_or(&headers, LONG_TIMEOUT)?;
+    let slot = api.admission.download_slot(&name)?;
+    let pieces = api.service().backups().pieces(name, time.deadline());
+    let pieces = time.read(pieces).await?.then(move |piece| {
+        let (api, token, _held) = (api.clone(), caller.token, &slot);
+        async move {
+            let is_good = api.admission.is_still_good(token).await;
+            is_good
+                .then_some(piece)
+                .ok_or("the access token is no longer good")
+        }
+    });
+    Ok((
+        [("content-type", OCTETS), UNBUFFERED],
+        Body::from_stream(pieces),
+    )
+        .into_response())
+}
+
+async fn restore_signer(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(DigestHex, DigestHex)>, PathRejection>,
+    headers: HeaderMap,
+) -> Result<Json<PluginInfo>, ApiError> {
+    let Path((plugin, signer)) = path.map_err(|it| request::bad_request(it.to_string()))?;
+    let time = api.time(&headers)?;
+    let noted = api
+        .service()
+        .backups()
+        .restore_signer(caller, plugin, signer.0, time.deadline());
+    time.act(noted).await.map(Json)
+}

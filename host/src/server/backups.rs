@@ -1,0 +1,6 @@
+//! What a node gives to backups, and the schedule by which it takes them itself.
+
+pub(super) mod inventory;
+pub(super) mod runner;
+pub(super) mod schedule;
+pub(super) mod states;

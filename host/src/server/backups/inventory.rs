@@ -1,0 +1,202 @@
+//! The part of the directory that goes into a backup, as far as its taker may see it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use coracle_backup::{FsmRecord, Hash, Inventory, PluginRecord, TenantRecord, TokenRecord};
+use coracle_client::{BackupOf, Code};
+use coracle_driver::directory::{
+    AccessToken, DEFAULT_TENANT, DirectoryState, Fsm, NodeRole, Placement, Role, Scope,
+};
+use tokio::time::Instant;
+
+use crate::api::ApiError;
+use crate::backup::{is_carried, scope_of};
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::router::Router;
+use crate::server::settings::Settings;
+
+/// Draws inventories up.
+#[derive(Debug)]
+pub(crate) struct Inventories {
+    known: Arc<Known>,
+    router: Arc<Router>,
+    settings: Arc<Settings>,
+}
+
+impl Inventories {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            router: Arc::clone(&parts.router),
+            settings: Arc::clone(&parts.settings),
+        })
+    }
+
+    pub(crate) async fn of(
+        &self,
+        access: &AccessToken,
+        of: BackupOf,
+        deadline: Instant,
+    ) -> Result<Inventory, ApiError> {
+        let scope = allowed(access, of)?;
+        self.router.catch_up(deadline).await?;
+        let (index, directory) = self.known.latest_directory();
+        let exists = match &scope {
+            Scope::Cluster => true,
+            Scope::Tenant(name) => name == DEFAULT_TENANT || directory.tenants.contains_key(name),
+            Scope::Fsm(name) => directory.fsm(name).is_some_and(|it| !it.retiring),
+        };
+        if !exists {
+            let detail = format!("there is no {}", scope_of(&scope));
+            return Err(ApiError::new(Code::NotFound, detail).with_hint("see `coracle fsm list`"));
+        }
+        let fsms = directory.fsms.iter();
+        let fsms =
+            fsms.filter(|(name, fsm)| !fsm.retiring && scope.covers(&Scope::Fsm((*name).clone())));
+        let fsms = Vec::from_iter(fsms);
+        let nodes = directory.members.nodes.iter();
+        let nodes = nodes.filter(|(_, it)| it.role != NodeRole::Witness && !it.leaving);
+        let mut inventory = Inventory {
+            cluster: self.settings.file.cluster.clone(),
+            scope: scope_of(&scope),
+            index,
+            time: self.known.time.now() / 1000,
+            nodes: nodes.map(|(node, _)| node.0).collect(),
+            last_node: directory.members.last_node,
+            plugins: plugins(&directory, &fsms, &scope, access),
+            tenants: tenants(&directory, &scope, access),
+            fsms: fsms
+                .iter()
+                .map(|(name, fsm)| ((*name).clone(), record(fsm)))
+                .collect(),
+            ..Inventory::default()
+        };
+        if scope == Scope::Cluster {
+            inventory.tokens = tokens(&directory);
+            inventory.settings = self.chosen_settings();
+            inventory.features = directory.features.clone();
+        }
+        Ok(inventory)
+    }
+
+    fn chosen_settings(&self) -> BTreeMap<String, serde_json::Value> {
+        let (current, changed) = (self.settings.get(), self.settings.changed());
+        let mut all = current.settings();
+        all.retain(|key, _| {
+            is_carried(key) && (current.named.contains(key) || changed.contains_key(key))
+        });
+        let values = all
+            .into_iter()
+            .map(|(key, it)| Some((key, serde_json::to_value(it).ok()?)));
+        values.flatten().collect()
+    }
+}
+
+/// What is asked for, or else all that the token is good for.
+fn allowed(access: &AccessToken, of: BackupOf) -> Result<Scope, ApiError> {
+    let scope = match (of.tenant, of.fsm) {
+        (None, None) => access.scope.clone(),
+        (Some(tenant), None) => Scope::Tenant(tenant),
+        (None, Some(fsm)) => Scope::Fsm(fsm),
+        _ => {
+            return Err(ApiError::new(
+                Code::BadRequest,
+                "name a tenant or an fsm, not both",
+            ));
+        }
+    };
+    let role = if scope == Scope::Cluster {
+        Role::Admin
+    } else {
+        Role::Deploy
+    };
+    if access.allows(role, &scope) {
+        return Ok(scope);
+    }
+    let (of, role) = (scope_of(&scope), role.word());
+    let detail =
+        format!("a backup of {of} takes the role {role} there, and the token has only {access}");
+    Err(ApiError::new(Code::Forbidden, detail).with_hint("name a tenant or an fsm that is yours"))
+}
+
+fn record(fsm: &Fsm) -> FsmRecord {
+    let placement = match &fsm.placement {
+        Placement::All => None,
+        Placement::Nodes(nodes) => Some(nodes.iter().map(|it| it.0).collect()),
+    };
+    FsmRecord { placement }
+}
+
+fn plugins(
+    directory: &DirectoryState,
+    fsms: &[(&String, &Fsm)],
+    scope: &Scope,
+    access: &AccessToken,
+) -> BTreeMap<Hash, PluginRecord> {
+    // The directory hears of an upgrade after the fsm, and of the plan for it before.
+    let used = fsms
+        .iter()
+        .flat_map(|(_, it)| it.planned.into_iter().chain([it.plugin]));
+    let used = BTreeSet::from_iter(used);
+    let its = directory.plugins.iter().filter(|(digest, _)| match scope {
+        Scope::Cluster => true,
+        Scope::Tenant(name) => used.contains(digest) || directory.owns(name, digest),
+        Scope::Fsm(_) => used.contains(digest),
+    });
+    let records = its.map(|(digest, plugin)| {
+        let owners = directory.owners_of(digest);
+        let owners = owners.filter(|owner| scope.tenant().is_none_or(|it| it == *owner));
+        let record = PluginRecord {
+            name: plugin.name.clone(),
+            version: plugin.version.clone(),
+            owners: owners.cloned().collect(),
+            signers: directory.signers_of(digest).map(|it| Hash(it.0)).collect(),
+            is_readable: access
+                .scope
+                .tenant()
+                .is_none_or(|it| directory.owns(it, digest)),
+        };
+        (Hash(digest.0), record)
+    });
+    records.collect()
+}
+
+fn tenants(
+    directory: &DirectoryState,
+    scope: &Scope,
+    access: &AccessToken,
+) -> BTreeMap<String, TenantRecord> {
+    let names = directory.tenants.keys().chain(directory.signers.keys());
+    let names = names.filter(|name| {
+        scope.tenant().is_none_or(|it| it == *name)
+            && access.allows(Role::Read, &Scope::Tenant((*name).clone()))
+    });
+    let records = names.map(|name| {
+        let quotas = directory.tenants.get(name).into_iter().flatten();
+        let signers = directory.signers.get(name).into_iter().flatten();
+        let record = TenantRecord {
+            quotas: quotas
+                .map(|(it, most)| (it.word().to_owned(), *most))
+                .collect(),
+            signers: signers.map(|it| Hash(it.0)).collect(),
+        };
+        (name.clone(), record)
+    });
+    records.collect()
+}
+
+fn tokens(directory: &DirectoryState) -> BTreeMap<Hash, TokenRecord> {
+    let records = directory.access.iter().map(|(digest, token)| {
+        let record = TokenRecord {
+            principal: token.principal.clone(),
+            role: token.role.word().to_owned(),
+            scope: scope_of(&token.scope),
+            expires: token.expires,
+            parent: token.parent.map(|it| Hash(it.0)),
+        };
+        (Hash(digest.0), record)
+    });
+    records.collect()
+}

@@ -1,0 +1,98 @@
+//! Backups and restores, as an operator and a tenant make them.
+
+mod edited;
+mod new_cluster;
+mod running;
+mod schedule;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use coracle_it::{Cluster, TOKEN, plugin};
+use serde_json::Value;
+
+/// Runs a line in the cluster's folder, with this token, which must end with this code. Answers stdout if that is 0, and
+/// else stderr.
+pub(crate) fn by(cluster: &Cluster, token: &str, line: &str, code: i32) -> String {
+    let mut command = cluster.command(&Vec::from_iter(line.split(' ')));
+    let output = command
+        .current_dir(cluster.folder())
+        .env("CORACLE_TOKEN", token)
+        .output()
+        .unwrap();
+    let [out, err] =
+        [output.stdout, output.stderr].map(|it| String::from_utf8_lossy(&it).trim().to_owned());
+    assert_eq!(output.status.code(), Some(code), "{line}: {out}\n{err}");
+    if code == 0 { out } else { err }
+}
+
+pub(crate) fn ok(cluster: &Cluster, line: &str) -> String {
+    by(cluster, TOKEN, line, 0)
+}
+
+pub(crate) fn json(cluster: &Cluster, line: &str) -> Value {
+    serde_json::from_str(&ok(cluster, &format!("-o json {line}"))).unwrap()
+}
+
+#[track_caller]
+pub(crate) fn has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in: {text}");
+}
+
+/// All files below a folder.
+pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
+    match fs::read_dir(folder) {
+        Ok(entries) => entries.flat_map(|it| files(&it.unwrap().path())).collect(),
+        Err(_) => vec![folder.to_owned()],
+    }
+}
+
+fn is_in_any_file(folder: &Path, text: &str) -> bool {
+    let holds = |file| String::from_utf8_lossy(&fs::read(file).unwrap()).contains(text);
+    files(folder).into_iter().any(holds)
+}
+
+/// Adds the tenant `blog`, whose fsm `blog/posts` runs a plugin that is private and signed. Answers its token.
+fn add_blog(cluster: &Cluster) -> String {
+    ok(cluster, "tenant create blog fsms=2");
+    ok(cluster, "tenant create shop");
+    fs::copy(plugin("kv"), cluster.folder().join("kv.wasm")).unwrap();
+    let signer = ok(cluster, "plugin key signer.pem");
+    ok(cluster, &format!("tenant trust blog {signer}"));
+    ok(cluster, "plugin sign kv.wasm --key signer.pem");
+    let token = ok(
+        cluster,
+        "token create access writer --role admin --tenant blog",
+    );
+    by(cluster, &token, "fsm create blog/posts kv.wasm", 0);
+    ok(cluster, "fsm limits blog/posts memory_bytes=33554432");
+    by(
+        cluster,
+        &token,
+        "apply blog/posts --key once put boat coracle",
+        0,
+    );
+    token
+}
+
+/// What [`add_blog`] has made is in `new` as it is in `old`.
+fn check_blog(old: &Cluster, new: &Cluster) {
+    assert_eq!(ok(new, "query blog/posts get boat"), "coracle");
+    let told = |cluster: &Cluster| {
+        let client = cluster.client();
+        let tenant = cluster.run(client.get_tenant("blog")).unwrap();
+        let limits = cluster.run(client.get_fsm("blog/posts")).unwrap().limits;
+        (
+            tenant.quotas,
+            tenant.signers,
+            limits,
+            json(cluster, "plugin list"),
+        )
+    };
+    assert_eq!(told(new), told(old));
+    let shop = ok(new, "token create access till --role admin --tenant shop");
+    assert!(
+        !by(new, &shop, "plugin list", 0).contains("kv"),
+        "it is the blog's alone"
+    );
+}

@@ -1,0 +1,104 @@
+//! The schedule that runs in the cluster.
+
+use std::fs;
+
+use coracle_client::BackupStatus;
+use coracle_it::{Cluster, TOKEN, eventually};
+
+use super::{by, has, json, ok};
+use crate::probe::{http, metric};
+
+fn after_runs(cluster: &Cluster, node: u64, runs: usize) -> BackupStatus {
+    eventually("a run to end", || {
+        let status = cluster.run(cluster.client_of(&[node]).backup_status());
+        let status = status.map_err(|it| it.to_string())?;
+        if status.runs.len() >= runs {
+            Ok(status)
+        } else {
+            Err(format!("{status:?}"))
+        }
+    })
+}
+
+#[test]
+fn it_runs_once_prunes_its_own_outlives_its_node_and_shows_its_failures() {
+    let mut cluster = Cluster::start(3);
+    cluster.create_fsm("kv", "kv", &[]);
+    let (saved, key) = (cluster.folder().join("saved"), cluster.folder().join("key"));
+    let schedule = format!(
+        "backup schedule {} --every 1h --keep 2 --key {}",
+        saved.display(),
+        key.display()
+    );
+    has(&by(&cluster, TOKEN, &schedule, 1), "the key in");
+    has(
+        &by(&cluster, TOKEN, "backup schedule saved", 1),
+        "whole path",
+    );
+    let misspelt = serde_json::json!({"to": saved, "every_seconds": 9, "keep": 1, "key": key});
+    assert_eq!(
+        http(
+            &cluster,
+            1,
+            "PUT /v1/backups/schedule",
+            &misspelt.to_string()
+        )
+        .code(),
+        (400, "bad-request")
+    );
+    by(&cluster, TOKEN, "backup schedule --now", 6);
+    ok(&cluster, "backup key key");
+    let by_hand = ok(&cluster, "backup saved --key key");
+    let ids = |cluster: &Cluster| {
+        let listed = json(cluster, "backup list saved --key key");
+        Vec::from_iter(
+            listed["backups"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|it| it["id"].as_str().unwrap().to_owned()),
+        )
+    };
+    ok(&cluster, &schedule);
+    let first = after_runs(&cluster, 1, 1).runs.remove(0);
+    assert_eq!(ids(&cluster), [by_hand.clone(), first.backup.unwrap()]);
+
+    let (other, away) = (first.node % 3 + 1, saved.with_extension("away"));
+    fs::rename(&saved, &away).unwrap();
+    ok(&cluster, "backup schedule --now");
+    assert_eq!(after_runs(&cluster, other, 2).failures, 1);
+    let health = cluster.run(cluster.client_of(&[other]).health()).unwrap();
+    has(
+        &format!("{health:?}"),
+        "the last scheduled backup has failed",
+    );
+    assert_eq!(metric(&cluster, other, "coracle_backup_failures"), 1.0);
+    assert_eq!(
+        metric(&cluster, other, "coracle_backup_interval_seconds"),
+        3600.0
+    );
+    has(
+        &ok(
+            &cluster,
+            &format!("--endpoint {} backup status", cluster.http(other)),
+        ),
+        "not mounted",
+    );
+
+    fs::rename(&away, &saved).unwrap();
+    cluster.kill(first.node);
+    ok(&cluster, "apply kv put boat coracle");
+    ok(&cluster, &schedule.replace("1h", "1s"));
+    let status = after_runs(&cluster, other, 4);
+    assert_eq!(status.failures, 0, "{status:?}");
+    eventually("two scheduled backups to be left", || {
+        match &ids(&cluster)[..] {
+            [oldest, _, _] if *oldest == by_hand => Ok(()),
+            all => Err(format!("{all:?}")),
+        }
+    });
+    assert!(json(&cluster, "backup schedule --off")["schedule"].is_null());
+    ok(&cluster, "apply kv put boat ark");
+    ok(&cluster, "restore saved --key key --replace");
+    assert_eq!(ok(&cluster, "query kv get boat"), "coracle");
+}
