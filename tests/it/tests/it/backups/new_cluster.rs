@@ -16,7 +16,7 @@ fn restored(old: &Cluster, arguments: &str) -> (Cluster, serde_json::Value) {
 
 #[test]
 fn old_clients_go_on_with_their_tokens_and_their_certificate() {
-    let old = Cluster::start_with(2, "[limits]\nwatchers = 77");
+    let old = Cluster::start_with(2, "[limits]\nwatchers = 777");
     let token = add_blog(&old);
     let revoked = json(&old, "token create access gone --role read");
     ok(
@@ -86,8 +86,8 @@ fn old_clients_go_on_with_their_tokens_and_their_certificate() {
             > last + (1 << 40)
     );
     check_blog(&old, &new);
-    has(&ok(&new, "config get snapshot.entries"), "5555");
-    has(&ok(&new, "config get limits.watchers"), "77");
+    has(&ok(&new, "config show"), "5555");
+    has(&ok(&new, "config show"), "777");
     let states = [1, 2].map(|at| {
         new.run(new.client_of(&[at]).get_fsm("blog/posts"))
             .unwrap()

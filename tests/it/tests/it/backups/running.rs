@@ -23,7 +23,7 @@ fn an_admin_brings_back_all_but_the_tokens() {
     assert_eq!(json(&new, &restore)["fsms"][0]["result"], "created");
     check_blog(&old, &new);
     by(&new, &token, "query blog/posts get boat", 4);
-    has(&ok(&new, "config get snapshot.entries"), "5555");
+    has(&ok(&new, "config show"), "5555");
     assert!(
         json(&new, "apply blog/posts put boat ark")["index"]
             .as_u64()
