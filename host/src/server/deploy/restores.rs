@@ -105,7 +105,10 @@ impl Restores {
             self.router.at_leader(restore, deadline, here).await
         };
         let index = restored.map_err(|failure| failure.of(&fsm))?.index;
-        self.replicas.wait_applied(group, index, deadline).await?;
+        // It may run on other nodes only.
+        if self.known.worker(group).is_some() {
+            self.replicas.wait_applied(group, index, deadline).await?;
+        }
         Ok(Restored { index })
     }
 
