@@ -55,7 +55,7 @@ mod token;
 mod ui;
 mod verification;
 mod watch;
-pub(crate) mod words;
+mod words;
 
 use std::error::Error;
 use std::ffi::OsString;

@@ -9,6 +9,7 @@ mod bootstrap;
 mod bundle;
 pub mod cli;
 pub mod config;
+mod entries;
 pub mod events;
 mod files;
 pub mod init;

@@ -167,6 +167,8 @@ tests:
     input_series:
       - {series: 'coracle_backup_age_seconds{job="bad"}', values: 7000+60x40}
       - {series: 'coracle_backup_interval_seconds{job="bad"}', values: 3600x40}
+      - {series: 'coracle_backup_age_seconds{job="no-schedule"}', values: 9000x40}
+      - {series: 'coracle_backup_interval_seconds{job="no-schedule"}', values: 0x40}
       - {series: 'coracle_backup_age_seconds{job="good"}', values: 3600+60x40}
       - {series: 'coracle_backup_interval_seconds{job="good"}', values: 3600x40}
     promql_expr_test:

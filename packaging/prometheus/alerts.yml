@@ -134,7 +134,7 @@ groups:
           summary: "Commands sent to {{ $labels.instance }} are slow"
           runbook_url: docs/alerts.md#slow-commands
       - alert: CoracleBackupOverdue
-        expr: min by (job) (coracle_backup_age_seconds / coracle_backup_interval_seconds) > 2
+        expr: min by (job) (coracle_backup_age_seconds / (coracle_backup_interval_seconds > 0)) > 2
         for: 10m
         labels: {severity: critical}
         annotations:

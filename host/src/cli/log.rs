@@ -10,8 +10,9 @@ use super::calls::{Call, effect_text};
 use super::history::{self, History};
 use super::replay::sides::{self, Side};
 use super::times::moment;
-use super::words::{self, Content};
+use super::words;
 use super::{Failure, Global, console};
+use crate::entries::{self, Content};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -135,7 +136,7 @@ fn show(entry: &Entry, calls: &[Call], json: bool) -> Result<(), Failure> {
 
 /// A line for each command or timer, and one for each of its effects.
 pub(super) fn lines(entry: &Entry, calls: &[Call]) -> Vec<String> {
-    let (time, content) = words::content(entry);
+    let (time, content) = entries::content(entry);
     let time = time.map_or_else(|| "-".to_owned(), |it| moment(it / 1_000_000_000));
     let line = |who: &str, what: &str| format!("{:<8} {time:<20} {who:<12} {what}", entry.index);
     let mut lines = Vec::new();
@@ -177,7 +178,7 @@ fn are_timers(calls: &[Call]) -> bool {
 }
 
 fn object(entry: &Entry, calls: &[Call]) -> Map<String, Value> {
-    let (time, content) = words::content(entry);
+    let (time, content) = entries::content(entry);
     let mut object = Map::new();
     object.insert("index".into(), entry.index.into());
     object.insert("term".into(), entry.term.into());

@@ -15,8 +15,9 @@ use serde_json::{Map, Value};
 use self::sides::Side;
 use super::calls::{Call, effect_text};
 use super::history::History;
-use super::words::{self, Content};
+use super::words;
 use super::{Failure, Global, console, plugin, progress};
+use crate::entries::{self, Content};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -180,7 +181,7 @@ impl Found {
     ) -> Result<(), Failure> {
         new.give(history, to);
         while let (Some(was), Some(is)) = (old.step()?, new.step()?) {
-            if let (_, Content::Commands(batch)) = words::content(&was.entry) {
+            if let (_, Content::Commands(batch)) = entries::content(&was.entry) {
                 self.commands += batch.len() as u64;
             }
             self.timers += was.calls.iter().filter(|it| it.timer.is_some()).count() as u64;
@@ -265,7 +266,7 @@ impl Found {
 
 impl Difference {
     fn command(&self) -> String {
-        match words::content(&self.entry).1 {
+        match entries::content(&self.entry).1 {
             Content::Commands(batch) => words::text(batch.body(self.at)),
             Content::Other(text) => text,
         }
@@ -274,7 +275,7 @@ impl Difference {
     fn object(&self) -> Map<String, Value> {
         let mut object = Map::new();
         object.insert("index".into(), self.entry.index.into());
-        match words::content(&self.entry).1 {
+        match entries::content(&self.entry).1 {
             Content::Commands(batch) => words::command_members(&mut object, &batch, self.at),
             Content::Other(text) => drop(object.insert("text".into(), text.into())),
         }

@@ -9,7 +9,7 @@ use coracle_proto::{Entry, GroupId, Index};
 use tokio::time::Instant;
 
 use crate::api::observe::{FsmOutput, LogPage, LoggedCommand, LoggedEntry};
-use crate::cli::words::{Content, content};
+use crate::entries::{Content, content};
 use crate::server::consensus::Inbox;
 use crate::server::known::Known;
 use crate::server::library::transfers::blocking;
