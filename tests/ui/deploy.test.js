@@ -129,7 +129,7 @@ test("backups are scheduled, verified by the line that is shown, seen to fail, a
   await ui.fill({ "Backups to keep": "4" });
   await ui.inspect("schedule");
   await ui.press("Save");
-  await ui.sees(/Next in .* Every 6 h Keeps 4 backups/);
+  await ui.sees(/Next in .* Every 6 h Keeps 4 backups .* ok .* ok /);
   rmSync(folder, { recursive: true });
   writeFileSync(folder, "in the way");
   await ui.press("Back up now");

@@ -242,19 +242,32 @@ test("the keyboard alone finds an fsm and calls it, and updates leave the focus 
 
 test("10,000 fsms are fetched and drawn a page at a time (the listing is mocked)", async (t) => {
   const real = await cluster.get("/v1/stats?limit=1");
-  const all = Array.from({ length: 10_000 }, (_, n) => ({ ...real.fsms[0], name: `cart-${n}` }));
+  const all = Array.from({ length: 10_000 }, (_, n) => ({
+    ...real.fsms[0],
+    name: `cart-${n}`,
+    state: n === 7000 ? "halted" : "running",
+  }));
   const ui = await open(t, browser, await cluster.link());
   ui.page.on("request", (it) => /\/v1\/(fsms|status|leader)$|\/metrics/.test(it.url()) && ui.faults.push(it.url()));
   await ui.page.route(/\/v1\/stats/, (route) => {
-    const { contains = "", offset = "0", limit } = Object.fromEntries(new URL(route.request().url()).searchParams);
-    const found = all.filter((it) => it.name.includes(contains));
+    const {
+      contains = "",
+      offset = "0",
+      limit,
+      state,
+    } = Object.fromEntries(new URL(route.request().url()).searchParams);
+    const found = all.filter((it) => it.name.includes(contains) && (!state || it.state === state));
     const fsms = found.slice(Number(offset)).slice(0, Number(limit));
-    return route.fulfill({ json: { ...real, matching: found.length, states: { running: found.length }, fsms } });
+    return route.fulfill({ json: { ...real, matching: found.length, states: { running: 9999, halted: 1 }, fsms } });
   });
   await ui.page.getByRole("link", { name: "Show all 10,000" }).click();
   await ui.press("Next");
   await ui.sees(/26.50 of 10,000.* cart-25 /);
   assert.ok((await ui.page.locator("*").count()) < 2000);
+  await ui.press("1 halted");
+  await ui.sees(/1 of 1 .* cart-7000 /);
+  await ui.inspect("many");
+  await ui.press("1 halted");
   await ui.part("Filter").fill("9999");
   await ui.sees(/1 of 1 .* cart-9999 /);
 });

@@ -108,7 +108,7 @@ async function rollBack(fsm, way) {
             h(
               "ul",
               "",
-              losses.map((loss) => h("li", "", loss)),
+              losses.map((loss) => h("li", "", prose(loss))),
             ),
           ),
           choice(accepted, "I accept these losses"),

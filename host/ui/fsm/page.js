@@ -46,7 +46,7 @@ export function fsmPage(signal, name) {
     if (!fsm) throw new Error(`There is no fsm ${name} that your token may read.`);
     const plugin = pluginName({ digest: fsm.plugin, name: fsm.plugin_name ?? "", version: fsm.plugin_version ?? "" });
     const leader = fsm.leader ? `${DOT}led by ${nodeName(fsm.leader)}` : "";
-    patch(about, stateBadge(fsm), h("span", "", plugin, leader, DOT, `index ${fsm.applied_index}`));
+    patch(about, stateBadge(fsm), h("span", "", plugin, leader, DOT, `index\u00a0${fsm.applied_index}`));
     patch(figures, charts(record(name, stats, fsm)));
   };
   return [

@@ -103,7 +103,11 @@ function confirmation(signal, fsm, plan) {
   const wanted = h("input", { type: "checkbox", disabled: !plan.way_back.open });
   wanted.onchange = () => void (terms.hidden = terms.disabled = !wanted.checked);
   const fields = [
-    choice(wanted, "On probation: go back to the old code by itself if too many commands trap or exceed a limit"),
+    choice(
+      wanted,
+      "On probation: if too many commands trap or exceed a limit, the old code comes back by itself. ",
+      h("span", "muted", "Fields and timers that it lacks are then dropped."),
+    ),
     terms,
   ];
   return form(fields, "Upgrade now", async () => {

@@ -81,7 +81,7 @@ function runTable(runs, schedule) {
       ["Node", (it) => nodeName(it.node)],
       ["Took", (it) => (it.ended > it.began ? duration((it.ended - it.began) * 1000) : "< 1 s"), "number"],
       ["Fsms", (it) => whole(it.fsms), "number"],
-      ["Size", (it) => bytes(it.bytes), "number"],
+      ["States", (it) => bytes(it.bytes), "number"],
       ["Written", (it) => bytes(it.written_bytes), "number"],
       ["Actions", ({ backup }) => backup && button("Restore\u2026", () => showCommands(backup, schedule)), "actions"],
     ],
@@ -100,7 +100,7 @@ function showCommands(id, schedule) {
       "Run these where the backup can be read. They assume today's destination and key, and that it is still kept.",
     ),
     copyable("Check it first", `coracle backup verify ${which}`),
-    copyable("Restore it", `coracle restore ${which}`),
+    copyable("Restore the fsms that are missing", `coracle restore ${which}`),
   ]);
 }
 

@@ -24,24 +24,50 @@ export function fsmsPage(signal, name) {
     first = to;
     refresh();
   };
-  const [filter, about, totals, pages, rows] = [filterBox(() => turn(0)), h("span"), h("div"), h("div"), h("div")];
+  let only = "";
+  /** @param {[state: string, count: number]} entry */
+  const stateSwitch = ([state, count]) => {
+    const onclick = () => {
+      only = only === state ? "" : state;
+      turn(0);
+    };
+    return h("button", { "aria-pressed": String(only === state), onclick }, `${whole(count)} ${spaced(state)}`);
+  };
+  const filter = filterBox(() => turn(0));
+  const [states, totals, pages, rows] = [h("div", "row pager"), h("div"), h("div"), h("div")];
   const update = async () => {
     const [text, offset] = [filter.value.trim().toLowerCase(), first];
+    const url = path`/v1/stats?contains=${text}&offset=${offset}&limit=${PAGE_ROWS}`;
     /** @type {Stats} */
-    const stats = await get(path`/v1/stats?contains=${text}&offset=${offset}&limit=${PAGE_ROWS}`, signal);
+    const stats = await get(only ? url + path`&state=${only}` : url, signal);
     if (offset > 0 && offset >= stats.matching) return turn(0);
-    const states = Object.entries(stats.states).map(([state, count]) => `${whole(count)} ${spaced(state)}`);
-    patch(about, states.join(", ") || "None");
+    patch(
+      states,
+      Object.entries({ ...(only && { [only]: 0 }), ...stats.states })
+        .sort()
+        .map(stateSwitch),
+    );
     patch(totals, charts(record(`*${text}`, stats, stats.total)));
     patch(pages, pager(offset, stats.matching, turn));
     patch(
       rows,
-      list(stats, text ? "Nothing matches the filter." : "There is no fsm yet. `coracle new` begins a plugin for one."),
+      list(
+        stats,
+        text || only ? "Nothing matches the filter." : "There is no fsm yet. `coracle new` begins a plugin for one.",
+      ),
     );
   };
   return [
-    heading("State machines", about, may("deploy") && button("New fsm", create, "primary")),
-    polled(signal, h("div", "stack", totals, h("section", "card", h("header", "", filter, pages), rows)), update),
+    heading(
+      "State machines",
+      "Each fsm is a running plugin with its data.",
+      may("deploy") && button("New fsm", create, "primary"),
+    ),
+    polled(
+      signal,
+      h("div", "stack", totals, h("section", "card", h("header", "", h("div", "row", filter, states), pages), rows)),
+      update,
+    ),
   ];
 }
 
