@@ -160,5 +160,5 @@ pub fn pages(image: &dyn coracle_contract::Image) -> Vec<u8> {
 
 /// What is made of two states that a guest has written.
 pub fn compare(first: &[u8], second: &[u8]) -> super::Finding {
-    super::round_trip::compare(first, second)
+    super::round_trip::trip::compare(first, second)
 }

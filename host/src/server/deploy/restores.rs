@@ -70,18 +70,6 @@ impl Restores {
         Ok(UploadReceived { received })
     }
 
-    /// For a restore that has no principal.
-    #[allow(dead_code, reason = "clients always have one")]
-    pub(crate) async fn restore(
-        &self,
-        fsm: String,
-        restore: Restore,
-        deadline: Instant,
-    ) -> Result<Restored, ApiError> {
-        self.restore_by(Author::Unknown, fsm, restore, deadline)
-            .await
-    }
-
     pub(crate) async fn restore_by(
         &self,
         by: Author,

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 
 use coracle_client::{Code, FsmHistory, Rollback, WatchFrom, Way};
-use coracle_it::{Cluster, eventually, plugin};
+use coracle_it::{Cluster, Load, eventually, plugin};
 use serde_json::json;
 
 use crate::probe::{self, call};
@@ -66,6 +66,14 @@ fn spoil(cluster: &Cluster, fsm: &str) {
     assert!(play(cluster, fsm, "ann", 7) && play(cluster, fsm, "bo", 3));
     ok(cluster, &format!("upgrade {fsm} @scores-flawed"));
     assert!((1..=3).all(|points| play(cluster, fsm, "ann", points)));
+}
+
+/// Upgrades an fsm that is named after its plugin. An empty custom section makes that another one.
+fn upgrade_to_twin(cluster: &Cluster, fsm: &str) {
+    let twin = cluster.folder().join("twin.wasm");
+    let bytes = std::fs::read(plugin(fsm)).unwrap();
+    std::fs::write(&twin, [bytes, b"\0\x05\x04next".to_vec()].concat()).unwrap();
+    cluster.coracle_ok(&["upgrade", fsm, twin.to_str().unwrap()]);
 }
 
 fn history_when(cluster: &Cluster, fsm: &str, is: impl Fn(&FsmHistory) -> bool) -> FsmHistory {
@@ -228,11 +236,7 @@ fn the_old_code_drops_fields_and_timers_only_when_told_to() {
 fn a_replay_keeps_timers_and_random_numbers_repeats_no_event_and_resets_watchers() {
     let cluster = probe::start(1, "");
     probe::until(&cluster, "starts", &json!(1));
-    // An empty custom section makes it another plugin.
-    let other = cluster.folder().join("other.wasm");
-    let bytes = std::fs::read(plugin("probe")).unwrap();
-    std::fs::write(&other, [bytes, b"\0\x05\x04next".to_vec()].concat()).unwrap();
-    cluster.coracle_ok(&["upgrade", "probe", other.to_str().unwrap()]);
+    upgrade_to_twin(&cluster, "probe");
     let mut totals = probe::watch(&cluster, &[1], "total", WatchFrom::Now);
     call(&cluster, "add", json!({"n": 5}));
     let roll = call(&cluster, "roll", json!({}));
@@ -542,9 +546,81 @@ fn a_kill_at_any_step_of_a_rollback_loses_nothing() {
         println!("step {step}: {found}, then {said:.200}");
         assert!(again.status.success() || said.contains("rolled back already"));
         assert_eq!(total(&cluster, fsm), right);
-        history_when(&cluster, fsm, |it| {
+        let history = history_when(&cluster, fsm, |it| {
             kinds(it) == ["upgrade", &format!("rollback_{way}")]
         });
+        assert_eq!(
+            history.changes[1].from, history.changes[0].to,
+            "step {step}: the first rollback is the one on record"
+        );
         cluster.converged_chain(fsm);
     }
+}
+
+#[test]
+fn neither_way_loses_a_write_of_clients_that_go_on() {
+    let cluster = Cluster::start_with(
+        3,
+        &format!("{SHORT_LOG}entries = 50\nfreeze_bytes = 65536\n"),
+    );
+    cluster.create_fsm("kv", "kv", &[]);
+    let load = Load::start(&cluster, "kv");
+    load.wait_for(30);
+    upgrade_to_twin(&cluster, "kv");
+    load.wait_for(300);
+    ok(&cluster, "fsm rollback kv --code");
+    load.wait_for(30);
+
+    // It may find a gap between two commands.
+    let raced = cluster.coracle(&["fsm", "rollback", "kv", "--replay"]);
+    if !raced.status.success() {
+        assert_eq!(raced.status.code(), Some(CONFLICT), "{raced:?}");
+        load.pause();
+        expect(&cluster, "fsm rollback kv --replay", 0, &["differ: 0"]);
+        load.resume();
+    }
+    load.wait_for(30);
+    load.check(&cluster);
+    cluster.converged_chain("kv");
+}
+
+#[test]
+fn a_command_that_the_old_code_refuses_does_not_end_its_strict_session() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("kv", "kv", &[]);
+    ok(&cluster, "upgrade kv @kv-v2");
+    let lines = cluster.folder().join("lines");
+    std::fs::write(&lines, "put a first\nver a\nput a last\n").unwrap();
+    cluster.coracle_ok(&["apply", "kv", "--lines", lines.to_str().unwrap()]);
+
+    expect(&cluster, "fsm rollback kv --replay --yes", 0, &["1 of 3"]);
+    expect(&cluster, "query kv get a", 0, &["last"]);
+}
+
+#[test]
+fn the_old_plugin_counts_in_the_quota_and_gives_way_only_after_the_probation() {
+    let cluster = Cluster::start(1);
+    ok(&cluster, "tenant create shop plugins=2");
+    let token = cluster.coracle_ok(&[
+        "token", "create", "access", "dora", "--role", "deploy", "--tenant", "shop",
+    ]);
+    for (line, succeeds) in [
+        ("fsm create shop/s @scores", true),
+        ("upgrade shop/s @scores-flawed --probation 5", true),
+        ("plugin add @counter", false),
+        ("fsm rollback shop/s --code", true),
+        ("upgrade shop/s @scores-flawed", true),
+    ] {
+        let output = run_as(&cluster, &token, line);
+        assert_eq!(output.status.success(), succeeds, "{line}: {output:?}");
+    }
+    eventually("the directory to hear of the upgrade", || {
+        let output = run_as(&cluster, &token, "plugin add @counter");
+        output
+            .status
+            .success()
+            .then_some(())
+            .ok_or(format!("{output:?}"))
+    });
+    history_when(&cluster, "shop/s", |it| it.ways.iter().all(|way| !way.open));
 }

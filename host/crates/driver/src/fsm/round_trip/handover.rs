@@ -12,8 +12,9 @@ use super::super::options::WorkerContext;
 use super::super::shared::Published;
 use super::difference;
 use super::fields;
+use super::finding::{Objection, Unverified};
 use super::json::Json;
-use crate::fsm::round_trip::{Objection, RoundTrip, Setting, Unverified, fork};
+use super::trip::{RoundTrip, Setting, fork};
 use crate::rollback::Field;
 
 /// Fields that are named in one list, or dropped.

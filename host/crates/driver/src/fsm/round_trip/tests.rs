@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::json::MAX_DEPTH;
+use super::trip::compare;
 use super::*;
 
 /// `same`, `reordered`, `no JSON`, or the path of the first difference.
