@@ -30,7 +30,15 @@ pub(crate) fn macos() -> Result<(), Failure> {
     install_target(TARGET)?;
     let line =
         format!("cargo-zigbuild zigbuild --locked -p coracle --profile cross --target {TARGET}");
-    step("building for macOS", &mut dist::tool(&line)?)
+    // object_store uses chrono, which can ask CoreFoundation for the time zone.
+    let stubs = format!(
+        "-Lframework={}",
+        crate::workspace::root().join("xtask/macos").display()
+    );
+    step(
+        "building for macOS",
+        dist::tool(&line)?.env("CARGO_ENCODED_RUSTFLAGS", stubs),
+    )
 }
 
 pub(crate) fn test_portable(suite: &Suite) -> Result<(), Failure> {
