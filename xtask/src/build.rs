@@ -8,7 +8,7 @@ use crate::{
     workspace::{cargo, target_folder},
 };
 
-/// `build`: all that the README's demo and its cluster need.
+/// `build`: all that the README's demo needs.
 pub(crate) fn run() -> Result<(), Failure> {
     plugins::build_examples()?;
     say(&format!("the program is {}", node(false)?.display()));

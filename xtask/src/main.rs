@@ -4,6 +4,7 @@ mod bench; // the benchmarks
 mod build; // builds programs
 mod chaos; // real faults on real processes
 mod clients; // builds the packages of the client libraries
+mod console; // the console in a browser
 mod demo; // builds a node and runs its demo
 mod dependencies; // licences, advisories and patches
 mod dist; // the files of a release

@@ -5,7 +5,8 @@ pub(crate) mod suite; // the test programs that cargo has built
 use std::{collections::BTreeSet, path::Path};
 
 use crate::{
-    chaos, clients, dist, failpoints, model, mutants, platforms, previous, runs::Failure, sim,
+    chaos, clients, console, dist, failpoints, model, mutants, platforms, previous, runs::Failure,
+    sim,
 };
 use suite::{Suite, Test};
 
@@ -46,9 +47,12 @@ pub(crate) const QUICK: Tier = Tier {
         ("tests/history", ""),
         ("tests/sim", "tests::a_few_seeds_with_methods"),
         ("tests/it", "access::"),
+        ("tests/it", "alerts::"),
+        ("tests/it", "backups::"),
         ("tests/it", "bootstrap::"),
         ("tests/it", "command_line::"),
         ("tests/it", "config::"),
+        ("tests/it", "console_sessions::"),
         ("tests/it", "exactly_once::"),
         ("tests/it", "failover::"),
         ("tests/it", "golden_folder::"),
@@ -95,6 +99,20 @@ pub(crate) const SLICES: &[Tier] = &[
             ("tests/it", "zones::"),
         ],
         run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "backups",
+        about: "backups to a real S3 server that is slow or away; kills at each step of backups and rollbacks",
+        minutes: 8,
+        rules: &[("tests/it", "backup_faults::"), ("tests/it", "rollback::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "console",
+        about: "the console in a headless browser, and the alert rules under promtool",
+        minutes: 6,
+        rules: &[("tests/it", "alerts::promtool")],
+        run: |suite, tests| all([suite.run(tests, &[]), console::test()]),
     },
     Tier {
         name: "sim",

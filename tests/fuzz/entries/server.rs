@@ -217,6 +217,32 @@ pub fn is_of_bootstrap(bytes: &[u8]) -> bool {
     decode::<Question>(bytes).is_some() | decode::<Answer>(bytes).is_some() | settings.is_ok()
 }
 
+/// Whether this is a piece of a backup, a key, a location in S3, or a manifest with or without its first line.
+pub fn is_of_a_backup(bytes: &[u8]) -> bool {
+    use coracle_backup::{Hash, Key, Location, Manifest};
+    let (text, head) = (String::from_utf8_lossy(bytes), Hash::of(bytes));
+    let summed = [format!("coracle-backup 1 {head}\n").as_bytes(), bytes].concat();
+    let is_manifest = |bytes| Manifest::decode(bytes, None, "id", "file").is_ok();
+    matches!(
+        crate::backup::pieces::decode(&mut bytes.into()),
+        Ok(Some(_))
+    ) | matches!(text.parse(), Ok(Location::S3 { .. }))
+        | text.parse::<Key>().is_ok()
+        | is_manifest(bytes)
+        | is_manifest(&summed)
+}
+
+/// The JSON of a manifest.
+pub fn manifest() -> Vec<u8> {
+    let (mut manifest, hash) = (
+        coracle_backup::Manifest::default(),
+        coracle_backup::Hash([7; 32]),
+    );
+    manifest.plugins.insert(hash, vec![hash]);
+    manifest.inventory.tokens.entry(hash).or_default();
+    serde_json::to_vec(&manifest).expect("plain data encodes")
+}
+
 /// Whether this is the file of a quarantine, or the report of a bundle.
 pub fn tells_of_divergence(bytes: &[u8]) -> bool {
     serde_json::from_slice::<coracle_driver::divergence::Quarantine>(bytes).is_ok()

@@ -7,6 +7,7 @@ use crate::files::{File, files, none};
 /// The fixed limits: how a row begins, and the name of its constant or field, by the folder in which that is set.
 #[rustfmt::skip]
 const FIXED: &[(&str, &[(&str, &str)])] = &[
+    ("host/crates/backup/src/", &[("manifest of a backup", "MAX_MANIFEST_BYTES")]),
     ("host/crates/contract/src/", &[
         ("size of a schema", "MAX_SCHEMA_BYTES"),
         ("bytes of a method's", "MAX_NAME_BYTES"),

@@ -73,6 +73,23 @@ fn bootstrap() {
 }
 
 #[test]
+fn backups() {
+    let seeds = [
+        fuzzing::manifest(),
+        b"\x04\x02\0\0\0ab".to_vec(),
+        b"s3://bucket/a".to_vec(),
+        vec![b'7'; 64],
+    ];
+    assert!(seeds.iter().all(|seed| fuzzing::is_of_a_backup(seed)));
+    fuzz!(5_000, 200, |tape: &[u8]| {
+        let bytes = input(&mut Tape::new(tape), &seeds);
+        within((1 << 20) + 1024 * bytes.len(), || {
+            fuzzing::is_of_a_backup(&bytes)
+        });
+    });
+}
+
+#[test]
 fn joins() {
     let seeds = fuzzing::joins();
     let sound = fuzzing::read_join(&seeds[0]);
