@@ -27,22 +27,29 @@ const STALE_SECONDS: i64 = 60;
 /// For another holder to finish.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Does `work` under the lock, and gives it the time of the store in seconds since 1970.
+/// Times that the lock is taken for one piece of work.
+const MAX_TAKINGS: u32 = 3;
+
+/// Does `work` under the lock, and gives it the time of the store in seconds since 1970. If the lock is lost because the
+/// store was away, the work is cut off and begins again.
 pub(crate) async fn hold<T, F: Future<Output = Result<T, Error>>>(
     repository: &Repository,
-    work: impl FnOnce(i64) -> F,
+    work: impl Fn(i64) -> F,
 ) -> Result<T, Error> {
     let own = Path::from(format!("{LOCKS}/{}", Hash(random()?)));
-    let (since, now) = take(repository, &own).await?;
-    let done = tokio::select! {
-        // A process that was suspended must find that out before it goes on.
-        biased;
-        () = renew(repository, &own, since) => return Err(Error::LockLost(repository.location().clone())),
-        done = work(now) => done,
-    };
-    // One that stays grows stale.
-    let _stays = timeout(LEASE, repository.delete(vec![own])).await;
-    done
+    for _ in 0..MAX_TAKINGS {
+        let (since, now) = take(repository, &own).await?;
+        let done = tokio::select! {
+            // A process that was suspended must find that out before it goes on.
+            biased;
+            () = renew(repository, &own, since) => continue,
+            done = work(now) => done,
+        };
+        // One that stays grows stale.
+        let _stays = timeout(LEASE, repository.delete(vec![own])).await;
+        return done;
+    }
+    Err(Error::LockLost(repository.location().clone()))
 }
 
 async fn take(repository: &Repository, own: &Path) -> Result<(SystemTime, i64), Error> {

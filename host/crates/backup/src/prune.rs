@@ -30,7 +30,7 @@ impl Repository {
         keep: NonZeroU32,
         may_go: impl Fn(&str, &Manifest) -> bool,
     ) -> Result<Pruned, Error> {
-        lock::hold(self, |now| prune(self, keep.get(), may_go, now)).await
+        lock::hold(self, |now| prune(self, keep.get(), &may_go, now)).await
     }
 }
 

@@ -79,11 +79,11 @@ impl Writer {
         let file = manifest.encode(repository.key(), id)?;
         let length = file.len() as u64;
         repository.check_size(&path, length, MAX_MANIFEST_BYTES)?;
-        let publish = async {
+        let publish = |_| async {
             check_whole(repository, manifest).await?;
-            repository.put(&path, file).await
+            repository.put(&path, file.clone()).await
         };
-        lock::hold(repository, |_| publish).await?;
+        lock::hold(repository, publish).await?;
         Ok(self.written + length)
     }
 }

@@ -37,6 +37,8 @@ enum Step {
     Created,
     /// It was there and had never had a command, as an interrupted restore leaves it.
     Filled,
+    /// It was restored and has had no command since, so an interrupted restore may have left its placement out.
+    Placed,
     Replaced,
     Kept,
     Failed,
@@ -113,6 +115,11 @@ impl Options {
                 Ok(it) if it.plugin.0 == its.plugin().0 && is_fresh(client, fsm).await => {
                     Step::Filled
                 }
+                Ok(_)
+                    if saved.placed(saved_as).is_some() && is_just_restored(client, fsm).await =>
+                {
+                    Step::Placed
+                }
                 Ok(_) => Step::Kept,
             };
             jobs.push(Job {
@@ -162,6 +169,9 @@ impl Job<'_> {
     ) -> Result<(), Failure> {
         let (name, (saved_as, fsm)) = (self.fsm, self.saved);
         let (spec, saved_at) = (&fsm.header.spec, fsm.header.last.index);
+        if self.result == Step::Placed {
+            return around.place(saved_as, name).await;
+        }
         around.plugin_of(name, fsm.plugin()).await?;
         // First, so that the fsm is empty for as short a time as may be.
         upload::bring(client, saved, self.saved, image).await?;
@@ -180,7 +190,7 @@ impl Job<'_> {
         let index = match progress::during(&format!("restoring {name}"), restored).await {
             Ok(restored) => restored.index,
             Err(error) if error.code() == Some(Code::RestoreFailed) && fresh => {
-                if self.result == Step::Filled || !has_no_commands(client, name).await {
+                if self.result == Step::Filled || unused_log(client, name).await.is_none() {
                     return Err(Failure::from(error)
                         .hint("if a client has come between, --replace gives its commands up"));
                 }
@@ -206,27 +216,26 @@ impl Job<'_> {
 
 /// Only saves an upload: the restore itself is refused unless it is so.
 async fn is_fresh(client: &Client, fsm: &str) -> bool {
-    has_no_commands(client, fsm).await
+    unused_log(client, fsm).await.is_some()
         && client
             .snapshots(fsm)
             .await
             .is_ok_and(|it| it.snapshots.is_empty())
 }
 
-/// Whether its whole log is known, and has none.
-async fn has_no_commands(client: &Client, fsm: &str) -> bool {
-    let (Ok(barrier), Ok(entries)) = (
-        client.barrier(fsm).await,
-        history::page(client, fsm, 0).await,
-    ) else {
-        return false;
-    };
-    let mut bodies = entries.iter().filter_map(history::body);
-    entries
-        .last()
-        .is_some_and(|last| last.index >= barrier.index)
-        && matches!(bodies.next(), None | Some(Body::Create(_)))
-        && !bodies.any(|it| matches!(it, Body::Commands(_)))
+async fn is_just_restored(client: &Client, fsm: &str) -> bool {
+    let log = unused_log(client, fsm).await.unwrap_or_default();
+    log.iter().any(|it| matches!(it, Body::Restore { .. }))
+}
+
+/// Its whole log, if that is known and has no command.
+async fn unused_log(client: &Client, fsm: &str) -> Option<Vec<Body>> {
+    let barrier = client.barrier(fsm).await.ok()?;
+    let entries = history::page(client, fsm, 0).await.ok()?;
+    let log = Vec::from_iter(entries.iter().filter_map(history::body));
+    let is_whole = entries.last()?.index >= barrier.index
+        && matches!(log.first(), None | Some(Body::Create(_)));
+    (is_whole && !log.iter().any(|it| matches!(it, Body::Commands(_)))).then_some(log)
 }
 
 fn report(global: &Global, saved: &Saved, jobs: &[Job<'_>]) -> Result<(), Failure> {
@@ -236,6 +245,7 @@ fn report(global: &Global, saved: &Saved, jobs: &[Job<'_>]) -> Result<(), Failur
     let rows = jobs.iter().map(|job| {
         let result = match job.result {
             Step::Created | Step::Filled => "restored",
+            Step::Placed => "exists; placed as in the backup",
             Step::Replaced => "state replaced",
             Step::Kept => "exists, and was left alone",
             Step::Failed => "failed",
