@@ -29,7 +29,8 @@ def manuals(program: Program, share: Path) -> None:
         "fish/vendor_completions.d/coracle.fish": run(*command, "completions", "fish"),
     }
     tree(share, scripts)
-    tree(share / "doc/coracle", {name: ROOT / name for name in ["README.md", "LICENSE", "docs"]})
+    manual = {name: ROOT / name for name in ["README.md", "LICENSE", "docs"]}
+    tree(share / "doc/coracle", manual | {"alerts.yml": ROOT / "packaging/prometheus/alerts.yml"})
 
 
 def crates(work: Path, out: Path) -> None:

@@ -63,7 +63,7 @@ fn links_lead_to_files_and_headings_that_exist() {
             "" => page.to_owned(),
             file => page.with_file_name(file),
         };
-        let text = fs::read_to_string(file);
+        let text = fs::read(file).map(|it| String::from_utf8_lossy(&it).into_owned());
         text.is_ok_and(|text| anchor.is_empty() || anchors(&text).any(|it| it == anchor))
     };
     let mut broken = Vec::new();

@@ -61,7 +61,6 @@ fn each_rule_has_a_remedy_and_a_test() {
 }
 
 #[test]
-#[ignore = "needs promtool"]
 fn promtool_passes_the_rules_and_their_tests() {
     for arguments in [
         ["check", "rules", "alerts.yml"],
