@@ -319,8 +319,19 @@ pub trait Service:
         not_served()
     }
 
-    /// Replaces the plugin of an fsm at a log index; answers when the new one serves.
+    /// Replaces the plugin of an fsm at a log index; answers when the new one serves. `force`: without a rehearsal.
     fn upgrade(
+        self: Arc<Self>,
+        name: String,
+        plugin: DigestHex,
+        force: bool,
+        deadline: Instant,
+    ) -> Future<Checked<Upgraded>> {
+        not_served()
+    }
+
+    /// The same for a caller whom the history names.
+    fn upgrade_by(
         self: Arc<Self>,
         caller: Caller,
         name: String,
@@ -328,7 +339,10 @@ pub trait Service:
         care: Care,
         deadline: Instant,
     ) -> Future<Checked<Upgraded>> {
-        not_served()
+        match care {
+            Care::Probation(_) => not_served(),
+            care => self.upgrade(name, plugin, care == Care::Forced, deadline),
+        }
     }
 
     /// What an upgrade would change.

@@ -77,11 +77,21 @@ pub trait SnapshotService: Send + Sync {
     /// Restores an fsm from an image; answers with the entry that did it.
     fn restore(
         self: Arc<Self>,
-        caller: Caller,
         fsm: String,
         restore: Restore,
         deadline: Instant,
     ) -> Future<Restored> {
         not_served()
+    }
+
+    /// The same for a caller whom the history names.
+    fn restore_by(
+        self: Arc<Self>,
+        caller: Caller,
+        fsm: String,
+        restore: Restore,
+        deadline: Instant,
+    ) -> Future<Restored> {
+        self.restore(fsm, restore, deadline)
     }
 }

@@ -83,7 +83,7 @@ impl Service for Owners {
         fn list_fsms(caller: Caller, deadline: Instant) -> Vec<FsmInfo>
             = lifecycle.list(caller, deadline);
         fn get_fsm(name: String, deadline: Instant) -> FsmInfo = lifecycle.get(name, deadline);
-        fn upgrade(
+        fn upgrade_by(
             caller: Caller, name: String, plugin: DigestHex, care: Care, deadline: Instant
         ) -> Checked<Upgraded> = upgrades.upgrade(caller.author(), name, plugin, care, deadline);
         fn plan_upgrade(name: String, plugin: DigestHex, deadline: Instant) -> UpgradePlan
@@ -214,7 +214,7 @@ impl SnapshotService for Owners {
         fn add_to_image(caller: Caller, image: DigestHex, offset: u64, part: Bytes) -> UploadReceived
             = restores.add_to_upload(caller, image, offset, part);
         fn finish_image(image: DigestHex) -> UploadReceived = restores.finish_upload(image);
-        fn restore(caller: Caller, fsm: String, restore: Restore, deadline: Instant) -> Restored
+        fn restore_by(caller: Caller, fsm: String, restore: Restore, deadline: Instant) -> Restored
             = restores.restore_by(caller.author(), fsm, restore, deadline);
         fn snapshots(fsm: String, deadline: Instant) -> SnapshotList
             = snapshots.list(fsm, deadline);

@@ -317,7 +317,7 @@ async fn upgrade(
     };
     let upgraded = api
         .service()
-        .upgrade(caller, name, plugin, care, time.deadline());
+        .upgrade_by(caller, name, plugin, care, time.deadline());
     time.act(upgraded).await.map(Json)
 }
 

@@ -316,7 +316,7 @@ async fn restore(
     let restore = request::json::<RestoreBody>(&body)?.try_into()?;
     let restored = api
         .service()
-        .restore(caller, name, restore, time.deadline());
+        .restore_by(caller, name, restore, time.deadline());
     time.act(restored).await.map(Json)
 }
 

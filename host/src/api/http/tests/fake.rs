@@ -309,10 +309,9 @@ impl Service for Fake {
 
     fn upgrade(
         self: Arc<Self>,
-        _: Caller,
         _: String,
         _: DigestHex,
-        _: crate::api::Care,
+        _: bool,
         _: Instant,
     ) -> Future<Checked<Upgraded>> {
         let upgraded = Upgraded {
