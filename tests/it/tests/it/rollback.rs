@@ -33,7 +33,6 @@ fn run_as(cluster: &Cluster, token: &str, line: &str) -> Output {
 fn expect(cluster: &Cluster, line: &str, code: i32, parts: &[&str]) -> String {
     let output = run_as(cluster, coracle_it::TOKEN, line);
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    println!("$ coracle {line}\n{said}");
     assert_eq!(output.status.code(), Some(code));
     for part in parts {
         assert!(said.contains(part), "{part}");
