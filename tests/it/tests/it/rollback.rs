@@ -33,9 +33,9 @@ fn run_as(cluster: &Cluster, token: &str, line: &str) -> Output {
 fn expect(cluster: &Cluster, line: &str, code: i32, parts: &[&str]) -> String {
     let output = run_as(cluster, coracle_it::TOKEN, line);
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert_eq!(output.status.code(), Some(code));
+    assert_eq!(output.status.code(), Some(code), "{line}: {said}");
     for part in parts {
-        assert!(said.contains(part), "{part}");
+        assert!(said.contains(part), "{line}: no {part:?} in {said}");
     }
     said
 }
