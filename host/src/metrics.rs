@@ -151,6 +151,7 @@ mod tests {
         Api::new(&mut catalogue);
         Events::new(&mut catalogue);
         Clock::new(&mut catalogue);
+        Backups::new(&mut catalogue);
         Process::new(&mut catalogue);
         assert_eq!(listed(), *catalogue.names());
     }
