@@ -209,9 +209,13 @@ impl Repository {
 
     async fn get(&self, path: &Path, most: usize) -> Result<Bytes, Error> {
         let found = self.store.get(path).await.map_err(|error| match error {
-            object_store::Error::NotFound { .. } => Error::Missing {
-                file: self.name(path),
-            },
+            object_store::Error::NotFound { source, .. }
+                if !s3::lacks_bucket(&source.to_string()) =>
+            {
+                Error::Missing {
+                    file: self.name(path),
+                }
+            }
             error => self.failed(error),
         })?;
         self.check_size(path, found.meta.size, most)?;
@@ -280,15 +284,14 @@ impl fmt::Debug for Repository {
 }
 
 fn failed(location: &Location, error: impl Display) -> Error {
-    // Behind its message, S3 repeats a request that it refuses, with the session's token in it.
     let said = error.to_string();
-    let said = said
-        .split_inclusive("</Message>")
-        .next()
-        .unwrap_or_default();
+    let reason = match location {
+        Location::S3 { .. } => s3::explain(&said),
+        Location::Folder(_) => said.replace("Generic LocalFileSystem error: ", ""),
+    };
     Error::Store {
         location: location.clone(),
-        reason: said.replace(char::is_control, " "),
+        reason: reason.replace(char::is_control, " "),
     }
 }
 

@@ -94,6 +94,33 @@ pub(crate) fn bucket(name: &str, patience: Duration) -> Result<AmazonS3Builder, 
         .with_http_connector(Http::new(roots, patience.min(REQUEST_TIMEOUT))))
 }
 
+/// The library has the server's answer only as text.
+fn element<'a>(said: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = said.split_once(&format!("<{name}>"))?;
+    Some(rest.split_once('<')?.0)
+}
+
+pub(crate) fn lacks_bucket(said: &str) -> bool {
+    element(said, "Code") == Some("NoSuchBucket")
+}
+
+/// The cause in an error of the library, and its remedy. The rest stays out: S3 repeats a request that it refuses, with
+/// the session's token in it.
+pub(crate) fn explain(said: &str) -> String {
+    let Some(code) = element(said, "Code") else {
+        let cause = said.rsplit("HTTP error: ").next().unwrap_or(said);
+        return format!("{cause}: check AWS_ENDPOINT_URL, AWS_REGION and AWS_CA_BUNDLE");
+    };
+    let remedy = match code {
+        "NoSuchBucket" => "create the bucket first",
+        "InvalidAccessKeyId" => "check AWS_ACCESS_KEY_ID",
+        "SignatureDoesNotMatch" => "check AWS_SECRET_ACCESS_KEY",
+        "AccessDenied" => "check the bucket's name, and the rights to list, get, put and delete",
+        _ => element(said, "Message").unwrap_or("see the server's log"),
+    };
+    format!("the server answers {code}: {remedy}")
+}
+
 fn roots() -> Result<RootCertStore, Error> {
     let named = ["AWS_CA_BUNDLE", "SSL_CERT_FILE"]
         .iter()

@@ -233,3 +233,12 @@ fn a_location_holds_no_credentials() {
         assert_eq!(shown(wrong), None, "{wrong}");
     }
 }
+
+#[test]
+fn an_error_of_s3_has_its_code_and_remedy_and_no_token() {
+    let said = "403: <Error><Code>SignatureDoesNotMatch</Code><CanonicalRequest>token</CanonicalRequest></Error>";
+    assert_eq!(
+        s3::explain(said),
+        "the server answers SignatureDoesNotMatch: check AWS_SECRET_ACCESS_KEY"
+    );
+}
