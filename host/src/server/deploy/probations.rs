@@ -135,7 +135,8 @@ impl Probations {
                 error!(%group, upgrade, "a probation cannot go back: `coracle fsm history` says why");
                 return Some(short(&error.problem().detail));
             }
-            sleep(TRY_PAUSE).await;
+            // A lack of memory or space may take many minutes to pass.
+            sleep(TRY_PAUSE * (1 << (MAX_TRIES - 1 - left))).await;
         }
         None
     }

@@ -121,6 +121,7 @@ impl Replays {
             let image = saved.digest;
             if asked.is_wanted {
                 let file = run.scratch[1].0.open(group, saved.last, &image)?;
+                library.room.check(file.file_len(), 0)?;
                 library.uses.note(Attachment::Image(image));
                 copy(file, |at, piece| {
                     Ok(library.files.add_to_image(&image, at, piece).map(drop)?)

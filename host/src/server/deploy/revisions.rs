@@ -222,7 +222,7 @@ impl Revisions {
                 .await;
         }
         // A replica that got past the entry by a snapshot cannot tell, and a replay must never undo a restore.
-        if let Some(kept) = kept.filter(|_| pending.kind == RevisionKind::Restore) {
+        if let Some(kept) = kept.filter(|_| has_upload(&pending)) {
             self.note(group, HistoryStep::Release(kept.upgrade, Release::Restored))
                 .await?;
         }
@@ -232,10 +232,7 @@ impl Revisions {
     /// The entry at which a pending revision has succeeded here.
     fn entry_of(&self, group: GroupId, pending: &Revision) -> Option<Index> {
         let kept = &self.library.kept;
-        let has_upload = matches!(
-            pending.kind,
-            RevisionKind::Restore | RevisionKind::RollbackReplay
-        );
+        let has_upload = has_upload(pending);
         let later = kept
             .list()
             .into_iter()
@@ -248,4 +245,12 @@ impl Revisions {
                 None => false,
             })
     }
+}
+
+/// Whether its entry replaces the state by an upload.
+fn has_upload(revision: &Revision) -> bool {
+    matches!(
+        revision.kind,
+        RevisionKind::Restore | RevisionKind::RollbackReplay
+    )
 }

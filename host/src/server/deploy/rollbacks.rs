@@ -89,6 +89,13 @@ impl Rollbacks {
         order: &Order,
         deadline: Instant,
     ) -> Result<RolledBack, ApiError> {
+        // The other way stays open to a tenant whose bad upgrade has used its fuel up.
+        if order.way == Way::Replay {
+            self.known
+                .usage
+                .check(tenant_of(name))
+                .map_err(Failure::from)?;
+        }
         let (group, plan, entry) = self.prepare(name, order, true, deadline).await?;
         if !plan.losses.is_empty() && !order.accept_losses {
             let error = ApiError::new(
