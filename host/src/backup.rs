@@ -26,6 +26,10 @@ pub(crate) enum BackupError {
     Key { path: PathBuf, reason: String },
     #[error("{location} has no backup {wanted}: see `coracle backup list`")]
     NoBackup { location: String, wanted: String },
+    #[error(
+        "backups {0} and {1} are of different clusters: choose one of `coracle backup list` with --id"
+    )]
+    Ambiguous(String, String),
     #[error("backup {id} lacks {names}: take it all the same, or another one, with --id")]
     Incomplete { id: String, names: String },
     #[error("backup {id} cannot be restored: {reason}")]

@@ -26,6 +26,9 @@ const CLOCK_SLACK: u64 = 60_000_000;
 /// Bytes of a plugin that are put together. No node takes a larger one.
 const MAX_PLUGIN_BYTES: usize = 1 << 30;
 
+/// Bytes of the headers of all states, which are held in memory. One has a few kilobytes.
+const MAX_HEADERS_BYTES: usize = 256 << 20;
+
 /// A backup whose manifest and headers are sound.
 #[derive(Debug)]
 pub(crate) struct Saved {
@@ -81,8 +84,15 @@ impl Saved {
             plugins: manifest.plugins,
             repository,
         };
+        let mut held = 0;
         for (name, chunks) in manifest.states {
             let header = headers.try_next().await?.unwrap_or_default();
+            held += header.len();
+            if held > MAX_HEADERS_BYTES {
+                return Err(saved.unusable(format!(
+                    "its headers have more than {MAX_HEADERS_BYTES} bytes"
+                )));
+            }
             let header = SnapshotHeader::decode(&header);
             let header = header.map_err(|it| saved.unusable(format!("{name}: {it}")))?;
             saved.fsms.insert(name, SavedFsm { header, chunks });
@@ -250,14 +260,24 @@ async fn find(
 ) -> Result<(String, Manifest), BackupError> {
     let mut ids = repository.backups().await?;
     ids.retain(|it| id.is_none_or(|id| id == it));
-    let mut newest = None;
+    // The best so far, and whether it holds all that is wanted.
+    let mut newest: Option<(String, Manifest, bool)> = None;
     for id in ids.into_iter().rev() {
-        let manifest = repository.manifest(&id).await?;
-        if holds(&manifest, wanted.unwrap_or(&Scope::Cluster)) {
-            return Ok((id, manifest));
+        let manifest = match repository.manifest(&id).await {
+            Err(_) if matches!(newest, Some((.., true))) => continue,
+            read => read?,
+        };
+        let has_all = holds(&manifest, wanted.unwrap_or(&Scope::Cluster));
+        match &newest {
+            _ if !has_all && wanted.is_some() => {}
+            Some((newer, its, _)) if its.inventory.cluster != manifest.inventory.cluster => {
+                return Err(BackupError::Ambiguous(newer.clone(), id));
+            }
+            Some((.., had_all)) if *had_all || !has_all => {}
+            _ => newest = Some((id, manifest, has_all)),
         }
-        newest = newest.or(wanted.is_none().then_some((id, manifest)));
     }
+    let newest = newest.map(|(id, manifest, _)| (id, manifest));
     newest.ok_or_else(|| BackupError::NoBackup {
         location: repository.location().to_string(),
         wanted: match (id, wanted) {

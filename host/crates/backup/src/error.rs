@@ -27,7 +27,9 @@ pub enum Error {
     NotEncrypted(Location),
     #[error("{file} has format {format}, and this release reads up to {FORMAT}: use a newer one")]
     Newer { file: String, format: u32 },
-    #[error("{file} is damaged or cut short ({reason}): use another backup, and remove this file")]
+    #[error(
+        "{file} is damaged or cut short ({reason}): remove this file, so that new backups do not rely on it, and use another backup"
+    )]
     Damaged { file: String, reason: String },
     #[error("{file} is missing: use another backup")]
     Missing { file: String },

@@ -112,7 +112,7 @@ pub(crate) fn explain(said: &str) -> String {
         return format!("{cause}: check AWS_ENDPOINT_URL, AWS_REGION and AWS_CA_BUNDLE");
     };
     let remedy = match code {
-        "NoSuchBucket" => "create the bucket first",
+        "NoSuchBucket" => "check the name, or create the bucket",
         "InvalidAccessKeyId" => "check AWS_ACCESS_KEY_ID",
         "SignatureDoesNotMatch" => "check AWS_SECRET_ACCESS_KEY",
         "AccessDenied" => "check the bucket's name, and the rights to list, get, put and delete",

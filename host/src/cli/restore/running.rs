@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use coracle_backup::Scope;
-use coracle_client::{Client, Code, CreateFsm, DigestHex, Restore};
+use coracle_client::{Client, Code, CreateFsm, DigestHex, FsmInfo, Restore};
 use coracle_driver::payload::Body;
 use serde::Serialize;
 
@@ -25,8 +25,8 @@ pub(super) struct Options {
     /// Replace the state of fsms that exist, which is lost then; they keep plugin, config and limits
     #[arg(long)]
     replace: bool,
-    /// Only fsms and plugins, as for a token that is no admin's: for a backup that you do not trust
-    #[arg(long)]
+    /// Only fsms and plugins, and only for that --tenant or --fsm: for a backup that you do not trust
+    #[arg(long, requires = "Part")]
     data_only: bool,
 }
 
@@ -112,9 +112,7 @@ impl Options {
                 Err(error) if error.code() == Some(Code::NotFound) => Step::Created,
                 Err(error) => return Err(error.into()),
                 Ok(_) if self.replace => Step::Replaced,
-                Ok(it) if it.plugin.0 == its.plugin().0 && is_fresh(client, fsm).await => {
-                    Step::Filled
-                }
+                Ok(it) if is_ready_for(client, &it, its).await => Step::Filled,
                 Ok(_)
                     if saved.placed(saved_as).is_some() && is_just_restored(client, fsm).await =>
                 {
@@ -168,7 +166,7 @@ impl Job<'_> {
         around: &mut Surroundings<'_>,
     ) -> Result<(), Failure> {
         let (name, (saved_as, fsm)) = (self.fsm, self.saved);
-        let (spec, saved_at) = (&fsm.header.spec, fsm.header.last.index);
+        let saved_at = fsm.header.last.index;
         if self.result == Step::Placed {
             return around.place(saved_as, name).await;
         }
@@ -176,13 +174,8 @@ impl Job<'_> {
         // First, so that the fsm is empty for as short a time as may be.
         upload::bring(client, saved, self.saved, image).await?;
         if self.result == Step::Created {
-            let wanted = CreateFsm {
-                plugin: DigestHex(spec.plugin.0),
-                config: spec.config.iter().cloned().collect(),
-                limits: snapshot::limits_for_new(spec),
-            };
             client
-                .create_fsm_above(name, &wanted, saved.index_above(saved_at)?)
+                .create_fsm_above(name, &creation(fsm), saved.index_above(saved_at)?)
                 .await?;
         }
         let fresh = self.result != Step::Replaced;
@@ -214,13 +207,32 @@ impl Job<'_> {
     }
 }
 
-/// Only saves an upload: the restore itself is refused unless it is so.
-async fn is_fresh(client: &Client, fsm: &str) -> bool {
-    unused_log(client, fsm).await.is_some()
+/// Whether an fsm is as a restore would have created it. That it is unused is checked again by the restore's entry.
+async fn is_ready_for(client: &Client, fsm: &FsmInfo, saved: &SavedFsm) -> bool {
+    let (name, wanted) = (&fsm.name, creation(saved));
+    (fsm.plugin, &fsm.config) == (wanted.plugin, &wanted.config)
+        && wanted
+            .limits
+            .iter()
+            .all(|(limit, it)| fsm.limits.get(limit) == Some(it))
         && client
-            .snapshots(fsm)
+            .barrier(name)
+            .await
+            .is_ok_and(|it| it.index > saved.header.last.index)
+        && client
+            .snapshots(name)
             .await
             .is_ok_and(|it| it.snapshots.is_empty())
+        && unused_log(client, name).await.is_some()
+}
+
+fn creation(saved: &SavedFsm) -> CreateFsm {
+    let spec = &saved.header.spec;
+    CreateFsm {
+        plugin: DigestHex(spec.plugin.0),
+        config: spec.config.iter().cloned().collect(),
+        limits: snapshot::limits_for_new(spec),
+    }
 }
 
 async fn is_just_restored(client: &Client, fsm: &str) -> bool {

@@ -20,6 +20,8 @@ pub(super) struct Surroundings<'a> {
     saved: &'a Saved,
     /// Whether the word of the backup counts for quotas, signatures, placement and settings.
     is_trusted: bool,
+    /// No plugin becomes everybody's, whatever the backup says.
+    is_data_only: bool,
     /// Plugins, each with the tenant for which it was uploaded.
     uploaded: BTreeSet<(Hash, Option<String>)>,
 }
@@ -43,6 +45,7 @@ impl<'a> Surroundings<'a> {
             client,
             saved,
             is_trusted: is_admin && !is_data_only,
+            is_data_only,
             uploaded: BTreeSet::new(),
         })
     }
@@ -114,7 +117,7 @@ impl<'a> Surroundings<'a> {
         let Some(record) = self.saved.inventory.plugins.get(&digest) else {
             return Ok(());
         };
-        let owner = (!record.owners.is_empty()).then(|| tenant.to_owned());
+        let owner = (self.is_data_only || !record.owners.is_empty()).then(|| tenant.to_owned());
         if self.uploaded.contains(&(digest, owner.clone())) {
             return Ok(());
         }

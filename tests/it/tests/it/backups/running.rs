@@ -80,8 +80,14 @@ fn a_tenant_saves_only_its_own_and_restores_within_its_quotas_and_signers() {
     );
 
     blog("restore saved --fsm blog/posts --as shop/posts", 4);
-    // As a restore leaves it that is killed half way.
     blog("fsm create blog/copy kv.wasm", 0);
+    blog("restore saved --fsm blog/posts --as blog/copy", 6);
+    blog("fsm remove blog/copy", 0);
+    // As a restore leaves it that is killed half way.
+    blog(
+        "fsm create blog/copy kv.wasm --limit memory_bytes=33554432 --index-above 9000",
+        0,
+    );
     has(
         &blog("-o json restore saved --fsm blog/posts --as blog/copy", 0),
         "filled",
@@ -107,10 +113,18 @@ fn a_tenant_saves_only_its_own_and_restores_within_its_quotas_and_signers() {
     let restore = format!("restore {}", cluster.folder().join("saved").display());
     has(&by(&new, &token, &restore, 4), "signed");
     has(
-        &by(&new, TOKEN, &format!("{restore} --data-only"), 4),
+        &by(
+            &new,
+            TOKEN,
+            &format!("{restore} --data-only --tenant blog"),
+            4,
+        ),
         "signed",
     );
+    by(&new, TOKEN, &format!("{restore} --data-only"), 2);
     ok(&new, &restore);
+    ok(&new, &restore.replacen("restore", "backup", 1));
+    has(&blog("restore saved --replace", 1), "different clusters");
 }
 
 #[test]
