@@ -24,7 +24,9 @@ pub(crate) enum BackupError {
     Repository(#[from] coracle_backup::Error),
     #[error("the key in {}: {reason}", path.display())]
     Key { path: PathBuf, reason: String },
-    #[error("{location} has no backup {wanted}: see `coracle backup list`")]
+    #[error(
+        "{location} has no backup {wanted}: `coracle backup list -o json` shows what each holds"
+    )]
     NoBackup { location: String, wanted: String },
     #[error(
         "backups {0} and {1} are of different clusters: choose one of `coracle backup list` with --id"

@@ -18,6 +18,7 @@ use crate::address::{LOCAL_HOSTS, for_clients};
 pub(crate) use ceilings::within_ceilings;
 pub(crate) use check::zone_name;
 pub use load::ConfigError;
+pub(crate) use settings::distance;
 pub use settings::{HOT, SettingError, parse_value};
 
 /// One node's settings.

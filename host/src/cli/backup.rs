@@ -20,9 +20,7 @@ use crate::backup::layout::{failed, sync};
 use crate::files::private_file;
 
 #[derive(Debug, Args)]
-#[command(
-    args_conflicts_with_subcommands = true,
-    after_help = "\
+#[command(after_help = "\
 `coracle backup LOCATION` takes a backup while the cluster serves, and prints its id. It holds all
 that the token is good for. Only what LOCATION lacks is written, so if it is interrupted, run it again.
 
@@ -33,13 +31,15 @@ Examples:
   coracle backup backups
   coracle backup s3://bucket/shop --tenant shop --key backup.key
   coracle backup verify backups
-  coracle restore backups"
-)]
+  coracle restore backups")]
 pub(super) struct Backup {
     #[command(subcommand)]
     command: Option<Command>,
-    #[command(flatten)]
-    place: Option<Place>,
+    /// Where to write: a folder on this machine, or s3://BUCKET/PREFIX
+    location: Option<String>,
+    /// The file with the key that encrypts it, from `coracle backup key`
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
     #[command(flatten)]
     part: Part,
 }
@@ -74,7 +74,11 @@ and those that lack an fsm. What an interrupted backup has left goes after a day
 
 impl Backup {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        match (&self.command, &self.place) {
+        let words = [&self.location, &self.part.tenant, &self.part.fsm];
+        match (&self.command, &self.location) {
+            (Some(_), _) if self.key.is_some() || words.iter().any(|it| it.is_some()) => Err(
+                Failure::usage("put the location and the options behind the subcommand"),
+            ),
             (Some(Command::List(place)), _) => list(global, place).await,
             (Some(Command::Verify(verify)), _) => verify.run(global).await,
             (Some(Command::Prune { place, keep }), _) => prune(global, place, *keep).await,
@@ -83,10 +87,27 @@ impl Backup {
                 schedule::show(global, &global.client()?.backup_status().await?)
             }
             (Some(Command::Key { file }), _) => make_key(file),
-            (None, Some(place)) => take::run(global, place, &self.part).await,
+            (None, Some(word)) if is_meant_as_a_command(word) => Err(Failure::usage(format!(
+                "{word:?} is no subcommand, and no folder yet"
+            ))
+            .hint(&format!(
+                "see `coracle backup --help`; for a new folder, write ./{word}"
+            ))),
+            (None, Some(location)) => {
+                let (location, key) = (location.clone(), self.key.clone());
+                take::run(global, &Place { location, key }, &self.part).await
+            }
             (None, None) => Err(Failure::usage("name a folder, or s3://BUCKET/PREFIX")),
         }
     }
+}
+
+/// A mistyped subcommand must not leave an unencrypted copy of everything in a folder of its name.
+fn is_meant_as_a_command(word: &str) -> bool {
+    const NEAR: [&str; 6] = ["list", "verify", "prune", "schedule", "status", "restore"];
+    const GUESSED: [&str; 7] = ["check", "create", "keys", "now", "run", "show", "take"];
+    let is_near = NEAR.iter().any(|it| crate::config::distance(word, it) <= 2);
+    (is_near || GUESSED.contains(&word)) && !word.contains('/') && !Path::new(word).exists()
 }
 
 /// What `-o json` says of a backup.

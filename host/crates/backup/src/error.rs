@@ -19,6 +19,10 @@ pub enum Error {
     NoRandom,
     #[error("{0} holds no backups: check the name")]
     NoRepository(Location),
+    #[error(
+        "this is a part of the backups in {0}: name that folder, and choose a backup with --id"
+    )]
+    Inside(Location),
     #[error("{0} is encrypted: give its key with --key")]
     KeyNeeded(Location),
     #[error("{0} was encrypted with another key: give that one")]

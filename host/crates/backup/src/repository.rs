@@ -54,6 +54,13 @@ pub struct Repository {
 impl Repository {
     /// Opens one that exists, and changes nothing in it.
     pub async fn open(location: &Location, key: Option<Key>) -> Result<Self, Error> {
+        if let Location::Folder(path) = location
+            && let Some(outer) = repository_around(path)
+        {
+            return Err(Error::Inside(Location::Folder(
+                std::path::Path::new(".").join(outer),
+            )));
+        }
         if matches!(location, Location::Folder(it) if matches!(it.try_exists(), Ok(false))) {
             return Err(Error::NoRepository(location.clone()));
         }
@@ -293,6 +300,16 @@ fn failed(location: &Location, error: impl Display) -> Error {
         location: location.clone(),
         reason: reason.replace(char::is_control, " "),
     }
+}
+
+/// The repository whose manifests or chunks are at this path.
+fn repository_around(path: &std::path::Path) -> Option<&std::path::Path> {
+    let parts = path
+        .ancestors()
+        .filter(|it| it.ends_with(BACKUPS) || it.ends_with(CHUNKS));
+    parts
+        .filter_map(|it| it.parent())
+        .find(|it| it.join(MARKER).exists())
 }
 
 /// For their owner only, also in a folder that others may enter.

@@ -16,10 +16,10 @@ use crate::text;
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Place {
     /// Where the backups are: a folder on this machine, or s3://BUCKET/PREFIX
-    location: String,
+    pub(super) location: String,
     /// The file with the key that encrypts them, from `coracle backup key`
     #[arg(long, value_name = "FILE", value_parser = OsStringValueParser::new().map(text::path))]
-    key: Option<PathBuf>,
+    pub(super) key: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]

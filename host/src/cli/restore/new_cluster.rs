@@ -107,6 +107,10 @@ impl Options {
         }
         let more =
             json!({ "id": saved.id, "fsms": Vec::from_iter(saved.fsms.keys()), "tokens": tokens });
+        if self.ca_key.is_some() {
+            // In a drill the old cluster lives, and its context may hold the only copy of a token.
+            cluster.cluster.push_str("-restored");
+        }
         announce(global, dir, &cluster, Some(more))?;
         self.advise(&saved, &directory, dir);
         Ok(())

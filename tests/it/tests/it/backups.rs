@@ -96,3 +96,25 @@ fn check_blog(old: &Cluster, new: &Cluster) {
         "it is the blog's alone"
     );
 }
+
+#[test]
+fn a_slip_on_the_command_line_takes_no_backup() {
+    let cluster = Cluster::start(1);
+    ok(&cluster, "backup saved");
+    for line in [
+        "backup lsit",
+        "backup restore",
+        "backup --key key verify",
+        "backup --fsm kv verify saved",
+    ] {
+        by(&cluster, TOKEN, line, 2);
+    }
+    has(
+        &by(&cluster, TOKEN, "backup saved/backups", 1),
+        "a part of the backups in ./saved",
+    );
+    has(
+        &ok(&cluster, "backup -o json list saved"),
+        r#""scope":"cluster""#,
+    );
+}
