@@ -44,6 +44,9 @@ def private_mib(pid):
 class Node(Coracle):
     def start(self):
         run(self.program, "init", self.folder / "cluster", "--nodes", 1, "--base-port", self.port, env=self.env)
+        # The periodic check of exports takes a copy of the state, which would count as the backup's.
+        with open(self.folder / "cluster/n1/coracle.toml", "a") as settings:
+            settings.write("\n[snapshot]\ncheck_interval_ms = 0\n")
         self.spawn(self.program, "start", self.folder / "cluster/n1", env=self.env)
         self.env["CORACLE_ENDPOINTS"] = f"http://127.0.0.1:{self.port + 1}"
         self.ask("health", "--wait", "1m")
