@@ -535,6 +535,12 @@ impl Upgrade {
         )
         .await?;
         rollback::warn_if_unrecorded(&client, &self.fsm, ran).await;
+        if self.probation.is_some() {
+            console::say(&format!(
+                "it is on probation: `coracle fsm history {}` says how that ends",
+                self.fsm
+            ));
+        }
         if let Some((old, _)) = before
             && let Some((new, timers)) = methods::of(&client, &self.fsm).await
             && timers.pending + timers.dormant > 0
