@@ -99,14 +99,27 @@ pub fn read_json<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
 
 /// What a client reads that says all this, in these pieces, and nothing more, on a connection served
 /// as those of a node are; until the node closes it, or has said so many bytes.
-pub async fn converse(
+///
+/// The routes are made at once: a node does that once, so it is no cost of a connection.
+pub fn converse(
     service: Arc<dyn Service>,
     limits: HttpLimits,
     (pieces, protocol): (&[Vec<u8>], coracle_transport::Protocol),
     most: usize,
-) -> Vec<u8> {
+) -> impl Future<Output = Vec<u8>> {
     let bounds = watch::Sender::new(limits);
     let router = super::router(service, bounds.subscribe(), Arc::new(Metrics::new()));
+    async move {
+        let _bounds = bounds;
+        connect(router, (pieces, protocol), most).await
+    }
+}
+
+async fn connect(
+    router: super::Routes,
+    (pieces, protocol): (&[Vec<u8>], coracle_transport::Protocol),
+    most: usize,
+) -> Vec<u8> {
     let (client, node) = tokio::io::duplex(PIPE_BYTES);
     let (closing, closed) = watch::channel(false);
     let connection = serve::Connection {

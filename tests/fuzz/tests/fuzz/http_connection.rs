@@ -11,7 +11,7 @@ use crate::http_service::Echo;
 /// Bytes of one command, query or plugin here.
 const BODY_BYTES: usize = 4 << 10;
 
-/// Memory of one connection: a head of 64 KiB and how it is kept, bodies, the pipes, the router with its description.
+/// Memory of one connection: a head of 64 KiB and how it is kept, bodies and the pipes.
 const CONNECTION_BYTES: usize = 3 << 20;
 
 /// Requests on one connection.
@@ -102,11 +102,9 @@ fn connection() {
     let answers = std::cell::Cell::new(0_u64);
     fuzz!(1_000, 300, |tape: &[u8]| {
         let pieces = pieces(&mut Tape::new(tape));
-        let (said, peak) = peak_bytes(|| {
-            let talk =
-                fuzzing::converse(Arc::new(Echo), limits, (&pieces, Protocol::Http1), MAX_SAID);
-            runtime.block_on(talk)
-        });
+
+        let talk = fuzzing::converse(Arc::new(Echo), limits, (&pieces, Protocol::Http1), MAX_SAID);
+        let (said, peak) = peak_bytes(|| runtime.block_on(talk));
         assert!(peak <= CONNECTION_BYTES, "{peak} bytes of memory");
         assert!(said.len() < MAX_SAID, "it goes on talking");
         assert!(
@@ -158,11 +156,9 @@ fn http2() {
         let mut tape = Tape::new(tape);
         let mut pieces = vec![PREFACE.to_vec()];
         pieces.extend((0..1 + tape.below(8)).map(|_| frame(&mut tape)));
-        let (said, peak) = peak_bytes(|| {
-            let talk =
-                fuzzing::converse(Arc::new(Echo), limits, (&pieces, Protocol::Http2), MAX_SAID);
-            runtime.block_on(talk)
-        });
+
+        let talk = fuzzing::converse(Arc::new(Echo), limits, (&pieces, Protocol::Http2), MAX_SAID);
+        let (said, peak) = peak_bytes(|| runtime.block_on(talk));
         assert!(peak <= CONNECTION_BYTES, "{peak} bytes of memory");
         assert!(said.len() < MAX_SAID, "it goes on talking");
         let mut rest = &said[..];

@@ -113,14 +113,13 @@ fn connection() {
                 damaged(tape, good)
             });
         }
-        let (said, peak) = peak_bytes(|| {
-            runtime.block_on(fuzzing::converse(
-                Arc::new(Echo),
-                limits(),
-                (&pieces, Protocol::Native),
-                1 << 20,
-            ))
-        });
+        let talk = fuzzing::converse(
+            Arc::new(Echo),
+            limits(),
+            (&pieces, Protocol::Native),
+            1 << 20,
+        );
+        let (said, peak) = peak_bytes(|| runtime.block_on(talk));
         assert!(peak <= 2 << 20, "{peak} bytes of memory");
         let mut said = BytesMut::from(&said[..]);
         while let Some(frame) = Head::peek(&said).and_then(|head| head.take(&mut said)) {
