@@ -4,7 +4,7 @@
 //! them to a [`History`], adds the committed log if it has it, and calls [`check`]. The same
 //! history, [saved](History::write) one record a line, is checked by `coracle-check FILE`.
 //!
-//! Two checks that share no code but the [model](Action::apply) must agree:
+//! Two checks that share the [model](Action::apply), but not their way through a history, must agree:
 //!
 //! - the [witness](check_witness): the log's own order explains every result, and respects who was
 //!   answered before who asked. It sees all keys of a group at once and costs a sort;
@@ -19,6 +19,7 @@ mod history;
 mod once;
 mod operation;
 mod place;
+mod reached;
 mod real_time;
 mod recorder;
 mod search;

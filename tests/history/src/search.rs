@@ -6,9 +6,10 @@
 //! open ones that have happened. Between two events only the configurations matter, so a key may
 //! have any number of operations: only what is open at once counts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::place::Places;
+use crate::reached::Reached;
 use crate::values::{MISSING, State, Values};
 use crate::{Fate, History, Operation, Outcome, Report, Rule, Violation};
 
@@ -162,17 +163,22 @@ impl<'a> Search<'a> {
         let slot = slot.expect("invariant: what ends has begun");
         let bit = 1 << slot;
         let mut left = BTreeSet::new();
-        let mut met = BTreeSet::new();
-        let mut undone: Vec<_> = self.configurations.iter().copied().collect();
-        while let Some((state, happened)) = undone.pop() {
+        let (mut reached, endless) = (Reached::default(), self.endless());
+        let mut is_new = |(state, happened): &Configuration| {
+            let (required, optional) = (happened & !endless, happened & endless);
+            reached.insert(*state, required.into(), optional.into())
+        };
+        let known = self.configurations.iter().copied();
+        let mut undone: VecDeque<_> = known.filter(&mut is_new).collect();
+        while let Some((state, happened)) = undone.pop_front() {
             if happened & bit != 0 {
                 left.insert((state, happened & !bit));
                 continue;
             }
             for next in self.steps_from((state, happened)) {
                 self.steps += 1;
-                if met.insert(next) {
-                    undone.push(next);
+                if is_new(&next) {
+                    undone.push_back(next);
                 }
             }
             if self.steps > MAX_STEPS {
@@ -185,6 +191,13 @@ impl<'a> Search<'a> {
         self.configurations = left;
         self.open[slot] = None;
         Ok(())
+    }
+
+    /// Returns the bits of the open calls that never end, and so need not happen.
+    fn endless(&self) -> u32 {
+        let has_no_end =
+            |slot: &usize| self.open[*slot].is_some_and(|it| self.calls[it].to.is_none());
+        (0..MAX_OPEN).filter(has_no_end).map(|slot| 1 << slot).sum()
     }
 
     /// One more open call happens.

@@ -4,9 +4,10 @@
 //! known, two things are open: the order within an entry, and whether and where operations of
 //! unknown fate happened. Then all that the answers allow is followed at once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::place::{Place, Places};
+use crate::reached::Reached;
 use crate::values::{MISSING, State, Values};
 use crate::{Fate, History, Operation, Rule, Violation};
 
@@ -94,12 +95,13 @@ impl Key<'_> {
         }
         let all = u64::MAX >> (MAX_CHOICES - choices.len());
         let mut next = BTreeSet::new();
-        let mut met = BTreeSet::new();
-        let mut open: Vec<_> = ways
+        let mut reached = Reached::default();
+        let mut open: VecDeque<_> = ways
             .iter()
+            .filter(|(state, used)| reached.insert(*state, 0, *used))
             .map(|(state, used)| (*state, *used, 0))
             .collect();
-        while let Some((state, used, done)) = open.pop() {
+        while let Some((state, used, done)) = open.pop_front() {
             *steps += 1;
             if *steps > MAX_STEPS {
                 return Err(undecided(together[0], "too many ways to go on"));
@@ -116,16 +118,16 @@ impl Key<'_> {
                 }
                 let done = done | bit;
                 if let Some(state) = values.step(state, &operation.action, outcome)
-                    && met.insert((state, used, done))
+                    && reached.insert(state, done, used)
                 {
-                    open.push((state, used, done));
+                    open.push_back((state, used, done));
                 }
             }
             for (bit, operation) in bits(&self.floating, allowed & !used) {
                 if let Some(state) = values.step(state, &operation.action, None)
-                    && met.insert((state, used | bit, done))
+                    && reached.insert(state, done, used | bit)
                 {
-                    open.push((state, used | bit, done));
+                    open.push_back((state, used | bit, done));
                 }
             }
         }

@@ -86,3 +86,37 @@ fn any_number_of_reads_may_see_one_index() {
         passes(&it.history());
     }
 }
+
+#[test]
+fn a_chain_of_sixteen_commands_of_unknown_fate_is_decided() {
+    // What a session of `tests/chaos` leaves when it fails: each command succeeds only behind the one before.
+    for (answered, last) in [(0, 0), (0, 15), (1, 1), (1, 9)] {
+        let mut it = Build::without_log();
+        for step in 0..16 {
+            let action = match step {
+                0 => put("v0"),
+                _ => cas(&format!("v{}", step - 1), &format!("v{step}")),
+            };
+            let id = it.ask(1, 0, action, None);
+            if step < answered {
+                it.answer(1, id, 10, 1, Outcome::Done);
+            }
+        }
+        it.query(2, (20, 30), read(), 40, value(&format!("v{last}")));
+        passes(&it.history());
+    }
+}
+
+#[test]
+fn many_puts_of_unknown_fate_are_decided() {
+    let mut it = Build::without_log();
+    for client in 0..24 {
+        it.ask(client, 0, put(&format!("v{client}")), None);
+    }
+    for round in 1..=8 {
+        let (at, seen) = (round * 100, value(&format!("v{round}")));
+        it.command(30, (at, at + 10), put("known"), round * 10, Outcome::Done);
+        it.query(30, (at + 20, at + 30), read(), round * 10 + 5, seen);
+    }
+    passes(&it.history());
+}

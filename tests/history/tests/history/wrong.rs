@@ -249,6 +249,18 @@ fn queries_at_one_index_that_differ_are_refused() {
 }
 
 #[test]
+fn a_put_of_unknown_fate_that_happens_twice_is_refused_among_many() {
+    let mut it = Build::without_log();
+    for client in 0..24 {
+        it.ask(client, 0, put(&format!("v{client}")), None);
+    }
+    it.query(30, (10, 20), read(), 1, value("v3"));
+    it.command(30, (30, 40), put("known"), 2, Outcome::Done);
+    it.query(30, (50, 60), read(), 3, value("v3"));
+    refused(&it.history(), Some(Rule::Value), Some(Rule::NoOrder));
+}
+
+#[test]
 fn a_search_that_cannot_end_is_undecided_and_no_pass() {
     // A value that nobody wrote, after more unknown appends than orders can be tried.
     let mut it = Build::without_log();
