@@ -1,34 +1,28 @@
 //! Replicated state machines as WebAssembly plugins: the node and its command line.
-
-pub mod access;
-mod address;
-pub mod allocator;
-pub mod api;
-mod backup;
-mod bootstrap;
-mod bundle;
-pub mod cli;
-pub mod config;
-mod entries;
-pub mod events;
-mod files;
-pub mod init;
-pub mod join;
-mod metrics;
-pub mod migration;
-mod output;
-pub mod recover;
-mod renewal;
-pub mod server;
-pub mod signature;
-mod systemd;
-mod text;
-pub mod ticket;
+//!
+//! This crate only joins `coracle-node` and `coracle-cli`, and adds the commit and the console's pages. It is compiled
+//! again for each commit, so it has to stay small.
 
 use std::process::ExitCode;
 
-/// The version of this build and the commit that it was made from, as in `0.2.0 (1a2b3c4)`.
+use coracle_node::build::Build;
+pub use coracle_node::{
+    access, allocator, api, config, events, init, join, migration, recover, server, signature,
+    ticket,
+};
+
+/// The command line.
+pub mod cli {
+    pub use coracle_cli::main;
+}
+
+/// The version of this build and the commit that it was made from, as in `0.3.0 (1a2b3c4)`.
 pub const RELEASE: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("BUILT_FROM"), ")");
+
+inventory::submit!(Build {
+    release: RELEASE,
+    pages: include!(concat!(env!("OUT_DIR"), "/pages.rs")),
+});
 
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
@@ -41,6 +35,6 @@ pub fn main() -> ExitCode {
     }
     allocator::give_large_pieces_back();
     let exit = cli::main();
-    output::finish();
+    coracle_node::output::finish();
     exit
 }

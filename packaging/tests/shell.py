@@ -13,7 +13,7 @@ ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CORACLE_TARGET", ROOT / "target"))
 MACHINE = platform.machine()
 DEBIAN, NPM = {"x86_64": ("amd64", "x64"), "aarch64": ("arm64", "arm64")}[MACHINE]
-EXAMPLES = ROOT / "host/src/cli/demo"
+EXAMPLES = ROOT / "host/crates/cli/src/demo"
 DEMO = "apply put boat coracle\n.kill n1\n.restart n1\n.upgrade kv kv-v2.wasm\nquery get boat\n"
 
 

@@ -48,7 +48,7 @@ pub(crate) fn carry_examples() -> Result<(), Failure> {
     step("building the examples of the demo", build.arg(&target))?;
     ["kv", "kv-v2"]
         .iter()
-        .try_for_each(|name| collect(name, &target, &root().join("host/src/cli/demo")))
+        .try_for_each(|name| collect(name, &target, &root().join("host/crates/cli/src/demo")))
 }
 
 /// Copies a plugin from cargo's target folder to `folder`.

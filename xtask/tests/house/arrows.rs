@@ -33,7 +33,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("coracle-stubs", &["coracle-contract"]),
     ("coracle-client", &[]),
     (
-        "coracle",
+        "coracle-node",
         &[
             "coracle-backup",
             "coracle-client",
@@ -42,6 +42,30 @@ const ARROWS: &[(&str, &[&str])] = &[
             "coracle-driver",
             "coracle-log",
             "coracle-os",
+            "coracle-proto",
+            "coracle-runtime",
+            "coracle-transport",
+        ],
+    ),
+    (
+        "coracle",
+        &[
+            "coracle-cli",
+            "coracle-node",
+            "coracle-os",
+            "coracle-runtime",
+        ],
+    ),
+    (
+        "coracle-cli",
+        &[
+            "coracle-backup",
+            "coracle-client",
+            "coracle-contract",
+            "coracle-doubles",
+            "coracle-driver",
+            "coracle-log",
+            "coracle-node",
             "coracle-plugin-build",
             "coracle-plugin-test",
             "coracle-proto",
@@ -107,7 +131,6 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "coracle-fuzz",
         &[
-            "coracle",
             "coracle-client",
             "coracle-contract",
             "coracle-doubles",
@@ -115,6 +138,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "coracle-guest",
             "coracle-hostile",
             "coracle-log",
+            "coracle-node",
             "coracle-proto",
             "coracle-runtime",
             "coracle-transport",
@@ -159,8 +183,8 @@ const KEPT_IN: &[(&str, &[&str])] = &[
     (
         "tokio",
         &[
-            "coracle",
             "coracle-backup",
+            "coracle-cli",
             "coracle-client",
             "coracle-clients",
             "coracle-it",
@@ -169,14 +193,21 @@ const KEPT_IN: &[(&str, &[&str])] = &[
             "coracle-fuzz",
             "coracle-hostile",
             "coracle-mutants",
+            "coracle-node",
             "coracle-releases",
             "coracle-transport",
         ],
     ),
-    ("axum", &["coracle"]),
+    ("axum", &["coracle-node"]),
     (
         "clap",
-        &["coracle", "coracle-bench", "coracle-chaos", "coracle-sim"],
+        &[
+            "coracle-bench",
+            "coracle-chaos",
+            "coracle-cli",
+            "coracle-node",
+            "coracle-sim",
+        ],
     ),
 ];
 

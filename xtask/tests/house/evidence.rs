@@ -40,7 +40,9 @@ fn features_for_tests_are_off() {
     for (feature, askers) in FOR_TESTS {
         for package in packages() {
             let mut asked = package.uses.iter().flat_map(|used| &used.features);
-            let mut implied = package.features.values().flatten();
+            // The feature of `coracle` hands itself on to the node.
+            let others = package.features.iter().filter(|(name, _)| name != feature);
+            let mut implied = others.flat_map(|(_, implied)| implied);
             let turns_on = |it: &String| it == feature || it.ends_with(&format!("/{feature}"));
             assert!(
                 askers.contains(&package.name.as_str())

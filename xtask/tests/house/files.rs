@@ -124,7 +124,7 @@ const SENTENCES: &[&str] = &[
 const QUESTIONS: &[&str] = &["contains(", "starts_with(", "ends_with(", "split_once("];
 
 /// Where sentences are shown: there a hint is left out that the sentence has already.
-const SHOWN: &[&str] = &["host/src/cli/", "host/crates/client/"];
+const SHOWN: &[&str] = &["host/crates/cli/src/", "host/crates/client/"];
 
 #[test]
 fn nothing_that_decides_reads_a_sentence() {

@@ -1,10 +1,10 @@
-//! Imports in `host/src/server` run downwards, by the table in its `mod.rs`.
+//! Imports in `host/crates/node/src/server` run downwards, by the table in its `mod.rs`.
 
 use std::collections::BTreeMap;
 
 use crate::files::{File, files, none};
 
-const SERVER: &str = "host/src/server/";
+const SERVER: &str = "host/crates/node/src/server/";
 
 /// What is only in builds for tests, and has its hooks in every layer.
 const HOOKS: &[&str] = &["failpoints", "fuzzing"];

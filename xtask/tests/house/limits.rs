@@ -61,7 +61,7 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
         ("concurrent requests from one node", "MAX_INBOUND_REQUESTS"),
         ("bytes of those requests", "MAX_INBOUND_REQUEST_BYTES"),
     ]),
-    ("host/src/", &[
+    ("host/crates/node/src/", &[
         ("concurrent compilations", "MAX_COMPILATIONS"),
         ("concurrent verifications", "MAX_CHECKS"),
         ("concurrent conversions", "MAX_CONVERSIONS"),
@@ -76,7 +76,7 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
         ("concurrent requests for events", "MAX_REMOTE"),
         ("log output that a node", "MAX_WAITING_BYTES"),
     ]),
-    ("host/src/api/", &[
+    ("host/crates/node/src/api/", &[
         ("time for the head", "HEAD_TIMEOUT"),
         ("silence", "SILENCE"),
         ("topics of a watch", "MAX_TOPICS"),
@@ -90,7 +90,7 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
 
 /// Where the limits of an fsm have their defaults, and where their ceilings.
 const DEFAULTS: &str = "host/crates/contract/src/limits.rs";
-const CEILINGS: &str = "host/src/config/ceilings.rs";
+const CEILINGS: &str = "host/crates/node/src/config/ceilings.rs";
 
 /// The ceiling that the code computes from the size of a frame.
 const MAX_MESSAGE: &str = "16,711,680";

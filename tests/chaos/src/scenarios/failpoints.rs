@@ -1,5 +1,5 @@
 //! A node that fails at a place in its code, while it leads and while it follows. What can be
-//! named is in `host/src/server/failpoints`; only a `coracle` built with them can play.
+//! named is in `host/crates/node/src/server/failpoints`; only a `coracle` built with them can play.
 
 mod places; // where, and as what
 mod ways; // what leads there

@@ -5,16 +5,16 @@ use std::path::Path;
 use std::str::FromStr;
 use std::time::{Duration, UNIX_EPOCH};
 
-use coracle::config::{Config, HOT};
-use coracle::recover::decode_marker;
-use coracle::server::fuzzing;
-use coracle::signature::{Signature, new_key};
-use coracle::ticket::{Secret, Ticket};
 use coracle_client::{
     DigestHex, Endpoint, EventKind, MemberRole, Role, check_fsm_name, node_id, parse_duration,
 };
 use coracle_contract::Digest;
 use coracle_fuzz::{Tape, input, within};
+use coracle_node::config::{Config, HOT};
+use coracle_node::recover::decode_marker;
+use coracle_node::server::fuzzing;
+use coracle_node::signature::{Signature, new_key};
+use coracle_node::ticket::{Secret, Ticket};
 
 const SLACK: usize = 32 << 10;
 
@@ -313,7 +313,7 @@ fn addresses() {
 
 #[test]
 fn earlier_releases() {
-    use coracle::migration::fuzzing::{read, seeds};
+    use coracle_node::migration::fuzzing::{read, seeds};
     let seeds = seeds();
     for (decoder, seed) in seeds.iter().enumerate() {
         assert!(read(seed)[decoder], "seed {decoder} is sound");
@@ -391,7 +391,7 @@ fn words() {
         let _ = parse_duration(&text);
         let _ = node_id(&text);
         let _ = text.parse::<Endpoint>();
-        let _ = coracle::config::parse_value(&text);
+        let _ = coracle_node::config::parse_value(&text);
         one_word_each::<EventKind>(&text);
         one_word_each::<MemberRole>(&text);
         one_word_each::<Role>(&text);

@@ -1,12 +1,12 @@
 //! Whatever a client can put into a request, and a node into its answer.
 
 use bytes::Bytes;
-use coracle::api::http::fuzzing;
 use coracle_client::{
     ChangeParameters, ConfigChange, CreateAccess, CreateFsm, CreateTicket, Event, LeaderOrder,
     PlaceFsm, Problem, Restore, Status, Upgrade,
 };
 use coracle_fuzz::{Tape, input, within};
+use coracle_node::api::http::fuzzing;
 use tokio::runtime::Runtime;
 
 const SLACK: usize = 64 << 10;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use coracle::api::http::{HttpLimits, fuzzing};
 use coracle_fuzz::{Tape, damaged, peak_bytes};
+use coracle_node::api::http::{HttpLimits, fuzzing};
 use coracle_transport::Protocol;
 
 use crate::http_service::Echo;

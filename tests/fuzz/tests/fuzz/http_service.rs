@@ -3,14 +3,14 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use coracle::api::{
-    AccessService, Applied, AuthorityService, Caller, Future, MemberService, Message,
-    MethodService, Queried, Service, SnapshotService, TenantService, TimeService,
-};
 use coracle_client::wire::{Answer, Answers, Run};
 use coracle_client::{QueryOptions, Version};
 use coracle_contract::{Digest, Schema};
 use coracle_driver::directory::AccessToken;
+use coracle_node::api::{
+    AccessService, Applied, AuthorityService, Caller, Future, MemberService, Message,
+    MethodService, Queried, Service, SnapshotService, TenantService, TimeService,
+};
 use tokio::time::Instant;
 
 /// Commands and queries come back as they are; everything else is refused.

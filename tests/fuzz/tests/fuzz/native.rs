@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use coracle::api::http::fuzzing;
 use coracle_client::wire::{Answer, Answers, Ask, Head, PREFACE, Request, Response, Run};
 use coracle_client::{Code, Problem, QueryOptions, SessionId};
 use coracle_fuzz::{Tape, damaged, input, peak_bytes};
+use coracle_node::api::http::fuzzing;
 use coracle_transport::Protocol;
 
 use crate::http_connection::{limits, runtime};

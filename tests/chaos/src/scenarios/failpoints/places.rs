@@ -33,7 +33,7 @@ pub(super) enum Way {
     Stop,
 }
 
-/// A place of `host/src/server/failpoints`.
+/// A place of `host/crates/node/src/server/failpoints`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Place {
     pub(super) name: &'static str,

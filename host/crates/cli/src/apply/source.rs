@@ -1,0 +1,123 @@
+//! The commands of `--lines`, read ahead by a thread of their own.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+use std::thread;
+
+use bytes::Bytes;
+use tokio::sync::mpsc;
+
+use super::super::Failure;
+use coracle_node::text::{Lines, MAX_LINE_BYTES};
+
+/// The most commands of a piece, and how many pieces are read ahead of what is sent.
+const PIECE_LINES: usize = 8192;
+const READ_AHEAD: usize = 4;
+
+/// A command and where it comes from.
+pub(super) struct Line {
+    pub(super) number: u64,
+    pub(super) command: Bytes,
+    /// Bytes of the source up to its end; roughly, if that is not UTF-8.
+    pub(super) offset: u64,
+}
+
+/// Lines of one read.
+pub(super) type Piece = Result<Vec<Line>, Failure>;
+
+/// The commands of a file or of stdin, and the size of the source if it has one.
+pub(super) fn open(
+    file: &Path,
+    verbatim: bool,
+) -> Result<(mpsc::Receiver<Piece>, Option<u64>), Failure> {
+    let is_stdin = file == Path::new("-");
+    let name = match is_stdin {
+        true => "stdin".to_owned(),
+        false => file.display().to_string(),
+    };
+    let failed = move |e| Failure::other(format!("cannot read {name}: {e}"));
+    let (source, total): (Box<dyn Read + Send>, _) = if is_stdin {
+        (Box::new(io::stdin()), None)
+    } else {
+        let opened = File::open(file).map_err(&failed)?;
+        let metadata = opened.metadata().map_err(&failed)?;
+        (
+            Box::new(opened),
+            metadata.is_file().then_some(metadata.len()),
+        )
+    };
+    let lines = match verbatim {
+        true => Lines::verbatim(MAX_LINE_BYTES),
+        false => Lines::new(MAX_LINE_BYTES),
+    };
+    let (sender, pieces) = mpsc::channel(READ_AHEAD);
+    thread::spawn(move || {
+        if let Err(error) = read(source, lines, &sender) {
+            let _unheard = sender.blocking_send(Err(failed(error)));
+        }
+    });
+    Ok((pieces, total))
+}
+
+/// Reads lines until the end, an error, or until nobody takes them any more.
+fn read(mut source: impl Read, mut lines: Lines, sender: &mpsc::Sender<Piece>) -> io::Result<()> {
+    let mut bytes = 0;
+    loop {
+        let mut piece = Vec::new();
+        while piece.len() < PIECE_LINES {
+            match lines.take() {
+                Ok(Some(line)) if line.is_blank() => {}
+                Ok(Some(line)) => piece.push(Line {
+                    number: line.number,
+                    command: line.bytes,
+                    offset: u64::saturating_sub(bytes, lines.waiting() as u64),
+                }),
+                Err(error) if piece.is_empty() => return Err(error.into()),
+                // The error comes again when the lines before it are on their way.
+                Ok(None) | Err(_) => break,
+            }
+        }
+        // What is there goes before anything is waited for.
+        if !piece.is_empty() {
+            if sender.blocking_send(Ok(piece)).is_err() {
+                return Ok(());
+            }
+        } else if lines.has_ended() {
+            return Ok(());
+        } else {
+            bytes += lines.read(&mut source)? as u64;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read_all(text: &'static [u8]) -> Vec<(u64, Vec<u8>, u64)> {
+        let (sender, mut receiver) = mpsc::channel(16);
+        read(text, Lines::new(MAX_LINE_BYTES), &sender).expect("readable");
+        drop(sender);
+        let mut lines = Vec::new();
+        while let Some(piece) = receiver.blocking_recv() {
+            for line in piece.expect("readable") {
+                lines.push((line.number, line.command.to_vec(), line.offset));
+            }
+        }
+        lines
+    }
+
+    #[test]
+    fn lines_keep_their_numbers_and_bytes_and_blank_ones_are_skipped() {
+        let lines = read_all(b"put a 1\n\nput b \xff\r\n  \nput c 3");
+        assert_eq!(
+            lines,
+            [
+                (1, b"put a 1".to_vec(), 8),
+                (3, b"put b \xff".to_vec(), 18),
+                (5, b"put c 3".to_vec(), 28),
+            ]
+        );
+    }
+}

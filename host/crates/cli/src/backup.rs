@@ -1,0 +1,194 @@
+//! `coracle backup`: take, list, verify and prune backups, and have the cluster take them.
+
+pub(super) mod place;
+mod schedule;
+mod take;
+mod verify;
+
+use std::io::Write as _;
+use std::num::NonZeroU32;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use coracle_backup::{Key, Manifest};
+use indicatif::HumanBytes;
+use serde_json::json;
+
+use self::place::{Part, Place};
+use super::{Failure, Global, console, progress};
+use coracle_node::backup::layout::{failed, sync};
+use coracle_node::files::private_file;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+`coracle backup LOCATION` takes a backup while the cluster serves, and prints its id. It holds all
+that the token is good for. Only what LOCATION lacks is written, so if it is interrupted, run it again.
+
+S3 is set up by AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION, and for other servers than
+Amazon's by AWS_ENDPOINT_URL and AWS_CA_BUNDLE.
+
+Examples:
+  coracle backup backups
+  coracle backup s3://bucket/shop --tenant shop --key backup.key
+  coracle backup verify backups
+  coracle restore backups")]
+pub(super) struct Backup {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// Where to write: a folder on this machine, or s3://BUCKET/PREFIX
+    location: Option<String>,
+    /// The file with the key that encrypts it, from `coracle backup key`
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    #[command(flatten)]
+    part: Part,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// List the backups at a location; needs no cluster
+    List(Place),
+    /// Restore a backup on this machine and compare it; needs no cluster
+    Verify(verify::Verify),
+    /// Remove old backups, and what only they need
+    #[command(after_help = "\
+Backups of the cluster, of each tenant and of each fsm are counted apart, and so are scheduled ones
+and those that lack an fsm. What an interrupted backup has left goes after a day.")]
+    Prune {
+        #[command(flatten)]
+        place: Place,
+        /// How many of the newest stay
+        #[arg(long, value_name = "N")]
+        keep: NonZeroU32,
+    },
+    /// Have the cluster take and prune backups by itself
+    Schedule(schedule::Schedule),
+    /// Show the cluster's schedule, and how its last runs went
+    Status,
+    /// Make a key that encrypts backups
+    Key {
+        /// The file to write; must not exist
+        file: PathBuf,
+    },
+}
+
+impl Backup {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let words = [&self.location, &self.part.tenant, &self.part.fsm];
+        match (&self.command, &self.location) {
+            (Some(_), _) if self.key.is_some() || words.iter().any(|it| it.is_some()) => Err(
+                Failure::usage("put the location and the options behind the subcommand"),
+            ),
+            (Some(Command::List(place)), _) => list(global, place).await,
+            (Some(Command::Verify(verify)), _) => verify.run(global).await,
+            (Some(Command::Prune { place, keep }), _) => prune(global, place, *keep).await,
+            (Some(Command::Schedule(schedule)), _) => schedule.run(global).await,
+            (Some(Command::Status), _) => {
+                schedule::show(global, &global.client()?.backup_status().await?)
+            }
+            (Some(Command::Key { file }), _) => make_key(file),
+            (None, Some(word)) if is_meant_as_a_command(word) => Err(Failure::usage(format!(
+                "{word:?} is no subcommand, and no folder yet"
+            ))
+            .hint(&format!(
+                "see `coracle backup --help`; for a new folder, write ./{word}"
+            ))),
+            (None, Some(location)) => {
+                let (location, key) = (location.clone(), self.key.clone());
+                take::run(global, &Place { location, key }, &self.part).await
+            }
+            (None, None) => Err(Failure::usage("name a folder, or s3://BUCKET/PREFIX")),
+        }
+    }
+}
+
+/// A mistyped subcommand must not leave an unencrypted copy of everything in a folder of its name.
+fn is_meant_as_a_command(word: &str) -> bool {
+    const NEAR: [&str; 6] = ["list", "verify", "prune", "schedule", "status", "restore"];
+    const GUESSED: [&str; 7] = ["check", "create", "keys", "now", "run", "show", "take"];
+    let is_near = NEAR
+        .iter()
+        .any(|it| coracle_node::config::distance(word, it) <= 2);
+    (is_near || GUESSED.contains(&word)) && !word.contains('/') && !Path::new(word).exists()
+}
+
+/// What `-o json` says of a backup.
+fn summary(id: &str, manifest: &Manifest) -> serde_json::Value {
+    json!({
+        "id": id,
+        "cluster": manifest.inventory.cluster,
+        "scope": manifest.inventory.scope,
+        "time": manifest.inventory.time / 1_000_000,
+        "scheduled": manifest.is_scheduled,
+        "fsms": Vec::from_iter(manifest.states.keys()),
+        "missing": manifest.missing,
+        "bytes": manifest.bytes(),
+    })
+}
+
+async fn list(global: &Global, place: &Place) -> Result<(), Failure> {
+    let (repository, mut unreadable) = (place.open().await?, Ok(()));
+    let head = ["ID", "CLUSTER", "OF", "FSMS", "SIZE", "NOTE"];
+    let (mut rows, mut backups) = (vec![head.map(str::to_owned).to_vec()], Vec::new());
+    for id in repository.backups().await? {
+        let manifest = match repository.manifest(&id).await {
+            Ok(manifest) => manifest,
+            // It was pruned meanwhile.
+            Err(coracle_backup::Error::Missing { .. }) => continue,
+            Err(error) => {
+                rows.push(
+                    [&id, "", "", "", "", "unreadable"]
+                        .map(str::to_owned)
+                        .to_vec(),
+                );
+                unreadable = Err(error.into());
+                continue;
+            }
+        };
+        let scheduled = manifest.is_scheduled.then(|| "scheduled".to_owned());
+        let lacks = manifest.missing.keys().map(|name| format!("lacks {name}"));
+        backups.push(summary(&id, &manifest));
+        rows.push(vec![
+            id,
+            manifest.inventory.cluster.clone(),
+            manifest.inventory.scope.to_string(),
+            manifest.states.len().to_string(),
+            HumanBytes(manifest.bytes()).to_string(),
+            Vec::from_iter(scheduled.into_iter().chain(lacks)).join(", "),
+        ]);
+    }
+    match global.json() {
+        true => console::json(&json!({ "backups": backups }))?,
+        false => console::data(&console::table(&rows))?,
+    }
+    unreadable
+}
+
+async fn prune(global: &Global, place: &Place, keep: NonZeroU32) -> Result<(), Failure> {
+    let repository = place.open().await?;
+    let pruned = progress::during("pruning", repository.prune(keep, |_, _| true)).await?;
+    if global.json() {
+        return console::json(&pruned);
+    }
+    let (removed, kept, freed) = (
+        pruned.removed.len(),
+        pruned.kept,
+        HumanBytes(pruned.freed_bytes),
+    );
+    console::say(&format!("{removed} removed, {kept} kept, {freed} freed"));
+    pruned.removed.iter().try_for_each(|id| console::data(id))
+}
+
+fn make_key(file: &Path) -> Result<(), Failure> {
+    let key = Key::draw()?;
+    let opened = private_file().create_new(true).open(file);
+    opened
+        .and_then(|mut it| writeln!(it, "{key}"))
+        .map_err(failed(file))?;
+    sync(file)?;
+    sync(&file.with_file_name("."))?;
+    console::say(
+        "keep a copy away from the cluster and its backups: without it, nobody can read them",
+    );
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! `coracle backup schedule` and `coracle backup status`.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use clap::{ArgGroup, Args};
+use coracle_client::{BackupSchedule, BackupStatus};
+use coracle_contract::printable;
+use indicatif::HumanBytes;
+
+use crate::times::{lifetime, moment, span};
+use crate::{Failure, Global, console};
+
+#[derive(Debug, Args)]
+#[command(
+    group(ArgGroup::new("what").required(true).args(["location", "now", "off"])),
+    after_help = "\
+The node that leads the directory takes the backup, so LOCATION and --key are seen from the nodes:
+each needs the same shared folder or the variables of S3, and the key's file. The first backup
+begins at once. A failure is tried again soon, and shows in `coracle health`.
+
+Examples:
+  coracle backup schedule s3://bucket/prod --every 1h --keep 48 --key /etc/coracle/backup.key
+  coracle backup status"
+)]
+pub(super) struct Schedule {
+    /// s3://BUCKET/PREFIX, or the whole path of a folder that all nodes share
+    location: Option<String>,
+    /// Time between two backups
+    #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = lifetime, conflicts_with_all = ["now", "off"])]
+    every: Duration,
+    /// How many of its backups stay
+    #[arg(long, value_name = "N", default_value = "7", conflicts_with_all = ["now", "off"])]
+    keep: NonZeroU32,
+    /// The whole path of the file with the key, on every node
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["now", "off"])]
+    key: Option<String>,
+    /// Begin a run of the schedule now
+    #[arg(long)]
+    now: bool,
+    /// End the schedule; its backups stay
+    #[arg(long)]
+    off: bool,
+}
+
+impl Schedule {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let client = global.client()?;
+        let status = match &self.location {
+            Some(to) => {
+                let mut schedule = BackupSchedule::new(to, self.every.as_secs(), self.keep.get());
+                schedule.key_file.clone_from(&self.key);
+                client.set_backup_schedule(&schedule).await?
+            }
+            None if self.now => client.run_backup_schedule().await?,
+            None => client.end_backup_schedule().await?,
+        };
+        if global.json() {
+            return console::json(&status);
+        }
+        console::say(match self.off {
+            true => "the cluster takes no more backups by itself",
+            false => "a backup begins now: `coracle backup status` says how it went",
+        });
+        Ok(())
+    }
+}
+
+pub(super) fn show(global: &Global, status: &BackupStatus) -> Result<(), Failure> {
+    if global.json() {
+        return console::json(status);
+    }
+    let Some(schedule) = &status.schedule else {
+        return console::data("no schedule: see `coracle backup schedule --help`");
+    };
+    let seconds = |it| span(Duration::from_secs(it));
+    let (to, every, keep) = (&schedule.to, seconds(schedule.every_seconds), schedule.keep);
+    let key = schedule.key_file.as_ref();
+    let key = key.map_or_else(
+        || "not encrypted".to_owned(),
+        |it| format!("with the key in {it}"),
+    );
+    console::data(&printable(&format!(
+        "to {to} every {every}, keeping {keep}, {key}"
+    )))?;
+    let last = status
+        .age_seconds
+        .map(|it| format!("the last good backup is {} old", seconds(it)));
+    let next = match status.running_on {
+        Some(node) => format!("n{node} takes one now"),
+        None => format!(
+            "the next is due at {}",
+            moment(status.next.unwrap_or_default())
+        ),
+    };
+    console::data(&format!(
+        "{}; {next}",
+        last.as_deref().unwrap_or("there is no good backup yet")
+    ))?;
+    let Some(newest) = status.runs.first() else {
+        return Ok(());
+    };
+    if let Some(error) = &newest.error {
+        console::data(&format!(
+            "the last run has failed on n{}: {}",
+            newest.node,
+            printable(error)
+        ))?;
+    }
+    let head = [
+        "BEGAN", "TOOK", "NODE", "FSMS", "WRITTEN", "BACKUP", "ERROR",
+    ];
+    let rows = status.runs.iter().map(|run| {
+        vec![
+            moment(run.began),
+            seconds(run.ended.saturating_sub(run.began)),
+            format!("n{}", run.node),
+            run.fsms.to_string(),
+            HumanBytes(run.written_bytes).to_string(),
+            run.backup.clone().unwrap_or_default(),
+            run.error.clone().unwrap_or_default(),
+        ]
+    });
+    let rows = Vec::from_iter([head.map(str::to_owned).to_vec()].into_iter().chain(rows));
+    console::data(&format!("\n{}", console::table(&rows)))
+}

@@ -1,0 +1,97 @@
+//! `coracle backup LOCATION`: this process reads the cluster as a client, and writes the backup.
+
+use bytes::Bytes;
+use coracle_backup::{Hash, Inventory};
+use coracle_client::{BackupOf, Client, ClientError, DigestHex};
+use coracle_contract::printable;
+use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
+use indicatif::HumanBytes;
+
+use super::place::{Part, Place};
+use crate::progress::{Progress, Unit};
+use crate::{Failure, Global, console};
+use coracle_node::backup::take::{Source, TakeError, take};
+
+struct Remote {
+    client: Client,
+    of: BackupOf,
+    progress: Progress,
+}
+
+impl Source for Remote {
+    type Error = ClientError;
+
+    async fn inventory(&self) -> Result<Inventory, ClientError> {
+        self.client.backup_inventory(&self.of).await
+    }
+
+    async fn plugin(&self, digest: Hash) -> Result<Bytes, ClientError> {
+        self.client.plugin_file(DigestHex(digest.0)).await
+    }
+
+    async fn state(&self, fsm: &str) -> Result<BoxStream<'static, Bytes>, ClientError> {
+        Ok(self.client.backup_state(fsm).await?.boxed())
+    }
+
+    fn progress(&self, bytes: u64) {
+        self.progress.add(bytes);
+    }
+}
+
+pub(super) async fn run(global: &Global, place: &Place, part: &Part) -> Result<(), Failure> {
+    let mut remote = Remote {
+        client: global.client()?,
+        of: BackupOf::default(),
+        progress: Progress::new("backing up", Unit::Bytes, None),
+    };
+    (remote.of.tenant, remote.of.fsm) = (part.tenant.clone(), part.fsm.clone());
+    let repository = place.create().await?;
+    // It also shows a sign of life while S3 is away, or a lock is held.
+    let alive = async || {
+        remote.progress.add(0);
+        None
+    };
+    let taken = remote
+        .progress
+        .during(take(&remote, &repository, false), alive)
+        .await;
+    remote.progress.finish();
+    let taken = taken.map_err(|error| match error {
+        TakeError::Source(error) => Failure::from(error),
+        TakeError::Repository(error) => error.into(),
+    })?;
+    let manifest = &taken.manifest;
+    if global.json() {
+        let mut summary = super::summary(&taken.id, manifest);
+        summary["written_bytes"] = taken.written_bytes.into();
+        console::json(&summary)?;
+    } else {
+        console::say(&format!(
+            "{} holds {}: fsms {} ({}), plugins {}, tenants {}, tokens {}; {} written",
+            repository.location(),
+            manifest.inventory.scope,
+            manifest.states.len(),
+            HumanBytes(manifest.bytes()),
+            manifest.plugins.len(),
+            manifest.inventory.tenants.len(),
+            manifest.inventory.tokens.len(),
+            HumanBytes(taken.written_bytes)
+        ));
+        console::data(&taken.id)?;
+    }
+    for (digest, _) in manifest
+        .inventory
+        .plugins
+        .iter()
+        .filter(|it| !it.1.is_readable)
+    {
+        console::say(&format!(
+            "note: plugin {digest} is the cluster's and not in the backup; a restore needs it there"
+        ));
+    }
+    let lacks = taken.lacks().map(|words| Failure::other(printable(&words)));
+    lacks.map_or(Ok(()), |it| {
+        Err(it.hint("see `coracle health`; the other fsms were saved"))
+    })
+}

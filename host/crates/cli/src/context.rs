@@ -1,0 +1,292 @@
+//! `coracle context`: the clusters that a user knows, each with its addresses and a token.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use coracle_client::Endpoint;
+use coracle_contract::Digest;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use super::failure::Exit;
+use super::{Failure, Global, console};
+use coracle_node::files::{PRIVATE_FILE, replace};
+use coracle_node::{access, text};
+
+/// Names another file than the usual one.
+const FILE_VARIABLE: &str = "CORACLE_CONTEXTS";
+
+#[derive(Debug, Subcommand)]
+#[command(after_help = "\
+A context is a cluster that you use: its addresses, and the access token that says who you are.
+Commands use the selected one. `coracle init` adds one and selects it. The file is
+~/.config/coracle/contexts.toml, or the one in CORACLE_CONTEXTS. One address is enough: commands
+remember the other members, and turn to them when it does not answer.
+
+Example:
+  CORACLE_TOKEN=cra1... coracle context add office --endpoint https://10.0.0.1:7401 --ca ca.crt
+  coracle context select office
+  coracle --context office status")]
+pub(super) enum Contexts {
+    /// Add a cluster with the addresses of --endpoint and the token in CORACLE_TOKEN, and select it
+    Add {
+        /// The name to use for it
+        name: String,
+    },
+    /// Use a cluster from now on
+    Select {
+        /// Its name
+        name: String,
+    },
+    /// List the clusters; a star marks the selected one
+    List,
+    /// Forget a cluster and its token
+    Remove {
+        /// Its name
+        name: String,
+    },
+}
+
+/// A cluster, as its user knows it.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Context {
+    endpoints: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) token: Option<String>,
+    /// The certificate of the cluster's authority, in PEM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) authority: Option<String>,
+}
+
+impl Context {
+    pub(super) fn new(
+        endpoints: Vec<String>,
+        token: Option<String>,
+        authority: Option<String>,
+    ) -> Self {
+        Self {
+            endpoints,
+            token,
+            authority,
+        }
+    }
+
+    pub(super) fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
+        let parsed = self.endpoints.iter().map(|text| text.parse());
+        let parsed: Result<_, coracle_client::InvalidEndpoint> = parsed.collect();
+        parsed.map_err(|e| Failure::usage(format!("a context: {e}")))
+    }
+
+    /// The members that were last found through it.
+    pub(super) fn members(&self) -> Vec<Endpoint> {
+        let text = self.members_file().and_then(|file| text::read(&file).ok());
+        let lines = text.iter().flat_map(|text| text.lines());
+        lines.filter_map(|line| line.parse().ok()).collect()
+    }
+
+    /// Notes those that it does not name itself, for later commands.
+    pub(super) fn remember<'a>(&self, members: impl Iterator<Item = &'a Endpoint>) {
+        let is_new = |member: &&Endpoint| !self.endpoints.contains(&member.to_string());
+        let members: Vec<Endpoint> = members.filter(is_new).cloned().collect();
+        if let Some(file) = self.members_file().filter(|_| members != self.members()) {
+            let lines: Vec<String> = members.iter().map(Endpoint::to_string).collect();
+            // Where nothing can be written, the context works as it was given.
+            let _ = write(&file, &lines.join("\n"));
+        }
+    }
+
+    /// Apart from the contexts, which earlier releases read too and which no ordinary command should rewrite.
+    fn members_file(&self) -> Option<PathBuf> {
+        let cluster = [
+            self.endpoints.join(","),
+            self.token.clone().unwrap_or_default(),
+        ];
+        let name = Digest(Sha256::digest(cluster.join(" ")).into()).to_string();
+        Some(file()?.with_extension("members").join(name))
+    }
+}
+
+/// The file with all of them.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Known {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    selected: Option<String>,
+    #[serde(default)]
+    contexts: BTreeMap<String, Context>,
+}
+
+/// One line of the list.
+#[derive(Serialize)]
+struct Listed<'a> {
+    name: &'a str,
+    selected: bool,
+    endpoints: &'a [String],
+    has_token: bool,
+}
+
+impl Contexts {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        match self {
+            Self::Add { name } => {
+                let endpoints = global.endpoints.iter().map(Endpoint::to_string);
+                let endpoints: Vec<String> = endpoints.collect();
+                if endpoints.is_empty() {
+                    return Err(Failure::usage("want --endpoint URL: where the cluster is"));
+                }
+                let file = add(
+                    name,
+                    Context::new(endpoints, super::token_variable()?, global.authority()?),
+                )?;
+                let added = Global {
+                    endpoints: Vec::new(),
+                    context: Some(name.clone()),
+                    ..global.clone()
+                };
+                added.refresh_context().await;
+                console::say(&format!(
+                    "{name} is selected, and kept in {}",
+                    file.display()
+                ));
+                Ok(())
+            }
+            Self::Select { name } => change(|known| {
+                known.find(name)?;
+                known.selected = Some(name.clone());
+                Ok(())
+            }),
+            Self::Remove { name } => change(|known| {
+                if let Some(members) = known.find(name)?.members_file() {
+                    // There may be none.
+                    let _ = fs::remove_file(members);
+                }
+                known.contexts.remove(name);
+                known.selected = known.selected.take().filter(|selected| selected != name);
+                Ok(())
+            }),
+            Self::List => list(global),
+        }
+    }
+}
+
+fn list(global: &Global) -> Result<(), Failure> {
+    let known = match file() {
+        Some(file) => Known::load(&file)?,
+        None => Known::default(),
+    };
+    let listed = known.contexts.iter().map(|(name, context)| Listed {
+        name,
+        selected: known.selected.as_ref() == Some(name),
+        endpoints: &context.endpoints,
+        has_token: context.token.is_some(),
+    });
+    let listed: Vec<Listed<'_>> = listed.collect();
+    if global.json() {
+        return console::json(&listed);
+    }
+    let head = ["", "CONTEXT", "TOKEN", "ENDPOINTS"].map(str::to_owned);
+    let rows = listed.iter().map(|it| {
+        vec![
+            if it.selected { "*" } else { "" }.to_owned(),
+            it.name.to_owned(),
+            if it.has_token { "yes" } else { "no" }.to_owned(),
+            it.endpoints.join(","),
+        ]
+    });
+    let rows: Vec<_> = std::iter::once(head.to_vec()).chain(rows).collect();
+    console::data(&console::table(&rows))
+}
+
+/// The context of this name, or the selected one, if there is any.
+pub(super) fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
+    let Some(file) = file() else {
+        return Ok(None);
+    };
+    let known = Known::load(&file)?;
+    match name.or(known.selected.as_deref()) {
+        Some(name) => known.find(name).map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Adds a context and selects it; answers the file.
+pub(super) fn add(name: &str, context: Context) -> Result<PathBuf, Failure> {
+    change(|known| {
+        known.contexts.insert(name.to_owned(), context);
+        known.selected = Some(name.to_owned());
+        Ok(())
+    })?;
+    Ok(file().unwrap_or_default())
+}
+
+/// Notes whose certificates the nodes of a cluster show, if its context has had that before.
+pub(super) fn trust(name: Option<&str>, authority: &str) -> Result<(), Failure> {
+    let known = find(name)?.and_then(|context| context.authority);
+    if known.is_none_or(|known| known == authority) {
+        return Ok(());
+    }
+    change(|known| {
+        let selected = known.selected.clone();
+        let name = name.or(selected.as_deref()).unwrap_or_default();
+        if let Some(context) = known.contexts.get_mut(name) {
+            context.authority = Some(authority.to_owned());
+        }
+        Ok(())
+    })
+}
+
+fn change(change: impl FnOnce(&mut Known) -> Result<(), Failure>) -> Result<(), Failure> {
+    let none = format!("there is no home folder for contexts: set {FILE_VARIABLE} to a file");
+    let file = file().ok_or_else(|| Failure::usage(none))?;
+    let mut known = Known::load(&file)?;
+    change(&mut known)?;
+    let text = toml::to_string(&known).map_err(|e| Failure::other(e.to_string()))?;
+    let failed = |e| Failure::other(format!("cannot write {}: {e}", file.display()));
+    write(&file, &text).map_err(failed)
+}
+
+impl Known {
+    fn load(file: &Path) -> Result<Self, Failure> {
+        let wrong = |e: String| Failure::usage(format!("{}: {e}", file.display()));
+        match text::read(file) {
+            Ok(text) => toml::from_str(&text).map_err(|e| {
+                let before = text.bytes().take(e.span().map_or(0, |span| span.start));
+                let line = 1 + before.filter(|byte| *byte == b'\n').count();
+                wrong(format!("line {line}: {}", access::hide(e.message())))
+            }),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            Err(e) => Err(wrong(e.to_string())),
+        }
+    }
+
+    fn find(&self, name: &str) -> Result<Context, Failure> {
+        self.contexts.get(name).cloned().ok_or_else(|| {
+            let message = format!("there is no context {name}");
+            Failure::new(Exit::NotFound, message).hint("see `coracle context list`")
+        })
+    }
+}
+
+fn file() -> Option<PathBuf> {
+    let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty());
+    let folder = || {
+        let home = || Some(PathBuf::from(variable("HOME")?).join(".config"));
+        let folder = variable("XDG_CONFIG_HOME")
+            .map(PathBuf::from)
+            .or_else(home)?;
+        Some(folder.join("coracle/contexts.toml"))
+    };
+    variable(FILE_VARIABLE).map(text::path).or_else(folder)
+}
+
+/// Only its owner may read it, because of the tokens.
+fn write(file: &Path, text: &str) -> io::Result<()> {
+    if let Some(folder) = file.parent() {
+        fs::create_dir_all(folder)?;
+    }
+    replace(file, text, PRIVATE_FILE)
+}

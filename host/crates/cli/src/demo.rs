@@ -1,0 +1,300 @@
+//! `coracle demo`: three nodes in one process, to use and to break.
+
+mod languages;
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Read, Write as _};
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Instant;
+
+use clap::Args;
+use coracle_client::{Client, Code, CreateFsm, DigestHex};
+use serde_json::{Map, Value};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
+
+use super::local::LocalCluster;
+use super::shell::{Said, Shell};
+use super::{Failure, Global, console, fsm, plugin, progress, start};
+use coracle_node::api::ApiError;
+use coracle_node::api::http::ui::demo::{DemoConsole, Order};
+use coracle_node::text::{Lines, MAX_LINE_BYTES};
+
+/// The fsm of the demo.
+const FSM: &str = "kv";
+
+/// A store and its next version. `cargo xtask examples` builds them from `plugins/`; they are checked in, so that whoever
+/// compiles this program needs no target for WebAssembly.
+const EXAMPLES: [(&str, &[u8]); 2] = [
+    ("kv.wasm", include_bytes!("demo/kv.wasm")),
+    ("kv-v2.wasm", include_bytes!("demo/kv-v2.wasm")),
+];
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The nodes are real ones; their data is in a temporary folder, which is deleted at the end. Type
+.help in the shell. With --exec the lines of a file are run instead, each is shown with its result,
+and the first that fails ends the demo with its exit code. Blank lines and those that begin with #
+are skipped.
+
+Examples:
+  coracle demo
+  coracle demo kv.wasm --exec script.txt
+  coracle demo --languages")]
+pub(super) struct Demo {
+    /// The plugin that the fsm kv of the demo runs [default: a key-value store that this program carries]
+    plugin: Option<PathBuf>,
+    #[arg(long = "plugin", value_name = "PLUGIN", hide = true, conflicts_with_all = ["plugin", "languages"])]
+    former_plugin: Option<PathBuf>,
+    /// Instead, build the same small store in every language whose tools are here, and have each go on with the state of the last
+    #[arg(long, conflicts_with = "plugin")]
+    languages: bool,
+    /// Run the lines of a file, or of stdin (-), instead of a shell
+    #[arg(long, value_name = "FILE|-")]
+    exec: Option<PathBuf>,
+    /// Number of nodes
+    #[arg(long, value_name = "N", default_value_t = 3)]
+    nodes: u64,
+}
+
+impl Demo {
+    fn plugin(&self) -> Option<&Path> {
+        self.plugin.as_deref().or(self.former_plugin.as_deref())
+    }
+
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        start::log_to_stderr("error")?;
+        // Before anything is started for nothing.
+        self.plugin().map(plugin::read).transpose()?;
+        let lines = lines(self.exec.as_deref())?;
+        let started = Instant::now();
+        let mut terminate = signal(SignalKind::terminate()).map_err(unheard)?;
+        let mut interrupt = signal(SignalKind::interrupt()).map_err(unheard)?;
+        let cluster = LocalCluster::start(self.nodes, None).await?;
+        // Whatever ends it, the nodes stop and their folder goes.
+        let result = tokio::select! {
+            result = self.with(&cluster, started, lines, global) => result,
+            _ = interrupt.recv() => self.interrupted(),
+            _ = terminate.recv() => self.interrupted(),
+        };
+        cluster.shutdown().await;
+        result
+    }
+
+    /// For a person it is a way to leave; a script has not run to its end.
+    fn interrupted(&self) -> Result<(), Failure> {
+        match self.exec {
+            Some(_) => Err(Failure::other("interrupted")),
+            None => Ok(()),
+        }
+    }
+
+    async fn with(
+        &self,
+        cluster: &LocalCluster,
+        started: Instant,
+        lines: mpsc::Receiver<io::Result<String>>,
+        global: &Global,
+    ) -> Result<(), Failure> {
+        let nodes = cluster.endpoints()?;
+        let global = &global.of(nodes.clone(), cluster.token());
+        let client = global.client_of(nodes)?;
+        let leader = cluster.wait_for("leader", |views| {
+            views
+                .iter()
+                .find_map(|view| view.status.as_ref().ok()?.leader)
+        });
+        let leader = progress::during("electing a leader", leader).await?;
+        banner(cluster, leader, started);
+        for (name, bytes) in EXAMPLES {
+            let file = cluster.folder().join(name);
+            let failed = |e| Failure::other(format!("cannot write {}: {e}", file.display()));
+            std::fs::write(&file, bytes).map_err(failed)?;
+        }
+        match self.plugin() {
+            Some(plugin) => {
+                begin(&client, plugin).await?;
+                console::say(&format!("fsm {FSM} runs {}", plugin.display()));
+            }
+            None if self.languages => languages::relay(cluster, &client, global.json()).await?,
+            None => {
+                let [(first, _), (next, _)] = EXAMPLES;
+                begin(&client, &cluster.folder().join(first)).await?;
+                console::say(&format!(
+                    "fsm {FSM} runs a key-value store; `.upgrade {FSM} {next}` brings its next version"
+                ));
+            }
+        }
+        let served = DemoConsole::start(cluster.demo_nodes(), cluster.token()).await;
+        let (demo, orders) =
+            served.map_err(|e| Failure::other(format!("cannot serve the console: {e}")))?;
+        let mut shell = Shell::new(cluster, client, FSM);
+        shell.demo = Some(&demo);
+        shell.show_link().await;
+        let typed = async {
+            match &self.exec {
+                Some(_) => execute(&mut shell, lines, global.json()).await,
+                None => converse(&mut shell, lines, global.json()).await,
+            }
+        };
+        tokio::select! {
+            result = typed => result,
+            () = obey(cluster, orders) => Ok(()),
+        }
+    }
+}
+
+/// Kills and restarts nodes for the console.
+async fn obey(cluster: &LocalCluster, mut orders: mpsc::Receiver<Order>) {
+    while let Some(order) = orders.recv().await {
+        let result = match order.is_kill {
+            true => cluster.kill_node(order.node).await,
+            false => cluster.start_node(order.node).await,
+        };
+        let result = result.map_err(|it| ApiError::new(Code::Conflict, it.message()));
+        let _unheard = order.done.send(result);
+    }
+}
+
+async fn begin(client: &Client, plugin: &Path) -> Result<(), Failure> {
+    let spec = CreateFsm {
+        plugin: DigestHex([0; 32]),
+        config: [].into(),
+        limits: BTreeMap::new(),
+    };
+    fsm::create(client, FSM, plugin, spec).await.map(drop)
+}
+
+/// The lines of a file or of stdin, from a thread of their own: stdin blocks.
+pub(super) fn lines(script: Option<&Path>) -> Result<mpsc::Receiver<io::Result<String>>, Failure> {
+    let source: Box<dyn Read + Send> = match script {
+        None => Box::new(io::stdin()),
+        Some(path) if path == Path::new("-") => Box::new(io::stdin()),
+        Some(path) => {
+            let file = File::open(path);
+            let failed = |e| Failure::other(format!("cannot read {}: {e}", path.display()));
+            Box::new(file.map_err(failed)?)
+        }
+    };
+    let (sender, receiver) = mpsc::channel(1);
+    thread::spawn(move || {
+        if let Err(error) = pass_lines(source, &sender) {
+            let _unheard = sender.blocking_send(Err(error));
+        }
+    });
+    Ok(receiver)
+}
+
+/// Passes lines on until the end, an error, or until nobody takes them any more.
+fn pass_lines(mut source: impl Read, to: &mpsc::Sender<io::Result<String>>) -> io::Result<()> {
+    let mut lines = Lines::new(MAX_LINE_BYTES);
+    while !lines.has_ended() {
+        lines.read(&mut source)?;
+        while let Some(line) = lines.take()? {
+            if to.blocking_send(Ok(line.text()?.to_owned())).is_err() {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}
+
+fn banner(cluster: &LocalCluster, leader: u64, started: Instant) {
+    let head = ["NODE", "QUIC", "HTTP"].map(str::to_owned).to_vec();
+    let rows = cluster.files().map(|node| {
+        let mark = if node.id == leader { " (leader)" } else { "" };
+        vec![
+            format!("n{}{mark}", node.id),
+            node.quic.to_string(),
+            node.http.clone(),
+        ]
+    });
+    let table = console::table(&std::iter::once(head).chain(rows).collect::<Vec<_>>());
+    console::say(&format!(
+        "Coracle {}: {} nodes in this process, data in {} (deleted at the end)\n{table}\n\
+         n{leader} leads, {:.1} s after the start\n\
+         other programs send the header `Authorization: Bearer {}`",
+        env!("CARGO_PKG_VERSION"),
+        cluster.files().count(),
+        cluster.folder().display(),
+        started.elapsed().as_secs_f64(),
+        cluster.token(),
+    ));
+}
+
+/// Runs lines until one fails.
+async fn execute(
+    shell: &mut Shell<'_>,
+    mut lines: mpsc::Receiver<io::Result<String>>,
+    json: bool,
+) -> Result<(), Failure> {
+    let mut number = 0;
+    while let Some(line) = lines.recv().await {
+        number += 1;
+        let line = line.map_err(|e| Failure::other(format!("cannot read line {number}: {e}")))?;
+        if line.trim().is_empty() || line.trim_start().starts_with('#') {
+            continue;
+        }
+        if !json {
+            console::data(&format!("> {line}"))?;
+        }
+        match shell.run(&line).await {
+            Ok(Said::Result(text, members)) => show(&line, &text, members, json)?,
+            Ok(Said::Quit) => return Ok(()),
+            Err(failure) => return Err(failure.at(&format!("line {number}"))),
+        }
+    }
+    Ok(())
+}
+
+/// Runs what a person types; a failure is shown and the person goes on.
+async fn converse(
+    shell: &mut Shell<'_>,
+    mut lines: mpsc::Receiver<io::Result<String>>,
+    json: bool,
+) -> Result<(), Failure> {
+    console::say("type `apply put boat coracle`, `query get boat`, `.kill n1`, or `.help`");
+    loop {
+        prompt(FSM);
+        let Some(line) = lines.recv().await else {
+            return Ok(());
+        };
+        let line = line.map_err(|e| Failure::other(format!("cannot read stdin: {e}")))?;
+        if line.trim().is_empty() || line.trim_start().starts_with('#') {
+            continue;
+        }
+        match shell.run(&line).await {
+            Ok(Said::Result(text, members)) => show(&line, &text, members, json)?,
+            Ok(Said::Quit) => return Ok(()),
+            Err(failure) => failure.print(json),
+        }
+    }
+}
+
+/// Asks a person for a line.
+pub(super) fn prompt(fsm: &str) {
+    if io::stdin().is_terminal() {
+        // Without a prompt the shell works as well.
+        let _ = write!(io::stderr(), "{fsm}> ").and_then(|()| io::stderr().flush());
+    }
+}
+
+/// One line's result: words, or a JSON document with the line in it.
+pub(super) fn show(
+    line: &str,
+    text: &str,
+    mut members: Map<String, Value>,
+    json: bool,
+) -> Result<(), Failure> {
+    if !json {
+        return console::data(text);
+    }
+    members.insert("line".into(), line.trim().into());
+    console::json(&members)
+}
+
+fn unheard(error: io::Error) -> Failure {
+    Failure::other(format!("cannot wait for signals: {error}"))
+}

@@ -1,0 +1,137 @@
+//! Finding the other members of a cluster from any one.
+
+use std::time::Duration;
+
+use coracle_client::{Endpoint, MemberInfo, MemberList};
+use coracle_transport::Address;
+use tokio::task::JoinSet;
+
+use super::{Failure, Global, context};
+use coracle_node::address::without_scheme;
+
+/// For a node to name the members. Nothing fails without them.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+impl Global {
+    /// The endpoints, followed by the members that were found through them last time, if they are a context's.
+    pub(super) fn known_endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
+        let mut endpoints = self.endpoints()?;
+        if let Some(context) = self.used_context() {
+            let mut found = context.members();
+            found.retain(|member| !endpoints.contains(member));
+            endpoints.extend(found);
+        }
+        Ok(endpoints)
+    }
+
+    /// The members with their endpoints, as the node says that answers first; none if none does. A context remembers them.
+    pub(super) async fn find_members(&self) -> Result<Vec<(u64, Endpoint)>, Failure> {
+        let mut asked = JoinSet::new();
+        for endpoint in self.known_endpoints()? {
+            let builder = self.builder(vec![endpoint.clone()])?.retries(false);
+            let client = builder.timeout(PATIENCE).admin_timeout(PATIENCE).build()?;
+            asked.spawn(async move { Some((client.members().await.ok()?, endpoint)) });
+        }
+        while let Some(answer) = asked.join_next().await {
+            // A node that has just started or joined may know nobody yet.
+            let answer = answer.ok().flatten();
+            let Some((list, asked)) = answer.filter(|(list, _)| own(list).is_some()) else {
+                continue;
+            };
+            let members = usable(&list, &asked, self.authority()?.is_some());
+            if let Some(context) = self.used_context() {
+                context.remember(members.iter().map(|(_, endpoint)| endpoint));
+            }
+            return Ok(members);
+        }
+        Ok(Vec::new())
+    }
+
+    /// Keeps the members of the context up to date, so that a later command finds one when its endpoints are down.
+    pub(super) async fn refresh_context(&self) {
+        if self.used_context().is_some() {
+            // The command itself has succeeded.
+            let _ = self.find_members().await;
+        }
+    }
+
+    fn used_context(&self) -> Option<context::Context> {
+        let context = context::find(self.context.as_deref()).ok().flatten();
+        context.filter(|_| self.endpoints.is_empty())
+    }
+}
+
+fn own(list: &MemberList) -> Option<&MemberInfo> {
+    list.members.iter().find(|member| member.node == list.view)
+}
+
+/// The members that can be asked from here, given that `asked` has made this list.
+fn usable(list: &MemberList, asked: &Endpoint, has_authority: bool) -> Vec<(u64, Endpoint)> {
+    let address = |text: &str| without_scheme(text).parse::<Address>().ok();
+    let is_loopback = |text: &str| address(text).is_some_and(|it| it.is_loopback());
+    // Otherwise loopback may be another machine's, and the token would go to whoever has the port on this one.
+    let is_this_machine = address(&asked.to_string()).is_some_and(|asked| {
+        let announced = own(list).and_then(|own| address(&own.http));
+        asked.is_loopback() && announced.is_some_and(|it| it.port() == asked.port())
+    });
+    let members = list.members.iter().filter_map(|member| {
+        let endpoint: Endpoint = member.http.parse().ok()?;
+        let is_usable = match endpoint.is_https() {
+            true => has_authority,
+            false => is_this_machine && is_loopback(&member.http) && is_loopback(&member.quic),
+        };
+        is_usable.then_some((member.node, endpoint))
+    });
+    members.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_client::MemberRole;
+
+    use super::*;
+
+    #[test]
+    fn loopback_is_taken_only_from_a_cluster_on_this_machine_and_https_only_with_its_certificate() {
+        let members = [
+            ("127.0.0.1:10", "http://127.0.0.1:11"),
+            ("127.0.0.1:20", "http://127.0.0.1:21"),
+            ("db3:30", "http://127.0.0.1:31"),
+            ("db4:40", "https://db4:41"),
+        ];
+        let members = (1..).zip(members).map(|(node, (quic, http))| MemberInfo {
+            node,
+            name: None,
+            role: MemberRole::Voter,
+            becomes: None,
+            replaces: None,
+            leaving: false,
+            quic: quic.into(),
+            http: http.into(),
+            priority: 4,
+            leads: false,
+            reachable: true,
+            matched: None,
+            lag: None,
+            fsms: 0,
+        });
+        let list = MemberList {
+            view: 1,
+            cluster: "c".into(),
+            leader: None,
+            term: 1,
+            index: 1,
+            tolerance: None,
+            pending: Vec::new(),
+            members: members.collect(),
+        };
+        let found = |asked: &str, has_authority| {
+            let found = usable(&list, &asked.parse().expect(asked), has_authority);
+            found.into_iter().map(|(node, _)| node).collect::<Vec<_>>()
+        };
+        assert_eq!(found("http://localhost:11", true), [1, 2, 4]);
+        assert_eq!(found("http://127.0.0.1:11", false), [1, 2]);
+        assert_eq!(found("https://proxy:11", true), [4]);
+        assert_eq!(found("http://127.0.0.1:8000", true), [4], "a tunnel");
+    }
+}

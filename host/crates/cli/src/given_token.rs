@@ -1,0 +1,63 @@
+//! The tokens and tickets that a user gives. One that cannot be used is an error, which never shows it: to go on without it
+//! would be to act as somebody else.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+
+use super::Failure;
+use coracle_node::bootstrap::ClusterSecret;
+use coracle_node::text;
+use coracle_node::ticket::Ticket;
+
+/// The variable with the access token.
+pub(super) const TOKEN_VARIABLE: &str = "CORACLE_TOKEN";
+
+/// The token in the variable, if that is set.
+pub(super) fn token_variable() -> Result<Option<String>, Failure> {
+    let given = std::env::var_os(TOKEN_VARIABLE);
+    let token = given.map(|it| token(TOKEN_VARIABLE, it.as_bytes()));
+    let hint = format!("set it to an access token, or do without it: `unset {TOKEN_VARIABLE}`");
+    token.transpose().map_err(|failure| failure.hint(&hint))
+}
+
+/// The token in what was found at a place.
+pub(super) fn token(place: &str, found: &[u8]) -> Result<String, Failure> {
+    let wrong = match text::value(found) {
+        Err(error) => error.to_string(),
+        Ok("") => "it is empty".to_owned(),
+        Ok(token) if token.contains(['\r', '\n']) => "it has several lines".to_owned(),
+        Ok(token) if token.contains(|it| !matches!(it, ' '..='~')) => {
+            "it has characters that no token has".to_owned()
+        }
+        Ok(token) => return Ok(token.to_owned()),
+    };
+    Err(Failure::usage(format!("{place} cannot be used: {wrong}")))
+}
+
+/// The ticket in an argument or a variable.
+pub(super) fn ticket(given: &OsStr) -> Result<Ticket, Failure> {
+    let wrong = |error| Failure::usage(format!("the ticket cannot be used: {error}"));
+    Ok(text::value(given.as_bytes()).map_err(wrong)?.parse()?)
+}
+
+/// The variable with the secret of nodes that find each other.
+const SECRET_VARIABLE: &str = "CORACLE_SECRET";
+
+/// The secret in the variable, if that is set.
+pub(super) fn secret_variable() -> Result<Option<ClusterSecret>, Failure> {
+    let Some(given) = std::env::var_os(SECRET_VARIABLE) else {
+        return Ok(None);
+    };
+    let wrong = |why: String| Failure::usage(format!("{SECRET_VARIABLE} cannot be used: {why}"));
+    let text = text::value(given.as_bytes()).map_err(|it| wrong(it.to_string()))?;
+    ClusterSecret::new(text)
+        .map(Some)
+        .map_err(|it| wrong(it.to_string()))
+}
+
+pub(super) fn required_secret() -> Result<ClusterSecret, Failure> {
+    secret_variable()?.ok_or_else(|| {
+        Failure::usage(format!("{SECRET_VARIABLE} is not set"))
+            .hint("give all nodes the same, as from `openssl rand -hex 32`")
+    })
+}

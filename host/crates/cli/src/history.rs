@@ -1,0 +1,284 @@
+//! Histories: what an fsm was given, and what it takes to repeat that. A folder with the recorded entries, the
+//! plugin, and the snapshot after which they begin, if they do not begin with the fsm.
+
+use std::env::temp_dir;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use coracle_client::{Client, DigestHex, SnapshotInfo};
+use coracle_contract::Digest;
+use coracle_driver::payload::{Attachment, Body, attachment_of, decode};
+use coracle_driver::recording;
+use coracle_proto::{Entry, EntryKind, Index};
+use tempfile::TempDir;
+use tokio::time::{Duration, timeout};
+
+use super::progress::{Progress, Unit};
+use super::{Failure, Global, console, plugin, snapshot};
+use coracle_node::bundle::{ENTRIES, PLUGIN, SNAPSHOT};
+use coracle_node::files::{private_temporary, write_private};
+
+/// Bytes of entries in one history. They are kept in memory.
+const MAX_BYTES: usize = 1 << 30;
+
+/// How long a node is given to get the newest entries.
+const CATCH_UP: Duration = Duration::from_secs(5);
+
+/// A history that is at hand.
+#[derive(Debug)]
+pub(super) struct History {
+    /// The state that it begins with; none: it begins with the fsm.
+    pub(super) snapshot: Option<PathBuf>,
+    /// What ran; none if there is only a snapshot.
+    pub(super) plugin: Option<Bytes>,
+    pub(super) entries: Vec<Entry>,
+    /// Goes with it, if it was fetched for once.
+    _folder: Option<TempDir>,
+}
+
+impl History {
+    /// A saved history, a saved snapshot, or that of a running fsm: a copy of what is there now.
+    pub(super) async fn of(global: &Global, source: &Path) -> Result<Self, Failure> {
+        if source.is_file() {
+            return Ok(Self {
+                snapshot: Some(source.to_owned()),
+                plugin: None,
+                entries: Vec::new(),
+                _folder: None,
+            });
+        }
+        if is_saved(source) {
+            return Self::open(source);
+        }
+        let fsm = source.to_string_lossy();
+        let folder = private_temporary(&temp_dir()).map_err(|e| failed(&temp_dir(), e))?;
+        let copy = folder.path().join("history");
+        save(&global.client()?, &fsm, &copy).await?;
+        Ok(Self {
+            _folder: Some(folder),
+            ..Self::open(&copy)?
+        })
+    }
+
+    fn open(folder: &Path) -> Result<Self, Failure> {
+        let path = folder.join(ENTRIES);
+        let read = fs::read(&path).map_err(|e| failed(&path, e))?;
+        let entries = recording::decode(&read.into()).map_err(|e| failed(&path, e))?;
+        let snapshot = folder.join(SNAPSHOT);
+        if !snapshot.exists() && !is_whole(&entries) {
+            return Err(failed(
+                &snapshot,
+                "it is missing, and the entries begin after it",
+            ));
+        }
+        Ok(Self {
+            snapshot: snapshot.exists().then_some(snapshot),
+            plugin: Some(plugin::read(&folder.join(PLUGIN))?),
+            entries,
+            _folder: None,
+        })
+    }
+}
+
+/// Whether this is a folder that `save` has written.
+pub(super) fn is_saved(source: &Path) -> bool {
+    source.join(ENTRIES).is_file()
+}
+
+/// Copies the history of an fsm into a new folder, as far back as the node has it.
+pub(super) async fn save(client: &Client, fsm: &str, out: &Path) -> Result<(), Failure> {
+    snapshot::must_not_exist(out)?;
+    catch_up(client, fsm).await;
+    let mut entries = Vec::new();
+    let mut bytes = 0;
+    let progress = Progress::new(format!("fetching the log of {fsm}"), Unit::Bytes, None);
+    let mut from = 0;
+    loop {
+        let page = page(client, fsm, from).await?;
+        let Some(last) = page.last() else { break };
+        from = last.index + 1;
+        bytes += page.iter().map(|it| it.payload.len()).sum::<usize>();
+        if bytes > MAX_BYTES {
+            let text = format!("the log of {fsm} has more than {MAX_BYTES} bytes");
+            let hint = format!("`coracle snapshot take {fsm}` lets it shrink");
+            return Err(Failure::other(text).hint(&hint));
+        }
+        entries.extend(page);
+        progress.set(bytes as u64);
+    }
+    progress.finish();
+    let snapshots = client.snapshots(fsm).await?.snapshots;
+    let runs = client.get_fsm(fsm).await?.plugin;
+    let begin = beginning(&entries, &snapshots, runs).ok_or_else(|| {
+        let text = format!("{fsm} was restored or upgraded, and there is no snapshot since");
+        Failure::other(text).hint(&format!("`coracle snapshot take {fsm}`, and try again"))
+    })?;
+    entries.retain(|entry| begin.is_none_or(|begin| entry.index > begin.index));
+    write(client, (fsm, out), &entries, begin).await
+}
+
+/// Writes everything under another name first, so that no part can be missing under the right one.
+async fn write(
+    client: &Client,
+    (fsm, out): (&str, &Path),
+    entries: &[Entry],
+    begin: Option<&SnapshotInfo>,
+) -> Result<(), Failure> {
+    let parent = out.parent().filter(|it| !it.as_os_str().is_empty());
+    let folder = private_temporary(parent.unwrap_or(Path::new(".")));
+    let folder = folder.map_err(|e| failed(out, e))?;
+    let put = |name, bytes: &[u8]| {
+        let path = folder.path().join(name);
+        write_private(&path, bytes).map_err(|e| failed(&path, e))
+    };
+    if let Some(begin) = begin {
+        snapshot::save(client, fsm, begin, &folder.path().join(SNAPSHOT)).await?;
+    }
+    let created = entries.iter().find_map(created_with);
+    let plugin = begin.map(|begin| begin.plugin).or(created);
+    let plugin = plugin.ok_or_else(|| Failure::other(format!("{fsm} was not created yet")))?;
+    put(PLUGIN, &client.plugin_file(plugin).await?)?;
+    put(ENTRIES, &recording::encode(entries))?;
+    fs::rename(folder.keep(), out).map_err(|e| failed(out, e))
+}
+
+/// One page of the log, from this entry on or from the first; empty at its end.
+pub(super) async fn page(client: &Client, fsm: &str, from: Index) -> Result<Vec<Entry>, Failure> {
+    let page = client.entries(fsm, from).await?;
+    recording::decode(&page).map_err(|e| Failure::other(e.to_string()))
+}
+
+/// Waits until the node has what was acknowledged. If nobody leads, it has what it has.
+pub(super) async fn catch_up(client: &Client, fsm: &str) {
+    if timeout(CATCH_UP, client.barrier(fsm)).await.is_err() {
+        console::say(
+            "the node has not caught up with a leader, so the newest entries may be missing",
+        );
+    }
+}
+
+/// The oldest snapshot after which nothing is needed but the plugin that `runs` now; `Some(None)` if the entries begin with the fsm
+/// itself, none if there is no such place.
+fn beginning<'a>(
+    entries: &[Entry],
+    snapshots: &'a [SnapshotInfo],
+    runs: DigestHex,
+) -> Option<Option<&'a SnapshotInfo>> {
+    let Some(first) = entries.first() else {
+        return snapshots.last().map(Some);
+    };
+    let mut after = if is_whole(entries) {
+        0
+    } else {
+        first.index - 1
+    };
+    // An upgrade to another plugin has failed, unless one back to this plugin follows.
+    let mut has_left = false;
+    for entry in entries {
+        match body(entry) {
+            Some(Body::Create(spec) | Body::Activate(spec)) if spec.plugin.0 != runs.0 => {
+                has_left = true
+            }
+            Some(Body::Activate(_)) if has_left => (after, has_left) = (entry.index, false),
+            Some(Body::Restore { .. } | Body::Rollback(_)) => after = entry.index,
+            _ => {}
+        }
+    }
+    let fits = |it: &&SnapshotInfo| it.index >= after && it.plugin == runs;
+    match after {
+        0 => Some(None),
+        _ => snapshots.iter().find(fits).map(Some),
+    }
+}
+
+/// Whether the entries begin with the fsm. The log of one that was made from a snapshot does not begin at 1.
+fn is_whole(entries: &[Entry]) -> bool {
+    entries.first().is_none_or(|first| first.index == 1)
+        || matches!(entries.iter().find_map(body), Some(Body::Create(_)))
+}
+
+/// An entry of the history of a plugin, as it is repeated. An upgrade to another plugin has failed, and so has no effect.
+pub(super) fn repeated(entry: &Entry, plugin: Option<Digest>) -> Entry {
+    match body(entry) {
+        Some(Body::Activate(spec)) if Some(spec.plugin) != plugin => Entry {
+            kind: EntryKind::Noop,
+            payload: Bytes::new(),
+            ..*entry
+        },
+        _ => entry.clone(),
+    }
+}
+
+pub(super) fn body(entry: &Entry) -> Option<Body> {
+    let payload = (entry.kind == EntryKind::Normal).then(|| decode(&entry.payload));
+    Some(payload?.ok()?.body)
+}
+
+fn created_with(entry: &Entry) -> Option<DigestHex> {
+    match attachment_of(&entry.payload)? {
+        Attachment::Plugin(plugin) => Some(DigestHex(plugin.0)),
+        Attachment::Image(_) => None,
+    }
+}
+
+fn failed(path: &Path, error: impl std::fmt::Display) -> Failure {
+    Failure::other(format!("{}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_driver::payload::encode_host;
+
+    use super::*;
+
+    fn entries(indexes: std::ops::RangeInclusive<Index>, restored: Index) -> Vec<Entry> {
+        let entry = |index| Entry {
+            term: 1,
+            index,
+            kind: EntryKind::Normal,
+            payload: match index == restored {
+                true => {
+                    let (image, fresh) = (Digest([1; 32]), false);
+                    encode_host(0, [0; 32], &Body::Restore { image, fresh })
+                }
+                false => encode_host(0, [0; 32], &Body::Checkpoint),
+            },
+        };
+        indexes.map(entry).collect()
+    }
+
+    #[test]
+    fn a_history_begins_where_one_plugin_is_enough() {
+        let snapshots = [5, 8, 12].map(|index| SnapshotInfo {
+            index,
+            term: 1,
+            time: 0,
+            group: 3,
+            plugin: DigestHex([2; 32]),
+            bytes: 1,
+            image_only: false,
+            digest: DigestHex([3; 32]),
+        });
+        let begin = |entries: &[Entry]| {
+            let begin = beginning(entries, &snapshots, DigestHex([2; 32]));
+            begin.map(|begin| begin.map_or(0, |it| it.index))
+        };
+        assert_eq!(begin(&entries(1..=20, 0)), Some(0), "with the fsm");
+        assert_eq!(begin(&entries(6..=20, 0)), Some(5), "all that is left");
+        assert_eq!(begin(&entries(7..=20, 0)), Some(8), "the log is shorter");
+        assert_eq!(begin(&entries(1..=20, 8)), Some(8), "after a restore");
+        assert_eq!(begin(&entries(1..=20, 13)), None, "no snapshot since");
+        assert_eq!(begin(&[]), Some(12), "nothing but snapshots");
+        let mut high = entries(100..=120, 0);
+        let spec = coracle_contract::MachineSpec {
+            plugin: Digest([2; 32]),
+            config: Vec::new(),
+            limits: Default::default(),
+            contract: String::new(),
+            epoch: 1,
+        };
+        high[0].payload = encode_host(0, [0; 32], &Body::Create(spec));
+        assert_eq!(begin(&high), Some(0), "with an fsm whose log begins high");
+    }
+}

@@ -1,0 +1,178 @@
+//! `coracle init`: lay out a new cluster.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use coracle_transport::identity::IdentityError;
+use serde::Serialize;
+
+use super::context::{self, Context};
+use super::{Failure, Global, console, former, token_variable};
+use coracle_node::init::{
+    Addresses, InitError, LaidOut, Node, host_addresses, init, init_for, local_addresses,
+};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Writes the folders DIR/n1, DIR/n2, ... With --hosts, carry each to its machine and start it
+there; without, all nodes are on this machine and listen on 127.0.0.1. Keep the files
+ca.key secret: whoever has one can act as any node. More nodes can join later, see
+`coracle ticket create --help`.
+
+DIR/admin.token is the access token of the first admin (the one in CORACLE_TOKEN, or a new one). This
+machine's `coracle` uses it from now on: see `coracle context --help`.
+
+Examples:
+  coracle init cluster
+  coracle init cluster --hosts db1,db2,db3
+  coracle start cluster/n1")]
+pub(super) struct Init {
+    /// The folder to write; must be empty or not exist
+    #[arg(required = true)]
+    dir: Option<PathBuf>,
+    #[arg(long = "dir", value_name = "DIR", hide = true, conflicts_with = "dir")]
+    former_dir: Option<PathBuf>,
+    /// Number of nodes, 1 to 9
+    #[arg(long, value_name = "N", default_value_t = 3)]
+    nodes: u64,
+    /// The names or addresses of the machines, one for each node, with commas
+    #[arg(
+        long,
+        alias = "host",
+        value_name = "HOST[:PORT]",
+        value_delimiter = ',',
+        conflicts_with = "nodes"
+    )]
+    hosts: Vec<String>,
+    /// The first port; each node takes two
+    #[arg(long, value_name = "PORT", default_value_t = 7400)]
+    base_port: u16,
+    /// The cluster's name [default: a random one]
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<String>,
+}
+
+/// What `-o json` prints.
+#[derive(Debug, Serialize)]
+struct Document<'a> {
+    nodes: &'a [Node],
+    token_file: &'a Path,
+    #[serde(flatten)]
+    more: Option<serde_json::Value>,
+}
+
+impl Init {
+    pub(super) fn run(&self, global: &Global) -> Result<(), Failure> {
+        let dir = former::either(&self.dir, &self.former_dir);
+        let addresses = addresses(&self.hosts, self.nodes, self.base_port)?;
+        let cluster = self.cluster.as_deref();
+        let laid_out = match token_variable()? {
+            Some(token) => init_for(token, dir, cluster, &addresses, "")?,
+            None => init(dir, cluster, &addresses, "")?,
+        };
+        announce(global, dir, &laid_out, None)
+    }
+}
+
+/// Of a node on each of these hosts, or else of so many on this machine.
+pub(super) fn addresses(
+    hosts: &[String],
+    nodes: u64,
+    base_port: u16,
+) -> Result<Vec<Addresses>, Failure> {
+    let addresses = match hosts.is_empty() {
+        true => local_addresses(nodes, base_port)?,
+        false => host_addresses(hosts, base_port)?,
+    };
+    let is_local = addresses.iter().all(|its| its.quic.is_loopback());
+    let used = addresses
+        .iter()
+        .find(|its| is_local && !super::local::is_free(its));
+    if let Some(its) = used {
+        console::say(&format!(
+            "{} or {} is in use, perhaps by another cluster; --base-port chooses other ports",
+            its.quic, its.http
+        ));
+    }
+    Ok(addresses)
+}
+
+/// Makes a new cluster the context, and says how to go on. `more`: further members of the JSON.
+pub(super) fn announce(
+    global: &Global,
+    dir: &Path,
+    laid_out: &LaidOut,
+    more: Option<serde_json::Value>,
+) -> Result<(), Failure> {
+    let is_local = laid_out.nodes.iter().all(|its| its.quic.is_loopback());
+    let (nodes, token_file) = (&laid_out.nodes, &laid_out.token_file);
+    let endpoints = nodes.iter().map(|node| node.http.clone()).collect();
+    let context = Context::new(
+        endpoints,
+        Some(laid_out.token.clone()),
+        Some(laid_out.authority.clone()),
+    );
+    let kept = context::add(&laid_out.cluster, context);
+    if global.json() {
+        return console::json(&Document {
+            nodes,
+            token_file,
+            more,
+        });
+    }
+    let head = ["NODE", "QUIC", "HTTP", "FOLDER"]
+        .map(str::to_owned)
+        .to_vec();
+    let rows = nodes.iter().map(|node| {
+        let folder = dir.join(format!("n{}", node.id));
+        vec![
+            format!("n{}", node.id),
+            node.quic.to_string(),
+            node.http.clone(),
+            folder.display().to_string(),
+        ]
+    });
+    console::data(&console::table(
+        &std::iter::once(head).chain(rows).collect::<Vec<_>>(),
+    ))?;
+    console::say(match is_local {
+        true => "next: start each node with `coracle start FOLDER`",
+        false => "next: carry each folder to its machine, and run `coracle start FOLDER` there",
+    });
+    match kept {
+        Ok(_) => console::say(&format!(
+            "`coracle` on this machine uses this cluster now (context {})",
+            laid_out.cluster
+        )),
+        Err(failure) => console::say(&format!(
+            "`coracle` does not know this cluster: {}; set CORACLE_TOKEN to the token in {}",
+            failure.message(),
+            token_file.display()
+        )),
+    }
+    let trust = match is_local {
+        true => String::new(),
+        false => format!(" --cacert {}", dir.join("ca.crt").display()),
+    };
+    console::say(&format!(
+        "without `coracle`: curl{trust} -H \"Authorization: Bearer $(cat {})\" {}/v1/status",
+        token_file.display(),
+        nodes[0].http
+    ));
+    Ok(())
+}
+
+impl From<InitError> for Failure {
+    fn from(error: InitError) -> Self {
+        match error {
+            InitError::Nodes(_)
+            | InitError::PortZero
+            | InitError::Ports { .. }
+            | InitError::Host(_)
+            | InitError::Unreachable { .. }
+            | InitError::Token
+            | InitError::Identity(IdentityError::Label { .. }) => Self::usage(error.to_string()),
+            _ => Self::other(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,540 @@
+//! The command line. It prints data to stdout and everything else to stderr; the exit code says
+//! what happened. `docs/design.md` ("Files by position") has the rule for arguments.
+
+mod apply;
+mod audit;
+mod authority;
+mod backup;
+mod bench;
+mod build;
+mod call;
+mod calls;
+mod client;
+mod config;
+mod console;
+mod context;
+mod demo;
+mod dev;
+mod discovery;
+mod events;
+mod failure;
+mod former;
+mod fsm;
+mod given_token;
+mod health;
+mod history;
+mod init;
+mod leader;
+mod local;
+mod log;
+mod manuals;
+mod members;
+#[cfg(test)]
+mod mentions;
+mod methods;
+mod panic_hook;
+mod plan;
+mod plugin;
+mod progress;
+mod query;
+mod recover;
+mod replay;
+mod restore;
+mod rollback;
+mod shell;
+mod slow;
+mod snapshot;
+mod start;
+mod status;
+mod tenant;
+mod test;
+mod ticket;
+mod time;
+mod times;
+mod token;
+mod ui;
+mod verification;
+mod watch;
+mod words;
+
+use std::error::Error;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
+use coracle_client::{Client, ClientBuilder, Endpoint, parse_duration};
+
+use coracle_node::{build::Build, text};
+use failure::{Exit, Failure};
+use given_token::{TOKEN_VARIABLE, token_variable};
+
+/// Longest `--timeout`: nodes take no request for longer.
+const MAX_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The HTTP address of the first node that `coracle init` lays out.
+const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7401";
+
+/// Replicated state machines as WebAssembly plugins.
+#[derive(Debug, Parser)]
+#[command(name = "coracle", version = Build::current().release, propagate_version = true, after_help = EXAMPLES)]
+struct Cli {
+    #[command(flatten)]
+    global: Global,
+    #[command(subcommand)]
+    command: Command,
+}
+
+const EXAMPLES: &str = "\
+A node is one process of a cluster. An fsm (finite state machine) is a running plugin with its data;
+it runs on several nodes at once.
+
+Examples:
+  coracle demo                      three nodes in this process, and a shell
+  coracle init cluster              a folder with certificates and configuration for each node
+  coracle start cluster/n1
+  coracle fsm create kv kv.wasm
+  coracle apply kv put boat coracle
+  coracle query kv get boat
+
+Exit codes:
+  0 ok              4 forbidden      7 unavailable, not applied
+  1 other failure   5 not found      8 timed out, outcome unknown
+  2 usage           6 conflict       9 refused by the fsm, or failed in it
+  3 no endpoint can be reached";
+
+/// Options of all commands.
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Options of all commands")]
+struct Global {
+    /// Print results as text for people, or as JSON documents, one a line
+    #[arg(short, long, value_name = "FORMAT", value_enum, default_value_t = Format::Text, global = true)]
+    output: Format,
+    /// The HTTP address of a node, or several with commas [default: those of the context, or
+    /// http://127.0.0.1:7401]
+    #[arg(
+        long = "endpoint",
+        value_name = "URL",
+        env = "CORACLE_ENDPOINTS",
+        value_delimiter = ',',
+        value_parser = tidy::<Endpoint>(),
+        global = true
+    )]
+    endpoints: Vec<Endpoint>,
+    /// The cluster to use, see `coracle context --help` [default: the selected one]
+    #[arg(long, value_name = "NAME", env = "CORACLE_CONTEXT", value_parser = tidy::<String>(), global = true)]
+    context: Option<String>,
+    /// The certificate by which nodes at https:// are known, ca.crt of the cluster [default: that of the context]
+    #[arg(long, value_name = "FILE", env = "CORACLE_CA", global = true)]
+    #[arg(value_parser = OsStringValueParser::new().map(text::path))]
+    ca: Option<PathBuf>,
+    /// The access token, if it is known already: no option, because others see those.
+    #[arg(skip)]
+    token: Option<String>,
+    /// Whether the command has asked for a client of the cluster.
+    #[arg(skip)]
+    has_asked: Arc<AtomicBool>,
+    /// Time for a request with all its attempts, e.g. 500ms, 5s, 2m [default: 10s; 5m for plugins and snapshots]
+    #[arg(long, value_name = "DURATION", value_parser = time_limit, global = true)]
+    timeout: Option<Duration>,
+}
+
+/// Parses what may come from a variable, and so from a file. Not for secrets: an error shows the value.
+fn tidy<T>() -> impl TypedValueParser<Value = T>
+where
+    T: FromStr<Err: Error + Send + Sync + 'static> + Clone + Send + Sync + 'static,
+{
+    OsStringValueParser::new().try_map(|given: OsString| {
+        Ok::<T, Box<dyn Error + Send + Sync>>(text::value(given.as_bytes())?.parse()?)
+    })
+}
+
+/// Parses `--timeout`. Zero is refused: it would leave open whether anything was sent.
+fn time_limit(text: &str) -> Result<Duration, String> {
+    let limit = parse_duration(text).map_err(|e| e.to_string())?;
+    if limit.is_zero() || limit > MAX_TIMEOUT {
+        return Err(format!("want more than 0 and at most {MAX_TIMEOUT:?}"));
+    }
+    Ok(limit)
+}
+
+/// The form of results. Its variants have no doc comments, which would make every help text long.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Format {
+    Text,
+    Json,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run three nodes in this process, with a shell in which to use and break them
+    Demo(demo::Demo),
+    /// Begin a plugin, in any of eight languages
+    New(build::New),
+    /// Work on a plugin: it is built and takes over whenever you save a file
+    Dev(dev::Dev),
+    /// Build the plugin in this folder
+    Build(build::Build),
+    /// Prove that a plugin can be replicated, without a cluster
+    Test(test::Test),
+    /// Show which tools of languages are installed, and how to get the others
+    Doctor(build::Doctor),
+    /// Lay out a new cluster: a folder for each node, with certificate and configuration
+    Init(init::Init),
+    /// Run a node, of a new cluster or one that joins
+    Start(start::Start),
+    /// Apply a command, which may change the data of an fsm
+    Apply(apply::Apply),
+    /// Read from an fsm without changing it
+    Query(query::Query),
+    /// Call a method of an fsm
+    Call(call::Call),
+    /// Follow the events of an fsm
+    Watch(watch::Watch),
+    /// Write a typed client for an fsm, in Python, TypeScript or Go
+    Client(client::Client),
+    /// Upload and list plugins
+    #[command(subcommand)]
+    Plugin(plugin::Plugin),
+    /// Create, list, place and remove fsms
+    #[command(subcommand)]
+    Fsm(fsm::Fsm),
+    /// Replace the plugin of a running fsm
+    Upgrade(fsm::Upgrade),
+    /// Back up the cluster, a tenant or an fsm, to a folder or to S3
+    Backup(backup::Backup),
+    /// Bring a backup back, into a running cluster or as a new one
+    Restore(restore::Restore),
+    /// Save the data of an fsm to a file, and restore it
+    Snapshot(snapshot::Snapshot),
+    /// Show what an fsm was given: the entries of its log
+    Log(log::Log),
+    /// Give another build of a plugin what an fsm was given, and show where their answers differ
+    Replay(replay::Replay),
+    /// Repair a cluster that has lost the majority of its nodes for good
+    Recover(recover::Recover),
+    /// Show which nodes lead, and hand leadership over
+    #[command(subcommand)]
+    Leader(leader::Leader),
+    /// Ask whether a node is ready, drain it before it is stopped, or let it take part again
+    #[command(subcommand)]
+    Node(leader::Node),
+    /// Wait until a node has applied everything that was acknowledged
+    Barrier(leader::Barrier),
+    /// Follow the events of nodes: new leaders, members, snapshots
+    Events(events::Events),
+    /// Show and change settings while nodes run
+    #[command(subcommand)]
+    Config(config::Config),
+    /// Show the state of nodes and fsms
+    Status(status::Status),
+    /// Say whether all is well, how many more failures the cluster survives, and what to do
+    Health(health::Health),
+    /// Show the commands that were slow, and where their time went
+    Slow(slow::Slow),
+    /// Print a link to the console, for a browser
+    Ui(ui::Ui),
+    /// List, add, promote, demote, replace and remove nodes
+    #[command(subcommand)]
+    Members(members::Members),
+    /// Choose the cluster that commands use, and who you are there
+    #[command(subcommand)]
+    Context(context::Contexts),
+    /// Make, list and revoke access tokens for clients
+    #[command(subcommand)]
+    Token(token::Token),
+    /// Make, list and revoke tickets, with which new nodes join
+    #[command(subcommand)]
+    Ticket(ticket::Ticket),
+    /// Create tenants, who own fsms, and choose how much each may have
+    #[command(subcommand)]
+    Tenant(tenant::Tenant),
+    /// Show who has changed what
+    Audit(audit::Audit),
+    /// Show and replace the authority that signs the certificates of nodes, and renew those
+    #[command(subcommand)]
+    Authority(authority::Authority),
+    /// Accept a jump of the clocks, and bring back a time that has run ahead
+    #[command(subcommand)]
+    Time(time::Time),
+    /// Measure commands and queries per second
+    #[command(subcommand)]
+    Bench(bench::Bench),
+    /// Print the script with which a shell completes commands
+    Completions(manuals::Completions),
+    /// Write the man pages into a folder
+    Man(manuals::Man),
+}
+
+impl Global {
+    /// The given endpoints, those of the context, or the default one.
+    fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
+        if !self.endpoints.is_empty() {
+            return Ok(self.endpoints.clone());
+        }
+        if let Some(context) = context::find(self.context.as_deref())? {
+            return context.endpoints();
+        }
+        let default = DEFAULT_ENDPOINT.parse();
+        Ok(vec![
+            default.expect("invariant: the default endpoint is one"),
+        ])
+    }
+
+    /// The access token: that of a cluster in this process, the variable's, the context's, or the secret's.
+    fn token(&self) -> Result<Option<String>, Failure> {
+        if self.token.is_some() {
+            return Ok(self.token.clone());
+        }
+        if let Some(token) = token_variable()? {
+            return Ok(Some(token));
+        }
+        let kept = context::find(self.context.as_deref())?.and_then(|context| context.token);
+        match kept {
+            Some(kept) => given_token::token("the token of the context", kept.as_bytes()).map(Some),
+            None => Ok(given_token::secret_variable()?.map(|secret| secret.admin_token())),
+        }
+    }
+
+    /// The certificate in the given file, or that of the context.
+    fn authority(&self) -> Result<Option<String>, Failure> {
+        let Some(file) = &self.ca else {
+            let context = context::find(self.context.as_deref())?;
+            return Ok(context.and_then(|context| context.authority));
+        };
+        let failed = |e| Failure::usage(format!("cannot read {}: {e}", file.display()));
+        text::read(file).map(Some).map_err(failed)
+    }
+
+    /// The same for another cluster.
+    fn of(&self, endpoints: Vec<Endpoint>, token: &str) -> Self {
+        Self {
+            endpoints,
+            token: Some(token.to_owned()),
+            ..self.clone()
+        }
+    }
+
+    /// A client for what any member can do.
+    fn client(&self) -> Result<Client, Failure> {
+        self.has_asked.store(true, Ordering::Relaxed);
+        self.client_of(self.known_endpoints()?)
+    }
+
+    /// A client for what concerns the node that is asked: no member that was found stands in for it.
+    fn node_client(&self) -> Result<Client, Failure> {
+        self.client_of(self.endpoints()?)
+    }
+
+    fn client_of(&self, endpoints: Vec<Endpoint>) -> Result<Client, Failure> {
+        Ok(self.builder(endpoints)?.build()?)
+    }
+
+    fn builder(&self, endpoints: Vec<Endpoint>) -> Result<ClientBuilder, Failure> {
+        let mut builder = Client::builder(endpoints);
+        if let Some(timeout) = self.timeout {
+            builder = builder.timeout(timeout).admin_timeout(timeout);
+        }
+        if let Some(authority) = self.authority()? {
+            builder = builder.authority(authority);
+        }
+        Ok(match self.token()? {
+            Some(token) => builder.token(token),
+            None => builder,
+        })
+    }
+
+    fn json(&self) -> bool {
+        self.output == Format::Json
+    }
+}
+
+/// Runs the command line.
+pub fn main() -> ExitCode {
+    let cli = match Cli::try_parse() {
+        Ok(cli) => cli,
+        Err(error) => {
+            let line = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+            if error.use_stderr() && json_is_asked_for(line) {
+                let text = error.to_string();
+                let text = text.trim_end().trim_start_matches("error: ");
+                Failure::usage(text).print(true);
+                return Exit::Usage.into();
+            }
+            // Help and version are no failures; nothing is left to do if they cannot be printed.
+            let _ = error.print();
+            return if error.use_stderr() {
+                Exit::Usage.into()
+            } else {
+                Exit::Ok.into()
+            };
+        }
+    };
+    panic_hook::install(cli.global.json());
+    let runtime = match tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+    {
+        Ok(runtime) => runtime,
+        Err(error) => return Failure::other(format!("cannot start threads: {error}")).report(&cli),
+    };
+    let result = runtime.block_on(run(&cli));
+    if result.is_ok() && cli.global.has_asked.load(Ordering::Relaxed) {
+        runtime.block_on(cli.global.refresh_context());
+    }
+    // Blocked threads, such as one that reads stdin, must not hold up the end.
+    runtime.shutdown_background();
+    match result {
+        Ok(()) => Exit::Ok.into(),
+        Err(failure) => failure.report(&cli),
+    }
+}
+
+/// Whether a command line that could not be parsed asks for JSON, so that its error is JSON too.
+fn json_is_asked_for(line: impl Iterator<Item = String>) -> bool {
+    let words: Vec<String> = line.take_while(|word| word != "--").collect();
+    let one = |word: &String| ["-ojson", "-o=json", "--output=json"].contains(&word.as_str());
+    let two = |pair: &[String]| ["-o", "--output"].contains(&pair[0].as_str()) && pair[1] == "json";
+    words.iter().any(one) || words.windows(2).any(two)
+}
+
+impl Failure {
+    fn report(&self, cli: &Cli) -> ExitCode {
+        self.print(cli.global.json());
+        self.exit.into()
+    }
+}
+
+async fn run(cli: &Cli) -> Result<(), Failure> {
+    let global = &cli.global;
+    match &cli.command {
+        Command::Demo(command) => command.run(global).await,
+        Command::New(command) => command.run(global),
+        Command::Dev(command) => command.run(global).await,
+        Command::Build(command) => command.run(global),
+        Command::Test(command) => command.run(global).await,
+        Command::Doctor(command) => command.run(global),
+        Command::Init(command) => command.run(global),
+        Command::Start(command) => command.run().await,
+        Command::Apply(command) => command.run(global).await,
+        Command::Query(command) => command.run(global).await,
+        Command::Call(command) => command.run(global).await,
+        Command::Watch(command) => command.run(global).await,
+        Command::Client(command) => command.run(global).await,
+        Command::Plugin(command) => command.run(global).await,
+        Command::Fsm(command) => command.run(global).await,
+        Command::Upgrade(command) => command.run(global).await,
+        Command::Backup(command) => command.run(global).await,
+        Command::Restore(command) => command.run(global).await,
+        Command::Snapshot(command) => command.run(global).await,
+        Command::Log(command) => command.run(global).await,
+        Command::Replay(command) => command.run(global).await,
+        Command::Recover(command) => command.run(global),
+        Command::Leader(command) => command.run(global).await,
+        Command::Node(command) => command.run(global).await,
+        Command::Barrier(command) => command.run(global).await,
+        Command::Events(command) => command.run(global).await,
+        Command::Config(command) => command.run(global).await,
+        Command::Status(command) => command.run(global).await,
+        Command::Health(command) => command.run(global).await,
+        Command::Slow(command) => command.run(global).await,
+        Command::Ui(command) => command.run(global).await,
+        Command::Members(command) => command.run(global).await,
+        Command::Context(command) => command.run(global).await,
+        Command::Token(command) => command.run(global).await,
+        Command::Ticket(command) => command.run(global).await,
+        Command::Tenant(command) => command.run(global).await,
+        Command::Audit(command) => command.run(global).await,
+        Command::Authority(command) => command.run(global).await,
+        Command::Time(command) => command.run(global).await,
+        Command::Bench(command) => command.run(global).await,
+        Command::Completions(command) => command.run(Cli::command()),
+        Command::Man(command) => command.run(Cli::command()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_line_is_well_formed() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn global_options_may_stand_anywhere() {
+        for line in [
+            "coracle --endpoint http://a:1 -o json apply kv put a 1",
+            "coracle apply --endpoint http://a:1 kv -o json put a 1",
+            "coracle apply kv put a 1 --endpoint http://a:1 -o json",
+        ] {
+            let cli = Cli::try_parse_from(line.split(' ')).expect(line);
+            assert_eq!(cli.global.endpoints[0].to_string(), "http://a:1", "{line}");
+            assert!(cli.global.json(), "{line}");
+        }
+    }
+
+    #[test]
+    fn json_is_noticed_on_a_line_that_is_no_command() {
+        let asked = |line: &str| json_is_asked_for(line.split(' ').map(str::to_owned));
+        for line in [
+            "coracle -o json x",
+            "coracle x --output=json",
+            "coracle -ojson",
+        ] {
+            assert!(asked(line), "{line}");
+        }
+        for line in [
+            "coracle x",
+            "coracle apply kv -- -o json",
+            "coracle x -o text json",
+        ] {
+            assert!(!asked(line), "{line}");
+        }
+    }
+
+    #[test]
+    fn usage_errors_are_found_before_anything_is_sent() {
+        for line in [
+            "coracle",
+            "coracle apply",
+            "coracle apply kv",
+            "coracle apply kv put --lines f",
+            "coracle apply kv --lines f --key k",
+            "coracle fsm create kv",
+            "coracle fsm create kv f --config novalue",
+            "coracle status --timeout soon",
+            "coracle status --timeout 0s",
+            "coracle status --timeout 11m",
+            "coracle status --endpoint ftp://a",
+            "coracle init",
+            "coracle init d --nodes three",
+            "coracle ticket create --ttl 0s",
+            "coracle ticket create --uses 0",
+            "coracle ticket create --uses 65",
+            "coracle recover",
+            "coracle recover d --survivors x",
+            "coracle start",
+            "coracle start d --announce a",
+            "coracle start d --peers a",
+            "coracle start d --peers a --announce a --join t",
+            "coracle start d --peers a --announce a --zone z",
+            "coracle snapshot save kv",
+            "coracle snapshot save kv f --last --index 3",
+            "coracle snapshot restore kv",
+            "coracle log",
+            "coracle log kv --save d --from 3",
+            "coracle replay kv --from 3",
+            "coracle bench apply --clients 0",
+        ] {
+            assert!(Cli::try_parse_from(line.split(' ')).is_err(), "{line}");
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! A cluster in this process, over real loopback QUIC and real files in a temporary folder.
+
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use coracle_client::{Client, Endpoint};
+use tempfile::TempDir;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::status::View;
+use super::{Failure, ui};
+use coracle_node::api::http::ui::demo::DemoNode;
+use coracle_node::config::Config;
+use coracle_node::init::{self, Addresses};
+use coracle_node::server::{self, Handle};
+
+/// Ports for nodes. They are below those that the kernel gives to outgoing connections, so that a
+/// port is still free when its node comes back, and above those of the tests.
+const PORTS: std::ops::Range<u16> = 30_000..32_700;
+/// Number of port ranges that are tried.
+const MAX_DRAWS: usize = 64;
+/// Time between two looks while something is awaited.
+const POLL: Duration = Duration::from_millis(20);
+/// Time for one look.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for anything that is awaited.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A cluster whose nodes run in this process; some may be down.
+#[derive(Debug)]
+pub(super) struct LocalCluster {
+    token: String,
+    nodes: Vec<LocalNode>,
+    folder: TempDir,
+    for_author: bool,
+}
+
+#[derive(Debug)]
+struct LocalNode {
+    files: init::Node,
+    /// Locked while the node starts or ends: the shell and the console may both ask for that.
+    handle: Mutex<Option<Handle>>,
+    running: Arc<AtomicBool>,
+}
+
+impl LocalCluster {
+    /// Starts `count` nodes in a new folder below `parent`, or the system's temporary folder.
+    pub(super) async fn start(count: u64, parent: Option<&Path>) -> Result<Self, Failure> {
+        Self::start_for(count, parent, false).await
+    }
+
+    /// Starts one node, or more, for somebody who builds a plugin again and again.
+    pub(super) async fn start_for_author(count: u64) -> Result<Self, Failure> {
+        Self::start_for(count, None, true).await
+    }
+
+    async fn start_for(
+        count: u64,
+        parent: Option<&Path>,
+        for_author: bool,
+    ) -> Result<Self, Failure> {
+        let mut builder = tempfile::Builder::new();
+        builder.prefix("coracle-");
+        let folder = match parent {
+            Some(parent) => builder.tempdir_in(parent),
+            None => builder.tempdir(),
+        };
+        let folder =
+            folder.map_err(|e| Failure::other(format!("cannot make a temporary folder: {e}")))?;
+        let addresses = free_addresses(count)?;
+        let laid_out = init::init(&folder.path().join("cluster"), None, &addresses, "")?;
+        let nodes = laid_out
+            .nodes
+            .into_iter()
+            .map(|files| LocalNode {
+                files,
+                handle: Mutex::default(),
+                running: Arc::default(),
+            })
+            .collect();
+        let cluster = Self {
+            token: laid_out.token,
+            nodes,
+            folder,
+            for_author,
+        };
+        for id in cluster.ids() {
+            cluster.start_node(id).await?;
+        }
+        Ok(cluster)
+    }
+
+    /// The folder of the cluster.
+    pub(super) fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// The token of its admin.
+    pub(super) fn token(&self) -> &str {
+        &self.token
+    }
+
+    /// The files of all nodes.
+    pub(super) fn files(&self) -> impl Iterator<Item = &init::Node> {
+        self.nodes.iter().map(|node| &node.files)
+    }
+
+    fn ids(&self) -> Vec<u64> {
+        self.files().map(|files| files.id).collect()
+    }
+
+    fn node(&self, id: u64) -> Result<&LocalNode, Failure> {
+        let count = self.nodes.len();
+        let node = self.nodes.iter().find(|node| node.files.id == id);
+        node.ok_or_else(|| Failure::usage(format!("there is no node n{id}, only n1 to n{count}")))
+    }
+
+    /// Starts a node that is down.
+    pub(super) async fn start_node(&self, id: u64) -> Result<(), Failure> {
+        let node = self.node(id)?;
+        let mut handle = node.handle.lock().await;
+        if handle.is_some() {
+            return Err(Failure::usage(format!("n{id} is running")));
+        }
+        let mut config = Config::load(&node.files.config)?;
+        config.for_author = self.for_author;
+        let started = server::start(config).await;
+        *handle = Some(started.map_err(|e| Failure::other(format!("n{id}: {e:#}")))?);
+        node.running.store(true, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Ends a node as a crash does.
+    pub(super) async fn kill_node(&self, id: u64) -> Result<(), Failure> {
+        let node = self.node(id)?;
+        let mut locked = node.handle.lock().await;
+        let Some(handle) = locked.take() else {
+            return Err(Failure::usage(format!("n{id} is not running")));
+        };
+        node.running.store(false, Ordering::SeqCst);
+        handle.kill().await;
+        Ok(())
+    }
+
+    /// Number of nodes that run.
+    pub(super) fn running(&self) -> usize {
+        self.nodes
+            .iter()
+            .filter(|node| node.running.load(Ordering::SeqCst))
+            .count()
+    }
+
+    /// Whether enough nodes run to decide anything.
+    pub(super) fn has_majority(&self) -> bool {
+        self.running() > self.nodes.len() / 2
+    }
+
+    /// The endpoints of all nodes, also of those that are down.
+    pub(super) fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
+        let parsed = self.files().map(|files| files.http.parse());
+        let parsed: Result<_, coracle_client::InvalidEndpoint> = parsed.collect();
+        parsed.map_err(|e| Failure::other(e.to_string()))
+    }
+
+    /// The nodes as the console of the demo follows them.
+    pub(super) fn demo_nodes(&self) -> Vec<DemoNode> {
+        let nodes = self.nodes.iter().map(|it| DemoNode {
+            node: it.files.id,
+            http: it.files.http.clone(),
+            running: Arc::clone(&it.running),
+        });
+        nodes.collect()
+    }
+
+    /// A link to the console of a node that runs.
+    pub(super) async fn link(&self) -> Result<String, Failure> {
+        Ok(ui::link(self.endpoints()?, |it| self.client_of(it), None)
+            .await?
+            .0)
+    }
+
+    fn client_of(&self, endpoint: Endpoint) -> Result<Client, Failure> {
+        let builder = Client::builder(vec![endpoint]).token(&self.token);
+        Ok(builder.timeout(LOOK_TIMEOUT).retries(false).build()?)
+    }
+
+    /// The status of every node.
+    pub(super) async fn views(&self) -> Result<Vec<View>, Failure> {
+        let mut views = Vec::new();
+        for endpoint in self.endpoints()? {
+            let client = self.client_of(endpoint.clone())?;
+            views.push(View::of(&endpoint, &client).await);
+        }
+        Ok(views)
+    }
+
+    /// Waits until `found` finds something in the status of the nodes.
+    pub(super) async fn wait_for<T>(
+        &self,
+        what: &str,
+        mut found: impl FnMut(&[View]) -> Option<T>,
+    ) -> Result<T, Failure> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            if let Some(found) = found(&self.views().await?) {
+                return Ok(found);
+            }
+            if Instant::now() > deadline {
+                return Err(Failure::other(format!("no {what} within {PATIENCE:?}")));
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    /// Ends all nodes cleanly; the folder goes with the cluster.
+    pub(super) async fn shutdown(mut self) {
+        let mut tasks = JoinSet::new();
+        for handle in self
+            .nodes
+            .iter_mut()
+            .filter_map(|node| node.handle.get_mut().take())
+        {
+            tasks.spawn(handle.shutdown());
+        }
+        tasks.join_all().await;
+    }
+}
+
+/// Addresses on ports that are free now.
+fn free_addresses(nodes: u64) -> Result<Vec<Addresses>, Failure> {
+    // Different processes should look in different places.
+    let spread = std::process::id() % u32::from(PORTS.end - PORTS.start);
+    let mut base = PORTS.start + spread as u16;
+    for _ in 0..MAX_DRAWS {
+        let addresses = init::local_addresses(nodes, base)?;
+        if addresses.iter().all(is_free) {
+            return Ok(addresses);
+        }
+        base += 2 * nodes as u16;
+        if base >= PORTS.end {
+            base = PORTS.start;
+        }
+    }
+    Err(Failure::other(format!(
+        "no {} free ports in {PORTS:?}",
+        2 * nodes
+    )))
+}
+
+/// Whether a node could listen there now.
+pub(super) fn is_free(addresses: &Addresses) -> bool {
+    let local = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    UdpSocket::bind(local(addresses.quic.port())).is_ok()
+        && TcpListener::bind(local(addresses.http.port())).is_ok()
+}

@@ -1,0 +1,214 @@
+//! `coracle log`: what an fsm was given.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use coracle_proto::{Entry, Index};
+use serde_json::{Map, Value};
+
+use super::calls::{Call, effect_text};
+use super::history::{self, History};
+use super::replay::sides::{self, Side};
+use super::times::moment;
+use super::words;
+use super::{Failure, Global, console};
+use coracle_node::entries::{self, Content};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Shows the log index, the time, who gave the command if the plugin wants to know that, and the command. Commands
+that came at the same time share an index. What is in parentheses came from Coracle itself. Older entries than
+those are only in snapshots; `snapshot.retained_entries` says how many are kept.
+
+The log has no answers, and it also has commands that were sent again or out of turn, which have no effect. With
+--outcomes the entries run once more, on a copy on this machine, and those are marked. It then also names
+the timers that have fired, and shows the events and timers that each command or timer has caused.
+
+Examples:
+  coracle log kv
+  coracle log kv --from 1200 --outcomes
+  coracle log kv --save kv.history           for `coracle replay`, also without the cluster")]
+pub(super) struct Log {
+    /// The fsm, or a folder that --save has written
+    #[arg(value_name = "FSM|HISTORY")]
+    source: PathBuf,
+    /// The first log index to show [default: the first there is]
+    #[arg(
+        long,
+        value_name = "INDEX",
+        default_value_t = 0,
+        hide_default_value = true
+    )]
+    from: Index,
+    /// The last log index to show [default: the last there is]
+    #[arg(long, value_name = "INDEX", default_value_t = Index::MAX, hide_default_value = true)]
+    to: Index,
+    /// Show what came out of each command and timer
+    #[arg(long)]
+    outcomes: bool,
+    /// Write the entries to a new folder, with the plugin and the snapshot that they begin with
+    #[arg(long, value_name = "FOLDER", conflicts_with_all = ["from", "to", "outcomes"])]
+    save: Option<PathBuf>,
+}
+
+impl Log {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let json = global.json();
+        if let Some(folder) = &self.save {
+            return self.save(global, folder).await;
+        }
+        if self.outcomes {
+            let history = History::of(global, &self.source).await?;
+            let (from, to) = (self.from, self.to);
+            return sides::with_stack(move || repeat(&history, from, to, json)).await;
+        }
+        if history::is_saved(&self.source) {
+            let history = History::of(global, &self.source).await?;
+            let wanted = history.entries.iter();
+            let mut wanted = wanted.filter(|it| (self.from..=self.to).contains(&it.index));
+            return wanted.try_for_each(|entry| show(entry, &[], json));
+        }
+        let (client, fsm) = (global.client()?, self.source.to_string_lossy());
+        history::catch_up(&client, &fsm).await;
+        let mut from = self.from;
+        loop {
+            let page = history::page(&client, &fsm, from).await?;
+            let wanted = page.iter().filter(|it| it.index <= self.to);
+            wanted.into_iter().try_for_each(|it| show(it, &[], json))?;
+            match page.last() {
+                Some(last) if last.index < self.to => from = last.index + 1,
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    async fn save(&self, global: &Global, folder: &Path) -> Result<(), Failure> {
+        let fsm = self.source.to_string_lossy();
+        history::save(&global.client()?, &fsm, folder).await?;
+        let saved = History::of(global, folder).await?.entries;
+        let ends = (saved.first(), saved.last());
+        let (first, last) = (ends.0.map(|it| it.index), ends.1.map(|it| it.index));
+        if global.json() {
+            return console::json(&serde_json::json!({ "first": first, "last": last }));
+        }
+        let text = match (first, last) {
+            (Some(first), Some(last)) => format!("entries {first} to {last}"),
+            _ => "a snapshot, and nothing since".to_owned(),
+        };
+        console::say(&format!("{} holds {text} of {fsm}", folder.display()));
+        Ok(())
+    }
+}
+
+fn repeat(history: &History, from: Index, to: Index, json: bool) -> Result<(), Failure> {
+    let Some(plugin) = &history.plugin else {
+        return Err(Failure::usage("a snapshot has no entries"));
+    };
+    let plugin = sides::stage(&sides::engine()?, plugin)?;
+    let mut side = Side::begin(&plugin, history, to)?;
+    let first = history.entries.first().map(|it| it.index);
+    if first.is_none_or(|first| from < first && from > 0) {
+        let text = match first {
+            Some(first) => format!("{first} is the first entry that can be run again"),
+            None => "no entry can be run again".to_owned(),
+        };
+        console::say(&format!(
+            "{text}; what came before is only in a snapshot, of this plugin or an older one"
+        ));
+    }
+    for entry in &history.entries {
+        let Some(applied) = side.step()? else { break };
+        if entry.index >= from {
+            show(entry, &applied.calls, json)?;
+        }
+    }
+    Ok(())
+}
+
+fn show(entry: &Entry, calls: &[Call], json: bool) -> Result<(), Failure> {
+    match json {
+        true => console::json(&object(entry, calls)),
+        false => lines(entry, calls)
+            .iter()
+            .try_for_each(|it| console::data(it)),
+    }
+}
+
+/// A line for each command or timer, and one for each of its effects.
+pub(super) fn lines(entry: &Entry, calls: &[Call]) -> Vec<String> {
+    let (time, content) = entries::content(entry);
+    let time = time.map_or_else(|| "-".to_owned(), |it| moment(it / 1_000_000_000));
+    let line = |who: &str, what: &str| format!("{:<8} {time:<20} {who:<12} {what}", entry.index);
+    let mut lines = Vec::new();
+    let mut add = |call: Option<&Call>, who: &str, what: &str| {
+        let Some(call) = call else {
+            return lines.push(line(who, what));
+        };
+        let came = words::outcome(&call.answer);
+        lines.push(line(who, &format!("{what}  => {came}")));
+        let effects = call.effects.iter();
+        lines.extend(effects.map(|it| line("-", &format!("  {}", effect_text(it)))));
+    };
+    match content {
+        Content::Other(_) if are_timers(calls) => {
+            for (call, timer) in calls
+                .iter()
+                .filter_map(|it| Some(it).zip(it.timer.as_ref()))
+            {
+                add(
+                    Some(call),
+                    "-",
+                    &format!("(timer) {}", words::text(&timer.command)),
+                );
+            }
+        }
+        Content::Other(text) => add(calls.first(), "-", &text),
+        Content::Commands(batch) => {
+            for at in 0..batch.len() {
+                let who = batch.caller(at).map_or("-".to_owned(), words::text);
+                add(calls.get(at), &who, &words::text(batch.body(at)));
+            }
+        }
+    }
+    lines
+}
+
+fn are_timers(calls: &[Call]) -> bool {
+    calls.first().is_some_and(|call| call.timer.is_some())
+}
+
+fn object(entry: &Entry, calls: &[Call]) -> Map<String, Value> {
+    let (time, content) = entries::content(entry);
+    let mut object = Map::new();
+    object.insert("index".into(), entry.index.into());
+    object.insert("term".into(), entry.term.into());
+    object.insert("time".into(), time.into());
+    match content {
+        Content::Other(text) => {
+            object.insert("text".into(), text.into());
+            if are_timers(calls) {
+                let timer = |call: &Call| {
+                    let mut timer = Map::new();
+                    call.members(&mut timer);
+                    Value::Object(timer)
+                };
+                object.insert("timers".into(), calls.iter().map(timer).collect());
+            } else if let Some(call) = calls.first() {
+                call.members(&mut object);
+            }
+        }
+        Content::Commands(batch) => {
+            let command = |at| {
+                let mut command = Map::new();
+                words::command_members(&mut command, &batch, at);
+                if let Some(call) = calls.get(at) {
+                    call.members(&mut command);
+                }
+                Value::Object(command)
+            };
+            let commands = (0..batch.len()).map(command).collect();
+            object.insert("commands".into(), Value::Array(commands));
+        }
+    }
+    object
+}

@@ -1,0 +1,301 @@
+//! `coracle plugin`: plugins that a cluster has.
+
+pub(super) mod named;
+
+use std::fmt::Display;
+use std::fs::File;
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use clap::Subcommand;
+use coracle_client::{Client, DigestHex, PluginInfo, SignPlugin, Stage, Staging};
+use coracle_contract::Digest;
+use coracle_driver::directory::Signer;
+use coracle_proto::NodeId;
+use coracle_runtime::{Engine, EngineOptions};
+use sha2::{Digest as _, Sha256};
+
+use super::progress::{Progress, Unit};
+use super::{Failure, Global, console};
+use coracle_node::signature::{self, Signature, SignatureError};
+
+/// Largest file that is read. Nodes have a smaller limit of their own, `limits.plugin_bytes`.
+const MAX_FILE_BYTES: u64 = 256 << 20;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Plugin {
+    /// Upload a plugin, and print its digest
+    #[command(after_help = "Example:\n  coracle plugin add kv.wasm")]
+    Add {
+        /// The plugin, a WebAssembly component
+        file: PathBuf,
+    },
+    /// List the plugins that the cluster has
+    List,
+    /// Show what a plugin is, and whether nodes can take images of it; a file needs no cluster
+    Show {
+        /// The plugin: a file, or the digest or name of one that the cluster has
+        file: PathBuf,
+    },
+    /// Make a key to sign plugins with, and print its public part
+    Key {
+        /// Where the private key goes
+        file: PathBuf,
+    },
+    /// Sign a plugin: the signature stands beside it, in FILE.sig, and is uploaded with it
+    #[command(after_help = "\
+Examples:
+  coracle plugin key alice.pem
+  coracle plugin sign kv.wasm --key alice.pem
+  coracle tenant trust shop 3b6a27bc...        from now on, shop runs only what alice has signed")]
+    Sign {
+        /// The plugin
+        file: PathBuf,
+        /// The private key, see `coracle plugin key`
+        #[arg(long, value_name = "FILE")]
+        key: PathBuf,
+    },
+    /// Show who has signed a plugin; fails if nobody has, or a signature is wrong
+    Verify {
+        /// The plugin
+        file: PathBuf,
+    },
+}
+
+impl Plugin {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        match self {
+            Self::Show { file } => show(global, &read_or_fetch(global, file).await?),
+            Self::Key { file } => make_key(file),
+            Self::Sign { file, key } => sign(file, key),
+            Self::Verify { file } => {
+                let signatures = signatures(file)?;
+                if signatures.is_empty() {
+                    let text = format!("nobody has signed {}", file.display());
+                    return Err(Failure::other(text));
+                }
+                let signers = signatures.iter().map(signer);
+                console::data(&signers.collect::<Vec<_>>().join("\n"))
+            }
+            Self::Add { file } => {
+                let info = upload(&global.client()?, file).await?;
+                if global.json() {
+                    console::json(&info)
+                } else {
+                    console::data(&describe(&info))
+                }
+            }
+            Self::List => {
+                let list = global.client()?.list_plugins().await?;
+                if global.json() {
+                    console::json(&list)
+                } else {
+                    print(&list.plugins)
+                }
+            }
+        }
+    }
+}
+
+fn show(global: &Global, bytes: &[u8]) -> Result<(), Failure> {
+    let staged = Engine::new(EngineOptions::default()).and_then(|engine| engine.stage(bytes));
+    let plugin = staged.map_err(|error| Failure::other(format!("the plugin: {error}")))?;
+    let (name, version, digest) = (plugin.name(), plugin.version(), digest(bytes).to_string());
+    let obstacle = plugin.obstacle().map(|it| it.to_string());
+    if global.json() {
+        let (bytes, imaged) = (bytes.len(), obstacle.is_none());
+        return console::json(&serde_json::json!({
+            "name": name, "version": version, "digest": digest, "bytes": bytes, "imaged": imaged, "obstacle": obstacle,
+        }));
+    }
+    let mode = match obstacle {
+        None => "imaged: snapshots, failed commands and queries do not hold it up".to_owned(),
+        Some(obstacle) => format!("logical, because {obstacle} (see docs/images.md)"),
+    };
+    console::data(&format!(
+        "name     {name}\nversion  {version}\ndigest   {digest}\nbytes    {}\nmode     {mode}",
+        bytes.len()
+    ))
+}
+
+fn describe(info: &PluginInfo) -> String {
+    info.digest.to_string()
+}
+
+fn print(plugins: &[PluginInfo]) -> Result<(), Failure> {
+    let head = ["DIGEST", "NAME", "VERSION", "BYTES"]
+        .map(str::to_owned)
+        .to_vec();
+    let rows = plugins.iter().map(|p| {
+        vec![
+            p.digest.to_string(),
+            p.name.clone(),
+            p.version.clone(),
+            p.bytes.to_string(),
+        ]
+    });
+    console::data(&console::table(
+        &std::iter::once(head).chain(rows).collect::<Vec<_>>(),
+    ))
+}
+
+fn make_key(file: &Path) -> Result<(), Failure> {
+    let failed = |e: &dyn Display| Failure::other(format!("cannot make {}: {e}", file.display()));
+    let key = signature::new_key().map_err(|e| failed(&e))?;
+    let mut options = File::options();
+    let new = options.write(true).create_new(true).mode(0o600).open(file);
+    let written = new.and_then(|mut new| new.write_all(key.as_bytes()));
+    written.map_err(|e| failed(&e))?;
+    let signature = Signature::make(&key, &Digest([0; 32])).map_err(|e| failed(&e))?;
+    console::data(&signer(&signature))
+}
+
+fn signer(signature: &Signature) -> String {
+    Signer(signature.signer).to_string()
+}
+
+pub(super) fn digest(plugin: &[u8]) -> Digest {
+    Digest(Sha256::digest(plugin).into())
+}
+
+fn sign(file: &Path, key: &Path) -> Result<(), Failure> {
+    let read_key = coracle_node::text::read(key);
+    let failed = |e: &dyn Display| Failure::other(format!("{}: {e}", key.display()));
+    let secret = read_key.map_err(|e| failed(&e))?;
+    let new = Signature::make(&secret, &digest(&read(file)?)).map_err(|e| failed(&e))?;
+    // Those of others stay, unless they are for an older file.
+    let mut all = signatures(file).unwrap_or_default();
+    all.retain(|old| old.signer != new.signer);
+    all.push(new.clone());
+    let lines: Vec<String> = all
+        .iter()
+        .map(|signature| format!("{signature}\n"))
+        .collect();
+    let path = signature::beside(file);
+    std::fs::write(&path, lines.concat())
+        .map_err(|e| Failure::other(format!("cannot write {}: {e}", path.display())))?;
+    console::say(&format!(
+        "{} is signed in {}",
+        file.display(),
+        path.display()
+    ));
+    console::data(&signer(&new))
+}
+
+/// The signatures beside a plugin's file, verified.
+fn signatures(file: &Path) -> Result<Vec<Signature>, Failure> {
+    let path = signature::beside(file);
+    let text = match coracle_node::text::read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        read => read.map_err(|e| Failure::other(format!("{}: {e}", path.display())))?,
+    };
+    let plugin = digest(&read(file)?);
+    let signatures = text.lines().filter(|line| !line.is_empty()).map(|line| {
+        let signature: Signature = line.parse()?;
+        signature.verify(&plugin)?;
+        Ok(signature)
+    });
+    let signatures: Result<_, SignatureError> = signatures.collect();
+    signatures.map_err(|e| Failure::other(format!("{}: {e}", path.display())))
+}
+
+/// Uploads a file with its signatures, with a progress bar.
+pub(super) async fn upload(client: &Client, file: &Path) -> Result<PluginInfo, Failure> {
+    let (bytes, signatures) = (read(file)?, signatures(file)?);
+    let label = format!("uploading {}", file.display());
+    let progress = Arc::new(Progress::new(label, Unit::Bytes, Some(bytes.len() as u64)));
+    let told = Arc::clone(&progress);
+    let plugin = DigestHex(digest(&bytes).0);
+    let uploaded = client.put_plugin(bytes, move |sent| told.set(sent));
+    let stages = async || client.staging(plugin).await.ok().and_then(|it| busy(&it));
+    let uploaded = progress.during(uploaded, stages).await;
+    progress.finish();
+    let mut info = uploaded.map_err(|e| Failure::from(e).at(&file.display().to_string()))?;
+    for signature in signatures {
+        let signature = signature.to_string();
+        info = client
+            .sign_plugin(info.digest, &SignPlugin { signature })
+            .await?;
+    }
+    Ok(info)
+}
+
+/// What the nodes are doing that have not finished; none if there is nothing to say of them.
+fn busy(staging: &Staging) -> Option<String> {
+    let of = |stage, doing| {
+        let nodes = staging.nodes.iter().filter(|its| its.stage == stage);
+        let nodes = nodes.map(|its| format!("{}, {} s", NodeId(its.node), its.seconds));
+        let nodes: Vec<_> = nodes.collect();
+        (!nodes.is_empty()).then(|| format!("{doing} on {}", nodes.join("; ")))
+    };
+    let said = [
+        of(Stage::Compiling, "compiling"),
+        of(Stage::Waiting, "waiting for another plugin"),
+    ];
+    let said: Vec<_> = said.into_iter().flatten().collect();
+    (!said.is_empty()).then(|| said.join("; "))
+}
+
+/// The bytes of a file, or of the plugin of the cluster that is meant.
+pub(super) async fn read_or_fetch(global: &Global, given: &Path) -> Result<Bytes, Failure> {
+    let Some(word) = named::word(given) else {
+        return read(given);
+    };
+    let client = global.client()?;
+    let found = named::find(&client, word).await;
+    let digest = found.map_err(|it| it.at(&format!("there is no file {word}")))?;
+    Ok(client.plugin_file(digest).await?)
+}
+
+/// The bytes of a plugin.
+pub(super) fn read(file: &Path) -> Result<Bytes, Failure> {
+    let failed = |e| Failure::other(format!("cannot read {}: {e}", file.display()));
+    let mut bytes = Vec::new();
+    // Not by the size the file claims: a device claims none and never ends.
+    let mut source = File::open(file).map_err(failed)?.take(MAX_FILE_BYTES + 1);
+    source.read_to_end(&mut bytes).map_err(failed)?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        let text = format!(
+            "{} is larger than a plugin, which has at most {MAX_FILE_BYTES} bytes",
+            file.display()
+        );
+        return Err(Failure::other(text));
+    }
+    Ok(bytes.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_client::NodeStaging;
+
+    use super::*;
+
+    #[test]
+    fn an_upload_says_which_nodes_compile_and_for_how_long() {
+        let its = |node, stage, seconds| NodeStaging {
+            node,
+            stage,
+            seconds,
+        };
+        let nodes = vec![
+            its(1, Stage::Ready, 0),
+            its(2, Stage::Compiling, 12),
+            its(3, Stage::Compiling, 9),
+            its(4, Stage::Waiting, 3),
+        ];
+        let said = busy(&Staging { nodes });
+        let wanted = "compiling on n2, 12 s; n3, 9 s; waiting for another plugin on n4, 3 s";
+        assert_eq!(said.as_deref(), Some(wanted));
+        let nodes = vec![its(1, Stage::Missing, 0)];
+        assert_eq!(busy(&Staging { nodes }), None);
+    }
+
+    #[test]
+    fn a_file_without_an_end_is_refused() {
+        let failure = read(Path::new("/dev/zero")).expect_err("endless");
+        assert!(failure.message().contains("at most"));
+    }
+}

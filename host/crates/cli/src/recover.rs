@@ -1,0 +1,251 @@
+//! `coracle recover`: go on after the majority of the nodes is lost for good.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+
+use clap::Args;
+use coracle_client::node_id;
+use coracle_proto::NodeId;
+
+use super::failure::Exit;
+use super::{Failure, Global, console, start};
+use coracle_node::config::Config;
+use coracle_node::recover::{
+    Action, FolderReport, GroupReport, RecoverError, Report, Request, recover,
+};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Only for a cluster that has lost the majority of its nodes FOR GOOD. If they can come back, bring
+them back instead. Stop all nodes first. Without --yes nothing is written.
+
+The survivors become the only nodes. They continue from the best log among them; what only the lost
+nodes had acknowledged is gone. Never start a lost node again. Each folder is copied before it is
+changed.
+
+Examples:
+  coracle recover cluster/n2                                  show what would happen
+  coracle recover cluster/n2 --yes --copies /backup
+  coracle recover cluster/n2 cluster/n3 --survivors n2,n3 --yes")]
+pub(super) struct Recover {
+    /// The folder, data folder or configuration file of every node that is left
+    #[arg(value_name = "NODE", required = true)]
+    nodes: Vec<PathBuf>,
+    #[arg(
+        long = "data-dir",
+        value_name = "DIR",
+        hide = true,
+        conflicts_with = "nodes"
+    )]
+    data_dirs: Vec<PathBuf>,
+    #[arg(
+        long = "config",
+        value_name = "FILE",
+        hide = true,
+        conflicts_with = "nodes"
+    )]
+    configs: Vec<PathBuf>,
+    /// The nodes that continue, e.g. n2,n3 [default: the one with the best log]
+    #[arg(long, value_name = "NODES", value_delimiter = ',')]
+    survivors: Vec<Name>,
+    /// Folder for the copies [default: beside each folder]
+    #[arg(long, value_name = "DIR")]
+    copies: Option<PathBuf>,
+    /// Do it; without --yes nothing is written
+    #[arg(long)]
+    yes: bool,
+}
+
+/// The id of a node, written `n2`.
+#[derive(Debug, Clone, Copy)]
+struct Name(NodeId);
+
+impl FromStr for Name {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let number = node_id(text).filter(|number| *number > 0);
+        let number = number.ok_or_else(|| "want a node such as n2".to_owned())?;
+        Ok(Self(NodeId(number)))
+    }
+}
+
+impl Recover {
+    pub(super) fn run(&self, global: &Global) -> Result<(), Failure> {
+        let survivors: BTreeSet<NodeId> = self.survivors.iter().map(|name| name.0).collect();
+        let request = Request {
+            folders: self.folders()?,
+            survivors: (!survivors.is_empty()).then_some(survivors),
+            copies: self.copies.clone(),
+            write: self.yes,
+        };
+        let report = recover(&request, &console::say)?;
+        if global.json() {
+            console::json(&report)?;
+        } else {
+            console::data(&text(&report))?;
+        }
+        console::say(&closing(&report));
+        Ok(())
+    }
+
+    /// The data folders of the nodes, however they were given.
+    fn folders(&self) -> Result<Vec<PathBuf>, Failure> {
+        let configs = self.configs.iter().map(|file| Config::load(file));
+        let configs = configs.collect::<Result<Vec<_>, _>>()?;
+        if let Some([one, other]) = configs.windows(2).find(|it| it[0].cluster != it[1].cluster) {
+            let (one, other) = (&one.cluster, &other.cluster);
+            let text = format!("the configurations are of clusters {one} and {other}");
+            return Err(Failure::usage(text));
+        }
+        let configured = configs.into_iter().map(|config| config.data_dir);
+        let exact = self.data_dirs.iter().cloned().chain(configured).map(Ok);
+        let named = self.nodes.iter().map(|node| data_folder(node));
+        named.chain(exact).collect()
+    }
+}
+
+/// The data folder of a node that is named by it, by its configuration, or by the folder of both.
+fn data_folder(node: &Path) -> Result<PathBuf, Failure> {
+    let config = start::configuration(node);
+    match config.is_file() {
+        true => Ok(Config::load(&config)?.data_dir),
+        false => Ok(node.to_owned()),
+    }
+}
+
+fn text(report: &Report) -> String {
+    let head = [
+        "NODE",
+        "GROUP",
+        "FSM",
+        "TERM",
+        "VOTE",
+        "LAST",
+        "APPLIED",
+        "FLOOR",
+        "SNAPSHOT",
+        "BEHIND",
+        "ACTION",
+        "CONFIGURATION",
+    ];
+    let mut rows = vec![head.map(str::to_owned).to_vec()];
+    for folder in &report.folders {
+        rows.extend(folder.groups.iter().map(|group| row(folder, group)));
+    }
+    let mut lines = vec![console::table(&rows), String::new()];
+    for folder in &report.folders {
+        lines.push(format!("n{} is {}", folder.node, folder.path.display()));
+    }
+    lines.extend(warnings(report));
+    lines.join("\n")
+}
+
+fn row(folder: &FolderReport, group: &GroupReport) -> Vec<String> {
+    let snapshot = match &group.snapshot {
+        None => "-".to_owned(),
+        Some(snapshot) if snapshot.damage.is_some() => format!("{} damaged", snapshot.index),
+        Some(snapshot) => snapshot.index.to_string(),
+    };
+    let fsm = match (&group.fsm, group.group) {
+        (Some(name), _) => name.clone(),
+        (None, 0) => "(directory)".to_owned(),
+        (None, _) => "?".to_owned(),
+    };
+    let action = match group.action {
+        Action::Continue => "continue",
+        Action::Replace => "replace",
+        Action::Leave => "leave",
+    };
+    vec![
+        format!("n{}", folder.node),
+        format!("g{}", group.group),
+        fsm,
+        group.term.to_string(),
+        group.vote.clone().unwrap_or_else(|| "-".to_owned()),
+        format!("{}/{}", group.last.0, group.last.1),
+        group.applied.to_string(),
+        group.floor.to_string(),
+        snapshot,
+        group.behind.to_string(),
+        action.to_owned(),
+        group.configuration.clone(),
+    ]
+}
+
+/// What is lost, as far as it can be known.
+fn warnings(report: &Report) -> Vec<String> {
+    let mut lines = Vec::new();
+    for folder in &report.folders {
+        if let Some(loss) = &folder.loss {
+            lines.push(format!(
+                "LOST on n{}: acknowledged data is missing from its log: {loss}",
+                folder.node
+            ));
+        }
+        for group in &folder.groups {
+            if let Some(reason) = &group.unusable {
+                lines.push(format!(
+                    "LOST in g{}: the log of n{} up to {} cannot be used: {reason}",
+                    group.group, folder.node, group.last.1
+                ));
+            }
+        }
+    }
+    for lost in &report.lost {
+        lines.push(format!(
+            "LOST: no folder holds fsm {} (g{}): it begins anew, empty",
+            lost.fsm, lost.group
+        ));
+    }
+    if !report.removed.is_empty() {
+        lines.push(format!(
+            "removed for ever: {}; what only they had acknowledged is gone",
+            names(&report.removed)
+        ));
+    }
+    lines.push(format!(
+        "the only voters, from term {}: {}; all that is in the logs counts as committed",
+        report.term,
+        names(&report.survivors)
+    ));
+    lines.extend(
+        report
+            .copies
+            .iter()
+            .map(|copy| format!("the folder as it was: {}", copy.display())),
+    );
+    lines
+}
+
+fn closing(report: &Report) -> String {
+    if !report.written {
+        return "nothing was written; add --yes to do it".to_owned();
+    }
+    format!(
+        "recovered: start {} with `coracle start`; other nodes join with a new ticket \
+         (`coracle ticket create`)",
+        names(&report.survivors)
+    )
+}
+
+fn names(nodes: &[u64]) -> String {
+    let names: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
+    names.join(", ")
+}
+
+impl From<RecoverError> for Failure {
+    fn from(error: RecoverError) -> Self {
+        let exit = match &error {
+            RecoverError::Count { .. } | RecoverError::NotGiven { .. } => Exit::Usage,
+            RecoverError::NoLog { .. } => Exit::NotFound,
+            RecoverError::SameNode { .. }
+            | RecoverError::OtherName { .. }
+            | RecoverError::OtherCluster { .. }
+            | RecoverError::CopyExists { .. } => Exit::Conflict,
+            _ => Exit::Other,
+        };
+        Self::new(exit, error.to_string())
+    }
+}

@@ -1,0 +1,308 @@
+//! `coracle replay`: whether another build of a plugin answers as the old one did.
+
+mod bundle;
+pub(super) mod sides;
+
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use clap::Args;
+use coracle_contract::Digest;
+use coracle_driver::fsm::{Objection, Unverified};
+use coracle_proto::{Entry, Index};
+use serde_json::{Map, Value};
+
+use self::sides::Side;
+use super::calls::{Call, effect_text};
+use super::history::History;
+use super::words;
+use super::{Failure, Global, console, plugin, progress};
+use coracle_node::entries::{self, Content};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Both builds run on this machine, on a copy: the fsm notices nothing. The new build takes over the state that the
+old one had before the first entry. Then both get the same entries, with the same time and the same random numbers
+as in the cluster. At the end the new build has to take over the old one's state once more, as an upgrade would
+have it. The exit code is 1 if it cannot, if it silently ignores a field of that state, or if any outcome differs.
+The events and timers that a command causes are part of its outcome, and timers that fire are compared as commands are.
+
+A cluster keeps the latest entries only: `coracle log FSM` shows them. A saved snapshot has none, so of that the
+replay shows whether the new build can restore it.
+
+A replica that has diverged leaves a bundle, which is a history with what came out of it there.
+Without --plugin the replay shows the first entry of which this machine makes something else.
+
+Examples:
+  coracle replay kv --plugin kv-v2.wasm
+  coracle log kv --save kv.history && coracle replay kv.history --plugin kv-v2.wasm
+  coracle replay kv.snapshot --plugin kv-v2.wasm
+  coracle replay n3/data/diverged/g9-1200")]
+pub(super) struct Replay {
+    /// The fsm; or a folder of `coracle log --save`, or a saved snapshot, which need no cluster
+    #[arg(value_name = "FSM|HISTORY|SNAPSHOT")]
+    source: PathBuf,
+    /// The new build: a file, or the digest of a plugin that the cluster has; a bundle needs none
+    #[arg(long, value_name = "FILE")]
+    plugin: Option<PathBuf>,
+    /// The log index of the first entry for the new build [default: the first there is]
+    #[arg(long, value_name = "INDEX", requires = "plugin")]
+    from: Option<Index>,
+    /// The log index of the last entry [default: the last there is]
+    #[arg(long, value_name = "INDEX", requires = "plugin")]
+    to: Option<Index>,
+}
+
+/// What a replay has shown.
+#[derive(Debug, Default)]
+struct Found {
+    /// The entries that both builds got.
+    range: Option<(Index, Index)>,
+    commands: u64,
+    /// Those that have fired in the old build.
+    timers: u64,
+    differences: u64,
+    first: Option<Difference>,
+    /// Why the new build cannot take over the state of the old one.
+    cannot_restore: Option<String>,
+    /// Why nobody knows whether it has all of that state then.
+    not_verified: Option<String>,
+    /// What the old build made of the entries, as a digest.
+    chain: Option<String>,
+}
+
+#[derive(Debug)]
+struct Difference {
+    entry: Entry,
+    /// Which command or timer of the entry.
+    at: usize,
+    /// None if only the other build fires a timer there.
+    old: Option<Call>,
+    new: Option<Call>,
+}
+
+impl Replay {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let Some(new) = &self.plugin else {
+            return bundle::run(global, &self.source).await;
+        };
+        let new = plugin::read_or_fetch(global, new).await?;
+        let history = History::of(global, &self.source).await?;
+        let (from, to) = self.range(&history)?;
+        let replay = sides::with_stack(move || replay(&history, &new, from, to));
+        let found = progress::during("replaying", replay).await?;
+        match global.json() {
+            true => console::json(&found.object())?,
+            false => console::data(&found.text())?,
+        }
+        found.verdict()
+    }
+
+    fn range(&self, history: &History) -> Result<(Index, Index), Failure> {
+        let (Some(first), Some(last)) = (history.entries.first(), history.entries.last()) else {
+            return match (self.from, self.to) {
+                (None, None) => Ok((0, 0)),
+                _ => Err(Failure::usage("there are no entries to choose from")),
+            };
+        };
+        let (from, to) = (self.from, self.to);
+        let (from, to) = (from.unwrap_or(first.index), to.unwrap_or(last.index));
+        if first.index <= from && from <= to && to <= last.index {
+            return Ok((from, to));
+        }
+        let (first, last) = (first.index, last.index);
+        let text = format!("there are entries {first} to {last}, not {from} to {to}");
+        Err(Failure::usage(text))
+    }
+}
+
+fn replay(history: &History, new: &Bytes, from: Index, to: Index) -> Result<Found, Failure> {
+    let (engine, digest) = (sides::engine()?, plugin::digest(new));
+    let new = &sides::stage(&engine, new)?;
+    let mut found = Found::default();
+    let begin = history.snapshot.as_deref();
+    let plugin = history.plugin.as_ref();
+    let Some(plugin) = plugin.filter(|_| !history.entries.is_empty()) else {
+        found.take_over(Side::with(new, begin)?, digest)?;
+        return Ok(found);
+    };
+    let plugin = sides::stage(&engine, plugin)?;
+    let mut old = Side::begin(&plugin, history, from - 1)?;
+    old.finish()?;
+    let taken_over = match old.runs() {
+        true => old.hand_over(new)?,
+        false => {
+            let mut fresh = Side::begin(new, history, from - 1)?;
+            fresh.finish()?;
+            Ok(fresh)
+        }
+    };
+    let new_side = match taken_over {
+        Ok(side) => side,
+        Err(reason) => {
+            found.cannot_restore = Some(reason);
+            return Ok(found);
+        }
+    };
+    found.range = Some((from, to));
+    old.give(history, to);
+    found.compare(&mut old, new_side, history, to)?;
+    found.chain = Some(old.chain());
+    if old.runs() {
+        found.take_over(old.hand_over(new)?, digest)?;
+    }
+    Ok(found)
+}
+
+impl Found {
+    /// Notes what the new build, which has this digest, has made of the old one's state.
+    fn take_over(&mut self, new: Result<Side, String>, digest: Digest) -> Result<(), Failure> {
+        match new.map(|new| new.rehearse(digest)) {
+            Err(reason) => self.cannot_restore = Some(reason),
+            Ok(finding) => match finding? {
+                Ok(()) => {}
+                Err(Objection::Unverified(doubt))
+                    if !matches!(doubt, Unverified::Ignored { .. }) =>
+                {
+                    self.not_verified = Some(doubt.to_string());
+                }
+                Err(loss) => self.cannot_restore = Some(loss.to_string()),
+            },
+        }
+        Ok(())
+    }
+
+    fn compare(
+        &mut self,
+        old: &mut Side,
+        mut new: Side,
+        history: &History,
+        to: Index,
+    ) -> Result<(), Failure> {
+        new.give(history, to);
+        while let (Some(was), Some(is)) = (old.step()?, new.step()?) {
+            if let (_, Content::Commands(batch)) = entries::content(&was.entry) {
+                self.commands += batch.len() as u64;
+            }
+            self.timers += was.calls.iter().filter(|it| it.timer.is_some()).count() as u64;
+            for at in 0..was.calls.len().max(is.calls.len()) {
+                let (old, new) = (was.calls.get(at), is.calls.get(at));
+                if old == new {
+                    continue;
+                }
+                self.differences += 1;
+                self.first.get_or_insert_with(|| Difference {
+                    entry: was.entry.clone(),
+                    at,
+                    old: old.cloned(),
+                    new: new.cloned(),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// For people.
+    fn text(&self) -> String {
+        let mut lines = Vec::new();
+        if let Some((from, to)) = self.range {
+            let (commands, differences) = (self.commands, self.differences);
+            let timers = match self.timers {
+                0 => String::new(),
+                timers => format!(", timers: {timers}"),
+            };
+            lines.push(format!(
+                "entries {from} to {to}, commands: {commands}{timers}, outcomes that differ: {differences}"
+            ));
+        }
+        if self.commands + self.timers == 0 && self.cannot_restore.is_none() {
+            lines.push("there were no commands to compare".to_owned());
+        }
+        if let Some(first) = &self.first {
+            let index = first.entry.index;
+            lines.push(format!("first at entry {index}: {}", first.command()));
+            for (name, call) in first.sides() {
+                lines.extend(side_lines(name, call));
+            }
+        }
+        lines.push(match &self.cannot_restore {
+            None => "the new build can read the state".to_owned(),
+            Some(reason) => format!("the new build cannot take over the state: {reason}"),
+        });
+        lines.extend(
+            self.not_verified
+                .iter()
+                .map(|why| format!("not verified: {why}")),
+        );
+        lines.join("\n")
+    }
+
+    /// For programs.
+    fn object(&self) -> Map<String, Value> {
+        let first = self.first.as_ref().map(Difference::object);
+        let fields: [(&str, Value); 9] = [
+            ("from", self.range.map(|range| range.0).into()),
+            ("to", self.range.map(|range| range.1).into()),
+            ("commands", self.commands.into()),
+            ("timers", self.timers.into()),
+            ("differences", self.differences.into()),
+            ("first", first.map_or(Value::Null, Value::Object)),
+            ("cannot_restore", self.cannot_restore.clone().into()),
+            ("not_verified", self.not_verified.clone().into()),
+            ("chain", self.chain.clone().into()),
+        ];
+        let fields = fields.into_iter();
+        fields.map(|(name, it)| (name.to_owned(), it)).collect()
+    }
+
+    fn verdict(&self) -> Result<(), Failure> {
+        match (self.differences, &self.cannot_restore) {
+            (0, None) => Ok(()),
+            (_, Some(_)) => Err(Failure::other("the new build cannot replace the old one")),
+            (_, None) => Err(Failure::other("the new build answers otherwise")),
+        }
+    }
+}
+
+impl Difference {
+    fn command(&self) -> String {
+        match entries::content(&self.entry).1 {
+            Content::Commands(batch) => words::text(batch.body(self.at)),
+            Content::Other(text) => text,
+        }
+    }
+
+    fn object(&self) -> Map<String, Value> {
+        let mut object = Map::new();
+        object.insert("index".into(), self.entry.index.into());
+        match entries::content(&self.entry).1 {
+            Content::Commands(batch) => words::command_members(&mut object, &batch, self.at),
+            Content::Other(text) => drop(object.insert("text".into(), text.into())),
+        }
+        for (name, call) in self.sides() {
+            let mut side = Map::new();
+            if let Some(call) = call {
+                call.members(&mut side);
+            }
+            object.insert(name.into(), side.into());
+        }
+        object
+    }
+
+    fn sides(&self) -> [(&'static str, Option<&Call>); 2] {
+        [("old", self.old.as_ref()), ("new", self.new.as_ref())]
+    }
+}
+
+/// What one build has made of a command or timer.
+fn side_lines(name: &str, call: Option<&Call>) -> Vec<String> {
+    let Some(call) = call else {
+        return vec![format!("  {name}  no timer fires")];
+    };
+    let timer = call.timer.as_ref().map(|it| words::text(&it.command));
+    let timer = timer.map_or_else(String::new, |it| format!("{it}  => "));
+    let head = format!("  {name}  {timer}{}", words::outcome(&call.answer));
+    let effects = call.effects.iter().map(effect_text);
+    let effects = effects.map(|text| format!("         {text}"));
+    std::iter::once(head).chain(effects).collect()
+}

@@ -1,0 +1,214 @@
+//! A plugin on this machine that is given what an fsm was given.
+
+use std::fmt::Display;
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use coracle_contract::Digest;
+use coracle_driver::fsm::{Finding, RoundTrip, Solo, SoloError};
+use coracle_driver::{SnapshotRef, SnapshotStore as _};
+use coracle_log::{RealDisk, SnapshotFiles, inspect_snapshot};
+use coracle_proto::{GroupId, Index};
+use coracle_runtime::{Engine, EngineOptions, STACK_BYTES, SolePlugin};
+use tempfile::TempDir;
+
+use super::super::calls::Ran;
+use super::super::history::{History, repeated};
+use super::super::{Failure, plugin};
+use coracle_node::migration::saved;
+
+/// Bytes of a snapshot that are copied at once.
+const PIECE_BYTES: u64 = 1 << 20;
+
+/// Stands for the group where there is no snapshot that names it. No guest sees it.
+const GROUP: GroupId = GroupId(1);
+
+/// A replica, and the folder of its snapshots.
+#[derive(Debug)]
+pub(in super::super) struct Side {
+    solo: Solo,
+    files: SnapshotFiles,
+    group: GroupId,
+    plugin: Arc<SolePlugin>,
+    /// The snapshot that it began with.
+    first: Option<SnapshotRef>,
+    _folder: TempDir,
+}
+
+/// What runs plugins: one per process.
+pub(in super::super) fn engine() -> Result<Arc<Engine>, Failure> {
+    let engine = Engine::new(EngineOptions::default());
+    engine.map(Arc::new).map_err(failed)
+}
+
+/// Compiles a plugin.
+pub(in super::super) fn stage(
+    engine: &Arc<Engine>,
+    plugin: &[u8],
+) -> Result<Arc<SolePlugin>, Failure> {
+    let staged = SolePlugin::stage(Arc::clone(engine), plugin.to_vec());
+    let staged = staged.map_err(|e| failed(format!("the plugin: {e}")))?;
+    Ok(Arc::new(staged))
+}
+
+/// Runs something that calls plugins, on a thread with the stack that they need.
+pub(in super::super) async fn with_stack<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Failure> {
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+    let started = thread.spawn(move || {
+        // Whoever waited may have gone.
+        let _ = sender.send(work());
+    });
+    started.map_err(failed)?;
+    let done = receiver.await;
+    done.unwrap_or_else(|_| Err(Failure::other("the replay ended before its end")))
+}
+
+impl Side {
+    /// The plugin at the beginning of a history, with its entries up to `to` before it.
+    pub(in super::super) fn begin(
+        plugin: &Arc<SolePlugin>,
+        history: &History,
+        to: Index,
+    ) -> Result<Self, Failure> {
+        let begun = Self::with(plugin, history.snapshot.as_deref())?;
+        let mut side = begun.map_err(Failure::other)?;
+        side.give(history, to);
+        Ok(side)
+    }
+
+    /// The plugin with the state of a saved snapshot, or with none; or why it cannot begin with that.
+    pub(super) fn with(
+        plugin: &Arc<SolePlugin>,
+        snapshot: Option<&Path>,
+    ) -> Result<Result<Self, String>, Failure> {
+        let Some(path) = snapshot else {
+            return Self::start(plugin, GROUP, |_| Ok(None));
+        };
+        let info = inspect_snapshot(path).map_err(failed)?.info;
+        let file = File::open(path).map_err(failed)?;
+        Self::start(plugin, info.group, |files| {
+            let read = |at, buffer: &mut [u8]| file.read_exact_at(buffer, at).map_err(failed);
+            copy(files, info.group, info.bytes, read).map(Some)
+        })
+    }
+
+    /// Another plugin with the state that this one has now; or why it cannot begin with that.
+    pub(super) fn hand_over(
+        &mut self,
+        plugin: &Arc<SolePlugin>,
+    ) -> Result<Result<Self, String>, Failure> {
+        let saved = match self.solo.save() {
+            Ok(saved) => saved,
+            Err(SoloError::Guest(reason)) => return Ok(Err(format!("the old plugin: {reason}"))),
+            Err(error) => return Err(failed(error)),
+        };
+        let opened = self.files.open(self.group, saved.last, &saved.digest);
+        let mut reader = opened.map_err(failed)?;
+        Self::start(plugin, self.group, |files| {
+            let bytes = reader.file_len();
+            let read = |at, buffer: &mut [u8]| reader.read_raw(at, buffer).map_err(failed);
+            copy(files, self.group, bytes, read).map(Some)
+        })
+    }
+
+    fn start(
+        plugin: &Arc<SolePlugin>,
+        group: GroupId,
+        begin: impl FnOnce(&SnapshotFiles) -> Result<Option<SnapshotRef>, Failure>,
+    ) -> Result<Result<Self, String>, Failure> {
+        let folder = tempfile::tempdir().map_err(failed)?;
+        let disk = Arc::new(RealDisk::open(folder.path()).map_err(failed)?);
+        let files = SnapshotFiles::open(disk, Path::new("snapshots")).map_err(failed)?;
+        let snapshot = begin(&files)?;
+        let (machines, store) = (Arc::clone(plugin), Arc::new(files.clone()));
+        match Solo::begin(group, machines, store, snapshot.clone()) {
+            Ok(solo) => Ok(Ok(Self {
+                solo,
+                files,
+                group,
+                plugin: Arc::clone(plugin),
+                first: snapshot,
+                _folder: folder,
+            })),
+            Err(SoloError::Guest(reason)) => Ok(Err(reason)),
+            Err(error) => Err(failed(error)),
+        }
+    }
+
+    /// What a rehearsal would say of the state that it has just begun with. `digest`: that of its plugin.
+    pub(super) fn rehearse(self, digest: Digest) -> Result<Finding, Failure> {
+        drop(self.solo);
+        let Some(first) = &self.first else {
+            return Ok(Ok(()));
+        };
+        let opened = self.files.open(self.group, first.last, &first.digest);
+        let mut file = opened.map_err(failed)?;
+        // The fsm's limit of a snapshot is the only one here.
+        Ok(RoundTrip::new(&*self.plugin, Some(digest), &mut |_| Ok(())).of_file(file.as_mut()))
+    }
+
+    /// Lays the entries up to `to` before it that it has not applied yet.
+    pub(super) fn give(&mut self, history: &History, to: Index) {
+        let applied = self.solo.status().applied;
+        let next = history.entries.iter();
+        let next = next.filter(|it| it.index > applied && it.index <= to);
+        let plugin = history.plugin.as_deref().map(plugin::digest);
+        self.solo.commit(next.map(|entry| repeated(entry, plugin)));
+    }
+
+    /// Applies the next entry; none if all are applied.
+    pub(in super::super) fn step(&mut self) -> Result<Option<Ran>, Failure> {
+        let applied = self.solo.step().map_err(failed)?;
+        Ok(applied.map(|applied| Ran::new(applied, self.solo.take_changes())))
+    }
+
+    /// Applies all that is before it.
+    pub(super) fn finish(&mut self) -> Result<(), Failure> {
+        while self.step()?.is_some() {}
+        Ok(())
+    }
+
+    /// Whether the fsm was created.
+    pub(super) fn runs(&self) -> bool {
+        self.solo.status().spec.is_some()
+    }
+
+    /// What it would say if chains were compared at the entry that it has just applied.
+    pub(super) fn head_at(&self, index: Index) -> Option<Digest> {
+        self.solo.head_at(index)
+    }
+
+    /// The digest of all that came out, as `coracle status` shows it.
+    pub(super) fn chain(&self) -> String {
+        self.solo.status().chain.to_string()
+    }
+}
+
+/// Copies a snapshot file of so many bytes into the folder of a replica, which verifies it.
+fn copy(
+    files: &SnapshotFiles,
+    group: GroupId,
+    bytes: u64,
+    mut read: impl FnMut(u64, &mut [u8]) -> Result<(), Failure>,
+) -> Result<SnapshotRef, Failure> {
+    let mut receiver = files.receive(group).map_err(failed)?;
+    let mut done = 0;
+    while done < bytes {
+        let mut piece = vec![0; (bytes - done).min(PIECE_BYTES) as usize];
+        read(done, &mut piece)?;
+        receiver.write(&piece).map_err(failed)?;
+        done += piece.len() as u64;
+    }
+    let (digest, header) = receiver.finish(None).map_err(failed)?;
+    let header = saved::header(&header).map_err(failed)?;
+    saved::present_snapshot(files, group, header.reference(digest)).map_err(failed)
+}
+
+fn failed(error: impl Display) -> Failure {
+    Failure::other(error.to_string())
+}

@@ -1,0 +1,224 @@
+//! `coracle restore --new-cluster`: lays out a cluster like `coracle init`, with all of a backup in its folders.
+
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+use coracle_contract::Digest;
+use coracle_driver::directory::{DirectoryState, Placement};
+use coracle_transport::identity::Authority;
+use serde_json::json;
+use tokio::runtime::Handle;
+
+use crate::init::{addresses, announce};
+use crate::progress::{Progress, Unit};
+use crate::{Failure, Global, console, times};
+use coracle_node::backup::layout::{self, failed, sync};
+use coracle_node::backup::saved::Saved;
+use coracle_node::files::create_private_folder;
+use coracle_node::init::{self, InitError};
+use coracle_node::{access, text};
+
+/// With the old authority, ids go on at the next multiple of this that leaves as much as half of it free. So an old node
+/// that comes back is refused as a removed one, also if it had joined after the backup.
+const ID_STEP: u64 = 100;
+
+/// Ends the name of the folder in which the cluster is made.
+const PARTIAL: &str = "coracle-partial";
+
+#[derive(Debug, Args)]
+#[group(id = "new", conflicts_with_all = ["running", "tenant", "fsm"])]
+#[command(next_help_heading = "A new cluster")]
+pub(super) struct Options {
+    /// Write the folders of a new cluster here, as `coracle init` does; must not exist
+    #[arg(long, value_name = "DIR")]
+    pub(super) new_cluster: Option<PathBuf>,
+    /// The names or addresses of the machines, one for each node, with commas [default: this one]
+    #[arg(
+        long,
+        value_name = "HOST[:PORT]",
+        value_delimiter = ',',
+        requires = "new_cluster",
+        conflicts_with = "nodes"
+    )]
+    hosts: Vec<String>,
+    /// Number of nodes on this machine, 1 to 9 [default: as many as there were]
+    #[arg(long, value_name = "N", requires = "new_cluster")]
+    nodes: Option<u64>,
+    /// The first port; each node takes two
+    #[arg(
+        long,
+        value_name = "PORT",
+        default_value_t = 7400,
+        requires = "new_cluster"
+    )]
+    base_port: u16,
+    /// The old cluster's ca.key, so that clients keep their ca.crt; that is beside it, or given with --ca
+    #[arg(long, value_name = "FILE", requires = "new_cluster")]
+    ca_key: Option<PathBuf>,
+}
+
+impl Options {
+    pub(super) async fn run(
+        &self,
+        global: &Global,
+        saved: Saved,
+        dir: &Path,
+    ) -> Result<(), Failure> {
+        let before = (saved.inventory.nodes.len() as u64).clamp(1, init::MAX_NODES);
+        let addresses = addresses(&self.hosts, self.nodes.unwrap_or(before), self.base_port)?;
+        let identity = self.identity(global, &saved)?;
+        let (draft, settings) = (Draft::begin(dir)?, layout::settings(&saved)?);
+        let token = access::draw().map_err(InitError::Random)?;
+        let cluster = init::lay_out(token, &draft.cluster(), &identity, &addresses, &settings)?;
+        let (saved, runtime, made) = (Arc::new(saved), Handle::current(), draft.cluster());
+        let its = Arc::clone(&saved);
+        let filled = tokio::task::spawn_blocking(move || {
+            let progress = Progress::new("restoring", Unit::Bytes, Some(its.bytes()));
+            let filled = layout::fill((&made, &cluster), &its, &runtime, &|bytes| {
+                progress.add(bytes)
+            });
+            progress.finish();
+            filled.map(|directory| (cluster, directory))
+        });
+        let (mut cluster, directory) = filled.await.map_err(failed(dir))??;
+        fs::rename(draft.cluster(), dir).map_err(failed(dir))?;
+        sync(&dir.join(".."))?;
+        cluster.move_to(&draft.cluster(), dir);
+        let tokens = saved.inventory.tokens.iter().map(|(digest, it)| {
+            let (id, expires) = (access::id(&Digest(digest.0)), it.expires.map(|it| it / 1_000_000_000));
+            let row = vec![id.clone(), it.principal.clone(), it.role.clone(), it.scope.to_string(), times::ends(expires)];
+            (row, json!({ "id": id, "principal": it.principal, "role": it.role, "scope": it.scope, "expires": expires }))
+        });
+        let (mut rows, tokens): (Vec<_>, Vec<_>) = tokens.unzip();
+        if !global.json() && !rows.is_empty() {
+            console::say(
+                "these tokens are good again; end any that was revoked since with `coracle token revoke ID`:",
+            );
+            rows.insert(
+                0,
+                ["ID", "PRINCIPAL", "ROLE", "ON", "ENDS"]
+                    .map(str::to_owned)
+                    .to_vec(),
+            );
+            console::data(&format!("{}\n", console::table(&rows)))?;
+        }
+        let more =
+            json!({ "id": saved.id, "fsms": Vec::from_iter(saved.fsms.keys()), "tokens": tokens });
+        if self.ca_key.is_some() {
+            // In a drill the old cluster lives, and its context may hold the only copy of a token.
+            cluster.cluster.push_str("-restored");
+        }
+        announce(global, dir, &cluster, Some(more))?;
+        self.advise(&saved, &directory, dir);
+        Ok(())
+    }
+
+    /// The authority, and the id of the first node.
+    fn identity(&self, global: &Global, saved: &Saved) -> Result<(Authority, u64), Failure> {
+        let Some(key) = &self.ca_key else {
+            return Ok((init::new_authority(None)?, 1));
+        };
+        let read = |path: &Path| {
+            text::read(path)
+                .map_err(|it| Failure::usage(format!("cannot read {}: {it}", path.display())))
+        };
+        let certificates = read(
+            &global
+                .ca
+                .clone()
+                .unwrap_or_else(|| key.with_file_name("ca.crt")),
+        )?;
+        let (pem, mut authority) = (read(key)?, None);
+        // While an authority is being replaced, the file has two.
+        for certificate in certificates.split_inclusive("-----END CERTIFICATE-----") {
+            authority = authority
+                .or_else(|| Authority::from_pem(&format!("{}\n", certificate.trim()), &pem).ok());
+        }
+        let authority = authority.ok_or_else(|| {
+            Failure::usage(format!("{} is not the key of that ca.crt", key.display()))
+                .hint("name its certificate with --ca")
+        })?;
+        let (its, wanted) = (authority.cluster().as_str(), &saved.inventory.cluster);
+        if its != wanted {
+            return Err(Failure::usage(format!(
+                "{} is of cluster {its}, and the backup of {wanted:?}",
+                key.display()
+            )));
+        }
+        let last = u32::try_from(saved.inventory.last_node)
+            .map_err(|_| saved.unusable("its ids of nodes are too high"))?;
+        Ok((
+            authority,
+            (u64::from(last) + ID_STEP / 2).next_multiple_of(ID_STEP) + 1,
+        ))
+    }
+
+    fn advise(&self, saved: &Saved, directory: &DirectoryState, dir: &Path) {
+        for (name, fsm) in directory.fsms.iter() {
+            if fsm.placement == Placement::All && saved.placed(name).is_some() {
+                console::say(&format!(
+                    "note: {name} ran on chosen nodes, and runs on all now: see `coracle fsm place`"
+                ));
+            }
+        }
+        if self.ca_key.is_none() {
+            console::say(&format!(
+                "clients need the new {}; --ca-key would have kept theirs",
+                dir.join("ca.crt").display()
+            ));
+        }
+        console::say("the new cluster takes no backups until you run `coracle backup schedule`");
+    }
+}
+
+/// A folder beside the one that is wanted, so that this has all or nothing. It goes when it is dropped.
+struct Draft {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl Draft {
+    fn begin(dir: &Path) -> Result<Self, Failure> {
+        match fs::remove_dir(dir) {
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                let words = format!(
+                    "{} is in the way ({error}): choose a new folder",
+                    dir.display()
+                );
+                return Err(Failure::other(words));
+            }
+            _ => {}
+        }
+        let name = dir
+            .file_name()
+            .ok_or_else(|| Failure::usage("name a new folder"))?;
+        let path = dir.with_file_name(name).with_added_extension(PARTIAL);
+        let lock = create_private_folder(&path).and_then(|()| File::open(&path));
+        let lock = lock.map_err(failed(&path))?;
+        if matches!(lock.try_lock(), Err(fs::TryLockError::WouldBlock)) {
+            return Err(Failure::other(format!(
+                "another restore writes {}",
+                dir.display()
+            )));
+        }
+        let draft = Self { path, _lock: lock };
+        if draft.cluster().exists() {
+            fs::remove_dir_all(draft.cluster()).map_err(failed(&draft.path))?;
+        }
+        Ok(draft)
+    }
+
+    fn cluster(&self) -> PathBuf {
+        self.path.join("cluster")
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        // What stays goes with the next try.
+        let _stays = fs::remove_dir_all(&self.path);
+    }
+}

@@ -1,0 +1,272 @@
+//! Restores the fsms of a backup into a cluster that runs.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use coracle_backup::Scope;
+use coracle_client::{Client, Code, CreateFsm, DigestHex, FsmInfo, Restore};
+use coracle_driver::payload::Body;
+use serde::Serialize;
+
+use super::surroundings::Surroundings;
+use super::upload;
+use crate::failure::Exit;
+use crate::progress::{self, Progress, Unit};
+use crate::{Failure, Global, console, history, snapshot};
+use coracle_node::backup::saved::{Saved, SavedFsm};
+
+#[derive(Debug, Args)]
+#[group(id = "running")]
+#[command(next_help_heading = "Into a running cluster")]
+pub(super) struct Options {
+    /// Give the fsm of --fsm this name
+    #[arg(long = "as", value_name = "NAME", requires = "fsm")]
+    name: Option<String>,
+    /// Replace the state of fsms that exist, which is lost then; they keep plugin, config and limits
+    #[arg(long)]
+    replace: bool,
+    /// Only fsms and plugins, and only for that --tenant or --fsm: for a backup that you do not trust
+    #[arg(long, requires = "Part")]
+    data_only: bool,
+}
+
+/// What is to become of an fsm, or has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Step {
+    Created,
+    /// It was there and had never had a command, as an interrupted restore leaves it.
+    Filled,
+    /// It was restored and has had no command since, so an interrupted restore may have left its placement out.
+    Placed,
+    Replaced,
+    Kept,
+    Failed,
+}
+
+#[derive(Debug, Serialize)]
+struct Job<'a> {
+    fsm: &'a str,
+    result: Step,
+    /// Of the entry that has restored it.
+    index: Option<u64>,
+    #[serde(skip)]
+    saved: (&'a str, &'a SavedFsm),
+}
+
+impl Options {
+    pub(super) async fn run(&self, global: &Global, saved: &Saved) -> Result<(), Failure> {
+        let client = global.client()?;
+        let mut around = Surroundings::of(&client, saved, self.data_only).await?;
+        let mut jobs = self.plan(&client, saved).await?;
+        let mut wanted = Vec::from_iter(jobs.iter_mut().filter(|it| it.result != Step::Kept));
+        if wanted.is_empty() && !saved.fsms.is_empty() {
+            let words = match &saved.scope {
+                Scope::Fsm(_) => "the fsm exists, so nothing was restored",
+                _ => "all its fsms exist, so nothing was restored",
+            };
+            let hint = "--replace gives up today's states for the backup's; --fsm NAME --as NEW restores beside one";
+            return Err(Failure::new(Exit::Conflict, words).hint(hint));
+        }
+        let uploads = check(saved, &wanted, &around).await?;
+        around.tenants().await?;
+        around.settings().await?;
+        for (digest, tenant) in around.unused_plugins() {
+            if let Err(failure) = around.plugin(digest, tenant).await {
+                console::say(&format!(
+                    "warning: the unused plugin {digest} is not back: {}",
+                    failure.message()
+                ));
+            }
+        }
+        let mut failed: Option<Failure> = None;
+        for (job, upload) in wanted.iter_mut().zip(uploads) {
+            if let Err(failure) = job.run(&client, (saved, upload), &mut around).await {
+                let failure = failure.at(job.fsm);
+                // The next fsm would fare no better.
+                if matches!(
+                    failure.exit,
+                    Exit::NoEndpoint | Exit::Unavailable | Exit::TimedOut
+                ) {
+                    return Err(failure.then("then run the restore again"));
+                }
+                job.result = Step::Failed;
+                if let Some(earlier) = failed.replace(failure) {
+                    earlier.print(global.json());
+                }
+            }
+        }
+        report(global, saved, &jobs)?;
+        failed.map_or(Ok(()), Err)
+    }
+
+    async fn plan<'a>(
+        &'a self,
+        client: &Client,
+        saved: &'a Saved,
+    ) -> Result<Vec<Job<'a>>, Failure> {
+        let mut jobs = Vec::new();
+        for (saved_as, its) in &saved.fsms {
+            let fsm = self.name.as_ref().unwrap_or(saved_as);
+            let result = match client.get_fsm(fsm).await {
+                Err(error) if error.code() == Some(Code::NotFound) => Step::Created,
+                Err(error) => return Err(error.into()),
+                Ok(_) if self.replace => Step::Replaced,
+                Ok(it) if is_ready_for(client, &it, its).await => Step::Filled,
+                Ok(_)
+                    if saved.placed(saved_as).is_some() && is_just_restored(client, fsm).await =>
+                {
+                    Step::Placed
+                }
+                Ok(_) => Step::Kept,
+            };
+            jobs.push(Job {
+                fsm,
+                result,
+                index: None,
+                saved: (saved_as, its),
+            });
+        }
+        Ok(jobs)
+    }
+}
+
+/// Reads all that will be needed, before anything changes. Answers the name of each job's upload.
+async fn check(
+    saved: &Saved,
+    jobs: &[&mut Job<'_>],
+    around: &Surroundings<'_>,
+) -> Result<Vec<DigestHex>, Failure> {
+    let fsms = jobs.iter().map(|it| it.saved.1);
+    let unused = around.unused_plugins().into_iter().map(|it| it.0);
+    for digest in BTreeSet::from_iter(fsms.clone().map(SavedFsm::plugin).chain(unused)) {
+        saved.plugin(digest).await?;
+    }
+    let bytes = fsms
+        .clone()
+        .map(|it| it.chunks.bytes)
+        .fold(0, u64::saturating_add);
+    let (progress, mut uploads) = (
+        Progress::new("checking", Unit::Bytes, Some(bytes)),
+        Vec::new(),
+    );
+    for fsm in fsms {
+        saved.index_above(fsm.header.last.index)?;
+        uploads.push(upload::digest(saved, fsm, &progress).await?);
+    }
+    progress.finish();
+    Ok(uploads)
+}
+
+impl Job<'_> {
+    async fn run(
+        &mut self,
+        client: &Client,
+        (saved, image): (&Saved, DigestHex),
+        around: &mut Surroundings<'_>,
+    ) -> Result<(), Failure> {
+        let (name, (saved_as, fsm)) = (self.fsm, self.saved);
+        let saved_at = fsm.header.last.index;
+        if self.result == Step::Placed {
+            return around.place(saved_as, name).await;
+        }
+        around.plugin_of(name, fsm.plugin()).await?;
+        // First, so that the fsm is empty for as short a time as may be.
+        upload::bring(client, saved, self.saved, image).await?;
+        if self.result == Step::Created {
+            client
+                .create_fsm_above(name, &creation(fsm), saved.index_above(saved_at)?)
+                .await?;
+        }
+        let fresh = self.result != Step::Replaced;
+        let restored = client.restore(name, Restore { image, fresh });
+        let index = match progress::during(&format!("restoring {name}"), restored).await {
+            Ok(restored) => restored.index,
+            Err(error) if error.code() == Some(Code::RestoreFailed) && fresh => {
+                if self.result == Step::Filled || unused_log(client, name).await.is_none() {
+                    return Err(Failure::from(error)
+                        .hint("if a client has come between, --replace gives its commands up"));
+                }
+                // Clients must not take an empty fsm for the one that they had.
+                client.remove_fsm(name).await?;
+                return Err(error.into());
+            }
+            Err(error) => return Err(error.into()),
+        };
+        self.index = Some(index);
+        if index <= saved_at {
+            console::say(&format!(
+                "warning: the log of {name} is at {index} and was at {saved_at}, so fencing tokens may repeat; if they \
+                 must not, remove the fsm and restore it again"
+            ));
+        }
+        match fresh {
+            true => around.place(saved_as, name).await,
+            false => Ok(()),
+        }
+    }
+}
+
+/// Whether an fsm is as a restore would have created it. That it is unused is checked again by the restore's entry.
+async fn is_ready_for(client: &Client, fsm: &FsmInfo, saved: &SavedFsm) -> bool {
+    let (name, wanted) = (&fsm.name, creation(saved));
+    (fsm.plugin, &fsm.config) == (wanted.plugin, &wanted.config)
+        && wanted
+            .limits
+            .iter()
+            .all(|(limit, it)| fsm.limits.get(limit) == Some(it))
+        && client
+            .barrier(name)
+            .await
+            .is_ok_and(|it| it.index > saved.header.last.index)
+        && client
+            .snapshots(name)
+            .await
+            .is_ok_and(|it| it.snapshots.is_empty())
+        && unused_log(client, name).await.is_some()
+}
+
+fn creation(saved: &SavedFsm) -> CreateFsm {
+    let spec = &saved.header.spec;
+    CreateFsm {
+        plugin: DigestHex(spec.plugin.0),
+        config: spec.config.iter().cloned().collect(),
+        limits: snapshot::limits_for_new(spec),
+    }
+}
+
+async fn is_just_restored(client: &Client, fsm: &str) -> bool {
+    let log = unused_log(client, fsm).await.unwrap_or_default();
+    log.iter().any(|it| matches!(it, Body::Restore { .. }))
+}
+
+/// Its whole log, if that is known and has no command.
+async fn unused_log(client: &Client, fsm: &str) -> Option<Vec<Body>> {
+    let barrier = client.barrier(fsm).await.ok()?;
+    let entries = history::page(client, fsm, 0).await.ok()?;
+    let log = Vec::from_iter(entries.iter().filter_map(history::body));
+    let is_whole = entries.last()?.index >= barrier.index
+        && matches!(log.first(), None | Some(Body::Create(_)));
+    (is_whole && !log.iter().any(|it| matches!(it, Body::Commands(_)))).then_some(log)
+}
+
+fn report(global: &Global, saved: &Saved, jobs: &[Job<'_>]) -> Result<(), Failure> {
+    if global.json() {
+        return console::json(&serde_json::json!({ "id": saved.id, "fsms": jobs }));
+    }
+    let rows = jobs.iter().map(|job| {
+        let result = match job.result {
+            Step::Created | Step::Filled => "restored",
+            Step::Placed => "exists; placed as in the backup",
+            Step::Replaced => "state replaced",
+            Step::Kept => "exists, and was left alone",
+            Step::Failed => "failed",
+        };
+        let index = job.index.map(|it| it.to_string()).unwrap_or_default();
+        vec![job.fsm.to_owned(), result.to_owned(), index]
+    });
+    let head = ["FSM", "RESULT", "INDEX"].map(str::to_owned).to_vec();
+    console::data(&console::table(&Vec::from_iter(
+        [head].into_iter().chain(rows),
+    )))
+}

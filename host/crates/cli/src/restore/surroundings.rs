@@ -1,0 +1,207 @@
+//! What fsms need around them in a running cluster: plugins, and what only its admin may bring back.
+//!
+//! All goes by ordinary requests, so it is the nodes that decide what a token may do.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coracle_backup::{Hash, Scope};
+use coracle_client::{
+    Client, Code, DigestHex, MemberRole, PlaceFsm, SetSigners, SetTenant, TenantInfo,
+};
+use coracle_contract::printable;
+use coracle_driver::directory::tenant_of;
+
+use crate::{Failure, console, progress};
+use coracle_node::backup::saved::Saved;
+use coracle_node::backup::{is_carried, place_of};
+
+pub(super) struct Surroundings<'a> {
+    client: &'a Client,
+    saved: &'a Saved,
+    /// Whether the word of the backup counts for quotas, signatures, placement and settings.
+    is_trusted: bool,
+    /// No plugin becomes everybody's, whatever the backup says.
+    is_data_only: bool,
+    /// Plugins, each with the tenant for which it was uploaded.
+    uploaded: BTreeSet<(Hash, Option<String>)>,
+}
+
+impl<'a> Surroundings<'a> {
+    pub(super) async fn of(
+        client: &'a Client,
+        saved: &'a Saved,
+        is_data_only: bool,
+    ) -> Result<Self, Failure> {
+        let is_admin = match client.backup_status().await {
+            Ok(_) => true,
+            Err(error) if error.code() == Some(Code::Forbidden) => false,
+            Err(error) if error.code() == Some(Code::NotFound) => {
+                return Err(Failure::other("the node's release knows no backups")
+                    .hint("upgrade the nodes first"));
+            }
+            Err(error) => return Err(error.into()),
+        };
+        Ok(Self {
+            client,
+            saved,
+            is_trusted: is_admin && !is_data_only,
+            is_data_only,
+            uploaded: BTreeSet::new(),
+        })
+    }
+
+    /// The plugins of the wanted part that none of its fsms runs, each with a tenant that had it.
+    pub(super) fn unused_plugins(&self) -> Vec<(Hash, &'a str)> {
+        let saved = self.saved;
+        let used = BTreeSet::from_iter(saved.fsms.values().map(|it| it.plugin()));
+        let unused = saved
+            .inventory
+            .plugins
+            .iter()
+            .filter(|it| !used.contains(it.0));
+        let each = unused.flat_map(|(digest, plugin)| {
+            let owners = plugin.owners.iter().map(String::as_str);
+            owners
+                .chain(plugin.owners.is_empty().then_some(""))
+                .map(|it| (*digest, it))
+        });
+        let is_wanted = |(_, owner): &(Hash, &str)| match &saved.scope {
+            Scope::Cluster => true,
+            Scope::Tenant(name) => name == owner,
+            Scope::Fsm(_) => false,
+        };
+        each.filter(is_wanted).collect()
+    }
+
+    /// A tenant that is in use keeps today's quotas and signers. One without fsms gets those that it lacks, which also
+    /// completes a restore that was interrupted between the two.
+    pub(super) async fn tenants(&self) -> Result<(), Failure> {
+        if !self.is_trusted {
+            return Ok(());
+        }
+        let (there, scope) = (
+            self.client.list_tenants().await?.tenants,
+            place_of(&self.saved.scope),
+        );
+        let tenants = self.saved.inventory.tenants.iter();
+        for (name, tenant) in tenants.filter(|it| scope.tenant().is_none_or(|name| name == it.0)) {
+            let today = there.iter().find(|it| it.name == *name);
+            if today
+                .is_some_and(|it: &TenantInfo| it.used.get("fsms").is_some_and(|fsms| *fsms > 0))
+            {
+                continue;
+            }
+            if today.is_none_or(|it| it.quotas.is_empty() && !tenant.quotas.is_empty()) {
+                let quotas = tenant.quotas.clone();
+                self.client.set_tenant(name, &SetTenant { quotas }).await?;
+                console::say(&format!("tenant {name} is back, with its quotas"));
+            }
+            if today.is_none_or(|it| it.signers.is_empty()) && !tenant.signers.is_empty() {
+                let signers = Vec::from_iter(tenant.signers.iter().map(Hash::to_string));
+                console::say(&format!("tenant {name} trusts {}", signers.join(", ")));
+                self.client
+                    .set_signers(name, &SetSigners { signers })
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Has the plugin of an fsm there.
+    pub(super) async fn plugin_of(&mut self, fsm: &str, digest: Hash) -> Result<(), Failure> {
+        self.plugin(digest, tenant_of(fsm)).await
+    }
+
+    /// Has a plugin there: for this tenant alone if it was private.
+    pub(super) async fn plugin(&mut self, digest: Hash, tenant: &str) -> Result<(), Failure> {
+        let Some(record) = self.saved.inventory.plugins.get(&digest) else {
+            return Ok(());
+        };
+        let owner = (self.is_data_only || !record.owners.is_empty()).then(|| tenant.to_owned());
+        if self.uploaded.contains(&(digest, owner.clone())) {
+            return Ok(());
+        }
+        let Some(file) = self.saved.plugin(digest).await? else {
+            return Ok(());
+        };
+        let label = format!("uploading plugin {}", printable(&record.name));
+        let info = match &owner {
+            Some(tenant) => {
+                progress::during(&label, self.client.put_plugin_for(tenant, file)).await?
+            }
+            None => progress::during(&label, self.client.put_plugin(file, drop)).await?,
+        };
+        let is_new =
+            |signer: &&Hash| self.is_trusted && !info.signers.contains(&signer.to_string());
+        for signer in record.signers.iter().filter(is_new) {
+            self.client
+                .restore_signer(DigestHex(digest.0), signer.0)
+                .await?;
+            console::say(&format!(
+                "plugin {digest} counts as signed by {signer}, on the word of the backup"
+            ));
+        }
+        self.uploaded.insert((digest, owner));
+        Ok(())
+    }
+
+    /// Places `fsm` as the one was placed that the backup calls `saved_as`.
+    pub(super) async fn place(&self, saved_as: &str, fsm: &str) -> Result<(), Failure> {
+        if self.saved.placed(saved_as).is_none() {
+            return Ok(());
+        }
+        if self.is_trusted {
+            let members = self.client.members().await?.members.into_iter();
+            let nodes = members
+                .filter(|it| it.role != MemberRole::Witness)
+                .map(|it| it.node);
+            let nodes = self.saved.placement(saved_as, &Vec::from_iter(nodes));
+            if nodes.is_some() {
+                return Ok(self
+                    .client
+                    .place_fsm(fsm, &PlaceFsm { nodes })
+                    .await
+                    .map(drop)?);
+            }
+        }
+        console::say(&format!(
+            "note: {fsm} ran on chosen nodes, and runs on all now: see `coracle fsm place`"
+        ));
+        Ok(())
+    }
+
+    /// Those that nobody has chosen in this cluster.
+    pub(super) async fn settings(&self) -> Result<(), Failure> {
+        if !self.is_trusted || self.saved.scope != Scope::Cluster {
+            return Ok(());
+        }
+        let (today, mut set) = (self.client.config().await?.settings, BTreeMap::new());
+        for (key, value) in self
+            .saved
+            .inventory
+            .settings
+            .iter()
+            .filter(|it| is_carried(it.0))
+        {
+            let words = match today.iter().find(|it| it.key == *key) {
+                Some(it) if it.value == *value => continue,
+                Some(it) if it.hot && it.origin == "default" => {
+                    set.insert(key.clone(), value.clone());
+                    format!("setting {key} to {value}")
+                }
+                _ => format!("note: {key} was {value}, and stays as these nodes have it"),
+            };
+            console::say(&printable(&words));
+        }
+        if !set.is_empty() {
+            let nodes = self.client.set_config(set, true).await?.nodes;
+            for (node, error) in nodes
+                .into_iter()
+                .filter_map(|it| Some((it.node, it.error?)))
+            {
+                console::say(&format!("warning: n{node} keeps its settings: {error}"));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,276 @@
+//! Saved snapshots: files on this machine.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use coracle_client::{Client, ClientError, Code, DigestHex, PROXY_BODY_BYTES, SnapshotInfo};
+use coracle_contract::{Limits, MachineSpec, is_first_epoch};
+use coracle_log::inspect_snapshot;
+use serde::Serialize;
+
+use super::super::progress::{Progress, Unit};
+use super::super::times::moment;
+use super::super::{Failure, console};
+use coracle_node::config::within_ceilings;
+use coracle_node::files::{make_private, private_file};
+use coracle_node::migration::saved;
+
+/// Ending of the name of a file that is not complete yet.
+const PARTIAL: &str = "partial";
+
+const UNKNOWN: &str = "unknown: the file does not say, as those of earlier releases do not";
+
+/// A saved snapshot that was verified.
+#[derive(Debug, Serialize)]
+pub(in super::super) struct Image {
+    pub(in super::super) digest: DigestHex,
+    /// This and the other names are unknown in files of earlier releases.
+    fsm: Option<String>,
+    cluster: Option<String>,
+    bytes: u64,
+    group: u64,
+    pub(in super::super) index: u64,
+    term: u64,
+    /// Nanoseconds since the Unix epoch.
+    time: u64,
+    configuration: String,
+    pub(in super::super) plugin: DigestHex,
+    /// With its version.
+    plugin_name: Option<String>,
+    pub(in super::super) config: BTreeMap<String, String>,
+    contract: String,
+    epoch: u32,
+    sessions: u64,
+    session_bytes: u64,
+    state_bytes: u64,
+    /// Compressed.
+    image_bytes: u64,
+    image_only: bool,
+    #[serde(skip)]
+    limits: Limits,
+}
+
+/// Verifies a file and reads its header.
+pub(in super::super) fn inspect(path: &Path) -> Result<Image, Failure> {
+    let found = inspect_snapshot(path).map_err(|e| Failure::other(e.to_string()))?;
+    let header = saved::header(&found.info.header)
+        .map_err(|e| Failure::other(format!("{}: {e}", path.display())))?;
+    let image_only = !header.has_state();
+    let (spec, label) = (header.spec, found.label.as_ref());
+    let plugin = label.and_then(|it| it.plugin.as_ref());
+    let shown = |name: &str| name.escape_debug().to_string();
+    Ok(Image {
+        digest: DigestHex(found.info.digest.0),
+        fsm: label.map(|it| shown(&it.fsm)),
+        cluster: label.map(|it| shown(&it.cluster)),
+        bytes: found.info.bytes,
+        group: found.info.group.0,
+        index: found.info.last.index,
+        term: found.info.last.term,
+        time: header.environment.time,
+        configuration: header.configuration.to_string(),
+        plugin: DigestHex(spec.plugin.0),
+        plugin_name: plugin.map(|(name, version)| shown(format!("{name} {version}").trim())),
+        config: spec.config.into_iter().collect(),
+        contract: spec.contract,
+        epoch: spec.epoch,
+        sessions: header.sessions.commands,
+        session_bytes: found.session_bytes,
+        state_bytes: found.state_bytes,
+        image_bytes: found.page_bytes,
+        image_only,
+        limits: spec.limits,
+    })
+}
+
+impl Image {
+    pub(super) fn text(&self) -> String {
+        let config: Vec<String> = self
+            .config
+            .iter()
+            .map(|(k, v)| format!("{k}={v}"))
+            .collect();
+        let state = match self.image_only {
+            true => "none, so the cluster that restores this file needs its plugin".to_owned(),
+            false => format!("{} bytes", self.state_bytes),
+        };
+        let image = match self.image_bytes {
+            0 => "none".to_owned(),
+            bytes => format!("{bytes} bytes"),
+        };
+        format!(
+            "digest         {}, verified\nfsm            {}\ncluster        {}\nbytes          {}\ngroup          g{}\n\
+             last entry     {}/{}\ntime           {}\nconfiguration  {}\n\
+             plugin         {}{}\nconfig         {}\ncontract       {}, engine epoch {}\n\
+             remembered     {} keys; with sessions and names {} bytes\nstate          {state}\nimage          {image}",
+            self.digest,
+            self.fsm.as_deref().unwrap_or(UNKNOWN),
+            self.cluster.as_deref().unwrap_or(UNKNOWN),
+            self.bytes,
+            self.group,
+            self.term,
+            self.index,
+            moment(self.time / 1_000_000_000),
+            self.configuration,
+            self.plugin,
+            self.plugin_name
+                .as_ref()
+                .map(|name| format!(", {name}"))
+                .unwrap_or_default(),
+            config.join(" "),
+            self.contract,
+            self.epoch,
+            self.sessions,
+            self.session_bytes,
+        )
+    }
+
+    /// Says so if it is to go into an fsm of another name.
+    pub(in super::super) fn note_other_name(&self, into: &str) {
+        if let (Some(fsm), Some(cluster)) = (&self.fsm, &self.cluster)
+            && fsm != into
+        {
+            console::say(&format!(
+                "note: the snapshot was saved from another fsm, {fsm} of cluster {cluster}, and goes into {into}"
+            ));
+        }
+    }
+
+    /// The limits of its fsm, for a new one.
+    pub(in super::super) fn limits(&self) -> BTreeMap<String, u64> {
+        by_name(self.limits)
+    }
+
+    /// Lower ones, if a cluster may refuse those: the first engine epoch had far higher ceilings.
+    pub(in super::super) fn lower_limits(&self) -> Option<BTreeMap<String, u64>> {
+        let lower = within_ceilings(self.limits);
+        (is_first_epoch(self.epoch) && lower != self.limits).then(|| by_name(lower))
+    }
+}
+
+/// The limits of an fsm for a new one, lowered if they are of the first engine epoch.
+pub(in super::super) fn limits_for_new(spec: &MachineSpec) -> BTreeMap<String, u64> {
+    match is_first_epoch(spec.epoch) {
+        true => by_name(within_ceilings(spec.limits)),
+        false => by_name(spec.limits),
+    }
+}
+
+/// Only those that are stored: an older node refuses a name that it does not know.
+fn by_name(limits: Limits) -> BTreeMap<String, u64> {
+    let limits = limits.by_name().take(Vec::from(limits).len());
+    limits
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect()
+}
+
+/// Refuses to write over a file.
+pub(in super::super) fn must_not_exist(out: &Path) -> Result<(), Failure> {
+    match out.exists() {
+        true => Err(Failure::other(format!("{} exists already", out.display()))),
+        false => Ok(()),
+    }
+}
+
+/// Fetches a snapshot from a node into a file beside `out`, which gets its name when it is
+/// complete, verified and durable. Continues where an interrupted attempt stopped.
+pub(in super::super) async fn save(
+    client: &Client,
+    fsm: &str,
+    wanted: &SnapshotInfo,
+    out: &Path,
+) -> Result<(), Failure> {
+    must_not_exist(out)?;
+    let partial = partial(out, wanted);
+    let failed = |e| Failure::other(format!("cannot write {}: {e}", partial.display()));
+    let mut file = private_file().append(true).open(&partial).map_err(failed)?;
+    // An earlier release may have begun it. Some file systems have no modes, and can still take a backup.
+    if let Err(error) = make_private(&file) {
+        console::say(&format!(
+            "warning: other users may be able to read {}: {error}",
+            out.display()
+        ));
+    }
+    let mut done = file.metadata().map_err(failed)?.len();
+    let label = format!("saving {fsm}");
+    let progress = Progress::new(label, Unit::Bytes, Some(wanted.bytes));
+    while done < wanted.bytes {
+        let part = client.snapshot_part(fsm, wanted, done).await?;
+        if part.is_empty() {
+            return Err(Failure::other("the node sent no more bytes"));
+        }
+        file.write_all(&part).map_err(failed)?;
+        done += part.len() as u64;
+        progress.set(done);
+    }
+    file.sync_all().map_err(failed)?;
+    progress.finish();
+    let checked = inspect(&partial);
+    if !checked
+        .as_ref()
+        .is_ok_and(|image| image.digest == wanted.digest)
+    {
+        fs::remove_file(&partial).map_err(failed)?;
+        let text = "what came is not the snapshot it should be; it was removed, try again";
+        return Err(Failure::other(text));
+    }
+    let folder = out.parent().filter(|it| !it.as_os_str().is_empty());
+    fs::rename(&partial, out)
+        .and_then(|()| File::open(folder.unwrap_or(Path::new(".")))?.sync_all())
+        .map_err(failed)
+}
+
+/// The name of the incomplete file. It contains the digest, so that another snapshot is not
+/// appended.
+fn partial(out: &Path, wanted: &SnapshotInfo) -> PathBuf {
+    let name = out.file_name().unwrap_or_default().to_string_lossy();
+    let digest = wanted.digest.to_string();
+    let digest = digest.get(..16).unwrap_or_default();
+    out.with_file_name(format!("{name}.{digest}.{PARTIAL}"))
+}
+
+/// Uploads a saved snapshot to the cluster; continues where an interrupted upload stopped.
+pub(in super::super) async fn bring(
+    client: &Client,
+    path: &Path,
+    image: &Image,
+) -> Result<(), Failure> {
+    let failed = |e| Failure::other(format!("cannot read {}: {e}", path.display()));
+    let mut file = File::open(path).map_err(failed)?;
+    let label = format!("uploading {}", path.display());
+    let progress = Progress::new(label, Unit::Bytes, Some(image.bytes));
+    let mut done = 0;
+    let mut restarts = 0;
+    while done < image.bytes {
+        let count = (image.bytes - done).min(PROXY_BODY_BYTES as u64);
+        let mut part = vec![0; count as usize];
+        file.seek(SeekFrom::Start(done)).map_err(failed)?;
+        file.read_exact(&mut part).map_err(failed)?;
+        let put = client.put_upload_part(image.digest, done, Bytes::from(part));
+        let received = put.await?.received;
+        // Another node answers than before: it has less, or nothing.
+        if received < done + count {
+            restarts += 1;
+            if restarts > MAX_RESTARTS {
+                let text = "no node takes the whole file; name one with --endpoint";
+                return Err(Failure::other(text));
+            }
+        }
+        done = received.min(image.bytes);
+        progress.set(done);
+    }
+    progress.finish();
+    match client.finish_upload(image.digest).await {
+        Err(ClientError::Problem(problem)) if problem.code == Code::DigestMismatch => {
+            let text = "what arrived is not the file that was sent; try again";
+            Err(Failure::other(text).at(&problem.detail))
+        }
+        finished => Ok(finished.map(drop)?),
+    }
+}
+
+/// Number of times that an upload may begin again at another node.
+const MAX_RESTARTS: u32 = 3;

@@ -1,0 +1,227 @@
+//! `coracle start`: run a node.
+
+mod bootstrap;
+mod join;
+
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::{ArgGroup, Args};
+use coracle_transport::Address;
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{EnvFilter, Layer as _, fmt, reload};
+
+use super::{Failure, console, former, given_token, tidy};
+use coracle_node::api::Service;
+use coracle_node::config::{Config, ConfigError, zone_name};
+use coracle_node::init::CONFIGURATION;
+use coracle_node::output::{self, Json, LogFormat};
+use coracle_node::server::{self, LogControl};
+use coracle_node::text;
+
+/// Variable that overrides `log.level` of the configuration.
+const LOG_VARIABLE: &str = "CORACLE_LOG";
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Runs until SIGTERM or SIGINT; the node then hands its work over and stops. Logs go to stderr;
+CORACLE_LOG (e.g. debug) overrides log.level of the configuration. SIGHUP reads the configuration
+again.
+
+With --join the node first asks the cluster of the ticket to let it in, and writes its folder. Later
+starts need no ticket. The node is a learner, without a vote, until it has caught up.
+
+With --peers, nodes that have the same secret in CORACLE_SECRET become a cluster by themselves. The
+first of the list founds it once all have said that their folders are empty. A node whose folder is
+lost joins under a new id. They ask each other over TCP, two ports above the announced one.
+
+Examples:
+  coracle start cluster/n1
+  coracle start node --peers db1,db2,db3 --announce db2
+  coracle start node4 --join crc1... --announce db4.example.org
+  coracle start node4")]
+#[command(group = ArgGroup::new("new").args(["join", "peers"]))]
+pub(super) struct Start {
+    /// The folder of the node, which contains coracle.toml; or a configuration file
+    #[arg(value_name = "NODE", required = true)]
+    path: Option<PathBuf>,
+    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["path", "new"])]
+    config: Option<PathBuf>,
+    #[arg(long, value_name = "DIR", hide = true, conflicts_with = "path")]
+    data_dir: Option<PathBuf>,
+    /// Join a running cluster with this ticket; NODE is a new folder
+    #[arg(
+        long,
+        value_name = "TICKET",
+        env = "CORACLE_TICKET",
+        hide_env_values = true
+    )]
+    join: Option<OsString>,
+    /// Found or join the cluster of these nodes, with commas; the same list on each
+    #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_PEERS", value_delimiter = ',', value_parser = tidy::<String>())]
+    #[arg(requires = "announce", conflicts_with_all = ["quic", "http", "announce_http", "name", "zone"])]
+    peers: Vec<String>,
+    /// With --peers: settings that go before those of coracle.toml, e.g. 'zone = "a"'
+    #[arg(
+        long,
+        value_name = "TOML",
+        env = "CORACLE_SETTINGS",
+        hide_env_values = true
+    )]
+    #[arg(requires = "peers", conflicts_with = "join")]
+    settings: Option<String>,
+    /// Where a new node listens for the other nodes [default: this machine, a free port from 7400]
+    #[arg(long, value_name = "HOST:PORT", requires = "join")]
+    quic: Option<Address>,
+    /// Where a new node listens for clients [default: the port after that of --quic]
+    #[arg(long, value_name = "HOST:PORT", requires = "join")]
+    http: Option<Address>,
+    /// Where the others reach a new node, by a name or through NAT [default: where it listens]
+    #[arg(long, value_name = "HOST[:PORT]", env = "CORACLE_ANNOUNCE", value_parser = tidy::<String>(), requires = "new")]
+    announce: Option<String>,
+    /// The same for clients [default: the host of --announce, the port of --http]
+    #[arg(long, value_name = "HOST[:PORT]", requires = "join")]
+    announce_http: Option<String>,
+    /// Append what the node does to this file, for `coracle-trace` to judge (docs/testing.md)
+    #[arg(long, value_name = "FILE", env = "CORACLE_TRACE_EVENTS", hide = true)]
+    trace_events: Option<PathBuf>,
+    /// How the lines of the log look
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        env = "CORACLE_LOG_FORMAT",
+        default_value = "text"
+    )]
+    log_format: LogFormat,
+    /// Name of a new node, beside its id
+    #[arg(long, value_name = "NAME", requires = "join")]
+    name: Option<String>,
+    /// The zone of a new node
+    #[arg(long, value_name = "NAME", requires = "join", value_parser = zone_name)]
+    zone: Option<String>,
+    /// Its setting raft.commit_zones, which should be that of the others
+    #[arg(long, value_name = "COUNT", requires = "zone", value_parser = clap::value_parser!(u64).range(..=15))]
+    commit_zones: Option<u64>,
+}
+
+impl Start {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        output::detach(self.log_format).map_err(|e| Failure::other(format!("cannot log: {e}")))?;
+        let path = self.node();
+        if let Some(ticket) = &self.join {
+            return join::run(self, given_token::ticket(ticket)?, path).await;
+        }
+        if let Some(announce) = &self.announce {
+            return bootstrap::run(self, announce, path).await;
+        }
+        self.serve(&configuration(path), async |_| {}).await
+    }
+
+    /// Runs the node of this configuration file, and something beside it.
+    async fn serve<F>(
+        &self,
+        file: &Path,
+        beside: impl FnOnce(Arc<dyn Service>) -> F,
+    ) -> Result<(), Failure>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let mut config = Config::load(file)?;
+        config.trace_events.clone_from(&self.trace_events);
+        let log = log_to_stderr(&config.log.level)?;
+        server::run_with(config, log, beside)
+            .await
+            .map_err(|e| Failure::other(format!("{e:#}")))
+    }
+
+    /// The folder or the configuration file of the node, however it was given.
+    fn node(&self) -> &Path {
+        let Some(config) = &self.config else {
+            return former::either(&self.path, &self.data_dir);
+        };
+        if let Some(folder) = &self.data_dir {
+            let folder = folder.display();
+            console::say(&format!(
+                "{folder} is not used: the configuration says where the data is"
+            ));
+        }
+        config
+    }
+}
+
+/// The configuration file of a node that is named by its folder or by that file.
+pub(super) fn configuration(node: &Path) -> PathBuf {
+    match node.is_dir() {
+        true => node.join(CONFIGURATION),
+        false => node.to_owned(),
+    }
+}
+
+/// Sends logs to stderr, filtered by `CORACLE_LOG` or else by `level`.
+pub(super) fn log_to_stderr(level: &str) -> Result<LogControl, Failure> {
+    let variable = std::env::var_os(LOG_VARIABLE);
+    let ignores_file = variable.is_some();
+    let given = variable.unwrap_or_else(|| level.into());
+    let directives = text::value(given.as_bytes());
+    let directives = directives.map_err(|e| Failure::usage(format!("{LOG_VARIABLE}: {e}")))?;
+    let typo = check_levels(directives).err();
+    // Earlier releases started with it.
+    let fallback = typo.as_ref().map_or("", |_| "info,");
+    let filter = EnvFilter::try_new(output::filter_of(&format!("{fallback}{directives}")))
+        .map_err(|e| Failure::usage(format!("log level {directives:?}: {e}")))?;
+    let (filter, handle) = reload::Layer::new(filter);
+    // Without its `ansi` feature the crate panics if it is told to colour, and it does so if it cannot tell of an error.
+    let lines = fmt::layer().with_ansi(false).log_internal_errors(false);
+    let lines = lines.event_format(output::Text::default());
+    let lines = match output::detached() {
+        None => lines.with_writer(io::stderr).boxed(),
+        Some(to) => match to.format {
+            LogFormat::Text => lines.with_writer(Arc::clone(to)).boxed(),
+            LogFormat::Json => lines.with_writer(Arc::clone(to)).event_format(Json).boxed(),
+        },
+    };
+    let subscriber = tracing_subscriber::registry().with(lines).with(filter);
+    subscriber
+        .try_init()
+        .map_err(|e| Failure::other(format!("cannot log: {e}")))?;
+    if let Some(typo) = typo {
+        tracing::warn!(target: "coracle::cli::start", "the log has the level info: {typo}");
+    }
+    let mut control = LogControl::new(move |directives| {
+        check_levels(directives)?;
+        let new = EnvFilter::try_new(output::filter_of(directives));
+        let new = new.map_err(|e| format!("{directives:?}: {e}"))?;
+        handle.reload(new).map_err(|e| e.to_string())
+    });
+    control.ignores_file = ignores_file;
+    Ok(control)
+}
+
+/// A word that is no level is read as the name of a module, and a filter of nothing else would silence the node.
+fn check_levels(directives: &str) -> Result<(), String> {
+    let is_meant = |word: &str| {
+        word.parse::<LevelFilter>().is_ok()
+            || word.starts_with("coracle")
+            || word.contains(['=', ':', '['])
+    };
+    match directives.split(',').any(is_meant) {
+        true => Ok(()),
+        false => Err(format!(
+            "{directives:?} is none of error, warn, info, debug and trace; for a module write MODULE=LEVEL"
+        )),
+    }
+}
+
+impl From<ConfigError> for Failure {
+    fn from(error: ConfigError) -> Self {
+        match error {
+            ConfigError::Invalid { .. } => Self::usage(error.to_string()),
+            _ => Self::other(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! `coracle start --join`: a new node joins a running cluster.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use coracle_client::MemberInfo;
+use coracle_transport::Address;
+use tokio::time::sleep;
+
+use super::super::failure::Exit;
+use super::super::progress::{Progress, Unit};
+use super::super::{Failure, console, progress};
+use super::Start;
+use coracle_node::api::Service;
+use coracle_node::config::Config;
+use coracle_node::join::{FolderError, JoinFailure, Joiner, NodeFolder, Wanted};
+use coracle_node::ticket::Ticket;
+
+/// Between two looks at how far it has come.
+const POLL: Duration = Duration::from_millis(300);
+
+pub(super) async fn run(start: &Start, ticket: Ticket, path: &Path) -> Result<(), Failure> {
+    let folder = NodeFolder::open(path, &ticket).map_err(JoinFailure::from)?;
+    let mut joins = false;
+    if folder.has_joined() {
+        console::say(&format!("{} has joined already", path.display()));
+        let config = Config::load(&folder.config())?;
+        for unused in unused(start, &config) {
+            console::say(&unused);
+        }
+    } else {
+        ticket.check(SystemTime::now())?;
+        let label = format!("joining {}", ticket.cluster);
+        let joiner = Joiner {
+            ticket,
+            folder: folder.clone(),
+            name: start.name.clone(),
+            zone: start.zone.clone().map(|it| (it, start.commit_zones)),
+            wanted: Wanted {
+                quic: start.quic.clone(),
+                http: start.http.clone(),
+                announce: start.announce.clone(),
+                announce_http: start.announce_http.clone(),
+            },
+        };
+        let waits = |why: &str| console::say(&format!("waiting for a name of the ticket:{why}"));
+        let node = progress::during(&label, joiner.join(waits)).await?;
+        console::say(&format!(
+            "certificate issued (n{}), joined as learner; from now on: coracle start {}",
+            node,
+            path.display()
+        ));
+        joins = true;
+    }
+    let beside = async move |service| {
+        if joins {
+            watch(service).await;
+        }
+    };
+    start.serve(&folder.config(), beside).await
+}
+
+/// What was asked for and is not so: a node that has joined is what its configuration says.
+fn unused(start: &Start, config: &Config) -> Vec<String> {
+    let Some(own) = config.own_peer() else {
+        return Vec::new();
+    };
+    let listen = &config.listen;
+    let read =
+        |text: &Option<String>, is: &Address| Address::parse_or(text.as_ref()?, is.port()).ok();
+    let addresses = [
+        ("--quic", start.quic.clone(), &listen.quic),
+        ("--http", start.http.clone(), &listen.http),
+        ("--announce", read(&start.announce, &own.quic), &own.quic),
+        (
+            "--announce-http",
+            read(&start.announce_http, &own.http),
+            &own.http,
+        ),
+    ];
+    let moved = addresses.into_iter().filter_map(|(option, wanted, is)| {
+        let wanted = wanted.filter(|wanted| ![is, &own.quic, &own.http].contains(&wanted))?;
+        Some(format!(
+            "{option} {wanted} is not used: it stays at {is}; to move it, change `listen` and its \
+             entry of `peers` in its configuration"
+        ))
+    });
+    let named = start.name.as_ref();
+    let named =
+        named.map(|name| format!("--name {name} is not used: names are given when joining"));
+    let zone = start.zone.as_ref().filter(|_| start.zone != config.zone);
+    let zone =
+        zone.map(|zone| format!("--zone {zone} is not used: change `zone` in its configuration"));
+    moved.chain(named).chain(zone).collect()
+}
+
+/// Shows how the node catches up, until it is what its ticket makes of it.
+async fn watch(service: Arc<dyn Service>) {
+    let bar = Progress::new("catching up", Unit::Commands, None);
+    loop {
+        if let Ok(status) = Arc::clone(&service).status().await {
+            bar.set(status.fsms.iter().map(|fsm| fsm.applied_index).sum());
+        }
+        if let Ok(list) = Arc::clone(&service).members().await {
+            let own = list.members.iter().find(|it| it.node == list.view);
+            if let Some(own) = own.filter(|own| own.becomes.is_none()) {
+                bar.finish();
+                return console::say(&settled(own));
+            }
+        }
+        sleep(POLL).await;
+    }
+}
+
+fn settled(own: &MemberInfo) -> String {
+    format!(
+        "n{} has caught up and is a {} now; clients reach it at {}",
+        own.node, own.role, own.http
+    )
+}
+
+impl From<JoinFailure> for Failure {
+    fn from(failure: JoinFailure) -> Self {
+        let exit = match &failure {
+            JoinFailure::Refused(_) => Exit::Forbidden,
+            JoinFailure::NoAnswer { .. } => Exit::NoEndpoint,
+            JoinFailure::Place(_) | JoinFailure::Folder(FolderError::InUse(_)) => Exit::Usage,
+            _ => Exit::Other,
+        };
+        Self::new(exit, failure.to_string())
+    }
+}

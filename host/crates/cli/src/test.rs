@@ -1,0 +1,266 @@
+//! `coracle test`: is a plugin fit to be replicated?
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::thread;
+
+use bytes::Bytes;
+use clap::Args;
+use coracle_contract::{Digest, Limits, MachineSpec};
+use coracle_plugin_test::{Check, Finding, Flaw, Lab, Script, examine};
+use coracle_runtime::{CONTRACTS, Engine, EngineOptions, STACK_BYTES};
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+
+use super::{Failure, Global, build, console, former, fsm, plugin, progress};
+
+/// The script that is looked for beside a plugin.
+const SCRIPT: &str = "script.txt";
+
+/// What a plugin without a script is asked.
+const GUESSES: &str = include_str!("test/guesses.txt");
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Runs the plugin without a cluster. First it plays a script, which is a text like this:
+
+  apply put boat coracle
+    = null
+  query get ship
+    ! no such key: ship
+  fill 1000 put key-%n value
+
+An indented line is what is expected: = an answer, ! a refusal; `...` at its end stands for any rest. Without it, the answer may
+be anything. `fill` lets the state grow, `wait 30` lets 30 seconds pass, `snapshot` shows the state, and `restore` goes on from it.
+JSON is sent and expected as it stands. Elsewhere \\n, \\r, \\t, \\\\ and \\xNN stand for bytes; a blank at the end of a line is \\x20.
+
+A machine with methods is called with `METHOD {arguments}`. Its timers fire while time passes, `?` expects \"not yet\" with its
+topic, and the `~` lines of a step are all of its events; `~` alone says that it has none:
+
+  apply take {\"seconds\":30}
+    ? ready
+  wait 30
+    ~ dead \"wash the sails\"
+
+Then it gives the same commands again as a cluster might: after a restore at every point, in batches, with ten times the state.
+
+Examples:
+  coracle test                              build the project in this folder, and test it
+  coracle test kv.wasm --script kv.txt
+  coracle test kv.wasm --from kv-1.0.wasm   an upgrade from an older build, too")]
+pub(super) struct Test {
+    /// The component, or the folder of a project, which is built first [default: this folder]
+    plugin: Option<PathBuf>,
+    /// The commands and the answers that are expected [default: script.txt beside the plugin]
+    #[arg(long, value_name = "FILE")]
+    script: Option<PathBuf>,
+    /// An older build, from which this one takes over
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
+    /// A setting that the plugin can read; may be repeated
+    #[arg(long = "config", value_name = "KEY=VALUE", value_parser = fsm::setting)]
+    settings: Vec<(String, String)>,
+    /// A limit of the sandbox that differs from its default; may be repeated
+    #[arg(long = "limit", value_name = "KEY=NUMBER", value_parser = fsm::limit)]
+    limits: Vec<(String, u64)>,
+    /// Write the results as JUnit's XML, too
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
+}
+
+/// What is needed for one build of the plugin.
+struct Subject {
+    bytes: Bytes,
+    older: Option<Bytes>,
+    script: Script,
+    settings: Vec<(String, String)>,
+    limits: Limits,
+}
+
+impl Test {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let given = self.plugin.clone().unwrap_or_else(|| ".".into());
+        let file = match given.is_dir() {
+            true => build::build(&given, build::For::Test)?,
+            false => given,
+        };
+        let limits = Limits::default().with(&fsm::given_limits(&self.limits)?);
+        let subject = Subject {
+            bytes: plugin::read(&file)?,
+            older: self.from.as_deref().map(plugin::read).transpose()?,
+            script: self.script(&file)?,
+            settings: self.settings.clone(),
+            limits: limits.map_err(|error| Failure::usage(error.to_string()))?,
+        };
+        let (sender, mut checks) = mpsc::unbounded_channel();
+        let worker = thread::Builder::new().stack_size(STACK_BYTES);
+        let worker = worker.spawn(move || subject.examine(&sender));
+        let worker = worker.map_err(|e| Failure::other(format!("cannot start a thread: {e}")))?;
+        let mut done = Vec::new();
+        while let Some(check) = progress::during("testing", checks.recv()).await {
+            show(&check, global.json())?;
+            done.push(check);
+        }
+        worker
+            .join()
+            .map_err(|_| Failure::other("the test ended in a panic: this is a bug of Coracle"))??;
+        if let Some(path) = &self.junit {
+            let failed = |e| Failure::other(format!("cannot write {}: {e}", path.display()));
+            fs::write(path, junit(&file, &done)).map_err(failed)?;
+        }
+        verdict(&done)
+    }
+
+    fn script(&self, plugin: &Path) -> Result<Script, Failure> {
+        let beside = plugin.with_file_name(SCRIPT);
+        let path = match &self.script {
+            Some(path) => path,
+            None if beside.is_file() => &beside,
+            None => {
+                let text = format!(
+                    "there is no {SCRIPT} beside the plugin, so it is asked what many plugins understand; see `coracle test --help`"
+                );
+                console::say(&text);
+                return parse("the built-in script", GUESSES);
+            }
+        };
+        let text = coracle_node::text::read(path);
+        let text =
+            text.map_err(|e| Failure::usage(format!("cannot read {}: {e}", path.display())))?;
+        parse(&path.display().to_string(), &text)
+    }
+}
+
+fn parse(name: &str, text: &str) -> Result<Script, Failure> {
+    Script::parse(text).map_err(|error| Failure::usage(format!("{name}, {error}")))
+}
+
+impl Subject {
+    fn examine(self, checks: &mpsc::UnboundedSender<Check>) -> Result<(), Failure> {
+        let engine = Engine::new(EngineOptions::default());
+        let engine = engine.map_err(|error| Failure::other(error.to_string()))?;
+        let lab = |bytes: &[u8]| {
+            let plugin = engine.stage(bytes);
+            let plugin =
+                plugin.map_err(|error| Failure::other(format!("it cannot be used: {error}")))?;
+            let spec = MachineSpec {
+                plugin: Digest([0; 32]),
+                config: self.settings.clone(),
+                limits: self.limits,
+                contract: CONTRACTS.last().copied().unwrap_or_default().to_owned(),
+                epoch: engine.newest(),
+            };
+            Ok::<_, Failure>(Lab::new(plugin, spec))
+        };
+        let newer = lab(&self.bytes)?;
+        let older = self.older.as_deref().map(lab).transpose()?;
+        let tell = |check| {
+            // Nobody listens any more if the output was closed.
+            let _ = checks.send(check);
+        };
+        let examined = examine(&newer, older.as_ref(), &self.script, tell);
+        examined.map_err(|fault| Failure::other(format!("the plugin does not start: {fault}")))
+    }
+}
+
+fn show(check: &Check, json: bool) -> Result<(), Failure> {
+    if json {
+        return console::json(&document(check));
+    }
+    let name = former::title(check.name);
+    match &check.finding {
+        Finding::Good(what) => console::data(&format!("ok       {name}: {what}")),
+        Finding::Skipped(why) => console::data(&format!("skipped  {name}: {why}")),
+        Finding::Flawed(flaws) => flaws.iter().try_for_each(|flaw| {
+            let text = flaw.to_string().replace('\n', "\n         ");
+            console::data(&format!("FAILED   {name}: {text}"))
+        }),
+    }
+}
+
+fn document(check: &Check) -> Value {
+    let (result, detail) = match &check.finding {
+        Finding::Good(what) => ("ok", json!(what)),
+        Finding::Skipped(why) => ("skipped", json!(why)),
+        Finding::Flawed(flaws) => ("failed", flaws.iter().map(described).collect()),
+    };
+    json!({ "check": check.name, "result": result, "detail": detail })
+}
+
+fn described(flaw: &Flaw) -> Value {
+    json!({ "rule": flaw.rule.code(), "message": flaw.to_string() })
+}
+
+fn verdict(checks: &[Check]) -> Result<(), Failure> {
+    let flawed = |check: &&Check| matches!(check.finding, Finding::Flawed(_));
+    match checks.iter().filter(flawed).count() {
+        0 => Ok(()),
+        failed => Err(Failure::other(format!(
+            "{failed} of {} checks failed",
+            checks.len()
+        ))),
+    }
+}
+
+/// The results as build servers read them.
+fn junit(plugin: &Path, checks: &[Check]) -> String {
+    let suite = escaped(&plugin.display().to_string());
+    let mut failures = 0;
+    let mut cases = String::new();
+    for check in checks {
+        let body = match &check.finding {
+            Finding::Good(_) => String::new(),
+            Finding::Skipped(why) => format!("<skipped message=\"{}\"/>", escaped(why)),
+            Finding::Flawed(flaws) => {
+                failures += 1;
+                let failure = |flaw: &Flaw| {
+                    let (code, text) = (flaw.rule.code(), escaped(&flaw.to_string()));
+                    format!("<failure type=\"{code}\">{text}</failure>")
+                };
+                flaws.iter().map(failure).collect()
+            }
+        };
+        let name = escaped(check.name);
+        cases += &format!("<testcase classname=\"{suite}\" name=\"{name}\">{body}</testcase>\n");
+    }
+    let tests = checks.len();
+    format!(
+        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
+         <testsuite name=\"{suite}\" tests=\"{tests}\" failures=\"{failures}\">\n{cases}</testsuite>\n"
+    )
+}
+
+/// Text for XML, which knows no control characters.
+fn escaped(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter {
+            '&' => escaped.push_str("&amp;"),
+            '<' => escaped.push_str("&lt;"),
+            '>' => escaped.push_str("&gt;"),
+            '"' => escaped.push_str("&quot;"),
+            '\n' | '\t' => escaped.push(letter),
+            '\u{fffe}' | '\u{ffff}' => escaped.push('\u{fffd}'),
+            _ if letter.is_control() => escaped.extend(letter.escape_default()),
+            _ => escaped.push(letter),
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_plugin_says_cannot_break_the_xml() {
+        let name = "a\"b<c>&\u{1b}";
+        let text = junit(Path::new(name), &[]);
+        assert!(text.contains(r"a&quot;b&lt;c&gt;&amp;\u{1b}"), "{text}");
+    }
+
+    #[test]
+    fn the_built_in_script_is_one() {
+        assert!(parse("guesses", GUESSES).is_ok());
+    }
+}

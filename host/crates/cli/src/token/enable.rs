@@ -1,0 +1,111 @@
+//! `coracle token enable`: a migrated cluster gets its first access token.
+
+use clap::Args;
+use coracle_client::{Client, Code, Endpoint};
+use serde_json::json;
+
+use super::super::context::{self, Context};
+use super::super::{Failure, Global, TOKEN_VARIABLE, console, token_variable};
+use coracle_node::access;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+A cluster that was migrated from 461fb13 serves programs on a node's own machine without a token.
+This ends that on all nodes, and cannot be undone. Run it on the machine of a node.
+
+It prints the token of the first admin (the one in CORACLE_TOKEN, or a new one). The token is kept in
+a context before the cluster hears of it, so if the command is interrupted, run it again.
+
+Example:
+  coracle token enable --endpoint http://127.0.0.1:7401")]
+pub(crate) struct Enable {}
+
+impl Enable {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let endpoints = global.endpoints()?;
+        let with = |token: &str| global.of(endpoints.clone(), token).client();
+        // Whatever token this machine has, the cluster does not know it yet.
+        let mut without = Client::builder(endpoints.clone());
+        if let Some(timeout) = global.timeout {
+            without = without.timeout(timeout);
+        }
+        if let Some(authority) = global.authority()? {
+            without = without.authority(authority);
+        }
+        let without = without.build()?;
+        let (token, enabled) = match without.members().await {
+            Ok(members) => {
+                let token = choose(&members.cluster)?;
+                let authority = without.authority().await?.certificates;
+                keep(&members.cluster, &endpoints, &token, authority)?;
+                let enabled = match without.enable_tokens(&token).await {
+                    Ok(enabled) => enabled,
+                    // If only the answer was lost, the token is good now.
+                    Err(first) => with(&token)?
+                        .enable_tokens(&token)
+                        .await
+                        .map_err(|_| Failure::from(first).hint("run the same command again"))?,
+                };
+                (token, enabled)
+            }
+            // An earlier run may have got through.
+            Err(error) if error.code() == Some(Code::Unauthorized) => {
+                let token = global.token()?.ok_or(error)?;
+                let enabled = with(&token)?.enable_tokens(&token).await?;
+                (token, enabled)
+            }
+            Err(error) => return Err(error.into()),
+        };
+        if global.json() {
+            return console::json(&json!({"id": enabled.id, "token": token}));
+        }
+        console::data(&token)?;
+        console::say(&format!(
+            "tokens are on for good, and token {} is an admin's; `coracle token create access` makes others",
+            enabled.id
+        ));
+        Ok(())
+    }
+}
+
+/// The variable's token, that of an earlier run whose request may still arrive, or a new one.
+fn choose(cluster: &str) -> Result<String, Failure> {
+    let earlier = || context::find(Some(cluster)).ok()??.token;
+    match token_variable()?.or_else(earlier) {
+        Some(token) if access::is_token(&token) => Ok(token),
+        Some(_) => Err(Failure::usage(format!(
+            "the token in {TOKEN_VARIABLE} or in the context {cluster} is not `cra1` and 32 hex digits"
+        ))
+        .hint("without one, a new one is drawn")),
+        None => access::draw().map_err(|e| Failure::other(format!("cannot draw a token: {e}"))),
+    }
+}
+
+/// A token that is kept nowhere must not become the only way in.
+fn keep(
+    cluster: &str,
+    endpoints: &[Endpoint],
+    token: &str,
+    authority: String,
+) -> Result<(), Failure> {
+    let endpoints = endpoints.iter().map(Endpoint::to_string).collect();
+    let context = Context::new(endpoints, Some(token.to_owned()), Some(authority));
+    match context::add(cluster, context) {
+        Ok(file) => console::say(&format!(
+            "the token is kept in {}, and `coracle` on this machine uses it (context {cluster})",
+            file.display()
+        )),
+        Err(failure) if token_variable()?.is_some() => {
+            console::say(&format!(
+                "the token is in no context: {}",
+                failure.message()
+            ));
+        }
+        Err(failure) => {
+            return Err(failure.hint(&format!(
+                "tokens are still off; mend that, or set {TOKEN_VARIABLE} to a token that you keep yourself"
+            )));
+        }
+    }
+    Ok(())
+}

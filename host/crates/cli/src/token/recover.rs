@@ -1,0 +1,96 @@
+//! `coracle token recover`: a new token for an admin, for whoever has the folder of a node and the cluster's key.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use coracle_transport::identity::{Authority, authorities};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::super::failure::Exit;
+use super::super::given_token::required_secret;
+use super::super::{Failure, Global, console, start};
+use coracle_node::config::Config;
+use coracle_node::server::admin_request::{self, Progress};
+use coracle_node::{access, text};
+
+/// For the node to take the request, and between two looks whether it has.
+const PATIENCE: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Run it on the machine of a node that has the cluster's key, ca.key. It leaves a request in the node's
+data folder and prints the new token. The node has the cluster record it, with an entry in the audit
+trail: at once if it runs and has a leader, otherwise as soon as it does. The lost token stays good
+until you revoke it.
+
+Example:
+  export CORACLE_TOKEN=$(coracle token recover cluster/n1)")]
+pub(crate) struct Recover {
+    /// The folder or configuration file of a node
+    node: PathBuf,
+    /// Make no new token, but let CORACLE_SECRET act as an admin, after it was changed
+    #[arg(long)]
+    secret: bool,
+}
+
+impl Recover {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let config = Config::load(&start::configuration(&self.node))?;
+        check_key(&config)?;
+        let token = match self.secret {
+            true => required_secret()?.admin_token(),
+            false => {
+                access::draw().map_err(|e| Failure::other(format!("cannot draw a token: {e}")))?
+            }
+        };
+        let (digest, data) = (access::digest(&token), &config.data_dir);
+        let failed =
+            |e| Failure::other(format!("cannot leave a request in {}: {e}", data.display()));
+        admin_request::leave(data, &digest).map_err(failed)?;
+        let deadline = Instant::now() + global.timeout.unwrap_or(PATIENCE);
+        let is_good = loop {
+            match admin_request::progress(data) {
+                Progress::Done => break true,
+                Progress::Refused(why) => return Err(Failure::new(Exit::Conflict, why)),
+                Progress::Waits if Instant::now() >= deadline => break false,
+                Progress::Waits => sleep(PAUSE).await,
+            }
+        };
+        let id = access::id(&digest);
+        if global.json() {
+            return console::json(&json!({"id": id, "token": token, "pending": !is_good}));
+        }
+        console::data(&token)?;
+        console::say(&match is_good {
+            true => {
+                format!(
+                    "token {id} is an admin's; revoke the lost one by its id in `coracle token list`"
+                )
+            }
+            false => format!(
+                "token {id} becomes an admin's once n{} runs and has a leader",
+                config.node
+            ),
+        });
+        Ok(())
+    }
+}
+
+/// The node looks for itself. This says it at once, also while the node is down.
+fn check_key(config: &Config) -> Result<(), Failure> {
+    let path = config.authority_key();
+    let refused = |why: String| {
+        let text = format!("it takes the cluster's key, {}: {why}", path.display());
+        Failure::new(Exit::Forbidden, text).hint("name the folder of a voter, or put `ca.key` back")
+    };
+    let key = text::read(&path).map_err(|e| refused(e.to_string()))?;
+    let trusted = text::read(&config.tls.ca).map_err(|e| refused(e.to_string()))?;
+    let trusted = authorities(&trusted).map_err(|e| refused(e.to_string()))?;
+    match trusted.iter().any(|it| Authority::find(it, &key).is_ok()) {
+        true => Ok(()),
+        false => Err(refused("it is that of another authority".into())),
+    }
+}

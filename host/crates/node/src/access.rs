@@ -1,0 +1,83 @@
+//! Access tokens: the words by which clients show who they are, and what a cluster keeps of them.
+
+use std::io;
+
+use coracle_contract::Digest;
+use sha2::{Digest as _, Sha256};
+
+/// Beginning of every access token: programs that look for leaked secrets find them by it.
+const PREFIX: &str = "cra1";
+
+/// A new token: 128 random bits.
+///
+/// # Errors
+/// If the operating system has no random bytes to give.
+pub fn draw() -> io::Result<String> {
+    Ok(format!("{PREFIX}{}", coracle_client::random_key()?))
+}
+
+/// The token with these bits, which nobody must be able to guess.
+pub(crate) fn from_bits(bits: &[u8; 16]) -> String {
+    format!("{PREFIX}{}", data_encoding::HEXLOWER.encode(bits))
+}
+
+/// Whether a text looks like a token that was drawn, and not like a word that somebody has chosen.
+pub fn is_token(text: &str) -> bool {
+    let drawn = text.strip_prefix(PREFIX);
+    drawn.is_some_and(|drawn| drawn.len() == 32 && drawn.bytes().all(|it| it.is_ascii_hexdigit()))
+}
+
+/// A message without the tokens in it, for one that quotes a file.
+#[doc(hidden)]
+pub fn hide(message: &str) -> String {
+    let mut parts = message.split(PREFIX);
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |shown, part| {
+        let rest = part.trim_start_matches(|it: char| it.is_ascii_hexdigit());
+        let gap = if rest.len() < part.len() { "..." } else { "" };
+        format!("{shown}{PREFIX}{gap}{rest}")
+    })
+}
+
+/// What the cluster keeps of a token. Nobody finds the token from it, because there are so many.
+pub fn digest(token: &str) -> Digest {
+    Digest(Sha256::digest(token).into())
+}
+
+/// What the audit trail keeps of a token: the number of which [`id`] is the text.
+pub fn short(digest: &Digest) -> u64 {
+    let [a, b, c, d, e, f, g, h, ..] = digest.0;
+    u64::from_be_bytes([a, b, c, d, e, f, g, h])
+}
+
+/// The name by which people and logs speak of a token: 16 hex digits.
+pub fn id(digest: &Digest) -> String {
+    digest.to_string().chars().take(16).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_drawn_token_is_one_and_a_word_is_none() {
+        let token = draw().expect("random bytes");
+        assert!(is_token(&token));
+        assert_ne!(digest(&token), digest(&draw().expect("random bytes")));
+        for word in ["", "secret", "cra1", &token[1..], &token[..35]] {
+            assert!(!is_token(word), "{word}");
+        }
+    }
+
+    #[test]
+    fn a_message_loses_its_tokens() {
+        let token = draw().expect("random bytes");
+        let message = format!("admin = \"{token}\" # {token}, `cra1`");
+        assert_eq!(hide(&message), "admin = \"cra1...\" # cra1..., `cra1`");
+    }
+
+    #[test]
+    fn the_id_is_the_beginning_of_the_digest() {
+        assert_eq!(id(&Digest([0xab; 32])), "abababababababab");
+    }
+}

@@ -1,0 +1,202 @@
+//! HTTP over a [`Service`]: paths, headers, bodies, bounds.
+
+mod access;
+mod apply;
+mod audit;
+mod authority;
+mod backups;
+mod batch;
+mod bodies;
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{DefaultBodyLimit, Request};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, Uri};
+use axum::routing::get;
+use axum::{Router, middleware};
+use bytes::Bytes;
+use coracle_client::Code;
+use tokio::sync::watch::Receiver;
+
+use self::operation::Operation;
+use crate::api::admission::{Admission, Time};
+use crate::api::{ApiError, Service};
+use crate::metrics::Metrics;
+
+mod call;
+mod conditional;
+mod cors;
+mod events;
+mod former;
+mod fsm;
+#[cfg(feature = "fuzzing")]
+#[path = "../../../../../tests/fuzz/entries/http.rs"]
+pub mod fuzzing;
+mod gate;
+mod half_closed;
+mod history;
+mod leader;
+mod members;
+mod methods;
+mod metrics;
+
+mod node;
+mod observe;
+mod openapi;
+mod operation;
+mod page;
+mod parts;
+mod plugin;
+mod reply;
+mod request;
+mod serve;
+mod snapshots;
+mod stream;
+mod tenants;
+#[cfg(test)]
+mod tests;
+mod time;
+#[doc(hidden)]
+pub mod ui;
+mod waiting;
+mod watch;
+
+pub use super::admission::HttpLimits;
+pub use serve::serve;
+
+/// Bytes of one with the settings of an fsm.
+const SETTINGS_BYTES: usize = 64 << 10;
+
+/// Has nginx pass an answer on as it comes.
+const UNBUFFERED: (&str, &str) = ("x-accel-buffering", "no");
+
+/// What every handler has.
+type Api = Arc<Shared>;
+
+#[derive(Debug)]
+struct Shared {
+    admission: Admission,
+    parts: Arc<parts::Parts>,
+    sessions: Arc<ui::sessions::Sessions>,
+}
+
+impl Shared {
+    fn limits(&self) -> HttpLimits {
+        self.admission.limits()
+    }
+
+    fn service(&self) -> Arc<dyn Service> {
+        self.admission.service()
+    }
+
+    /// The time that a request gives, or the usual time for what changes and reads fsms.
+    fn time(&self, headers: &HeaderMap) -> Result<Time, ApiError> {
+        self.time_or(headers, self.limits().timeout)
+    }
+
+    /// The time that a request gives, or `default`.
+    fn time_or(&self, headers: &HeaderMap, default: Duration) -> Result<Time, ApiError> {
+        request::time_limit(headers, &self.limits(), default).map(Time)
+    }
+}
+
+/// Where the description of all operations is.
+const DESCRIPTION: &str = "/openapi.json";
+
+fn operations() -> Vec<Operation> {
+    let parts = [
+        fsm::operations(),
+        history::operations(),
+        methods::operations(),
+        snapshots::operations(),
+        plugin::operations(),
+        backups::operations(),
+        members::operations(),
+        access::operations(),
+        authority::operations(),
+        tenants::operations(),
+        time::operations(),
+        leader::operations(),
+        node::operations(),
+        observe::operations(),
+        ui::operations(),
+    ];
+    let today: Vec<_> = parts.into_iter().flatten().collect();
+    let former: Vec<_> = today.iter().filter_map(former::operation).collect();
+    today.into_iter().chain(former).collect()
+}
+
+/// Everything that a node serves on its port for clients.
+#[derive(Debug, Clone)]
+pub struct Routes {
+    router: Router,
+    api: Api,
+}
+
+/// All paths. The limits may change while it serves.
+pub(crate) fn router(
+    service: Arc<dyn Service>,
+    limits: Receiver<HttpLimits>,
+    metrics: Arc<Metrics>,
+) -> Routes {
+    let api = Arc::new(Shared {
+        admission: Admission::new(service, limits, Arc::clone(&metrics)),
+        parts: Arc::default(),
+        sessions: Arc::default(),
+    });
+    let operations = operations();
+    let described = Bytes::from(openapi::describe(&operations).to_string());
+    let describe = move || ready(([(CONTENT_TYPE, "application/json")], described.clone()));
+    let mut all = ui::files::routes().route(DESCRIPTION, get(describe));
+    let mut paths = vec![DESCRIPTION];
+    for operation in operations {
+        paths.extend(operation.successor.is_none().then_some(operation.path));
+        let state = (api.clone(), operation.entrance);
+        let admit = middleware::from_fn_with_state(state, gate::admit);
+        let handler = match operation.admits_itself {
+            true => operation.handler,
+            false => operation.handler.layer(admit),
+        };
+        all = all.route(operation.path, handler);
+    }
+    paths.dedup();
+    let unknown = move |asked: Request| {
+        let error = unknown_path(asked.uri(), &paths);
+        request::refuse(asked, error)
+    };
+    let router = all
+        .method_not_allowed_fallback(wrong_method)
+        .fallback(unknown)
+        .layer(middleware::from_fn_with_state(
+            Arc::clone(&api.sessions),
+            ui::recognize,
+        ))
+        .layer(middleware::from_fn(page::refuse))
+        .layer(middleware::from_fn_with_state(api.clone(), cors::allow))
+        .layer(middleware::from_fn_with_state(metrics, metrics::measure))
+        .layer(DefaultBodyLimit::disable())
+        .with_state(api.clone());
+    Routes { router, api }
+}
+
+/// Names the paths that begin like the one that was asked for, or all.
+fn unknown_path(uri: &Uri, paths: &[&str]) -> ApiError {
+    let near = |path: &&&str| {
+        let mut parts = path.split('/').zip(uri.path().split('/'));
+        parts.by_ref().take(3).all(|(there, asked)| there == asked)
+    };
+    let mut hint: Vec<&str> = paths.iter().filter(near).copied().collect();
+    if hint.is_empty() {
+        hint = paths.to_vec();
+    }
+    let detail = format!("there is no path {}", uri.path());
+    ApiError::new(Code::NotFound, detail).with_hint(format!("paths: {}", hint.join(", ")))
+}
+
+async fn wrong_method(asked: Request) -> ApiError {
+    let detail = format!("{} does not take {}", asked.uri().path(), asked.method());
+    request::refuse(asked, ApiError::new(Code::MethodNotAllowed, detail)).await
+}

@@ -1,0 +1,241 @@
+//! How a browser gets into the console: a link that is good once begins a session.
+//!
+//! A request counts only with both halves of its session. A script cannot read the cookie, but the browser sends it to every
+//! port of the host. The secret in the header stays with the page, whose origin includes the port.
+
+pub mod demo;
+pub(super) mod files;
+pub(super) mod sessions;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody as _};
+use axum::extract::{Request, State};
+use axum::http::header::{AUTHORIZATION, CACHE_CONTROL, COOKIE, SET_COOKIE};
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use axum::{Extension, Json};
+use bytes::Bytes;
+use coracle_client::{Code, ConsoleLink, CreateConsoleLink, WhoAmI};
+use coracle_driver::directory::Scope;
+use futures_util::StreamExt as _;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use self::sessions::{Opened, Session, Sessions, ended};
+use super::operation::{ANY_TOKEN, NOTHING, Operation, delete, get, post};
+use super::{Api, request};
+use crate::access;
+use crate::api::admission::{Came, Way};
+use crate::api::{ApiError, Caller};
+
+/// The header with the secret of a session.
+pub(super) const SECRET: HeaderName = HeaderName::from_static("coracle-console");
+
+const LINKS: &str = "/v1/console/links";
+const SESSION: &str = "/v1/console/session";
+
+/// How soon a link must be opened.
+const LINK_TIME: Duration = Duration::from_secs(5 * 60);
+
+/// How long a session lasts, by default and at most.
+const SESSION_TIME: Duration = Duration::from_secs(3600);
+const MAX_SESSION_TIME: Duration = Duration::from_secs(12 * 3600);
+
+/// Body of `POST /v1/console/session`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct SignIn {
+    /// What follows `#link=`.
+    link: String,
+}
+
+/// Reply to `POST /v1/console/session`.
+#[derive(Serialize, JsonSchema)]
+struct SignedIn {
+    /// For the header `Coracle-Console`. It counts only with the cookie of this answer.
+    secret: String,
+    /// How long the session lasts, unless its token ends first.
+    ttl_seconds: u64,
+    /// Whether this is `coracle demo`.
+    demo: bool,
+}
+
+/// Reply to `DELETE /v1/console/session`.
+#[derive(Serialize, JsonSchema)]
+struct SignedOut {}
+
+pub(super) fn operations() -> Vec<Operation> {
+    let enter = |State(api): State<Api>, Extension(came): Extension<Came>, body: Bytes| async move {
+        sign_in(&api.sessions, Some(came.way), &body)
+    };
+    let leave = |State(api): State<Api>, session: Option<Extension<Session>>| async move {
+        sign_out(&api.sessions, session.as_deref())
+    };
+    let all = [
+        get(
+            ANY_TOKEN,
+            "/v1/whoami",
+            whoami,
+            "whoAmI",
+            "Whom the caller's token names, and what it is good for.",
+        )
+        .answers::<WhoAmI>(),
+        // What is done in the session is recorded under its token.
+        post(
+            ANY_TOKEN,
+            LINKS,
+            link,
+            "createConsoleLink",
+            "Makes a link to the asked node's console that is good once.",
+        )
+        .unrecorded()
+        .may_take::<CreateConsoleLink>()
+        .answers::<ConsoleLink>(),
+        post(
+            NOTHING,
+            SESSION,
+            enter,
+            "signIn",
+            "Exchanges a link for a session of the console.",
+        )
+        .takes::<SignIn>()
+        .answers::<SignedIn>(),
+        delete(
+            NOTHING,
+            SESSION,
+            leave,
+            "signOut",
+            "Ends the session in which it is sent.",
+        )
+        .answers::<SignedOut>(),
+    ];
+    all.map(Operation::open).into()
+}
+
+/// The layer that has a request in a session pass for one with the session's token.
+pub(super) async fn recognize(
+    State(sessions): State<Arc<Sessions>>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    if !request.headers().contains_key(SECRET) {
+        return Ok(next.run(request).await);
+    }
+    let session = match session_of(&sessions, &request) {
+        Ok(session) => session,
+        Err(error) => return Err(request::refuse(request, error).await),
+    };
+    for name in [SECRET, COOKIE, AUTHORIZATION] {
+        request.headers_mut().remove(name);
+    }
+    if let Some(came) = request.extensions_mut().get_mut::<Came>() {
+        came.shown = Some(session.token.0);
+    }
+    request.extensions_mut().insert(session.clone());
+    let mut response = next.run(request).await;
+    response
+        .headers_mut()
+        .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response.map(|body| match body.size_hint().exact() {
+        Some(_) => body,
+        // A stream would go on for as long as the token.
+        None => Body::from_stream(body.into_data_stream().take_until(session.ended())),
+    }))
+}
+
+fn session_of(sessions: &Sessions, request: &Request) -> Result<Session, ApiError> {
+    let headers = request.headers();
+    // Other programs of the host may have set cookies that are no text.
+    let cookies = headers.get_all(COOKIE).into_iter();
+    let cookies = cookies.flat_map(|it| it.as_bytes().split(|byte| *byte == b';'));
+    let cookies = cookies.filter_map(|it| str::from_utf8(it.trim_ascii()).ok());
+    let secret = headers.get(SECRET).and_then(|it| it.to_str().ok());
+    let way = request.extensions().get::<Came>().map(|it| it.way);
+    let session = secret.and_then(|it| sessions.find(it, cookies));
+    // A cluster without tokens is open to its own machine only.
+    let session = session.filter(|it| it.token != Caller::LOCAL || way == Some(Way::Local));
+    let session = session
+        .ok_or_else(|| ended("the session of the console has ended, or its cookie did not come"))?;
+    if request.uri().path() == LINKS {
+        let error = ApiError::new(Code::Forbidden, "a session cannot begin another one");
+        return Err(error.with_hint("get a new link from `coracle ui`"));
+    }
+    Ok(session)
+}
+
+async fn link(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    body: Bytes,
+) -> Result<Json<ConsoleLink>, ApiError> {
+    let wanted: CreateConsoleLink = request::json_or_default(&body)?;
+    let ttl = wanted.ttl_seconds.map_or(SESSION_TIME, Duration::from_secs);
+    if ttl.is_zero() || ttl > MAX_SESSION_TIME {
+        let (ttl, most) = (ttl.as_secs(), MAX_SESSION_TIME.as_secs());
+        return Err(request::bad_request(format!(
+            "a session of {ttl} seconds: want 1 to {most}"
+        )));
+    }
+    api.sessions.link(&caller, LINK_TIME, ttl).map(Json)
+}
+
+/// `way`: how the request has come to a node; none if it has come to the demo.
+fn sign_in(sessions: &Sessions, way: Option<Way>, body: &[u8]) -> Result<Response, ApiError> {
+    let SignIn { link } = request::json(body)?;
+    let Opened {
+        secret,
+        cookie,
+        ttl,
+    } = sessions.open(&link)?;
+    let secure = match way {
+        Some(Way::Encrypted) => "; Secure",
+        _ => "",
+    };
+    let (ttl_seconds, demo) = (ttl.as_secs(), way.is_none());
+    let cookie =
+        format!("{cookie}; Max-Age={ttl_seconds}; Path=/; HttpOnly; SameSite=Strict{secure}");
+    let headers = [(SET_COOKIE, cookie.as_str()), (CACHE_CONTROL, "no-store")];
+    Ok((
+        headers,
+        Json(SignedIn {
+            secret,
+            ttl_seconds,
+            demo,
+        }),
+    )
+        .into_response())
+}
+
+fn sign_out(sessions: &Sessions, session: Option<&Session>) -> Response {
+    let name = session.map(|it| sessions.close(it));
+    let cookie = name.map(|name| [(SET_COOKIE, format!("{name}=; Max-Age=0; Path=/"))]);
+    (cookie, Json(SignedOut {})).into_response()
+}
+
+async fn whoami(
+    State(api): State<Api>,
+    Extension(Caller { token, access }): Extension<Caller>,
+    session: Option<Extension<Session>>,
+    headers: HeaderMap,
+) -> Result<Json<WhoAmI>, ApiError> {
+    let mut who = WhoAmI::default();
+    who.node = api
+        .time(&headers)?
+        .read(api.service().version())
+        .await?
+        .node;
+    (who.principal, who.role) = (access.principal.clone(), access.role.word().into());
+    match access.scope.clone() {
+        Scope::Cluster => {}
+        Scope::Tenant(name) => who.tenant = Some(name),
+        Scope::Fsm(name) => who.fsm = Some(name),
+    }
+    who.token = (token != Caller::LOCAL).then(|| access::id(&token));
+    who.expires_ms = access.expires.map(|nanos| nanos / 1_000_000);
+    who.session_seconds = session.map(|it| (it.ends - Instant::now()).as_secs());
+    Ok(Json(who))
+}

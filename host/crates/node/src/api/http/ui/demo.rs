@@ -1,0 +1,216 @@
+//! The console of `coracle demo`. It has a port of its own, so that it outlives the nodes and can kill and restart them.
+//! Whatever else it is asked goes to a node that runs. No node serves any of this.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use axum::body::Body;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, Request, State};
+use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderMap, Version};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::Response;
+use axum::routing::{get, post};
+use axum::{Extension, Json};
+use bytes::Bytes;
+use coracle_client::Code;
+use coracle_driver::directory::AccessToken;
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot};
+
+use super::sessions::{Session, Sessions, ended};
+use super::{MAX_SESSION_TIME, SESSION, SESSION_TIME, files, recognize, sign_in, sign_out};
+use crate::access;
+use crate::api::admission::Way;
+use crate::api::http::{page, request};
+use crate::api::{ApiError, Caller};
+
+/// The header that chooses the node to ask.
+const NODE: &str = "coracle-demo-node";
+
+/// Orders that wait while one is carried out.
+const MAX_ORDERS: usize = 16;
+
+/// A node of the demo.
+#[derive(Debug)]
+pub struct DemoNode {
+    pub node: u64,
+    pub http: String,
+    pub running: Arc<AtomicBool>,
+}
+
+/// The page wants a node killed, or started again.
+#[derive(Debug)]
+pub struct Order {
+    pub node: u64,
+    pub is_kill: bool,
+    pub done: oneshot::Sender<Result<(), ApiError>>,
+}
+
+#[expect(missing_debug_implementations, reason = "it holds a token")]
+pub struct DemoConsole {
+    address: SocketAddr,
+    token: String,
+    nodes: Vec<DemoNode>,
+    /// The node that was last asked. One that has just come back knows less, and counts from zero.
+    current: AtomicU64,
+    sessions: Arc<Sessions>,
+    orders: mpsc::Sender<Order>,
+    client: Client<HttpConnector, Body>,
+}
+
+type Demo = State<Arc<DemoConsole>>;
+type InSession = Option<Extension<Session>>;
+
+impl DemoConsole {
+    /// Serves on a free port of this machine, for as long as somebody takes its orders.
+    pub async fn start(
+        nodes: Vec<DemoNode>,
+        token: &str,
+    ) -> io::Result<(Arc<Self>, mpsc::Receiver<Order>)> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let (orders, taken) = mpsc::channel(MAX_ORDERS);
+        let demo = Arc::new(Self {
+            address: listener.local_addr()?,
+            token: token.to_owned(),
+            nodes,
+            current: AtomicU64::new(0),
+            sessions: Arc::default(),
+            orders: orders.clone(),
+            // A kept connection may be one to a node that was killed since.
+            client: Client::builder(TokioExecutor::new())
+                .pool_max_idle_per_host(0)
+                .build_http(),
+        });
+        let enter = |demo: Demo, body: Bytes| async move { sign_in(&demo.sessions, None, &body) };
+        let leave =
+            |demo: Demo, it: InSession| async move { sign_out(&demo.sessions, it.as_deref()) };
+        let routes = files::routes()
+            .route(SESSION, post(enter).delete(leave))
+            .route("/v1/demo", get(show))
+            .route("/v1/demo/nodes/{node}/{action}", post(order))
+            .fallback(pass_on)
+            .layer(from_fn_with_state(Arc::clone(&demo.sessions), recognize))
+            .layer(from_fn(refuse_other_sites))
+            .with_state(Arc::clone(&demo));
+        let end = async move { orders.closed().await };
+        tokio::spawn(
+            axum::serve(listener, routes)
+                .with_graceful_shutdown(end)
+                .into_future(),
+        );
+        Ok((demo, taken))
+    }
+
+    /// A link that is good once. It waits longer than a node's, for people who try the shell first.
+    pub fn link(&self) -> Result<String, ApiError> {
+        let admin = Caller {
+            token: access::digest(&self.token),
+            access: Arc::new(AccessToken::first()),
+        };
+        let link = self.sessions.link(&admin, SESSION_TIME, MAX_SESSION_TIME)?;
+        Ok(format!("http://{}{}", self.address, link.path))
+    }
+
+    fn node_for(&self, headers: &HeaderMap) -> Result<&DemoNode, ApiError> {
+        let down = |detail: String| ApiError::new(Code::Unavailable, detail);
+        let mut running = self
+            .nodes
+            .iter()
+            .filter(|it| it.running.load(Ordering::SeqCst));
+        if let Some(node) = request::parsed::<u64>(headers, NODE, "the id of a node")? {
+            return running
+                .find(|it| it.node == node)
+                .ok_or_else(|| down(format!("n{node} is not running")));
+        }
+        let current = self.current.load(Ordering::SeqCst);
+        let next = running.min_by_key(|it| it.node != current);
+        let next =
+            next.ok_or_else(|| down("no node is running".into()).with_hint("restart one"))?;
+        self.current.store(next.node, Ordering::SeqCst);
+        Ok(next)
+    }
+}
+
+async fn refuse_other_sites(request: Request, next: Next) -> Result<Response, ApiError> {
+    match page::check_request(Way::Local, &request) {
+        Ok(()) => Ok(next.run(request).await),
+        Err(error) => Err(request::refuse(request, error).await),
+    }
+}
+
+fn check(session: &InSession) -> Result<(), ApiError> {
+    match session {
+        Some(_) => Ok(()),
+        None => Err(ended("this takes a session of the console")),
+    }
+}
+
+async fn show(demo: Demo, session: InSession) -> Result<Json<Value>, ApiError> {
+    check(&session)?;
+    let nodes = demo.nodes.iter();
+    let nodes = nodes.map(|it| json!({ "node": it.node, "http": it.http, "running": *it.running }));
+    Ok(Json(json!({ "nodes": nodes.collect::<Value>() })))
+}
+
+async fn order(
+    demo: Demo,
+    session: InSession,
+    path: Result<Path<(u64, String)>, PathRejection>,
+) -> Result<Json<Value>, ApiError> {
+    check(&session)?;
+    let Path((node, action)) = path.map_err(|it| request::bad_request(it.to_string()))?;
+    let is_kill = match action.as_str() {
+        "kill" => true,
+        "restart" => false,
+        _ => {
+            return Err(request::bad_request(format!(
+                "{action:?}: want kill or restart"
+            )));
+        }
+    };
+    let (done, outcome) = oneshot::channel();
+    let busy = || ApiError::new(Code::Busy, "the demo is busy, or ends");
+    demo.orders
+        .try_send(Order {
+            node,
+            is_kill,
+            done,
+        })
+        .map_err(|_| busy())?;
+    outcome.await.map_err(|_| busy())??;
+    show(demo, session).await
+}
+
+/// A request without a session goes on as it is, so that the page's lines for `curl` work.
+async fn pass_on(demo: Demo, session: InSession, mut asked: Request) -> Result<Response, ApiError> {
+    let node = match demo.node_for(asked.headers()) {
+        Ok(node) => node,
+        Err(error) => return Err(request::refuse(asked, error).await),
+    };
+    let path = asked.uri().path_and_query().map(|it| it.as_str());
+    let path = path.filter(|it| it.starts_with('/')).unwrap_or("/");
+    let uri = format!("{}{path}", node.http).parse();
+    *asked.uri_mut() = uri.map_err(|it| request::bad_request(format!("the path: {it}")))?;
+    *asked.version_mut() = Version::HTTP_11;
+    if session.is_some()
+        && let Ok(bearer) = format!("Bearer {}", demo.token).parse()
+    {
+        asked.headers_mut().insert(AUTHORIZATION, bearer);
+    }
+    let answer = demo.client.request(asked).await.map_err(|error| {
+        let code = match error.is_connect() {
+            true => Code::Unavailable,
+            false => Code::OutcomeUnknown,
+        };
+        ApiError::new(code, format!("n{} has not answered", node.node))
+    })?;
+    Ok(answer.map(Body::new))
+}

@@ -1,0 +1,183 @@
+//! The directory of a cluster that is made from a backup. It is built by commands, so it keeps all their rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coracle_backup::{Hash, TokenRecord};
+use coracle_client::check_fsm_name;
+use coracle_contract::Digest;
+use coracle_driver::directory::{
+    AccessToken, DirectoryCommand as C, DirectoryState, Founder, MAX_ACCESS_TOKENS, NewFsm,
+    Placement, Plugin, Quota, Quotas, Role, Signer,
+};
+use coracle_driver::features::Feature;
+use coracle_proto::{Index, NodeId};
+
+use super::saved::Saved;
+use super::{BackupError, place_of};
+
+/// A directory, and the index of its last command. That is far above the old one's, so every fsm gets a group that none
+/// had before, which ends old sessions and cursors.
+#[derive(Debug)]
+pub struct Founding<'a> {
+    pub(crate) state: DirectoryState,
+    pub(crate) index: Index,
+    saved: &'a Saved,
+    /// The length of each plugin's file.
+    sizes: &'a BTreeMap<Hash, u64>,
+}
+
+impl<'a> Founding<'a> {
+    pub fn of(
+        saved: &'a Saved,
+        sizes: &'a BTreeMap<Hash, u64>,
+        cluster: String,
+        founders: Vec<Founder>,
+    ) -> Result<Self, BackupError> {
+        let inventory = &saved.inventory;
+        let mut new = Self {
+            state: DirectoryState::default(),
+            index: saved.index_above(inventory.index)?,
+            saved,
+            sizes,
+        };
+        let nodes = Vec::from_iter(founders.iter().map(|it| it.node.0));
+        new.apply(C::FoundCluster { cluster, founders })?;
+        // Of a part of a cluster, nobody knows what it used.
+        let needed = [Feature::IndexAbove, Feature::HostNames, Feature::Methods];
+        new.state.features = inventory.features.clone();
+        new.state
+            .features
+            .extend(needed.map(|it| it.name().to_owned()));
+        new.state.features.remove(Feature::Tokenless.name());
+        for name in inventory.tenants.keys().cloned() {
+            new.apply(C::SetTenant {
+                name,
+                quotas: Quotas::new(),
+            })?;
+        }
+        for digest in sizes.keys() {
+            new.register(*digest)?;
+        }
+        new.create_fsms(&nodes)?;
+        // Last, because an fsm goes on that was there before a quota or a signer.
+        new.restrict_tenants()?;
+        if inventory.tokens.len() > MAX_ACCESS_TOKENS {
+            return Err(saved.unusable(format!("it has more than {MAX_ACCESS_TOKENS} tokens")));
+        }
+        for (digest, record) in &inventory.tokens {
+            let token = token(record)
+                .ok_or_else(|| saved.unusable(format!("token {digest} is malformed")))?;
+            new.state.access.insert(Digest(digest.0), token);
+        }
+        Ok(new)
+    }
+
+    fn apply(&mut self, command: C) -> Result<(), BackupError> {
+        self.index += 1;
+        let applied = self.state.apply(self.index, 0, command);
+        applied.map(drop).map_err(|it| self.saved.unusable(it))
+    }
+
+    fn register(&mut self, id: Hash) -> Result<(), BackupError> {
+        let (saved, digest) = (self.saved, Digest(id.0));
+        let Some((record, bytes)) = saved.inventory.plugins.get(&id).zip(self.sizes.get(&id))
+        else {
+            return Err(saved.unusable(format!(
+                "its tenant could not read plugin {id}, so restore it into a running cluster that has that"
+            )));
+        };
+        let plugin = Plugin {
+            name: record.name.clone(),
+            version: record.version.clone(),
+            bytes: *bytes,
+        };
+        for tenant in record.owners.iter().cloned() {
+            let plugin = plugin.clone();
+            self.apply(C::UploadPlugin {
+                digest,
+                plugin,
+                tenant,
+            })?;
+        }
+        if record.owners.is_empty() {
+            self.apply(C::RegisterPlugin { digest, plugin })?;
+        }
+        // Those that no tenant trusts may fill the list, and then count for nothing.
+        for signer in record.signers.iter().map(|it| Signer(it.0)) {
+            let _full = self.apply(C::SignPlugin {
+                plugin: digest,
+                signer,
+            });
+        }
+        Ok(())
+    }
+
+    fn create_fsms(&mut self, all: &[u64]) -> Result<(), BackupError> {
+        let saved = self.saved;
+        for (name, fsm) in &saved.fsms {
+            let spec = &fsm.header.spec;
+            // It was unused until now, and may have been dropped for others.
+            if !self.state.plugins.contains_key(&spec.plugin) {
+                self.register(fsm.plugin())?;
+            }
+            let placed = saved.placement(name, all);
+            let nodes =
+                Vec::from_iter(placed.as_deref().unwrap_or(all).iter().copied().map(NodeId));
+            self.apply(C::CreateFsmAbove {
+                base: saved.index_above(fsm.header.last.index)?,
+                fsm: NewFsm {
+                    name: name.clone(),
+                    plugin: spec.plugin,
+                    config: spec.config.clone(),
+                    limits: spec.limits,
+                    nodes: nodes.clone(),
+                },
+            })?;
+            if placed.is_some() {
+                let (name, placement) = (name.clone(), Placement::Nodes(nodes));
+                self.apply(C::PlaceFsm { name, placement })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn restrict_tenants(&mut self) -> Result<(), BackupError> {
+        let saved = self.saved;
+        for (name, tenant) in &saved.inventory.tenants {
+            let quotas = tenant.quotas.iter().map(|(word, most)| {
+                let quota = Quota::from_word(word).map(|quota| (quota, *most));
+                quota.ok_or_else(|| saved.unusable(format!("the quota {word} is not known")))
+            });
+            let quotas = quotas.collect::<Result<_, _>>()?;
+            self.apply(C::SetTenant {
+                name: name.clone(),
+                quotas,
+            })?;
+            let signers = BTreeSet::from_iter(tenant.signers.iter().map(|it| Signer(it.0)));
+            self.apply(C::SetSigners {
+                tenant: name.clone(),
+                signers,
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// No command makes a token without its maker's, so its words are checked here.
+fn token(record: &TokenRecord) -> Option<AccessToken> {
+    let scope = place_of(&record.scope);
+    let place = match &record.scope {
+        coracle_backup::Scope::Cluster => None,
+        coracle_backup::Scope::Tenant(name) | coracle_backup::Scope::Fsm(name) => Some(&**name),
+    };
+    let mut names = record.principal.splitn(2, '/').chain(place);
+    names
+        .all(|it| check_fsm_name(it).is_ok())
+        .then_some(AccessToken {
+            principal: record.principal.clone(),
+            role: Role::ALL.into_iter().find(|it| it.word() == record.role)?,
+            scope,
+            expires: record.expires,
+            parent: record.parent.map(|it| Digest(it.0)),
+        })
+}

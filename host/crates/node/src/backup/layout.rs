@@ -1,0 +1,224 @@
+//! Fills the data folders of a cluster that was just laid out, so that its nodes start with all of a backup.
+//!
+//! Every group gets one snapshot, and an empty log above it. No client can come between, and no token passes through a
+//! cluster that runs.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use coracle_backup::Hash;
+use coracle_contract::Environment;
+use coracle_driver::directory::{AccessToken, DirectoryState, Founder};
+use coracle_driver::fsm::{Label, Seed};
+use coracle_driver::{Floor, Log as _, SnapshotRef};
+use coracle_log::{Options, RealDisk, Replacement, SnapshotFiles, Store};
+use coracle_proto::{Configuration, GroupId, HardState, Index, NodeId};
+use tokio::runtime::Handle;
+
+use super::founding::Founding;
+use super::saved::Saved;
+use super::{BackupError, is_carried};
+use crate::config::Config;
+use crate::files::{create_private_folder, write_private};
+use crate::init::LaidOut;
+use crate::server::{FIRST_START, SNAPSHOTS, fill_random};
+
+const PLUGINS: &str = "plugins";
+
+/// Where each file is written once, beside the folders of the nodes.
+const WORKBENCH: &str = "workbench";
+
+/// The settings of a backup, as lines of a configuration file.
+pub fn settings(saved: &Saved) -> Result<String, BackupError> {
+    let mut sections = BTreeMap::<&str, BTreeMap<&str, toml::Value>>::new();
+    for (key, value) in &saved.inventory.settings {
+        if let Some((section, name)) = key.split_once('.').filter(|_| is_carried(key)) {
+            let value = toml::Value::try_from(value)
+                .map_err(|it| saved.unusable(format!("{key}: {it}")))?;
+            sections.entry(section).or_default().insert(name, value);
+        }
+    }
+    let lines = toml::to_string(&sections).map_err(|it| saved.unusable(it))?;
+    Ok(match lines.is_empty() {
+        true => lines,
+        false => format!("\n# From the backup.\n{lines}"),
+    })
+}
+
+/// Fills the folders in `dir`, and answers the new directory. It blocks, so call it beside the `runtime`.
+pub fn fill(
+    (dir, cluster): (&Path, &LaidOut),
+    saved: &Saved,
+    runtime: &Handle,
+    progress: &(dyn Fn(u64) + Sync),
+) -> Result<DirectoryState, BackupError> {
+    let configs = cluster.nodes.iter().map(|node| Config::load(&node.config));
+    let configs: Vec<_> = configs
+        .collect::<Result<_, _>>()
+        .map_err(|it| saved.unusable(it))?;
+    let mut folders = Folders::begin(dir.join(WORKBENCH), &configs)?;
+    let all = Vec::from_iter(folders.nodes.keys().copied());
+    let mut sizes = BTreeMap::new();
+    for digest in saved.inventory.plugins.keys() {
+        if let Some(file) = runtime.block_on(saved.plugin(*digest))? {
+            folders.add_plugin(*digest, &file, &all)?;
+            sizes.insert(*digest, file.len() as u64);
+        }
+    }
+    let founders = configs
+        .iter()
+        .filter_map(Config::own_peer)
+        .map(|peer| Founder {
+            node: NodeId(peer.id),
+            quic: peer.quic.to_string(),
+            http: peer.http.to_string(),
+        });
+    let Founding {
+        mut state, index, ..
+    } = Founding::of(saved, &sizes, cluster.cluster.clone(), founders.collect())?;
+    state
+        .access
+        .insert(crate::access::digest(&cluster.token), AccessToken::first());
+    let seed = |group, index: Index, nodes: &[NodeId]| {
+        let (time, mut seed) = (saved.inventory.time.saturating_mul(1000), [0; 32]);
+        fill_random(&mut seed).map_err(failed(dir))?;
+        Ok::<_, BackupError>(Seed {
+            group,
+            configuration: Configuration::initial(nodes.iter().copied()),
+            environment: Environment { index, time, seed },
+        })
+    };
+    for ((name, fsm), saved_fsm) in state.fsms.iter().zip(saved.fsms.values()) {
+        let seed = seed(fsm.group, state.base_of(fsm.group) + 1, &fsm.nodes)?;
+        let plugin = state.plugins.get(&fsm.plugin);
+        let label = Label {
+            fsm: name.clone(),
+            cluster: cluster.cluster.clone(),
+            plugin: plugin.map(|it| (it.name.clone(), it.version.clone())),
+        };
+        let snapshot = saved.read((name, saved_fsm), runtime, progress, |reader| {
+            seed.of_fsm(reader, label, &folders.files)
+        })?;
+        folders.add_group(fsm.group, snapshot, &fsm.nodes)?;
+    }
+    let snapshot = seed(GroupId::SYSTEM, index + 1, &all)?.of_directory(&state, &folders.files);
+    folders.add_group(GroupId::SYSTEM, snapshot.map_err(failed(dir))?, &all)?;
+    folders.finish()?;
+    Ok(state)
+}
+
+/// The data folders, while they are written.
+struct Folders {
+    workbench: PathBuf,
+    files: SnapshotFiles,
+    nodes: BTreeMap<NodeId, (PathBuf, Store)>,
+}
+
+impl Folders {
+    fn begin(workbench: PathBuf, configs: &[Config]) -> Result<Self, BackupError> {
+        let mut nodes = BTreeMap::new();
+        for config in configs {
+            let (node, data, mut name) = (NodeId(config.node), &config.data_dir, [0; 16]);
+            fill_random(&mut name).map_err(failed(data))?;
+            let options = Options {
+                node,
+                store: name,
+                ballast_bytes: 0,
+                low_water_bytes: 0,
+                ..Options::default()
+            };
+            let (store, ..) = Store::open(disk(data)?, options).map_err(failed(data))?;
+            nodes.insert(node, (data.clone(), store));
+            // A folder that is carried without its data must not begin an empty cluster.
+            let first_start = config.path.with_file_name(FIRST_START);
+            fs::remove_file(&first_start).map_err(failed(&first_start))?;
+        }
+        let files = SnapshotFiles::open(disk(&workbench)?, Path::new(SNAPSHOTS));
+        let files = files.map_err(failed(&workbench))?;
+        Ok(Self {
+            workbench,
+            files,
+            nodes,
+        })
+    }
+
+    fn add_plugin(&self, digest: Hash, file: &[u8], nodes: &[NodeId]) -> Result<(), BackupError> {
+        let path = self.workbench.join(PLUGINS).join(format!("{digest}.wasm"));
+        write_private(&path, file).map_err(failed(&path))?;
+        self.hand_out(PLUGINS, nodes)
+    }
+
+    fn add_group(
+        &mut self,
+        group: GroupId,
+        snapshot: SnapshotRef,
+        nodes: &[NodeId],
+    ) -> Result<(), BackupError> {
+        self.hand_out(SNAPSHOTS, nodes)?;
+        let replica = Replacement {
+            born: 0,
+            hard_state: HardState {
+                term: snapshot.last.term,
+                vote: None,
+            },
+            floor: Floor {
+                last: snapshot.last,
+                configuration: snapshot.configuration.clone(),
+                snapshot: Some(snapshot),
+            },
+        };
+        for (_, (data, store)) in self.nodes.iter_mut().filter(|it| nodes.contains(it.0)) {
+            store.replace(group, &replica).map_err(failed(data))?;
+        }
+        Ok(())
+    }
+
+    /// Moves what is in a folder of the workbench to these nodes. Such files never change, so the nodes may share them.
+    fn hand_out(&self, folder: &str, nodes: &[NodeId]) -> Result<(), BackupError> {
+        let made = self.workbench.join(folder);
+        for file in fs::read_dir(&made).map_err(failed(&made))? {
+            let file = file.map_err(failed(&made))?;
+            for (data, _) in nodes.iter().filter_map(|node| self.nodes.get(node)) {
+                let (from, to) = (file.path(), data.join(folder).join(file.file_name()));
+                let linked = fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop));
+                linked.map_err(failed(&to))?;
+                sync(&to)?;
+            }
+            fs::remove_file(file.path()).map_err(failed(&made))?;
+        }
+        Ok(())
+    }
+
+    fn finish(self) -> Result<(), BackupError> {
+        for (data, mut store) in self.nodes.into_values() {
+            store.close().map_err(failed(&data))?;
+            for folder in [PLUGINS, SNAPSHOTS, ".", "..", "../.."] {
+                sync(&data.join(folder))?;
+            }
+        }
+        fs::remove_dir_all(&self.workbench).map_err(failed(&self.workbench))
+    }
+}
+
+fn disk(folder: &Path) -> Result<Arc<RealDisk>, BackupError> {
+    for name in [PLUGINS, SNAPSHOTS] {
+        create_private_folder(&folder.join(name)).map_err(failed(folder))?;
+    }
+    RealDisk::open(folder).map(Arc::new).map_err(failed(folder))
+}
+
+pub fn sync(path: &Path) -> Result<(), BackupError> {
+    File::open(path)
+        .and_then(|it| it.sync_all())
+        .map_err(failed(path))
+}
+
+pub fn failed<E: Display>(path: &Path) -> impl Fn(E) -> BackupError {
+    move |error| BackupError::Write {
+        path: path.to_owned(),
+        reason: error.to_string(),
+    }
+}

@@ -1,0 +1,350 @@
+//! A backup that is read. Anybody may have written it.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+use std::io;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use coracle_backup::{Error, Hash, Inventory, Manifest, Repository, Scope, State};
+use coracle_client::{MAX_INDEX_ABOVE, check_fsm_name};
+use coracle_contract::printable;
+use coracle_driver::directory;
+use coracle_driver::features::Feature;
+use coracle_driver::fsm::SnapshotHeader;
+use coracle_driver::{Section, SnapshotError, SnapshotReader};
+use coracle_proto::Index;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use tokio::runtime::Handle;
+
+use super::{BackupError, place_of};
+
+/// How far this machine's clock may be behind that of the cluster, in microseconds.
+const CLOCK_SLACK: u64 = 60_000_000;
+
+/// Bytes of a plugin that are put together. No node takes a larger one.
+const MAX_PLUGIN_BYTES: usize = 1 << 30;
+
+/// Bytes of the headers of all states, which are held in memory. One has a few kilobytes.
+const MAX_HEADERS_BYTES: usize = 256 << 20;
+
+/// A backup whose manifest and headers are sound.
+#[derive(Debug)]
+pub struct Saved {
+    pub id: String,
+    pub inventory: Inventory,
+    /// The part of it that is wanted.
+    pub scope: Scope,
+    /// Those of that part, by name.
+    pub fsms: BTreeMap<String, SavedFsm>,
+    /// Those of that part which it lacks, and why.
+    pub missing: BTreeMap<String, String>,
+    plugins: BTreeMap<Hash, Vec<Hash>>,
+    repository: Repository,
+}
+
+#[derive(Debug)]
+pub struct SavedFsm {
+    pub header: SnapshotHeader,
+    pub chunks: State,
+}
+
+impl SavedFsm {
+    pub fn plugin(&self) -> Hash {
+        Hash(self.header.spec.plugin.0)
+    }
+}
+
+impl Saved {
+    /// The backup with this id, or the newest that holds what is `wanted`. If nothing is named, those of the whole
+    /// cluster come first.
+    pub async fn open(
+        repository: Repository,
+        id: Option<&str>,
+        wanted: Option<Scope>,
+    ) -> Result<Self, BackupError> {
+        let is_named = id.is_some();
+        let (id, mut manifest) = find(&repository, id, wanted.as_ref()).await?;
+        let scope = wanted.unwrap_or_else(|| manifest.inventory.scope.clone());
+        manifest.states.retain(|name, _| has_fsm(&scope, name));
+        manifest.missing.retain(|name, _| has_fsm(&scope, name));
+        if !is_named && !manifest.missing.is_empty() {
+            let names = Vec::from_iter(manifest.missing.into_keys()).join(", ");
+            let names = printable(&names).into_owned();
+            return Err(BackupError::Incomplete { id, names });
+        }
+        let mut headers = repository.chunks(manifest.states.values().map(|it| it.header).collect());
+        let mut saved = Self {
+            id,
+            inventory: manifest.inventory,
+            scope,
+            fsms: BTreeMap::new(),
+            missing: manifest.missing,
+            plugins: manifest.plugins,
+            repository,
+        };
+        let mut held = 0;
+        for (name, chunks) in manifest.states {
+            let header = headers.try_next().await?.unwrap_or_default();
+            held += header.len();
+            if held > MAX_HEADERS_BYTES {
+                return Err(saved.unusable(format!(
+                    "its headers have more than {MAX_HEADERS_BYTES} bytes"
+                )));
+            }
+            let header = SnapshotHeader::decode(&header);
+            let header = header.map_err(|it| saved.unusable(format!("{name}: {it}")))?;
+            saved.fsms.insert(name, SavedFsm { header, chunks });
+        }
+        saved.check()?;
+        Ok(saved)
+    }
+
+    /// Names go into paths of requests and onto terminals.
+    fn check(&self) -> Result<(), BackupError> {
+        let inventory = &self.inventory;
+        let owners = inventory.plugins.values().flat_map(|it| &it.owners);
+        let tenants = inventory.tenants.keys().chain(owners);
+        let others = tenants.clone().chain(self.missing.keys());
+        for name in self.fsms.keys().chain(others) {
+            check_fsm_name(name).map_err(|it| self.unusable(it))?;
+        }
+        if let Some(name) = tenants.clone().find(|it| it.contains('/')) {
+            return Err(self.unusable(format!("{name} is no name of a tenant")));
+        }
+        if let Some(name) = inventory.features.difference(&Feature::names()).next() {
+            let words = format!("its cluster used the feature {name}, so use a newer release");
+            return Err(self.unusable(words));
+        }
+        let mut fsms = self.fsms.iter();
+        match fsms.find(|(_, it)| !inventory.plugins.contains_key(&it.plugin())) {
+            Some((name, _)) => Err(self.unusable(format!("it lacks the plugin of {name}"))),
+            None => Ok(()),
+        }
+    }
+
+    pub fn unusable(&self, reason: impl Display) -> BackupError {
+        BackupError::Unusable {
+            id: self.id.clone(),
+            reason: printable(&reason.to_string()).into_owned(),
+        }
+    }
+
+    /// Bytes of the states that are wanted.
+    pub fn bytes(&self) -> u64 {
+        let each = self.fsms.values().map(|it| it.chunks.bytes);
+        each.fold(0, u64::saturating_add)
+    }
+
+    /// The file of a plugin; none if whoever took the backup could only run it.
+    pub async fn plugin(&self, digest: Hash) -> Result<Option<Bytes>, BackupError> {
+        let Some(chunks) = self.plugins.get(&digest) else {
+            return Ok(None);
+        };
+        let (mut chunks, mut file) = (self.repository.chunks(chunks.clone()), Vec::new());
+        while file.len() <= MAX_PLUGIN_BYTES
+            && let Some(chunk) = chunks.try_next().await?
+        {
+            file.extend_from_slice(&chunk);
+        }
+        match Hash::of(&file) == digest {
+            true => Ok(Some(file.into())),
+            false => Err(self.unusable(format!("the file of plugin {digest} is another one"))),
+        }
+    }
+
+    /// The sections of a state, in their order.
+    pub fn sections(&self, fsm: &SavedFsm) -> Sections {
+        let State {
+            sessions,
+            state,
+            pages,
+            ..
+        } = &fsm.chunks;
+        let all = [
+            (Section::Sessions, sessions),
+            (Section::State, state),
+            (Section::Pages, pages),
+        ];
+        let streams = all.map(|(section, ids)| {
+            self.repository
+                .chunks(ids.clone())
+                .map_ok(move |it| (section, it))
+        });
+        futures_util::stream::iter(streams).flatten().boxed()
+    }
+
+    /// Has `work` read a state as if it were a file. It blocks, so call it beside the `runtime`.
+    pub fn read<T, E: Display>(
+        &self,
+        (name, fsm): (&str, &SavedFsm),
+        runtime: &Handle,
+        progress: &(dyn Fn(u64) + Sync),
+        work: impl FnOnce(&mut dyn SnapshotReader) -> Result<T, E>,
+    ) -> Result<T, BackupError> {
+        let mut reader = Reader {
+            header: fsm.header.encode(),
+            sections: self.sections(fsm),
+            held: (Section::Sessions, Bytes::new()),
+            failed: None,
+            runtime,
+            progress,
+        };
+        let done = work(&mut reader);
+        match reader.failed {
+            Some(error) => Err(error.into()),
+            None => done.map_err(|it| self.unusable(format!("{name}: {it}"))),
+        }
+    }
+
+    /// An index that no log can have reached which had this one in the backup, nor one that was restored from it earlier.
+    /// It goes by the microsecond, and no log takes a million entries a second.
+    pub fn index_above(&self, index: Index) -> Result<Index, BackupError> {
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        let (now, then) = (now.as_micros() as u64, self.inventory.time);
+        let since = (now + CLOCK_SLACK).checked_sub(then);
+        let since = since.ok_or_else(|| BackupError::Clock {
+            id: self.id.clone(),
+        })?;
+        match index.max(then).saturating_add(since) {
+            above if above <= MAX_INDEX_ABOVE => Ok(above),
+            _ => Err(self.unusable(format!("no log can begin above index {index}"))),
+        }
+    }
+
+    /// Where an fsm is to run among these nodes: on the same ones, or else on those of the same rank. None: on all.
+    pub fn placement(&self, fsm: &str, nodes: &[u64]) -> Option<Vec<u64>> {
+        let before = self.placed(fsm)?;
+        if before.iter().all(|node| nodes.contains(node)) {
+            return Some(before.clone());
+        }
+        let rank = |node| self.inventory.nodes.iter().position(|it| it == node);
+        let ranked = before
+            .iter()
+            .filter_map(rank)
+            .map(|at| nodes.get(at).copied());
+        ranked
+            .collect::<Option<Vec<_>>>()
+            .filter(|it| !it.is_empty())
+    }
+
+    /// Where it ran; none: on all nodes.
+    pub fn placed(&self, fsm: &str) -> Option<&Vec<u64>> {
+        self.inventory.fsms.get(fsm)?.placement.as_ref()
+    }
+}
+
+pub(crate) type Sections = BoxStream<'static, Result<(Section, Bytes), Error>>;
+
+fn has_fsm(scope: &Scope, name: &str) -> bool {
+    place_of(scope).covers(&directory::Scope::Fsm(name.to_owned()))
+}
+
+fn holds(manifest: &Manifest, wanted: &Scope) -> bool {
+    let mut fsms = manifest.states.keys().chain(manifest.missing.keys());
+    let exists = match wanted {
+        Scope::Cluster => true,
+        Scope::Tenant(name) if manifest.inventory.tenants.contains_key(name) => true,
+        _ => fsms.any(|name| has_fsm(wanted, name)),
+    };
+    exists && place_of(&manifest.inventory.scope).covers(&place_of(wanted))
+}
+
+async fn find(
+    repository: &Repository,
+    id: Option<&str>,
+    wanted: Option<&Scope>,
+) -> Result<(String, Manifest), BackupError> {
+    let mut ids = repository.backups().await?;
+    ids.retain(|it| id.is_none_or(|id| id == it));
+    // The best so far, and whether it holds all that is wanted.
+    let mut newest: Option<(String, Manifest, bool)> = None;
+    for id in ids.into_iter().rev() {
+        let manifest = match repository.manifest(&id).await {
+            Err(_) if matches!(newest, Some((.., true))) => continue,
+            read => read?,
+        };
+        let has_all = holds(&manifest, wanted.unwrap_or(&Scope::Cluster));
+        match &newest {
+            _ if !has_all && wanted.is_some() => {}
+            Some((newer, its, _)) if its.inventory.cluster != manifest.inventory.cluster => {
+                return Err(BackupError::Ambiguous(newer.clone(), id));
+            }
+            Some((.., had_all)) if *had_all || !has_all => {}
+            _ => newest = Some((id, manifest, has_all)),
+        }
+    }
+    let newest = newest.map(|(id, manifest, _)| (id, manifest));
+    newest.ok_or_else(|| BackupError::NoBackup {
+        location: repository.location().to_string(),
+        wanted: match (id, wanted) {
+            (Some(id), Some(scope)) => format!("{id} of {scope}"),
+            (Some(id), None) => id.to_owned(),
+            (None, Some(scope)) => format!("of {scope}"),
+            (None, None) => "yet".to_owned(),
+        },
+    })
+}
+
+struct Reader<'a> {
+    header: Vec<u8>,
+    sections: Sections,
+    /// What is left of the last chunk.
+    held: (Section, Bytes),
+    /// It says more than what the reader's user makes of it.
+    failed: Option<Error>,
+    runtime: &'a Handle,
+    progress: &'a (dyn Fn(u64) + Sync),
+}
+
+impl SnapshotReader for Reader<'_> {
+    fn header(&self) -> &[u8] {
+        &self.header
+    }
+
+    fn read(&mut self, section: Section, max: usize) -> Result<Vec<u8>, SnapshotError> {
+        while self.held.1.is_empty() || (self.held.0 as u8) < section as u8 {
+            match self.runtime.block_on(self.sections.try_next()) {
+                Ok(Some(next)) => self.held = next,
+                Ok(None) => return Ok(Vec::new()),
+                Err(error) => {
+                    self.failed = Some(error);
+                    return Err(unreadable(io::ErrorKind::InvalidData));
+                }
+            }
+            (self.progress)(self.held.1.len() as u64);
+        }
+        let (its, bytes) = &mut self.held;
+        let length = if *its == section {
+            max.min(bytes.len())
+        } else {
+            0
+        };
+        Ok(bytes.split_to(length).to_vec())
+    }
+
+    /// It has sections, and no file to send.
+    fn file_len(&self) -> u64 {
+        0
+    }
+
+    fn read_raw(&mut self, _: u64, _: &mut [u8]) -> Result<(), SnapshotError> {
+        Err(unreadable(io::ErrorKind::Unsupported))
+    }
+}
+
+fn unreadable(kind: io::ErrorKind) -> SnapshotError {
+    SnapshotError::Io {
+        context: "reading a backup".into(),
+        source: kind.into(),
+    }
+}
+
+impl fmt::Debug for Reader<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reader").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,238 @@
+//! Takes one backup: the plugins, each state in turn, and last the directory.
+
+use std::fmt::Display;
+use std::time::{Duration, UNIX_EPOCH};
+
+use bytes::{Bytes, BytesMut};
+use coracle_backup::{Error, Hash, Inventory, Manifest, Packing, Repository, State, Writer};
+use coracle_driver::fsm::SnapshotHeader;
+use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
+
+use super::pieces::{self, Kind};
+
+/// Tries for one fsm, and for the whole backup if a prune comes between. Each goes on from the chunks that are there.
+const MAX_TRIES: u32 = 3;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Bytes of a plugin in one chunk.
+const PLUGIN_CHUNK_BYTES: usize = 1 << 20;
+
+/// The last microsecond that an id can name, in the year 9999.
+const LAST_TIME: u64 = 253_402_300_799_000_000;
+
+/// A cluster, as a client or one of its nodes sees it.
+pub trait Source: Sync {
+    type Error: Display + Send;
+
+    fn inventory(&self) -> impl Future<Output = Result<Inventory, Self::Error>> + Send;
+
+    fn plugin(&self, digest: Hash) -> impl Future<Output = Result<Bytes, Self::Error>> + Send;
+
+    /// The [`pieces`] of a snapshot with all that was acknowledged by now.
+    fn state(
+        &self,
+        fsm: &str,
+    ) -> impl Future<Output = Result<BoxStream<'static, Bytes>, Self::Error>> + Send;
+
+    /// So many more bytes of states were read.
+    fn progress(&self, _bytes: u64) {}
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum TakeError<E> {
+    #[error("{0}")]
+    Source(E),
+    #[error(transparent)]
+    Repository(#[from] Error),
+}
+
+/// A backup that exists. It may lack fsms: one that stands still must not keep all others from being saved.
+#[derive(Debug)]
+pub struct Taken {
+    pub id: String,
+    pub manifest: Manifest,
+    pub written_bytes: u64,
+}
+
+impl Taken {
+    /// What it lacks, for people.
+    pub fn lacks(&self) -> Option<String> {
+        let (id, missing) = (&self.id, &self.manifest.missing);
+        let (name, why) = missing.first_key_value()?;
+        Some(match missing.len() {
+            1 => format!("backup {id} lacks {name}: {why}"),
+            all => format!("backup {id} lacks {all} fsms, first {name}: {why}"),
+        })
+    }
+}
+
+pub async fn take<S: Source>(
+    source: &S,
+    repository: &Repository,
+    is_scheduled: bool,
+) -> Result<Taken, TakeError<S::Error>> {
+    let mut tries = 1;
+    loop {
+        let taking = Taking {
+            source,
+            writer: Writer::begin(repository).await?,
+            manifest: Manifest {
+                release: crate::build::Build::current().release.to_owned(),
+                is_scheduled,
+                ..Manifest::default()
+            },
+        };
+        match taking.run().await {
+            Err(TakeError::Repository(Error::Pruned { .. })) if tries < MAX_TRIES => tries += 1,
+            done => return done,
+        }
+    }
+}
+
+struct Taking<'a, S> {
+    source: &'a S,
+    writer: Writer,
+    manifest: Manifest,
+}
+
+impl<S: Source> Taking<'_, S> {
+    async fn run(mut self) -> Result<Taken, TakeError<S::Error>> {
+        self.look().await?;
+        let names = Vec::from_iter(self.manifest.inventory.fsms.keys().cloned());
+        for name in &names {
+            self.save_fsm(name).await?;
+        }
+        // A token that was revoked meanwhile stays out, and so does an fsm that was removed.
+        self.look().await?;
+        let Manifest {
+            inventory,
+            states,
+            missing,
+            ..
+        } = &mut self.manifest;
+        states.retain(|name, _| inventory.fsms.contains_key(name));
+        missing.retain(|name, _| inventory.fsms.contains_key(name));
+        inventory.fsms.retain(|name, _| states.contains_key(name));
+        let id = id_of(inventory);
+        let written_bytes = self.writer.commit(&id, &self.manifest).await?;
+        Ok(Taken {
+            id,
+            manifest: self.manifest,
+            written_bytes,
+        })
+    }
+
+    /// Takes the directory as it is now, with the files of new plugins. Earlier plugins stay, since a state may need them.
+    async fn look(&mut self) -> Result<(), TakeError<S::Error>> {
+        let mut inventory = self.source.inventory().await.map_err(TakeError::Source)?;
+        for (digest, plugin) in &inventory.plugins {
+            if plugin.is_readable && !self.manifest.plugins.contains_key(digest) {
+                let file = self.source.plugin(*digest).await;
+                let (mut file, mut chunks) = (file.map_err(TakeError::Source)?, Vec::new());
+                while !file.is_empty() {
+                    let chunk = file.split_to(file.len().min(PLUGIN_CHUNK_BYTES));
+                    chunks.push(self.writer.add(chunk, Packing::Compress).await?);
+                }
+                self.manifest.plugins.insert(*digest, chunks);
+            }
+        }
+        for (digest, plugin) in std::mem::take(&mut self.manifest.inventory.plugins) {
+            inventory.plugins.entry(digest).or_insert(plugin);
+        }
+        self.manifest.inventory = inventory;
+        Ok(())
+    }
+
+    async fn save_fsm(&mut self, name: &str) -> Result<(), TakeError<S::Error>> {
+        for _ in 0..MAX_TRIES {
+            if !self.manifest.inventory.fsms.contains_key(name) {
+                break;
+            }
+            match self.save_state(name).await {
+                Ok(state) => {
+                    self.manifest.missing.remove(name);
+                    self.manifest.states.insert(name.to_owned(), state);
+                    break;
+                }
+                Err(TakeError::Source(why)) => self.manifest.missing.insert(name.to_owned(), why),
+                Err(TakeError::Repository(error)) => return Err(error.into()),
+            };
+            tokio::time::sleep(RETRY_PAUSE).await;
+            // This also ends the backup if it is the whole cluster that does not answer.
+            self.look().await?;
+        }
+        Ok(())
+    }
+
+    async fn save_state(&mut self, name: &str) -> Result<State, TakeError<String>> {
+        let mut stream = self.source.state(name).await.map_err(unsaved)?;
+        let mut arrived = BytesMut::new();
+        let (_, header) = next_piece(&mut stream, &mut arrived).await?;
+        let plugin = SnapshotHeader::decode(&header)
+            .map_err(unsaved)?
+            .spec
+            .plugin;
+        if !self
+            .manifest
+            .inventory
+            .plugins
+            .contains_key(&Hash(plugin.0))
+        {
+            return Err(unsaved(format!(
+                "the directory does not list its plugin {plugin}"
+            )));
+        }
+        let mut state = State {
+            bytes: header.len() as u64,
+            header: self.writer.add(header, Packing::Compress).await?,
+            sessions: Vec::new(),
+            state: Vec::new(),
+            pages: Vec::new(),
+        };
+        loop {
+            let (kind, bytes) = next_piece(&mut stream, &mut arrived).await?;
+            let (section, packing) = match kind {
+                Kind::Sessions => (&mut state.sessions, Packing::Compress),
+                Kind::State => (&mut state.state, Packing::Compress),
+                Kind::Pages => (&mut state.pages, Packing::AsIs),
+                Kind::End => return Ok(state),
+                Kind::Header | Kind::Failed => return Err(unsaved("the node sends two headers")),
+            };
+            state.bytes += bytes.len() as u64;
+            self.source.progress(bytes.len() as u64);
+            section.push(self.writer.add(bytes, packing).await?);
+        }
+    }
+}
+
+async fn next_piece(
+    stream: &mut BoxStream<'static, Bytes>,
+    arrived: &mut BytesMut,
+) -> Result<(Kind, Bytes), TakeError<String>> {
+    loop {
+        match pieces::decode(arrived).map_err(unsaved)? {
+            Some((Kind::Failed, why)) => return Err(unsaved(String::from_utf8_lossy(&why))),
+            Some(piece) => return Ok(piece),
+            None => {}
+        }
+        let more = stream.next().await;
+        arrived.extend_from_slice(&more.ok_or_else(|| unsaved("the transfer broke off"))?);
+    }
+}
+
+fn unsaved(why: impl Display) -> TakeError<String> {
+    TakeError::Source(why.to_string())
+}
+
+/// By the cluster's time, which all who write its backups share.
+fn id_of(inventory: &Inventory) -> String {
+    let time = UNIX_EPOCH + Duration::from_micros(inventory.time.min(LAST_TIME));
+    let time = humantime::format_rfc3339_millis(time).to_string();
+    let whose = format!(
+        "{} {} {}",
+        inventory.cluster, inventory.scope, inventory.time
+    );
+    let [high, low, ..] = Hash::of(whose.as_bytes()).0;
+    format!("{}-{high:02x}{low:02x}", time.replace(['-', ':'], ""))
+}

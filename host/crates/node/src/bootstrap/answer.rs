@@ -1,0 +1,145 @@
+//! Answers the nodes whose folder is empty.
+
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use coracle_client::{ChangeMember, CreateTicket, MemberChange, MemberRole};
+use coracle_transport::Address;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{debug, warn};
+
+use super::wire::{Answer, Channel, Question, Side, WireError};
+use super::{BootstrapError, ClusterSecret, asked_at};
+use crate::address::{listen, listener_for};
+use crate::api::{ApiError, Service};
+
+/// Questions at once, and as many that wait to be accepted.
+const MAX_QUESTIONS: u32 = 32;
+
+/// For a connection to be made, and for a question to arrive on it.
+pub(super) const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// For the cluster to decide.
+pub(super) const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// After a connection could not be accepted, as for want of files.
+const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
+
+/// A ticket is used at once. Short-lived ones do not fill the directory while a node tries in vain.
+const TICKET_SECONDS: u64 = 30;
+
+/// How far this node has come.
+#[derive(Debug, Clone)]
+pub enum Standing {
+    /// With the node that is to found the cluster.
+    Empty(Address),
+    Starting,
+    Serving(Weak<dyn Service>),
+}
+
+/// Answers until it is dropped.
+#[derive(Debug)]
+pub struct Answerer(watch::Sender<Standing>);
+
+impl Answerer {
+    /// For the node that announces `own`. It is taken to be starting until it is known to be empty.
+    pub async fn start(own: &Address, secret: ClusterSecret) -> Result<Self, BootstrapError> {
+        let address = listener_for(&asked_at(own));
+        let listener = listen(&address, MAX_QUESTIONS).await;
+        let listener = listener.map_err(|source| BootstrapError::Listen { address, source })?;
+        let (sender, mut standing) = watch::channel(Standing::Starting);
+        let accepting = accept(listener, secret, standing.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                () = accepting => {}
+                _dropped = standing.wait_for(|_| false) => {}
+            }
+        });
+        Ok(Self(sender))
+    }
+
+    pub fn set(&self, standing: Standing) {
+        self.0.send_replace(standing);
+    }
+}
+
+async fn accept(listener: TcpListener, secret: ClusterSecret, standing: watch::Receiver<Standing>) {
+    let mut open = JoinSet::new();
+    loop {
+        if open.len() >= MAX_QUESTIONS as usize {
+            open.join_next().await;
+        }
+        let Ok((stream, from)) = listener.accept().await else {
+            sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        let (secret, standing) = (secret.clone(), standing.clone());
+        open.spawn(async move {
+            if let Err(error) = serve(stream, &secret, &standing).await {
+                debug!(%from, %error, "a question gets no answer");
+            }
+        });
+    }
+}
+
+async fn serve(
+    stream: TcpStream,
+    secret: &ClusterSecret,
+    standing: &watch::Receiver<Standing>,
+) -> Result<(), WireError> {
+    let asked = timeout(GREETING_TIMEOUT, async {
+        let mut channel = Channel::open(stream, secret, Side::Answers).await?;
+        channel.question().await.map(|question| (channel, question))
+    });
+    let (channel, question) = asked.await.map_err(io::Error::from)??;
+    let standing = standing.borrow().clone();
+    let answer = match standing {
+        Standing::Empty(first) => Answer::Empty(first.to_string()),
+        Standing::Serving(service) if let Some(service) = service.upgrade() => {
+            let admitted = admit(service, &question).await;
+            admitted.unwrap_or_else(|error| Answer::Unavailable(error.to_string()))
+        }
+        Standing::Starting | Standing::Serving(_) => Answer::Starting,
+    };
+    channel.answer(&answer).await
+}
+
+/// A member at the same address has forgotten what it promised, so it goes before the new node comes.
+async fn admit(service: Arc<dyn Service>, question: &Question) -> Result<Answer, ApiError> {
+    let deadline = Instant::now() + DECISION_TIMEOUT;
+    let list = Arc::clone(&service).members().await?;
+    match list.members.iter().find(|it| it.quic == question.quic) {
+        None => {
+            let wanted = CreateTicket {
+                role: MemberRole::Voter,
+                ttl_seconds: TICKET_SECONDS,
+                uses: 1,
+            };
+            Ok(Answer::Ticket(
+                service.create_token(wanted, deadline).await?.ticket,
+            ))
+        }
+        Some(former) if former.leaving => Ok(Answer::Removing(former.node)),
+        Some(former) if former.reachable => Ok(Answer::Taken(former.node)),
+        Some(former) => {
+            let removal = ChangeMember {
+                change: MemberChange::Remove,
+                if_index: Some(list.index),
+                force: false,
+            };
+            service
+                .change_member(former.node, removal, deadline)
+                .await?;
+            warn!(
+                node = former.node,
+                quic = former.quic,
+                "a member has lost its folder, and is removed"
+            );
+            Ok(Answer::Removing(former.node))
+        }
+    }
+}

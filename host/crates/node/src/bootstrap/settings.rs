@@ -1,0 +1,106 @@
+//! Settings for a configuration that the node has written itself, in a volume where nobody can edit it.
+
+use std::path::{Path, PathBuf};
+
+use toml::{Table, Value};
+
+use super::BootstrapError;
+use crate::config::Config;
+use crate::files::{PUBLIC_FILE, replace};
+use crate::{access, text};
+
+const EFFECTIVE: &str = "effective.toml";
+
+/// What the cluster has given the node.
+const IDENTITY: [&str; 5] = ["cluster", "node", "joined", "peers", "data_dir"];
+
+/// A configuration with nothing but what it must have.
+const LEAST: &str = r#"
+cluster = "c"
+node = 1
+data_dir = "data"
+listen = { quic = "[::]:7400", http = "[::]:7401" }
+tls = { cert = "node.crt", key = "node.key", ca = "ca.crt" }
+peers = [{ id = 1, quic = "node:7400", http = "node:7401" }]
+"#;
+
+/// A part of a configuration.
+#[derive(Debug)]
+pub struct Settings(Table);
+
+impl Settings {
+    /// They are tried at once: a node that joined and then could not start would be a member all the same.
+    pub fn new(text: &str) -> Result<Self, BootstrapError> {
+        let settings = Self(table(text)?);
+        if let Some(key) = IDENTITY.iter().find(|key| settings.0.contains_key(**key)) {
+            return Err(BootstrapError::Identity(key));
+        }
+        settings.over(LEAST)?;
+        Ok(settings)
+    }
+
+    /// Writes a copy of a configuration file with them, and answers it. The file stays, so that they can be taken back.
+    pub fn beside(&self, path: &Path) -> Result<PathBuf, BootstrapError> {
+        let failed = |source| BootstrapError::Copy {
+            path: path.into(),
+            source,
+        };
+        let text = self.over(&text::read(path).map_err(failed)?)?;
+        let copy = path.with_file_name(EFFECTIVE);
+        // A node must start on a full disk too.
+        if text::read(&copy).ok().as_ref() != Some(&text) {
+            replace(&copy, &text, PUBLIC_FILE).map_err(failed)?;
+        }
+        Ok(copy)
+    }
+
+    fn over(&self, configuration: &str) -> Result<String, BootstrapError> {
+        let mut all = table(configuration)?;
+        merge(&mut all, self.0.clone());
+        let text = format!("# Made at each start from coracle.toml and CORACLE_SETTINGS.\n{all}");
+        Config::parse(&text, Path::new(EFFECTIVE)).map_err(BootstrapError::Settings)?;
+        Ok(text)
+    }
+}
+
+fn table(text: &str) -> Result<Table, BootstrapError> {
+    text.parse::<Table>()
+        .map_err(|error| BootstrapError::Toml(access::hide(&error.to_string())))
+}
+
+fn merge(into: &mut Table, from: Table) {
+    for (key, value) in from {
+        match (into.get_mut(&key), value) {
+            (Some(Value::Table(into)), Value::Table(from)) => merge(into, from),
+            (_, value) => drop(into.insert(key, value)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_join_their_section_and_can_be_taken_back() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("coracle.toml");
+        std::fs::write(&file, LEAST).unwrap();
+        let with =
+            |text| Config::load(&Settings::new(text).unwrap().beside(&file).unwrap()).unwrap();
+        assert_eq!(with("tls.names = ['db']").tls.names, ["db"]);
+        assert_eq!(with("").tls.names, [""; 0]);
+    }
+
+    #[test]
+    fn wrong_ones_are_named() {
+        for (text, named) in [
+            ("node = 2", "`node`"),
+            ("raft.hartbeat_ms = 5", "hartbeat_ms"),
+            ("a b", "not TOML"),
+        ] {
+            let refusal = Settings::new(text).unwrap_err().to_string();
+            assert!(refusal.contains(named), "{refusal}");
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! One question and one answer over TCP, which only those can read or write who have the secret.
+//!
+//! ```text
+//! both at once:   u8 version | 32 random bytes
+//! then in turn:   u16 length, big-endian | postcard, sealed with ChaCha20-Poly1305
+//! ```
+//!
+//! The key is derived from the secret and both greetings, so nothing that was recorded counts on another connection.
+
+use std::io;
+
+use ring::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
+use ring::rand::{SecureRandom as _, SystemRandom};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+use super::ClusterSecret;
+
+const VERSION: u8 = 1;
+
+type Greeting = [u8; 33];
+
+/// A node says that its folder is empty.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Question {
+    /// What it announces.
+    pub(crate) quic: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    /// So is that of the node that was asked, whose list of peers begins with this one.
+    Empty(String),
+    /// It belongs to a cluster, and does not serve yet.
+    Starting,
+    /// This member has the address, and still answers.
+    Taken(u64),
+    /// This member had the address, and is being removed.
+    Removing(u64),
+    /// The cluster cannot decide now. The reason is only shown.
+    Unavailable(String),
+    Ticket(String),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum WireError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("it is no node, or speaks version {0} instead of {VERSION}")]
+    Version(u8),
+    #[error("it has another secret")]
+    OtherSecret,
+    #[error("a message is malformed or too long")]
+    Malformed,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Side {
+    Asks,
+    Answers,
+}
+
+impl Side {
+    /// Each side sends once under a key.
+    fn nonce(self) -> Nonce {
+        Nonce::assume_unique_for_key([self as u8; NONCE_LEN])
+    }
+}
+
+/// A connection on which both have greeted.
+pub(super) struct Channel<S> {
+    stream: S,
+    key: LessSafeKey,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
+    pub(super) async fn open(
+        mut stream: S,
+        secret: &ClusterSecret,
+        side: Side,
+    ) -> Result<Self, WireError> {
+        let (mut own, mut other): (Greeting, Greeting) = ([VERSION; _], [0; _]);
+        let drawn = SystemRandom::new().fill(&mut own[1..]);
+        drawn.map_err(|_| io::Error::other("the system has no random bytes"))?;
+        stream.write_all(&own).await?;
+        stream.read_exact(&mut other).await?;
+        if other[0] != VERSION {
+            return Err(WireError::Version(other[0]));
+        }
+        let greetings = match side {
+            Side::Asks => [own, other],
+            Side::Answers => [other, own],
+        };
+        let key = secret.key(greetings.as_flattened());
+        Ok(Self { stream, key })
+    }
+
+    pub(super) async fn ask(mut self, question: &Question) -> Result<Answer, WireError> {
+        self.write(&seal(&self.key, Side::Asks, question)).await?;
+        self.read(Side::Answers).await
+    }
+
+    pub(super) async fn question(&mut self) -> Result<Question, WireError> {
+        let question = self.read(Side::Asks).await;
+        if matches!(question, Err(WireError::OtherSecret)) {
+            // No key opens this, so the other side finds the same.
+            self.write(&[]).await?;
+        }
+        question
+    }
+
+    pub(super) async fn answer(mut self, answer: &Answer) -> Result<(), WireError> {
+        self.write(&seal(&self.key, Side::Answers, answer)).await
+    }
+
+    async fn write(&mut self, sealed: &[u8]) -> Result<(), WireError> {
+        let length = u16::try_from(sealed.len()).map_err(|_| WireError::Malformed)?;
+        let frame = [&length.to_be_bytes(), sealed].concat();
+        Ok(self.stream.write_all(&frame).await?)
+    }
+
+    async fn read<T: DeserializeOwned>(&mut self, from: Side) -> Result<T, WireError> {
+        let mut sealed = vec![0; self.stream.read_u16().await?.into()];
+        self.stream.read_exact(&mut sealed).await?;
+        unseal(&self.key, from, sealed)
+    }
+}
+
+fn seal(key: &LessSafeKey, from: Side, message: &impl Serialize) -> Vec<u8> {
+    let mut bytes = postcard::to_stdvec(message).expect("invariant: plain data encodes");
+    let sealed = key.seal_in_place_append_tag(from.nonce(), Aad::empty(), &mut bytes);
+    sealed.expect("invariant: it has less than 256 GiB");
+    bytes
+}
+
+fn unseal<T: DeserializeOwned>(
+    key: &LessSafeKey,
+    from: Side,
+    mut sealed: Vec<u8>,
+) -> Result<T, WireError> {
+    let opened = key.open_in_place(from.nonce(), Aad::empty(), &mut sealed);
+    decode(opened.map_err(|_| WireError::OtherSecret)?).ok_or(WireError::Malformed)
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    postcard::from_bytes(bytes).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(secret: u8, greetings: u8) -> LessSafeKey {
+        let secret = ClusterSecret::new(&format!("0123456789abcdef0123456789abcdef{secret}"));
+        secret.unwrap().key(&[greetings; 66])
+    }
+
+    #[test]
+    fn messages_have_their_golden_bytes() {
+        let quic = "db1:7400".to_owned();
+        coracle_golden::check(
+            "../../golden/bootstrap-question.v1.hex",
+            &[("question", Question { quic })],
+            |it| seal(&key(0, 0), Side::Asks, it),
+            |bytes| unseal(&key(0, 0), Side::Asks, bytes.to_vec()).unwrap(),
+        );
+        coracle_golden::check(
+            "../../golden/bootstrap-answer.v1.hex",
+            &[
+                ("empty", Answer::Empty("db1:7400".into())),
+                ("starting", Answer::Starting),
+                ("taken", Answer::Taken(2)),
+                ("removing", Answer::Removing(2)),
+                ("unavailable", Answer::Unavailable("no leader".into())),
+                ("ticket", Answer::Ticket("crc1".into())),
+            ],
+            |it| seal(&key(0, 0), Side::Answers, it),
+            |bytes| unseal(&key(0, 0), Side::Answers, bytes.to_vec()).unwrap(),
+        );
+    }
+
+    #[test]
+    fn a_message_counts_for_its_secret_its_connection_and_its_direction_only() {
+        let sealed = seal(&key(0, 0), Side::Answers, &Answer::Starting);
+        let opens = |key, from| unseal::<Answer>(&key, from, sealed.clone()).is_ok();
+        assert!(opens(key(0, 0), Side::Answers));
+        assert!(!opens(key(1, 0), Side::Answers));
+        assert!(!opens(key(0, 1), Side::Answers));
+        assert!(!opens(key(0, 0), Side::Asks));
+    }
+}

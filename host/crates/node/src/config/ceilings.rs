@@ -1,0 +1,222 @@
+//! What no fsm may ask for, whoever creates it: a guest without end would hold a processor of every node.
+//! Operators lower or raise it (`ceilings.*`). It is checked when an fsm is created and when its limits are
+//! raised, and never otherwise: what is in a log was allowed then.
+
+use std::collections::BTreeMap;
+
+use coracle_contract::Limits;
+
+use super::check::MAX_COMMAND_BYTES as MAX_MESSAGE_BYTES;
+
+/// The ceilings of a node that sets none. A unit of fuel is an instruction or so; a thousand million of
+/// them take a second at most.
+const CEILINGS: Limits = Limits {
+    memory_bytes: 4 << 30,
+    table_elements: 10_000_000,
+    command_fuel: 1_000_000_000,
+    query_fuel: 10_000_000_000,
+    start_fuel: 10_000_000_000,
+    // The slowest interpreters need nearly as much.
+    state_fuel_per_mib: 20_000_000_000,
+    command_bytes: MAX_MESSAGE_BYTES,
+    // A reply is forwarded in one piece.
+    reply_bytes: MAX_MESSAGE_BYTES,
+    group_reply_bytes: 1 << 30,
+    snapshot_bytes: 64 << 30,
+    log_bytes: 16 << 20,
+    timer_bytes: 1 << 30,
+    event_bytes: 256 << 20,
+};
+
+/// What an operator may raise them to.
+const HIGHEST: Limits = Limits {
+    command_fuel: MAX_FUEL,
+    query_fuel: MAX_FUEL,
+    start_fuel: MAX_FUEL,
+    state_fuel_per_mib: MAX_FUEL,
+    ..CEILINGS
+};
+
+const MAX_FUEL: u64 = 1_000_000_000_000;
+
+fn highest(name: &str) -> u64 {
+    let found = HIGHEST.by_name().find(|(known, _)| *known == name);
+    found.map_or(0, |(_, most)| most)
+}
+
+/// These limits, as far as a node that sets no ceilings allows them.
+pub fn within_ceilings(limits: Limits) -> Limits {
+    let lowered = above(&limits, &CEILINGS).map(|(name, _, most)| (name.to_owned(), most));
+    limits.with(&lowered.collect()).unwrap_or(CEILINGS)
+}
+
+/// A section of limits, under their stored names.
+fn stored(section: &BTreeMap<String, u64>) -> Result<BTreeMap<String, u64>, String> {
+    Limits::with_stored_names(section.clone()).map_err(|error| error.to_string())
+}
+
+impl super::Config {
+    /// The limits of an fsm whose creator asks for none.
+    pub(crate) fn default_limits(&self) -> Result<Limits, String> {
+        let limits = Limits::default().with(&stored(&self.fsm)?);
+        limits.map_err(|error| error.to_string())
+    }
+
+    /// The most that may be asked for.
+    pub(super) fn ceilings(&self) -> Result<Limits, String> {
+        // Who makes a limit the default allows it, unless a ceiling is written down as well.
+        let defaults = self.default_limits().unwrap_or(CEILINGS);
+        let raised = above(&defaults, &CEILINGS).map(|(name, value, _)| (name.to_owned(), value));
+        let mut raised: BTreeMap<_, _> = raised.collect();
+        above(&defaults, &HIGHEST).for_each(|(name, ..)| _ = raised.remove(name));
+        raised.extend(stored(&self.ceilings)?);
+        let ceilings = CEILINGS.with(&raised).map_err(|error| error.to_string())?;
+        match above(&ceilings, &HIGHEST).next() {
+            Some(excess) => Err(too_much(excess)),
+            None => Ok(ceilings),
+        }
+    }
+
+    /// Says which default limit is above a ceiling that is written down. One that no fsm can have is refused when an fsm is
+    /// created: a node whose file has it has always started.
+    pub(super) fn check_defaults(&self, defaults: &Limits) -> Result<(), String> {
+        let written = stored(&self.ceilings)?;
+        let is_free = |(name, _): &(&str, u64)| !written.contains_key(*name);
+        let free = defaults.by_name().filter(is_free);
+        let free = free.map(|(name, _)| (name.to_owned(), 0)).collect();
+        let bound = defaults.with(&free).map_err(|error| error.to_string())?;
+        self.check_limits(&bound, None)
+    }
+
+    /// The most bytes that a snapshot of a new fsm may have.
+    pub(crate) fn max_snapshot_bytes(&self) -> u64 {
+        let ceilings = self.ceilings();
+        ceilings.map_or(CEILINGS.snapshot_bytes, |it| it.snapshot_bytes)
+    }
+
+    /// Says which limit is more than any fsm may have, and more than this one `had`.
+    ///
+    /// # Errors
+    /// Its name, its value and the most that may be asked for.
+    pub fn check_limits(&self, limits: &Limits, had: Option<&Limits>) -> Result<(), String> {
+        may_have(limits, had, &self.ceilings()?)
+    }
+}
+
+fn may_have(limits: &Limits, had: Option<&Limits>, ceilings: &Limits) -> Result<(), String> {
+    let had: BTreeMap<_, _> = had.into_iter().flat_map(|had| had.by_name()).collect();
+    let is_new = |name: &str, value| had.get(name).is_none_or(|had| value > *had);
+    match above(limits, ceilings).find(|(name, value, _)| is_new(name, *value)) {
+        Some(excess) if excess.1 > highest(excess.0) => Err(format!(
+            "{}, and no node allows more than {}",
+            too_much(excess),
+            highest(excess.0)
+        )),
+        Some(excess) => Err(format!(
+            "{}, which an operator may raise in the configuration of the nodes (`ceilings.{}`)",
+            too_much(excess),
+            Limits::public_name(excess.0)
+        )),
+        None => Ok(()),
+    }
+}
+
+fn too_much((name, value, most): (&str, u64, u64)) -> String {
+    format!("{}: {value} is more than {most}", Limits::public_name(name))
+}
+
+/// The limits that are more than `most`: name, value and the most.
+fn above(limits: &Limits, most: &Limits) -> impl Iterator<Item = (&'static str, u64, u64)> {
+    let asked = limits.by_name().zip(most.by_name());
+    let asked = asked.map(|((name, value), (_, most))| (name, value, most));
+    asked.filter(|(_, value, most)| value > most)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::config::Config;
+
+    /// A configuration of 461fb13, which ends with `[fsm] command_fuel = 5000000000`, and more lines.
+    fn kept(more: &str) -> Result<Config, String> {
+        let old = include_str!("../../../../../tests/releases/461fb13/coracle.toml");
+        Config::parse(&format!("{old}{more}"), Path::new("coracle.toml")).map_err(|e| e.to_string())
+    }
+
+    fn fuel(command_fuel: u64) -> Limits {
+        Limits {
+            command_fuel,
+            ..Limits::default()
+        }
+    }
+
+    #[test]
+    fn only_a_ceiling_that_can_be_raised_is_named_as_the_remedy() {
+        let refusal = |limits| kept("").unwrap().check_limits(&limits, None).unwrap_err();
+        assert!(refusal(fuel(MAX_FUEL)).contains("`ceilings.command_fuel`"));
+        let refused = refusal(Limits {
+            memory_bytes: 5 << 30,
+            ..Limits::default()
+        });
+        assert!(
+            refused.ends_with("no node allows more than 4294967296"),
+            "{refused}"
+        );
+    }
+
+    #[test]
+    fn a_default_limit_raises_a_ceiling_that_is_not_written_down() {
+        let config = kept("").unwrap();
+        assert_eq!(config.check_limits(&fuel(5_000_000_000), None), Ok(()));
+        assert!(config.check_limits(&fuel(5_000_000_001), None).is_err());
+
+        let refused = kept("[ceilings]\ncommand_fuel = 2000000000\n").unwrap_err();
+        assert!(refused.contains("is more than 2000000000"), "{refused}");
+    }
+
+    #[test]
+    fn a_default_limit_that_no_fsm_can_have_is_refused_when_one_is_created() {
+        let config = kept("memory_bytes = 8589934592\n").unwrap();
+        let defaults = config.default_limits().unwrap();
+        let refused = config.check_limits(&defaults, None).unwrap_err();
+        assert!(refused.starts_with("memory_bytes: 8589934592"), "{refused}");
+    }
+
+    #[test]
+    fn a_renamed_limit_is_read_by_either_name_but_not_by_both() {
+        let (new, old) = ("batch_reply_bytes", "group_reply_bytes");
+        for (default, ceiling) in [(new, old), (old, new)] {
+            let with =
+                |most: u64| kept(&format!("{default} = 7\n[ceilings]\n{ceiling} = {most}\n"));
+            let limits = with(7).unwrap().default_limits().unwrap();
+            assert_eq!(limits.group_reply_bytes, 7);
+            let refused = with(6).unwrap_err();
+            assert!(
+                refused.contains("batch_reply_bytes: 7 is more than 6"),
+                "{refused}"
+            );
+        }
+        for section in ["", "[ceilings]\n"] {
+            let refused = kept(&format!("{section}{new} = 7\n{old} = 7\n")).unwrap_err();
+            assert!(refused.contains("give only one of them"), "{refused}");
+        }
+    }
+
+    #[test]
+    fn what_is_built_in_may_be_asked_for_and_what_has_no_end_may_not() {
+        assert_eq!(may_have(&Limits::default(), None, &CEILINGS), Ok(()));
+        let endless = Limits {
+            command_fuel: u64::MAX,
+            ..Limits::default()
+        };
+        let refused = may_have(&endless, Some(&Limits::default()), &CEILINGS);
+        let wrong = refused.unwrap_err();
+        assert!(
+            wrong.starts_with("command_fuel: 18446744073709551615"),
+            "{wrong}"
+        );
+        assert_eq!(may_have(&endless, Some(&endless), &CEILINGS), Ok(()));
+    }
+}

@@ -1,0 +1,62 @@
+//! Entries of a log in words, for the command line and the console.
+
+use coracle_contract::{Digest, Limits};
+use coracle_driver::payload::{Batch, Body, Payload, decode};
+use coracle_proto::{Configuration, Entry, EntryKind};
+
+/// What an entry holds.
+#[derive(Debug)]
+pub enum Content {
+    /// Commands of clients.
+    Commands(Batch),
+    /// Something else, in words.
+    Other(String),
+}
+
+/// Decodes an entry. Answers with the time of it as well, in nanoseconds since 1970, if it has one.
+pub fn content(entry: &Entry) -> (Option<u64>, Content) {
+    let payload = match entry.kind {
+        EntryKind::Noop => return (None, Content::Other("(a leader began its term)".into())),
+        EntryKind::Configuration => {
+            let members = Configuration::decode(&entry.payload).map(|it| it.to_string());
+            let text = members.unwrap_or_else(|error| error.to_string());
+            return (None, Content::Other(format!("(members: {text})")));
+        }
+        EntryKind::Normal => decode(&entry.payload),
+    };
+    match payload {
+        Ok(Payload { time, body, .. }) => (Some(time), of_body(body)),
+        Err(error) => (None, Content::Other(format!("({error})"))),
+    }
+}
+
+fn of_body(body: Body) -> Content {
+    let short = |digest: &Digest| digest.to_string()[..12].to_owned();
+    Content::Other(match body {
+        Body::Commands(batch) => return Content::Commands(batch),
+        Body::Create(spec) => format!("(created with plugin {})", short(&spec.plugin)),
+        Body::Activate(spec) => format!(
+            "(asked to go on with plugin {}{})",
+            short(&spec.plugin),
+            unusual(&spec.limits)
+        ),
+        Body::Checkpoint => "(snapshot)".into(),
+        Body::Export => "(snapshot, for an export)".into(),
+        Body::Epoch(epoch) => format!("(snapshot, and on in engine epoch {epoch})"),
+        Body::Timers { .. } => "(timers)".into(),
+        Body::Retire => "(removed)".into(),
+        Body::Rewind => "(time is brought back)".into(),
+        Body::Restore { image, .. } => format!("(asked to restore snapshot {})", short(&image)),
+        Body::Rollback(it) => format!("(asked to roll back to plugin {})", short(&it.plugin)),
+        Body::Skip { index } => format!("(entry {index} is skipped)"),
+    })
+}
+
+/// The limits that differ from their defaults, each after a space.
+fn unusual(limits: &Limits) -> String {
+    let both = limits.by_name().zip(Limits::default().by_name());
+    let unusual = both.filter(|(limit, default)| limit != default);
+    unusual
+        .map(|((name, value), _)| format!(" {}={value}", Limits::public_name(name)))
+        .collect()
+}

@@ -1,0 +1,176 @@
+//! The new node's side of joining: it asks the cluster of its ticket to be let in.
+
+use std::net::SocketAddr;
+use std::time::SystemTime;
+
+use coracle_driver::features::Feature;
+use coracle_transport::Address;
+use coracle_transport::join::{self, JoinError};
+use futures_util::future::join_all;
+
+use super::folder::{FolderError, NodeFolder};
+use super::place::{PlaceError, Wanted};
+use super::wire::{Fields, Request, decode_answer};
+use crate::address::LOOKUP_PAUSE;
+use crate::ticket::Ticket;
+
+/// Errors of joining.
+#[derive(Debug, thiserror::Error)]
+pub enum JoinFailure {
+    #[error("the cluster does not let this node in: {0}")]
+    Refused(String),
+    #[error("could not join {cluster}:{}", list(.attempts))]
+    NoAnswer {
+        cluster: String,
+        attempts: Vec<String>,
+    },
+    #[error(transparent)]
+    Folder(#[from] FolderError),
+    #[error("the cluster's answer is of no use: {0}")]
+    Answer(String),
+    #[error(transparent)]
+    Place(#[from] PlaceError),
+    #[deprecated(since = "0.3.0", note = "it is reported as `Place`")]
+    #[error("cannot listen on {address} for {what}: {reason}: choose another with {option}")]
+    Listen {
+        address: SocketAddr,
+        what: &'static str,
+        reason: String,
+        option: &'static str,
+    },
+    #[deprecated(since = "0.3.0", note = "it is reported as `Place`")]
+    #[error("no pair of free ports: choose them with --quic and --http")]
+    Ports,
+}
+
+/// A node that wants to join.
+#[derive(Debug, Clone)]
+pub struct Joiner {
+    pub ticket: Ticket,
+    /// The folder in which it will live.
+    pub folder: NodeFolder,
+    /// Its name, if it shall have one.
+    pub name: Option<String>,
+    /// Its zone if it shall have one, and `raft.commit_zones`.
+    pub zone: Option<(String, Option<u64>)>,
+    /// What was said of its addresses.
+    pub wanted: Wanted,
+}
+
+impl Joiner {
+    /// Joins: asks the addresses of the ticket one after the other, and lays out the folder. Answers the
+    /// id of the new node. `waits` is told if it has to wait for names to resolve.
+    ///
+    /// # Errors
+    ///
+    /// See [`JoinFailure`].
+    pub async fn join(&self, waits: impl FnOnce(&str)) -> Result<u64, JoinFailure> {
+        let cluster = self.find_cluster(waits).await?;
+        let place = self.wanted.place(&cluster).await?;
+        let key = self.folder.request()?;
+        let fields = Fields {
+            token: self.ticket.token,
+            name: self.name.clone(),
+            quic: place.quic.to_string(),
+            http: place.http.to_string(),
+            csr: key.csr().to_vec(),
+            version: crate::build::Build::current().release.to_owned(),
+            features: Some(Feature::names()),
+        };
+        let verifier = self.ticket.secret.verifier();
+        let (mut attempts, mut outdated) = (Vec::new(), None);
+        for address in &cluster {
+            let asked = join::dial(*address, self.ticket.pin, |exporter| {
+                Request::prove(&fields, &verifier, &exporter)
+                    .encode()
+                    .into()
+            });
+            let answer = match asked.await {
+                Ok(bytes) => decode_answer(&bytes).map_err(JoinFailure::Answer)?,
+                // The next may have been started with the new release.
+                Err(error @ JoinError::Outdated { .. }) => {
+                    outdated = Some(error);
+                    continue;
+                }
+                Err(error) => {
+                    attempts.push(explain(&error));
+                    continue;
+                }
+            };
+            match answer {
+                Err(refused) if refused.again => {
+                    attempts.push(format!("{address}: {}", refused.message));
+                }
+                Err(refused) => return Err(JoinFailure::Refused(refused.message)),
+                Ok(admission) => {
+                    key.complete(&admission.certificate)
+                        .map_err(|error| JoinFailure::Answer(error.to_string()))?;
+                    self.folder
+                        .lay_out(&admission, &place, self.zone.as_ref())?;
+                    return Ok(admission.node);
+                }
+            }
+        }
+        if let Some(outdated) = outdated {
+            return Err(JoinFailure::Refused(outdated.to_string()));
+        }
+        Err(JoinFailure::NoAnswer {
+            cluster: self.ticket.cluster.clone(),
+            attempts,
+        })
+    }
+
+    /// Where the cluster is. While no name of the ticket resolves this waits, and says once why.
+    async fn find_cluster(&self, waits: impl FnOnce(&str)) -> Result<Vec<SocketAddr>, JoinFailure> {
+        let mut waits = Some(waits);
+        loop {
+            let (mut found, mut attempts) = (Vec::new(), Vec::new());
+            for looked_up in join_all(self.ticket.addresses.iter().map(Address::resolve)).await {
+                match looked_up {
+                    Ok(addresses) => found.extend(addresses),
+                    Err(error) => attempts.push(error.to_string()),
+                }
+            }
+            if !found.is_empty() {
+                return Ok(found);
+            }
+            if self.ticket.check(SystemTime::now()).is_err() {
+                let cluster = self.ticket.cluster.clone();
+                return Err(JoinFailure::NoAnswer { cluster, attempts });
+            }
+            if let Some(waits) = waits.take() {
+                waits(&list(&attempts));
+            }
+            tokio::time::sleep(LOOKUP_PAUSE).await;
+        }
+    }
+}
+
+/// The error of one address as text, with a remedy.
+fn explain(error: &JoinError) -> String {
+    let remedy = match error {
+        JoinError::Unreachable { .. } => {
+            "is that node up, and does a firewall let UDP through to it?"
+        }
+        JoinError::WrongAuthority { .. } => {
+            "the ticket is of another cluster: make one on a node of the cluster to join, with \
+             `coracle ticket create`"
+        }
+        JoinError::Untrusted { .. } => "check the clocks of both machines",
+        JoinError::Busy { .. }
+        | JoinError::Outdated { .. }
+        | JoinError::NotHere { .. }
+        | JoinError::TooLarge { .. } => "",
+        JoinError::Timeout { .. } | JoinError::Lost { .. } => {
+            "run the same command again: it goes on where it was"
+        }
+    };
+    match remedy {
+        "" => error.to_string(),
+        remedy => format!("{error}; {remedy}"),
+    }
+}
+
+fn list(attempts: &[String]) -> String {
+    attempts.iter().map(|line| format!("\n  {line}")).collect()
+}

@@ -1,0 +1,168 @@
+//! What the release 461fb13 has stored, brought into the present formats.
+//!
+//! That release wrote log format 2, and other encodings of limits, remembered commands and the directory under numbers that
+//! are in use again. Nothing outside this module reads any of them. A data folder is rewritten once, by `open`; a saved
+//! snapshot whenever it is read, see `saved.rs`.
+//!
+//! Nodes migrate without asking each other, and their snapshots stand at different indexes. So an entry becomes the same
+//! bytes on every node, and applying it gives what it gave then. For fsms the engine epoch 1 sees to the latter, for the
+//! directory `directory.rs`.
+
+mod directory;
+mod encoding;
+mod folder;
+mod rewrite;
+#[doc(hidden)]
+pub mod saved;
+#[cfg(test)]
+mod tests;
+
+#[cfg(feature = "fuzzing")]
+#[path = "../../../../tests/fuzz/entries/migration.rs"]
+pub mod fuzzing;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use coracle_driver::{Disk, LogError, SnapshotError};
+use coracle_log::{LOG_FORMAT, LogFormats, NewerSnapshot, Options};
+use coracle_proto::Index;
+use tracing::{info, warn};
+
+use crate::server::SNAPSHOTS;
+
+/// The release, by its commit.
+const RELEASE: &str = "461fb13";
+
+/// The format of its log.
+const OLD_LOG_FORMAT: u32 = 2;
+
+/// Why a data folder cannot be brought into the present formats.
+#[derive(Debug, thiserror::Error)]
+pub enum MigrationError {
+    #[error(
+        "{file} has format {found}, and this version knows the formats {LOG_FORMAT} and {OLD_LOG_FORMAT}. A newer version of \
+         coracle has written the data folder: use that one, or a later one. Nothing was changed"
+    )]
+    NewerLog { file: &'static str, found: u32 },
+    #[error(
+        "{}: {newer}. A newer version of coracle has written the data folder: use that one, or a later one. Nothing was \
+         changed", file.display()
+    )]
+    NewerSnapshot { file: PathBuf, newer: NewerSnapshot },
+    #[error(
+        "the data folder is of {RELEASE}, and to migrate it needs {needed} free bytes on its disk, which has {free}. Make \
+         room and start again; the folder is as it was"
+    )]
+    NoRoom { needed: u64, free: u64 },
+    #[error(
+        "the data folder is of {RELEASE}, and the snapshot of its directory cannot be read ({reason}). Run all nodes with \
+         {RELEASE} once more, so that this one fetches another, or let a new node take its place; the folder is as it was"
+    )]
+    NoDirectory { reason: String },
+    #[error(
+        "the data folder is of {RELEASE}, which stopped in the middle of a change of members (entry {index} of the directory) \
+         that has other rules now. Run all nodes with {RELEASE} once more and stop them with SIGTERM, or let a new node take \
+         this one's place; the folder is as it was"
+    )]
+    Unsettled { index: Index },
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
+    #[error("cannot read or migrate the data folder: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// What a migration has found.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Migrated {
+    /// What the old log had lost, if [`Options::accept_loss`] is set.
+    pub(crate) loss: Option<String>,
+}
+
+/// Makes a locked data folder one that [`coracle_log::Store`] opens with these options: migrates one of 461fb13, finishes a
+/// migration that was interrupted, and refuses a newer one without changing it.
+pub(crate) fn open(
+    disk: &Arc<dyn Disk>,
+    path: &Path,
+    options: &Options,
+) -> Result<Option<Migrated>, MigrationError> {
+    let migrated = migrate(disk, options, true);
+    if !matches!(
+        migrated,
+        Err(MigrationError::NewerLog { .. } | MigrationError::NewerSnapshot { .. })
+    ) {
+        folder::tidy(path);
+    }
+    let copy = path.join(folder::COPY);
+    let advice = "put it back only on all nodes together, which gives up all that was written since; remove it when you are \
+                  sure to stay";
+    match &migrated {
+        Ok(Some(_)) => {
+            warn!(copy = %copy.display(), "the data folder was migrated from {RELEASE}, and a copy of the old one is kept: {advice}");
+        }
+        Ok(None) if copy.is_dir() => {
+            info!(copy = %copy.display(), "a copy of the data folder of {RELEASE} is kept: {advice}");
+        }
+        _ => {}
+    }
+    migrated
+}
+
+/// The same on an [`Overlay`](coracle_log::Overlay), to look at a folder. No copy is made.
+pub(crate) fn look(
+    overlay: &Arc<dyn Disk>,
+    options: &Options,
+) -> Result<Option<Migrated>, MigrationError> {
+    migrate(overlay, options, false)
+}
+
+/// The formats of the log, unless something in the folder is newer than this build.
+pub(crate) fn check(disk: &Arc<dyn Disk>) -> Result<LogFormats, MigrationError> {
+    let formats = LogFormats::of(disk)?;
+    for (file, found) in [
+        (folder::LOG, formats.table),
+        (folder::ANCHOR, formats.anchor),
+    ] {
+        if let Some(found) = found.filter(|it| ![LOG_FORMAT, OLD_LOG_FORMAT].contains(it)) {
+            return Err(MigrationError::NewerLog { file, found });
+        }
+    }
+    // Not the images: any client may bring one.
+    let files = disk.list(Path::new(SNAPSHOTS))?.into_iter();
+    for file in files.filter(|file| folder::ends_in(file, "snapshot")) {
+        // One that cannot be read is the affair of its group.
+        let opened = disk.open(&file, false).ok();
+        if let Some(newer) = opened.and_then(|it| NewerSnapshot::of(&*it)) {
+            return Err(MigrationError::NewerSnapshot { file, newer });
+        }
+    }
+    Ok(formats)
+}
+
+fn migrate(
+    disk: &Arc<dyn Disk>,
+    options: &Options,
+    with_copy: bool,
+) -> Result<Option<Migrated>, MigrationError> {
+    let formats = check(disk)?;
+    // An old log that is damaged is not told apart from a new one by its table.
+    if formats.table.or(formats.anchor) == Some(OLD_LOG_FORMAT) {
+        info!("the data folder is of {RELEASE}; migrating it");
+        let migrated = folder::prepare(disk, options, with_copy)?;
+        folder::commit(&**disk)?;
+        folder::finish(&**disk)?;
+        return Ok(Some(migrated));
+    }
+    if formats.table == Some(LOG_FORMAT) && folder::is_unfinished(&**disk)? {
+        folder::finish(&**disk)?;
+        return Ok(Some(Migrated::default()));
+    }
+    if formats.table.is_some() {
+        // A kill may have come between the last rename and its sync.
+        disk.sync_dir(Path::new("log"))?;
+    }
+    Ok(None)
+}

@@ -1,0 +1,156 @@
+//! Recovery of a cluster that has lost the majority of its nodes for good (`coracle recover`).
+//!
+//! It works on the data folders of stopped nodes. Every group gets a forced configuration: an entry
+//! in a new term on top of the best log, in which the survivors are the only voters. Everything in
+//! that log counts as committed from then on. Each folder is copied before anything is written.
+
+mod copy;
+mod directory;
+mod error;
+mod folder;
+mod plan;
+mod report;
+mod same;
+mod write;
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use coracle_proto::{GroupId, Index, NodeId};
+
+pub use error::RecoverError;
+pub use report::{
+    Action, FolderReport, GroupReport, LostGroup, Marker, MemberReport, Report, SnapshotReport,
+};
+
+use folder::{Folder, Locked};
+use plan::Plan;
+
+/// A request to recover.
+#[derive(Debug, Clone)]
+pub struct Request {
+    /// Data folders of different nodes of one cluster.
+    pub folders: Vec<PathBuf>,
+    /// The nodes that continue; none for the one with the best log.
+    pub survivors: Option<BTreeSet<NodeId>>,
+    /// Folder for the copies; none for a copy beside each folder.
+    pub copies: Option<PathBuf>,
+    /// Whether to write. Otherwise the report says what would be done.
+    pub write: bool,
+}
+
+/// Looks at the folders, and recovers them if asked to. `said` is called with messages about
+/// progress.
+///
+/// # Errors
+/// See [`RecoverError`]. If it fails while it writes, the copies are complete.
+pub fn recover(request: &Request, said: &dyn Fn(&str)) -> Result<Report, RecoverError> {
+    let locked: Vec<Locked> = request
+        .folders
+        .iter()
+        .map(|folder| Locked::open(folder))
+        .collect::<Result<_, _>>()?;
+    let folders = look(&locked, said)?;
+    folder::check_distinct(&folders)?;
+    same::check_one_cluster(&folders)?;
+    folders
+        .iter()
+        .for_each(|folder| folder.warn_of_quarantines(said));
+    let directory = directory::best(&folders);
+    let plan = Plan::make(&folders, request.survivors.as_ref(), directory.as_ref())?;
+    let mut report = report::report(&folders, &plan, directory.as_ref());
+    if request.write {
+        // What was repaired while looking is in memory; from here on it is the disk.
+        drop(folders);
+        report.copies = copy::copy_survivors(&locked, &plan, request.copies.as_deref(), said)?;
+        write::write(&locked, &plan, &report, said)?;
+        report.written = true;
+    }
+    Ok(report)
+}
+
+/// Largest marker file in bytes.
+const MAX_MARKER_BYTES: u64 = 1 << 20;
+
+/// The marker of a data folder that was recovered, if it has one.
+pub fn marker(data_dir: &Path) -> Option<Marker> {
+    let file = File::open(data_dir.join(report::MARKER)).ok()?;
+    let mut bytes = Vec::new();
+    let mut taken = file.take(MAX_MARKER_BYTES);
+    taken.read_to_end(&mut bytes).ok()?;
+    decode_marker(&bytes)
+}
+
+/// The entry of group 0 from which on the directory is without the nodes that a recovery of this
+/// folder has removed; 0 if there was none. Whoever acts on an earlier directory makes them voters
+/// again, and the groups lose their majority once more.
+pub(crate) fn forced_until(data_dir: &Path) -> Index {
+    marker(data_dir).map_or(0, |marker| last_forced(&marker))
+}
+
+fn last_forced(marker: &Marker) -> Index {
+    /// The configuration, and the first removals: all that a marker without the index tells.
+    const AT_LEAST: Index = 2;
+    let system = marker
+        .groups
+        .iter()
+        .find(|it| it.group == GroupId::SYSTEM.0);
+    let guessed = system.map_or(0, |it| it.last.1.saturating_add(AT_LEAST));
+    marker.forced_until.unwrap_or(guessed)
+}
+
+/// Decodes a marker.
+#[doc(hidden)]
+pub fn decode_marker(bytes: &[u8]) -> Option<Marker> {
+    serde_json::from_slice(bytes).ok()
+}
+
+fn look(locked: &[Locked], said: &dyn Fn(&str)) -> Result<Vec<Folder>, RecoverError> {
+    let looked = locked.iter().map(|folder| {
+        said(&format!("reading {}", folder.path.display()));
+        let looked = folder.look()?;
+        if looked.is_migrated {
+            said("it is of an earlier release: if it survives, it is migrated first");
+        }
+        Ok(looked)
+    });
+    looked.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_marker_of_a_recovered_folder_has_its_golden_text() {
+        let marker = Marker {
+            at: 1_800_000_000,
+            survivors: vec![1],
+            removed: vec![2, 3],
+            groups: vec![MemberReport {
+                group: 9,
+                last: (3, 700),
+                source: 1,
+            }],
+            release: None,
+            forced_until: None,
+        };
+        let text = serde_json::to_string(&marker).expect("encodes");
+        let kept = coracle_golden::text("../../golden/recovered.v1.json", &text);
+        let read = decode_marker(kept.as_bytes()).expect("decodes");
+        assert_eq!(format!("{read:?}"), format!("{marker:?}"));
+    }
+
+    #[test]
+    fn the_directory_counts_from_the_last_removal_however_many_entries_they_took() {
+        let last = |more: &str| {
+            let groups = r#""groups":[{"group":0,"last":[3,700],"source":1}]"#;
+            let text = format!(r#"{{"at":0,"survivors":[1],"removed":[2],{groups}{more}}}"#);
+            last_forced(&decode_marker(text.as_bytes()).expect("a marker"))
+        };
+        assert_eq!(last(r#","forced_until":709"#), 709);
+        assert_eq!(last(""), 702);
+    }
+}

@@ -1,0 +1,441 @@
+//! Puts a node together: its parts, the threads that write and decide, and the tasks beside them.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::Context as _;
+use coracle_driver::directory::DirectoryHandle;
+use coracle_driver::features::Feature;
+use coracle_driver::fsm::WorkerContext;
+use coracle_driver::{Disk, Entropy, Event, Node, Outbox, Recovered, ReplicaKind};
+use coracle_log::Reader;
+use coracle_proto::{Configuration, GroupId, Index, NodeId};
+use coracle_runtime::{Engine, EngineOptions};
+use coracle_transport::identity::Credentials;
+use coracle_transport::{Config as TransportConfig, Introduction, Transport};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tracing::info;
+
+use crate::config::Config;
+use crate::metrics::Metrics;
+use crate::migration::saved;
+use crate::server::alarm::Alarm;
+use crate::server::backups::runner::Runner;
+use crate::server::clock::Clock;
+use crate::server::consensus::event_trace::EventTrace;
+use crate::server::consensus::fitness::Fitness;
+use crate::server::consensus::log_writer::{Backlog, LogWriter};
+use crate::server::consensus::{Consensus, Inbox};
+use crate::server::deploy::probations::Probations;
+use crate::server::deploy::retention::Retention;
+use crate::server::dispatch::Dispatch;
+use crate::server::epochs::epochs;
+use crate::server::fsms::Fsms;
+use crate::server::fsms::checks::Checks;
+use crate::server::fsms::workers::Reports;
+use crate::server::health::watch::Watcher;
+use crate::server::known::Known;
+use crate::server::library::machines::Sandboxes;
+use crate::server::library::plugins::{self, Plugins};
+use crate::server::library::transfers::Transfers;
+use crate::server::library::{Library, Shelf};
+use crate::server::owners::Owners;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::Replicas;
+use crate::server::reserve::ReservingDisk;
+use crate::server::responder::Responder;
+use crate::server::router::Router;
+use crate::server::security::admin_request::AdminRequests;
+use crate::server::settings::file::SettingsFile;
+use crate::server::settings::required::RequiredFeatures;
+use crate::server::settings::{LogControl, Settings, node_config};
+use crate::server::steward::Poller;
+use crate::server::steward::address_book::BookKeeper;
+use crate::server::steward::wishes::Executor;
+use crate::server::storage::{self, Storage, fill_random};
+use crate::server::surroundings;
+
+/// A peer that is gone without a word is reported after so many election timeouts: groups that
+/// have gone quiet rely on it.
+const DETECTION_TIMEOUTS: u32 = 2;
+
+/// Wishes about snapshot files that may wait; each group has a few at most.
+const MAX_TRANSFERS: usize = 1 << 16;
+
+/// Replicas that leaders speak to and that are not hosted yet; they are told again.
+const MAX_STRANGERS: usize = 4096;
+
+/// Folder of compiled plugins.
+const COMPILED: &str = "compiled";
+
+/// A node that runs.
+pub(super) struct Running {
+    pub(super) owners: Arc<Owners>,
+    pub(super) log: LogWriter,
+    pub(super) consensus: Consensus,
+    pub(super) tasks: Vec<JoinHandle<()>>,
+}
+
+/// Opens what the node has, starts the parts, then the threads that feed them, then the tasks beside
+/// them.
+pub(super) fn assemble(
+    config: Config,
+    transport: TransportConfig,
+    storage: Storage,
+    book: BookKeeper,
+    metrics: Arc<Metrics>,
+    log_control: LogControl,
+) -> anyhow::Result<Running> {
+    let Storage {
+        disk,
+        store,
+        reader,
+        recovered,
+        files,
+    } = storage;
+    let outside = ReservingDisk::over(Arc::clone(&disk), config.storage.low_water_bytes);
+    let engine = engine(&config, &*disk)?;
+    let directory = DirectoryHandle::default();
+    let plugins = Plugins::open(
+        engine,
+        Arc::clone(&outside),
+        directory.clone(),
+        Arc::clone(&metrics),
+    )?;
+    let plugins = Arc::new(plugins);
+    let sandboxes = Sandboxes::new(Arc::clone(&plugins), Arc::clone(&metrics));
+    let kept = SettingsFile::open(disk)?;
+    let required = RequiredFeatures::open(Arc::clone(&kept))?;
+    let settings = Settings::open(config, kept, log_control)?;
+    let context = WorkerContext {
+        log: Arc::new(reader.clone()),
+        snapshots: saved::for_workers(files.clone()),
+        machines: sandboxes.clone().for_workers(),
+        directory: directory.clone(),
+        options: settings.worker_options(),
+    };
+    let shelf = Shelf {
+        disk: outside,
+        plugins,
+        files,
+        log: reader.clone(),
+    };
+    let owners = owners(settings, transport, directory, shelf, metrics)?;
+    let parts = &owners.parts;
+
+    let (transfers, transferred) = mpsc::channel(MAX_TRANSFERS);
+    let (strangers, met) = mpsc::channel(MAX_STRANGERS);
+    let dispatch = Dispatch {
+        reports: Reports::to(
+            (&parts.inbox, &parts.alarm),
+            &parts.known,
+            &parts.settings,
+            &parts.metrics,
+            &parts.library,
+            &parts.fsms,
+            recovered.groups.keys().copied(),
+        )?,
+        fsms: Arc::clone(&parts.fsms),
+        engine: Arc::clone(&parts.library.plugins.engine),
+        peers: Arc::clone(&parts.peers),
+        metrics: Arc::clone(&parts.metrics),
+        backlog: Arc::clone(&parts.backlog),
+        log: reader.clone(),
+        context,
+        sandboxes,
+        transfers,
+        strangers,
+    };
+    for (group, recovered) in &recovered.groups {
+        if recovered.kind(parts.node) == ReplicaKind::Full {
+            dispatch.start_worker(*group, &recovered.floor);
+        }
+    }
+    parts.inbox.push(Event::Comparing(true));
+    let (node, zone) = (parts.node, parts.settings.file.zone.clone());
+    parts.inbox.push(Event::Zone { node, zone });
+    let system = recovered.groups.get(&GroupId::SYSTEM);
+    if system.is_none() && !parts.settings.file.joined {
+        parts.inbox.push(host_system_group(parts));
+    }
+    let forced = crate::recover::forced_until(&parts.settings.file.data_dir);
+    let mark: Index = system.map_or(0, |system| system.applied).max(forced);
+    #[cfg(feature = "failpoints")]
+    let store = super::failpoints::FailingLog(store);
+    let (inbox, metrics) = (parts.inbox.clone(), Arc::clone(&parts.metrics));
+    let (fitness, alarm) = (Arc::clone(&parts.fitness), parts.alarm.clone());
+    let log = LogWriter::start(
+        store,
+        Arc::clone(&parts.backlog),
+        inbox,
+        fitness,
+        metrics,
+        alarm,
+    )?;
+    let consensus = consensus(parts, &recovered, reader, dispatch)?;
+    let mut tasks = tasks(&owners);
+    tasks.push(tokio::spawn(Arc::clone(&parts.transfers).run(transferred)));
+    let executor = Executor::new(parts, &owners.features, &owners.certificates);
+    let steward = Poller::new(parts, &owners.certificates, &executor);
+    tasks.push(tokio::spawn(steward.run(mark, book, required, met)));
+    Ok(Running {
+        owners,
+        log,
+        consensus,
+        tasks,
+    })
+}
+
+/// Puts the parts together and begins to listen to peers.
+fn owners(
+    settings: Settings,
+    mut transport: TransportConfig,
+    directory: DirectoryHandle,
+    shelf: Shelf,
+    metrics: Arc<Metrics>,
+) -> anyhow::Result<Arc<Owners>> {
+    let config = &settings.file;
+    let size = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
+    let node = NodeId(config.node);
+    let (alarm, inbox) = (Alarm::new(), Inbox::new(node));
+    let known = Arc::new(Known::new(config, directory.clone(), Arc::clone(&metrics)));
+    transport.limits.calendar = known.time.calendar();
+    let responder = Responder::new(inbox.clone(), Arc::clone(&known));
+    let transport = {
+        let runtime = super::peers::runtime()?;
+        let _within = runtime.enter();
+        Transport::start(transport, Arc::<Responder>::clone(&responder))?
+    };
+    transport.set_bulk_rate(settings.get().snapshot.rate_bytes);
+    let peers = Arc::new(Peers::new(node, transport, directory));
+    let files = shelf.files.clone();
+    let library = Library::open(
+        config,
+        shelf,
+        Arc::clone(&peers),
+        Arc::clone(&known),
+        &metrics,
+    )?;
+    let fsms = Arc::new(Fsms::new(&alarm));
+    let checks = Checks::new(
+        Arc::clone(&fsms),
+        Arc::clone(&known),
+        &library,
+        Arc::clone(&metrics),
+    );
+    let replicas = Replicas::new(
+        node,
+        Arc::clone(&known),
+        inbox.clone(),
+        Arc::clone(&metrics),
+    );
+    let router = Router::new(
+        node,
+        Arc::clone(&known),
+        Arc::clone(&peers),
+        Arc::clone(&replicas),
+        Arc::clone(&metrics),
+    );
+    let owners = Owners::new(Parts {
+        node,
+        replicas,
+        router,
+        fsms,
+        checks: Arc::new(checks),
+        library: Arc::new(library),
+        transfers: Arc::new(Transfers {
+            files,
+            peers: Arc::clone(&peers),
+            inbox: inbox.clone(),
+            known: Arc::clone(&known),
+            metrics: Arc::clone(&metrics),
+            older: size(config.snapshot.keep.saturating_sub(1)),
+            offers: Mutex::new(BTreeMap::new()),
+        }),
+        backlog: Arc::new(Backlog::new()),
+        fitness: Arc::new(Fitness::new(inbox.clone())),
+        settings: Arc::new(settings),
+        known,
+        inbox,
+        peers,
+        metrics,
+        alarm,
+    });
+    responder.serve_with(&owners);
+    Ok(owners)
+}
+
+/// Starts what the parts and the owners do by themselves.
+fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
+    let parts = &owners.parts;
+    let (known, settings) = (Arc::clone(&parts.known), Arc::clone(&parts.settings));
+    vec![
+        tokio::spawn(Arc::clone(&parts.fsms).sweep(known, settings)),
+        tokio::spawn(Arc::clone(&parts.checks).watch(parts.settings.check_interval())),
+        tokio::spawn(Retention::new(parts, &owners.revisions).run()),
+        tokio::spawn(Probations::new(parts, &owners.revisions, &owners.rollbacks).run()),
+        tokio::spawn(Arc::clone(&owners.tokens).learn_access()),
+        tokio::spawn(Arc::clone(&owners.tokenless).watch_tokenless()),
+        tokio::spawn(Arc::clone(&owners.certificates).keep()),
+        tokio::spawn(Arc::clone(&owners.audit).follow()),
+        tokio::spawn(Arc::clone(&owners.slow).keep()),
+        tokio::spawn(Arc::clone(&owners.divergence).compare_chains()),
+        tokio::spawn(Arc::clone(&owners.clocks).compare_clocks()),
+        tokio::spawn(Arc::clone(&owners.leaderships).look_for_successors()),
+        tokio::spawn(Arc::clone(&owners.spreader).spread_after_absence()),
+        tokio::spawn(Arc::clone(&owners.spreader).hand_over_while_compiling()),
+        tokio::spawn(Runner::new(parts, &owners.inventories, &owners.states).run()),
+        tokio::spawn(AdminRequests::new(parts, &owners.certificates).watch()),
+        tokio::spawn(Watcher::new(parts).run()),
+    ]
+}
+
+/// Starts the thread that decides.
+fn consensus(
+    parts: &Parts,
+    recovered: &Recovered,
+    log: Reader,
+    mut dispatch: Dispatch,
+) -> anyhow::Result<Consensus> {
+    let config = node_config(&parts.settings.get());
+    let trace = parts.settings.file.trace_events.as_ref();
+    let trace = trace.map(|path| {
+        let trace = EventTrace::open(path, &config, recovered);
+        trace.with_context(|| format!("cannot write events to {}", path.display()))
+    });
+    let trace = trace.transpose()?;
+    let clock = Clock::start();
+    let mut seed = [0; 8];
+    fill_random(&mut seed)?;
+    let node = Node::new(
+        config,
+        recovered,
+        Arc::new(log),
+        Box::new(SystemEntropy::open()?),
+        clock.now(),
+        u64::from_le_bytes(seed),
+    );
+    let (inbox, metrics) = (parts.inbox.clone(), Arc::clone(&parts.metrics));
+    let dispatch = move |out: &mut Outbox| dispatch.run(out);
+    let alarm = parts.alarm.clone();
+    let clocks = (clock, Arc::clone(&parts.known.time));
+    let started = Consensus::start(node, clocks, inbox, metrics, alarm, trace, dispatch)?;
+    Ok(started)
+}
+
+/// One engine per process: the engines of several nodes must not meet in one store.
+fn engine(config: &Config, disk: &dyn Disk) -> anyhow::Result<Arc<Engine>> {
+    static ENGINE: Mutex<Option<Arc<Engine>>> = Mutex::new(None);
+    let mut engine = ENGINE.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(engine) = engine.as_ref() {
+        return Ok(Arc::clone(engine));
+    }
+    let (compiled, secret) = compiled(config)?;
+    let memory = surroundings::memory(config);
+    let program = coracle_os::own_program().context("cannot find the file of this program")?;
+    let options = EngineOptions {
+        cache: Some(compiled),
+        cache_reserve_bytes: config.storage.low_water_bytes,
+        node_secret: secret,
+        epochs: epochs(),
+        guest_memory_bytes: memory.guests,
+        memory_bytes: memory.with_compilers,
+        unconfined: config.compiler.allow_without_seccomp,
+        compiler: (!config.for_author).then_some(program),
+        remember: config.for_author,
+        ..EngineOptions::default()
+    };
+    let new = Arc::new(Engine::new(options).context("cannot start the WebAssembly engine")?);
+    surroundings::report(&new);
+    new.retain(&plugins::stored(disk)?)?;
+    *engine = Some(Arc::clone(&new));
+    Ok(new)
+}
+
+/// The folder of compiled code, and the secret that proves who has compiled it.
+fn compiled(config: &Config) -> anyhow::Result<(PathBuf, [u8; 32])> {
+    if let Some(shared) = &config.compiled_dir {
+        // It may be another user's, or not exist where the node's folder was carried to.
+        match storage::shared_secret(shared) {
+            Ok(secret) => return Ok((shared.clone(), secret)),
+            Err(error) => info!("compiled plugins are with the data: {error:#}"),
+        }
+    }
+    let own = config.data_dir.join(COMPILED);
+    let secret = storage::compiler_secret(&own)?;
+    Ok((own, secret))
+}
+
+/// What the transport needs, checked: certificate, authority and settings speak of one node.
+pub(super) fn transport_config(
+    config: &Config,
+    listen: SocketAddr,
+) -> anyhow::Result<TransportConfig> {
+    let read = |path: &std::path::Path| {
+        crate::text::read(path).with_context(|| format!("cannot read {}", path.display()))
+    };
+    let tls = &config.tls;
+    let identity = Credentials::from_pem(&read(&tls.cert)?, &read(&tls.key)?)
+        .with_context(|| format!("{} and its key", tls.cert.display()))?;
+    let transport = TransportConfig {
+        node: NodeId(config.node),
+        cluster: config.cluster.clone(),
+        identity,
+        trust: read(&tls.ca)?,
+        listen,
+        // Known once the data folder is open.
+        peers: BTreeMap::new(),
+        epochs: epochs().iter().map(|epoch| epoch.number).collect(),
+        introduction: Introduction {
+            release: crate::build::Build::current().release.to_owned(),
+            features: Feature::names(),
+            // Known once the data folder is open.
+            migrated: false,
+            zone: config.zone.clone(),
+        },
+        limits: coracle_transport::TransportOptions::detecting(
+            config.raft.election_timeout() * DETECTION_TIMEOUTS,
+        ),
+    };
+    transport
+        .check()
+        .with_context(|| format!("{} with {}", tls.cert.display(), tls.ca.display()))?;
+    Ok(transport)
+}
+
+fn host_system_group(parts: &Parts) -> Event {
+    Event::Host {
+        group: GroupId::SYSTEM,
+        born: 0,
+        configuration: Configuration::initial(parts.known.founders().iter().copied()),
+        base: 0,
+        create: None,
+    }
+}
+
+/// Random bytes of the operating system.
+#[derive(Debug)]
+struct SystemEntropy(std::fs::File);
+
+impl SystemEntropy {
+    fn open() -> anyhow::Result<Self> {
+        std::fs::File::open("/dev/urandom")
+            .map(Self)
+            .context("cannot open /dev/urandom")
+    }
+}
+
+impl Entropy for SystemEntropy {
+    fn bytes(&mut self) -> [u8; 32] {
+        use std::io::Read as _;
+        let mut bytes = [0; 32];
+        self.0
+            .read_exact(&mut bytes)
+            .expect("invariant: an open /dev/urandom always gives bytes");
+        bytes
+    }
+}

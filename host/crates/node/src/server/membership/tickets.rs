@@ -1,0 +1,145 @@
+//! Tickets, with which new nodes join.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::{Code, CreateTicket, TicketCreated, TicketInfo, TicketRevoked, TokenList};
+use coracle_driver::directory::{DirectoryCommand, JoinToken};
+use coracle_proto::{GroupId, NodeId};
+use coracle_transport::Address;
+use coracle_transport::identity::spki_pin;
+use tokio::time::Instant;
+
+use crate::api::ApiError;
+use crate::server::known::Known;
+use crate::server::membership::roster::{node_role, role};
+use crate::server::parts::Parts;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why};
+use crate::server::security::certificates::Certificates;
+use crate::server::settings::Settings;
+use crate::server::storage::fill_random;
+use crate::ticket::{MAX_ADDRESSES, Secret, Ticket};
+
+/// The longest time a token is good for.
+pub const MAX_TOKEN_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// Nanoseconds in a second.
+const NANOS: u64 = 1_000_000_000;
+
+/// Makes, lists and revokes tickets.
+#[derive(Debug)]
+pub(crate) struct Tickets {
+    node: NodeId,
+    known: Arc<Known>,
+    router: Arc<Router>,
+    settings: Arc<Settings>,
+    certificates: Arc<Certificates>,
+}
+
+impl Tickets {
+    pub(crate) fn new(parts: &Parts, certificates: &Arc<Certificates>) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            router: Arc::clone(&parts.router),
+            settings: Arc::clone(&parts.settings),
+            certificates: Arc::clone(certificates),
+        })
+    }
+
+    pub(crate) async fn create(
+        &self,
+        wanted: &CreateTicket,
+        deadline: Instant,
+    ) -> Result<TicketCreated, Failure> {
+        let ttl = Duration::from_secs(wanted.ttl_seconds);
+        if ttl.is_zero() || ttl > MAX_TOKEN_TTL {
+            let most = MAX_TOKEN_TTL.as_secs();
+            return Err(Why::BadTtl { most }.into());
+        }
+        let mut random = [0; 24];
+        fill_random(&mut random).map_err(internal)?;
+        let (secret, id) = random.split_at(16);
+        let secret = Secret(secret.try_into().expect("invariant: 16 of 24 bytes"));
+        let id = u64::from_le_bytes(id.try_into().expect("invariant: 8 of 24 bytes"));
+        let expires = Duration::from_nanos(self.known.time.now()) + ttl;
+        let directory = self.known.worker(GroupId::SYSTEM);
+        if directory.is_some_and(|it| Duration::from_nanos(it.totals.time) >= expires) {
+            let words = "the ticket would have expired already: the time of the directory is ahead of the clocks; see \
+                         `coracle time rewind`";
+            return Err(Failure::not_applied(Code::Conflict, words));
+        }
+        let command = DirectoryCommand::CreateToken {
+            id,
+            token: JoinToken {
+                verifier: secret.verifier(),
+                role: node_role(wanted.role),
+                expires: u64::try_from(expires.as_nanos()).unwrap_or(u64::MAX),
+                uses_left: wanted.uses,
+            },
+        };
+        self.router.submit(&command, deadline).await?;
+        let ticket = Ticket {
+            cluster: self.settings.file.cluster.clone(),
+            pin: spki_pin(&self.certificates.signer()?).map_err(internal)?,
+            addresses: self.addresses(),
+            token: id,
+            secret,
+            role: wanted.role,
+            expires: expires.as_secs(),
+        };
+        Ok(TicketCreated {
+            id: ticket.token_id(),
+            ticket: ticket.to_string(),
+            role: wanted.role,
+            expires: ticket.expires,
+            uses: wanted.uses,
+        })
+    }
+
+    /// Where the ticket's bearer finds the cluster: this node, and some others that vote.
+    fn addresses(&self) -> Vec<Address> {
+        let state = self.known.directory();
+        let nodes = state.members.nodes.iter();
+        let stay =
+            nodes.filter(|(id, node)| !node.leaving && node.role.votes() && **id != self.node);
+        let others = stay.filter_map(|(_, node)| node.quic.parse().ok());
+        let own = self.settings.file.own_peer().map(|it| it.quic.clone());
+        own.into_iter().chain(others).take(MAX_ADDRESSES).collect()
+    }
+
+    pub(crate) async fn list(&self, deadline: Instant) -> Result<TokenList, ApiError> {
+        self.router.catch_up(deadline).await?;
+        let state = self.known.directory();
+        let tokens = state.members.tokens.iter().map(|(id, token)| TicketInfo {
+            id: format!("{id:016x}"),
+            role: role(token.role),
+            expires: token.expires / NANOS,
+            uses_left: token.uses_left,
+        });
+        Ok(TokenList {
+            tokens: tokens.collect(),
+        })
+    }
+
+    pub(crate) async fn revoke(
+        &self,
+        id: u64,
+        deadline: Instant,
+    ) -> Result<TicketRevoked, ApiError> {
+        self.router.catch_up(deadline).await?;
+        let token = format!("{id:016x}");
+        if !self.known.directory().members.tokens.contains_key(&id) {
+            let detail = format!("there is no ticket {token}; see `coracle ticket list`");
+            return Err(ApiError::new(Code::NotFound, detail));
+        }
+        let command = DirectoryCommand::RevokeToken { id };
+        self.router.submit(&command, deadline).await?;
+        Ok(TicketRevoked { id: token })
+    }
+}
+
+fn internal(error: impl std::fmt::Display) -> Failure {
+    Failure::not_applied(Code::Internal, error.to_string())
+}

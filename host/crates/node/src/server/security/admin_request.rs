@@ -1,0 +1,168 @@
+//! A new token for an admin, asked for by a file in the data folder: no port is a way in for somebody without a token.
+//!
+//! The file is empty, so that it fits on a full disk, and its name has the token's digest. The node removes it when the
+//! cluster knows the token, and leaves another if it never will.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+
+use coracle_client::{Code, DigestHex};
+use coracle_contract::Digest;
+use coracle_driver::directory::{AccessToken, Deed, DirectoryCommand, FIRST_PRINCIPAL, Scope};
+use coracle_proto::NodeId;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, warn};
+
+use crate::access;
+use crate::files::{PUBLIC_FILE, replace};
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::router::Router;
+use crate::server::rpc::Failure;
+use crate::server::security::certificates::Certificates;
+use crate::server::settings::Settings;
+
+const REQUEST: &str = "admin-request.";
+const REFUSAL: &str = "admin-request.refused";
+
+/// Between two looks for a request, and for one try.
+const PAUSE: Duration = Duration::from_secs(1);
+const STEP: Duration = Duration::from_secs(5);
+
+/// What has become of a request.
+#[derive(Debug)]
+pub enum Progress {
+    Waits,
+    Done,
+    Refused(String),
+}
+
+/// Asks the node of this data folder.
+pub fn leave(data: &Path, token: &Digest) -> io::Result<()> {
+    match fs::remove_file(data.join(REFUSAL)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    while let Some(earlier) = asked(data) {
+        fs::remove_file(request(data, &earlier))?;
+    }
+    fs::File::create(request(data, token))?;
+    fs::File::open(data)?.sync_all()
+}
+
+pub fn progress(data: &Path) -> Progress {
+    if asked(data).is_some() {
+        return Progress::Waits;
+    }
+    fs::read_to_string(data.join(REFUSAL)).map_or(Progress::Done, Progress::Refused)
+}
+
+fn request(data: &Path, token: &Digest) -> PathBuf {
+    data.join(format!("{REQUEST}{token}"))
+}
+
+/// The token of the request that waits.
+fn asked(data: &Path) -> Option<Digest> {
+    fs::read_dir(data).ok()?.flatten().find_map(|file| {
+        let name = file.file_name().into_string().ok()?;
+        let token = Digest(name.strip_prefix(REQUEST)?.parse::<DigestHex>().ok()?.0);
+        (file.path() == request(data, &token)).then_some(token)
+    })
+}
+
+/// Serves the requests in the data folder.
+#[derive(Debug)]
+pub(in crate::server) struct AdminRequests {
+    node: NodeId,
+    known: Arc<Known>,
+    router: Arc<Router>,
+    settings: Arc<Settings>,
+    certificates: Arc<Certificates>,
+}
+
+impl AdminRequests {
+    pub(in crate::server) fn new(parts: &Parts, certificates: &Arc<Certificates>) -> Arc<Self> {
+        Arc::new(Self {
+            node: parts.node,
+            known: Arc::clone(&parts.known),
+            router: Arc::clone(&parts.router),
+            settings: Arc::clone(&parts.settings),
+            certificates: Arc::clone(certificates),
+        })
+    }
+
+    /// Serves requests until the node stops.
+    pub(in crate::server) async fn watch(self: Arc<Self>) {
+        let data = &self.settings.file.data_dir;
+        loop {
+            sleep(PAUSE).await;
+            let Some(token) = asked(data) else { continue };
+            let refusal = match self.grant(token).await {
+                Ok(()) => None,
+                Err(failure) if failure.code().retryable() => {
+                    debug!(%failure, "the request for an admin's token is tried again");
+                    continue;
+                }
+                Err(failure) => Some(failure.to_string()),
+            };
+            warn!(
+                id = access::id(&token),
+                refusal, "somebody with this node's folder has asked for an admin's token"
+            );
+            // Another request may have taken its place.
+            if asked(data) == Some(token) {
+                let told = refusal.map_or(Ok(()), |why| {
+                    replace(&data.join(REFUSAL), &why, PUBLIC_FILE)
+                });
+                if let Err(error) = told.and_then(|()| fs::remove_file(request(data, &token))) {
+                    // Otherwise it would bring back a token that was revoked.
+                    return warn!(%error, "remove {REQUEST}{token} from the data folder; no further request is served");
+                }
+            }
+        }
+    }
+
+    async fn grant(&self, digest: Digest) -> Result<(), Failure> {
+        let deadline = Instant::now() + STEP;
+        self.router.catch_up(deadline).await?;
+        self.certificates.signing_authority()?;
+        let directory = self.known.directory();
+        // The directory never lets the last of these go. It takes a token's digest for who makes another.
+        let Some((&by, _)) = directory
+            .access
+            .iter()
+            .find(|(_, it)| it.is_lasting_admin())
+        else {
+            let words = "the cluster has no token yet: see `coracle token enable`, or `access.admin` in the configuration";
+            return Err(Failure::not_applied(Code::Conflict, words));
+        };
+        let id = access::short(&digest);
+        let deed = Deed {
+            token: id,
+            principal: FIRST_PRINCIPAL.into(),
+            from: format!("the folder of {}", self.node),
+            operation: "recoverAccess".into(),
+            place: Scope::Cluster,
+            target: format!("/v1/access/{}", access::id(&digest)),
+            outcome: None,
+        };
+        if !directory.trail.deeds.iter().any(|it| it.id == id) {
+            self.router
+                .record(DirectoryCommand::BeginDeed { id, deed }, deadline)
+                .await?;
+        }
+        let token = AccessToken::first();
+        self.router
+            .record(
+                DirectoryCommand::CreateAccess { digest, by, token },
+                deadline,
+            )
+            .await?;
+        let outcome = String::new();
+        self.router
+            .record(DirectoryCommand::EndDeed { id, outcome }, deadline)
+            .await
+    }
+}

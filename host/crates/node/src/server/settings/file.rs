@@ -1,0 +1,106 @@
+//! `settings.toml` in the data folder. It has two kinds of keys, each with its own owner.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use coracle_driver::Disk;
+use toml::{Table, Value};
+
+use crate::server::kept_file::{self, KeptFileError};
+
+/// The file in the data folder.
+pub(super) const FILE: &str = "settings.toml";
+
+/// With the name of a feature that is in use, this is a key of the file. Every release refuses a key that it does not know
+/// before it applies an entry, and shows it. Nothing else keeps 944e5cb from a folder without its being called damaged.
+const NEEDS: &str = "keep this line and start the newer release, this folder needs the feature ";
+
+/// What the file says.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Contents {
+    /// The settings that were changed at run time.
+    pub(super) changes: BTreeMap<String, Value>,
+    /// The features that a release needs to open the folder.
+    pub(super) features: BTreeSet<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct SettingsFile {
+    disk: Arc<dyn Disk>,
+    contents: Mutex<Contents>,
+}
+
+impl SettingsFile {
+    pub(crate) fn open(disk: Arc<dyn Disk>) -> Result<Arc<Self>, KeptFileError> {
+        let bytes = kept_file::read(&*disk, FILE)?;
+        let contents = bytes.map(|bytes| Contents::decode(&bytes)).transpose()?;
+        let contents = Mutex::new(contents.unwrap_or_default());
+        Ok(Arc::new(Self { disk, contents }))
+    }
+
+    pub(super) fn contents(&self) -> Contents {
+        self.lock().clone()
+    }
+
+    /// Changes the contents. They are durable when it returns, or as they were.
+    pub(super) fn update(&self, change: impl FnOnce(&mut Contents)) -> io::Result<()> {
+        let mut contents = self.lock();
+        let mut next = contents.clone();
+        change(&mut next);
+        kept_file::replace(&*self.disk, FILE, &next.encode())?;
+        *contents = next;
+        Ok(())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Contents> {
+        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Contents {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, KeptFileError> {
+        let damaged = |reason: String| KeptFileError::Damaged { name: FILE, reason };
+        let text = std::str::from_utf8(bytes).map_err(|error| damaged(error.to_string()))?;
+        let table = text
+            .parse::<Table>()
+            .map_err(|error| damaged(error.to_string()))?;
+        let mut contents = Self::default();
+        for (key, value) in table {
+            match key.strip_prefix(NEEDS) {
+                Some(feature) => contents.features.extend([feature.to_owned()]),
+                None => contents.changes.extend([(key, value)]),
+            }
+        }
+        Ok(contents)
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut keys = self.changes.clone();
+        let needs = |name| (format!("{NEEDS}{name}"), Value::Boolean(true));
+        keys.extend(self.features.iter().map(needs));
+        let table: Table = keys.into_iter().collect();
+        let text = format!("# Changed at run time; goes before the configuration file.\n{table}");
+        text.into_bytes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_has_its_golden_text() {
+        let changes = BTreeMap::from([
+            ("log.level".to_owned(), Value::String("debug".to_owned())),
+            ("raft.heartbeat_ms".to_owned(), Value::Integer(40)),
+        ]);
+        let contents = Contents {
+            changes,
+            ..Contents::default()
+        };
+        let text = String::from_utf8(contents.encode()).unwrap();
+        let kept = coracle_golden::text("../../golden/settings.v1.toml", &text);
+        assert_eq!(Contents::decode(kept.as_bytes()).unwrap(), contents);
+    }
+}

@@ -1,9 +1,0 @@
-//! Who may do what: tokens and tenants, certificates, and the record of what was done.
-
-pub(crate) mod admin_request;
-pub(super) mod audit;
-pub(super) mod certificates;
-pub(super) mod rotation;
-pub(super) mod tenants;
-pub(super) mod tokenless;
-pub(super) mod tokens;

@@ -1,0 +1,105 @@
+//! A plugin as it was written against `coracle-guest` of 0.2.0. It never changes.
+//!
+//! A queue of jobs. A job that is not done in time is given out again, three times at most.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use coracle_guest::{Refusal, Wait, methods};
+use serde::{Deserialize, Serialize};
+
+const MAX_TRIES: u64 = 3;
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Job {
+    job: String,
+    tries: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Taken {
+    job: String,
+    ticket: u64,
+    tries: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Stats {
+    dead: usize,
+    ready: usize,
+    taken: usize,
+}
+
+methods! {
+    pub struct Queue {
+        ready: VecDeque<Job>,
+        taken: BTreeMap<u64, Job>,
+        dead: Vec<String>,
+        tickets: u64,
+    }
+
+    impl Queue {
+        /// Adds a job, and answers how many are ready.
+        #[command]
+        fn push(&mut self, job: String, context: &Context) -> usize {
+            context.emit("ready", &job);
+            self.ready.push_back(Job { job, tries: 0 });
+            self.ready.len()
+        }
+
+        /// Gives out the oldest job for some seconds, or waits for one.
+        #[command(checks_first)]
+        fn take(&mut self, seconds: f64 = 30.0, context: &Context) -> Result<Taken, Refusal> {
+            let Job { job, tries } = self.ready.pop_front().ok_or(Wait("ready"))?;
+            self.tickets += 1;
+            let (ticket, tries) = (self.tickets, tries + 1);
+            self.taken.insert(ticket, Job { job: job.clone(), tries });
+            context.after(seconds, "expire", [ticket]);
+            Ok(Taken { job, ticket, tries })
+        }
+
+        /// Ends a job. The ticket keeps a late worker from ending another's try.
+        #[command(checks_first)]
+        fn done(&mut self, ticket: u64, context: &Context) -> Result<(), Refusal> {
+            let taken = self.taken.remove(&ticket).ok_or("too late: the ticket has expired")?;
+            context.cancel("expire", [ticket]);
+            context.emit("done", taken.job);
+            Ok(())
+        }
+
+        #[timer]
+        fn expire(&mut self, ticket: u64, context: &Context) {
+            let Some(taken) = self.taken.remove(&ticket) else { return };
+            if taken.tries < MAX_TRIES {
+                context.emit("ready", &taken.job);
+                self.ready.push_back(taken);
+            } else {
+                context.emit("dead", &taken.job);
+                self.dead.push(taken.job);
+            }
+        }
+
+        /// Makes the dead jobs ready again, and answers how many they were.
+        #[command]
+        fn revive(&mut self, context: &Context) -> usize {
+            let count = self.dead.len();
+            for job in std::mem::take(&mut self.dead) {
+                self.push(job, context);
+            }
+            count
+        }
+
+        /// Counts the jobs.
+        #[query]
+        fn stats(&self) -> Stats {
+            Stats { dead: self.dead.len(), ready: self.ready.len(), taken: self.taken.len() }
+        }
+
+        /// The jobs that have used up their tries.
+        #[query]
+        fn dead_letters(&self) -> Vec<String> {
+            self.dead.clone()
+        }
+    }
+
+    events { "ready": String, "done": String, "dead": String }
+}
