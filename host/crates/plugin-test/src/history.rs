@@ -14,6 +14,8 @@ pub struct Call {
     pub line: Option<usize>,
     /// What it does.
     pub kind: Kind,
+    /// Whether `kind` is [`Kind::Query`].
+    pub query: bool,
     /// Its text.
     pub text: Vec<u8>,
 }
@@ -34,8 +36,12 @@ pub enum Kind {
 impl Call {
     /// One that the test has made up.
     pub(crate) fn made(kind: Kind, text: impl Into<Vec<u8>>) -> Self {
-        let (line, text) = (None, text.into());
-        Self { line, kind, text }
+        Self {
+            line: None,
+            kind,
+            query: kind == Kind::Query,
+            text: text.into(),
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! The outgoing side of one peer: its lanes, and the task that keeps it connected.
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ use crate::writer;
 /// The state of the connection to a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerState {
+    /// Where it is connected, or else its likeliest IP address. Port 0 means that only names are known.
+    pub addr: SocketAddr,
     /// Whether the outgoing connection stands.
     pub connected: bool,
     /// The wire version spoken over it.
@@ -106,8 +109,10 @@ impl Peer {
     }
 
     pub(crate) fn state(&self) -> PeerState {
+        let known = self.whereabouts().iter().find_map(Address::socket);
         let link = self.link();
         PeerState {
+            addr: known.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into()),
             connected: link.up.is_some(),
             version: link.up.as_ref().map(|(_, peer)| peer.version),
             epochs: link.epochs.clone(),

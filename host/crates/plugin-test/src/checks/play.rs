@@ -252,8 +252,7 @@ pub(super) fn of_timer(answer: &Answer, call: Call) -> Option<Flaw> {
 fn saving(line: usize) -> Call {
     Call {
         line: Some(line),
-        kind: Kind::Query,
-        text: b"snapshot".to_vec(),
+        ..Call::made(Kind::Query, "snapshot")
     }
 }
 
