@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use coracle_sim::plan::METHODS_FROM;
+
 pub(crate) const USAGE: &str = "\
-usage: coracle-sim [--seeds N] [--start S] [--minutes M] [--twice] [--marks] [--keep-going]
-                   [--tapes DIR]
+usage: coracle-sim [--seeds N] [--start S [--both]] [--minutes M] [--twice] [--marks]
+                   [--keep-going] [--tapes DIR]
        coracle-sim --seed X [--trace] [--twice] [--events FILE]
        coracle-sim --seed X --history FILE
        coracle-sim --minimise X [--corpus DIR]
@@ -15,6 +17,7 @@ usage: coracle-sim [--seeds N] [--start S] [--minutes M] [--twice] [--marks] [--
 
   --seeds N       so many seeds (200, or as many as fit in --minutes)
   --start S       the first seed (0); from 1000000000000000000 on the fsms have methods
+  --both          every second seed has methods, as in a sweep without --start
   --minutes M     stop after so many minutes (1 to 1440)
   --twice         run every seed twice and compare the two event by event
   --marks         fail if a situation of src/marks.rs was never reached
@@ -60,9 +63,10 @@ const VERBS: [(&str, &[&str]); 5] = [
 ];
 
 /// What may be said of a sweep.
-const SWEEP: [&str; 7] = [
+const SWEEP: [&str; 8] = [
     "--seeds",
     "--start",
+    "--both",
     "--minutes",
     "--twice",
     "--marks",
@@ -113,11 +117,23 @@ pub(crate) struct Sweep {
     pub(crate) start: u64,
     /// The first one that is not run.
     pub(crate) end: u64,
+    /// Every second seed is taken from those with methods.
+    pub(crate) both: bool,
     pub(crate) limit: Option<Duration>,
     pub(crate) twice: bool,
     pub(crate) marks: bool,
     pub(crate) keep_going: bool,
     pub(crate) tapes: String,
+}
+
+impl Sweep {
+    /// Returns the seeds in the order in which they are run.
+    pub(crate) fn seeds(&self) -> impl Iterator<Item = u64> {
+        (self.start..self.end).map(|seed| match (self.both, (seed - self.start) % 2) {
+            (false, _) => seed,
+            (true, kind) => seed % METHODS_FROM + kind * METHODS_FROM,
+        })
+    }
 }
 
 /// One seed.
@@ -253,6 +269,7 @@ impl Given {
         Ok(Sweep {
             start,
             end: start + seeds,
+            both: self.has("--both") || !self.has("--start"),
             limit: minutes.map(|minutes| Duration::from_secs(60 * minutes)),
             twice: self.has("--twice"),
             marks: self.has("--marks"),
@@ -315,6 +332,18 @@ mod tests {
             said("--seed 1 --seed 2"),
             Err(UsageError::Repeated("--seed".into()))
         );
+    }
+
+    #[test]
+    fn a_sweep_draws_both_kinds_unless_it_is_given_a_start() {
+        let seeds = |line| match said(line) {
+            Ok(Command::Sweep(sweep)) => sweep.seeds().collect::<Vec<_>>(),
+            other => panic!("{line}: {other:?}"),
+        };
+        let with = |seed| METHODS_FROM + seed;
+        assert_eq!(seeds("--seeds 4"), [0, with(1), 2, with(3)]);
+        assert_eq!(seeds("--seeds 3 --start 7"), [7, 8, 9]);
+        assert_eq!(seeds("--seeds 3 --start 7 --both"), [7, with(8), 9]);
     }
 
     #[test]

@@ -32,8 +32,6 @@ pub mod settings;
 pub mod speed;
 mod survive;
 pub mod tape;
-#[cfg(test)]
-mod tests;
 mod total;
 mod trace;
 mod watch;

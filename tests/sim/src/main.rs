@@ -105,7 +105,7 @@ fn many(sweep: &Sweep) -> Result<(), String> {
     let mut violated = Vec::new();
     let mut reported = begun;
     data(format_args!("first seed: {}", sweep.start));
-    for seed in sweep.start..sweep.end {
+    for seed in sweep.seeds() {
         if sweep.limit.is_some_and(|limit| begun.elapsed() > limit) {
             break;
         }

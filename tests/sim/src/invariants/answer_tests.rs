@@ -7,7 +7,8 @@ use coracle_proto::{
 
 use super::role_tests::{heartbeat, id, take};
 use super::tests::{
-    GROUP, append, append_entries, assert_violates, cluster, entry, envelope, hard_state, replica,
+    GROUP, append, append_entries, assert_violates, cluster, done, entry, envelope, hard_state,
+    host, replica,
 };
 use super::*;
 
@@ -121,6 +122,44 @@ fn a_read_that_no_later_round_confirms_violates_fresh_reads() {
     assert_eq!(reads(&[], &[2]), Ok(()));
     assert_violates(reads(&[2, 3], &[]), "fresh reads");
     assert_violates(reads(&[], &[]), "fresh reads");
+}
+
+#[test]
+fn the_successor_of_a_removed_replica_is_judged_in_its_own_terms() {
+    let reads = |echoes: &[u64]| {
+        let mut world = cluster(3);
+        hard_state(&mut world, 1, 33, None);
+        take(&mut world, 1, 0, []);
+        done(&mut world, 1, WriteKind::Remove).unwrap();
+        host(&mut world, 1);
+        hard_state(&mut world, 1, 4, None);
+        let leader = world.leader(GROUP, NodeId(1), Instant(0), 4, Some(replica(1)));
+        leader.unwrap();
+        ask(&mut world, ReadMode::Index, 1);
+        begin_round(&mut world, 7);
+        let echoes = echoes.iter().map(|from| envelope(*from, 1, 4, echo(7)));
+        take(&mut world, 1, 2, echoes);
+        world.read_ready(GROUP, NodeId(1), WaiterId(1))
+    };
+    assert_eq!(reads(&[2]), Ok(()));
+    assert_violates(reads(&[]), "fresh reads");
+}
+
+#[test]
+fn a_term_that_falls_without_a_removal_violates_terms() {
+    let writes = |term| {
+        let mut world = cluster(3);
+        hard_state(&mut world, 1, 33, None);
+        host(&mut world, 1);
+        let (hard_state, entries) = (Some(HardState { term, vote: None }), Vec::new());
+        let kind = WriteKind::Append {
+            hard_state,
+            entries,
+        };
+        done(&mut world, 1, kind)
+    };
+    assert_eq!(writes(33), Ok(()));
+    assert_violates(writes(20), "terms");
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod directory_tests;
 mod election_safety;
 mod exactly_once;
 mod fresh_reads;
+mod group;
 mod leader_completeness;
 mod log_matching;
 mod membership;
@@ -31,6 +32,7 @@ mod shadow;
 mod state_machine_safety;
 mod steps;
 mod stickiness;
+mod terms;
 #[cfg(test)]
 mod tests;
 mod vote_once;
@@ -48,29 +50,19 @@ use coracle_driver::task::{Command, Outcome, WaiterId};
 use coracle_driver::{Event, RecoveredGroup, Write, WriteKind};
 use coracle_history::Logged;
 use coracle_proto::{
-    Configuration, Entry, Envelope, GroupId, Index, Instant, LogId, NodeId, ReplicaId, Status, Term,
+    Configuration, Entry, Envelope, GroupId, Index, Instant, NodeId, ReplicaId, Status, Term,
 };
 
 use acknowledged::Acknowledged;
-use answers::Answers;
 use check_quorum::CheckQuorum;
-use commit_quorum::CommitQuorum;
 use directory::Directory;
-use election_safety::ElectionSafety;
-use exactly_once::ExactlyOnce;
-use fresh_reads::FreshReads;
-use leader_completeness::LeaderCompleteness;
-use log_matching::LogMatching;
+use group::{GroupInvariants, counts};
 use membership::Membership;
-use outcome_chain::OutcomeChain;
-use own_word::OwnWord;
 use pre_vote::PreVote;
 pub use refusal::{Harm, Refusal};
 use shadow::Shadow;
 use state_machine_safety::StateMachineSafety;
 use stickiness::Stickiness;
-use vote_once::VoteOnce;
-use witness::Witness;
 
 use crate::settings::Settings;
 
@@ -114,32 +106,6 @@ pub struct Invariants {
     directory: Directory,
     /// What users keep of snapshots.
     images: BTreeMap<Digest, exactly_once::State>,
-}
-
-/// The invariants of one group.
-#[derive(Debug, Default)]
-struct GroupInvariants {
-    membership: Membership,
-    shadows: BTreeMap<NodeId, Shadow>,
-    election_safety: ElectionSafety,
-    vote_once: VoteOnce,
-    log_matching: LogMatching,
-    leader_completeness: LeaderCompleteness,
-    state_machine_safety: StateMachineSafety,
-    commit_quorum: CommitQuorum,
-    exactly_once: ExactlyOnce,
-    outcome_chain: OutcomeChain,
-    acknowledged: Acknowledged,
-    stickiness: Stickiness,
-    check_quorum: CheckQuorum,
-    /// If it is on.
-    pre_vote: Option<PreVote>,
-    witness: Witness,
-    answers: Answers,
-    fresh_reads: FreshReads,
-    own_word: OwnWord,
-    /// Nodes whose configuration changes in their turn: nobody sees by which one they count.
-    changing: BTreeSet<NodeId>,
 }
 
 impl Invariants {
@@ -298,6 +264,11 @@ impl Invariants {
         };
         let before = shadow.asked.hard_state.term;
         shadow.asked(&write.kind);
+        if write.kind == WriteKind::Remove {
+            group.removing.insert(at);
+        } else {
+            terms::written(at, before, shadow.asked.hard_state.term)?;
+        }
         group.candidacy(at, before)?;
         let Some(shadow) = group.shadows.get(&at) else {
             return Ok(());
@@ -602,197 +573,4 @@ impl Invariants {
         let group = self.groups.get(&group);
         group.map_or(0, |group| group.state_machine_safety.last())
     }
-}
-
-impl GroupInvariants {
-    /// Returns what nobody knew before.
-    fn committed(
-        &mut self,
-        at: NodeId,
-        term: Term,
-        through: Index,
-    ) -> Result<Vec<Entry>, Violation> {
-        let Some(shadow) = self.shadows.get(&at) else {
-            return Ok(Vec::new());
-        };
-        let news = self.state_machine_safety.committed(at, shadow, through)?;
-        let news: Vec<Entry> = news.to_vec();
-        if let Some(last) = news.last() {
-            self.commit_quorum
-                .committed(last.id(), &self.membership, &self.shadows)?;
-            self.leader_completeness.committed(term, last.id());
-        }
-        Ok(news)
-    }
-
-    /// What committed entries mean to the state machine of an fsm.
-    fn mean(&mut self, news: &[Entry], images: &BTreeMap<Digest, exactly_once::State>) -> Check {
-        for entry in news {
-            if let Some(skipped) = self.exactly_once.skips(entry) {
-                self.skip(skipped, entry.index, images)?;
-            }
-            let fates = self.exactly_once.committed(entry, images)?;
-            self.outcome_chain.committed(entry.index, fates);
-        }
-        Ok(())
-    }
-
-    /// An entry was skipped by another: what came since then means something else.
-    fn skip(
-        &mut self,
-        index: Index,
-        by: Index,
-        images: &BTreeMap<Digest, exactly_once::State>,
-    ) -> Check {
-        let mut again = self.exactly_once.without(index);
-        for entry in self.state_machine_safety.entries(by - 1) {
-            again.committed(entry, images)?;
-        }
-        self.exactly_once = again;
-        self.outcome_chain.pass_over();
-        self.state_machine_safety.skipped(index, by);
-        Ok(())
-    }
-
-    fn takes(&mut self, id: GroupId, at: NodeId, now: Instant, events: &[Event]) {
-        let Some(shadow) = self.shadows.get(&at) else {
-            return;
-        };
-        self.changing.remove(&at);
-        let log = &shadow.asked;
-        self.stickiness.takes(at, now, log);
-        self.check_quorum.takes(at, now);
-        let term = log.hard_state.term;
-        self.fresh_reads.takes(at, now, term);
-        for event in events {
-            self.stickiness.told(at, id, event);
-            self.answers.told(event, id);
-            match event {
-                Event::Read {
-                    group,
-                    mode,
-                    waiter,
-                } if *group == id => self.fresh_reads.told(at, *waiter, *mode),
-                _ => {}
-            }
-            let Event::Received(envelopes) = event else {
-                continue;
-            };
-            for envelope in envelopes.iter().filter(|it| it.group == id) {
-                self.answers.heard(envelope);
-                if !log.hosted || envelope.to.born != log.born {
-                    continue;
-                }
-                self.stickiness.heard(envelope, log);
-                self.check_quorum.heard(envelope);
-                self.fresh_reads.heard(envelope);
-                self.own_word.heard(envelope, term);
-                if let Some(pre_vote) = &mut self.pre_vote {
-                    pre_vote.heard(envelope);
-                }
-            }
-        }
-    }
-
-    fn turned(&mut self, at: NodeId) -> Check {
-        let Some(shadow) = self.shadows.get(&at) else {
-            return Ok(());
-        };
-        let membership = &self.membership;
-        let configuration = || in_force(shadow, membership);
-        self.check_quorum.turned(at, configuration)
-    }
-
-    /// A node has a read point for its client. Only a leader answers for it; a follower has heard it from one.
-    fn read_ready(&mut self, at: NodeId, waiter: WaiterId) -> Check {
-        let Some(shadow) = self.shadows.get(&at) else {
-            return Ok(());
-        };
-        let leader = self.election_safety.leader(shadow.asked.hard_state.term);
-        match leader.filter(|leader| leader.node == at) {
-            Some(leader) if !self.changing.contains(&at) => {
-                let counts = counts(&self.shadows, &self.membership, at);
-                self.fresh_reads.granted(leader, waiter, counts)
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// A node adds the configuration at `index` to its log.
-    fn added(&self, at: NodeId, shadow: &Shadow, index: Index) -> Check {
-        let log = &shadow.asked;
-        let term = log.hard_state.term;
-        let leader = self.election_safety.leader(term);
-        let Some(leader) = leader.filter(|leader| leader.node == at) else {
-            return Ok(());
-        };
-        let mut before = log.configurations().rev().filter(|it| it.index < index);
-        let before = before
-            .next()
-            .or_else(|| self.membership.at(log.floor.index));
-        let Some(before) = before else {
-            return Ok(());
-        };
-        let own = log.entries.iter().find(|entry| entry.term == term);
-        let own = own.map(Entry::id).filter(|_| log.floor.term < term);
-        let last = log.term_at(before.index).map(|term| LogId {
-            term,
-            index: before.index,
-        });
-        let known = self.state_machine_safety.last();
-        let mut needed = own
-            .into_iter()
-            .chain(last)
-            .filter(|needed| needed.index > known);
-        needed
-            .try_for_each(|needed| membership::added(leader, index, needed, before, &self.shadows))
-    }
-
-    /// A node wants a term written, that was `before`, and perhaps a vote for itself in it.
-    fn candidacy(&mut self, at: NodeId, before: Term) -> Check {
-        let (Some(pre_vote), Some(shadow)) = (&mut self.pre_vote, self.shadows.get(&at)) else {
-            return Ok(());
-        };
-        let log = &shadow.asked;
-        let (term, own) = (log.hard_state.term, log.hard_state.vote);
-        let Some(own) = own.filter(|own| own.node == at && term > before) else {
-            return Ok(());
-        };
-        match in_force(shadow, &self.membership) {
-            Some(configuration) => {
-                let free = self.stickiness.is_free(at);
-                pre_vote.stands(own, term, &configuration, free)
-            }
-            None => Ok(()),
-        }
-    }
-
-    fn crashed(&mut self, at: NodeId) {
-        self.state_machine_safety.crashed(at);
-        self.stickiness.crashed(at);
-        self.check_quorum.crashed(at);
-        self.witness.crashed(at);
-        self.answers.crashed(at);
-        self.fresh_reads.crashed(at);
-        self.own_word.crashed(at);
-        if let Some(pre_vote) = &mut self.pre_vote {
-            pre_vote.crashed(at);
-        }
-    }
-}
-
-/// Gives the configuration by which a node counts.
-fn counts(
-    shadows: &BTreeMap<NodeId, Shadow>,
-    membership: &Membership,
-    at: NodeId,
-) -> impl FnOnce() -> Option<Configuration> {
-    move || in_force(shadows.get(&at)?, membership)
-}
-
-/// The last configuration in the log of a node, committed or not.
-fn in_force(shadow: &Shadow, membership: &Membership) -> Option<Configuration> {
-    let log = &shadow.asked;
-    let committed = || membership.at(log.floor.index).cloned();
-    log.configurations().next_back().cloned().or_else(committed)
 }

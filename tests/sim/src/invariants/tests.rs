@@ -342,7 +342,7 @@ pub(super) fn write(kind: WriteKind) -> Write {
 }
 
 /// A write that is asked for and durable at once.
-fn done(world: &mut Invariants, node: u64, kind: WriteKind) -> Check {
+pub(super) fn done(world: &mut Invariants, node: u64, kind: WriteKind) -> Check {
     let write = write(kind);
     world.written(NodeId(node), &write)?;
     world.durable(NodeId(node), &[write]);

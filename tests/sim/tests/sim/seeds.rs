@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::plan::{METHODS_FROM, Storage};
-use crate::{Plan, Summary, Tape, record, replay, run};
+use coracle_sim::plan::{METHODS_FROM, Storage};
+use coracle_sim::{Plan, Summary, Tape, record, replay, run};
 
 /// Seeds of the first test, in two halves that run side by side.
 const SEEDS: u64 = 200;
@@ -263,7 +263,7 @@ fn the_corpus_keeps_every_invariant() {
 #[test]
 fn every_event_of_a_run_is_explained_by_the_specification() {
     for seed in 3000..3000 + JUDGED {
-        let (outcome, lines) = crate::witness(Plan::of(seed));
+        let (outcome, lines) = coracle_sim::witness(Plan::of(seed));
         outcome.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         let events = coracle_spec::read(lines.as_bytes()).expect("lines of events");
         let verdict = coracle_spec::validate(events.clone());
