@@ -32,6 +32,7 @@ WORDS = {
 
 # Settings that a node shows only if they are set; all limits get the same value.
 OPTIONAL = {"tls.ca_key": '"ca.key"', "tls.names": '["db.example"]'}
+OPTIONAL_SINCE_0_2 = {"zone": '"a"', "allowed_origins": '["https://app.example"]'}
 LIMIT = "1048576"
 
 FLAG = re.compile(r"^  (?:(-\w), |    )(--[a-z-]+)( <\S+>)?(?:\.\.\.)?(?:  |$)", re.MULTILINE)
@@ -105,9 +106,10 @@ class Node:
 
 def routes(node: Node, commit: str) -> list[str]:
     """The source says which paths there may be, and the node which methods each has."""
-    quoted = git("grep", "-hoE", '"/[a-z0-9./{}-]+"', commit, "--", "host/src/api", ":!*tests*")
+    quoted = git("grep", "-hoE", '"/[a-z0-9./{}-]+"', commit, "--", "host/*src/api/*", ":!*tests*")
     lines = set()
-    for path in set(quoted.decode().replace('"', "").split()):
+    # With `{}` it is a format string.
+    for path in {it for it in quoted.decode().replace('"', "").split() if "{}" not in it}:
         allowed = node.ask("OPTIONS", re.sub(r"\{\w+\}", "x", path))[1].split(",")
         last = path.rpartition("/")[2]
         for word in WORDS.get(last, [last]):
@@ -147,6 +149,8 @@ def settings(node: Node, start: list[str], config: Path) -> list[str]:
     for it in json.loads(node.ok("GET", "/v1/config"))["settings"]:
         value = "own" if it["origin"] == "file" else json.dumps(it["value"])
         lines[it["key"]] = value + (" hot" if it["hot"] else "")
+    if "raft.commit_zones" in lines:
+        lines |= OPTIONAL_SINCE_0_2
     # A node that refuses a name says which ones it knows.
     wrong = config.with_name("wrong.toml")
     for section in ("tls", "fsm", "ceilings"):

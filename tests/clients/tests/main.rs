@@ -7,5 +7,6 @@ mod nodes; // the cluster, and how programs find it
 mod pattern; // what an answer has to be like
 mod proxy; // meddles with requests
 mod queue; // workers in three languages
+mod released; // programs that were written against the last release
 mod runner; // talks to the program that uses a library
 mod suite; // the cases, which all libraries have to pass

@@ -33,6 +33,17 @@ pub fn unpack(archive: &Path, name: &str, nodes: u64) -> Cluster {
     cluster
 }
 
+/// Unpacks an archive of any compression into a folder.
+///
+/// # Panics
+/// If it cannot be unpacked.
+pub fn extract(archive: &Path, folder: &Path) {
+    let mut tar = Command::new("tar");
+    tar.args(["--no-same-owner", "-xf"]).arg(archive);
+    let status = tar.current_dir(folder).status().expect("tar runs");
+    assert!(status.success(), "tar ended with {status}");
+}
+
 /// Asks the command line what a release was asked, by lines of `ARGUMENTS => FIRST LINE OF THE ANSWER`.
 ///
 /// # Panics

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use coracle_client::DigestHex;
 use coracle_it::Cluster;
-use coracle_releases::folder::{check_answers, unpack};
+use coracle_releases::folder::{check_answers, extract, unpack};
 use coracle_releases::http::ask;
 use coracle_releases::kept;
 use serde_json::Value;
@@ -47,13 +47,9 @@ fn old_cluster() -> Cluster {
 
 /// Puts the saved files and the plugins into the folder of a cluster.
 fn add_saved_files(cluster: &Cluster) {
-    let mut tar = Command::new("tar");
-    tar.arg("-xzf")
-        .arg(file("saved.tar.gz"))
-        .arg("--no-same-owner");
     let saved = cluster.folder().join("saved");
     fs::create_dir(&saved).unwrap();
-    assert!(tar.current_dir(&saved).status().unwrap().success());
+    extract(&file("saved.tar.gz"), &saved);
     for plugin in files(&file("plugins")) {
         fs::copy(&plugin, saved.join(plugin.file_name().unwrap())).unwrap();
     }

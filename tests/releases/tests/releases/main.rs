@@ -5,12 +5,15 @@
 
 mod closed_types;
 mod folder_944e5cb;
+mod folder_bb35cae;
 mod former_flags;
 mod former_names;
 mod image_only;
+mod log_targets;
 mod migration;
 mod programs;
 mod requests;
 mod rolling;
+mod sdks;
 mod surface;
 mod tokenless;

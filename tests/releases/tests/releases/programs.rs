@@ -6,6 +6,8 @@ mod client_461fb13;
 #[allow(deprecated, reason = "it was not when the program was written")]
 #[path = "../../944e5cb/programs/client.rs"]
 mod client_944e5cb;
+#[path = "../../bb35cae/programs/client.rs"]
+mod client_bb35cae;
 
 use std::fs;
 use std::path::Path;
@@ -67,6 +69,25 @@ fn a_client_of_944e5cb_runs() {
         "a snapshot",
         "6",
         "serves 0.1.0: true",
+    ];
+    assert_eq!(seen.unwrap(), expected);
+}
+
+#[test]
+fn a_client_and_a_guest_of_0_2_0_run() {
+    let cluster = Cluster::start(1);
+    cluster.create_fsm("jobs", "release-bb35cae", &[]);
+    let seen = cluster.run(client_bb35cae::run(&cluster.client()));
+    let expected = [
+        "1 1",
+        r#""a""#,
+        "not-yet",
+        "refused",
+        "bad-call",
+        r#"ready "a""#,
+        "1",
+        "1",
+        "1 pending",
     ];
     assert_eq!(seen.unwrap(), expected);
 }

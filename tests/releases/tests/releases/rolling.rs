@@ -1,9 +1,12 @@
-//! A cluster of 944e5cb is upgraded node by node, and goes back, while clients write.
+//! A cluster of an earlier release is upgraded node by node, and goes back, while clients write.
 //!
-//! `CORACLE_PREVIOUS` names the binary of 944e5cb.
+//! `CORACLE_PREVIOUS` names its binary: that of 944e5cb for `features`, of 0.2.0 for `methods`, and either for
+//! `any_release`.
 
+mod any_release;
 mod features;
 mod load;
+mod methods;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,7 +16,7 @@ use coracle_client::{
     Client, ClientError, Code, CreateAccess, CreateFsm, DigestHex, EventFilter, EventKind,
     FsmState, Happening, LeaderOrder, MemberInfo, MemberRole, Outcome, Role, SetTenant,
 };
-use coracle_it::{Cluster, TOKEN, binary, eventually, eventually_for};
+use coracle_it::{Cluster, TOKEN, eventually, eventually_for};
 use coracle_releases::kept;
 
 use load::{COUNTERS, Load};
@@ -27,8 +30,9 @@ const COMPILING: Duration = Duration::from_secs(300);
 
 fn previous() -> PathBuf {
     let path = std::env::var_os("CORACLE_PREVIOUS").map(PathBuf::from);
-    let path = path
-        .expect("set CORACLE_PREVIOUS to the binary of 944e5cb, as `cargo xtask test --long` does");
+    let path = path.expect(
+        "set CORACLE_PREVIOUS to the binary of a release, as `cargo xtask test --long` does",
+    );
     assert!(
         path.is_file(),
         "CORACLE_PREVIOUS is {}, which is no file",
@@ -290,84 +294,4 @@ fn check(cluster: &Cluster, load: Load) {
             .find(|line| alarms.iter().any(|word| line.contains(word)));
         assert_eq!(alarm, None, "n{id}");
     }
-}
-
-/// All that a mixed cluster has to do. `odd` is the only node that runs `program`, so whatever it sends and gets crosses
-/// between the releases.
-fn mixed(mut cluster: Cluster, load: Load, odd: u64, program: &Path) {
-    lag(&mut cluster, &load, odd, program);
-    join(&mut cluster, &load, program);
-    // An empty custom section makes it another plugin.
-    let next = cluster.folder().join("next.wasm");
-    let bytes = [
-        std::fs::read(counter()).unwrap(),
-        b"\0\x05\x04next".to_vec(),
-    ];
-    std::fs::write(&next, bytes.concat()).unwrap();
-    deploy(&cluster, &load, odd, 2, &next);
-    deploy(&cluster, &load, 2, odd, &next);
-    check(&cluster, load);
-}
-
-#[test]
-fn a_new_node_works_among_old_ones() {
-    let (mut cluster, load) = loaded();
-    replace(&mut cluster, 1, &binary());
-    mixed(cluster, load, 1, &binary());
-}
-
-#[test]
-fn an_old_node_works_among_new_ones() {
-    let (mut cluster, load) = loaded();
-    for id in [1, 2] {
-        replace(&mut cluster, id, &binary());
-    }
-    mixed(cluster, load, 3, &previous());
-}
-
-#[test]
-fn a_cluster_is_upgraded_and_goes_back_without_a_failed_command() {
-    let (old, new) = (previous(), binary());
-    let (mut cluster, load) = loaded();
-    for id in [1, 2, 3] {
-        replace_leader(&mut cluster, &load, id, &new);
-    }
-
-    // What only new nodes have written, the old ones will have to read.
-    deploy(&cluster, &load, 1, 3, &counter());
-    lag(&mut cluster, &load, 2, &new);
-    let token = shop_token(&cluster, "made-by-new-nodes");
-
-    for id in [1, 2] {
-        replace_leader(&mut cluster, &load, id, &old);
-    }
-    // This folder has a journal that the old binary must replay.
-    cluster.kill(3);
-    start(&mut cluster, 3, &old);
-    lead(&cluster, 3);
-    load.goes_on(3);
-
-    check(&cluster, load);
-    let tenant = load::client(&cluster, &token).build().unwrap();
-    cluster
-        .run(tenant.apply("shop/by-session", "1".into()))
-        .unwrap();
-}
-
-#[test]
-fn the_previous_release_leaves_a_folder_alone_once_a_feature_is_in_use() {
-    let mut cluster = Cluster::start(1);
-    let plugin = counter().display().to_string();
-    cluster.coracle_ok(&["fsm", "create", "high", &plugin, "--index-above", "1000"]);
-    cluster.coracle_ok(&["apply", "high", "5"]);
-    cluster.kill(1);
-
-    cluster.start_node_from(1, &previous(), &[]);
-
-    assert!(!cluster.wait_for_exit(1).success());
-    let log = cluster.log(1);
-    assert!(log.contains("needs the feature index-above"), "{log}");
-    cluster.start_node(1);
-    wait_until_ready(&cluster, 1);
-    assert_eq!(cluster.coracle_ok(&["query", "high"]).trim_end(), "5");
 }

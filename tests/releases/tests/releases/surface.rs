@@ -12,7 +12,7 @@ use coracle_releases::kept;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-const RELEASES: [&str; 2] = ["461fb13", "944e5cb"];
+const RELEASES: [&str; 3] = ["461fb13", "944e5cb", "bb35cae"];
 
 fn list(release: &str, name: &str) -> Vec<String> {
     let text = fs::read_to_string(kept(release).join(name)).unwrap();
@@ -86,7 +86,9 @@ fn every_route_and_every_field_of_a_body_is_still_there() {
     assert_eq!(gone("routes.txt", is_there), [""; 0]);
 
     // 461fb13 had no description of its bodies.
-    let mut fields = list("944e5cb", "fields.txt");
+    let mut fields = ["944e5cb", "bb35cae"]
+        .map(|it| list(it, "fields.txt"))
+        .concat();
     fields.retain(|line| {
         let (body, field) = line.split_once('.').unwrap();
         description["components"]["schemas"][body]["properties"][field].is_null()
@@ -169,7 +171,9 @@ fn every_metric_is_still_there_with_its_type_and_its_labels() {
 #[test]
 fn the_golden_files_of_a_release_never_change() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut changed = list("944e5cb", "golden.sha256");
+    let mut changed = ["944e5cb", "bb35cae"]
+        .map(|it| list(it, "golden.sha256"))
+        .concat();
     changed.retain(|line| {
         let (digest, path) = line.split_once("  ").unwrap();
         let found = fs::read(root.join(path));

@@ -1,4 +1,4 @@
-//! What the nodes say of each other in a mixed cluster, and what waits for the last old one.
+//! What the nodes say of each other in a cluster with nodes of 944e5cb, and what waits for the last old one.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use coracle_it::{Cluster, TOKEN, binary, eventually};
 use coracle_releases::kept;
 use serde_json::Value;
 
-use super::{old_cluster, previous, replace};
+use super::{counter, old_cluster, previous, replace, wait_until_ready};
 
 #[test]
 fn status_shows_the_version_of_each_node() {
@@ -154,4 +154,22 @@ fn a_machine_with_methods_is_refused_until_the_last_node_has_them() {
     });
     assert_eq!(cluster.coracle_ok(&["call", "probe", "add", "n=5"]), "5\n");
     cluster.converged_chain("probe");
+}
+
+#[test]
+fn the_previous_release_leaves_a_folder_alone_once_a_feature_is_in_use() {
+    let mut cluster = Cluster::start(1);
+    let plugin = counter().display().to_string();
+    cluster.coracle_ok(&["fsm", "create", "high", &plugin, "--index-above", "1000"]);
+    cluster.coracle_ok(&["apply", "high", "5"]);
+    cluster.kill(1);
+
+    cluster.start_node_from(1, &previous(), &[]);
+
+    assert!(!cluster.wait_for_exit(1).success());
+    let log = cluster.log(1);
+    assert!(log.contains("needs the feature index-above"), "{log}");
+    cluster.start_node(1);
+    wait_until_ready(&cluster, 1);
+    assert_eq!(cluster.coracle_ok(&["query", "high"]).trim_end(), "5");
 }
