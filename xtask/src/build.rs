@@ -8,34 +8,65 @@ use crate::{
     workspace::{cargo, target_folder},
 };
 
-/// `build`: all that the README's demo needs.
-pub(crate) fn run() -> Result<(), Failure> {
-    plugins::build_examples()?;
-    say(&format!("the program is {}", node(false)?.display()));
+/// A profile of the workspace's `Cargo.toml`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Profile {
+    Dev,
+    Demo,
+    Optimised,
+    Release,
+}
+
+impl Profile {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Dev => "dev",
+            Self::Demo => "demo",
+            Self::Optimised => "optimised",
+            Self::Release => "release",
+        }
+    }
+
+    fn folder(self) -> Result<PathBuf, Failure> {
+        Ok(target_folder()?.join(match self {
+            Self::Dev => "debug",
+            other => other.name(),
+        }))
+    }
+}
+
+/// `build [--optimised]`: all that the README's demo needs, or a program and all plugins for trials.
+pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
+    let program = match arguments {
+        [] => plugins::build_examples().and_then(|_| node(Profile::Demo))?,
+        [flag] if flag == "--optimised" => {
+            plugins::build()?;
+            build_programs(&["coracle"], Profile::Optimised)?.join("coracle")
+        }
+        words => {
+            let words = words.join(" ");
+            return Err(Failure::Usage(format!("`build` does not know `{words}`")));
+        }
+    };
+    say(&format!("the program is {}", program.display()));
     Ok(())
 }
 
 /// Builds `coracle` and nothing that only tests need, and answers the file.
-pub(crate) fn node(release: bool) -> Result<PathBuf, Failure> {
-    let profile = if release { "release" } else { "demo" };
-    build("coracle", &format!("build -p coracle --profile {profile}"))?;
-    Ok(target_folder()?.join(profile).join("coracle"))
+pub(crate) fn node(profile: Profile) -> Result<PathBuf, Failure> {
+    build("coracle", "-p coracle", profile).map(|folder| folder.join("coracle"))
 }
 
 /// Builds programs for tests and answers the folder they are in. With `--workspace`, their
 /// dependencies have the same features as the tests, so that nothing is compiled twice.
-pub(crate) fn build_programs(names: &[&str], release: bool) -> Result<PathBuf, Failure> {
-    let (flag, folder) = if release {
-        ("--release", "release")
-    } else {
-        ("", "debug")
-    };
-    let line = format!("build --workspace {flag} --bin {}", names.join(" --bin "));
-    build(&names.join(" and "), &line)?;
-    Ok(target_folder()?.join(folder))
+pub(crate) fn build_programs(names: &[&str], profile: Profile) -> Result<PathBuf, Failure> {
+    let selection = format!("--workspace --bin {}", names.join(" --bin "));
+    build(&names.join(" and "), &selection, profile)
 }
 
-fn build(what: &str, line: &str) -> Result<(), Failure> {
+fn build(what: &str, selection: &str, profile: Profile) -> Result<PathBuf, Failure> {
     let what = format!("building {what} (minutes the first time, then seconds)");
-    step(&what, &mut cargo(line))
+    let line = format!("build {selection} --profile {}", profile.name());
+    step(&what, &mut cargo(&line))?;
+    profile.folder()
 }

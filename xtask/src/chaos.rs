@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::{
-    build::build_programs,
+    build::{Profile, build_programs},
     plugins,
     runs::{Failure, output, step},
     seed::fresh_seed,
@@ -33,7 +33,7 @@ pub(crate) fn test() -> Result<(), Failure> {
 /// `coracle-chaos`, with all that it needs built.
 pub(crate) fn command() -> Result<Command, Failure> {
     let plugins = plugins::build()?;
-    let programs = build_programs(&["coracle", "coracle-chaos"], false)?;
+    let programs = build_programs(&["coracle", "coracle-chaos"], Profile::Dev)?;
     let mut chaos = Command::new(programs.join("coracle-chaos"));
     chaos.env("CORACLE_PLUGINS", plugins);
     chaos.arg("--reports").arg(target_folder()?.join("chaos"));

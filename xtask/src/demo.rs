@@ -3,7 +3,8 @@
 use std::{os::unix::process::CommandExt, process::Command};
 
 use crate::{
-    build, plugins,
+    build::{self, Profile},
+    plugins,
     runs::{Failure, not_started, say},
 };
 
@@ -13,9 +14,9 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
         Some(at) => (&arguments[..at], &arguments[at + 1..]),
         None => (arguments, &[][..]),
     };
-    let release = match own {
-        [] => false,
-        [flag] if flag == "--release" => true,
+    let profile = match own {
+        [] => Profile::Demo,
+        [flag] if flag == "--release" => Profile::Release,
         [other, ..] => {
             return Err(Failure::Usage(format!(
                 "`demo` does not know `{other}`; arguments of `coracle demo` come after `--`"
@@ -24,7 +25,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     };
     // For `.upgrade kv target/plugins/kv-v2.wasm`, and a cluster afterwards.
     plugins::build_examples()?;
-    let mut demo = Command::new(build::node(release)?);
+    let mut demo = Command::new(build::node(profile)?);
     demo.arg("demo").args(passed);
     say("starting three nodes");
     let error = demo.exec();

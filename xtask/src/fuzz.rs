@@ -35,7 +35,7 @@ fn at_random(asked: &Asked) -> Result<(), Failure> {
         None => format!("fuzzing every target, {seconds} s each"),
     };
     let targets = || {
-        let mut command = cargo("test --release -p coracle-fuzz --test fuzz");
+        let mut command = cargo("test --profile optimised --workspace --test fuzz");
         command.args(target).arg("--");
         command
     };

@@ -13,11 +13,13 @@ mod fuzz; // looks for inputs that break a decoder
 mod lint; // the languages beside Rust
 mod model; // searches slices of what the core can do
 mod mutants; // deliberate bugs that the tests must catch
+mod passed; // where each slice has last passed
 mod platforms; // macOS, aarch64 and the portable way
 mod plugins; // builds the components
-mod previous; // builds the previous release
+mod releases; // builds earlier releases
 mod runs; // runs other programs and says so
 mod seed; // where searches of this commit begin
+mod semver; // the promise for Rust items
 mod sim; // seeds and tapes of the simulator
 mod test; // runs tiers of tests
 mod tiers; // which test is in which tier
@@ -32,9 +34,11 @@ const USAGE: &str = "usage: cargo xtask VERB
 
   demo [--release] [-- ARGS]  three nodes in one process and a shell; ARGS go to `coracle demo`
   build                       the program as the demo uses it, and the plugins kv and kv-v2
+  build --optimised           the program as trials and benchmarks use it during work, and all plugins
   test                        the quick tier of the tests
   test --long [SLICE ...]     the rest of them, or some slices of it; `test --list` names the slices
-  test --turn                 the slices whose turn it is with this commit, as in CI
+  test --stale [--minutes M]  the slices that have not passed on this code, the oldest first; or those that fit
+  test --turn                 the oldest slices that fit into the time that CI has for them
   verify                      format, lints, docs, repository checks, dependencies
   lint                        only the lints and type checks of the languages beside Rust
   fix                         format, and apply what clippy suggests
@@ -55,7 +59,7 @@ const USAGE: &str = "usage: cargo xtask VERB
   model [SLICE ...]           search slices of what the core can do to their end; --list names them
   mutants [--quarter | --mutant NAME] [--seeds N] [-o json] [--list]
                               switch deliberate bugs on, and see whether the tests notice
-  bench [ARGS]                run the benchmarks; arguments go to `coracle-bench`
+  bench [--release] [ARGS]    run the benchmarks, or on the full build; arguments go to `coracle-bench`
   bench --peers [--help]      measure a cluster beside etcd, and write the tables of docs/performance.md
   bench --peers applications [--help]
                               only the table of methods, timers, events and client libraries
@@ -100,7 +104,7 @@ fn run(verb: &str, rest: &[String]) -> Result<(), Failure> {
         "mutants" => mutants::run(rest),
         "bench" => bench::run(rest),
         "test" => test::run(rest),
-        "build" => alone(verb, rest).and_then(|()| build::run()),
+        "build" => build::run(rest),
         "lint" => alone(verb, rest).and_then(|()| lint::run()),
         "verify" => alone(verb, rest).and_then(|()| verify::run()),
         "fix" => alone(verb, rest).and_then(|()| verify::fix()),

@@ -6,7 +6,7 @@ use crate::{
     dist,
     plugins::install_target,
     runs::{Failure, output, skip, step},
-    tiers::suite::{Suite, Test},
+    tiers::suite::Suite,
     workspace::{cargo, command, target_folder},
 };
 
@@ -47,12 +47,8 @@ pub(crate) fn test_portable(suite: &Suite) -> Result<(), Failure> {
         "building a coracle without what only Linux has",
         &mut cargo(build),
     )?;
-    let is_chosen = |test: &&Test| {
-        test.package == "tests/it" && PORTABLE.iter().any(|it| test.name.starts_with(it))
-    };
-    let tests: Vec<_> = suite.tests.iter().filter(is_chosen).collect();
     let program = target_folder()?.join("debug/coracle-portable");
-    suite.run(&tests, &[("CORACLE_BINARY", &program)])?;
+    suite.run(&suite.named(PORTABLE), &[("CORACLE_BINARY", &program)])?;
     dist::pytest(&["portable"])
 }
 

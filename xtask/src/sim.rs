@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::{
-    build::build_programs,
+    build::{Profile, build_programs},
     runs::{Failure, step},
     seed::{fresh_seed, with_commit},
     workspace::root,
@@ -33,13 +33,13 @@ const OTHERS: [&str; 8] = [
 
 /// `sim ARGS`.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
-    let programs = build_programs(&["coracle-sim"], true)?;
+    let programs = build_programs(&["coracle-sim"], Profile::Optimised)?;
     let simulator = programs.join("coracle-sim");
     let is_sweep = !arguments.iter().any(|word| OTHERS.contains(&word.as_str()));
     let mut sweep = with_commit(Command::new(&simulator));
     sweep.current_dir(root());
     if is_sweep {
-        sweep.args(["--start", &fresh_seed().to_string()]);
+        sweep.args(["--both", "--start", &fresh_seed().to_string()]);
     }
     step("running the simulator", sweep.args(arguments))?;
     if is_sweep {
@@ -50,7 +50,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
 
 /// What the slice does: the corpus, and seeds that nobody has seen, each run twice.
 pub(crate) fn test() -> Result<(), Failure> {
-    let simulator = build_programs(&["coracle-sim"], false)?.join("coracle-sim");
+    let simulator = build_programs(&["coracle-sim"], Profile::Dev)?.join("coracle-sim");
     play_corpus(&mut with_commit(Command::new(&simulator)))?;
     for (seeds, from) in [(SEEDS, 0), (SEEDS_WITH_METHODS, METHODS_FROM)] {
         let mut sweep = with_commit(Command::new(&simulator));

@@ -1,52 +1,122 @@
 //! `test`: the quick tier, or slices of the long one.
 
-use std::time::Instant;
+use std::{cmp::Reverse, env, os::unix::process::CommandExt as _, process::Command, time::Instant};
 
 use crate::{
-    runs::{Failure, minutes, output, say},
+    passed::{self, Age, Record},
+    runs::{Failure, minutes, not_started, say},
     tiers::{self, QUICK, SLICES, Tier, suite::Suite},
-    workspace::git,
+    workspace::root,
 };
 
-/// `test [--long [SLICE ...] | --turn | --list]`.
+/// The time that CI has for slices.
+const TURN_MINUTES: u64 = 15;
+
+/// `test [--long [SLICE ...] | --stale [--minutes M] | --turn | --list]`.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let chosen = match words.as_slice() {
-        [] => vec![&QUICK],
-        ["--long"] => SLICES.iter().collect(),
-        ["--long", names @ ..] => slices(names)?,
-        ["--searches"] => slices(&["model"])?,
-        ["--turn"] => tiers::turn(commits()),
-        ["--list"] => {
-            list();
-            return Ok(());
-        }
+    let record = Record::of(root());
+    let (queue, limit) = match words.as_slice() {
+        [] => return quick(),
+        ["--list"] => return list(&record),
+        ["--long"] => (SLICES.iter().collect(), None),
+        ["--long", names @ ..] => (slices(names)?, None),
+        ["--searches"] => (slices(&["model"])?, None),
+        ["--stale"] => (stale(|it| record.age(it))?, None),
+        ["--stale", "--minutes", limit] => (stale(|it| record.age(it))?, Some(number(limit)?)),
+        ["--turn"] => (stale(|it| record.age(it))?, Some(TURN_MINUTES)),
         _ => {
             let words = words.join(" ");
             return Err(Failure::Usage(format!("`test` does not know `{words}`")));
         }
     };
-    let suite = Suite::build()?;
-    tiers::check(&suite.tests)?;
-    say(&format!("each of {} tests has a tier", suite.tests.len()));
-    let mut failed = Vec::new();
-    for tier in chosen {
-        say(&format!("{}: {}", tier.name, tier.about));
-        let began = Instant::now();
-        let ran = (tier.run)(&suite, &tier.select(&suite.tests));
-        let verdict = ran
-            .as_ref()
-            .map_or_else(ToString::to_string, |()| "passed".into());
-        say(&format!(
-            "{}, after {}: {verdict}",
-            tier.name,
-            minutes(began)
-        ));
-        failed.extend(ran.is_err().then_some(tier.name));
+    forbid_skipping()?;
+    if queue.is_empty() {
+        say("every slice has passed on this code");
+    }
+    let (began, mut failed) = (Instant::now(), Vec::new());
+    for slice in queue {
+        if !fits(slice, began.elapsed().as_secs(), limit) {
+            let (name, needs) = (slice.name, slice.minutes);
+            say(&format!(
+                "{name} is left for later: it needs {needs} minutes"
+            ));
+        } else if !run_and_note(slice, &record)? {
+            failed.push(slice.name);
+        }
     }
     let what = failed.join(", ");
     let passed = failed.is_empty().then_some(());
     passed.ok_or(Failure::Failed { what })
+}
+
+fn quick() -> Result<(), Failure> {
+    let suite = Suite::build_all()?;
+    tiers::check(&suite.tests)?;
+    say(&format!("each of {} tests has a tier", suite.tests.len()));
+    reported(&QUICK, || (QUICK.run)(&suite, &QUICK.select(&suite.tests)))
+}
+
+/// Starts this program anew with `CI` set, unless it is. A slice that skips a test has not passed whole.
+fn forbid_skipping() -> Result<(), Failure> {
+    if env::var_os("CI").is_some() {
+        return Ok(());
+    }
+    let program = env::current_exe().map_err(|error| Failure::io("find xtask", &error))?;
+    let mut again = Command::new(program);
+    let error = again.args(env::args_os().skip(1)).env("CI", "true").exec();
+    Err(not_started(&again, &error))
+}
+
+/// Builds and runs a slice, and returns whether it has passed.
+fn run_and_note(slice: &Tier, record: &Record) -> Result<bool, Failure> {
+    let commit = record.clean_commit();
+    let ran = reported(slice, || {
+        let suite = Suite::build(slice.programs)?;
+        let tests = slice.select(&suite.tests);
+        slice.check_rules(&tests)?;
+        (slice.run)(&suite, &tests)
+    });
+    if ran.is_ok() && !record.note(slice.name, commit.as_deref())? {
+        let file = passed::FILE;
+        say(&format!(
+            "{file} stays as it is: the tree was not clean at one commit all the time"
+        ));
+    }
+    Ok(ran.is_ok())
+}
+
+fn reported(tier: &Tier, run: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
+    let (name, began) = (tier.name, Instant::now());
+    say(&format!("{name}: {}", tier.about));
+    let ran = run();
+    let verdict = ran
+        .as_ref()
+        .map_or_else(ToString::to_string, |()| "passed".into());
+    let (took, estimate) = (minutes(began), tier.minutes);
+    say(&format!(
+        "{name}, after {took} (estimate: {estimate}): {verdict}"
+    ));
+    ran
+}
+
+/// Returns the slices that have not passed on this code, the oldest first.
+fn stale(age: impl Fn(&str) -> Result<Age, Failure>) -> Result<Vec<&'static Tier>, Failure> {
+    let aged = SLICES.iter().map(|slice| Ok((age(slice.name)?, slice)));
+    let mut aged = aged.collect::<Result<Vec<_>, Failure>>()?;
+    aged.retain(|(age, _)| *age != Age::FRESH);
+    aged.sort_by_key(|(age, _)| Reverse(*age));
+    Ok(aged.into_iter().map(|(_, slice)| slice).collect())
+}
+
+/// Whether a slice that begins after so many seconds should end within `limit` minutes.
+fn fits(slice: &Tier, seconds: u64, limit: Option<u64>) -> bool {
+    limit.is_none_or(|limit| seconds / 60 + slice.minutes <= limit)
+}
+
+fn number(minutes: &str) -> Result<u64, Failure> {
+    let number = minutes.parse().ok().filter(|it| *it > 0);
+    number.ok_or_else(|| Failure::Usage(format!("`--minutes` wants 1 or more, not `{minutes}`")))
 }
 
 fn slices(names: &[&str]) -> Result<Vec<&'static Tier>, Failure> {
@@ -61,18 +131,44 @@ fn slices(names: &[&str]) -> Result<Vec<&'static Tier>, Failure> {
     names.iter().map(slice).collect()
 }
 
-/// How many commits lead to this one: a turn is the same for all who test it, and another for the next.
-fn commits() -> usize {
-    let counted = output(&mut git("rev-list --count HEAD")).unwrap_or_default();
-    counted.trim().parse().unwrap_or(0)
+#[expect(clippy::print_stdout, reason = "the list is the output")]
+fn list(record: &Record) -> Result<(), Failure> {
+    for slice in SLICES {
+        let age = match record.age(slice.name)? {
+            Age::Unknown => "not known to pass".to_owned(),
+            Age::FRESH => "passed on this code".to_owned(),
+            Age::Commits(1) => "1 commit ago".to_owned(),
+            Age::Commits(count) => format!("{count} commits ago"),
+        };
+        let (name, minutes, about) = (slice.name, slice.minutes, slice.about);
+        println!("{name:<16}{minutes:>3} min  {age:<21}{about}");
+    }
+    Ok(())
 }
 
-#[expect(clippy::print_stdout, reason = "the list is the output")]
-fn list() {
-    for slice in SLICES {
-        println!(
-            "{:<11}{:>3} min  {}",
-            slice.name, slice.minutes, slice.about
-        );
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stale_slices_come_oldest_first_and_fresh_ones_not_at_all() {
+        let queue = stale(|slice| {
+            Ok(match slice {
+                "cluster" => Age::Commits(2),
+                "sim" => Age::Commits(10),
+                "chaos" => Age::Unknown,
+                _ => Age::FRESH,
+            })
+        });
+        let names: Vec<_> = queue.expect("ages").iter().map(|it| it.name).collect();
+        assert_eq!(names, ["chaos", "sim", "cluster"]);
+    }
+
+    #[test]
+    fn a_slice_begins_only_if_its_estimate_fits_into_what_is_left() {
+        let (slice, limit) = (&SLICES[0], Some(SLICES[0].minutes + 2));
+        assert!(fits(slice, 120, limit));
+        assert!(!fits(slice, 180, limit));
+        assert!(fits(slice, 100_000, None));
     }
 }

@@ -141,7 +141,9 @@ fn library(file: &str) -> PathBuf {
 /// Another version, so that cargo keeps what it compiles of the copy apart from the rest of its
 /// target folder. Mutants leave variables unused: nobody wants to read that.
 fn manifest(text: &str) -> String {
-    text.replacen("\nversion = \"", "\nversion = \"0.0.0-mutants.", 1)
+    // Build metadata makes another version that still meets what the packages ask of each other.
+    let version = concat!("\nversion = \"", env!("CARGO_PKG_VERSION"));
+    text.replacen(version, &format!("{version}+mutants"), 1)
         .replacen(
             "[workspace.lints.rust]\n",
             "[workspace.lints.rust]\nwarnings = \"allow\"\n",

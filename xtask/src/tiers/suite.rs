@@ -1,4 +1,4 @@
-//! The test programs of the workspace: built together, asked for their tests, and run in parts.
+//! The test programs of the workspace: built, asked for their tests, and run in parts.
 
 use std::{
     fmt,
@@ -7,17 +7,31 @@ use std::{
 };
 
 use crate::{
-    build::build_programs,
+    build::{Profile, build_programs},
     plugins,
     runs::{Failure, output, step},
     seed::fresh_seed,
-    workspace::{cargo, cargo_program, json_text, root},
+    workspace::{cargo, cargo_program, json_text, root, target_folder},
 };
+
+/// What a slice has to build before it runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Program {
+    /// `coracle` and all plugins.
+    Node,
+    /// The tests of one target, as cargo selects it: `--test NAME` or `--bin NAME`.
+    ///
+    /// Cargo selects the tests of one library only by its package, whose dependencies would then have other features
+    /// and be compiled again. So those tests are all in the quick tier.
+    Tests(&'static str),
+}
 
 /// One function that is a test.
 #[derive(Debug)]
 pub(crate) struct Test {
     pub(crate) program: PathBuf,
+    /// How cargo selects its program, as in [`Program::Tests`].
+    pub(crate) target: String,
     /// The folder of its package, inside the workspace.
     pub(crate) package: String,
     pub(crate) name: String,
@@ -30,7 +44,7 @@ impl fmt::Display for Test {
     }
 }
 
-/// Every test of the workspace, ready to be run.
+/// Tests that are ready to be run.
 #[derive(Debug)]
 pub(crate) struct Suite {
     pub(crate) tests: Vec<Test>,
@@ -38,20 +52,47 @@ pub(crate) struct Suite {
 }
 
 impl Suite {
-    /// Builds all tests, whichever are wanted: a part of the workspace would have other features
-    /// of its dependencies, and those would be compiled again.
-    pub(crate) fn build() -> Result<Self, Failure> {
-        const BUILD: &str = "test --workspace --no-run";
-        let plugins = plugins::build()?;
-        build_programs(&["coracle"], false)?;
-        step("building the tests", &mut cargo(BUILD))?;
-        let messages = output(cargo(BUILD).args(["--message-format", "json"]))?;
+    /// Builds every test of the workspace, and the node.
+    pub(crate) fn build_all() -> Result<Self, Failure> {
+        Ok(Self {
+            plugins: Self::build(&[Program::Node])?.plugins,
+            tests: Self::compile(&[])?,
+        })
+    }
+
+    /// Builds these programs and no others.
+    pub(crate) fn build(programs: &[Program]) -> Result<Self, Failure> {
+        let mut targets = Vec::new();
+        for program in programs {
+            match program {
+                Program::Node => {
+                    plugins::build()?;
+                    build_programs(&["coracle"], Profile::Dev)?;
+                }
+                Program::Tests(target) => targets.push(*target),
+            }
+        }
+        let tests = match targets.is_empty() {
+            true => Vec::new(),
+            false => Self::compile(&targets)?,
+        };
+        let plugins = target_folder()?.join("plugins");
+        Ok(Self { tests, plugins })
+    }
+
+    /// Returns the tests of these targets, or of all. With `--workspace`, dependencies have the same features whichever
+    /// are chosen, so that nothing is compiled twice.
+    fn compile(targets: &[&str]) -> Result<Vec<Test>, Failure> {
+        let build = format!("test --workspace --no-run {}", targets.join(" "));
+        step("building the tests", &mut cargo(&build))?;
+        let messages = output(cargo(&build).args(["--message-format", "json"]))?;
         let mut tests = Vec::new();
-        for (package, program) in messages.lines().filter_map(test_program) {
+        for (package, target, program) in messages.lines().filter_map(test_program) {
             let ignored = names(Command::new(&program).arg("--ignored"))?;
             let names = names(&mut Command::new(&program))?;
             tests.extend(names.into_iter().map(|name| Test {
                 program: program.clone(),
+                target: target.clone(),
                 package: package.clone(),
                 is_ignored: ignored.contains(&name),
                 name,
@@ -59,7 +100,13 @@ impl Suite {
         }
         // Cargo names them in the order in which they became ready.
         tests.sort_by(|a, b| (&a.package, &a.program).cmp(&(&b.package, &b.program)));
-        Ok(Self { tests, plugins })
+        Ok(tests)
+    }
+
+    /// Returns the tests whose names begin in one of these ways, whichever tier has them.
+    pub(crate) fn named(&self, beginnings: &[&str]) -> Vec<&Test> {
+        let is_named = |test: &&Test| beginnings.iter().any(|it| test.name.starts_with(it));
+        self.tests.iter().filter(is_named).collect()
     }
 
     /// Runs `tests` as cargo would, program by program, and goes on after one that fails.
@@ -97,15 +144,21 @@ impl Suite {
     }
 }
 
-/// The package and the file of the test program that a message of cargo is about.
-fn test_program(message: &str) -> Option<(String, PathBuf)> {
+/// The package, the target and the file of the test program that a message of cargo is about.
+fn test_program(message: &str) -> Option<(String, String, PathBuf)> {
     let (profile, _) = message.split_once("\"profile\":{")?.1.split_once('}')?;
     profile.contains("\"test\":true").then_some(())?;
     let manifest = PathBuf::from(json_text(message, "manifest_path")?);
     let folder = manifest.parent()?;
     let package = folder.strip_prefix(root()).unwrap_or(folder);
     let program = json_text(message, "executable")?;
-    Some((package.display().to_string(), program.into()))
+    let target = message.split_once("\"target\":{\"kind\":[\"")?.1;
+    let target = format!(
+        "--{} {}",
+        target.split_once('"')?.0,
+        json_text(target, "name")?
+    );
+    Some((package.display().to_string(), target, program.into()))
 }
 
 fn names(program: &mut Command) -> Result<Vec<String>, Failure> {

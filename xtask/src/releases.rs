@@ -1,0 +1,67 @@
+//! Unpacks and builds earlier releases from git.
+
+use std::{fs, path::PathBuf, process::Command};
+
+use crate::{
+    runs::{Failure, output, step},
+    workspace::{cargo, git, target_folder},
+};
+
+/// The commit of the last release, 0.2.0.
+pub(crate) const LAST: &str = "bb35cae";
+
+/// The oldest release whose nodes run beside those of this one.
+pub(crate) const OLDEST_PEER: &str = "944e5cb";
+
+/// Tells the tests where the program of a release is.
+pub(crate) const VARIABLE: &str = "CORACLE_PREVIOUS";
+
+/// A release build without optimisation: it has no hooks for tests, and is done in a third of the time.
+const PROFILE: [(&str, &str); 3] = [
+    ("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0"),
+    ("CARGO_PROFILE_RELEASE_LTO", "off"),
+    ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"),
+];
+
+/// Returns a folder with the sources of a commit.
+pub(crate) fn sources(commit: &str) -> Result<PathBuf, Failure> {
+    let folder = target_folder()?.join("releases").join(commit);
+    let unpacked = folder.join("unpacked");
+    if unpacked.exists() {
+        return Ok(folder);
+    }
+    output(&mut git(&format!("cat-file -e {commit}"))).map_err(|_| {
+        Failure::Other(format!(
+            "commit {commit} is not here: clone with the history, or run `git fetch --unshallow`"
+        ))
+    })?;
+    let failed = |error| Failure::io(format_args!("fill {}", folder.display()), &error);
+    fs::create_dir_all(&folder).map_err(failed)?;
+    let archive = folder.join("sources.tar");
+    output(git(&format!("archive {commit} --output")).arg(&archive))?;
+    let mut tar = Command::new("tar");
+    output(tar.current_dir(&folder).arg("-xf").arg(&archive))?;
+    fs::rename(archive, unpacked).map_err(failed)?;
+    Ok(folder)
+}
+
+/// Returns the program of a commit. Its sources and its dependencies are those of that commit.
+pub(crate) fn build(commit: &str) -> Result<PathBuf, Failure> {
+    let folder = sources(commit)?;
+    let program = folder.join("coracle");
+    if program.exists() {
+        return Ok(program);
+    }
+    // Releases share most dependencies. Their own crates stay apart, since each has another version.
+    let target = folder.with_file_name("target");
+    step(
+        &format!("building release {commit} (minutes, once)"),
+        cargo("build --locked --release -p coracle")
+            .current_dir(&folder)
+            .env("CARGO_TARGET_DIR", &target)
+            .envs(PROFILE),
+    )?;
+    fs::rename(target.join("release/coracle"), &program)
+        .map_err(|error| Failure::io(format_args!("write {}", program.display()), &error))?;
+    Ok(program)
+}

@@ -1,0 +1,282 @@
+//! The slices of the long tier.
+
+use std::path::Path;
+
+use super::{
+    Tier, all,
+    suite::{
+        Program::{self, Node, Tests},
+        Suite, Test,
+    },
+};
+use crate::{
+    chaos, clients, console, dist, failpoints, model, mutants, platforms, releases, runs::Failure,
+    semver, sim,
+};
+
+const IT: &[Program] = &[Node, Tests("--test it")];
+const HOSTILE: &[Program] = &[Node, Tests("--test hostile")];
+const LANGUAGES: &[Program] = &[Node, Tests("--test languages")];
+const RELEASES: &[Program] = &[Node, Tests("--test releases")];
+
+pub(crate) const SLICES: &[Tier] = &[
+    Tier {
+        name: "cluster",
+        about: "members, recovery, snapshots, tenants and the rest with real processes",
+        minutes: 8,
+        programs: IT,
+        rules: &[("tests/it", "")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "machines",
+        about: "hosts with names, wrong clocks, full disks, limits and a proxy; the recipes of the manual",
+        minutes: 6,
+        programs: IT,
+        rules: &[
+            ("tests/it", "addresses::"),
+            ("tests/it", "clocks::"),
+            ("tests/it", "containers::"),
+            ("tests/it", "disks::"),
+            ("tests/it", "hosts::"),
+            ("tests/it", "output::"),
+            ("tests/it", "proxy::"),
+            ("tests/it", "recipes::"),
+            ("tests/it", "zones::"),
+        ],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "backups",
+        about: "backups to a real S3 server that is slow or away; kills at each step of backups and rollbacks",
+        minutes: 8,
+        programs: IT,
+        rules: &[("tests/it", "backup_faults::"), ("tests/it", "rollback::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "console",
+        about: "the console in a headless browser, and the alert rules under promtool",
+        minutes: 6,
+        programs: IT,
+        rules: &[("tests/it", "alerts::promtool")],
+        run: |suite, tests| all([suite.run(tests, &[]), console::test()]),
+    },
+    Tier {
+        name: "sim",
+        about: "the simulator: fixed seeds, runs that failed once, and fresh seeds",
+        minutes: 5,
+        programs: &[Tests("--test sim")],
+        rules: &[("tests/sim", "seeds::")],
+        run: |suite, tests| all([suite.run(tests, &[]), sim::test()]),
+    },
+    Tier {
+        name: "hostile",
+        about: "hostile plugins and clients beside a healthy fsm",
+        minutes: 8,
+        programs: &[Node, Tests("--test hostile"), Tests("--test clients")],
+        rules: &[("tests/hostile", "")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "greedy",
+        about: "plugins that take all the time or memory that they may, beside a healthy fsm",
+        minutes: 8,
+        programs: HOSTILE,
+        rules: &[
+            ("tests/hostile", "long_calls_"),
+            ("tests/hostile", "memory_is_"),
+        ],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "floods",
+        about: "floods of timers, events, refusals and watchers beside a healthy fsm",
+        minutes: 4,
+        programs: HOSTILE,
+        rules: &[("tests/hostile", "floods::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "fuzz",
+        about: "every decoder, with its corpus and fresh inputs",
+        minutes: 3,
+        programs: &[Tests("--test fuzz")],
+        rules: &[("tests/fuzz", "")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "chaos",
+        about: "every scenario of real faults on real processes; needs root",
+        minutes: 8,
+        programs: &[],
+        rules: &[],
+        run: |_, _| chaos::test(),
+    },
+    Tier {
+        name: "failpoints",
+        about: "nodes that fail at places in their code, diverge, or run another epoch",
+        minutes: 5,
+        programs: IT,
+        rules: &[("tests/it", "divergence::"), ("tests/it", "epochs::")],
+        run: |suite, tests| {
+            failpoints::build()?;
+            all([suite.run(tests, &[]), failpoints::test()])
+        },
+    },
+    Tier {
+        name: "languages",
+        about: "the SDKs: their pages, one state through all of them, `coracle dev`",
+        minutes: 11,
+        programs: &[Node, Tests("--test languages"), Tests("--bin xtask")],
+        rules: &[("tests/languages", ""), ("xtask", "lint::planted::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "clients",
+        about: "the client libraries from their packages: one suite for all, a browser, a queue with workers",
+        minutes: 10,
+        programs: &[Node, Tests("--test libraries")],
+        rules: &[("tests/clients", "")],
+        run: |suite, tests| clients::build().and_then(|_| suite.run(tests, &[])),
+    },
+    Tier {
+        name: "states",
+        about: "states of all types through backups, upgrades and migrations, in each language",
+        minutes: 8,
+        programs: LANGUAGES,
+        rules: &[
+            ("tests/languages", "state_"),
+            ("tests/languages", "voyage::"),
+        ],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "model",
+        about: "every state of small clusters, and the core beside the raft crate",
+        minutes: 5,
+        programs: &[],
+        rules: &[],
+        run: |_, _| model::test(),
+    },
+    Tier {
+        name: "templates",
+        about: "every template passes its own test",
+        minutes: 5,
+        programs: LANGUAGES,
+        rules: &[("tests/languages", "templates::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "flaws",
+        about: "the flaws of plugins that `coracle test` has to name",
+        minutes: 6,
+        programs: LANGUAGES,
+        rules: &[("tests/languages", "flawed::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "endurance",
+        about: "ten million commands for each language, in flat memory",
+        minutes: 9,
+        programs: LANGUAGES,
+        rules: &[("tests/languages", "endurance::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "mutants",
+        about: "every deliberate bug, which the tests have to notice",
+        minutes: 10,
+        programs: &[],
+        rules: &[],
+        run: |_, _| mutants::run(&[]),
+    },
+    Tier {
+        name: "rolling",
+        about: "a rolling upgrade from 0.2.0, which is built from git",
+        minutes: 13,
+        programs: RELEASES,
+        rules: &[("tests/releases", "rolling::")],
+        run: |suite, tests| roll(suite, tests, releases::LAST),
+    },
+    Tier {
+        name: "rolling-944e5cb",
+        about: "a rolling upgrade from 944e5cb, and the features that it lacks",
+        minutes: 13,
+        programs: RELEASES,
+        rules: &[("tests/releases", "rolling::features::")],
+        run: |suite, _| {
+            let tests = suite.named(&["rolling::features::", "rolling::any_release::"]);
+            roll(suite, &tests, releases::OLDEST_PEER)
+        },
+    },
+    Tier {
+        name: "sdks",
+        about: "the plugins that 0.2.0 has built with each SDK, and their exports",
+        minutes: 4,
+        programs: RELEASES,
+        rules: &[("tests/releases", "sdks::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "semver",
+        about: "no public Rust item of 0.2.0 is removed or changes its signature",
+        minutes: 13,
+        programs: &[],
+        rules: &[],
+        run: |_, _| semver::test(),
+    },
+    Tier {
+        name: "packages",
+        about: "each package in an empty home, the unit under systemd, the manifests in namespaces; needs root",
+        minutes: 15,
+        programs: &[],
+        rules: &[],
+        run: |_, _| {
+            dist::test(
+                std::env::consts::ARCH,
+                &["packages", "service", "manifests"],
+            )
+        },
+    },
+    Tier {
+        name: "sources",
+        about: "`cargo install` from git, and from the crates",
+        minutes: 15,
+        programs: &[],
+        rules: &[],
+        run: |_, _| dist::pytest(&["sources"]),
+    },
+    Tier {
+        name: "portable",
+        about: "the program without what only Linux has",
+        minutes: 5,
+        programs: IT,
+        rules: &[],
+        run: |suite, _| platforms::test_portable(suite),
+    },
+    Tier {
+        name: "aarch64",
+        about: "the sandbox and its golden fuel under qemu",
+        minutes: 10,
+        programs: &[],
+        rules: &[],
+        run: |_, _| platforms::test_aarch64(),
+    },
+    Tier {
+        name: "mixed",
+        about: "a node from the release for aarch64, under qemu, in a cluster with two others",
+        minutes: 15,
+        programs: &[],
+        rules: &[],
+        run: |_, _| dist::test("aarch64", &["mixed"]),
+    },
+];
+
+/// Runs tests of a mixed cluster with the program of a release.
+fn roll(suite: &Suite, tests: &[&Test], release: &str) -> Result<(), Failure> {
+    // Each test has nodes compile, and judges by whether any command fails meanwhile.
+    let alone = ("RUST_TEST_THREADS", Path::new("1"));
+    let program = releases::build(release)?;
+    suite.run(tests, &[(releases::VARIABLE, &program), alone])
+}
