@@ -5,8 +5,8 @@ use std::path::Path;
 
 use crate::files::{File, files, none};
 
-/// Words of the README and all pages together, as `wc -w` counts them.
-const MAX_WORDS: usize = 35_000;
+/// Words of one page. Examples and tables do not count, so that none is ever cut for it.
+const MAX_WORDS: usize = 2_500;
 
 const INDEX: &str = "docs/README.md";
 
@@ -36,10 +36,14 @@ fn anchors(text: &str) -> impl Iterator<Item = String> {
 }
 
 #[test]
-fn the_manual_has_at_most_35000_words() {
-    let count = |page: &File| page.text.split_whitespace().count();
-    let words: usize = pages().iter().map(count).sum();
-    assert!(words <= MAX_WORDS, "{words} words: shorten a page");
+fn each_page_is_short() {
+    let long = pages().into_iter().filter_map(|page| {
+        let prose = page.text.split("```").step_by(2).flat_map(str::lines);
+        let prose = prose.filter(|line| !line.starts_with('|'));
+        let words = prose.flat_map(str::split_whitespace).count();
+        (words > MAX_WORDS).then(|| format!("{}: {words} words, split it by topic", page.path))
+    });
+    none(long.collect());
 }
 
 #[test]
