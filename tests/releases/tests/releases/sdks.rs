@@ -33,14 +33,16 @@ fn the_queue_goes_on(language: &str) {
         r#"{"dead":0,"ready":2,"taken":1}"#
     );
     assert!(node.ok("fsm show kept").contains("timers: 1"));
-    // Each gives its job back by a timer, the first in the old plugin and the second in today's.
-    for job in ["second", "third"] {
-        let taken = node.ok("call kept take seconds=0.1");
-        assert!(taken.contains(job), "{taken}");
-        let event = node.ok("watch kept ready --index 0 --count 1");
-        assert!(event.contains("second"), "{event}");
-        node.ok(&format!("upgrade kept {}", plugin("queue").display()));
-    }
+    node.ok("call kept take seconds=3600");
+    node.ok("call kept take seconds=0.1");
+    // A timer gives the job back, and its event wakes the call.
+    let again = node.ok("call kept take seconds=3600 --wait 5m");
+    assert_eq!(again, r#"{"job":"third","ticket":4,"tries":2}"#);
+    node.ok(&format!("upgrade kept {}", plugin("queue").display()));
+    assert_eq!(
+        node.ok("call kept stats"),
+        r#"{"dead":0,"ready":0,"taken":3}"#
+    );
     node.ok("call kept done ticket=1");
 }
 
