@@ -6,7 +6,7 @@ use crate::{
     passed::{self, Age, Record},
     runs::{Failure, minutes, not_started, say},
     tiers::{self, QUICK, SLICES, Tier, suite::Suite},
-    workspace::root,
+    workspace::{root, target_folder},
 };
 
 /// The time that CI has for slices.
@@ -34,15 +34,16 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     if queue.is_empty() {
         say("every slice has passed on this code");
     }
+    let target = target_folder()?;
     let (began, mut failed) = (Instant::now(), Vec::new());
     for slice in queue {
-        if !fits(slice, began.elapsed().as_secs(), limit) {
-            let (name, needs) = (slice.name, slice.minutes);
+        let (name, needs) = (slice.name, slice.estimate(&target));
+        if !fits(needs, began.elapsed().as_secs(), limit) {
             say(&format!(
                 "{name} is left for later: it needs {needs} minutes"
             ));
         } else if !run_and_note(slice, &record)? {
-            failed.push(slice.name);
+            failed.push(name);
         }
     }
     let what = failed.join(", ");
@@ -88,12 +89,13 @@ fn run_and_note(slice: &Tier, record: &Record) -> Result<bool, Failure> {
 
 fn reported(tier: &Tier, run: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
     let (name, began) = (tier.name, Instant::now());
+    let estimate = tier.estimate(&target_folder()?);
     say(&format!("{name}: {}", tier.about));
     let ran = run();
     let verdict = ran
         .as_ref()
         .map_or_else(ToString::to_string, |()| "passed".into());
-    let (took, estimate) = (minutes(began), tier.minutes);
+    let took = minutes(began);
     say(&format!(
         "{name}, after {took} (estimate: {estimate}): {verdict}"
     ));
@@ -109,9 +111,9 @@ fn stale(age: impl Fn(&str) -> Result<Age, Failure>) -> Result<Vec<&'static Tier
     Ok(aged.into_iter().map(|(_, slice)| slice).collect())
 }
 
-/// Whether a slice that begins after so many seconds should end within `limit` minutes.
-fn fits(slice: &Tier, seconds: u64, limit: Option<u64>) -> bool {
-    limit.is_none_or(|limit| seconds / 60 + slice.minutes <= limit)
+/// Whether a slice that `needs` some minutes and begins after so many seconds should end within `limit` minutes.
+fn fits(needs: u64, seconds: u64, limit: Option<u64>) -> bool {
+    limit.is_none_or(|limit| seconds / 60 + needs <= limit)
 }
 
 fn number(minutes: &str) -> Result<u64, Failure> {
@@ -133,6 +135,7 @@ fn slices(names: &[&str]) -> Result<Vec<&'static Tier>, Failure> {
 
 #[expect(clippy::print_stdout, reason = "the list is the output")]
 fn list(record: &Record) -> Result<(), Failure> {
+    let target = target_folder()?;
     for slice in SLICES {
         let age = match record.age(slice.name)? {
             Age::Unknown => "not known to pass".to_owned(),
@@ -140,7 +143,7 @@ fn list(record: &Record) -> Result<(), Failure> {
             Age::Commits(1) => "1 commit ago".to_owned(),
             Age::Commits(count) => format!("{count} commits ago"),
         };
-        let (name, minutes, about) = (slice.name, slice.minutes, slice.about);
+        let (name, minutes, about) = (slice.name, slice.estimate(&target), slice.about);
         println!("{name:<16}{minutes:>3} min  {age:<21}{about}");
     }
     Ok(())
@@ -166,9 +169,8 @@ mod tests {
 
     #[test]
     fn a_slice_begins_only_if_its_estimate_fits_into_what_is_left() {
-        let (slice, limit) = (&SLICES[0], Some(SLICES[0].minutes + 2));
-        assert!(fits(slice, 120, limit));
-        assert!(!fits(slice, 180, limit));
-        assert!(fits(slice, 100_000, None));
+        assert!(fits(8, 120, Some(10)));
+        assert!(!fits(8, 180, Some(10)));
+        assert!(fits(8, 100_000, None));
     }
 }

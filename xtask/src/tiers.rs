@@ -3,9 +3,10 @@
 mod slices; // the long tier
 pub(crate) mod suite; // the test programs that cargo has built
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::Path};
 
 use crate::runs::Failure;
+use slices::FIRST_BUILDS;
 pub(crate) use slices::SLICES;
 use suite::{Program, Suite, Test};
 
@@ -18,8 +19,8 @@ type Rule = (&'static str, &'static str);
 pub(crate) struct Tier {
     pub(crate) name: &'static str,
     pub(crate) about: &'static str,
-    /// Measured on two cores after the quick tier, with what only it has to build, and rounded up.
-    pub(crate) minutes: u64,
+    /// Measured on two cores after the quick tier, and rounded up. [`FIRST_BUILDS`] are not in it.
+    minutes: u64,
     /// What a slice builds. The quick tier builds everything.
     pub(crate) programs: &'static [Program],
     rules: &'static [Rule],
@@ -37,6 +38,7 @@ pub(crate) const QUICK: Tier = Tier {
     programs: &[],
     rules: &[
         ("guest-sdk/rust", ""),
+        ("host", ""),
         ("host/crates/", ""),
         ("plugins/", ""),
         ("proto", ""),
@@ -99,6 +101,15 @@ fn place(test: &Test) -> Option<(Rule, &'static Tier)> {
 }
 
 impl Tier {
+    /// Returns the minutes that it should take, given what cargo's target folder holds already.
+    pub(crate) fn estimate(&self, target: &Path) -> u64 {
+        let own = FIRST_BUILDS
+            .iter()
+            .filter(|(slice, ..)| *slice == self.name);
+        let missing = own.filter(|(_, path, _)| !target.join(path).exists());
+        self.minutes + missing.map(|(.., minutes)| minutes).sum::<u64>()
+    }
+
     /// Those of `tests` that it has.
     pub(crate) fn select<'a>(&self, tests: &'a [Test]) -> Vec<&'a Test> {
         let has = |test: &&Test| place(test).is_some_and(|(_, tier)| tier.name == self.name);
@@ -215,6 +226,17 @@ mod tests {
         let mut tests = complete();
         tests.retain(|test| !fits(FINALE, test));
         assert!(complaint(&tests).contains("\"whole_line::\") has no test"));
+    }
+
+    #[test]
+    fn an_estimate_holds_a_first_build_until_it_is_there() {
+        for (name, path, minutes) in FIRST_BUILDS {
+            let slice = SLICES.iter().find(|it| it.name == *name).expect(name);
+            let target = tempfile::tempdir().expect("a folder");
+            let cold = slice.estimate(target.path());
+            std::fs::create_dir_all(target.path().join(path)).expect("a folder");
+            assert_eq!(slice.estimate(target.path()), cold - minutes, "{name}");
+        }
     }
 
     #[test]

@@ -19,6 +19,16 @@ const HOSTILE: &[Program] = &[Node, Tests("--test hostile")];
 const LANGUAGES: &[Program] = &[Node, Tests("--test languages")];
 const RELEASES: &[Program] = &[Node, Tests("--test releases")];
 
+/// What only one slice builds, and keeps: the slice, where it is in cargo's target folder, and the minutes that it takes.
+pub(super) const FIRST_BUILDS: &[(&str, &str, u64)] = &[
+    ("failpoints", "debug/coracle-failpoints", 2),
+    ("model", "model/release/coracle-model", 3),
+    ("mutants", "mutants", 4),
+    ("rolling", "releases/bb35cae/coracle", 7),
+    ("rolling-944e5cb", "releases/944e5cb/coracle", 7),
+    ("semver", "releases/bb35cae/rustdoc.json", 15),
+];
+
 pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "cluster",
