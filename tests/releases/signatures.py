@@ -8,10 +8,14 @@ Json = dict[str, Any]
 
 # Items of other crates whose public path is neither `CRATE::NAME` nor `std::MODULE::NAME`.
 FOREIGN = {
+    "axum_core::IntoResponse": "axum::response::IntoResponse",
     "futures_core::BoxStream": "futures_util::stream::BoxStream",
     "futures_core::Stream": "futures_util::Stream",
+    "quinn_proto::ConnectionError": "quinn::ConnectionError",
+    "rustls::TimeProvider": "rustls::time_provider::TimeProvider",
     "rustls_pki_types::CertificateDer": "rustls::pki_types::CertificateDer",
     "rustls_pki_types::PrivateKeyDer": "rustls::pki_types::PrivateKeyDer",
+    "serde_core::Deserialize": "serde::Deserialize",
     "serde_core::DeserializeOwned": "serde::de::DeserializeOwned",
     "serde_core::Serialize": "serde::Serialize",
     "std::os::AsFd": "std::os::fd::AsFd",
@@ -20,10 +24,18 @@ FOREIGN = {
     "tokio::Instant": "tokio::time::Instant",
     "tokio::TcpListener": "tokio::net::TcpListener",
     "tokio_rustls::TlsStream": "tokio_rustls::server::TlsStream",
+    "wasmparser::Error": "wasmparser::BinaryReaderError",
 }
+
+# Traits that derives implement, and that no program may name.
+UNSTABLE = {"StructuralPartialEq", "TrivialClone"}
 
 # The traits of an `impl Trait` in a result that are checked, because they can be objects.
 OBJECTS = {"Iterator", "Future", "Stream", "Display", "Fn", "FnMut"}
+
+
+class PrivateError(Exception):
+    """A type or a trait has no public path."""
 
 
 def inner(value: Json | str) -> tuple[str, Any]:
@@ -72,6 +84,8 @@ class Release:
 
     def public_path(self, defined: list[str]) -> str:
         if defined[0].startswith("coracle"):
+            if "::".join(defined) not in self.paths:
+                raise PrivateError(defined)
             return self.paths["::".join(defined)]
         crate, *modules, name = defined
         is_standard = crate in ("core", "alloc", "std")
@@ -87,6 +101,8 @@ class Release:
             yield f"const _: () = {{ use {path} as it; }};"
             for scope, member in members(Scope(self, crate), path, item) if item else []:
                 yield f"const _: () = {{ {scope.use(member)} }};"
+                if member["inner"].get("function", {}).get("header", {}).get("is_async"):
+                    yield f"const _: () = {{ {replace(scope, is_sent=True).use(member)} }};"
 
 
 @dataclass(frozen=True)
@@ -101,6 +117,8 @@ class Scope:
     # The type that `Self` stands for.
     own: Json | None = None
     trait: Json | None = None
+    # The use shows that a future can move to another thread, if all that it is given can.
+    is_sent: bool = False
 
     def get(self, number: int) -> Json:
         item: Json = self.crate["index"][str(number)]
@@ -115,6 +133,8 @@ class Scope:
         match kind:
             case "function":
                 return self.call(name, content)
+            case "impl":
+                return self.implementation(content)
             case "struct_field":
                 pattern = f"{self.path} {{ {item['name']}: field, .. }}"
                 body = f"if let {pattern} = it {{ let _: *const {self.type(content)} = field; }}"
@@ -126,10 +146,28 @@ class Scope:
             case _:
                 return self.function([], [], f"let _: *const {self.type(content['type'])} = &{name};")
 
+    def implementation(self, block: Json) -> str:
+        """Returns a function that compiles only while a type has a trait, with its associated types."""
+        own, trait = self.type(block["for"]), self.named(block["trait"])
+        lines = []
+        for item in map(self.get, block["items"]):
+            kind, content = inner(item["inner"])
+            member = f"<{own} as {trait}>::{item['name']}"
+            if kind == "assoc_type" and not content["generics"]["params"]:
+                lines.append(f"let _: fn(*mut {member}) -> *mut {self.type(content['type'])} = |it| it;")
+        # An inner function does not see the outer one's parameters, so it has them too.
+        declared = (it for it in block["generics"]["params"] if "lifetime" not in it["kind"])
+        # A bound has no elided lifetimes.
+        bound = f"{own}: {trait}".replace("'_", "'static").replace("& ", "&'static ")
+        has = self.function([], [], "", name="has", further=bound)
+        return self.function([], [], f"{has} has::<{', '.join(it['name'] for it in declared)}>(); {' '.join(lines)}")
+
     def call(self, name: str, function: Json) -> str:
         inputs = [f"a{at}: {self.type(it)}" for at, (_, it) in enumerate(function["sig"]["inputs"])]
         types = (it["name"] for it in function["generics"]["params"] if is_declared(it) and "lifetime" not in it["kind"])
         call = f"{name}::<{', '.join(types)}>({', '.join(f'a{at}' for at in range(len(inputs)))})"
+        if self.is_sent:
+            return self.function([function["generics"]], inputs, f"let _: &(dyn Send + '_) = &{call};")
         call += ".await" if function["header"]["is_async"] else ""
         call = f"unsafe {{ {call} }}" if function["header"]["is_unsafe"] else call
         output = function["sig"]["output"] or {"tuple": []}
@@ -141,20 +179,20 @@ class Scope:
             result = f"&(dyn {objects[0]})" if objects else "_"
         return self.function([function["generics"]], inputs, f"let result = {call}; let _: {result} = &result;")
 
-    def function(self, generics: list[Json], inputs: list[str], body: str) -> str:
-        names, bounds = [], []
+    def function(self, generics: list[Json], inputs: list[str], body: str, name: str = "f", further: str = "") -> str:
+        names, bounds = [], [further] if further else []
         if self.trait:
             names.append("Own")
             bounds.append(f"Own: {self.named(self.trait)}")
         for each in self.generics + generics:
             for parameter in filter(is_declared, each["params"]):
-                name, (kind, content) = parameter["name"], inner(parameter["kind"])
-                names.append(f"const {name}: {self.type(content['type'])}" if kind == "const" else name)
-                bounds += [f"{name}: {self.bounds(content['bounds'])}"] if kind == "type" else []
+                word, (kind, content) = parameter["name"], inner(parameter["kind"])
+                names.append(f"const {word}: {self.type(content['type'])}" if kind == "const" else word)
+                bounds += [f"{word}: {self.bounds(content['bounds'])}"] if kind == "type" else []
             for it in (it["bound_predicate"] for it in each["where_predicates"] if "bound_predicate" in it):
                 bounds.append(f"{binder(it)}{self.type(it['type'])}: {self.bounds(it['bounds'])}")
         names.sort(key=lambda it: not it.startswith("'"))
-        return f"async fn f<{', '.join(names)}>({', '.join(inputs)}) where {', '.join(bounds)} {{ {body} }}"
+        return f"async fn {name}<{', '.join(names)}>({', '.join(inputs)}) where {', '.join(bounds)} {{ {body} }}"
 
     def bounds(self, bounds: list[Json]) -> str:
         words = []
@@ -163,7 +201,7 @@ class Scope:
                 words.append(("?" if it["modifier"] == "maybe" else binder(it)) + self.named(it["trait"]))
             elif kind == "outlives":
                 words.append(it)
-        return " + ".join(words)
+        return " + ".join([*words, "Send", "Sync"] if self.is_sent else words)
 
     def named(self, path: Json, opaque: bool = False) -> str:
         known = self.crate["paths"][str(path["id"])]
@@ -180,7 +218,10 @@ class Scope:
             self.type(value, opaque) if sort == "type" else value["expr"] if sort == "const" else value
             for sort, value in map(inner, it["args"])
         ]
-        words += [f"{each['name']} = {self.type(each['binding']['equality']['type'], opaque)}" for each in it["constraints"]]
+        for each in it["constraints"]:
+            sort, value = inner(each["binding"])
+            bound = f"= {self.type(value['type'], opaque)}" if sort == "equality" else f": {self.bounds(value)}"
+            words.append(f"{each['name']} {bound}")
         return f"<{', '.join(words)}>"
 
     def type(self, value: Json | None, opaque: bool = False) -> str:
@@ -245,6 +286,20 @@ def fields(scope: Scope, shape: Json | str) -> Iterator[tuple[Scope, Json]]:
     yield from ((scope, it) for it in map(scope.get, filter(None, numbers)) if is_public(it))
 
 
+def is_written(scope: Scope, item: Json) -> bool:
+    """Returns true for an implementation of a public trait for a public type that does not follow from others."""
+    block = item["inner"]["impl"]
+    if block["is_synthetic"] or block["blanket_impl"] or not is_public(item):
+        return False
+    if block["trait"]["path"].rpartition("::")[2] in UNSTABLE:
+        return False
+    try:
+        scope.implementation(block)
+    except PrivateError:
+        return False
+    return True
+
+
 def members(scope: Scope, path: str, item: Json) -> Iterator[tuple[Scope, Json]]:
     """Yields what has a type of its own in an item: itself, or its fields, functions and constants."""
     kind, content = inner(item["inner"])
@@ -261,7 +316,10 @@ def members(scope: Scope, path: str, item: Json) -> Iterator[tuple[Scope, Json]]
         yield from fields(within, content.get("kind", "unit"))
         for variant in filter(is_public, map(scope.get, content.get("variants", []))):
             yield from fields(replace(within, path=f"{path}::{variant['name']}"), variant["inner"]["variant"]["kind"])
-        for block in (scope.get(it)["inner"]["impl"] for it in content["impls"]):
+        for whole in map(scope.get, content["impls"]):
+            block = whole["inner"]["impl"]
+            within = replace(scope, generics=[block["generics"]], own=block["for"])
             if block["trait"] is None:
-                within = replace(scope, generics=[block["generics"]], own=block["for"])
                 yield from ((within, it) for it in map(scope.get, block["items"]) if is_public(it))
+            elif is_written(within, whole):
+                yield within, whole
