@@ -10,21 +10,25 @@ use crate::{
 };
 
 /// The time that CI has for slices.
-const TURN_MINUTES: u64 = 15;
+const TURN_MINUTES: u64 = 20;
 
 /// `test [--long [SLICE ...] | --stale [--minutes M] | --turn | --list]`.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let record = Record::of(root());
+    // It is read once, because this program has the slices of the commit at which it was built.
+    let commit = record.clean_commit();
+    // Edits that are not committed have passed no slice.
+    let stale = || oldest_first(|slice| record.age(slice), commit.is_some());
     let (queue, limit) = match words.as_slice() {
         [] => return quick(),
         ["--list"] => return list(&record),
         ["--long"] => (SLICES.iter().collect(), None),
         ["--long", names @ ..] => (slices(names)?, None),
         ["--searches"] => (slices(&["model"])?, None),
-        ["--stale"] => (stale(|it| record.age(it))?, None),
-        ["--stale", "--minutes", limit] => (stale(|it| record.age(it))?, Some(number(limit)?)),
-        ["--turn"] => (stale(|it| record.age(it))?, Some(TURN_MINUTES)),
+        ["--stale"] => (stale()?, None),
+        ["--stale", "--minutes", limit] => (stale()?, Some(number(limit)?)),
+        ["--turn"] => (stale()?, Some(TURN_MINUTES)),
         _ => {
             let words = words.join(" ");
             return Err(Failure::Usage(format!("`test` does not know `{words}`")));
@@ -34,7 +38,12 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     if queue.is_empty() {
         say("every slice has passed on this code");
     }
-    let target = target_folder()?;
+    let mut names = env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
+    let steering = names.find(|name| steers_tests(name));
+    if let Some(name) = &steering {
+        say(&format!("no slice is noted as passed while {name} is set"));
+    }
+    let (commit, target) = (commit.filter(|_| steering.is_none()), target_folder()?);
     let (began, mut failed) = (Instant::now(), Vec::new());
     for slice in queue {
         let (name, needs) = (slice.name, slice.estimate(&target));
@@ -42,7 +51,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
             say(&format!(
                 "{name} is left for later: it needs {needs} minutes"
             ));
-        } else if !run_and_note(slice, &record)? {
+        } else if !run_and_note(slice, &record, commit.as_deref())? {
             failed.push(name);
         }
     }
@@ -69,19 +78,27 @@ fn forbid_skipping() -> Result<(), Failure> {
     Err(not_started(&again, &error))
 }
 
-/// Builds and runs a slice, and returns whether it has passed.
-fn run_and_note(slice: &Tier, record: &Record) -> Result<bool, Failure> {
-    let commit = record.clean_commit();
+/// Whether a variable may give tests another program, fewer cases or other expectations.
+fn steers_tests(name: &str) -> bool {
+    let is_ours = ["CORACLE_", "BOLERO_", "PROPTEST_", "PYTEST_", "GOLDEN"]
+        .iter()
+        .any(|it| name.starts_with(it));
+    is_ours && name != "CORACLE_VECTORS"
+}
+
+/// Builds and runs a slice, and returns whether it has passed. Without a `commit` nothing is noted.
+fn run_and_note(slice: &Tier, record: &Record, commit: Option<&str>) -> Result<bool, Failure> {
+    let commit = commit.filter(|it| record.clean_commit().as_deref() == Some(it));
     let ran = reported(slice, || {
         let suite = Suite::build(slice.programs)?;
         let tests = slice.select(&suite.tests);
         slice.check_rules(&tests)?;
         (slice.run)(&suite, &tests)
     });
-    if ran.is_ok() && !record.note(slice.name, commit.as_deref())? {
+    if ran.is_ok() && !record.note(slice.name, commit)? {
         let file = passed::FILE;
         say(&format!(
-            "{file} stays as it is: the tree was not clean at one commit all the time"
+            "{file} stays as it is: only a run on a clean tree, at one commit, counts"
         ));
     }
     Ok(ran.is_ok())
@@ -103,10 +120,13 @@ fn reported(tier: &Tier, run: impl FnOnce() -> Result<(), Failure>) -> Result<()
 }
 
 /// Returns the slices that have not passed on this code, the oldest first.
-fn stale(age: impl Fn(&str) -> Result<Age, Failure>) -> Result<Vec<&'static Tier>, Failure> {
+fn oldest_first(
+    age: impl Fn(&str) -> Result<Age, Failure>,
+    is_clean: bool,
+) -> Result<Vec<&'static Tier>, Failure> {
     let aged = SLICES.iter().map(|slice| Ok((age(slice.name)?, slice)));
     let mut aged = aged.collect::<Result<Vec<_>, Failure>>()?;
-    aged.retain(|(age, _)| *age != Age::FRESH);
+    aged.retain(|(age, _)| *age != Age::FRESH || !is_clean);
     aged.sort_by_key(|(age, _)| Reverse(*age));
     Ok(aged.into_iter().map(|(_, slice)| slice).collect())
 }
@@ -139,12 +159,12 @@ fn list(record: &Record) -> Result<(), Failure> {
     for slice in SLICES {
         let age = match record.age(slice.name)? {
             Age::Unknown => "not known to pass".to_owned(),
-            Age::FRESH => "passed on this code".to_owned(),
+            Age::FRESH => "passed on this commit".to_owned(),
             Age::Commits(1) => "1 commit ago".to_owned(),
             Age::Commits(count) => format!("{count} commits ago"),
         };
         let (name, minutes, about) = (slice.name, slice.estimate(&target), slice.about);
-        println!("{name:<16}{minutes:>3} min  {age:<21}{about}");
+        println!("{name:<16}{minutes:>3} min  {age:<23}{about}");
     }
     Ok(())
 }
@@ -155,16 +175,34 @@ mod tests {
 
     #[test]
     fn stale_slices_come_oldest_first_and_fresh_ones_not_at_all() {
-        let queue = stale(|slice| {
+        let age = |slice: &str| {
             Ok(match slice {
                 "cluster" => Age::Commits(2),
                 "sim" => Age::Commits(10),
                 "chaos" => Age::Unknown,
                 _ => Age::FRESH,
             })
-        });
-        let names: Vec<_> = queue.expect("ages").iter().map(|it| it.name).collect();
-        assert_eq!(names, ["chaos", "sim", "cluster"]);
+        };
+        let names = |is_clean| {
+            let queue = oldest_first(age, is_clean).expect("ages");
+            queue.iter().map(|it| it.name).collect::<Vec<_>>()
+        };
+        assert_eq!(names(true), ["chaos", "sim", "cluster"]);
+        assert_eq!(
+            names(false).len(),
+            SLICES.len(),
+            "with edits, none is fresh"
+        );
+    }
+
+    #[test]
+    fn variables_that_swap_the_program_or_narrow_the_tests_are_known() {
+        assert!(
+            ["CORACLE_BINARY", "CORACLE_HOSTILE", "GOLDEN"]
+                .into_iter()
+                .all(steers_tests)
+        );
+        assert!(!["CORACLE_VECTORS", "PATH"].into_iter().any(steers_tests));
     }
 
     #[test]

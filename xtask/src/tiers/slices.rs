@@ -277,7 +277,7 @@ pub(crate) const SLICES: &[Tier] = &[
         name: "mixed",
         about: "a node from the release for aarch64, under qemu, in a cluster with two others",
         minutes: 15,
-        programs: &[],
+        programs: &[Node],
         rules: &[],
         run: |_, _| dist::test("aarch64", &["mixed"]),
     },
