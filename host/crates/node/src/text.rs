@@ -49,7 +49,7 @@ impl From<TextError> for io::Error {
     }
 }
 
-/// The text of a file, as [`decode`] gives it.
+/// The text of a file, as `decode` gives it.
 pub fn read(path: &Path) -> io::Result<String> {
     Ok(decode(&read_bytes(path, MAX_FILE_BYTES)?)?)
 }

@@ -29,7 +29,7 @@ pub trait Source: Sync {
 
     fn plugin(&self, digest: Hash) -> impl Future<Output = Result<Bytes, Self::Error>> + Send;
 
-    /// The [`pieces`] of a snapshot with all that was acknowledged by now.
+    /// The pieces of a snapshot with all that was acknowledged by now.
     fn state(
         &self,
         fsm: &str,
