@@ -1,5 +1,5 @@
 //! Plugins on their way to the nodes. As on a host, the directory knows of one before a node stores it, and
-//! an fsm is created or upgraded once a majority has done so.
+//! an fsm is created or upgraded once a majority has done so, and the node that proposes the upgrade.
 
 use coracle_contract::{Digest, Machines};
 use coracle_driver::Event;
@@ -31,6 +31,14 @@ impl Plan {
         match self {
             Self::Create { .. } => crate::spec().plugin,
             Self::Upgrade { version, fails, .. } => crate::spec_of(version, fails).plugin,
+        }
+    }
+
+    /// The node that is to put the plugin's name into the log of an fsm.
+    fn proposer(self) -> Option<NodeId> {
+        match self {
+            Self::Create { .. } => None,
+            Self::Upgrade { node, .. } => Some(node),
         }
     }
 
@@ -69,7 +77,7 @@ impl World {
 
     /// The directory knows of the plugin.
     pub(super) fn prepared(&mut self, plan: Plan) {
-        if !self.stage(plan.plugin()) {
+        if !self.stage(plan.plugin(), plan.proposer()) {
             self.prepare(plan);
             return;
         }
@@ -105,13 +113,20 @@ impl World {
 
     /// Has a majority store a plugin, and perhaps not all others. Whether there is one: a node that does
     /// not know of the plugin yet would remove it again.
-    fn stage(&mut self, plugin: Digest) -> bool {
+    ///
+    /// A proposer that runs is among them, as on a host. Its entry may be in no other log until later
+    /// upgrades have made the directory forget the plugin, and be committed all the same.
+    fn stage(&mut self, plugin: Digest, proposer: Option<NodeId>) -> bool {
+        let proposer = proposer.filter(|node| self.running(*node).is_some());
         let members: Vec<NodeId> = self.members().map(|(node, _)| node).collect();
         let mut willing = members.clone();
         willing.retain(|node| {
             let running = self.processes[node].running.as_ref();
             running.is_some_and(|it| it.directory.state().wants_plugin(&plugin))
         });
+        if proposer.is_some_and(|node| members.contains(&node) && !willing.contains(&node)) {
+            return false;
+        }
         let Some(mut spare) = willing.len().checked_sub(members.len() / 2 + 1) else {
             return false;
         };
@@ -121,6 +136,9 @@ impl World {
             } else {
                 self.store(node, plugin);
             }
+        }
+        if let Some(node) = proposer {
+            self.store(node, plugin);
         }
         true
     }
