@@ -566,6 +566,7 @@ impl Group {
         self.changes.leader_changed(self.leads(), turn.now, timeout);
         self.alarm.leader_changed(turn.now + timeout);
         if self.should_hand_over(turn) {
+            self.hand_over.elected(turn.now, timeout);
             self.want_hand_over(turn);
         }
         if !self.leads() {

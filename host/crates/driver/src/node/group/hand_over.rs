@@ -3,6 +3,9 @@
 //! Of the state machines of the others it knows nothing, so each voter has its turn. If all of them stand still, leadership comes
 //! back soon, and stays for a while: somebody has to lead when an operator has the entry skipped that is to blame.
 //! It stays for longer each time, because every new leader adds an entry to a log that cannot be compacted.
+//!
+//! An unfit node to which leadership keeps coming back stays for longer each time as well. It may be the only voter that is to
+//! remain, and then the others can only be removed while it leads.
 
 use std::time::Duration;
 
@@ -22,6 +25,9 @@ const REST_TIMEOUTS: u32 = 10;
 /// From here on it stays no longer than the last time.
 const LONG_REST: Duration = Duration::from_secs(60);
 
+/// Election timeouts within which leadership counts as having come back to an unfit node, and for which it stays there at most.
+const UNFIT_TIMEOUTS: u32 = 10;
+
 /// Whether it is being tried, and when it is tried again.
 #[derive(Debug, Default)]
 pub(super) struct HandOver {
@@ -33,11 +39,30 @@ pub(super) struct HandOver {
     done: Option<Instant>,
     /// For how long it stayed when it last came back.
     rest: Duration,
+    /// For how long it stays if it comes back once more while the node is unfit.
+    next_stay: Duration,
+    /// Until when it stays though the node is unfit.
+    stays_until: Instant,
 }
 
 impl HandOver {
     pub(super) fn end_rest(&mut self) {
         (self.done, self.rest) = (None, Duration::ZERO);
+    }
+
+    fn end_stay(&mut self) {
+        (self.next_stay, self.stays_until) = Default::default();
+    }
+
+    /// This replica has begun to lead, and should not. The first return may be chance, and costs no time.
+    pub(super) fn elected(&mut self, now: Instant, timeout: Duration) {
+        let longest = timeout * UNFIT_TIMEOUTS;
+        if self.done.is_some_and(|at| now.since(at) < longest) {
+            self.stays_until = now + self.next_stay;
+            self.next_stay = (self.next_stay * 2).clamp(timeout, longest);
+        } else {
+            self.end_stay();
+        }
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -52,6 +77,7 @@ impl Group {
 
     /// The node has another reason not to lead.
     pub(in super::super) fn became_unfit(&mut self, turn: &mut Turn<'_>) {
+        self.hand_over.end_stay();
         if !self.leads() {
             return;
         }
@@ -87,7 +113,8 @@ impl Group {
         let done = self.hand_over.done;
         if turn.shared.fitness.is_unfit() {
             // Two that are unfit and do not know it of each other yet must not pass it to and fro without a pause.
-            self.hand_over.due = Some(done.map_or(turn.now, |at| turn.now.max(at + timeout)));
+            let earliest = turn.now.max(self.hand_over.stays_until);
+            self.hand_over.due = Some(done.map_or(earliest, |at| earliest.max(at + timeout)));
             return;
         }
         let soon = timeout * SOON_TIMEOUTS * self.raft.configuration().voters.len() as u32;
@@ -159,5 +186,26 @@ impl Group {
         if self.hand_over.under_way.take_if(|own| *own == id).is_some() && done {
             self.hand_over.done = Some(now);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leadership_that_keeps_coming_back_to_an_unfit_node_stays_longer_each_time() {
+        let timeout = Duration::from_secs(1);
+        let mut hand_over = HandOver::default();
+        let mut now = Instant::default();
+        let stays = [2, 2, 2, 2, 2, 2, 2, 10, 2, 2].map(|away| {
+            hand_over.done = Some(now);
+            now = now + timeout * away;
+            hand_over.elected(now, timeout);
+            let stay = hand_over.stays_until.max(now).since(now);
+            now = now + stay;
+            stay.as_secs()
+        });
+        assert_eq!(stays, [0, 1, 2, 4, 8, 10, 10, 0, 0, 1]);
     }
 }
