@@ -54,6 +54,11 @@ impl MemoryLog {
 }
 
 impl MemoryLog {
+    /// The floor of a group that is hosted.
+    pub(crate) fn floor(&self, group: GroupId) -> Option<Floor> {
+        Some(self.groups().replicas.get(&group)?.floor.clone())
+    }
+
     /// What the entries name, and whether a restart needs it.
     pub(crate) fn attachments(&self) -> BTreeMap<Attachment, bool> {
         let mut all = BTreeMap::new();

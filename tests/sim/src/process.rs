@@ -204,6 +204,14 @@ impl Process {
         };
     }
 
+    /// The floor of a group, as the log of the running process has it.
+    pub(crate) fn floor(&self, group: GroupId) -> Option<Floor> {
+        match &self.running.as_ref()?.room {
+            Some(reader) => reader.floor(group),
+            None => self.memory_log.floor(group),
+        }
+    }
+
     /// Whether it is a node of the cluster that runs, or will run again.
     pub(crate) fn lives_on(&self) -> bool {
         self.joined && !self.lost && !self.removed

@@ -434,13 +434,10 @@ impl World {
 
     fn begin(&mut self, node: NodeId, group: GroupId) {
         if let Some(process) = self.processes.get_mut(&node)
+            // As on a real node: after a restart, the directory may not know the group yet.
+            && let Some(floor) = process.floor(group)
             && let Some(running) = &mut process.running
-            && let Some(status) = running.node.status(group)
         {
-            let base = running.directory.state().base_of(group);
-            // A replica that came later learns its configuration from the log.
-            let founders = Some(status.raft.configuration).filter(|it| it.index == 0);
-            let floor = coracle_driver::Floor::first(base, founders.unwrap_or_default());
             running.host(&self.plan, group, &floor);
         }
         self.work_soon(node, group);
