@@ -84,6 +84,8 @@ pub enum ChangeRefusal {
     TooMany,
     /// The voters would stand in fewer [`Zones`](crate::Zones) than a commit waits for.
     Zones { needed: usize },
+    /// One change would add both a witness and another kind of replica.
+    MixedKinds,
 }
 
 impl fmt::Display for ChangeRefusal {
@@ -106,6 +108,7 @@ impl fmt::Display for ChangeRefusal {
                 f,
                 "{node} cannot turn into or from a witness, it has to be removed first"
             ),
+            Self::MixedKinds => write!(f, "a witness has to be added by a change of its own"),
             Self::TooMany => write!(f, "there would be too many members"),
             Self::Zones { needed } => write!(
                 f,

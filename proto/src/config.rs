@@ -42,6 +42,9 @@ pub struct Config {
     /// Heartbeats without anything to do after which a leader lets the group fall silent;
     /// 0: never. Needs pre-vote and check-quorum.
     pub quiesce_after: u32,
+    /// Add witnesses at other indexes than all other replicas, behind no-ops where needed. A group that may ever have a
+    /// witness needs it: otherwise an addition that is overwritten can leave a replica of the wrong kind.
+    pub witnesses_born_apart: bool,
 }
 
 impl Config {
@@ -64,6 +67,7 @@ impl Config {
             priority: DEFAULT_PRIORITY,
             clock_drift: Duration::from_millis(100),
             quiesce_after: 0,
+            witnesses_born_apart: false,
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::{Index, LogId, Term};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum EntryKind {
-    /// A leader's first entry of its term; empty payload (thesis §6.4).
+    /// A leader's first entry of its term (thesis §6.4), or one before a change of members; empty payload.
     Noop = 0,
     /// Opaque to the core; the driver's framing says what is inside.
     Normal = 1,

@@ -47,6 +47,7 @@ mod follower;
 mod remote_read;
 mod snapshot;
 
+mod births;
 mod commit;
 mod leader;
 mod lease;

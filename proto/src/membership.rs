@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 
+use crate::births;
 use crate::core::Core;
 use crate::impossible::Impossible;
 use crate::leader::Leader;
@@ -68,6 +69,9 @@ impl Leader {
                 return Ok(());
             }
         };
+        while core.log.last().index + 1 < next.index {
+            self.append(core, EntryKind::Noop, Bytes::new())?;
+        }
         self.append_configuration(core, &next)?;
         let position = core.log.last();
         core.out.events.push(Effect::Accepted { id, position });
@@ -113,7 +117,10 @@ impl Leader {
         if core.writes.is_full() {
             return Err(RefuseReason::Busy);
         }
-        let index = core.log.last().index + 1;
+        let mut index = core.log.last().index + 1;
+        if core.config.witnesses_born_apart {
+            index = births::index_for(index, now, &change.changes).map_err(RefuseReason::Change)?;
+        }
         let next = now.change(index, &change.changes, change.transition);
         let next = next.map_err(RefuseReason::Change)?;
         // It would be in force at once, and neither it nor anything after it could be committed.

@@ -16,7 +16,12 @@ pub enum Content {
 /// Decodes an entry. Answers with the time of it as well, in nanoseconds since 1970, if it has one.
 pub fn content(entry: &Entry) -> (Option<u64>, Content) {
     let payload = match entry.kind {
-        EntryKind::Noop => return (None, Content::Other("(a leader began its term)".into())),
+        EntryKind::Noop => {
+            return (
+                None,
+                Content::Other("(a leader began its term, or filled a gap)".into()),
+            );
+        }
         EntryKind::Configuration => {
             let members = Configuration::decode(&entry.payload).map(|it| it.to_string());
             let text = members.unwrap_or_else(|error| error.to_string());

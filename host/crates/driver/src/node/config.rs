@@ -90,6 +90,8 @@ impl NodeConfig {
         let mut config = Config {
             group,
             id,
+            // Group 0 runs in full on every node.
+            witnesses_born_apart: group != GroupId::SYSTEM,
             ..self.raft.clone()
         };
         if group == GroupId::SYSTEM {
