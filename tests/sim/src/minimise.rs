@@ -102,7 +102,10 @@ fn smaller_cluster(mut tape: Tape) -> Tape {
         let spares = tape.plan.spares;
         let has_more = tape.plan.nodes > nodes && spares == 0;
         tape = if has_more {
-            attempt(tape, |plan| plan.nodes = nodes)
+            attempt(tape, |plan| {
+                plan.nodes = nodes;
+                plan.atlas.nodes.retain(|node| *node <= nodes);
+            })
         } else {
             tape
         };
