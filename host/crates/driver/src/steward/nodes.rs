@@ -205,6 +205,8 @@ pub fn has_left(
     let members = system.configuration.members();
     // Members from before the directory's state say nothing: the node may have joined since.
     system.applied >= *index
+        // No entry names the founders, so a node that joined knows no members before the first change.
+        && !members.is_empty()
         && directory.members.is_removed(node)
         && members.iter().all(|id| id.node != node)
 }

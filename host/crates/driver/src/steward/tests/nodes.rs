@@ -165,6 +165,19 @@ fn a_node_that_joined_after_the_members_that_are_known_has_not_left() {
 }
 
 #[test]
+fn nobody_has_left_for_a_node_that_knows_no_members_yet() {
+    let mut rig = Rig::new(1);
+    leaving(&mut rig);
+    let (node, expected) = (NodeId(3), None);
+    rig.apply(41, DirectoryCommand::DropNode { node, expected });
+    lets_go(&mut rig);
+    let mut system = rig.view.workers[&GroupId::SYSTEM].clone();
+    assert!(has_left(node, &rig.view.directory, &system));
+    system.configuration = Default::default();
+    assert!(!has_left(node, &rig.view.directory, &system));
+}
+
+#[test]
 fn a_node_that_was_removed_while_it_was_away_learns_it_from_those_who_refuse_it() {
     let mut rig = Rig::new(3);
     rig.view.workers.clear();
