@@ -21,11 +21,9 @@ const RELEASES: &[Program] = &[Node, Tests("--test releases")];
 
 /// What only one slice builds, and keeps: the slice, where it is in cargo's target folder, and the minutes that it takes.
 pub(super) const FIRST_BUILDS: &[(&str, &str, u64)] = &[
-    ("failpoints", "debug/coracle-failpoints", 2),
-    ("model", "model/release/coracle-model", 3),
-    ("mutants", "mutants", 4),
-    ("rolling", "releases/bb35cae/coracle", 7),
-    ("rolling-944e5cb", "releases/944e5cb/coracle", 7),
+    ("mutants", "mutants", 3),
+    ("rolling", "releases/bb35cae/coracle", 6),
+    ("rolling-944e5cb", "releases/944e5cb/coracle", 6),
     ("semver", "releases/bb35cae/rustdoc.json", 15),
 ];
 
@@ -33,7 +31,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "cluster",
         about: "members, recovery, snapshots, tenants and the rest with real processes",
-        minutes: 8,
+        minutes: 7,
         programs: IT,
         rules: &[("tests/it", "")],
         run: |suite, tests| suite.run(tests, &[]),
@@ -41,7 +39,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "machines",
         about: "hosts with names, wrong clocks, full disks, limits and a proxy; the recipes of the manual",
-        minutes: 6,
+        minutes: 2,
         programs: IT,
         rules: &[
             ("tests/it", "addresses::"),
@@ -91,7 +89,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "greedy",
         about: "plugins that take all the time or memory that they may, beside a healthy fsm",
-        minutes: 8,
+        minutes: 3,
         programs: HOSTILE,
         rules: &[
             ("tests/hostile", "long_calls_"),
@@ -145,7 +143,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "clients",
         about: "the client libraries from their packages: one suite for all, a browser, a queue with workers",
-        minutes: 10,
+        minutes: 7,
         programs: &[Node, Tests("--test libraries")],
         rules: &[("tests/clients", "")],
         run: |suite, tests| clients::build().and_then(|_| suite.run(tests, &[])),
@@ -188,7 +186,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "endurance",
         about: "ten million commands for each language, in flat memory",
-        minutes: 9,
+        minutes: 6,
         programs: LANGUAGES,
         rules: &[("tests/languages", "endurance::")],
         run: |suite, tests| suite.run(tests, &[]),
@@ -196,7 +194,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "mutants",
         about: "every deliberate bug, which the tests have to notice",
-        minutes: 10,
+        minutes: 2,
         programs: &[],
         rules: &[],
         run: |_, _| mutants::run(&[]),
@@ -204,7 +202,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "rolling",
         about: "a rolling upgrade from 0.2.0, which is built from git",
-        minutes: 13,
+        minutes: 2,
         programs: RELEASES,
         rules: &[("tests/releases", "rolling::")],
         run: |suite, tests| roll(suite, tests, releases::LAST),
@@ -212,7 +210,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "rolling-944e5cb",
         about: "a rolling upgrade from 944e5cb, and the features that it lacks",
-        minutes: 13,
+        minutes: 3,
         programs: RELEASES,
         rules: &[("tests/releases", "rolling::features::")],
         run: |suite, _| {
@@ -223,7 +221,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "sdks",
         about: "the plugins that 0.2.0 has built with each SDK, and their exports",
-        minutes: 4,
+        minutes: 1,
         programs: RELEASES,
         rules: &[("tests/releases", "sdks::")],
         run: |suite, tests| suite.run(tests, &[]),
@@ -231,7 +229,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "semver",
         about: "no public Rust item of 0.2.0 is removed or changes its signature",
-        minutes: 13,
+        minutes: 2,
         programs: &[],
         rules: &[],
         run: |_, _| semver::test(),
