@@ -87,7 +87,7 @@ pub fn limits() -> Vec<Case> {
                 Fails("checkpoint-failed", "fuel"),
             )
             .step(
-                "fsm limits h state_fuel_per_mib=100000000000000",
+                "fsm limits h state_fuel_per_mib=100000000000",
                 Fails("bad-request", "ceilings.state_fuel_per_mib"),
             )
             .step("snapshot h", Fails("checkpoint-failed", "fuel"))
