@@ -21,7 +21,7 @@ const RELEASES: &[Program] = &[Node, Tests("--test releases")];
 
 /// What only one slice builds, and keeps: the slice, where it is in cargo's target folder, and the minutes that it takes.
 pub(super) const FIRST_BUILDS: &[(&str, &str, u64)] = &[
-    ("mutants", "mutants", 3),
+    ("mutants", "mutants", 1),
     ("rolling", "releases/bb35cae/coracle", 6),
     ("rolling-944e5cb", "releases/944e5cb/coracle", 6),
     ("semver", "releases/bb35cae/rustdoc.json", 15),
@@ -81,7 +81,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "hostile",
         about: "hostile plugins and clients beside a healthy fsm",
-        minutes: 8,
+        minutes: 6,
         programs: &[Node, Tests("--test hostile"), Tests("--test clients")],
         rules: &[("tests/hostile", "")],
         run: |suite, tests| suite.run(tests, &[]),
@@ -194,7 +194,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "mutants",
         about: "every deliberate bug, which the tests have to notice",
-        minutes: 2,
+        minutes: 4,
         programs: &[],
         rules: &[],
         run: |_, _| mutants::run(&[]),
