@@ -100,7 +100,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "floods",
         about: "floods of timers, events, refusals and watchers beside a healthy fsm",
-        minutes: 4,
+        minutes: 1,
         programs: HOSTILE,
         rules: &[("tests/hostile", "floods::")],
         run: |suite, tests| suite.run(tests, &[]),
