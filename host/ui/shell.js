@@ -102,7 +102,9 @@ function listenToKeys(signal, pages) {
   let previous = "";
   /** @param {KeyboardEvent} event */
   const pressed = (event) => {
-    const typing = event.target instanceof Element && event.target.closest("input, textarea, select, dialog");
+    // A dialog that was just closed may keep the focus until the next frame.
+    const target = event.target instanceof Element && !event.target.closest("dialog:not([open])") && event.target;
+    const typing = target && target.closest("input, textarea, select, dialog");
     const modified = event.ctrlKey || event.metaKey || event.altKey;
     if (typing && modified && event.key === "Enter") typing.closest("form")?.requestSubmit();
     if (typing || modified) return;

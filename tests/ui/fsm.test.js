@@ -240,6 +240,18 @@ test("the keyboard alone finds an fsm and calls it, and updates leave the focus 
   assert.equal(await cluster.run("query kv get typed"), "go/?");
 });
 
+test("a key counts at once after a dialog was closed", async (t) => {
+  const ui = await open(t, browser, await cluster.link());
+  await ui.page.keyboard.type("?");
+  await ui.sees("State machines g f");
+  const address = await ui.button("Close").evaluate((button) => {
+    button.click();
+    for (const key of "gf") button.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }));
+    return location.hash;
+  });
+  assert.equal(address, "#/fsms");
+});
+
 test("10,000 fsms are fetched and drawn a page at a time (the listing is mocked)", async (t) => {
   const real = await cluster.get("/v1/stats?limit=1");
   const all = Array.from({ length: 10_000 }, (_, n) => ({
