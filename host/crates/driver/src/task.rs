@@ -290,6 +290,18 @@ pub enum Task {
     Sleep,
     /// Somebody wants to query an fsm that sleeps. Entries wake it by themselves.
     Wake,
+    /// An entry is about to be skipped: do not apply it until [`Release`](Self::Release), and say [`Progress::Held`].
+    Hold {
+        /// Who has asked for the skip.
+        waiter: WaiterId,
+        /// The entry.
+        index: Index,
+    },
+    /// The skip is committed, or never will be.
+    Release {
+        /// Who had asked for it.
+        waiter: WaiterId,
+    },
 }
 
 /// What a worker tells the host.
@@ -347,4 +359,11 @@ pub enum Progress {
     NextTimer(Option<u64>),
     /// The log is to keep the entries from this index on, or none, for a rollback. The host says so before each checkpoint.
     Keep(Option<Index>),
+    /// The answer to [`Task::Hold`].
+    Held {
+        /// Who has asked for the skip.
+        waiter: WaiterId,
+        /// The last entry that is applied. If that is the one to be skipped or a later one, the hold came too late.
+        applied: Index,
+    },
 }

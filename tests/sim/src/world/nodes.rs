@@ -304,6 +304,8 @@ impl World {
             | Task::Rest
             | Task::Sleep
             | Task::Wake
+            | Task::Hold { .. }
+            | Task::Release { .. }
             | Task::Rule(_)
             | Task::PluginArrived { .. } => {}
         }

@@ -1,5 +1,7 @@
 //! The worker of one group: takes tasks, has what is committed applied, stands still when it must, and reports.
 
+use std::collections::BTreeMap;
+
 use coracle_contract::Digest;
 use coracle_proto::{GroupId, Index};
 
@@ -13,7 +15,7 @@ use super::shared::Published;
 use super::status::{Mode, WorkerState, WorkerStatus};
 use super::stop::Stop;
 use crate::divergence::{Quarantine, Ruling};
-use crate::task::{Answer, Doubt, Progress, Report, Task};
+use crate::task::{Answer, Doubt, Progress, Report, Task, WaiterId};
 use crate::{Floor, SnapshotRef};
 
 /// Applies the log of one group. Polled; owns everything it needs and starts no thread.
@@ -28,6 +30,8 @@ pub struct Worker {
     /// What it was told to do if it has nothing else to do.
     idle_task: Option<Task>,
     waiting: Option<Wait>,
+    /// The entries that are about to be skipped, by who has asked for that.
+    holds: BTreeMap<WaiterId, Index>,
     quarantine: Option<Quarantine>,
     /// It stood still after its last run, and the group's consensus goes by that.
     stood_still: bool,
@@ -56,6 +60,7 @@ impl Worker {
             arrived: floor.snapshot.clone(),
             idle_task: None,
             waiting: None,
+            holds: BTreeMap::new(),
             quarantine: None,
             stood_still: false,
             timer: (None, 0),
@@ -109,6 +114,14 @@ impl Worker {
             (Task::Wake, _) => {
                 self.idle_task = None;
                 self.applier.guest_mut().wake();
+            }
+            (Task::Hold { waiter, index }, _) => {
+                self.holds.insert(waiter, index);
+                let applied = self.applier.applied();
+                self.outbox.progress(Progress::Held { waiter, applied });
+            }
+            (Task::Release { waiter }, _) => {
+                self.holds.remove(&waiter);
             }
             (Task::Retry, None) => self.waiting = None,
             (Task::Retry, Some(_)) => {}
@@ -214,18 +227,18 @@ impl Worker {
             return Ok(false);
         }
         self.waiting = None;
+        let last = self.last_to_apply();
         let (applier, outbox) = (&mut self.applier, &mut self.outbox);
         if applier.snapshots().saver().has_failed() {
             // Until there is room for it, nothing more is applied that would have to be kept.
             applier.save_all(outbox)?;
         }
         let budget = Index::try_from(budget).unwrap_or(Index::MAX);
-        let commit = applier.lookahead().commit();
-        applier.apply_up_to(applier.applied().saturating_add(budget).min(commit), outbox)?;
+        applier.apply_up_to(applier.applied().saturating_add(budget).min(last), outbox)?;
         // A saver that pauses until the next checkpoint might make the worker stand still at the one after that.
         let snapshots = applier.snapshots();
         snapshots.saver().set_urgent(snapshots.is_due(2));
-        let (guest, more) = (applier.guest(), applier.applied() < commit);
+        let (guest, more) = (applier.guest(), applier.applied() < last);
         let may_idle = !more && guest.mode() == Mode::Imaged && guest.live().is_some();
         match idle_task.filter(|_| may_idle) {
             Some(Task::Sleep) => applier.sleep(outbox),
@@ -233,6 +246,16 @@ impl Worker {
             None => {}
         }
         Ok(more)
+    }
+
+    /// The last entry that is committed, and before all that are about to be skipped.
+    fn last_to_apply(&self) -> Index {
+        let ahead = self
+            .holds
+            .values()
+            .filter(|it| **it > self.applier.applied());
+        let commit = self.applier.lookahead().commit();
+        ahead.fold(commit, |last, held| last.min(held - 1))
     }
 
     fn take_snapshot_in(&mut self) -> Result<(), Stop> {

@@ -10,6 +10,7 @@ mod hand_over;
 mod members;
 mod notices;
 mod propose;
+mod skips;
 mod snapshot;
 mod witness;
 
@@ -39,6 +40,7 @@ use gather::Gathering;
 use hand_over::HandOver;
 use notices::Notices;
 use propose::Verdict;
+use skips::Skips;
 use snapshot::Snapshotting;
 
 pub use members::ReplicaKind;
@@ -84,6 +86,7 @@ pub(super) struct Group {
     verdict: Option<Verdict>,
     reads: BTreeMap<ReadId, WaiterId>,
     changes: Changes,
+    skips: Skips,
     hand_over: HandOver,
     founding: Option<Founding>,
     /// The highest time stamped into an entry that this node has seen, as far as it knows that entry to count.
@@ -185,6 +188,7 @@ impl Group {
             verdict: None,
             reads: BTreeMap::new(),
             changes: Changes::default(),
+            skips: Skips::default(),
             hand_over: HandOver::default(),
             founding: None,
             time: 0,
@@ -523,6 +527,7 @@ impl Group {
         self.announced = index;
         self.recover(Availability::Uncommitted);
         self.task(turn, Task::Apply { through: index });
+        self.release_holds(turn);
         self.settle_changes(turn);
         self.forget_as_witness(turn);
     }

@@ -266,6 +266,7 @@ impl Groups<'_> {
             Progress::CheckpointFailed { tail } => replica.checkpoint_failed(turn, tail),
             Progress::NextTimer(due) => replica.next_timer(turn, due),
             Progress::Keep(from) => replica.keep(turn, from),
+            Progress::Held { waiter, applied } => replica.held(turn, waiter, applied),
             Progress::NotCreated => replica.not_created(),
             Progress::NoRoom => replica.no_room(turn),
             Progress::Starved(reason) => replica.starved(turn, reason),

@@ -232,6 +232,8 @@ impl Dispatch {
             | Task::Rest
             | Task::Sleep
             | Task::Wake
+            | Task::Hold { .. }
+            | Task::Release { .. }
             | Task::Rule(_)
             | Task::PluginArrived { .. } => {}
         }

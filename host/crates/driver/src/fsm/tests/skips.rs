@@ -6,7 +6,7 @@ use coracle_proto::Index;
 use super::rig::{Rig, ok, outcome, spec};
 use crate::fsm::WorkerState;
 use crate::payload::Body;
-use crate::task::{Answer, Outcome, Progress, Report, Task};
+use crate::task::{Answer, Outcome, Progress, Report, Task, WaiterId};
 
 const SKIP: Body = Body::Skip { index: 3 };
 
@@ -340,4 +340,46 @@ fn an_fsm_that_never_began_can_be_removed() {
         (rig.status().state, rig.status().applied),
         (WorkerState::Retired, end)
     );
+}
+
+/// It was told to hold before the entry, and could apply it now. A checkpoint is next in its log.
+fn held() -> Rig {
+    let mut rig = begun();
+    let waiter = WaiterId(77);
+    rig.append_commands(&[("append a 2", None)]);
+    let through = rig.append_host(&Body::Checkpoint).index;
+    rig.worker.push(Task::Hold { waiter, index: 3 });
+    rig.worker.push(Task::Apply { through });
+    rig.run();
+    let held = Report::Progress(Progress::Held { waiter, applied: 2 });
+    assert!(rig.reports.contains(&held));
+    rig
+}
+
+#[test]
+fn a_replica_that_holds_for_a_skip_never_gets_the_effect_into_a_snapshot() {
+    let mut rig = held();
+    assert_eq!(rig.status().applied, 2);
+
+    let through = rig.append_host(&SKIP).index;
+    rig.worker.push(Task::Apply { through });
+    rig.worker.push(Task::Release {
+        waiter: WaiterId(77),
+    });
+    rig.run();
+
+    assert_eq!(rig.status().state, WorkerState::Running);
+    assert_eq!((rig.status().applied, rig.ask("get a")), (5, "1".into()));
+}
+
+#[test]
+fn a_replica_applies_the_entry_when_the_skip_has_come_to_nothing() {
+    let mut rig = held();
+
+    rig.worker.push(Task::Release {
+        waiter: WaiterId(77),
+    });
+    rig.run();
+
+    assert_eq!((rig.status().applied, rig.ask("get a")), (4, "12".into()));
 }

@@ -8,7 +8,6 @@ use coracle_proto::{
     TransferOutcome,
 };
 
-use crate::payload::Body;
 use crate::task::{Answer, Doubt, NotApplied, WaiterId};
 
 use super::propose::Verdict;
@@ -89,22 +88,8 @@ impl Group {
         self.answer_once_committed(turn, verdict, waiter);
     }
 
-    /// Has an entry skipped. It is of use while the state machine is halted, and takes next to no room. The state
-    /// machine may have got past it since somebody looked, and clients may have been answered.
-    pub(in super::super) fn skip(&mut self, turn: &mut Turn<'_>, index: Index, waiter: WaiterId) {
-        let refusal = match self.is_stopped() {
-            true => Some(self.reason.clone()),
-            false => (index <= self.applied).then(|| format!("entry {index} is applied here")),
-        };
-        if let Some(reason) = refusal {
-            turn.refuse(waiter, NotApplied::Unavailable { reason });
-            return;
-        }
-        let verdict = self.propose_at_once(turn, &Body::Skip { index });
-        self.answer_once_committed(turn, verdict, waiter);
-    }
-
-    fn answer_once_committed(
+    /// Answers when the fate of what was just proposed is known.
+    pub(super) fn answer_once_committed(
         &mut self,
         turn: &mut Turn<'_>,
         verdict: Option<Verdict>,
@@ -191,6 +176,7 @@ impl Group {
 
     /// This replica stops, or is removed.
     pub(super) fn end_changes(&mut self, turn: &mut Turn<'_>) {
+        self.end_skips(turn);
         for waiter in self.changes.drain() {
             turn.answer(
                 waiter,

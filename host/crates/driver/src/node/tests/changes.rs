@@ -1,14 +1,14 @@
 //! Whoever asks for a change of members or of the leader, or to have an entry skipped, gets exactly one answer.
 
 use coracle_proto::{
-    AppendOutcome, Change, ChangeRefusal, Entry, EntryKind, Envelope, Instant, LogId, Message,
-    NodeId, VoteKind,
+    AppendOutcome, Change, ChangeRefusal, Entry, EntryKind, Envelope, GroupId, Index, Instant,
+    LogId, Message, NodeId, VoteKind,
 };
 
 use super::rig::*;
 use crate::node::{Event, Outbox};
 use crate::payload::Body;
-use crate::task::{Answer, NotApplied, Progress, WaiterId};
+use crate::task::{Answer, NotApplied, Progress, Task, WaiterId};
 
 #[test]
 fn a_change_is_answered_with_its_index_once_it_is_committed() {
@@ -238,24 +238,67 @@ fn matched(from: u64, term: u64) -> Event {
     from_node(from, term, Message::AppendReply(outcome))
 }
 
+const OPERATOR: WaiterId = WaiterId(1);
+const RELEASE: (GroupId, Task) = (GROUP, Task::Release { waiter: OPERATOR });
+
+/// Asks for entry 2 to be skipped, and answers for a worker that has applied so much.
+fn skip(bench: &mut Bench, applied: Index) -> Outbox {
+    let (group, index, waiter) = (GROUP, 2, OPERATOR);
+    let out = bench.turn([Event::Skip {
+        group,
+        index,
+        waiter,
+    }]);
+    assert_eq!(bodies(&out), []);
+    assert_eq!(out.tasks, [(group, Task::Hold { waiter, index })]);
+    bench.turn([worker(Progress::Held { waiter, applied })])
+}
+
+#[test]
+fn an_entry_that_the_worker_has_applied_without_saying_so_yet_is_not_skipped() {
+    let out = skip(&mut Bench::leading(), 2);
+    assert_eq!(bodies(&out), []);
+    assert_eq!(out.tasks, [RELEASE]);
+    let reason = "entry 2 is applied here".into();
+    let refusal = refused(NotApplied::Unavailable { reason });
+    assert_eq!(out.answers, [(OPERATOR, refusal)]);
+}
+
 #[test]
 fn an_entry_is_skipped_while_the_state_machine_is_halted_and_then_commands_are_taken_again() {
     let mut bench = Bench::leading();
     bench.turn([worker(Progress::Halted("host fault".into()))]);
-    let skip = Event::Skip {
-        group: GROUP,
-        index: 2,
-        waiter: WaiterId(1),
-    };
-    let out = bench.turn([skip]);
+    let out = skip(&mut bench, 1);
     assert_eq!(bodies(&out), [Body::Skip { index: 2 }]);
-    assert!(out.answers.is_empty());
+    assert!(out.answers.is_empty() && out.tasks.is_empty());
     let out = bench.persist(&out);
-    assert_eq!(out.answers, [(WaiterId(1), Answer::Changed { index: 2 })]);
+    assert_eq!(out.answers, [(OPERATOR, Answer::Changed { index: 2 })]);
+    assert_eq!(out.tasks, [(GROUP, Task::Apply { through: 2 }), RELEASE]);
 
     assert_eq!(bench.turn([propose(2, b"a")]).answers.len(), 1);
     let out = bench.turn([applied(2), propose(3, b"a")]);
     assert_eq!((out.answers.len(), bodies(&out).len()), (0, 1));
+}
+
+#[test]
+fn a_deposed_leader_holds_until_a_later_term_has_ruled_its_skip_out() {
+    let mut bench = of_three();
+    let out = bench.turn([propose(2, b"a")]);
+    bench.persist(&out);
+    let out = skip(&mut bench, 1);
+    assert_eq!(appended(&out)[0].index, 3);
+    bench.persist(&out);
+    let append = |commit| Message::Append {
+        prev: LogId { term: 1, index: 1 },
+        entries: vec![noop(9, 2)],
+        commit,
+    };
+    let out = bench.turn([said(9, append(1))]);
+    assert!(!out.tasks.contains(&RELEASE) && !bench.persist(&out).tasks.contains(&RELEASE));
+
+    let out = bench.turn([said(9, append(2))]);
+
+    assert_eq!(out.tasks, [(GROUP, Task::Apply { through: 2 }), RELEASE]);
 }
 
 #[test]
