@@ -76,6 +76,9 @@ def main() -> None:
     arguments = parser.parse_args()
     if missing := [package for tool, package in NEEDED.items() if not shutil.which(tool)]:
         sys.exit(f"a release is made on Debian or Ubuntu, after `apt-get install {' '.join(missing)}`")
+    emulator = f"qemu-{arguments.only}"
+    if arguments.only not in (None, platform.machine()) and not shutil.which(emulator):
+        sys.exit(f"the program writes its manuals under {emulator}: `apt-get install qemu-user`")
     os.umask(0o022)
     try:
         release(arguments.target_dir, [arguments.only] if arguments.only else list(ARCHITECTURES))

@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import re
 import shutil
 import socket
 import subprocess
@@ -57,8 +58,13 @@ class Home(ExitStack):
         self.callback(self.enter_context(process).kill)
         return process
 
+    def knows_its_build(self, *program):
+        """The linker gives the node its commit and the console's pages as one piece. It would run without them."""
+        assert re.search(r"\([0-9a-f]{7}\)", self.run(*program, "--version"))
+
     def journey(self, language):
         """The demo, and a machine from `new` to an upgrade on three nodes."""
+        self.knows_its_build("coracle")
         assert self.coracle("demo --exec -", input=DEMO).endswith("\ncoracle")
         self.coracle(f"new counter --lang {language}")
         self.coracle("build", at="counter")

@@ -20,6 +20,7 @@ def test_one_node_of_aarch64_keeps_equal_chains(home, tmp_path):
     run("umoci", "raw", "unpack", "--rootless", "--image", f"{tmp_path}:{run('umoci', 'ls', '--layout', tmp_path)}", root)
     emulator.write_text(f'#!/bin/sh\nexec {shutil.which("qemu-aarch64")} -cpu cortex-a72 -L {root} "$@"\n')
     emulator.chmod(0o755)
+    home.knows_its_build(emulator, root / "usr/bin/coracle")
     (home.bin / "mount").symlink_to(shutil.which("mount"))
     emulated = [shutil.which("unshare"), "--map-root-user", "--mount", "sh", "-ec", EMULATE, emulator, root / "usr/bin/coracle"]
 
