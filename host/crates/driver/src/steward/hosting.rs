@@ -121,8 +121,12 @@ fn is_founder(node: NodeId, fsm: &Fsm) -> bool {
 }
 
 /// Whether the group's committed configuration, which is newer than this replica, is without it.
+///
+/// If that has an earlier replica of the same node, this one was added by an entry that was overwritten. It gives way
+/// when the leader speaks. To remove it would leave a tombstone that bars the member too.
 fn has_left(replica: ReplicaId, fsm: &Fsm) -> bool {
+    let is_it_or_earlier = |id: ReplicaId| id.node == replica.node && id.born <= replica.born;
     fsm.members.as_ref().is_some_and(|members| {
-        members.index >= replica.born && members.index > 0 && members.all().all(|id| id != replica)
+        members.index >= replica.born && members.index > 0 && !members.all().any(is_it_or_earlier)
     })
 }

@@ -69,6 +69,16 @@ fn a_replica_ends_once_the_directory_knows_a_later_configuration_without_it() {
 }
 
 #[test]
+fn a_replica_whose_addition_was_overwritten_leaves_no_tombstone_above_the_member_of_its_node() {
+    let mut rig = Rig::new(3);
+    rig.create(9);
+    rig.group(9, &[1, 2, 3]);
+    rig.raft(9).id.born = 8;
+    rig.apply(10, report(9, 12, &[1, 2, 3]));
+    assert_eq!(rig.turn(), []);
+}
+
+#[test]
 fn a_replica_ends_when_its_fsm_is_dropped_but_not_because_the_directory_is_old() {
     let mut rig = Rig::new(1);
     rig.group(9, &[1, 2, 3]);
