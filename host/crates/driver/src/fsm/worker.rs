@@ -250,12 +250,10 @@ impl Worker {
 
     /// The last entry that is committed, and before all that are about to be skipped.
     fn last_to_apply(&self) -> Index {
-        let ahead = self
-            .holds
-            .values()
-            .filter(|it| **it > self.applier.applied());
-        let commit = self.applier.lookahead().commit();
-        ahead.fold(commit, |last, held| last.min(held - 1))
+        let (applied, lookahead) = (self.applier.applied(), self.applier.lookahead());
+        let held = self.holds.values().copied();
+        let undecided = held.filter(|index| *index > applied && !lookahead.skips(*index));
+        undecided.fold(lookahead.commit(), |last, index| last.min(index - 1))
     }
 
     fn take_snapshot_in(&mut self) -> Result<(), Stop> {

@@ -201,4 +201,14 @@ pub enum Event {
     /// What earlier releases had for [`Unfit::Disk`].
     #[doc(hidden)]
     LowSpace(bool),
+    /// Keep the state machine from applying an entry for a while, because its leader is about to have that skipped.
+    /// Answered by [`Answer::Changed`](crate::task::Answer::Changed), with the entry, once that holds.
+    Hold {
+        /// The group.
+        group: GroupId,
+        /// The entry.
+        index: Index,
+        /// Whom to answer.
+        waiter: WaiterId,
+    },
 }

@@ -44,6 +44,7 @@ use skips::Skips;
 use snapshot::Snapshotting;
 
 pub use members::ReplicaKind;
+pub(super) use skips::Proposer;
 
 /// One replica of one group.
 #[derive(Debug)]
@@ -216,6 +217,7 @@ impl Group {
         let gathered = gathered.filter(|_| !self.queue.is_empty());
         let own = [
             self.changes.deadline(),
+            self.skips.deadline(),
             self.hand_over.deadline(),
             self.founding_deadline(),
             gathered,
@@ -272,6 +274,7 @@ impl Group {
         self.notices.release(turn);
         self.give_up_snapshots(turn);
         self.give_up_changes(turn);
+        self.end_leases(turn);
         self.hand_over(turn);
         self.found_again(turn);
         self.propose_timers(turn);

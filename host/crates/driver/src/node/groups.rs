@@ -8,7 +8,7 @@ use coracle_proto::{Envelope, GroupId, Index, Input, Message, NodeId, PersistId,
 use crate::Floor;
 use crate::task::{NotApplied, Progress, WaiterId};
 
-use super::group::Group;
+use super::group::{Group, Proposer};
 use super::hosting::Hosting;
 use super::timers::Timers;
 use super::turn::Turn;
@@ -56,7 +56,14 @@ impl Groups<'_> {
                 index,
                 waiter,
             } => self.ask(turn, group, waiter, |replica, turn| {
-                replica.skip(turn, index, waiter);
+                replica.hold(turn, index, Proposer::This, waiter);
+            }),
+            Event::Hold {
+                group,
+                index,
+                waiter,
+            } => self.ask(turn, group, waiter, |replica, turn| {
+                replica.hold(turn, index, Proposer::Another, waiter);
             }),
             Event::ChangeMembers {
                 group,

@@ -363,9 +363,6 @@ fn a_replica_that_holds_for_a_skip_never_gets_the_effect_into_a_snapshot() {
 
     let through = rig.append_host(&SKIP).index;
     rig.worker.push(Task::Apply { through });
-    rig.worker.push(Task::Release {
-        waiter: WaiterId(77),
-    });
     rig.run();
 
     assert_eq!(rig.status().state, WorkerState::Running);

@@ -271,6 +271,8 @@ impl Group {
         // there before; the next attempt finds it in order.
         let committed = last.index <= self.announced;
         let fits = newer && committed && self.raft.term_at(last.index) == Some(last.term);
+        // It has the effect of the entry that is being skipped, and this may be the last replica that does not.
+        let fits = fits && !self.skips.is_under_way();
         if !same && !fits {
             self.retain(turn);
             return;

@@ -302,6 +302,49 @@ fn a_deposed_leader_holds_until_a_later_term_has_ruled_its_skip_out() {
 }
 
 #[test]
+fn a_follower_holds_for_its_leaders_skip_until_the_lease_ends() {
+    let mut bench = Bench::new(&[1, 2, 3]);
+    let out = bench.turn([bench.host()]);
+    bench.persist(&out);
+    let (group, index, waiter) = (GROUP, 2, OPERATOR);
+    let out = bench.turn([Event::Hold {
+        group,
+        index,
+        waiter,
+    }]);
+    assert_eq!(out.tasks, [(group, Task::Hold { waiter, index })]);
+    assert!(out.answers.is_empty());
+    let out = bench.turn([worker(Progress::Held { waiter, applied: 1 })]);
+    assert_eq!(out.answers, [(waiter, Answer::Changed { index })]);
+
+    bench.now = Instant(19 * SECOND);
+    assert_eq!(bench.turn([]).tasks, []);
+    bench.now = Instant(20 * SECOND);
+    assert_eq!(bench.turn([]).tasks, [RELEASE]);
+}
+
+#[test]
+fn a_leader_takes_no_snapshot_in_while_its_skip_is_undecided() {
+    let mut bench = of_three();
+    let out = bench.turn([propose(2, b"a")]);
+    bench.persist(&out);
+    bench.turn([from_node(
+        2,
+        1,
+        Message::AppendReply(AppendOutcome::Matched { index: 2 }),
+    )]);
+    skip(&mut bench, 1);
+
+    let snapshot = snapshot(LogId { term: 1, index: 2 });
+    let out = bench.turn([Event::SnapshotFetched {
+        group: GROUP,
+        snapshot,
+    }]);
+
+    assert_eq!(out.tasks, []);
+}
+
+#[test]
 fn an_entry_that_was_applied_meanwhile_is_not_skipped() {
     let mut bench = Bench::leading();
     let out = bench.turn([propose(1, b"a")]);

@@ -95,7 +95,7 @@ impl Skips {
 
     /// Refuses an entry at which the fsm does not stand still on this node, or which it may have applied before this
     /// process started: it has to apply again then what stands above its newest snapshot, and may lack the means now.
-    pub(crate) async fn check_stuck(&self, group: GroupId, index: Index) -> Result<(), Failure> {
+    async fn check_stuck(&self, group: GroupId, index: Index) -> Result<(), Failure> {
         self.check_stands(group, index)?;
         let inherited = self.inbox.look(move |node| node.inherited(group)).await;
         if index <= inherited.flatten().ok_or(Why::NotHosted)? {
@@ -103,6 +103,23 @@ impl Skips {
             return Err(Why::MayPass { index, nodes }.into());
         }
         Ok(())
+    }
+
+    /// As [`check_stuck`](Self::check_stuck), and keeps the fsm there while its leader decides.
+    pub(crate) async fn hold(
+        &self,
+        request::IsStuck { group, index }: request::IsStuck,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        self.check_stuck(group, index).await?;
+        let held = self.inbox.ask::<Index>(deadline, |waiter| Event::Hold {
+            group,
+            index,
+            waiter,
+        });
+        // Where it has gone on just now, the leader is to hear that: not even force skips what was applied.
+        let refused = |failure| self.check_stands(group, index).err().unwrap_or(failure);
+        held.await.map(drop).map_err(refused)
     }
 
     fn check_stands(&self, group: GroupId, index: Index) -> Result<(), Failure> {
