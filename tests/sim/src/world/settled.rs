@@ -50,12 +50,15 @@ impl World {
             }
             let statuses = running.node.statuses();
             let stray = statuses.iter().find(|status| {
-                let members = self.invariants.configuration(status.group).members();
+                let committed = self.invariants.configuration(status.group);
+                let members = committed.members();
                 let wanted =
                     status.group == GroupId::SYSTEM || directory.fsm_of(status.group).is_some();
                 // Whoever was added by an entry that another leader has overwritten hears of it with the
                 // next change of members. Until then it has nothing and is asked nothing.
-                let is_shell = status.raft.last.index == 0 && status.raft.hard_state.term == 0;
+                let is_shell = status.raft.configuration.voters.is_empty()
+                    && (status.raft.id.born > committed.index
+                        || status.raft.last.index == 0 && status.raft.hard_state.term == 0);
                 !wanted || !members.contains(&status.raft.id) && !is_shell
             });
             stray.map(|status| format!("{node} still has {}", status.group))
