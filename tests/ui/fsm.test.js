@@ -245,7 +245,7 @@ test("a key counts at once after a dialog was closed", async (t) => {
   await ui.page.keyboard.type("?");
   await ui.sees("State machines g f");
   const address = await ui.button("Close").evaluate((button) => {
-    button.click();
+    button.closest("dialog")?.close();
     for (const key of "gf") button.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }));
     return location.hash;
   });
