@@ -191,22 +191,26 @@ fn stay_full(run: &mut Run, victim: u64) -> Result<(), Failure> {
     Ok(())
 }
 
+/// How often a disk is measured and filled, while its node takes some of the room in between.
+const MAX_FILL_ATTEMPTS: u32 = 20;
+
 /// Leaves so many bytes of a node's disk.
 fn fill(run: &mut Run, id: u64, left: u64) -> Result<PathBuf, Failure> {
     run.timeline
         .note("disk full", &format!("n{id}: {left} bytes left"));
     let data = folder(run, id)?;
     let filler = data.join("filler");
-    let bytes = free(&data)?.saturating_sub(left);
-    // The node writes meanwhile, so that a little too much may be asked for.
-    let mut allocate = Command::new("fallocate");
-    allocate.args(["-l", &bytes.to_string()]).arg(&filler);
-    if program::output(&mut allocate).is_err() {
-        let mut again = Command::new("fallocate");
-        let bytes = bytes.saturating_sub(1 << 20);
-        program::output(again.args(["-l", &bytes.to_string()]).arg(&filler))?;
+    // The node writes meanwhile, so that too much may be asked for.
+    let (mut attempts, mut margin) = (1, 0);
+    loop {
+        let bytes = free(&data)?.saturating_sub(left + margin);
+        let mut allocate = Command::new("fallocate");
+        match program::output(allocate.args(["-l", &bytes.to_string()]).arg(&filler)) {
+            Ok(_) => return Ok(filler),
+            Err(failure) if attempts == MAX_FILL_ATTEMPTS => return Err(failure),
+            Err(_) => (attempts, margin) = (attempts + 1, 1 << 20),
+        }
     }
-    Ok(filler)
 }
 
 /// Bytes that are free where this is.
