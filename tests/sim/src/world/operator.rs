@@ -15,6 +15,9 @@ use crate::client::Ask;
 use crate::invariants::Check;
 use crate::plan::MS;
 
+/// After so many timeouts of an order, its next one is longer.
+const TIMEOUTS_PER_BACKOFF: u64 = 3;
+
 /// Everything that was ordered and has not ended.
 #[derive(Debug, Default)]
 pub(super) struct Orders {
@@ -31,6 +34,8 @@ struct Order {
     target: NodeId,
     /// The last question, if it waits for its answer.
     waiter: Option<WaiterId>,
+    /// How many questions have gone unanswered since the faults have ended.
+    timeouts: u64,
 }
 
 /// Who gives an order.
@@ -74,6 +79,7 @@ impl World {
             asker,
             target: known.unwrap_or(NodeId(1)),
             waiter: None,
+            timeouts: 0,
         };
         self.orders.waiting.insert(number, order);
         let unanswered = None;
@@ -112,6 +118,7 @@ impl World {
         if order.waiter != unanswered {
             return;
         }
+        let timeouts = order.timeouts + u64::from(self.healed && unanswered.is_some());
         let to = match unanswered {
             Some(_) => self.any_node(),
             None => target,
@@ -120,8 +127,10 @@ impl World {
         if let Some(order) = self.orders.waiting.get_mut(&number) {
             order.target = to;
             order.waiter = Some(waiter);
+            order.timeouts = timeouts;
         }
-        let timeout = self.random.between(300, 1500) * MS;
+        // Without backing off, the repeated questions alone can keep a slow directory's queue longer than any timeout.
+        let timeout = self.random.between(300, 1500) * MS * (1 + timeouts / TIMEOUTS_PER_BACKOFF);
         let unanswered = Some(waiter);
         self.after(timeout, Action::Order { number, unanswered });
         let text = || format!("{asker:?} asks {to} for {command:?}");

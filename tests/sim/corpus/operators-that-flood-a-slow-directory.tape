@@ -1,0 +1,56 @@
+# seed 1000004720000001419: liveness: 0 clients still wait; an operator waits; g0 has committed 1840, applied n1: Some(1840) n2: Some(1839) n3: Some(1840) n4: Some(1840) n5: Some(1840); g10 has committed 4503599627371539, applied n1: Some(4503599627371539) n2: Some(4503599627371539) n3: Some(4503599627371539) n4: Some(4503599627371539) n5: Some(4503599627371539); g13 has committed 1361, applied n1: Some(1360) n2: Some(1360) n3: Some(1361) n4: Some(1360) n5: Some(1361); g60 has committed 1205, applied n1: Some(1205) n2: Some(1205) n3: Some(1205) n4: Some(1205) n5: Some(1205)
+plan {"seed":4720000001419,"nodes":3,"spares":2,"groups":2,"clients":6,"pipelines":0,"storage":"Memory","safety":20000000000,"liveness":60000000000,"faults":{"drop":150,"duplicate":30,"delay":20,"replay":0,"partition":false,"one_way":false,"flap":false,"clog":false,"reset":true,"kill":true,"hunt":false,"power":true,"disk_error":false,"full":false,"flip":false,"lie":false,"slow":true,"wipe":false,"pause":false,"transfer":true,"low_space":false,"clock":false,"calendars":false,"alarm":false,"members":true,"leadership":true,"upgrade":true,"import":true,"cluster":false,"fsms":true,"poison":false,"sequels":false,"addresses":false},"atlas":{"nodes":[],"unbounded":false},"fault_interval":150000000,"leases":0,"traps":0,"settings":{"election_timeout":600,"heartbeat_interval":60,"pre_vote":true,"clock_drift":75,"quiesce_after":4,"max_append_bytes":1000,"max_append_entries":4,"max_inflight_appends":3,"max_inflight_bytes":1048576,"max_uncommitted_bytes":1048576,"cache_bytes":0,"max_pending_reads":64,"max_group_commands":1,"max_queued_commands":256,"max_inflight_groups":1,"max_log_reads":16,"max_log_read_bytes":1048576,"retained_entries":5,"applied_hint_entries":1,"checkpoint_entries":12,"anchor_commits":8,"notice_time":0,"images":true,"focused":true,"zones":false,"methods":true},"disk_latency":15000000,"network_latency":25000000,"errand_time":3000000000}
+violates liveness
+requests 1-381
+at 1283186127 {"Members":{"node":3,"changes":[{"Remove":1}],"passage":"Auto"}}
+at 1413273747 {"Members":{"node":3,"changes":[{"Voter":4}],"passage":"Auto"}}
+at 1700860728 {"Reset":{"node":4,"peer":1}}
+at 2069767747 {"Reset":{"node":4,"peer":3}}
+at 2177641166 {"Members":{"node":2,"changes":[{"Remove":4}],"passage":"Implicit"}}
+at 2352834403 {"Stop":{"node":3,"power":false,"time":3491967677}}
+at 3332415465 {"Members":{"node":5,"changes":[{"Voter":2}],"passage":"Explicit"}}
+at 3550256493 {"Transfer":{"node":5,"to":2}}
+at 3773391222 {"LosePlugin":{"node":1}}
+at 3889333044 {"Members":{"node":4,"changes":[{"Witness":5}],"passage":"Auto"}}
+at 3932547991 {"Transfer":{"node":5,"to":1}}
+at 4366357848 {"Members":{"node":4,"changes":[{"Witness":4},{"Witness":2}],"passage":"Auto"}}
+at 4427096301 {"Members":{"node":5,"changes":[{"Learner":2},{"Remove":4},{"Witness":3}],"passage":"Auto"}}
+at 4545382048 {"Members":{"node":4,"changes":[{"Voter":4},{"Remove":5},{"Voter":2}],"passage":"Explicit"}}
+at 4751325858 {"Members":{"node":1,"changes":[{"Remove":5}],"passage":"Auto"}}
+at 5184276559 {"Reset":{"node":3,"peer":5}}
+at 5974024905 {"SlowDisk":{"node":5,"factor":19,"time":3197157841}}
+at 6101009985 {"Reset":{"node":2,"peer":5}}
+at 6286910775 {"Reset":{"node":5,"peer":1}}
+at 6372747226 {"Members":{"node":2,"changes":[{"Voter":5},{"Remove":4}],"passage":"Explicit"}}
+at 9332261191 {"Create":{"fsm":4}}
+at 10259875384 {"Upgrade":{"node":3,"version":1,"fails":"Refuses"}}
+at 10358967737 {"StopAll":{"power":false,"time":1627850376}}
+at 10479753888 {"Upgrade":{"node":3,"version":1,"fails":"Refuses"}}
+at 11080021369 {"Reset":{"node":4,"peer":3}}
+at 12689189253 {"Upgrade":{"node":1,"version":1,"fails":"Refuses"}}
+at 12974831815 {"SlowDisk":{"node":5,"factor":5,"time":3570617463}}
+at 13228257552 {"Stop":{"node":1,"power":true,"time":440992186}}
+at 13363673417 {"Reset":{"node":1,"peer":2}}
+at 13417631294 {"Upgrade":{"node":4,"version":3,"fails":null}}
+at 13488417040 {"Members":{"node":2,"changes":[],"passage":"Explicit"}}
+at 13623266774 {"HungDisk":{"node":1,"time":1617847300}}
+at 13746612818 {"Reset":{"node":4,"peer":5}}
+at 13948758662 {"Create":{"fsm":4}}
+at 15641551299 {"Priority":{"node":3,"priority":4}}
+at 15847841524 {"Reset":{"node":3,"peer":5}}
+at 15918241809 {"Upgrade":{"node":4,"version":1,"fails":null}}
+at 16166893737 {"Access":{"number":9090833828157333623}}
+at 16383756418 {"Members":{"node":4,"changes":[{"Witness":5},{"Remove":3}],"passage":"Auto"}}
+at 16498445852 {"Transfer":{"node":1,"to":null}}
+at 16661543416 {"HungDisk":{"node":1,"time":2046997326}}
+at 16787925191 {"Members":{"node":5,"changes":[{"Learner":2},{"Remove":1}],"passage":"Auto"}}
+at 16956299644 {"Members":{"node":3,"changes":[{"Remove":5}],"passage":"Explicit"}}
+at 17125706410 {"Export":{"node":4,"group":2}}
+at 17308585747 {"Upgrade":{"node":1,"version":2,"fails":null}}
+at 17545110272 {"PowerSoon":{"node":5,"operations":35}}
+at 17814421318 {"Members":{"node":4,"changes":[{"Remove":1},{"Remove":4}],"passage":"Auto"}}
+at 18098802189 {"Stop":{"node":2,"power":true,"time":1124109771}}
+at 18236101263 {"Stop":{"node":4,"power":false,"time":611746501}}
+at 18461781685 {"Upgrade":{"node":3,"version":3,"fails":null}}
+at 18658982490 {"HungDisk":{"node":5,"time":2298982737}}
+at 18839845325 {"PowerSoon":{"node":1,"operations":35}}
