@@ -21,7 +21,10 @@ const RELEASES: &[Program] = &[Node, Tests("--test releases")];
 
 /// What only one slice builds, and keeps: the slice, where it is in cargo's target folder, and the minutes that it takes.
 pub(super) const FIRST_BUILDS: &[(&str, &str, u64)] = &[
+    ("aarch64", "aarch64-unknown-linux-gnu", 5),
+    ("mixed", "dist-build/cargo/aarch64-unknown-linux-gnu", 14),
     ("mutants", "mutants", 1),
+    ("packages", "dist-build/cargo/release", 14),
     ("rolling", "releases/bb35cae/coracle", 6),
     ("rolling-944e5cb", "releases/944e5cb/coracle", 6),
     ("semver", "releases/bb35cae/rustdoc.json", 15),
@@ -65,7 +68,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "console",
         about: "the console in a headless browser, and the alert rules under promtool",
-        minutes: 6,
+        minutes: 4,
         programs: IT,
         rules: &[("tests/it", "alerts::promtool")],
         run: |suite, tests| all([suite.run(tests, &[]), console::test()]),
@@ -108,7 +111,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "fuzz",
         about: "every decoder, with its corpus and fresh inputs",
-        minutes: 3,
+        minutes: 4,
         programs: &[Tests("--test fuzz")],
         rules: &[("tests/fuzz", "")],
         run: |suite, tests| suite.run(tests, &[]),
@@ -116,7 +119,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "chaos",
         about: "every scenario of real faults on real processes; needs root",
-        minutes: 8,
+        minutes: 7,
         programs: &[],
         rules: &[],
         run: |_, _| chaos::test(),
@@ -124,7 +127,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "failpoints",
         about: "nodes that fail at places in their code, diverge, or run another epoch",
-        minutes: 5,
+        minutes: 3,
         programs: IT,
         rules: &[("tests/it", "divergence::"), ("tests/it", "epochs::")],
         run: |suite, tests| {
@@ -162,7 +165,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "model",
         about: "every state of small clusters, and the core beside the raft crate",
-        minutes: 5,
+        minutes: 3,
         programs: &[],
         rules: &[],
         run: |_, _| model::test(),
@@ -170,7 +173,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "templates",
         about: "every template passes its own test",
-        minutes: 5,
+        minutes: 6,
         programs: LANGUAGES,
         rules: &[("tests/languages", "templates::")],
         run: |suite, tests| suite.run(tests, &[]),
@@ -178,7 +181,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "flaws",
         about: "the flaws of plugins that `coracle test` has to name",
-        minutes: 6,
+        minutes: 4,
         programs: LANGUAGES,
         rules: &[("tests/languages", "flawed::")],
         run: |suite, tests| suite.run(tests, &[]),
@@ -237,7 +240,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "packages",
         about: "each package in an empty home, the unit under systemd, the manifests in namespaces; needs root",
-        minutes: 15,
+        minutes: 9,
         programs: &[],
         rules: &[],
         run: |_, _| {
@@ -250,7 +253,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "sources",
         about: "`cargo install` from git, and from the crates",
-        minutes: 15,
+        minutes: 8,
         programs: &[],
         rules: &[],
         run: |_, _| dist::pytest(&["sources"]),
@@ -258,7 +261,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "portable",
         about: "the program without what only Linux has",
-        minutes: 5,
+        minutes: 4,
         programs: IT,
         rules: &[],
         run: |suite, _| platforms::test_portable(suite),
@@ -266,7 +269,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "aarch64",
         about: "the sandbox and its golden fuel under qemu",
-        minutes: 10,
+        minutes: 2,
         programs: &[],
         rules: &[],
         run: |_, _| platforms::test_aarch64(),
@@ -274,7 +277,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "mixed",
         about: "a node from the release for aarch64, under qemu, in a cluster with two others",
-        minutes: 15,
+        minutes: 6,
         programs: &[Node],
         rules: &[],
         run: |_, _| dist::test("aarch64", &["mixed"]),
