@@ -28,6 +28,9 @@ impl World {
             } if self.plan.atlas.allows(node) => match kind {
                 DiskOperation::Read => self.doom(node, operations, Fault::Read, &[Harm::Error]),
                 DiskOperation::Write => self.doom(node, operations, Fault::Write, &[Harm::Error]),
+                // With a power cut that takes the anchor's notes, this is the loss that the manual says goes unnoticed.
+                DiskOperation::MisdirectedWrite
+                    if self.plan.faults.power && self.plan.settings.anchor_commits > 1 => {}
                 DiskOperation::MisdirectedWrite => {
                     self.doom(
                         node,
