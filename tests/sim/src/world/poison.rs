@@ -108,6 +108,10 @@ impl World {
             return;
         };
         let halted = matches!(status.state, WorkerState::Halted { .. });
+        let fetches = matches!(
+            status.state,
+            WorkerState::WaitingForPlugin { .. } | WorkerState::WaitingForSnapshot { .. }
+        );
         match status.stuck {
             Some(index) if self.may_skip(leader, group, index) => {
                 let waiter = self.waiter(Purpose::Poison);
@@ -118,6 +122,8 @@ impl World {
                 };
                 self.tell(leader, event);
             }
+            // A restart would end the fetch, which may take longer than the time between two looks.
+            Some(_) if fetches => {}
             // Whoever could apply it may never come back. It is halted without such an entry if it had applied that,
             // and a later one was skipped, before it was started again and became weak.
             stuck if self.healed && (stuck.is_some() || halted) => {
