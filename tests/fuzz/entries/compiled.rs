@@ -23,7 +23,7 @@ impl Compiled {
     pub fn new(folder: &std::path::Path) -> Result<(Self, Vec<u8>), StageError> {
         let broken = |error: wasmtime::Error| StageError::Engine(error.to_string());
         let engine = wasmtime::Engine::new(&deterministic_config(&EPOCHS[0])).map_err(broken)?;
-        let cache = Cache::open(folder.to_owned(), [5; 32], 0)?;
+        let cache = Cache::open(folder.to_owned(), [5; 32], 0, None)?;
         let key = CacheKey::new(DIGEST, EPOCH, &engine);
         let code = Code {
             name: "kv".into(),

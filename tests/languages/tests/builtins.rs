@@ -5,7 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use coracle_languages::{Project, succeed};
-use coracle_runtime::{Engine, EngineOptions};
+use coracle_node::server::author_options;
+use coracle_runtime::Engine;
 
 use crate::bare::{Bare, compiled};
 
@@ -27,7 +28,7 @@ fn typescript_has_clones_urls_encoders_and_dates_in_schemas() {
     let mut npm = Command::new("npm");
     npm.args(["install", "--prefer-offline", "zod@4"]);
     succeed(npm.current_dir(&folder).output().expect("npm runs"));
-    let engine = Engine::new(EngineOptions::default()).expect("an engine");
+    let engine = Engine::new(author_options()).expect("an engine");
     let plugin = compiled(&engine, &project);
 
     let mut fsm = Bare::start(&engine, &plugin, None);
@@ -74,7 +75,7 @@ fn go_knows_time_zones() {
         "(int, error) { return c.Total, nil }",
         r#"(string, error) { zone, err := time.LoadLocation("Asia/Tokyo"); return time.Unix(0, 0).In(zone).Format(time.Kitchen), err }"#,
     );
-    let engine = Engine::new(EngineOptions::default()).expect("an engine");
+    let engine = Engine::new(author_options()).expect("an engine");
     let plugin = compiled(&engine, &project);
     assert_eq!(Bare::start(&engine, &plugin, None).query(""), "9:00AM");
 }

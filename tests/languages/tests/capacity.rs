@@ -5,7 +5,8 @@ use std::ops::Range;
 use std::path::Path;
 
 use coracle_languages::Project;
-use coracle_runtime::{Engine, EngineOptions, Plugin, STACK_BYTES};
+use coracle_node::server::author_options;
+use coracle_runtime::{Engine, Plugin, STACK_BYTES};
 
 use crate::bare::{Bare, compiled};
 
@@ -179,11 +180,7 @@ fn with_template(language: &str, template: &Template, test: impl FnOnce(&Engine,
     let Some(project) = Project::new(&name, language, template.name) else {
         return;
     };
-    let options = EngineOptions {
-        remember: true,
-        ..EngineOptions::default()
-    };
-    let engine = Engine::new(options).expect("an engine");
+    let engine = Engine::new(author_options()).expect("an engine");
     let plugin = compiled(&engine, &project);
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(STACK_BYTES);

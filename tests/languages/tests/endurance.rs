@@ -7,7 +7,8 @@ use coracle_contract::{
     Digest, Environment, Limits, Machine as _, MachineSpec, Reply, write_commands,
 };
 use coracle_languages::{Project, succeed};
-use coracle_runtime::{Engine, EngineOptions};
+use coracle_node::server::author_options;
+use coracle_runtime::Engine;
 
 const MAX_COMMANDS: u64 = 10_000_000;
 const MAX_TIME: Duration = Duration::from_mins(2);
@@ -33,7 +34,7 @@ fn keeps_its_memory_flat(language: &str) {
         return;
     };
     succeed(project.coracle(&["build"]));
-    let engine = Engine::new(EngineOptions::default()).expect("an engine");
+    let engine = Engine::new(author_options()).expect("an engine");
     let component = fs::read(project.component()).expect("it was built");
     let plugin = engine.stage(&component).expect("a plugin");
     let at = |index| Environment {

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use clap::Args;
+use coracle_node::server::author_options;
 use coracle_plugin_build::{BuildError, LANGUAGES, Language, Project};
-use coracle_runtime::{Engine, EngineOptions};
+use coracle_runtime::Engine;
 use serde_json::json;
 
 use super::{Failure, Global, console, progress};
@@ -120,7 +121,7 @@ fn finish(file: &Path) -> Result<PathBuf, Failure> {
 }
 
 fn check(component: &[u8]) -> Result<(), Failure> {
-    let engine = Engine::new(EngineOptions::default());
+    let engine = Engine::new(author_options());
     let stage = || engine.and_then(|engine| engine.stage(component).map(drop));
     let staged = progress::spinning("compiling it, to see that a node can run it", stage);
     staged.map_err(|error| Failure::other(format!("it cannot be used: {error}")))

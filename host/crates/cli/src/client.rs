@@ -7,7 +7,8 @@ use std::thread;
 
 use clap::{Args, ValueEnum};
 use coracle_contract::{MAX_SCHEMA_BYTES, Schema};
-use coracle_runtime::{Engine, EngineOptions, STACK_BYTES};
+use coracle_node::server::author_options;
+use coracle_runtime::{Engine, STACK_BYTES};
 use serde_json::json;
 
 use super::{Failure, Global, call, console, plugin};
@@ -101,7 +102,7 @@ fn read(file: &Path) -> Result<Schema, Failure> {
 fn of_plugin(file: &Path) -> Result<Schema, Failure> {
     let (name, bytes) = (file.display(), plugin::read(file)?);
     let stage = move || {
-        let engine = Engine::new(EngineOptions::default()).map_err(|it| it.to_string())?;
+        let engine = Engine::new(author_options()).map_err(|it| it.to_string())?;
         let plugin = engine.stage(&bytes).map_err(|it| it.to_string())?;
         Ok::<_, String>(plugin.schema().map(|it| Schema::clone(it)))
     };

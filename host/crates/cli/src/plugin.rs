@@ -15,8 +15,9 @@ use clap::Subcommand;
 use coracle_client::{Client, DigestHex, PluginInfo, SignPlugin, Stage, Staging};
 use coracle_contract::Digest;
 use coracle_driver::directory::Signer;
+use coracle_node::server::author_options;
 use coracle_proto::NodeId;
-use coracle_runtime::{Engine, EngineOptions};
+use coracle_runtime::Engine;
 use sha2::{Digest as _, Sha256};
 
 use super::progress::{Progress, Unit};
@@ -121,7 +122,7 @@ impl Plugin {
 }
 
 fn show(global: &Global, bytes: &[u8]) -> Result<(), Failure> {
-    let staged = Engine::new(EngineOptions::default()).and_then(|engine| engine.stage(bytes));
+    let staged = Engine::new(author_options()).and_then(|engine| engine.stage(bytes));
     let plugin = staged.map_err(|error| Failure::other(format!("the plugin: {error}")))?;
     let (name, version, digest) = (plugin.name(), plugin.version(), digest(bytes).to_string());
     let obstacle = plugin.obstacle().map(|it| it.to_string());

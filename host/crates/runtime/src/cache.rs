@@ -10,9 +10,13 @@ use std::path::{Path, PathBuf};
 use sha2::{Digest as _, Sha256};
 
 use crate::compile::Compiled;
+use crate::eviction::{self, Capacity};
+use crate::functions::Packs;
+use crate::secret::{MAC_BYTES, Secret};
 use crate::stage::StageError;
 
-const MAC_BYTES: usize = 32;
+/// Most files of a cache that has a capacity.
+const MAX_FILES: usize = 1024;
 
 /// Largest file that is read: some times what the largest component compiles to.
 const MAX_FILE_BYTES: u64 = 1 << 30;
@@ -60,6 +64,8 @@ pub(crate) struct Cache {
     secret: Secret,
     /// Bytes of the disk that stay free.
     reserve: u64,
+    /// With one, the folder serves commands that can do without it, and nobody says what to remove.
+    capacity: Option<Capacity>,
 }
 
 impl Cache {
@@ -67,6 +73,7 @@ impl Cache {
         folder: PathBuf,
         secret: [u8; 32],
         reserve: u64,
+        most_bytes: Option<u64>,
     ) -> Result<Self, StageError> {
         let made = fs::DirBuilder::new()
             .recursive(true)
@@ -78,7 +85,24 @@ impl Cache {
             folder,
             secret,
             reserve,
+            capacity: most_bytes.map(|bytes| Capacity {
+                bytes,
+                files: MAX_FILES,
+            }),
         })
+    }
+
+    /// The functions that were compiled for a tenant, with the epoch and the engine of this key.
+    pub(crate) fn packs(&self, key: &CacheKey, tenant: &str) -> Packs {
+        let scope = format!("{} {} {tenant}", key.epoch, key.compatibility);
+        let spare = self.free_bytes().unwrap_or(0).saturating_sub(self.reserve);
+        Packs::open(&self.folder, &self.secret, scope.as_bytes(), spare)
+    }
+
+    fn free_bytes(&self) -> Result<u64, StageError> {
+        let room = rustix::fs::statvfs(&self.folder);
+        let room = room.map_err(|error| failed("measure", &self.folder, &error.into()))?;
+        Ok(room.f_bavail.saturating_mul(room.f_frsize))
     }
 
     /// What was compiled earlier, if there is such a file and it is ours.
@@ -91,6 +115,7 @@ impl Cache {
                 return Ok(None);
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(_) if self.capacity.is_some() => return Ok(None),
             Err(source) => return Err(failed("read", &path, &source)),
         };
         let Some((mac, code)) = bytes.split_first_chunk::<MAC_BYTES>() else {
@@ -113,6 +138,9 @@ impl Cache {
 
     /// Removes all compiled code but that of these keys: it is of other engines, or unfinished.
     pub(crate) fn retain(&self, keys: &BTreeSet<String>) -> Result<(), StageError> {
+        if self.capacity.is_some() {
+            return Ok(());
+        }
         let entries = fs::read_dir(&self.folder);
         let entries = entries.map_err(|source| failed("read", &self.folder, &source))?;
         for entry in entries.flatten() {
@@ -129,16 +157,23 @@ impl Cache {
         Ok(())
     }
 
-    /// Keeps what was just compiled, if there is room: temporary file, then rename. Nothing depends on it
-    /// being durable.
+    /// Keeps what was just compiled, if there is room.
     pub(crate) fn store(&self, key: &CacheKey, compiled: &Compiled) -> Result<(), StageError> {
+        let written = self.write(key, compiled);
+        let Some(capacity) = self.capacity else {
+            return written;
+        };
+        eviction::trim(&self.folder, is_code, capacity);
+        Ok(())
+    }
+
+    /// Temporary file, then rename. Nothing depends on it being durable.
+    fn write(&self, key: &CacheKey, compiled: &Compiled) -> Result<(), StageError> {
         let code = postcard::to_stdvec(compiled);
         let code = code.map_err(|error| StageError::Compile(error.to_string()))?;
         let mac = self.secret.mac(&key.context(), &code);
         let path = self.folder.join(key.file());
-        let room = rustix::fs::statvfs(&self.folder);
-        let room = room.map_err(|error| failed("measure", &self.folder, &error.into()))?;
-        let free = room.f_bavail.saturating_mul(room.f_frsize);
+        let free = self.free_bytes()?;
         if free < self.reserve.saturating_add(code.len() as u64) {
             tracing::warn!(
                 free,
@@ -190,46 +225,10 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
         return Ok(None);
     }
     let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
+    eviction::touch(&file);
     // It may have grown since.
     file.take(length).read_to_end(&mut bytes)?;
     Ok(Some(bytes))
-}
-
-/// HMAC-SHA256 (RFC 2104) under the node's secret.
-struct Secret([u8; 32]);
-
-impl std::fmt::Debug for Secret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Secret(..)")
-    }
-}
-
-impl Secret {
-    fn mac(&self, context: &[u8], code: &[u8]) -> [u8; MAC_BYTES] {
-        let pad = |byte: u8| {
-            let mut block = [byte; 64];
-            block
-                .iter_mut()
-                .zip(self.0)
-                .for_each(|(pad, key)| *pad ^= key);
-            Sha256::new().chain_update(block)
-        };
-        let inner = pad(0x36)
-            .chain_update(context)
-            .chain_update(code)
-            .finalize();
-        pad(0x5c).chain_update(inner).finalize().into()
-    }
-
-    /// Compares without a data-dependent exit.
-    fn verifies(&self, mac: &[u8; MAC_BYTES], context: &[u8], code: &[u8]) -> bool {
-        let expected = self.mac(context, code);
-        expected
-            .iter()
-            .zip(mac)
-            .fold(0, |difference, (a, b)| difference | (a ^ b))
-            == 0
-    }
 }
 
 /// The engine offers its compatibility only through `Hash`; the standard hasher may differ between
@@ -258,20 +257,3 @@ fn failed(action: &str, path: &Path, source: &io::Error) -> StageError {
 #[cfg(feature = "fuzzing")]
 #[path = "../../../../tests/fuzz/entries/compiled.rs"]
 pub(crate) mod fuzzing;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn mac_is_rfc_4231_hmac_sha256() {
-        // RFC 4231 test case 1 has a key of 20 bytes; zero padding is part of HMAC.
-        let mut key = [0; 32];
-        key[..20].fill(0x0b);
-        let mac = Secret(key).mac(b"Hi ", b"There");
-        assert_eq!(mac[..4], [0xb0, 0x34, 0x4c, 0x61]);
-        assert_eq!(mac[28..], [0x2e, 0x32, 0xcf, 0xf7]);
-        assert!(Secret(key).verifies(&mac, b"Hi There", b""));
-        assert!(!Secret([1; 32]).verifies(&mac, b"Hi There", b""));
-    }
-}

@@ -18,7 +18,7 @@ use crate::compile::{self, Compiled, Order, compile};
 use crate::costs::fair;
 use crate::epoch::{EPOCHS, Epoch};
 use crate::exports::Guest;
-use crate::functions::Functions;
+use crate::functions::{Functions, MIN_COMPONENT_BYTES, Store};
 use crate::image::{Arena, Creator, Paging};
 use crate::process::Compiler;
 use crate::stage::{Caps, Plugin, StageError};
@@ -61,6 +61,9 @@ pub struct EngineOptions {
     pub cache: Option<PathBuf>,
     /// Bytes of the disk that compiled code leaves free. What has no room is compiled at every start.
     pub cache_reserve_bytes: u64,
+    /// Most bytes of whole plugins in that folder, for commands that can do without it: the least recently used go, and a
+    /// file that fails is no error. None: [`Engine::forget`] and [`Engine::retain`] say what goes.
+    pub cache_bytes: Option<u64>,
     /// Known to this node only; proves that compiled code is its own. Must not change while the
     /// folder is kept (the code would only be compiled again).
     pub node_secret: [u8; 32],
@@ -72,8 +75,7 @@ pub struct EngineOptions {
     pub compiler: Option<PathBuf>,
     /// That process also runs where it cannot give up its system calls.
     pub unconfined: bool,
-    /// Remember the code of each function. An author who builds a plugin again and again has most of them each
-    /// time, and waits less. Only if plugins are compiled in this process.
+    /// Keep the code of each function in `cache` too. The next build of a plugin has most of them, and is ready sooner.
     pub remember: bool,
     /// The epochs that it runs, oldest first.
     pub epochs: &'static [Epoch],
@@ -95,6 +97,7 @@ impl Default for EngineOptions {
         Self {
             cache: None,
             cache_reserve_bytes: 0,
+            cache_bytes: None,
             node_secret: [0; 32],
             caps: Caps::default(),
             compiler: None,
@@ -127,7 +130,7 @@ pub struct Engine {
     cache: Option<Cache>,
     caps: Caps,
     compiler: Option<Compiler>,
-    functions: Option<Arc<Functions>>,
+    remember: bool,
     budgets: Budgets,
     optimiser: bool,
     depth_counter: bool,
@@ -149,7 +152,12 @@ impl Engine {
             // Code without the counter must never be taken for code with it.
             Some(folder) if options.depth_counter => {
                 let reserve = options.cache_reserve_bytes;
-                Some(Cache::open(folder, options.node_secret, reserve)?)
+                Some(Cache::open(
+                    folder,
+                    options.node_secret,
+                    reserve,
+                    options.cache_bytes,
+                )?)
             }
             _ => None,
         };
@@ -166,7 +174,7 @@ impl Engine {
             cache,
             caps: options.caps,
             compiler,
-            functions: options.remember.then(Arc::default),
+            remember: options.remember,
             budgets,
             optimiser: options.optimiser,
             depth_counter: options.depth_counter,
@@ -239,6 +247,20 @@ impl Engine {
     /// # Errors
     /// [`StageError`] says what is wrong with the bytes.
     pub fn stage_for(&self, bytes: &[u8], epoch: u32) -> Result<Plugin, StageError> {
+        self.stage_as(bytes, epoch, Some(""))
+    }
+
+    /// The same with the functions that were compiled for a tenant before. A plugin for everybody has the empty name, and
+    /// one whose tenant is unknown shares nothing.
+    ///
+    /// # Errors
+    /// [`StageError`] says what is wrong with the bytes.
+    pub fn stage_as(
+        &self,
+        bytes: &[u8],
+        epoch: u32,
+        tenant: Option<&str>,
+    ) -> Result<Plugin, StageError> {
         let Some((epoch, engine)) = self.epoch(epoch) else {
             return Err(StageError::Engine(format!("epoch {epoch} is not run here")));
         };
@@ -259,10 +281,22 @@ impl Engine {
             optimiser: self.optimiser,
             depth_counter: self.depth_counter,
         };
+        let tenant = tenant.filter(|_| self.remember && bytes.len() >= MIN_COMPONENT_BYTES);
+        let packs = self.cache.as_ref().zip(tenant);
+        let packs = packs.map(|(cache, tenant)| Arc::new(cache.packs(&key, tenant)));
+        let store = packs.clone().map(|packs| packs as Arc<dyn Store>);
         let compiled = match &self.compiler {
-            Some(compiler) => compiler.compile(&order, bytes)?,
-            None => compile(&order, bytes, self.functions.clone(), compile::STACK_BYTES)?,
+            Some(compiler) => compiler.compile(&order, bytes, store.as_deref())?,
+            None => compile(
+                &order,
+                bytes,
+                store.map(Functions::new),
+                compile::STACK_BYTES,
+            )?,
         };
+        if let Some(Err(error)) = packs.map(|packs| packs.keep()) {
+            tracing::warn!(%error, "compiled functions are not kept: the next plugin takes longer");
+        }
         if let Some(cache) = &self.cache {
             cache.store(&key, &compiled)?;
         }

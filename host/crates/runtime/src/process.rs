@@ -3,25 +3,28 @@
 //! plugin, with hard limits, and gets the machine code or a reason.
 //!
 //! ```text
-//! to the process:    u32 length | order | component       (until the end of the stream)
-//! from the process:  the compiled component, or why there is none
+//! to the process:    u32 length | request | component     then the functions that it asks for
+//! from the process:  requests for functions, then the compiled component, or why there is none
 //! ```
 
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use coracle_os::{IS_LINUX, confine};
 use rustix::process::{Resource, Rlimit, setrlimit};
+use serde::{Deserialize, Serialize};
 
 use crate::allowance::{
     Allowance, Compilers, FULL_BYTES, HELPER_STACK_BYTES, MEMORY_BYTES, PROCESSOR_SECONDS,
     processor_seconds, stack_bytes, within_hard_limit,
 };
 use crate::compile::{Compiled, Order, compile};
+use crate::functions::{self, Functions, Pipe, Store};
 use crate::stage::StageError;
 
 /// The word by which a program is told to be the compiler.
@@ -41,6 +44,15 @@ const MAX_ORDER_BYTES: usize = 64 << 10;
 /// Largest machine code that a node takes.
 const MAX_CODE_BYTES: u64 = 256 << 20;
 
+/// What comes before the component.
+#[derive(Serialize, Deserialize)]
+struct Request {
+    order: Order,
+    component_bytes: usize,
+    /// Whether the node keeps functions for this plugin's tenant.
+    has_functions: bool,
+}
+
 /// The program that compiles, and what it is given.
 #[derive(Debug)]
 pub(crate) struct Compiler {
@@ -51,7 +63,12 @@ pub(crate) struct Compiler {
 }
 
 impl Compiler {
-    pub(crate) fn compile(&self, order: &Order, bytes: &[u8]) -> Result<Compiled, StageError> {
+    pub(crate) fn compile(
+        &self,
+        order: &Order,
+        bytes: &[u8],
+        store: Option<&dyn Store>,
+    ) -> Result<Compiled, StageError> {
         let allowance = self.memory.allow()?;
         let failed = |error: io::Error| StageError::Compiler(format!("cannot run it: {error}"));
         let mut child = Command::new(&self.program)
@@ -67,7 +84,7 @@ impl Compiler {
             .stderr(Stdio::null())
             .spawn()
             .map_err(failed)?;
-        let answer = talk(&mut child, order, bytes);
+        let answer = talk(&mut child, order, bytes, store);
         // It may be in the middle of something if its answer was too long.
         let _ended = child.kill();
         let status = child.wait().map_err(failed)?;
@@ -91,18 +108,12 @@ fn may_lack_memory(error: &StageError) -> bool {
 
 /// The plugin is to blame only if it has used up all that a plugin may have.
 fn why_ended(status: ExitStatus, allowance: &Allowance) -> StageError {
-    let too_dear = |what: &str, limit| StageError::TooDear {
-        what: what.into(),
-        limit,
-    };
     match (status.signal(), processor_seconds()) {
         // What a program does that gets no more memory, or no more stack.
         (Some(libc::SIGABRT | libc::SIGSEGV), _) => allowance
             .lack_of_memory()
             .unwrap_or_else(|| too_dear("memory", format!("{} MiB", MEMORY_BYTES >> 20))),
-        (Some(libc::SIGXCPU), PROCESSOR_SECONDS) => {
-            too_dear("processor time", format!("{PROCESSOR_SECONDS} s"))
-        }
+        (Some(libc::SIGXCPU), PROCESSOR_SECONDS) => too_slow(),
         (Some(libc::SIGXCPU), seconds) => StageError::Lacks(format!(
             "has {seconds} s of processor time (ulimit -t) for compiling, which is too little"
         )),
@@ -114,25 +125,47 @@ fn why_ended(status: ExitStatus, allowance: &Allowance) -> StageError {
     }
 }
 
+fn too_dear(what: &str, limit: String) -> StageError {
+    let what = what.into();
+    StageError::TooDear { what, limit }
+}
+
+fn too_slow() -> StageError {
+    too_dear("processor time", format!("{PROCESSOR_SECONDS} s"))
+}
+
 /// Reads an answer. Whoever wrote it has read a plugin, which may have taken it over.
 pub(crate) fn read_answer(bytes: &[u8]) -> Option<Result<Compiled, StageError>> {
     postcard::from_bytes(bytes).ok()
 }
 
 /// Hands the order over and reads the answer.
-fn talk(child: &mut Child, order: &Order, bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let order = postcard::to_stdvec(order).map_err(io::Error::other)?;
+fn talk(
+    child: &mut Child,
+    order: &Order,
+    bytes: &[u8],
+    store: Option<&dyn Store>,
+) -> io::Result<Vec<u8>> {
+    let request = Request {
+        order: *order,
+        component_bytes: bytes.len(),
+        has_functions: store.is_some(),
+    };
+    let order = postcard::to_stdvec(&request).map_err(io::Error::other)?;
     let gone = || io::Error::from(io::ErrorKind::BrokenPipe);
     let mut to = child.stdin.take().ok_or_else(gone)?;
     let length = (order.len() as u32).to_le_bytes();
     let told = [&length, &order[..], bytes]
         .into_iter()
         .try_for_each(|part| to.write_all(part));
-    drop(to);
     // One that ends before it has read everything may have said why.
     let _gone = told;
     let mut answer = Vec::new();
-    let from = child.stdout.take().ok_or_else(gone)?;
+    let mut from = BufReader::new(child.stdout.take().ok_or_else(gone)?);
+    if let Some(store) = store {
+        functions::serve(store, &mut from, &mut to)?;
+    }
+    drop(to);
     from.take(MAX_CODE_BYTES).read_to_end(&mut answer)?;
     Ok(answer)
 }
@@ -162,21 +195,26 @@ fn encoded(answer: &Result<Compiled, StageError>) -> io::Result<Vec<u8>> {
 }
 
 fn answer(stack_bytes: usize) -> io::Result<Vec<u8>> {
-    let mut from = io::stdin().lock();
+    let mut from = io::stdin();
     let mut length = [0; 4];
     from.read_exact(&mut length)?;
     let mut order = vec![0; (u32::from_le_bytes(length) as usize).min(MAX_ORDER_BYTES)];
     from.read_exact(&mut order)?;
-    let order: Order = postcard::from_bytes(&order).map_err(io::Error::other)?;
-    let mut bytes = Vec::new();
-    from.read_to_end(&mut bytes)?;
+    let request: Request = postcard::from_bytes(&order).map_err(io::Error::other)?;
+    let mut bytes = vec![0; request.component_bytes];
+    from.read_exact(&mut bytes)?;
     thread::Builder::new()
         .stack_size(WATCH_STACK_BYTES)
         .spawn(|| {
             thread::sleep(TIME);
             std::process::exit(i32::from(LATE));
         })?;
-    encoded(&compile(&order, &bytes, None, stack_bytes))
+    let pipe = || Functions::new(Arc::new(Pipe::new(from, io::stdout())));
+    let functions = request.has_functions.then(pipe);
+    let compiled = compile(&request.order, &bytes, functions.clone(), stack_bytes);
+    // Otherwise a plugin could get in by instalments, which no new node could compile.
+    let is_too_slow = functions.is_some_and(|it| it.time_afresh().as_secs() >= PROCESSOR_SECONDS);
+    encoded(&compiled.and_then(|it| (!is_too_slow).then_some(it).ok_or_else(too_slow)))
 }
 
 /// Gives up all that compiling does not need.

@@ -11,7 +11,7 @@ const MIB: u64 = 1 << 20;
 const MOST_UNUSED: u64 = 128 * MIB;
 
 /// A plugin of this repository with so many bytes that nobody reads: another plugin that does the same.
-fn variant(cluster: &Cluster, name: &str, number: u8, padding: usize) -> PathBuf {
+pub(crate) fn variant(cluster: &Cluster, name: &str, number: u8, padding: usize) -> PathBuf {
     let mut component = std::fs::read(plugin(name)).unwrap();
     // A custom section: 0, its length, the length of its name, the name, anything.
     component.push(0);

@@ -1,5 +1,7 @@
 //! Tenants on real nodes: what one has is out of reach for others, and nobody gets more than his part.
 
+mod functions;
+
 use std::collections::BTreeMap;
 use std::process::Output;
 use std::thread;

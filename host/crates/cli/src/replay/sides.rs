@@ -10,8 +10,9 @@ use coracle_contract::Digest;
 use coracle_driver::fsm::{Finding, RoundTrip, Solo, SoloError};
 use coracle_driver::{SnapshotRef, SnapshotStore as _};
 use coracle_log::{RealDisk, SnapshotFiles, inspect_snapshot};
+use coracle_node::server::author_options;
 use coracle_proto::{GroupId, Index};
-use coracle_runtime::{Engine, EngineOptions, STACK_BYTES, SolePlugin};
+use coracle_runtime::{Engine, STACK_BYTES, SolePlugin};
 use tempfile::TempDir;
 
 use super::super::calls::Ran;
@@ -39,7 +40,7 @@ pub(in super::super) struct Side {
 
 /// What runs plugins: one per process.
 pub(in super::super) fn engine() -> Result<Arc<Engine>, Failure> {
-    let engine = Engine::new(EngineOptions::default());
+    let engine = Engine::new(author_options());
     engine.map(Arc::new).map_err(failed)
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
@@ -17,7 +16,6 @@ use coracle_transport::identity::Credentials;
 use coracle_transport::{Config as TransportConfig, Introduction, Transport};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tracing::info;
 
 use crate::config::Config;
 use crate::metrics::Metrics;
@@ -56,7 +54,7 @@ use crate::server::settings::{LogControl, Settings, node_config};
 use crate::server::steward::Poller;
 use crate::server::steward::address_book::BookKeeper;
 use crate::server::steward::wishes::Executor;
-use crate::server::storage::{self, Storage, fill_random};
+use crate::server::storage::{Storage, fill_random};
 use crate::server::surroundings;
 
 /// A peer that is gone without a word is reported after so many election timeouts: groups that
@@ -68,9 +66,6 @@ const MAX_TRANSFERS: usize = 1 << 16;
 
 /// Replicas that leaders speak to and that are not hosted yet; they are told again.
 const MAX_STRANGERS: usize = 4096;
-
-/// Folder of compiled plugins.
-const COMPILED: &str = "compiled";
 
 /// A node that runs.
 pub(super) struct Running {
@@ -342,40 +337,22 @@ fn engine(config: &Config, disk: &dyn Disk) -> anyhow::Result<Arc<Engine>> {
     if let Some(engine) = engine.as_ref() {
         return Ok(Arc::clone(engine));
     }
-    let (compiled, secret) = compiled(config)?;
     let memory = surroundings::memory(config);
     let program = coracle_os::own_program().context("cannot find the file of this program")?;
     let options = EngineOptions {
-        cache: Some(compiled),
         cache_reserve_bytes: config.storage.low_water_bytes,
-        node_secret: secret,
         epochs: epochs(),
         guest_memory_bytes: memory.guests,
         memory_bytes: memory.with_compilers,
         unconfined: config.compiler.allow_without_seccomp,
         compiler: (!config.for_author).then_some(program),
-        remember: config.for_author,
-        ..EngineOptions::default()
+        ..super::compiled::node_options(config)?
     };
     let new = Arc::new(Engine::new(options).context("cannot start the WebAssembly engine")?);
     surroundings::report(&new);
     new.retain(&plugins::stored(disk)?)?;
     *engine = Some(Arc::clone(&new));
     Ok(new)
-}
-
-/// The folder of compiled code, and the secret that proves who has compiled it.
-fn compiled(config: &Config) -> anyhow::Result<(PathBuf, [u8; 32])> {
-    if let Some(shared) = &config.compiled_dir {
-        // It may be another user's, or not exist where the node's folder was carried to.
-        match storage::shared_secret(shared) {
-            Ok(secret) => return Ok((shared.clone(), secret)),
-            Err(error) => info!("compiled plugins are with the data: {error:#}"),
-        }
-    }
-    let own = config.data_dir.join(COMPILED);
-    let secret = storage::compiler_secret(&own)?;
-    Ok((own, secret))
 }
 
 /// What the transport needs, checked: certificate, authority and settings speak of one node.

@@ -305,7 +305,7 @@ impl Monitor {
             }
             FsmState::Starting => Some(Trouble::Starting),
             FsmState::AwaitingPlugin => match status.state {
-                WorkerState::WaitingForPlugin { plugin } if !self.plugins.is_stored(&plugin) => {
+                WorkerState::WaitingForPlugin { plugin } if self.plugins.is_missing(&plugin) => {
                     Some(Trouble::NoPlugin)
                 }
                 _ => Some(Trouble::Starting),

@@ -132,9 +132,9 @@ impl Library {
         tenant: Option<&str>,
     ) -> Result<Arc<Plugin>, Failure> {
         let turn = self.plugins.turn(digest, tenant).await;
-        let uses = Arc::clone(&self.uses);
+        let (uses, tenant) = (Arc::clone(&self.uses), tenant.map(str::to_owned));
         let added = apart(&self.plugins, move |plugins| {
-            let added = plugins.add(digest, &bytes, &turn);
+            let added = plugins.add(digest, &bytes, tenant.as_deref(), &turn);
             // Also if it failed: something may be here of it.
             uses.note(Attachment::Plugin(digest));
             added

@@ -16,7 +16,7 @@
 //! | `parts` | all of the parts below, in one value |
 //! | `router`, `dispatch` | here, or at the leader; where the output of consensus goes |
 //! | `replicas`, `fsms` | what is proposed to this node's replicas; their state machines, and the threads that run them |
-//! | `library`, `storage` | plugins, uploads and snapshots, and how they travel; the data folder |
+//! | `library`, `compiled`, `storage` | plugins, uploads and snapshots, and how they travel; compiled code; the data folder |
 //! | `consensus`, `peers` | the thread that decides and the one that writes the log; the way to the other nodes |
 //! | `known` | the directory, who leads, how the fsms are, what tenants use; whoever waits for a change waits here |
 //! | `rpc`, `settings`, `time` | requests, replies and failures between nodes; the settings in force; the time that the node goes by |
@@ -27,6 +27,7 @@ mod assemble;
 mod backups;
 mod clock;
 mod clocks;
+mod compiled;
 mod configurator;
 mod consensus;
 mod data;
@@ -67,6 +68,8 @@ mod storage;
 mod surroundings;
 mod time;
 
+#[doc(hidden)]
+pub use compiled::author_options;
 pub use first_start::FIRST_START;
 pub(crate) use fsms::quarantines::Quarantines;
 #[doc(hidden)]

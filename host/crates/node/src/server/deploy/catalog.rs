@@ -78,7 +78,9 @@ impl Catalog {
         self.library.check_room(&id, size)?;
         let _held = self.library.uses.hold(Attachment::Plugin(id)).await;
         let tenant = caller.access.scope.tenant();
-        let added = self.library.add_plugin(id, bytes, tenant).await?;
+        // What the cluster's admin uploads is for everybody.
+        let owner = tenant.or(Some(""));
+        let added = self.library.add_plugin(id, bytes, owner).await?;
         if added.imports_methods() {
             // An older node refuses to stage it, so no fsm gets such a plugin past this.
             self.features

@@ -113,12 +113,15 @@ impl Plugins {
 
     /// Waits until a plugin may be added, for this tenant or else for the one that the directory names.
     pub(crate) async fn turn(&self, digest: Digest, tenant: Option<&str>) -> Turn {
-        let tenant = tenant.map_or_else(|| self.owner(&digest), str::to_owned);
+        let tenant = tenant.map_or_else(|| self.owner(&digest).unwrap_or_default(), str::to_owned);
         self.turns.take(Purpose::Upload, &tenant, digest).await
     }
 
-    fn owner(&self, digest: &Digest) -> String {
-        self.directory.state().first_owner(digest).to_owned()
+    /// Whose a plugin is, if the directory knows it. One for everybody has the empty name.
+    fn owner(&self, digest: &Digest) -> Option<String> {
+        let directory = self.directory.state();
+        let is_known = directory.plugins.contains_key(digest);
+        is_known.then(|| directory.first_owner(digest).to_owned())
     }
 
     /// Takes a plugin in: checks, compiles and stores it. Blocks for as long as compiling takes;
@@ -127,6 +130,7 @@ impl Plugins {
         &self,
         digest: Digest,
         bytes: &[u8],
+        tenant: Option<&str>,
         turn: &Turn,
     ) -> Result<Arc<Plugin>, PluginError> {
         let actual = digest_of(bytes);
@@ -136,7 +140,7 @@ impl Plugins {
                 actual,
             });
         }
-        let plugin = self.compile(digest, bytes, self.engine.newest(), turn)?;
+        let plugin = self.compile(digest, bytes, self.engine.newest(), tenant, turn)?;
         self.store(digest, bytes)?;
         Ok(plugin)
     }
@@ -153,6 +157,11 @@ impl Plugins {
     /// Whether there is a file of its bytes, sound or not.
     pub(crate) fn is_stored(&self, digest: &Digest) -> bool {
         self.disk.open(&path(digest), false).is_ok()
+    }
+
+    /// Whether it is neither stored nor on its way through the compiler, which comes before storing.
+    pub(crate) fn is_missing(&self, digest: &Digest) -> bool {
+        self.stage(digest).0 == Stage::Missing
     }
 
     /// How far this node is with a plugin, and for how many seconds it waits or compiles.
@@ -191,10 +200,9 @@ impl Plugins {
         }
         match self.stored(digest)? {
             Some(bytes) => {
-                let turn = self
-                    .turns
-                    .take_blocking(Purpose::Run, &self.owner(&digest), digest);
-                self.compile(digest, &bytes, epoch, &turn).map(Some)
+                let owner = self.owner(&digest).unwrap_or_default();
+                let turn = self.turns.take_blocking(Purpose::Run, &owner, digest);
+                self.compile(digest, &bytes, epoch, None, &turn).map(Some)
             }
             None => Ok(None),
         }
@@ -303,6 +311,7 @@ impl Plugins {
         digest: Digest,
         bytes: &[u8],
         epoch: u32,
+        tenant: Option<&str>,
         _turn: &Turn,
     ) -> Result<Arc<Plugin>, PluginError> {
         if let Some(plugin) = self.compiled(&digest, epoch) {
@@ -311,7 +320,8 @@ impl Plugins {
         let began = Instant::now();
         #[cfg(feature = "failpoints")]
         staging(digest, crate::server::failpoints::Place::BeforeStage)?;
-        let plugin = Arc::new(self.engine.stage_for(bytes, epoch)?);
+        let tenant = tenant.map(str::to_owned).or_else(|| self.owner(&digest));
+        let plugin = Arc::new(self.engine.stage_as(bytes, epoch, tenant.as_deref())?);
         #[cfg(feature = "failpoints")]
         staging(digest, crate::server::failpoints::Place::AfterStage)?;
         let took = began.elapsed().as_secs_f64();

@@ -1,0 +1,75 @@
+//! Keeps the files of a cache within a capacity. A file's time of modification is that of its last use.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+/// A file that was not used for so long goes even if there is room: its tenant or its engine may be gone.
+const MAX_IDLE: Duration = Duration::from_hours(30 * 24);
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Capacity {
+    pub(crate) bytes: u64,
+    pub(crate) files: usize,
+}
+
+/// Notes that a file was used.
+pub(crate) fn touch(file: &File) {
+    // Otherwise it only goes sooner.
+    let _ = file.set_modified(SystemTime::now());
+}
+
+/// Removes the least recently used of these files, and returns the others, beginning with the one used last.
+pub(crate) fn trim(
+    folder: &Path,
+    is_cached: impl Fn(&str) -> bool,
+    capacity: Capacity,
+) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let mut files: Vec<_> = entries
+        .filter(|entry| entry.file_name().to_str().is_some_and(&is_cached))
+        .filter_map(|entry| {
+            let about = entry.metadata().ok().filter(fs::Metadata::is_file)?;
+            Some((about.modified().ok()?, about.len(), entry.path()))
+        })
+        .collect();
+    files.sort_unstable();
+    let (mut kept, mut room) = (Vec::new(), capacity.bytes);
+    for (used, bytes, path) in files.into_iter().rev() {
+        let is_idle = used.elapsed().is_ok_and(|idle| idle > MAX_IDLE);
+        if is_idle || bytes > room || kept.len() == capacity.files {
+            // Another process may have been quicker. What stays is tried again next time.
+            let _ = fs::remove_file(path);
+        } else {
+            room -= bytes;
+            kept.push(path);
+        }
+    }
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_not_used_for_longest_goes_and_other_files_stay() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name| folder.path().join(name);
+        for (name, days) in [("a", 1), ("b", 2), ("c", 3), ("d", 31), ("notes", 99)] {
+            let file = File::create(path(name)).unwrap();
+            file.set_len(10).unwrap();
+            let used = SystemTime::now() - Duration::from_hours(24 * days);
+            file.set_modified(used).unwrap();
+        }
+        touch(&File::open(path("c")).unwrap());
+        let left =
+            |bytes, files| trim(folder.path(), |it| it != "notes", Capacity { bytes, files });
+
+        assert_eq!(left(99, 9), ["c", "a", "b"].map(path));
+        assert_eq!(left(29, 9), ["c", "a"].map(path));
+        assert_eq!(left(99, 1), ["c"].map(path));
+        assert_eq!(left(99, 9), ["c"].map(path));
+        assert!(path("notes").exists());
+    }
+}

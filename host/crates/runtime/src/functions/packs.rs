@@ -1,0 +1,229 @@
+//! Functions on disk. A compilation leaves its new ones as one *pack*, which never changes, so processes need no lock.
+//!
+//! ```text
+//! pack:   the code of each function | an entry for each | u32 count
+//! entry:  key | MAC | u32 microseconds | u32 length
+//! ```
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufWriter, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+use tempfile::NamedTempFile;
+
+use super::{Function, Key, MAX_FUNCTION_BYTES, Store};
+use crate::eviction::{self, Capacity};
+use crate::secret::{MAC_BYTES, Secret};
+
+/// For the packs of one tenant, epoch and engine.
+pub(super) const SCOPE_CAPACITY: Capacity = Capacity {
+    bytes: 256 << 20,
+    files: 32,
+};
+
+/// For all packs in a folder.
+const FOLDER_CAPACITY: Capacity = Capacity {
+    bytes: 2 << 30,
+    files: 4096,
+};
+
+/// Less new code is compiled again: each edit would leave a pack, and push a useful one out.
+pub(super) const MIN_PACK_BYTES: u64 = 256 << 10;
+const MAX_PACK_BYTES: u64 = SCOPE_CAPACITY.bytes / 2;
+
+/// Most entries of one pack, and of those that one compilation holds in memory.
+const MAX_ENTRIES: usize = 1 << 18;
+
+/// A function that took so long may have needed much of a compiler's memory.
+pub(super) const COSTLY_MICROS: u32 = 1_000_000;
+
+const ENTRY_BYTES: usize = size_of::<Key>() + MAC_BYTES + 8;
+const PREFIX: &str = "functions-";
+const FINISHED: &str = "pack";
+const UNFINISHED: &str = "part";
+
+/// The packs of one scope, for one compilation.
+pub(crate) struct Packs {
+    folder: PathBuf,
+    /// Derived for the scope, so that a pack which is renamed into another one is of no use there.
+    secret: Secret,
+    /// How the names of the scope's files begin.
+    prefix: String,
+    files: Vec<Pack>,
+    entries: BTreeMap<Key, Entry>,
+    /// The one pack that gives costly functions. Those of several were never seen to fit into one compiler together.
+    costly_pack: OnceLock<usize>,
+    draft: Mutex<Option<Draft>>,
+}
+
+struct Pack {
+    file: File,
+    is_used: AtomicBool,
+}
+
+/// What a pack claims of a function. Only its MAC shows whether that is true.
+struct Entry {
+    pack: usize,
+    offset: u64,
+    length: u32,
+    micros: u32,
+    mac: [u8; MAC_BYTES],
+}
+
+/// The pack that is being written. Dropping it removes its file.
+struct Draft {
+    file: BufWriter<NamedTempFile>,
+    bytes: u64,
+    entries: Vec<u8>,
+}
+
+impl Packs {
+    /// Opens the packs of a scope. `spare_bytes`: how much of the disk is free beyond its reserve.
+    pub(crate) fn open(folder: &Path, secret: &Secret, scope: &[u8], spare_bytes: u64) -> Self {
+        let name = secret.mac(b"coracle pack name 1", scope);
+        let name = u64::from_le_bytes(std::array::from_fn(|at| name[at]));
+        let prefix = format!("{PREFIX}{name:016x}-");
+        // Packs must not be what brings a disk near its reserve.
+        let draft = (spare_bytes >= FOLDER_CAPACITY.bytes).then(|| Draft::create(folder, &prefix));
+        let mut packs = Self {
+            folder: folder.to_owned(),
+            secret: Secret(secret.mac(b"coracle pack secret 1", scope)),
+            prefix,
+            files: Vec::new(),
+            entries: BTreeMap::new(),
+            costly_pack: OnceLock::new(),
+            draft: Mutex::new(draft.and_then(Result::ok)),
+        };
+        let is_its = |name: &str| name.starts_with(&packs.prefix) && name.ends_with(FINISHED);
+        for path in eviction::trim(folder, is_its, SCOPE_CAPACITY) {
+            // One that cannot be read is never used, and so is the first to go.
+            let _unread = packs.add(&path);
+        }
+        packs
+    }
+
+    fn add(&mut self, path: &Path) -> Option<()> {
+        let file = File::open(path).ok()?;
+        let end = file.metadata().ok()?.len().checked_sub(4)?;
+        let mut count = [0; 4];
+        file.read_exact_at(&mut count, end).ok()?;
+        let count = u32::from_le_bytes(count) as usize;
+        if self.entries.len() + count > MAX_ENTRIES {
+            return None;
+        }
+        let mut entries = vec![0; count * ENTRY_BYTES];
+        let start = end.checked_sub(entries.len() as u64)?;
+        file.read_exact_at(&mut entries, start).ok()?;
+        let (pack, is_used) = (self.files.len(), AtomicBool::new(false));
+        self.files.push(Pack { file, is_used });
+        let mut offset = 0;
+        for bytes in entries.chunks(ENTRY_BYTES) {
+            let (key, rest) = bytes.split_first_chunk()?;
+            let (mac, rest) = rest.split_first_chunk()?;
+            let length = u32::from_le_bytes(*rest.last_chunk()?);
+            self.entries.entry(*key).or_insert(Entry {
+                pack,
+                offset,
+                length,
+                micros: u32::from_le_bytes(*rest.first_chunk()?),
+                mac: *mac,
+            });
+            offset += u64::from(length);
+        }
+        Some(())
+    }
+
+    /// Keeps the new functions of a compilation that has succeeded, and removes the packs that have no room beside them.
+    pub(crate) fn keep(&self) -> io::Result<()> {
+        for pack in &self.files {
+            if pack.is_used.load(Ordering::Relaxed) {
+                eviction::touch(&pack.file);
+            }
+        }
+        let mut draft = self.draft.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(draft) = draft.take().filter(|it| it.bytes >= MIN_PACK_BYTES) {
+            draft.finish()?;
+        }
+        for (prefix, capacity) in [(&*self.prefix, SCOPE_CAPACITY), (PREFIX, FOLDER_CAPACITY)] {
+            let is_pack = |name: &str| {
+                name.starts_with(prefix) && (name.ends_with(FINISHED) || name.ends_with(UNFINISHED))
+            };
+            eviction::trim(&self.folder, is_pack, capacity);
+        }
+        Ok(())
+    }
+}
+
+impl Store for Packs {
+    fn get(&self, key: &Key) -> Option<Function> {
+        let entry = self.entries.get(key)?;
+        let (pack, micros) = (&self.files[entry.pack], entry.micros);
+        let is_barred =
+            micros >= COSTLY_MICROS && *self.costly_pack.get_or_init(|| entry.pack) != entry.pack;
+        if is_barred || entry.length as usize > MAX_FUNCTION_BYTES {
+            return None;
+        }
+        let mut code = vec![0; entry.length as usize];
+        pack.file.read_exact_at(&mut code, entry.offset).ok()?;
+        let is_ours = self
+            .secret
+            .verifies(&entry.mac, &context(key, micros), &code);
+        pack.is_used.fetch_or(is_ours, Ordering::Relaxed);
+        is_ours.then_some(Function { micros, code })
+    }
+
+    fn put(&self, key: &Key, function: &Function) {
+        let mac = self
+            .secret
+            .mac(&context(key, function.micros), &function.code);
+        let mut draft = self.draft.lock().unwrap_or_else(PoisonError::into_inner);
+        draft.take_if(|draft| draft.append(key, &mac, function).is_err());
+    }
+}
+
+/// What a MAC covers beside the code.
+fn context(key: &Key, micros: u32) -> Vec<u8> {
+    [&key[..], &micros.to_le_bytes()].concat()
+}
+
+impl Draft {
+    fn create(folder: &Path, prefix: &str) -> io::Result<Self> {
+        let file = tempfile::Builder::new()
+            .prefix(prefix)
+            .suffix(&format!(".{UNFINISHED}"))
+            .tempfile_in(folder)?;
+        Ok(Self {
+            file: BufWriter::new(file),
+            bytes: 0,
+            entries: Vec::new(),
+        })
+    }
+
+    fn append(&mut self, key: &Key, mac: &[u8; MAC_BYTES], function: &Function) -> io::Result<()> {
+        let bytes = self.bytes + function.code.len() as u64;
+        if bytes > MAX_PACK_BYTES || self.entries.len() == MAX_ENTRIES * ENTRY_BYTES {
+            return Ok(());
+        }
+        self.bytes = bytes;
+        let numbers = [function.micros, function.code.len() as u32].map(u32::to_le_bytes);
+        self.entries
+            .extend([key, mac, numbers.as_flattened()].concat());
+        self.file.write_all(&function.code)
+    }
+
+    /// Nothing depends on it being durable.
+    fn finish(mut self) -> io::Result<()> {
+        let count = (self.entries.len() / ENTRY_BYTES) as u32;
+        self.file.write_all(&self.entries)?;
+        self.file.write_all(&count.to_le_bytes())?;
+        let file = self.file.into_inner()?;
+        let path = file.path().with_extension(FINISHED);
+        // The time of a write is coarser, and may lie before that of the packs which were just used.
+        eviction::touch(&file.persist(path)?);
+        Ok(())
+    }
+}

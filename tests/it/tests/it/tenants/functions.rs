@@ -1,0 +1,80 @@
+//! What was compiled for a tenant serves its next plugin, and nobody else's.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use coracle_it::Cluster;
+
+use super::{Tenant, said};
+use crate::discards::variant;
+
+/// Smaller plugins are compiled whole each time.
+const PADDING: usize = 1 << 20;
+
+/// What a file of compiled code begins with.
+const MAC_BYTES: usize = 32;
+
+fn files(folder: &Path, extension: &str) -> BTreeSet<PathBuf> {
+    let paths = fs::read_dir(folder).unwrap().map(|it| it.unwrap().path());
+    let has_it = |path: &PathBuf| path.extension() == Some(extension.as_ref());
+    paths.filter(has_it).collect()
+}
+
+/// The different machine codes of the plugins in a folder.
+fn codes(folder: &Path) -> BTreeSet<Vec<u8>> {
+    let code = |path| fs::read(path).unwrap().split_off(MAC_BYTES);
+    files(folder, "aot").iter().map(code).collect()
+}
+
+#[test]
+fn a_node_compiles_a_function_once_for_each_tenant_and_gets_the_same_code() {
+    let mut cluster = Cluster::start(1);
+    let folder = cluster.compiled();
+    let [shop, bank] = ["shop", "bank"].map(|name| Tenant::create(&cluster, name, &[]).token);
+    let packs_after = |cluster: &Cluster, token: &str, number| {
+        let file = variant(cluster, "queue", number, PADDING);
+        let mut upload = cluster.command(&["plugin", "add", file.to_str().unwrap()]);
+        let output = upload.env("CORACLE_TOKEN", token).output().unwrap();
+        assert!(output.status.success(), "{}", said(&output));
+        files(&folder, "pack")
+    };
+    let first = packs_after(&cluster, &shop, 1);
+    assert_eq!(first.len(), 1);
+
+    cluster.kill(1);
+    cluster.start_node(1);
+    cluster.wait_for_leader();
+    assert_eq!(packs_after(&cluster, &shop, 2), first);
+    assert_eq!(packs_after(&cluster, &bank, 3).len(), 2);
+
+    let pack = first.first().unwrap();
+    let mut damaged = fs::read(pack).unwrap();
+    damaged.iter_mut().step_by(7).for_each(|byte| *byte ^= 1);
+    fs::write(pack, damaged).unwrap();
+    assert_eq!(packs_after(&cluster, &shop, 4).len(), 3);
+    assert_eq!((files(&folder, "aot").len(), codes(&folder).len()), (4, 1));
+}
+
+#[test]
+fn the_commands_of_a_user_share_a_cache_or_do_without() {
+    let cluster = Cluster::init(1);
+    let show = |cache: &Path, number| {
+        let file = variant(&cluster, "queue", number, PADDING);
+        let mut show = cluster.command(&["plugin", "show", file.to_str().unwrap()]);
+        let output = show.env("CORACLE_CACHE", cache).output().unwrap();
+        assert!(output.status.success(), "{}", said(&output));
+    };
+    let cache = cluster.folder().join("cache");
+    let folder = cache.join("compiled");
+    let counts = || ["aot", "pack"].map(|it| files(&folder, it).len());
+    show(&cache, 1);
+    show(&cache, 2);
+    assert_eq!((counts(), codes(&folder).len()), ([2, 1], 1));
+
+    fs::set_permissions(&cache, fs::Permissions::from_mode(0o777)).unwrap();
+    show(&cache, 3);
+    assert_eq!(counts(), [2, 1], "others could replace its key");
+    show(cluster.config(1), 4);
+}
