@@ -11,8 +11,8 @@ function newMark(): string {
 export function toJson(value: object): string {
   try {
     const json = JSON.stringify(value);
-    // The usual case needs no second look.
-    if (!/null|\{\}/.test(json)) return json;
+    // The usual case needs no second look. Bytes have become objects.
+    if (!/null|\{\}|\{"0":|\{"type":"Buffer"/.test(json)) return json;
   } catch {
     // Whatever is no bigint is thrown again.
   }
@@ -23,11 +23,17 @@ export function toJson(value: object): string {
     if (it === null && Object.prototype.toString.call(this[name]) === "[object Date]") {
       throw new RangeError(`${name} is an invalid Date`);
     }
+    // Not `it`, which is what a Buffer's `toJSON` has made.
+    if (this[name]?.[Symbol.toStringTag] === "Uint8Array") return toBase64(this[name]);
     const kind = it?.[Symbol.toStringTag];
     if (kind === "Set" || kind === "Map") return kind === "Set" ? [...it] : membersOf(it);
     return typeof it === "bigint" ? `${(mark ??= newMark())}${it}` : it;
   });
   return mark ? json.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1") : json;
+}
+
+function toBase64(bytes: Uint8Array): string {
+  return btoa(Array.from(bytes, (it) => String.fromCharCode(it)).join(""));
 }
 
 function membersOf(map: Map<unknown, unknown>): object {

@@ -55,6 +55,15 @@ test("a set and a map keep what is in them", async () => {
   await assert.rejects(echoed(new Map([[{}, 1]])), BadCall);
 });
 
+test("bytes are sent in base64", async () => {
+  const bytes = new Uint8Array([0, 255, 128, 1]);
+  for (const it of [bytes, bytes.subarray(1, 3), new Uint8Array(), Buffer.from(bytes)]) {
+    assert.deepEqual(await echoed({ it }), { it: Buffer.from(it).toString("base64") });
+  }
+  const alike = [{ 0: 1 }, { type: "Buffer", data: [1] }];
+  assert.deepEqual(await echoed(alike), alike);
+});
+
 test("half a surrogate pair in a name or topic is a bad call", () => {
   assert.throws(() => probe.watch({ topics: ["\ud83d"] }), BadCall);
   assert.throws(() => client.fsm("\ud83d"), BadCall);
