@@ -1,6 +1,8 @@
 """What only the harness for Python has. tests/languages/kits has the cases that all of them share."""
 
 import os
+import random
+import sys
 import time
 import unittest
 from collections import OrderedDict, defaultdict, deque
@@ -10,7 +12,7 @@ from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from io import BytesIO, StringIO
-from random import Random
+from random import Random, seed
 from time import monotonic, time_ns
 from unittest.mock import patch
 from uuid import UUID
@@ -125,7 +127,34 @@ class Sum:
         return b"\xff"
 
 
+MISTAKES = [
+    (lambda: random.seed(1), "would be ignored"),
+    (lambda: seed(1), "would be ignored"),
+    (lambda: os.putenv("TZ", "Asia/Tokyo"), "would be ignored"),
+    (lambda: sys.exit(0), "SystemExit"),
+]
+
+
+@machine
+class Careless:
+    tries: int = 0
+
+    @command
+    def make(self, mistake: int) -> None:
+        self.tries += 1
+        MISTAKES[mistake][0]()
+
+
 class Harnesses(unittest.TestCase):
+    def test_what_fails_in_a_plugin_is_a_trap_and_works_in_the_test_itself(self):
+        careless = Harness(Careless)
+        for mistake, (_, words) in enumerate(MISTAKES):
+            with self.subTest(mistake):
+                self.assertRaisesRegex(Trap, words, careless.make, mistake)
+        self.assertEqual(careless.state.tries, 0)
+        seed(1)
+        self.assertEqual(random.random(), Random(1).random())
+
     def test_without_one_methods_run_and_their_effects_are_dropped(self):
         Harness(Depot, config={"a": "b"}).tick(1)
         Depot().tick(1)

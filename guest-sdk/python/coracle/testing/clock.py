@@ -1,7 +1,12 @@
-"""Has Python's clocks show the machine's time while it runs, and the real one at all other times."""
+"""Has Python's clocks show the machine's time while it runs, and the real one at all other times.
+
+Meanwhile it refuses a seed, a time zone and a locale, as a plugin does.
+"""
 
 import gc
+import locale
 import os
+import random
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -9,10 +14,11 @@ from ctypes import py_object, pythonapi
 from datetime import UTC, date, datetime, tzinfo
 from functools import partial
 from threading import get_ident
-from types import BuiltinFunctionType
+from types import BuiltinFunctionType, MethodType
 from typing import Any
 
 from .. import names
+from ..options import HostRandom, only_plain_locales, only_utc
 from .timers import SECOND
 
 Set = Callable[[Any], None]
@@ -51,11 +57,16 @@ class Clock:
             self.places.append((partial(vars(cls).get, name), partial(set_method, cls, name), classmethod(method)))
         stand_ins = {getattr(time, name): function for name, function in functions.items()}
         stand_ins |= {getattr(cls, name): partial(method, cls) for (cls, name), method in methods.items()}
+        strict = (random, "seed", HostRandom().seed), (os, "putenv", only_utc), (locale, "_setlocale", only_plain_locales)
+        for module, name, refusing in strict:
+            real = getattr(module, name)
+            stand_ins[real] = partial(self.read, real, refusing)
+            self.add(vars(module), name, stand_ins[real])
         self.add_aliases(stand_ins)
 
-    def read(self, real: Callable[..., Any], stand_in: Callable[..., Any], *arguments: Any) -> Any:
+    def read(self, real: Callable[..., Any], stand_in: Callable[..., Any], *arguments: Any, **named: Any) -> Any:
         """Other threads keep the real clocks: a jump would end the timeouts of a web server that the test runs."""
-        return (stand_in if get_ident() == self.thread else real)(*arguments)
+        return (stand_in if get_ident() == self.thread else real)(*arguments, **named)
 
     def add(self, table: dict[str, Any], name: str, stand_in: Any) -> None:
         self.places.append((partial(table.get, name), partial(table.__setitem__, name), stand_in))
@@ -64,7 +75,7 @@ class Clock:
         """Finds what `from time import time` and `default_factory=datetime.now` have kept of the real clocks."""
 
         def is_clock(value: object) -> bool:
-            return type(value) is BuiltinFunctionType and value in stand_ins
+            return type(value) in (BuiltinFunctionType, MethodType) and value in stand_ins
 
         makers = [vars(cls).get("__init__") for classes in names.classes.values() for cls in classes]
         tables = [vars(module) for module in names.own_modules()] + [getattr(each, "__globals__", {}) for each in makers]
@@ -80,13 +91,13 @@ class Clock:
     def stopped_at(self, nanoseconds: int) -> Iterator[None]:
         self.time, self.thread = nanoseconds, get_ident()
         with ExitStack() as stack:
-            for get, put, stand_in in self.places:
-                stack.callback(put, get())
-                put(stand_in)
             # A plugin's local time is UTC.
             if hasattr(time, "tzset") and (time.timezone or time.daylight):
                 stack.callback(set_zone, os.environ.get("TZ"))
                 set_zone("UTC0")
+            for get, put, stand_in in self.places:
+                stack.callback(put, get())
+                put(stand_in)
             yield
 
 

@@ -190,7 +190,7 @@ class Harness(Generic[M]):
             is_kept = True
         except BadCall:
             raise
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             if isinstance(error, Refused) or isinstance(error, Wait) and self._methods:
                 is_kept = checks_first
                 raise
