@@ -70,11 +70,12 @@ func (i *instance) Spell(method string, given any) string {
 	if text, isSpelled := given.(json.RawMessage); isSpelled {
 		return string(text)
 	}
+	value := reflect.Indirect(reflect.ValueOf(given))
 	switch a := i.served.byName[method].arguments; {
-	case given == nil:
+	case !value.IsValid():
 		return "{}"
-	case a != nil && reflect.TypeOf(given) == a.given.plan.typ:
-		a.given.value.Set(reflect.ValueOf(given))
+	case a != nil && value.Type() == a.given.plan.typ:
+		a.given.value.Set(value)
 		return string(a.appendGiven(nil))
 	}
 	return string(appendAny(nil, given))

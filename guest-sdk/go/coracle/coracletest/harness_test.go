@@ -116,6 +116,18 @@ func TestATimerMethodIsFiredAndATrapHasItsPanic(t *testing.T) {
 	same(t, h.State().(*depot).Ticks, 3)
 }
 
+func TestArgumentsMayBeBehindAPointer(t *testing.T) {
+	h := New(t, serveDepot)
+	h.MustCall("tick", &period{time.Minute})
+	h.MustCall("tick", &Args{"every_so": "1m"})
+	same(t, h.Fire("tick", &period{time.Minute}), nil)
+	h.MustCall("peek", (*period)(nil))
+	same(t, h.State().(*depot).Ticks, 3)
+	by := 2
+	same(t, h.Fire("divide", Args{"by": &by}), nil)
+	same(t, h.State().(*depot).Ticks, 6)
+}
+
 type sum struct{ Total int }
 
 func (s *sum) Apply(add int) (int, error) {
