@@ -35,7 +35,7 @@ impl Language {
         FOLDERS[self as usize].get_or_init(|| self.install())
     }
 
-    /// Starts `runner`, `worker`, `habits` or `programs`.
+    /// Starts `runner`, `worker`, `habits`, `manual` or `programs`.
     pub(crate) fn program(self, name: &str) -> Command {
         let file = self.folder().join(name);
         let (interpreter, ending) = match self {
@@ -68,7 +68,7 @@ impl Language {
             Self::Python => {
                 succeed(&mut at("python3 -m venv --without-pip venv"));
                 let wheel = format!("{}[asyncio]", package(".whl").display());
-                succeed(at("python3 -m pip --python venv install gevent").arg(wheel));
+                succeed(at("python3 -m pip --python venv install fastapi gevent").arg(wheel));
             }
             Self::TypeScript => {
                 let install = "npm install --include=dev --prefer-offline --no-audit";
@@ -86,7 +86,7 @@ impl Language {
     }
 }
 
-fn package(ending: &str) -> PathBuf {
+pub(crate) fn package(ending: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("clients");
     let files = fs::read_dir(&folder).into_iter().flatten().flatten();
     let mut files = files.map(|it| it.path());

@@ -4,6 +4,7 @@ mod browser; // the TypeScript library in Chromium
 mod example; // the manual's client in Rust
 mod habits; // what only one language has: forks, event loops, signals
 mod installed; // installs the packages, and builds programs with them
+mod manual; // the blocks of the libraries' pages
 mod nodes; // the cluster, and how programs find it
 mod pattern; // what an answer has to be like
 mod proxy; // meddles with requests

@@ -43,7 +43,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "machines",
         about: "hosts with names, wrong clocks, full disks, limits and a proxy; the recipes of the manual",
-        minutes: 2,
+        minutes: 3,
         programs: IT,
         rules: &[
             ("tests/it", "addresses::"),
@@ -163,7 +163,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "clients",
         about: "the client libraries from their packages: one suite for all, a browser, a queue with workers",
-        minutes: 14,
+        minutes: 15,
         programs: &[Node, Tests("--test libraries")],
         rules: &[("tests/clients", "")],
         run: |suite, tests| clients::build().and_then(|_| suite.run(tests, &[])),

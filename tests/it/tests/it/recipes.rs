@@ -1,30 +1,44 @@
-//! The commands of `docs/operating.md`, `docs/troubleshooting.md` and `docs/security.md` work as they are written.
+//! The commands of the pages for operators work as they are written.
 //!
 //! A script in `tests/it/recipes` sets the scene and checks what comes out. It has no copy of a command: `{{ticket create}}`
 //! stands for the one on the pages that is, or begins with, `coracle ticket create`. It runs in a network of its own, where the
-//! ports and addresses of the pages are free, and gets nothing of the repository but the program.
+//! ports and addresses of the pages are free, and gets nothing of the repository but the program and two plugins.
+//! `{{## Rights}}` stands for the block under that heading that has no commands.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use coracle_it::{binary, skip};
+use coracle_it::{binary, plugin, skip};
 
-const PAGES: [&str; 3] = [
+const PAGES: [&str; 8] = [
     "docs/operating.md",
     "docs/troubleshooting.md",
     "docs/security.md",
+    "docs/access.md",
+    "docs/backups.md",
+    "docs/http.md",
+    "docs/rollback.md",
+    "docs/s3.md",
 ];
 
-/// What a reader fills in, and the variable in which a script has it.
-const BLANKS: [(&str, &str); 4] = [
+/// What a reader fills in, and what a script has in its place.
+const BLANKS: &[(&str, &str)] = &[
     ("cra1...", "$TOKEN"),
     ("crc1qf3...", "$TICKET"),
     (" KEY", " $KEY"),
     (" FOLDER", " $FOLDER"),
+    ("6f1c02ab77d0e3c5", "$ID"),
+    ("20260301T020000.000Z-1a2b", "$BACKUP"),
+    ("c-57508239/218f1e", "$CLUSTER"),
+    ("/etc/coracle/backup.key", "$PWD/backup.key"),
+    ("=...", "=dummy"),
+    // No template has a query that waits.
+    ("jobs/call/result", "probe/call/reached"),
+    (r#"{"job":7}"#, r#"{"total":7}"#),
 ];
 
-/// Commands that need a fault or an old folder, and the file of the test that has one.
+/// What needs a fault, an old folder or packages from the network, and the file of the test that has them.
 const ELSEWHERE: &[(&str, &str)] = &[
     (
         "coracle token enable",
@@ -39,6 +53,15 @@ const ELSEWHERE: &[(&str, &str)] = &[
         "tests/it/tests/it/divergence.rs",
     ),
     ("coracle fsm trust kv n2", "tests/it/tests/it/divergence.rs"),
+    ("## What a plan shows", "tests/it/tests/it/rollback.rs"),
+    (
+        "openapi-python-client generate --path jobs.json",
+        "tests/it/tests/it/openapi.rs",
+    ),
+    (
+        "npx openapi-typescript jobs.json -o jobs.ts",
+        "tests/it/tests/it/openapi.rs",
+    ),
 ];
 
 fn root() -> PathBuf {
@@ -84,13 +107,42 @@ fn commands() -> BTreeSet<String> {
     all
 }
 
+/// The blocks that have no commands, each with its heading.
+fn listings() -> Vec<(String, String)> {
+    let mut all = Vec::new();
+    for page in PAGES.map(read) {
+        let mut heading = "";
+        for (number, part) in page.split("```").enumerate() {
+            if number % 2 == 0 {
+                heading = part
+                    .lines()
+                    .rfind(|it| it.starts_with('#'))
+                    .unwrap_or(heading);
+                continue;
+            }
+            let (language, text) = part.split_once('\n').unwrap();
+            if language != "console" && !text.lines().all(|it| it.starts_with("coracle ")) {
+                all.push((heading.to_owned(), text.trim_end().to_owned()));
+            }
+        }
+    }
+    all
+}
+
 /// A script with the commands put in, and which they are.
 fn expand(script: &str) -> (String, Vec<String>) {
     let (all, mut used) = (commands(), Vec::new());
+    let listings = listings();
     let mut parts = script.split("{{");
     let mut text = parts.next().unwrap().to_owned();
     for part in parts {
         let (beginning, rest) = part.split_once("}}").unwrap();
+        if let Some((heading, listing)) = listings.iter().find(|it| it.0 == beginning) {
+            text += listing;
+            text += rest;
+            used.push(heading.clone());
+            continue;
+        }
         let short = |it: &str| it.strip_prefix("coracle ").unwrap_or(it).to_owned();
         let fitting: Vec<_> = all
             .iter()
@@ -130,7 +182,13 @@ fn run(name: &str) {
     {
         return skip("it takes `unshare`, `ip`, and the right to make namespaces");
     }
+    if name == "s3" && Command::new("weed").arg("version").output().is_err() {
+        return skip("SeaweedFS (`weed`) is not installed");
+    }
     let folder = tempfile::tempdir().unwrap();
+    for file in ["probe", "queue"].map(plugin) {
+        std::fs::copy(&file, folder.path().join(file.file_name().unwrap())).unwrap();
+    }
     let script = ["prelude", name].map(|it| expand(&read(format!("tests/it/recipes/{it}.txt"))).0);
     let path = format!(
         "{}:{}",
@@ -164,7 +222,7 @@ macro_rules! recipes {
     };
 }
 
-recipes! { daily_work several_machines lost_quorum strangers }
+recipes! { daily_work several_machines lost_quorum strangers backups s3 rollbacks requests }
 
 #[test]
 fn no_command_of_the_pages_is_left_out() {
@@ -182,8 +240,17 @@ fn no_command_of_the_pages_is_left_out() {
         run.iter()
             .any(|whole| format!("{whole} ").starts_with(&format!("{it} ")))
     };
+    let mut headings = BTreeSet::new();
+    for (heading, _) in listings() {
+        assert!(
+            !headings.contains(&heading),
+            "a script cannot tell the blocks under {heading:?} apart"
+        );
+        headings.insert(heading);
+    }
     let left: Vec<_> = commands()
         .into_iter()
+        .chain(headings)
         .filter(|it| !is_run(it) && !it.ends_with("--help"))
         .collect();
     assert!(
