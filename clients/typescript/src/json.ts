@@ -12,7 +12,7 @@ export function toJson(value: object): string {
   try {
     const json = JSON.stringify(value);
     // The usual case needs no second look. Bytes have become objects.
-    if (!/null|\{\}|\{"0":|\{"type":"Buffer"/.test(json)) return json;
+    if (!/null|\{\}|\{"0":/.test(json)) return json;
   } catch {
     // Whatever is no bigint is thrown again.
   }
@@ -23,9 +23,9 @@ export function toJson(value: object): string {
     if (it === null && Object.prototype.toString.call(this[name]) === "[object Date]") {
       throw new RangeError(`${name} is an invalid Date`);
     }
-    // Not `it`, which is what a Buffer's `toJSON` has made.
-    if (this[name]?.[Symbol.toStringTag] === "Uint8Array") return toBase64(this[name]);
     const kind = it?.[Symbol.toStringTag];
+    // A Buffer keeps the form of its own `toJSON`, which programs read back with `Buffer.from`.
+    if (kind === "Uint8Array") return toBase64(it);
     if (kind === "Set" || kind === "Map") return kind === "Set" ? [...it] : membersOf(it);
     return typeof it === "bigint" ? `${(mark ??= newMark())}${it}` : it;
   });
