@@ -87,7 +87,7 @@ fn steers_tests(name: &str) -> bool {
     let is_ours = ["CORACLE_", "BOLERO_", "PROPTEST_", "PYTEST_", "GOLDEN"]
         .iter()
         .any(|it| name.starts_with(it));
-    is_ours && name != "CORACLE_VECTORS"
+    is_ours && !["CORACLE_VECTORS", "CORACLE_CACHE"].contains(&name)
 }
 
 /// Builds and runs a slice, and returns whether it has passed. Without a `commit` nothing is noted.

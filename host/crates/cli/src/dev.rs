@@ -270,6 +270,10 @@ fn newest(folder: &Path) -> Stamp {
     let (mut count, mut newest) = (0, None);
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
+        // Each build writes to the cache, which may lie within the project.
+        if folder.ends_with("compiled") && folder.with_extension("key").exists() {
+            continue;
+        }
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let name = entry.file_name();
             let name = name.to_string_lossy();

@@ -48,11 +48,12 @@ impl CacheKey {
         format!("{digest}-{}-{:016x}.aot", self.epoch, self.compatibility)
     }
 
-    fn context(&self) -> Vec<u8> {
+    fn context(&self, program: &str) -> Vec<u8> {
         let mut context = b"coracle aot 4".to_vec();
         context.extend(self.digest);
         context.extend(self.epoch.to_le_bytes());
         context.extend(self.compatibility.to_le_bytes());
+        context.extend(program.as_bytes());
         context
     }
 }
@@ -66,6 +67,8 @@ pub(crate) struct Cache {
     reserve: u64,
     /// With one, the folder serves commands that can do without it, and nobody says what to remove.
     capacity: Option<Capacity>,
+    /// Tells builds of such a command apart. A newer one must not take an older one's word that a plugin is sound.
+    program: String,
 }
 
 impl Cache {
@@ -85,9 +88,11 @@ impl Cache {
             folder,
             secret,
             reserve,
+            program: most_bytes.and_then(|_| program()).unwrap_or_default(),
             capacity: most_bytes.map(|bytes| Capacity {
                 bytes,
                 files: MAX_FILES,
+                idle: eviction::MAX_IDLE,
             }),
         })
     }
@@ -121,7 +126,7 @@ impl Cache {
         let Some((mac, code)) = bytes.split_first_chunk::<MAC_BYTES>() else {
             return Ok(None);
         };
-        if !self.secret.verifies(mac, &key.context(), code) {
+        if !self.secret.verifies(mac, &key.context(&self.program), code) {
             tracing::warn!(path = %path.display(), "compiled code is not this node's; compiling");
             return Ok(None);
         }
@@ -132,6 +137,9 @@ impl Cache {
 
     /// Removes what was compiled under this key, if there is such a file.
     pub(crate) fn remove(&self, key: &CacheKey) -> Result<(), StageError> {
+        if self.capacity.is_some() {
+            return Ok(());
+        }
         let path = self.folder.join(key.file());
         gone(fs::remove_file(&path)).map_err(|source| failed("remove", &path, &source))
     }
@@ -171,7 +179,7 @@ impl Cache {
     fn write(&self, key: &CacheKey, compiled: &Compiled) -> Result<(), StageError> {
         let code = postcard::to_stdvec(compiled);
         let code = code.map_err(|error| StageError::Compile(error.to_string()))?;
-        let mac = self.secret.mac(&key.context(), &code);
+        let mac = self.secret.mac(&key.context(&self.program), &code);
         let path = self.folder.join(key.file());
         let free = self.free_bytes()?;
         if free < self.reserve.saturating_add(code.len() as u64) {
@@ -201,6 +209,12 @@ impl Cache {
             }),
         }
     }
+}
+
+/// The length and the time of this program's file.
+fn program() -> Option<String> {
+    let about = fs::metadata(coracle_os::own_program().ok()?).ok()?;
+    Some(format!("{} {:?}", about.len(), about.modified().ok()?))
 }
 
 /// Whether a file is named after a plugin's digest. An operator may have chosen a folder with other things in it.

@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 /// A file that was not used for so long goes even if there is room: its tenant or its engine may be gone.
-const MAX_IDLE: Duration = Duration::from_hours(30 * 24);
+pub(crate) const MAX_IDLE: Duration = Duration::from_hours(30 * 24);
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Capacity {
     pub(crate) bytes: u64,
     pub(crate) files: usize,
+    /// How long an unused file stays.
+    pub(crate) idle: Duration,
 }
 
 /// Notes that a file was used.
@@ -36,7 +38,7 @@ pub(crate) fn trim(
     files.sort_unstable();
     let (mut kept, mut room) = (Vec::new(), capacity.bytes);
     for (used, bytes, path) in files.into_iter().rev() {
-        let is_idle = used.elapsed().is_ok_and(|idle| idle > MAX_IDLE);
+        let is_idle = used.elapsed().is_ok_and(|idle| idle > capacity.idle);
         if is_idle || bytes > room || kept.len() == capacity.files {
             // Another process may have been quicker. What stays is tried again next time.
             let _ = fs::remove_file(path);
@@ -63,8 +65,17 @@ mod tests {
             file.set_modified(used).unwrap();
         }
         touch(&File::open(path("c")).unwrap());
-        let left =
-            |bytes, files| trim(folder.path(), |it| it != "notes", Capacity { bytes, files });
+        let left = |bytes, files| {
+            trim(
+                folder.path(),
+                |it| it != "notes",
+                Capacity {
+                    bytes,
+                    files,
+                    idle: MAX_IDLE,
+                },
+            )
+        };
 
         assert_eq!(left(99, 9), ["c", "a", "b"].map(path));
         assert_eq!(left(29, 9), ["c", "a"].map(path));

@@ -97,7 +97,7 @@ fn plugins_that_nobody_uses_go_and_a_replay_still_finds_all_that_it_needs() {
     for node in cluster.ids() {
         eventually("old plugins to go", || {
             let (count, bytes) = files(&cluster, node, "plugins", "");
-            let (compiled, _) = files(&cluster, node, "compiled", "");
+            let (compiled, _) = files(&cluster, node, "compiled", ".aot");
             match bytes < MOST_UNUSED + MIB && compiled <= count {
                 true => Ok(()),
                 false => Err(format!(

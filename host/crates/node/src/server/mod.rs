@@ -16,7 +16,8 @@
 //! | `parts` | all of the parts below, in one value |
 //! | `router`, `dispatch` | here, or at the leader; where the output of consensus goes |
 //! | `replicas`, `fsms` | what is proposed to this node's replicas; their state machines, and the threads that run them |
-//! | `library`, `compiled`, `storage` | plugins, uploads and snapshots, and how they travel; compiled code; the data folder |
+//! | `library`, `compiled` | plugins, uploads and snapshots, and how they travel; where compiled code is |
+//! | `storage` | the data folder |
 //! | `consensus`, `peers` | the thread that decides and the one that writes the log; the way to the other nodes |
 //! | `known` | the directory, who leads, how the fsms are, what tenants use; whoever waits for a change waits here |
 //! | `rpc`, `settings`, `time` | requests, replies and failures between nodes; the settings in force; the time that the node goes by |

@@ -11,24 +11,34 @@ use std::io::{self, BufWriter, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 use tempfile::NamedTempFile;
 
 use super::{Function, Key, MAX_FUNCTION_BYTES, Store};
-use crate::eviction::{self, Capacity};
+use crate::eviction::{self, Capacity, MAX_IDLE};
 use crate::secret::{MAC_BYTES, Secret};
 
 /// For the packs of one tenant, epoch and engine.
 pub(super) const SCOPE_CAPACITY: Capacity = Capacity {
     bytes: 256 << 20,
     files: 32,
+    idle: MAX_IDLE,
 };
 
 /// For all packs in a folder.
 const FOLDER_CAPACITY: Capacity = Capacity {
     bytes: 2 << 30,
     files: 4096,
+    idle: MAX_IDLE,
+};
+
+/// For the packs that are being written, and those of processes that were killed meanwhile.
+const DRAFT_CAPACITY: Capacity = Capacity {
+    bytes: 512 << 20,
+    files: 64,
+    idle: Duration::from_mins(10),
 };
 
 /// Less new code is compiled again: each edit would leave a pack, and push a useful one out.
@@ -98,8 +108,8 @@ impl Packs {
             costly_pack: OnceLock::new(),
             draft: Mutex::new(draft.and_then(Result::ok)),
         };
-        let is_its = |name: &str| name.starts_with(&packs.prefix) && name.ends_with(FINISHED);
-        for path in eviction::trim(folder, is_its, SCOPE_CAPACITY) {
+        trim(folder, PREFIX, UNFINISHED, DRAFT_CAPACITY);
+        for path in trim(folder, &packs.prefix, FINISHED, SCOPE_CAPACITY) {
             // One that cannot be read is never used, and so is the first to go.
             let _unread = packs.add(&path);
         }
@@ -137,23 +147,23 @@ impl Packs {
         Some(())
     }
 
+    fn draft(&self) -> MutexGuard<'_, Option<Draft>> {
+        self.draft.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Keeps the new functions of a compilation that has succeeded, and removes the packs that have no room beside them.
     pub(crate) fn keep(&self) -> io::Result<()> {
-        for pack in &self.files {
+        // Of two packs with one function the newer must stay ahead, since the older may be damaged.
+        for pack in self.files.iter().rev() {
             if pack.is_used.load(Ordering::Relaxed) {
                 eviction::touch(&pack.file);
             }
         }
-        let mut draft = self.draft.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(draft) = draft.take().filter(|it| it.bytes >= MIN_PACK_BYTES) {
+        if let Some(draft) = self.draft().take().filter(|it| it.bytes >= MIN_PACK_BYTES) {
             draft.finish()?;
         }
-        for (prefix, capacity) in [(&*self.prefix, SCOPE_CAPACITY), (PREFIX, FOLDER_CAPACITY)] {
-            let is_pack = |name: &str| {
-                name.starts_with(prefix) && (name.ends_with(FINISHED) || name.ends_with(UNFINISHED))
-            };
-            eviction::trim(&self.folder, is_pack, capacity);
-        }
+        trim(&self.folder, &self.prefix, FINISHED, SCOPE_CAPACITY);
+        trim(&self.folder, PREFIX, FINISHED, FOLDER_CAPACITY);
         Ok(())
     }
 }
@@ -180,9 +190,14 @@ impl Store for Packs {
         let mac = self
             .secret
             .mac(&context(key, function.micros), &function.code);
-        let mut draft = self.draft.lock().unwrap_or_else(PoisonError::into_inner);
-        draft.take_if(|draft| draft.append(key, &mac, function).is_err());
+        self.draft()
+            .take_if(|draft| draft.append(key, &mac, function).is_err());
     }
+}
+
+fn trim(folder: &Path, prefix: &str, extension: &str, capacity: Capacity) -> Vec<PathBuf> {
+    let is_its = |name: &str| name.starts_with(prefix) && name.ends_with(extension);
+    eviction::trim(folder, is_its, capacity)
 }
 
 /// What a MAC covers beside the code.

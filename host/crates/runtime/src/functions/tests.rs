@@ -2,6 +2,7 @@ use std::fs;
 use std::io::{self, BufReader, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::thread;
+use std::time::SystemTime;
 
 use super::packs::{COSTLY_MICROS, MIN_PACK_BYTES, SCOPE_CAPACITY};
 use super::*;
@@ -66,6 +67,19 @@ fn a_failed_compilation_or_a_nearly_full_disk_leaves_no_file() {
     let packs = Packs::open(folder.path(), &Secret([1; 32]), b"", 1 << 30);
     packs.put(&[1; 32], &function(1, 7));
     packs.keep().unwrap();
+    assert_eq!(files(folder.path()).len(), 0);
+}
+
+#[test]
+fn what_a_killed_compilation_has_left_goes_with_a_later_one() {
+    let folder = tempfile::tempdir().unwrap();
+    std::mem::forget(open(folder.path(), "killed"));
+    drop(open(folder.path(), ""));
+    let draft = fs::File::open(&files(folder.path())[0]).unwrap();
+    draft
+        .set_modified(SystemTime::now() - Duration::from_hours(1))
+        .unwrap();
+    drop(open(folder.path(), ""));
     assert_eq!(files(folder.path()).len(), 0);
 }
 

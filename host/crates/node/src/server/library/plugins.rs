@@ -320,8 +320,18 @@ impl Plugins {
         let began = Instant::now();
         #[cfg(feature = "failpoints")]
         staging(digest, crate::server::failpoints::Place::BeforeStage)?;
-        let tenant = tenant.map(str::to_owned).or_else(|| self.owner(&digest));
-        let plugin = Arc::new(self.engine.stage_as(bytes, epoch, tenant.as_deref())?);
+        let owner = self.owner(&digest);
+        let staged = match self
+            .engine
+            .stage_as(bytes, epoch, tenant.or(owner.as_deref()))
+        {
+            // Keeping functions costs a little, which must not stop a plugin that the cluster has accepted.
+            Err(StageError::TooDear { .. }) if owner.is_some() => {
+                self.engine.stage_as(bytes, epoch, None)
+            }
+            staged => staged,
+        };
+        let plugin = Arc::new(staged?);
         #[cfg(feature = "failpoints")]
         staging(digest, crate::server::failpoints::Place::AfterStage)?;
         let took = began.elapsed().as_secs_f64();
