@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use coracle_it::Cluster;
 
@@ -28,32 +29,45 @@ fn codes(folder: &Path) -> BTreeSet<Vec<u8>> {
     files(folder, "aot").iter().map(code).collect()
 }
 
+/// Whether a compilation takes functions from a pack. New packs prove nothing: the engine's keys vary a little.
+fn is_used(pack: &Path, compile: impl FnOnce()) -> bool {
+    let file = fs::File::open(pack).unwrap();
+    let used = || file.metadata().unwrap().modified().unwrap();
+    file.set_modified(SystemTime::now() - Duration::from_hours(1))
+        .unwrap();
+    let before = used();
+    compile();
+    used() != before
+}
+
 #[test]
-fn a_node_compiles_a_function_once_for_each_tenant_and_gets_the_same_code() {
+fn a_node_reuses_functions_within_a_tenant_and_gets_the_same_code() {
     let mut cluster = Cluster::start(1);
     let folder = cluster.compiled();
     let [shop, bank] = ["shop", "bank"].map(|name| Tenant::create(&cluster, name, &[]).token);
-    let packs_after = |cluster: &Cluster, token: &str, number| {
+    let upload = |cluster: &Cluster, token: &str, number| {
         let file = variant(cluster, "queue", number, PADDING);
         let mut upload = cluster.command(&["plugin", "add", file.to_str().unwrap()]);
         let output = upload.env("CORACLE_TOKEN", token).output().unwrap();
         assert!(output.status.success(), "{}", said(&output));
-        files(&folder, "pack")
     };
-    let first = packs_after(&cluster, &shop, 1);
-    assert_eq!(first.len(), 1);
+    upload(&cluster, &shop, 1);
+    let pack = files(&folder, "pack").pop_first().unwrap();
 
     cluster.kill(1);
     cluster.start_node(1);
     cluster.wait_for_leader();
-    assert_eq!(packs_after(&cluster, &shop, 2), first);
-    assert_eq!(packs_after(&cluster, &bank, 3).len(), 2);
+    assert!(!is_used(&pack, || upload(&cluster, &bank, 2)));
+    assert!(is_used(&pack, || upload(&cluster, &shop, 3)));
 
-    let pack = first.first().unwrap();
-    let mut damaged = fs::read(pack).unwrap();
-    damaged.iter_mut().step_by(7).for_each(|byte| *byte ^= 1);
+    let mut damaged = fs::read(&pack).unwrap();
+    let half = damaged.len() / 2;
+    damaged[..half]
+        .iter_mut()
+        .step_by(97)
+        .for_each(|byte| *byte ^= 1);
     fs::write(pack, damaged).unwrap();
-    assert_eq!(packs_after(&cluster, &shop, 4).len(), 3);
+    upload(&cluster, &shop, 4);
     assert_eq!((files(&folder, "aot").len(), codes(&folder).len()), (4, 1));
 }
 
@@ -68,13 +82,16 @@ fn the_commands_of_a_user_share_a_cache_or_do_without() {
     };
     let cache = cluster.folder().join("cache");
     let folder = cache.join("compiled");
-    let counts = || ["aot", "pack"].map(|it| files(&folder, it).len());
     show(&cache, 1);
-    show(&cache, 2);
-    assert_eq!((counts(), codes(&folder).len()), ([2, 1], 1));
+    let pack = files(&folder, "pack").pop_first().unwrap();
+    assert!(is_used(&pack, || show(&cache, 2)));
+    assert!(!is_used(&pack, || show(&cache, 2)), "it is kept whole");
+    assert_eq!((files(&folder, "aot").len(), codes(&folder).len()), (2, 1));
 
     fs::set_permissions(&cache, fs::Permissions::from_mode(0o777)).unwrap();
-    show(&cache, 3);
-    assert_eq!(counts(), [2, 1], "others could replace its key");
+    assert!(
+        !is_used(&pack, || show(&cache, 3)),
+        "others could replace its key"
+    );
     show(cluster.config(1), 4);
 }
