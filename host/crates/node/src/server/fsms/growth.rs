@@ -16,7 +16,8 @@ const MIN_PAUSE: Duration = Duration::from_secs(5);
 /// How much the memory must have grown for an early check: in any case, and if the state may be near a limit by now.
 const GROWN_PERCENT: (u64, u64) = (150, 106);
 
-/// The same for the number of commands. A state may outgrow a small `snapshot_bytes` without more memory.
+/// The same for the number of commands. Without more memory, a state may outgrow a small `snapshot_bytes`, or fill what
+/// an upgrade has left free.
 const MORE_COMMANDS_PERCENT: u64 = 125;
 
 #[derive(Debug, Default)]
@@ -84,7 +85,12 @@ fn is_outdated((needs, then): (Needs, Size), now: Size, limits: &Limits) -> bool
             && (may_be_near(needs.memory_bytes, memory, limits.memory_bytes)
                 || may_be_near(needs.snapshot_bytes, memory, limits.snapshot_bytes))
         || commands >= MORE_COMMANDS_PERCENT
-            && may_be_near(needs.snapshot_bytes, commands, limits.snapshot_bytes)
+            && (may_be_near(needs.snapshot_bytes, commands, limits.snapshot_bytes)
+                || may_be_near(
+                    needs.memory_bytes,
+                    commands.min(GROWN_PERCENT.0),
+                    limits.memory_bytes,
+                ))
 }
 
 #[cfg(test)]
@@ -122,6 +128,7 @@ mod tests {
             "each page would bring a check"
         );
         assert!(is_due((10, 20), (100, 400)));
+        assert!(is_due((69, 1), (100, 125)), "it fills free memory");
         assert!(!is_due((80, 80), (120, 900)), "it has its warning");
     }
 }
