@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use coracle_contract::Digest;
 use coracle_driver::directory::{DirectoryCommand, NodeRole, Refusal};
 use coracle_driver::task::{Answer, Command, NotApplied, Outcome, WaiterId};
 use coracle_proto::{GroupId, NodeId};
@@ -56,6 +57,17 @@ impl Orders {
     pub(super) fn are_done(&self) -> bool {
         let mut waiting = self.waiting.values();
         waiting.all(|order| matches!(order.asker, Asker::Steward { .. }))
+    }
+
+    /// Whether an fsm with this plugin is about to be created.
+    pub(super) fn create_with(&self, plugin: Digest) -> bool {
+        let mut next = self.waiting.values().filter_map(|it| it.steps.front());
+        next.any(|command| match command {
+            DirectoryCommand::CreateFsm(fsm) | DirectoryCommand::CreateFsmAbove { fsm, .. } => {
+                fsm.plugin == plugin
+            }
+            _ => false,
+        })
     }
 
     /// How many fsms may yet be retired by what was ordered.

@@ -157,6 +157,11 @@ impl World {
         if let Some(process) = self.processes.get_mut(&node)
             && process.stored.get(&plugin) == Some(&since)
         {
+            // A host stages and holds the plugin for each try of a creation, where this operator only repeats the command.
+            if self.orders.create_with(plugin) {
+                self.store(node, plugin);
+                return;
+            }
             process.stored.remove(&plugin);
             process.plugins.set_present(plugin, false);
             self.count("plugins discarded");

@@ -11,6 +11,7 @@ use coracle_driver::directory::{
 };
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::WorkerState;
+use coracle_driver::payload::Attachment;
 use coracle_proto::{GroupId, Index, NodeId, ReadMode};
 use futures_util::future::join_all;
 use tokio::time::Instant;
@@ -246,6 +247,8 @@ impl Lifecycle {
                 base = base.max(self.last_index_of(&name, deadline).await);
             }
         }
+        // Other uploads may make the directory forget it meanwhile, and a late one register it again without its bytes.
+        let _held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
         self.library.stage_everywhere(plugin, deadline).await?;
         let command = match (origin, base) {
             (Origin::Init, 0) => DirectoryCommand::CreateFsm(new),
