@@ -130,6 +130,11 @@ impl Cache {
             tracing::warn!(path = %path.display(), "compiled code is not this node's; compiling");
             return Ok(None);
         }
+        if self.capacity.is_some()
+            && let Ok(file) = fs::File::open(&path)
+        {
+            eviction::touch(&file);
+        }
         // A file of a release without methods ends before the schema.
         let without_schema = |_| postcard::from_bytes(&[code, &[0]].concat());
         Ok(postcard::from_bytes(code).or_else(without_schema).ok())
@@ -239,7 +244,6 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
         return Ok(None);
     }
     let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
-    eviction::touch(&file);
     // It may have grown since.
     file.take(length).read_to_end(&mut bytes)?;
     Ok(Some(bytes))
