@@ -286,7 +286,14 @@ impl Engine {
         let packs = packs.map(|(cache, tenant)| Arc::new(cache.packs(&key, tenant)));
         let store = packs.clone().map(|packs| packs as Arc<dyn Store>);
         let compiled = match &self.compiler {
-            Some(compiler) => compiler.compile(&order, bytes, store.as_deref())?,
+            Some(compiler) => match compiler.compile(&order, bytes, store.as_deref()) {
+                // Keeping functions takes time and memory too, for which no plugin may be refused.
+                Err(StageError::TooDear { .. }) if store.is_some() => {
+                    drop((store, packs));
+                    return self.stage_as(bytes, epoch.number, None);
+                }
+                compiled => compiled?,
+            },
             None => compile(
                 &order,
                 bytes,

@@ -321,16 +321,9 @@ impl Plugins {
         #[cfg(feature = "failpoints")]
         staging(digest, crate::server::failpoints::Place::BeforeStage)?;
         let owner = self.owner(&digest);
-        let staged = match self
+        let staged = self
             .engine
-            .stage_as(bytes, epoch, tenant.or(owner.as_deref()))
-        {
-            // Keeping functions costs a little, which must not stop a plugin that the cluster has accepted.
-            Err(StageError::TooDear { .. }) if owner.is_some() => {
-                self.engine.stage_as(bytes, epoch, None)
-            }
-            staged => staged,
-        };
+            .stage_as(bytes, epoch, tenant.or(owner.as_deref()));
         let plugin = Arc::new(staged?);
         #[cfg(feature = "failpoints")]
         staging(digest, crate::server::failpoints::Place::AfterStage)?;
