@@ -71,6 +71,20 @@ fn a_read_must_not_be_granted_before_its_index_is_applied() {
 }
 
 #[test]
+fn a_node_that_was_paused_may_answer_the_first_of_many_heartbeats() {
+    let mut world = cluster(2);
+    let beats = (1..=2000).map(|number| {
+        let mut beat = heartbeat(2, 1, 4, false);
+        if let Message::Heartbeat { round, .. } = &mut beat.message {
+            *round = number;
+        }
+        beat
+    });
+    take(&mut world, 1, 0, beats);
+    assert_eq!(world.sent(&envelope(1, 2, 4, echo(1))), Ok(()));
+}
+
+#[test]
 fn what_was_said_to_another_replica_of_the_node_must_not_be_answered() {
     let answers = |asked: u64, message: Message, answer: Message| {
         let mut world = cluster(2);

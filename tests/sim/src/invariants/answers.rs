@@ -1,23 +1,20 @@
 //! A replica answers what was asked of it, and nothing else: not what was said to the replica whose place it
 //! took, which had another log and another vote.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_driver::Event;
 use coracle_proto::{Envelope, GroupId, Message, NodeId, ReplicaId};
 
 use super::{Check, violated};
 
-/// Questions of one kind by one asker that are remembered.
-const MAX_REMEMBERED: usize = 1000;
-
 /// The round of an answer that confirms none.
 const NO_ROUND: u64 = 0;
 
-/// What the nodes were asked in their present lives.
+/// What the nodes were asked in their present lives. One that was paused may answer any of it.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
-    nodes: BTreeMap<NodeId, BTreeMap<Asked, VecDeque<u64>>>,
+    nodes: BTreeMap<NodeId, BTreeMap<Asked, BTreeSet<u64>>>,
 }
 
 /// Who was asked by whom, and what.
@@ -67,15 +64,7 @@ impl Answers {
 
     fn ask(&mut self, from: ReplicaId, to: ReplicaId, question: Question, number: u64) {
         let node = self.nodes.entry(to.node).or_default();
-        let numbers = node.entry((to, from, question)).or_default();
-        // Mostly the last one.
-        if numbers.iter().rev().any(|known| *known == number) {
-            return;
-        }
-        if numbers.len() == MAX_REMEMBERED {
-            numbers.pop_front();
-        }
-        numbers.push_back(number);
+        node.entry((to, from, question)).or_default().insert(number);
     }
 
     /// A node stopped, and has forgotten what it was asked.
@@ -94,7 +83,7 @@ impl Answers {
         let Envelope { from, to, .. } = *envelope;
         let node = self.nodes.get(&from.node);
         let numbers = node.and_then(|node| node.get(&(from, to, question)));
-        if numbers.is_some_and(|it| it.iter().rev().any(|known| *known == number)) {
+        if numbers.is_some_and(|it| it.contains(&number)) {
             return Ok(());
         }
         violated(
