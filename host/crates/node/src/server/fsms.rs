@@ -6,7 +6,6 @@ pub(super) mod checks;
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant as StdInstant;
 
@@ -71,9 +70,7 @@ pub(super) struct Fsms {
     readers: Vec<Pool<ReaderActor>>,
     savers: Arc<Savers>,
     hosted: Mutex<BTreeMap<GroupId, Box<Hosted>>>,
-    /// One of them was queried since they were last looked at.
-    queried: AtomicBool,
-    /// Those that had an image then.
+    /// Those that had an image at the last sweep.
     awake: watch::Sender<Vec<Awake>>,
     /// Looked up once: the system reads several files for it.
     processors: usize,
@@ -111,7 +108,6 @@ impl Fsms {
                 alarm,
             )),
             hosted: Mutex::default(),
-            queried: AtomicBool::new(false),
             awake: watch::Sender::default(),
             processors,
         }
@@ -195,7 +191,9 @@ impl Fsms {
         let mut all = self.hosted();
         let hosted = all.get_mut(&group)?;
         hosted.idle.queried();
-        self.queried.store(true, Ordering::Relaxed);
+        if !hosted.idle.is_swept {
+            hosted.reader.known.add_news(group);
+        }
         // Without an image, each lane would restore a copy of the state.
         let most = match hosted.published.has_image() {
             true => self.readers.len(),

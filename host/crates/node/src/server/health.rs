@@ -2,6 +2,7 @@
 
 mod backups;
 mod limits;
+mod placement;
 pub(super) mod scrape;
 pub(super) mod status;
 mod stuck;
@@ -32,10 +33,11 @@ use crate::server::consensus::fitness::Fitness;
 use crate::server::consensus::log_writer::Backlog;
 use crate::server::fsms::Fsms;
 use crate::server::known::Known;
+use crate::server::known::agenda::Agenda;
+use crate::server::known::workers::{Subscriber, stands_still};
 use crate::server::library::plugins::Plugins;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
-use crate::server::replicas::stands_still;
 use crate::server::replicas::{describe, state_of};
 use crate::server::rpc::reply::{HealthJson, Unwilling};
 use crate::server::rpc::request;
@@ -125,6 +127,20 @@ impl Report {
     }
 }
 
+/// The fsms of which this node may have something to say. With all others, all is well here.
+struct Notable {
+    directory: Arc<DirectoryState>,
+    groups: BTreeSet<GroupId>,
+}
+
+impl Notable {
+    /// By name.
+    fn fsms(&self) -> BTreeMap<&str, &Fsm> {
+        let groups = self.groups.iter();
+        groups.filter_map(|it| self.directory.fsm_of(*it)).collect()
+    }
+}
+
 /// Says how this node is, and asks the others.
 #[derive(Debug)]
 pub(crate) struct Monitor {
@@ -140,6 +156,8 @@ pub(crate) struct Monitor {
     clocks: Arc<Clocks>,
     backlog: Arc<Backlog>,
     stuck: Mutex<Stuck>,
+    /// A group stays on it while it [is notable](Self::is_notable).
+    agenda: Mutex<Agenda>,
     started: Instant,
 }
 
@@ -158,6 +176,7 @@ impl Monitor {
             clocks: Arc::clone(clocks),
             backlog: Arc::clone(&parts.backlog),
             stuck: Mutex::default(),
+            agenda: Mutex::new(Agenda::new(Subscriber::Health)),
             started: Instant::now(),
         })
     }
@@ -176,7 +195,8 @@ impl Monitor {
     /// Whether this node should get requests.
     pub(crate) fn readiness(&self) -> Vec<Check> {
         let mut checks = self.own_checks();
-        for (name, _, status) in self.own_replicas(&self.known.directory()) {
+        let notable = self.notable();
+        for (name, _, status) in self.own_replicas(&notable) {
             // A plugin is fetched in a moment, as a rule.
             let why = match status.state {
                 WorkerState::WaitingForPlugin { .. } => self.behind(&status),
@@ -195,14 +215,40 @@ impl Monitor {
         checks
     }
 
+    /// Looks at the fsms that were notable, and at those that have changed.
+    fn notable(&self) -> Notable {
+        let mut agenda = self.agenda.lock().unwrap_or_else(PoisonError::into_inner);
+        agenda.groups.extend(self.known.lag.take_doubted());
+        let directory = agenda.update(&self.known);
+        agenda.groups.retain(|it| self.is_notable(&directory, *it));
+        Notable {
+            directory,
+            groups: agenda.groups.clone(),
+        }
+    }
+
+    /// Whether `/readyz` or a report may name an fsm before there is news of it. They see no other, so whatever they say of
+    /// fsms needs a condition here.
+    fn is_notable(&self, directory: &DirectoryState, group: GroupId) -> bool {
+        let Some((name, fsm)) = directory.fsm_of(group).filter(|(_, fsm)| !fsm.retiring) else {
+            return false;
+        };
+        let Some(status) = self.known.worker(group) else {
+            return !self.known.is_elsewhere(directory, fsm);
+        };
+        state_of(&self.known, &status) != FsmState::Running
+            || self.known.lag.owes(group, status.applied)
+            || self.known.leader(group).is_none()
+            || self.fsms.flaw(group).is_some()
+            || self.leads_with_dormant_timers(group)
+            || !AtLimits::among([(name, fsm)], &self.known, &self.fsms).is_empty()
+    }
+
     /// Those of the default tenant: no other decides whether clients reach this node.
-    fn own_replicas<'a>(
-        &self,
-        directory: &'a DirectoryState,
-    ) -> Vec<(&'a str, &'a Fsm, Arc<WorkerStatus>)> {
-        let own = directory.fsms.iter();
-        let own = own.filter(|(name, fsm)| tenant_of(name) == DEFAULT_TENANT && !fsm.retiring);
-        own.filter_map(|(name, fsm)| Some((name.as_str(), fsm, self.known.worker(fsm.group)?)))
+    fn own_replicas<'a>(&self, notable: &'a Notable) -> Vec<(&'a str, &'a Fsm, Arc<WorkerStatus>)> {
+        let own = notable.fsms().into_iter();
+        let own = own.filter(|(name, _)| tenant_of(name) == DEFAULT_TENANT);
+        own.filter_map(|(name, fsm)| Some((name, fsm, self.known.worker(fsm.group)?)))
             .collect()
     }
 
@@ -225,15 +271,16 @@ impl Monitor {
     pub(crate) async fn watch_stuck(self: Arc<Self>) {
         let mut changes = self.known.changes();
         loop {
-            let directory = self.known.directory();
-            let mut stuck = self.own_replicas(&directory);
+            // This also keeps news from piling up on a node that nobody asks.
+            let notable = self.notable();
+            let mut stuck = self.own_replicas(&notable);
             stuck.retain(|(.., status)| stands_still(status));
             let survey = match stuck.is_empty() {
                 true => Survey::new(),
                 false => self.survey(Instant::now() + PATIENCE).await,
             };
             let runs_elsewhere = |fsm: &Fsm| {
-                let wanted = directory.wanted(fsm);
+                let wanted = notable.directory.wanted(fsm);
                 let nodes = wanted.voters.iter().chain(&wanted.learners);
                 let mut reports = nodes.filter_map(|node| survey.get(node));
                 reports.any(|it| !it.troubles.contains_key(&fsm.group.0))
@@ -329,9 +376,11 @@ impl Monitor {
     }
 
     fn report(&self) -> Report {
-        let directory = self.known.directory();
-        let fsms = directory.fsms.values();
-        let here = fsms.filter(|fsm| !fsm.retiring && !self.known.is_elsewhere(&directory, fsm));
+        // First, so that a node that says it has caught up also names the replicas that have not.
+        let failing = self.own_checks().into_iter().filter(|it| !it.ok).collect();
+        let notable = self.notable();
+        let fsms = notable.fsms().into_values();
+        let here = fsms.filter(|fsm| !self.known.is_elsewhere(&notable.directory, fsm));
         let groups: Vec<_> = here.map(|fsm| fsm.group).chain([GroupId::SYSTEM]).collect();
         let those = |is: &dyn Fn(GroupId) -> bool| {
             groups.iter().filter(|it| is(**it)).map(|it| it.0).collect()
@@ -341,7 +390,7 @@ impl Monitor {
             .filter_map(|it| Some((it.0, self.trouble(*it)?)));
         Report {
             unwilling: self.fitness.is_unwilling(),
-            failing: self.own_checks().into_iter().filter(|it| !it.ok).collect(),
+            failing,
             troubles: troubles.collect(),
             leaderless: those(&|group| self.known.leader(group).is_none()),
             unexportable: those(&|group| self.fsms.flaw(group).is_some()),
@@ -351,7 +400,7 @@ impl Monitor {
                     && status.is_some_and(|it| self.known.awaits_restore(&it))
             }),
             dormant: those(&|group| self.leads_with_dormant_timers(group)),
-            at_limits: AtLimits::here(&self.known, &self.fsms),
+            at_limits: AtLimits::among(notable.fsms(), &self.known, &self.fsms),
             is_short: self.fitness.has(Unfit::Disk),
             is_full: self.inbox.is_full(),
             zone: self.settings.file.zone.clone(),
@@ -408,6 +457,7 @@ impl Monitor {
         let (directory, now) = (self.known.directory(), self.known.time.seconds());
         let mut health = verdict::judge(&directory, &nodes, &survey);
         limits::add(&mut health, &survey);
+        placement::add(&mut health, &directory, &survey);
         backups::add(&mut health, &directory, now);
         health.findings.extend(self.advice(&directory, &nodes));
         health.node = self.node.0;

@@ -1,15 +1,16 @@
 //! What this node knows: the directory, who leads which group, and how its own fsms are. Anybody may
 //! look; who waits for something is woken by the next change.
 
+pub(super) mod agenda;
 mod freshness;
 pub(super) mod lag;
 mod narrator;
 pub(super) mod output;
 pub(super) mod recent;
 mod usage;
+pub(super) mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ use self::lag::Lag;
 use self::narrator::Narrator;
 use self::output::Output;
 use self::usage::Usage;
+use self::workers::{Subscriber, Workers};
 use crate::config::Config;
 use crate::events::Events;
 use crate::metrics::Metrics;
@@ -59,13 +61,9 @@ pub(super) struct Known {
     founders: Vec<NodeId>,
     directory: DirectoryHandle,
     leaders: Mutex<BTreeMap<GroupId, LeaderChange>>,
-    workers: Mutex<BTreeMap<GroupId, watch::Sender<Arc<WorkerStatus>>>>,
+    workers: Mutex<Workers>,
     /// The groups that the steward has to look at again; each that was ever hosted here at most once.
     changed: Mutex<BTreeSet<GroupId>>,
-    /// A group has changed, or its worker has done anything.
-    stirred: AtomicBool,
-    /// The same for workers alone, which somebody else asks about.
-    worked: AtomicBool,
     changes: watch::Sender<u64>,
     touch: Mutex<Touch>,
     narrator: Mutex<Narrator>,
@@ -131,8 +129,6 @@ impl Known {
             leaders: Mutex::default(),
             workers: Mutex::default(),
             changed: Mutex::default(),
-            stirred: AtomicBool::new(false),
-            worked: AtomicBool::new(false),
             changes: watch::Sender::new(0),
             touch: Mutex::new(Touch {
                 current: false,
@@ -233,7 +229,7 @@ impl Known {
     /// What the worker of a group last said of itself; nothing if the group is not hosted here.
     pub(super) fn worker(&self, group: GroupId) -> Option<Arc<WorkerStatus>> {
         let workers = self.workers();
-        workers.get(&group).map(|worker| worker.borrow().clone())
+        workers.get(group).map(|worker| worker.borrow().clone())
     }
 
     /// Whether a replica here is of an fsm that waits for its first state, as far as it has applied the log.
@@ -254,44 +250,30 @@ impl Known {
 
     /// Whether the fsm of a group has what is behind a gate of epochs; none if this node cannot say that.
     pub(super) fn fsm_has(&self, group: GroupId, gate: Gate) -> Option<bool> {
-        Some(
-            self.workers()
-                .get(&group)?
-                .borrow()
-                .spec
-                .as_ref()?
-                .has(gate),
-        )
+        Some(self.worker(group)?.spec.as_ref()?.has(gate))
     }
 
     /// What all workers last said of themselves.
     pub(super) fn all_workers(&self) -> BTreeMap<GroupId, WorkerStatus> {
-        let workers = self.workers();
-        let statuses = workers.iter();
-        let statuses =
-            statuses.map(|(group, worker)| (*group, WorkerStatus::clone(&worker.borrow())));
-        statuses.collect()
+        // They are copied outside the lock, which every command needs.
+        let statuses: Vec<_> = self.workers().statuses().collect();
+        let copy = |(group, status)| (group, Arc::unwrap_or_clone(status));
+        statuses.into_iter().map(copy).collect()
     }
 
     /// The groups here whose last entry has a later time, with that.
     pub(super) fn later_than(&self, time: u64) -> Vec<(GroupId, u64)> {
-        let workers = self.workers();
-        let times = workers.iter();
-        let times = times.map(|(group, worker)| (*group, worker.borrow().totals.time));
-        times.filter(|(_, logged)| *logged > time).collect()
+        self.workers().later_than(time)
     }
 
-    /// What the workers of the groups that this node leads last said of themselves.
-    pub(super) fn led_workers(&self) -> Vec<Arc<WorkerStatus>> {
-        let led: Vec<_> = self
-            .leaders()
-            .values()
-            .filter(|it| it.leads)
-            .map(|it| it.group)
-            .collect();
-        led.into_iter()
-            .filter_map(|group| self.worker(group))
-            .collect()
+    /// The workers that [stand still](workers::stands_still), ascending by group. The others cost nothing.
+    pub(super) fn standing_still(&self) -> Vec<Arc<WorkerStatus>> {
+        self.workers().standing_still()
+    }
+
+    /// Whether the replica here leads its group.
+    pub(super) fn leads(&self, group: GroupId) -> bool {
+        self.leaders().get(&group).is_some_and(|it| it.leads)
     }
 
     /// The quarantine of this node's replica of a group, if it is in one.
@@ -304,25 +286,19 @@ impl Known {
         &self,
         group: GroupId,
     ) -> Option<watch::Receiver<Arc<WorkerStatus>>> {
-        self.workers().get(&group).map(watch::Sender::subscribe)
+        self.workers().get(group).map(watch::Sender::subscribe)
     }
 
     /// A group begins to be hosted here.
     pub(super) fn add_worker(&self, group: GroupId, status: WorkerStatus) {
-        self.workers()
-            .insert(group, watch::Sender::new(Arc::new(status)));
+        self.workers().add(group, status);
         self.note_change(group);
     }
 
     /// A worker has moved on. Nothing, if its group was removed meanwhile: it may be at work still.
     pub(super) fn set_worker(&self, group: GroupId, status: Arc<WorkerStatus>) {
-        let turned = self
-            .workers()
-            .get(&group)
-            .is_some_and(|worker| worker.send_replace(Arc::clone(&status)).state != status.state);
-        self.stirred.store(true, Ordering::SeqCst);
-        self.worked.store(true, Ordering::SeqCst);
-        if turned {
+        let before = self.workers().set(group, &status);
+        if before.is_some_and(|it| it.state != status.state) {
             self.note_change(group);
         }
         if group == GroupId::SYSTEM {
@@ -332,7 +308,7 @@ impl Known {
 
     /// A group is gone from this node.
     pub(super) fn forget(&self, group: GroupId) {
-        self.workers().remove(&group);
+        self.workers().remove(group);
         self.leaders().remove(&group);
         self.freshness.forget(group);
         self.output.forget(group);
@@ -344,17 +320,17 @@ impl Known {
     /// The steward is to see this group in its next look, which [`announce`](Self::announce) brings about.
     pub(super) fn note_change(&self, group: GroupId) {
         self.changed().insert(group);
-        self.stirred.store(true, Ordering::SeqCst);
+        self.add_news(group);
     }
 
-    /// Whether anything has happened in any group since this was last asked.
-    pub(super) fn take_stirred(&self) -> bool {
-        self.stirred.swap(false, Ordering::SeqCst)
+    /// The periodic tasks are to see this group in their next look. Call it after the change.
+    pub(super) fn add_news(&self, group: GroupId) {
+        self.workers().add_news(group);
     }
 
-    /// Whether any worker has ended a turn since this was last asked.
-    pub(super) fn take_worked(&self) -> bool {
-        self.worked.swap(false, Ordering::SeqCst)
+    /// The groups in which anything has happened since this subscriber last asked, also those that are gone.
+    pub(super) fn take_news(&self, subscriber: Subscriber) -> BTreeSet<GroupId> {
+        self.workers().take_news(subscriber)
     }
 
     /// The groups that have changed since this was last asked.
@@ -446,7 +422,7 @@ impl Known {
         self.leaders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn workers(&self) -> MutexGuard<'_, BTreeMap<GroupId, watch::Sender<Arc<WorkerStatus>>>> {
+    fn workers(&self) -> MutexGuard<'_, Workers> {
         self.workers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -52,6 +52,8 @@ impl Probations {
     pub(crate) async fn run(self: Arc<Self>) {
         let (mut judge, started) = (probations::Probations::default(), Instant::now());
         let mut errands = JoinSet::new();
+        // A directory in which no fsm is on probation.
+        let mut calm = None;
         loop {
             sleep(INTERVAL).await;
             let (time, uptime) = (self.known.time.now(), started.elapsed());
@@ -59,7 +61,14 @@ impl Probations {
             while let Some(Ok((errand, result))) = errands.try_join_next() {
                 judge.done(now, &errand, result);
             }
-            for errand in judge.poll(now, &self.known.directory(), |it| self.replica(it)) {
+            let directory = self.known.directory();
+            if calm.as_ref().is_some_and(|it| Arc::ptr_eq(it, &directory)) {
+                continue;
+            }
+            let histories = &directory.histories;
+            let is_calm = histories.iter().all(|(_, it)| it.probation().is_none());
+            calm = is_calm.then(|| Arc::clone(&directory));
+            for errand in judge.poll(now, &directory, |it| self.replica(it)) {
                 let this = Arc::clone(&self);
                 errands.spawn(async move {
                     let result = this.carry_out(&errand).await.map_err(|error| Setback {

@@ -49,10 +49,20 @@ impl Retention {
 
     /// For as long as the node runs.
     pub(crate) async fn run(mut self) {
+        // A directory in which nothing is kept or pending, if the last poll found nothing here either.
+        let mut calm = None;
         loop {
             sleep(INTERVAL).await;
             let (known, here) = (&self.known, self.library.kept.list());
             let (time, directory) = (known.time.now(), known.directory());
+            if here.is_empty() && calm.as_ref().is_some_and(|it| Arc::ptr_eq(it, &directory)) {
+                continue;
+            }
+            let is_calm = here.is_empty() && {
+                let mut histories = directory.histories.iter();
+                histories.all(|(_, it)| it.pending.is_none() && it.kept.is_none())
+            };
+            calm = is_calm.then(|| Arc::clone(&directory));
             let chores = self
                 .keeper
                 .poll(time, &directory, |it| known.replica(it), &here);

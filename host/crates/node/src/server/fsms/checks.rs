@@ -281,6 +281,7 @@ impl Checks {
                     .record
                     .note(Stamp::of(&status), status.applied, &finding)
             });
+            self.known.add_news(group);
             news.into_iter().for_each(|news| self.tell(group, news));
         }
         finding

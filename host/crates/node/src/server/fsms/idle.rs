@@ -1,7 +1,7 @@
 //! What is given back when an fsm has had nothing to do for a while.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use coracle_driver::fsm::Published;
@@ -12,9 +12,10 @@ use tokio::task::spawn_blocking;
 use super::Fsms;
 use crate::allocator;
 use crate::server::known::Known;
+use crate::server::known::workers::Subscriber;
 use crate::server::settings::Settings;
 
-/// How often all fsms are looked at.
+/// How often the fsms that are in use are looked at.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Twins that nobody has asked for so long are dropped.
@@ -30,7 +31,7 @@ const TRIM_AFTER: usize = 256;
 /// An fsm that has an image, and for how long it has applied nothing.
 pub(super) type Awake = (GroupId, Duration);
 
-/// What a look at all fsms has found.
+/// What a look at them has found.
 #[derive(Debug, Default)]
 struct Sweep {
     /// Those whose twins are to go.
@@ -38,8 +39,8 @@ struct Sweep {
     awake: Vec<Awake>,
     /// So many were told to sleep.
     sleepers: usize,
-    /// Some have something to give back later, even if nothing happens until then.
-    goes_on: bool,
+    /// Those that have something to give back later, even if nothing happens until then.
+    unfinished: BTreeSet<GroupId>,
 }
 
 impl Fsms {
@@ -49,19 +50,19 @@ impl Fsms {
         known: Arc<Known>,
         settings: Arc<Settings>,
     ) {
-        let (mut goes_on, mut sleepers) = (false, 0);
+        let (mut groups, mut sleepers) = (BTreeSet::new(), 0);
         loop {
             tokio::time::sleep(INTERVAL).await;
             if sleepers >= TRIM_AFTER {
                 sleepers = 0;
                 spawn_blocking(allocator::trim);
             }
-            let queried = self.queried.swap(false, Ordering::Relaxed);
-            if !(known.take_worked() || queried || goes_on) {
+            groups.extend(known.take_news(Subscriber::Sleep));
+            if groups.is_empty() {
                 continue;
             }
-            let sweep = self.sweep_once(&known, settings.sleep_after());
-            (goes_on, sleepers) = (sweep.goes_on, sleepers + sweep.sleepers);
+            let sweep = self.sweep_once(&groups, &known, settings.sleep_after());
+            (groups, sleepers) = (sweep.unfinished, sleepers + sweep.sleepers);
             self.awake.send_replace(sweep.awake);
             if !sweep.unused.is_empty() {
                 spawn_blocking(move || sweep.unused.iter().for_each(Published::drop_twins));
@@ -69,16 +70,28 @@ impl Fsms {
         }
     }
 
-    fn sweep_once(&self, known: &Known, sleep_after: Duration) -> Sweep {
+    fn sweep_once(
+        &self,
+        groups: &BTreeSet<GroupId>,
+        known: &Known,
+        sleep_after: Duration,
+    ) -> Sweep {
         let mut sweep = Sweep::default();
-        for (group, hosted) in self.hosted().iter_mut() {
+        for group in groups {
+            let mut all = self.hosted();
+            let Some(hosted) = all.get_mut(group) else {
+                continue;
+            };
             let idle = &mut hosted.idle;
             if idle.pass(hosted.published.applied()) {
                 sweep.unused.push(hosted.published.clone());
             }
             let has_image = hosted.published.has_image();
             let may_have_twins = !hosted.lanes.is_empty() && idle.without_queries < TWINS_AFTER;
-            sweep.goes_on |= has_image || may_have_twins;
+            idle.is_swept = has_image || may_have_twins;
+            if idle.is_swept {
+                sweep.unfinished.insert(*group);
+            }
             if has_image {
                 sweep.awake.push((*group, idle.without_entries));
             }
@@ -97,6 +110,8 @@ impl Fsms {
 /// For how long an fsm has had nothing to do.
 #[derive(Debug, Default)]
 pub(super) struct Idle {
+    /// The next sweep looks at it even without news.
+    pub(super) is_swept: bool,
     applied: Index,
     without_entries: Duration,
     without_queries: Duration,

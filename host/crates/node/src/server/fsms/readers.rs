@@ -91,7 +91,7 @@ pub(crate) struct Query {
 pub(crate) struct ReaderActor {
     group: GroupId,
     reader: Reader,
-    known: Arc<Known>,
+    pub(super) known: Arc<Known>,
     clock: Clock,
     times: Histogram,
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use coracle_client::{Condition, Finding, Health};
 use coracle_contract::{HitLimit, Limits};
+use coracle_driver::directory::Fsm;
 use coracle_driver::fsm::{LastCommands, Needs};
 use serde::{Deserialize, Serialize};
 
@@ -25,10 +26,18 @@ pub(super) struct AtLimits {
 }
 
 impl AtLimits {
-    pub(super) fn here(known: &Known, fsms: &Fsms) -> Self {
+    pub(super) fn is_empty(&self) -> bool {
+        self.commands.is_empty() && self.states.is_empty()
+    }
+
+    /// What the replicas here show of these fsms.
+    pub(super) fn among<'a>(
+        named: impl IntoIterator<Item = (&'a str, &'a Fsm)>,
+        known: &Known,
+        fsms: &Fsms,
+    ) -> Self {
         let (mut found, hints) = (Self::default(), &known.hints);
-        let directory = known.directory();
-        for (name, fsm) in directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring) {
+        for (name, fsm) in named {
             let Some(status) = known.worker(fsm.group) else {
                 continue;
             };

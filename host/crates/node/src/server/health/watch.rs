@@ -12,7 +12,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::server::consensus::Inbox;
 use crate::server::known::Known;
+use crate::server::known::agenda::Agenda;
 use crate::server::known::lag::loads;
+use crate::server::known::workers::Subscriber;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
@@ -65,14 +67,16 @@ impl Watcher {
         while !self.known.is_in_touch() {
             sleep(FIRST_PAUSE).await;
         }
-        let watches = [false, true].map(|of_tenants| Watch {
+        let kinds = [(false, Subscriber::OwnLag), (true, Subscriber::TenantLag)];
+        let mut watches = kinds.map(|(of_tenants, subscriber)| Watch {
             watcher: &self,
             of_tenants,
+            agenda: Agenda::new(subscriber),
             seen: BTreeMap::new(),
             next: GroupId::SYSTEM,
         });
-        let groups = watches.iter().flat_map(Watch::groups);
-        self.known.lag.begin(groups);
+        let groups = watches.each_mut().map(Watch::groups);
+        self.known.lag.begin(groups.into_iter().flatten());
         // Apart, so that the slow fsms of a tenant hold up nothing that `/readyz` waits for.
         let [own, tenants] = watches;
         tokio::join!(own.run(), tenants.run());
@@ -114,24 +118,32 @@ impl Watcher {
 struct Watch<'a> {
     watcher: &'a Watcher,
     of_tenants: bool,
+    /// A group stays on it while it waits for an answer.
+    agenda: Agenda,
     seen: BTreeMap<GroupId, Seen>,
     /// Whose turn it is, if there are more questions than one look has.
     next: GroupId,
 }
 
 impl Watch<'_> {
-    /// Those that are to run here, in ascending order.
-    fn groups(&self) -> Vec<GroupId> {
+    /// Those on the agenda that are to run here, in ascending order.
+    fn groups(&mut self) -> Vec<GroupId> {
         let known = &self.watcher.known;
-        let directory = known.directory();
-        let fsms = directory.fsms.iter().filter(|(name, fsm)| {
-            (tenant_of(name) != DEFAULT_TENANT) == self.of_tenants
-                && !known.is_elsewhere(&directory, fsm)
+        let directory = self.agenda.update(known);
+        self.agenda.groups.retain(|group| {
+            let is_watched = match directory.fsm_of(*group) {
+                Some((name, fsm)) => {
+                    (tenant_of(name) != DEFAULT_TENANT) == self.of_tenants
+                        && !known.is_elsewhere(&directory, fsm)
+                }
+                None => *group == GroupId::SYSTEM && !self.of_tenants,
+            };
+            if !is_watched {
+                self.seen.remove(group);
+            }
+            is_watched
         });
-        let system = (!self.of_tenants).then_some(GroupId::SYSTEM);
-        let mut groups: Vec<_> = fsms.map(|(_, fsm)| fsm.group).chain(system).collect();
-        groups.sort_unstable();
-        groups
+        self.agenda.groups.iter().copied().collect()
     }
 
     async fn run(mut self) {
@@ -140,8 +152,6 @@ impl Watch<'_> {
             Instant::now() + watcher.settings.get().raft.election_timeout() * LEADERLESS_TIMEOUTS;
         loop {
             let groups = self.groups();
-            self.seen
-                .retain(|group, _| groups.binary_search(group).is_ok());
             let asked = stream::iter(self.questions(&groups));
             let asked = asked.map(|(group, seen)| watcher.ask(group, seen));
             let answered: Vec<_> = asked.buffer_unordered(AT_ONCE).collect().await;
@@ -157,6 +167,7 @@ impl Watch<'_> {
         }
     }
 
+    /// What is asked now. Groups with nothing to ask or wait for leave the agenda.
     fn questions(&mut self, groups: &[GroupId]) -> Vec<(GroupId, Seen)> {
         let known = &self.watcher.known;
         let (earlier, later) = groups.split_at(groups.partition_point(|it| *it < self.next));
@@ -179,6 +190,9 @@ impl Watch<'_> {
                 again.push((group, seen));
             }
         }
+        let open = &mut self.agenda.groups;
+        open.retain(|group| known.lag.is_unconfirmed(*group));
+        open.extend(again.iter().map(|(group, _)| *group));
         if let Some((group, _)) = again.get(IN_ONE_LOOK) {
             self.next = *group;
         }

@@ -4,7 +4,7 @@
 //! what the leader had [`TOLERANCE`] ago. An fsm that is slow everywhere is therefore behind nowhere, and does not take all
 //! nodes away from a load balancer. After the start a replica is behind until it has shown that it is not.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -21,6 +21,8 @@ pub(crate) struct Lag {
     has_begun: AtomicBool,
     is_stalled: AtomicBool,
     groups: Mutex<BTreeMap<GroupId, Replica>>,
+    /// Those that may have fallen behind without any change of their workers.
+    doubted: Mutex<BTreeSet<GroupId>>,
 }
 
 #[derive(Debug, Default)]
@@ -63,6 +65,7 @@ impl Lag {
         for group in groups {
             let replica = all.entry(group).or_default();
             (replica.is_unconfirmed, replica.is_loading) = (true, true);
+            self.doubted().insert(group);
         }
         self.has_begun.store(true, Ordering::SeqCst);
     }
@@ -90,11 +93,25 @@ impl Lag {
             None => (index, now + TOLERANCE),
         });
         replica.is_unconfirmed = false;
+        self.doubted().insert(group);
     }
 
     /// A snapshot up to `index` is on its way to the replica.
     pub(crate) fn awaits_snapshot(&self, group: GroupId, index: Index) {
         self.groups().entry(group).or_default().target = Some((index, Instant::now()));
+        self.doubted().insert(group);
+    }
+
+    /// The groups of which more has been demanded since this was last asked.
+    pub(crate) fn take_doubted(&self) -> BTreeSet<GroupId> {
+        std::mem::take(&mut self.doubted())
+    }
+
+    /// Whether a replica that runs is behind, or will be if only time passes.
+    pub(crate) fn owes(&self, group: GroupId, applied: Index) -> bool {
+        self.groups().get(&group).is_some_and(|it| {
+            it.is_unconfirmed || it.target.is_some_and(|(wanted, _)| applied < wanted)
+        })
     }
 
     /// The replica runs, or has nothing that it could run.
@@ -141,6 +158,11 @@ impl Lag {
     /// A group is gone from this node.
     pub(crate) fn forget(&self, group: GroupId) {
         self.groups().remove(&group);
+        self.doubted().remove(&group);
+    }
+
+    fn doubted(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
+        self.doubted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, Replica>> {
@@ -167,6 +189,21 @@ mod tests {
         lag.confirm(GROUP, (9, 5), now);
         assert_eq!(lag.judge(GROUP, 5, false, now), lacks(5, 9));
         assert_eq!(lag.judge(GROUP, 9, false, now), None);
+    }
+
+    #[test]
+    fn whatever_can_put_a_silent_replica_behind_is_told() {
+        let (lag, now) = (Lag::default(), Instant::now());
+        let is_told = |applied| lag.take_doubted().contains(&GROUP) && lag.owes(GROUP, applied);
+        lag.begin([GROUP].into_iter());
+        assert!(is_told(5));
+        lag.confirm(GROUP, (5, 5), now);
+        assert!(!is_told(5));
+        lag.confirm(GROUP, (9, 5), now);
+        assert!(is_told(5), "though it has time left");
+        lag.awaits_snapshot(GROUP, 20);
+        assert!(is_told(9));
+        assert!(lag.take_doubted().is_empty());
     }
 
     #[test]

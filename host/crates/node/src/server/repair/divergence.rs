@@ -1,5 +1,7 @@
 //! Compares the chains of the fsms that this node leads with those of the other replicas, and brings them the rulings.
 
+mod rounds;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +18,13 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
+use self::rounds::Rounds;
 use crate::api::ApiError;
 use crate::server::clock::Clock;
 use crate::server::consensus::Inbox;
 use crate::server::fsms::Fsms;
 use crate::server::known::Known;
+use crate::server::known::workers::Subscriber;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
@@ -31,29 +35,6 @@ use crate::server::rpc::{Failure, Why, request};
 const MAX_QUESTIONS: usize = 1024;
 /// For a node to answer. The next round asks again.
 const PATIENCE: Duration = Duration::from_secs(2);
-
-/// While nothing happens, one round in so many is held: it costs something for every group that this node leads.
-const CALM_ROUNDS: usize = 5;
-/// With many groups, one round for so many of them is left out instead.
-const GROUPS_PER_CALM_ROUND: usize = 16;
-/// Rounds that are held after something has happened. The second compares what the first has seen applied.
-const ROUNDS_AFTER: usize = 2;
-
-/// Counts the rounds since anything has happened.
-#[derive(Debug, Default)]
-struct Calm(usize);
-
-impl Calm {
-    fn disturb(&mut self) {
-        self.0 = 0;
-    }
-
-    fn skips_round(&mut self, groups: usize) -> bool {
-        self.0 += 1;
-        let rounds = CALM_ROUNDS.max(groups / GROUPS_PER_CALM_ROUND);
-        self.0 > ROUNDS_AFTER && !self.0.is_multiple_of(rounds)
-    }
-}
 
 /// Which nodes are asked about which groups, at which index.
 type Questions = BTreeMap<NodeId, Vec<(GroupId, Index)>>;
@@ -87,39 +68,39 @@ impl Divergence {
     pub(crate) async fn compare_chains(self: Arc<Self>) {
         let (clock, mut comparisons, mut reached) =
             (Clock::start(), Comparisons::default(), Vec::new());
-        let (mut calm, mut groups) = (Calm::default(), 0);
+        let mut rounds = Rounds::default();
         loop {
             sleep(Comparisons::INTERVAL).await;
             let mut reaches = self.peers.transport.peers();
             reaches.retain(|node| self.peers.reaches(*node));
             if std::mem::replace(&mut reached, reaches) != reached {
                 comparisons.peers_changed();
-                calm.disturb();
+                rounds.stir_all();
             }
-            if self.known.take_stirred() {
-                calm.disturb();
-            }
-            if calm.skips_round(groups) {
-                continue;
-            }
-            let led = self.known.led_workers();
-            groups = led.len();
-            let due = comparisons.due(clock.now(), led.iter().map(AsRef::as_ref));
-            for due in due.chunks(MAX_QUESTIONS) {
-                if !self.compare(&mut comparisons, clock, due.to_vec()).await {
-                    calm.disturb();
+            for group in self.known.take_news(Subscriber::Divergence) {
+                if self.known.leads(group) {
+                    rounds.stir(group);
+                } else {
+                    rounds.forget(group);
+                    comparisons.forget(group);
                 }
+            }
+            let due = rounds.hold(|group| {
+                let own = self.known.worker(group)?;
+                comparisons.due_of(clock.now(), &own)
+            });
+            for due in due.chunks(MAX_QUESTIONS) {
+                self.compare(&mut comparisons, clock, due.to_vec()).await;
             }
         }
     }
 
-    /// Returns whether all that answered have agreed.
     async fn compare(
         &self,
         comparisons: &mut Comparisons,
         clock: Clock,
         due: Vec<(GroupId, Index)>,
-    ) -> bool {
+    ) {
         let with_members = self.inbox.look(|node| {
             let add = |(group, index)| Some((group, index, node.status(group)?.raft.configuration));
             due.into_iter().filter_map(add).collect::<Vec<_>>()
@@ -132,7 +113,6 @@ impl Divergence {
             }
         }
         let (mut answers, mut told) = (self.hear(questions).await, Vec::new());
-        let agreed = answers.values().all(agree);
         for (group, index, configuration) in due {
             let (Some(own), Some(said)) = (self.known.worker(group), answers.remove(&group)) else {
                 continue;
@@ -153,7 +133,6 @@ impl Divergence {
         }
         // The next round finds out who was not reached.
         join_all(told).await;
-        agreed
     }
 
     async fn hear(&self, questions: Questions) -> BTreeMap<GroupId, Testimonies> {
@@ -283,29 +262,5 @@ impl Divergence {
             .map(|(node, _)| node.0)
             .filter(|node| *node != chosen.0)
             .collect())
-    }
-}
-
-fn agree(said: &Testimonies) -> bool {
-    let head = said.values().find_map(|it| it.head);
-    said.values()
-        .all(|it| it.head == head && it.quarantine.is_none())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rounds_are_rare_only_while_nothing_happens() {
-        let held = |calm: &mut Calm| Vec::from_iter((1..=11).filter(|_| !calm.skips_round(3)));
-        let mut calm = Calm::default();
-        assert_eq!(held(&mut calm), [1, 2, 5, 10]);
-        assert_eq!(held(&mut calm), [4, 9]);
-        calm.disturb();
-        assert_eq!(held(&mut calm), [1, 2, 5, 10]);
-        calm.disturb();
-        let of_many = (1..=250).filter(|_| !calm.skips_round(1600));
-        assert_eq!(Vec::from_iter(of_many), [1, 2, 100, 200]);
     }
 }

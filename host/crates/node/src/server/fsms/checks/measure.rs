@@ -96,6 +96,7 @@ impl Checks {
             {
                 hosted.record.growth.note(needs, &status, began.elapsed());
             }
+            checks.known.add_news(group);
             Some(needs)
         }
     }

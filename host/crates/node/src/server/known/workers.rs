@@ -1,0 +1,237 @@
+//! What the workers here last said of themselves, and of which groups there is news.
+//!
+//! A periodic task looks at the groups with news, and at those with which it has not finished. So an fsm that sleeps costs
+//! it nothing. News wakes nobody: each task takes it at its own pace.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use coracle_driver::fsm::{WorkerState, WorkerStatus};
+use coracle_proto::GroupId;
+use tokio::sync::watch;
+
+/// Who takes news. Each stands for one taker, since what is taken is gone.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Subscriber {
+    OwnLag,
+    TenantLag,
+    Health,
+    Divergence,
+    Sleep,
+}
+
+const SUBSCRIBERS: usize = Subscriber::Sleep as usize + 1;
+
+#[derive(Debug, Default)]
+pub(super) struct Workers {
+    all: BTreeMap<GroupId, Worker>,
+    /// Those with news that is not in `news` yet, each once. It has room for all, so that a command allocates nothing.
+    fresh: Vec<GroupId>,
+    /// What each subscriber has not taken yet.
+    news: [BTreeSet<GroupId>; SUBSCRIBERS],
+    standing_still: BTreeSet<GroupId>,
+    /// No worker's last entry has a later time.
+    latest: u64,
+}
+
+#[derive(Debug)]
+struct Worker {
+    status: watch::Sender<Arc<WorkerStatus>>,
+    is_fresh: bool,
+}
+
+/// Whether a replica applies nothing for a reason that may be its node's alone.
+pub(crate) fn stands_still(status: &WorkerStatus) -> bool {
+    matches!(
+        status.state,
+        WorkerState::Halted { .. }
+            | WorkerState::Quarantined(_)
+            | WorkerState::WaitingForPlugin { .. }
+            | WorkerState::WaitingForSnapshot { .. }
+            | WorkerState::WaitingForRoom { .. }
+            | WorkerState::WaitingForUpgrade { .. }
+    )
+}
+
+impl Workers {
+    pub(super) fn get(&self, group: GroupId) -> Option<&watch::Sender<Arc<WorkerStatus>>> {
+        self.all.get(&group).map(|it| &it.status)
+    }
+
+    pub(super) fn statuses(&self) -> impl Iterator<Item = (GroupId, Arc<WorkerStatus>)> {
+        let all = self.all.iter();
+        all.map(|(group, it)| (*group, it.status.borrow().clone()))
+    }
+
+    pub(super) fn add(&mut self, group: GroupId, status: WorkerStatus) {
+        let status = Arc::new(status);
+        let worker = Worker {
+            status: watch::Sender::new(Arc::clone(&status)),
+            is_fresh: false,
+        };
+        self.all.insert(group, worker);
+        self.fresh.reserve(self.all.len());
+        self.note(group, &status);
+    }
+
+    /// Returns the status before; nothing if the group is not here.
+    pub(super) fn set(
+        &mut self,
+        group: GroupId,
+        status: &Arc<WorkerStatus>,
+    ) -> Option<Arc<WorkerStatus>> {
+        let before = self.get(group)?.send_replace(Arc::clone(status));
+        self.note(group, status);
+        Some(before)
+    }
+
+    fn note(&mut self, group: GroupId, status: &WorkerStatus) {
+        self.latest = self.latest.max(status.totals.time);
+        if stands_still(status) {
+            self.standing_still.insert(group);
+        } else {
+            self.standing_still.remove(&group);
+        }
+        self.add_news(group);
+    }
+
+    pub(super) fn remove(&mut self, group: GroupId) {
+        self.all.remove(&group);
+        self.standing_still.remove(&group);
+        self.add_news(group);
+    }
+
+    pub(super) fn add_news(&mut self, group: GroupId) {
+        match self.all.get_mut(&group) {
+            Some(worker) if worker.is_fresh => {}
+            Some(worker) => {
+                worker.is_fresh = true;
+                self.fresh.push(group);
+            }
+            None => self.deliver(group),
+        }
+    }
+
+    pub(super) fn take_news(&mut self, subscriber: Subscriber) -> BTreeSet<GroupId> {
+        while let Some(group) = self.fresh.pop() {
+            if let Some(worker) = self.all.get_mut(&group) {
+                worker.is_fresh = false;
+            }
+            self.deliver(group);
+        }
+        std::mem::take(&mut self.news[subscriber as usize])
+    }
+
+    fn deliver(&mut self, group: GroupId) {
+        for news in &mut self.news {
+            news.insert(group);
+        }
+    }
+
+    pub(super) fn standing_still(&self) -> Vec<Arc<WorkerStatus>> {
+        let workers = self.standing_still.iter().filter_map(|it| self.get(*it));
+        workers.map(|it| it.borrow().clone()).collect()
+    }
+
+    /// The groups whose last entry has a later time, with that.
+    pub(super) fn later_than(&mut self, time: u64) -> Vec<(GroupId, u64)> {
+        if self.latest <= time {
+            return Vec::new();
+        }
+        let times = self.statuses().map(|(group, it)| (group, it.totals.time));
+        let later: Vec<_> = times.filter(|(_, logged)| *logged > time).collect();
+        self.latest = later.iter().map(|it| it.1).max().unwrap_or(time);
+        later
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_contract::Digest;
+    use coracle_driver::fsm::{Mode, Totals};
+    use coracle_proto::Configuration;
+
+    use super::*;
+
+    const GROUP: GroupId = GroupId(3);
+    const SLEEPER: GroupId = GroupId(4);
+
+    fn status(group: GroupId, state: WorkerState, time: u64) -> WorkerStatus {
+        WorkerStatus {
+            group,
+            state,
+            applied: 1,
+            stuck: None,
+            spec: None,
+            chain: Digest([0; 32]),
+            chains: Vec::new(),
+            snapshot_index: 0,
+            configuration: Configuration::default(),
+            sessions: 0,
+            failures: 0,
+            totals: Totals {
+                time,
+                ..Totals::default()
+            },
+            memory_bytes: 0,
+            asks_caller: None,
+            mode: Mode::Imaged,
+            schema: None,
+            tables: None,
+        }
+    }
+
+    fn two_workers() -> Workers {
+        let mut workers = Workers::default();
+        for group in [GROUP, SLEEPER] {
+            workers.add(group, status(group, WorkerState::Running, 10));
+        }
+        workers
+    }
+
+    fn set(workers: &mut Workers, state: WorkerState, time: u64) {
+        workers.set(GROUP, &Arc::new(status(GROUP, state, time)));
+    }
+
+    #[test]
+    fn each_subscriber_hears_once_of_what_has_come_worked_or_gone() {
+        let mut workers = two_workers();
+        let take = |it: &mut Workers| Vec::from_iter(it.take_news(Subscriber::Health));
+        assert_eq!(take(&mut workers), [GROUP, SLEEPER]);
+        assert!(take(&mut workers).is_empty());
+        for time in 11..20 {
+            set(&mut workers, WorkerState::Running, time);
+        }
+        assert_eq!(workers.fresh, [GROUP]);
+        assert_eq!(take(&mut workers), [GROUP]);
+        workers.remove(GROUP);
+        assert_eq!(take(&mut workers), [GROUP]);
+        assert_eq!(workers.take_news(Subscriber::Sleep).len(), 2);
+    }
+
+    #[test]
+    fn a_worker_stands_still_until_it_runs_or_is_gone() {
+        let mut workers = two_workers();
+        let halted = || WorkerState::Halted {
+            reason: "no memory".into(),
+        };
+        for (state, count) in [(halted(), 1), (WorkerState::Running, 0), (halted(), 1)] {
+            set(&mut workers, state, 10);
+            assert_eq!(workers.standing_still().len(), count);
+        }
+        workers.remove(GROUP);
+        set(&mut workers, halted(), 10);
+        assert!(workers.standing_still.is_empty());
+    }
+
+    #[test]
+    fn a_log_that_is_ahead_is_found_also_if_only_the_clock_has_moved() {
+        let mut workers = two_workers();
+        set(&mut workers, WorkerState::Running, 99);
+        assert_eq!(workers.later_than(20), [(GROUP, 99)]);
+        assert_eq!(workers.later_than(21), [(GROUP, 99)]);
+        set(&mut workers, WorkerState::Running, 15);
+        assert!(workers.later_than(22).is_empty());
+        assert_eq!(workers.later_than(9), [(GROUP, 15), (SLEEPER, 10)]);
+    }
+}
