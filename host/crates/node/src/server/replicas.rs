@@ -7,7 +7,7 @@ use coracle_client::{Code, FsmState, Outcome};
 use coracle_driver::directory::{DirectoryCommand, Refusal};
 use coracle_driver::fsm::{MAX_FAILURES, WorkerState, WorkerStatus};
 use coracle_driver::payload::Body;
-use coracle_driver::task::Command;
+use coracle_driver::task::{Command, Doubt};
 use coracle_driver::{Event, Proposal};
 use coracle_proto::{GroupId, Index, NodeId, ReadMode};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -23,7 +23,8 @@ const LAG_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 const RETIRED: &str = "the fsm is retired";
 
-const AWAITS_RESTORE: &str =
+/// A node without a replica knows the condition by these words, so they stay as they are.
+pub(super) const AWAITS_RESTORE: &str =
     "the fsm waits for a restore to give it its state; if that was interrupted, run it again";
 
 /// The replicas of all groups that this node hosts.
@@ -103,6 +104,41 @@ impl Replicas {
             return Err(Why::Ended { cause }.into());
         }
         Ok(())
+    }
+
+    /// Whether this node has a replica that is neither being added nor removed, as far as that has applied its log.
+    pub(crate) fn is_settled(&self, group: GroupId) -> bool {
+        let Some(status) = self.known.worker(group) else {
+            return false;
+        };
+        let set = &status.configuration;
+        let stays_learner = || {
+            let directory = self.known.directory();
+            let fsm = directory.fsm_of(group);
+            fsm.is_some_and(|(_, fsm)| directory.wanted(fsm).learners.contains(&self.node))
+        };
+        group == GroupId::SYSTEM
+            || set.voters.iter().any(|it| it.node == self.node)
+            || self.known.leader(group) == Some(self.node)
+            || (set.learners.iter().any(|it| it.node == self.node) && stays_learner())
+    }
+
+    /// Whether the replica here is settled and keeps up.
+    pub(crate) fn serves_reads(&self, group: GroupId) -> bool {
+        self.is_settled(group) && self.keeps_up(group)
+    }
+
+    /// Whether an fsm is to run on other nodes only. A replica that is still here may never hear of its removal.
+    pub(crate) fn is_elsewhere(&self, group: GroupId) -> bool {
+        let directory = self.known.directory();
+        let fsm = directory.fsm_of(group);
+        fsm.is_some_and(|(_, fsm)| self.known.is_elsewhere(&directory, fsm))
+    }
+
+    /// Whether a read may have failed here only because the replica moves, so that the leader should answer it.
+    pub(crate) fn is_due_to_move(&self, group: GroupId, failure: &Failure) -> bool {
+        matches!(failure.code(), Code::Unavailable | Code::Busy | Code::TooStale)
+            && (failure.why == Why::NotHosted || !self.is_settled(group) || self.is_elsewhere(group))
     }
 
     /// Why a group has no worker here.
@@ -252,7 +288,7 @@ impl Replicas {
         };
         tokio::select! {
             biased;
-            point = read => point,
+            point = read => point.map_err(retry_if_removed),
             refused = is_passed_on => refused,
         }
     }
@@ -376,6 +412,14 @@ impl Replicas {
             return Err(Why::Stuck { applied, cause }.into());
         }
         Ok(())
+    }
+}
+
+/// A worker that is removed refuses its reads for good, but the fsm may go on elsewhere.
+fn retry_if_removed(failure: Failure) -> Failure {
+    match &failure.why {
+        Why::Ended { cause } if *cause == Doubt::Removed.to_string() => Why::NotHosted.into(),
+        _ => failure,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Decides where a request is carried out: here, or by one hop at the leader of its group. Whoever brings a request also brings
 //! the function that carries it out here, so the router knows nothing of what is above it.
 
+mod remote;
 mod retry;
 
 use std::sync::Arc;
@@ -12,11 +13,12 @@ use coracle_driver::features::Feature;
 use coracle_proto::{GroupId, Index, NodeId};
 use tokio::time::{Instant, timeout_at};
 
+use self::remote::{RemoteLeaders, is_turned_away, search};
 use self::retry::{may_retry, no_leader};
 use crate::metrics::Metrics;
 use crate::server::known::Known;
 use crate::server::peers::Peers;
-use crate::server::replicas::{Replicas, directory_refusal, halfway};
+use crate::server::replicas::{AWAITS_RESTORE, Replicas, directory_refusal, halfway};
 use crate::server::rpc::reply::{Applied, CallReply};
 use crate::server::rpc::request::Question;
 use crate::server::rpc::{Attempts, Call, Done, Failure, Reply as _, Request, Why, request};
@@ -43,6 +45,7 @@ pub(crate) struct Router {
     peers: Arc<Peers>,
     replicas: Arc<Replicas>,
     metrics: Arc<Metrics>,
+    remote: RemoteLeaders,
 }
 
 impl Router {
@@ -59,6 +62,7 @@ impl Router {
             peers,
             replicas,
             metrics,
+            remote: RemoteLeaders::default(),
         })
     }
 
@@ -129,13 +133,19 @@ impl Router {
     {
         let call: Call = request.clone().into();
         let attempt = || async {
-            if let Some(leader) = self.other_leader(&call) {
-                self.metrics.api.forwarded.inc();
-                return self.ask_leader(leader, &call, deadline).await;
-            }
-            match here(request.clone()).await {
-                Ok(reply) => Ok(reply.into_wire()),
-                Err(failure) => self.forward(&call, failure, deadline).await,
+            let result = match self.other_leader(&call) {
+                Some(leader) => self.ask_leader(leader, &call, deadline).await,
+                None => match here(request.clone()).await {
+                    Ok(reply) => Ok(reply.into_wire()),
+                    Err(failure) => self.forward(&call, failure, deadline).await,
+                },
+            };
+            match (result, call.group()) {
+                (Err(failure), Some(group)) if self.needs_members(group, &failure) => {
+                    let asked = Box::pin(self.ask_members(group, &call, deadline));
+                    asked.await.unwrap_or(Err(failure))
+                }
+                (result, _) => result,
             }
         };
         let (mut last, mut attempts) = (None, Attempts::of(&call));
@@ -166,11 +176,11 @@ impl Router {
     fn other_leader(&self, call: &Call) -> Option<NodeId> {
         let group = call.group()?;
         let leader = self.known.leader(group).filter(|it| *it != self.node)?;
-        let reads_here = matches!(call, Call::ReadPoint(_)) && self.replicas.keeps_up(group);
+        let reads_here = matches!(call, Call::ReadPoint(_)) && self.replicas.serves_reads(group);
         (!reads_here).then_some(leader)
     }
 
-    /// Brings a call that has failed here to a node where it may succeed, if there is one.
+    /// Brings a call that has failed here to the leader that the failure names, if it does.
     async fn forward(
         &self,
         call: &Call,
@@ -180,51 +190,73 @@ impl Router {
         let is_not_leader =
             failure.code() == Code::NotLeader && failure.outcome() == Outcome::NotApplied;
         match failure.leader().filter(|_| is_not_leader) {
-            None => self.ask_member(call, failure, deadline).await,
-            Some(leader) if leader == self.node => Err(failure),
-            Some(leader) => {
-                self.metrics.api.forwarded.inc();
-                self.ask_leader(leader, call, deadline).await
+            Some(leader) if leader != self.node => self.ask_leader(leader, call, deadline).await,
+            _ => Err(failure),
+        }
+    }
+
+    /// Whether the leader was missed, and no replica here is sure to hear who it is.
+    fn needs_members(&self, group: GroupId, failure: &Failure) -> bool {
+        let is_missed = self.known.leader(group).is_none()
+            || matches!(failure.why, Why::NotLeader | Why::NotHosted);
+        is_turned_away(failure)
+            && is_missed
+            && (!self.replicas.is_settled(group) || self.replicas.is_elsewhere(group))
+    }
+
+    /// Asks the node that led an fsm last time, and then its other members. None if none can be reached.
+    async fn ask_members(
+        &self,
+        group: GroupId,
+        call: &Call,
+        deadline: Instant,
+    ) -> Option<Result<CallReply, Failure>> {
+        let nodes = self.remote.get(group).into_iter().chain(self.members_of(group));
+        let reaches = |node: NodeId| node != self.node && self.peers.reaches(node);
+        let ask = |node: NodeId| {
+            self.metrics.api.forwarded.inc();
+            self.peers.send(node, call, deadline)
+        };
+        let (leader, result) = search(nodes, reaches, ask).await?;
+        // A follower gives a read point too.
+        if !matches!(call, Call::ReadPoint(_)) {
+            self.remote.set(group, leader);
+        }
+        Some(result)
+    }
+
+    /// The nodes that have a replica of an fsm, and then those that may have one by now. A node may come twice.
+    pub(crate) fn members_of(&self, group: GroupId) -> Vec<NodeId> {
+        let directory = self.known.directory();
+        let Some((_, fsm)) = directory.fsm_of(group) else {
+            return Vec::new();
+        };
+        let mut nodes: Vec<NodeId> = match &fsm.members {
+            Some(members) => members.all().map(|it| it.node).collect(),
+            None => fsm.nodes.clone(),
+        };
+        nodes.extend(directory.wanted(fsm).voters);
+        nodes
+    }
+
+    /// Who leads a group as the replica here knows, or else who has last answered for it.
+    pub(crate) fn last_leader(&self, group: GroupId) -> Option<NodeId> {
+        let remote = || self.remote.get(group).filter(|_| !self.replicas.is_settled(group));
+        self.known.leader(group).or_else(remote)
+    }
+
+    /// Who leads a group. A node without a replica asks the members once.
+    pub(crate) async fn find_leader(&self, group: GroupId, deadline: Instant) -> Option<NodeId> {
+        if self.known.leader(group).is_none() && !self.replicas.is_settled(group) {
+            // Only a leader answers this, also one of an earlier release, and it neither writes nor wakes anything.
+            let call: Call = request::OpenSession { group }.into();
+            let answer = self.ask_members(group, &call, deadline).await?;
+            // A release without sessions cannot read it.
+            if answer.is_err_and(|it| it.code() == Code::BadRequest) {
+                return None;
             }
         }
-    }
-
-    /// An fsm that does not run on this node is served by those on which it does: one of them is
-    /// asked, or the leader that it names.
-    async fn ask_member(
-        &self,
-        call: &Call,
-        failure: Failure,
-        deadline: Instant,
-    ) -> Result<CallReply, Failure> {
-        let elsewhere = call.group().filter(|group| {
-            matches!(failure.code(), Code::Unavailable | Code::NotLeader)
-                && failure.outcome() == Outcome::NotApplied
-                && self.known.worker(*group).is_none()
-        });
-        let Some(member) = elsewhere.and_then(|group| self.member_of(group)) else {
-            return Err(failure);
-        };
-        match self.peers.send(member, call, deadline).await {
-            Err(failure) if failure.code() == Code::NotLeader => match failure.leader() {
-                Some(leader) if leader != member && leader != self.node => {
-                    self.peers.send(leader, call, deadline).await
-                }
-                _ => Err(failure),
-            },
-            result => result,
-        }
-    }
-
-    /// A node that runs the fsm of this group and can be reached.
-    fn member_of(&self, group: GroupId) -> Option<NodeId> {
-        let state = self.known.directory();
-        let (_, fsm) = state.fsm_of(group)?;
-        let members = fsm.members.as_ref();
-        let voters = members.map(|members| members.voters.iter().map(|id| id.node).collect());
-        let voters: Vec<NodeId> = voters.unwrap_or_else(|| fsm.nodes.clone());
-        let mut others = voters.into_iter().filter(|node| *node != self.node);
-        others.find(|node| self.peers.reaches(*node))
+        self.last_leader(group)
     }
 
     /// Asks the leader. A dead one is noticed by its silence, which takes seconds; what may be
@@ -235,6 +267,7 @@ impl Router {
         call: &Call,
         deadline: Instant,
     ) -> Result<CallReply, Failure> {
+        self.metrics.api.forwarded.inc();
         let asked = self.peers.send(leader, call, deadline);
         match call.group().filter(|_| call.is_idempotent()) {
             None => asked.await,
@@ -328,11 +361,17 @@ impl Router {
 
     /// Whether an fsm certainly waits for its first state. The replica here may merely be behind, so the leader is asked.
     pub(crate) async fn awaits_restore(&self, group: GroupId, deadline: Instant) -> bool {
-        let has_none = self.known.worker(group).is_some_and(|it| it.spec.is_none());
+        let has_none = self.known.worker(group).is_none_or(|it| it.spec.is_none());
         if !has_none || !self.known.directory().is_for_restore(group) {
             return false;
         }
         let deadline = halfway(deadline).min(Instant::now() + AWAITS_RESTORE_TIMEOUT);
+        if self.known.worker(group).is_none() && self.replicas.is_elsewhere(group) {
+            let here = |_| std::future::ready(Err(Why::NotHosted.into()));
+            let described = self.at_leader(request::Describe { group }, deadline, here);
+            let why = described.await.err().map(|it| it.why);
+            return matches!(why, Some(Why::Ended { cause }) if cause == AWAITS_RESTORE);
+        }
         let Ok(point) = self.confirm(group, false, deadline).await else {
             return false;
         };

@@ -151,9 +151,9 @@ impl Commands {
         self.replicas.check_leads(group)?;
         self.replicas.check_serving(group)?;
         self.has_gate(group, Gate::Sessions, deadline).await?;
-        let status = self.known.worker(group);
-        let status = status.filter(|_| self.has_sessions(group));
-        Ok(status.map(|it| it.applied))
+        let has_sessions = self.has_sessions(group);
+        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        Ok(has_sessions.then_some(status.applied))
     }
 
     pub(crate) async fn apply_run(
@@ -215,7 +215,7 @@ impl Commands {
             answers.push(Answer::Failed(caller.may_see(fsm, error).into_problem()));
         }
         Ok(Answers {
-            node: self.known.leader(group).map(|leader| leader.0),
+            node: self.router.last_leader(group).map(|leader| leader.0),
             term: self.known.term(group),
             staleness: None,
             withheld,

@@ -110,9 +110,12 @@ impl Feeds {
         let mut closed = self.closed.subscribe();
         let read = async {
             loop {
-                let page = match self.read_here(reading, deadline).await? {
-                    Some(page) => page,
-                    None => Box::pin(self.ask_leader(reading, deadline)).await?,
+                let page = match self.read_here(reading, deadline).await {
+                    Ok(Some(page)) => page,
+                    Err(failure) if !self.replicas.is_due_to_move(reading.group, &failure) => {
+                        return Err(failure);
+                    }
+                    _ => Box::pin(self.ask_leader(reading, deadline)).await?,
                 };
                 if reading.is_served_by(&page) {
                     return Ok(page);
@@ -165,7 +168,7 @@ impl Feeds {
         self.router.at_leader(request, deadline, here).await
     }
 
-    /// None if this node has no replica that runs.
+    /// None if this node has no settled replica that runs.
     async fn read_here(
         &self,
         mut reading: Reading<'_>,
@@ -179,7 +182,7 @@ impl Feeds {
         let mut is_current = false;
         loop {
             let seen = Arc::clone(&status.borrow_and_update());
-            if seen.state != WorkerState::Running {
+            if seen.state != WorkerState::Running || !self.replicas.is_settled(group) {
                 return Ok(None);
             }
             self.pulses.check(&seen)?;
@@ -231,11 +234,14 @@ impl Feeds {
             return Ok(());
         }
         let deadline = deadline.min(Instant::now() + LEADER_SILENCE_TIMEOUT);
-        let leader = self
-            .known
-            .until(deadline, || self.known.leader(group))
-            .await;
-        leader.map(drop).ok_or(Why::NoLeader.into())
+        let look = || match self.known.leader(group) {
+            Some(_) => Some(true),
+            None => self.replicas.is_elsewhere(group).then_some(false),
+        };
+        match self.known.until(deadline, look).await {
+            Some(true) => Ok(()),
+            _ => Err(Why::NoLeader.into()),
+        }
     }
 }
 

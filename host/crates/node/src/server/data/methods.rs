@@ -1,10 +1,11 @@
 //! What is known of an fsm with methods: its schema, and its timers.
 
-use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use coracle_client::{Code, FailedTimer, FsmTimers, exact_code};
-use coracle_contract::Schema;
+use coracle_contract::{Digest, Schema};
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::{TableStatus, TimerFailure, TimerStatus, WorkerState};
 use coracle_driver::task::Outcome;
@@ -21,8 +22,20 @@ use crate::server::rpc::{Failure, Why, request};
 
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
-/// Schemas of fsms on other nodes that are remembered.
-const MAX_FETCHED: usize = 64;
+/// Schemas of fsms on other nodes that are remembered. Beyond that all are forgotten.
+const MAX_FETCHED: usize = 512;
+
+/// For so long calls are checked against one of them. The directory does not show an upgrade that was undone meanwhile.
+const FETCHED_LIFETIME: Duration = Duration::from_secs(60);
+
+/// A schema that a leader has given.
+#[derive(Debug)]
+struct Fetched {
+    schema: Arc<Schema>,
+    /// What [`Methods::listed_plugin`] was before the leader was asked.
+    plugin: Option<Digest>,
+    at: Instant,
+}
 
 /// Describes fsms with methods.
 #[derive(Debug)]
@@ -31,8 +44,7 @@ pub(crate) struct Methods {
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     fsms: Arc<Fsms>,
-    /// The newest first.
-    fetched: Mutex<VecDeque<(GroupId, Arc<Schema>)>>,
+    fetched: Mutex<BTreeMap<GroupId, Fetched>>,
 }
 
 impl Methods {
@@ -46,7 +58,7 @@ impl Methods {
         })
     }
 
-    /// The schema of an fsm. Unless it must be `current`, that of this node's replica will do, which may lack an upgrade.
+    /// The schema of an fsm. Unless it must be `current`, the one that this node has will do, which may lack an upgrade.
     pub(crate) async fn schema(
         &self,
         fsm: &str,
@@ -56,20 +68,44 @@ impl Methods {
         let group = self.router.group_of(fsm, deadline).await?;
         let status = self.known.worker(group);
         let status = status.filter(|it| !current && it.state == WorkerState::Running);
-        let status = status.filter(|_| self.replicas.keeps_up(group));
+        let status = status.filter(|_| self.replicas.serves_reads(group));
         if let Some(schema) = status.and_then(|it| it.schema.clone()) {
+            return Ok(schema);
+        }
+        let (plugin, at) = (self.listed_plugin(group), Instant::now());
+        if !current && let Some(schema) = plugin.and_then(|it| self.fetched_for(group, it)) {
             return Ok(schema);
         }
         let described = self.describe(group, deadline).await?;
         let schema = serde_json::from_str(&described.schema).map_err(|_| Why::Nonsense)?;
         let schema = Arc::new(schema);
-        if self.known.worker(group).is_none() {
-            let mut fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
-            fetched.retain(|it| it.0 != group);
-            fetched.push_front((group, Arc::clone(&schema)));
-            fetched.truncate(MAX_FETCHED);
+        if !self.replicas.is_settled(group) {
+            let (mut fetched, schema) = (self.fetched(), Arc::clone(&schema));
+            if fetched.len() >= MAX_FETCHED {
+                fetched.clear();
+            }
+            fetched.insert(group, Fetched { schema, plugin, at });
         }
         Ok(schema)
+    }
+
+    /// The plugin of an fsm by the directory, unless that is behind or announces another, as it does before each upgrade.
+    fn listed_plugin(&self, group: GroupId) -> Option<Digest> {
+        let directory = self.known.directory();
+        let (_, fsm) = directory.fsm_of(group)?;
+        let stays = fsm.planned.is_none_or(|it| it == fsm.plugin);
+        (stays && self.replicas.keeps_up(GroupId::SYSTEM)).then_some(fsm.plugin)
+    }
+
+    fn fetched_for(&self, group: GroupId, plugin: Digest) -> Option<Arc<Schema>> {
+        let all = self.fetched();
+        let fetched = all.get(&group)?;
+        let holds = fetched.plugin == Some(plugin) && fetched.at.elapsed() < FETCHED_LIFETIME;
+        holds.then(|| Arc::clone(&fetched.schema))
+    }
+
+    fn fetched(&self) -> MutexGuard<'_, BTreeMap<GroupId, Fetched>> {
+        self.fetched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The schema that this node has last seen of a group, without asking anybody.
@@ -77,11 +113,7 @@ impl Methods {
         if let Some(status) = self.known.worker(group) {
             return status.schema.clone();
         }
-        let fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
-        fetched
-            .iter()
-            .find(|it| it.0 == group)
-            .map(|it| Arc::clone(&it.1))
+        self.fetched().get(&group).map(|it| Arc::clone(&it.schema))
     }
 
     pub(crate) async fn timers(&self, fsm: &str, deadline: Instant) -> Result<FsmTimers, Failure> {

@@ -29,6 +29,9 @@ const FORWARDED_AT_ONCE: usize = 4;
 /// For a follower to apply what its leader has committed. After that the leader answers.
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// For the leader to answer a stale query in place of a replica here. If there is none, the client needs time to find a replica.
+const STAND_IN_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// What a state has made of the first queries of a batch.
 #[derive(Debug)]
 struct Answered {
@@ -150,22 +153,44 @@ impl Queries {
         options: QueryOptions,
         deadline: Instant,
     ) -> Result<Answered, Failure> {
-        let Some(point) = self.point_here(group, options, deadline).await? else {
-            return Ok(self.ask_leader(group, batch, options, deadline).await);
+        match self.answer_here(group, &batch, options, deadline).await {
+            Ok(Some(answered)) => return Ok(answered),
+            Err(failure) if !self.replicas.is_due_to_move(group, &failure) => return Err(failure),
+            _ => {}
+        }
+        let deadline = match options.consistency {
+            Consistency::Stale if !self.replicas.is_settled(group) => {
+                deadline.min(Instant::now() + STAND_IN_TIMEOUT)
+            }
+            _ => deadline,
         };
-        let each = self.run(group, batch, point, deadline).await?;
+        Ok(self.ask_leader(group, batch, options, deadline).await)
+    }
+
+    /// None if the leader has to answer.
+    async fn answer_here(
+        &self,
+        group: GroupId,
+        batch: &Batch,
+        options: QueryOptions,
+        deadline: Instant,
+    ) -> Result<Option<Answered>, Failure> {
+        let Some(point) = self.point_here(group, options, deadline).await? else {
+            return Ok(None);
+        };
+        let each = self.run(group, batch.clone(), point, deadline).await?;
         let oldest = each.iter().flatten().map(|(index, _)| *index).min();
         let staleness = match options.consistency {
             Consistency::Stale => self.known.freshness.age(group, oldest.unwrap_or(0)),
             _ => Some(Duration::ZERO),
         };
-        Ok(Answered {
+        Ok(Some(Answered {
             each,
             consistency: options.consistency,
             term: self.known.term(group),
             node: self.node,
             staleness,
-        })
+        }))
     }
 
     async fn ask_leader(
@@ -192,7 +217,7 @@ impl Queries {
             each: join_all((0..queries.len().min(FORWARDED_AT_ONCE)).map(ask)).await,
             consistency: Consistency::Leader,
             term: self.known.term(group),
-            node: self.known.leader(group).unwrap_or(self.node),
+            node: self.router.last_leader(group).unwrap_or(self.node),
             staleness: Some(Duration::ZERO),
         }
     }
@@ -208,6 +233,7 @@ impl Queries {
         let lease = options.consistency == Consistency::Lease;
         let point = match options.consistency {
             _ if self.known.quarantine(group).is_some() => return Ok(None),
+            _ if !self.replicas.is_settled(group) => return Ok(None),
             Consistency::Stale => self.stale_point(group, options, deadline).await?,
             _ if !is_follower => self.router.confirm(group, lease, deadline).await?,
             Consistency::Leader => return Ok(None),
@@ -302,11 +328,9 @@ impl Queries {
         self.replicas.check_filled(group)?;
         self.wake(group, deadline).await;
         let mut each = self.fsms.query(group, batch, min_index, deadline).await?;
-        if self
-            .known
-            .worker(group)
-            .is_none_or(|it| it.schema.is_none())
-        {
+        // Of a replica that has gone meanwhile, "not yet" could not be told from a refusal.
+        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        if status.schema.is_none() {
             let failures = each.iter_mut().filter_map(|it| it.as_mut().err());
             failures.for_each(|it| it.index = None);
         }
