@@ -217,12 +217,13 @@ impl States {
 
     async fn fetch_any(&self, group: GroupId, at_least: Index) -> Result<Opened, String> {
         let mut reasons = Vec::new();
-        for node in self
-            .known
-            .all_nodes()
-            .into_iter()
-            .filter(|it| *it != self.known.node)
-        {
+        let (members, mut nodes) = (self.router.members_of(group), self.known.all_nodes());
+        // A node that is leaving may still have the only replica.
+        nodes.extend(&members);
+        nodes.sort_by_key(|it| (!members.contains(it), *it));
+        nodes.dedup();
+        nodes.retain(|it| *it != self.known.node);
+        for node in nodes {
             let fetched = match self.peers.reaches(node) {
                 true => self.fetch(node, group, at_least).await,
                 false => Err("it does not answer".to_owned()),

@@ -135,7 +135,7 @@ impl Restores {
             Err(_) => (library.present_image(brought).await?, None),
         };
         let _held = library.uses.hold(Attachment::Image(image)).await;
-        library.image_everywhere(image, deadline).await?;
+        library.image_everywhere(group, image, deadline).await?;
         let turn = match turn {
             Some(turn) => turn,
             None => self.turns.turn(group, deadline).await?,

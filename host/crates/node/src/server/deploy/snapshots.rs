@@ -88,6 +88,10 @@ impl Snapshots {
 
     async fn listed(&self, fsm: &str, deadline: Instant) -> Result<Vec<SnapshotInfo>, Failure> {
         let group = self.router.resolve(fsm, deadline).await?.group;
+        // An empty list would keep the client from asking a node that has some.
+        if self.known.worker(group).is_none() && self.replicas.is_elsewhere(group) {
+            return Err(self.replicas.not_hosted(group));
+        }
         // While it is undecided, an operator may want a copy of each before he chooses.
         if let Some(why) = self.known.quarantine(group).filter(|it| it.is_outvoted()) {
             return Err(Why::Ended {

@@ -75,18 +75,13 @@ impl Verifier {
         self.router.catch_up(deadline).await?;
         let allowed = self.known.directory().check_upgrade(name, plugin);
         allowed.map_err(|refusal| Failure::from(Why::Directory(refusal)))?;
-        if self.known.worker(group).is_none() {
-            // The client goes on to a node that can rehearse it.
-            let text = format!(
-                "{name} does not run on {}, so no upgrade can be rehearsed here",
-                self.node
-            );
-            return Err(ApiError::new(Code::Unavailable, text).with_hint(REHEARSE_ELSEWHERE));
-        }
+        self.check_hosted(name, group)?;
         let _held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
         let nodes = self.known.all_nodes();
         self.library.stage_here(plugin, &nodes).await?;
         let (finding, _) = self.check_running(group, Some(plugin), deadline).await?;
+        // A replica that has moved away meanwhile would let the upgrade pass unverified.
+        self.check_hosted(name, group)?;
         // Force would only have a call that fails here fail in the log.
         let differs = matches!(finding, Err(Objection::Differs { .. }));
         let failure = match judge(finding) {
@@ -102,6 +97,18 @@ impl Verifier {
         };
         let error = failure.of(name, &self.known.hints);
         Err(hint.into_iter().fold(error, ApiError::with_hint))
+    }
+
+    /// Sends the client on to a node that can rehearse an upgrade.
+    fn check_hosted(&self, name: &str, group: GroupId) -> Result<(), ApiError> {
+        if self.known.worker(group).is_some() {
+            return Ok(());
+        }
+        let text = format!(
+            "{name} does not run on {}, so no upgrade can be rehearsed here",
+            self.node
+        );
+        Err(ApiError::new(Code::Unavailable, text).with_hint(REHEARSE_ELSEWHERE))
     }
 
     /// The limits with which a round trip would succeed that has ended at one, if they can be measured.

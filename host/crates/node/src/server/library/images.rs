@@ -6,10 +6,10 @@ use bytes::Bytes;
 use coracle_client::Code;
 use coracle_contract::Digest;
 use coracle_driver::SnapshotError;
-use coracle_driver::directory::{Quota, Refusal};
+use coracle_driver::directory::{Placement, Quota, Refusal};
 use coracle_driver::payload::Attachment;
 use coracle_log::SnapshotInfo;
-use coracle_proto::NodeId;
+use coracle_proto::{GroupId, NodeId};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -157,9 +157,10 @@ impl Library {
         present.await.map_err(internal)
     }
 
-    /// Has an image durable on a majority, this node included.
+    /// Has an image durable on a majority of the nodes that run an fsm, this node included.
     pub(crate) async fn image_everywhere(
         &self,
+        group: GroupId,
         image: Digest,
         deadline: Instant,
     ) -> Result<(), Failure> {
@@ -169,12 +170,24 @@ impl Library {
             image,
             from: self.known.node,
         };
-        let asked = self.peers.ask_all(&all, stage, deadline, |_| false).await;
+        let nodes = self.placed_voters(group).unwrap_or(all);
+        let asked = self.peers.ask_all(&nodes, stage, deadline, |_| false).await;
         let asked = asked.map_err(|(_, failure)| failure)?;
         for reason in asked.by_a_majority(&format!("the upload {image}"))? {
             warn!(%image, reason, "a node has no copy of the upload; it fetches one when it is back");
         }
         Ok(())
+    }
+
+    /// The voters of an fsm that runs on some nodes only. Other nodes would discard an image that no log of theirs names.
+    ///
+    /// None also if a witness votes: the fsm then goes on without a majority of those that keep images.
+    fn placed_voters(&self, group: GroupId) -> Option<Vec<NodeId>> {
+        let (directory, status) = (self.known.directory(), self.known.worker(group)?);
+        let is_placed = directory.fsm_of(group)?.1.placement != Placement::All;
+        let set = &status.configuration;
+        let voters: Vec<_> = set.voters.iter().map(|it| it.node).collect();
+        (is_placed && set.witnesses.is_empty() && voters.contains(&self.known.node)).then_some(voters)
     }
 
     async fn fetch_image(&self, source: NodeId, image: Digest) -> Result<SnapshotInfo, NotFetched> {
