@@ -78,41 +78,70 @@ fn preferred(
 /// The transfers after which the leaders are as even as the groups' voters allow: each makes the
 /// fullest node's load one less and that of an emptier one, at least two below, one more.
 fn plan(groups: &mut [Placed]) -> Vec<Move> {
-    let mut load: BTreeMap<NodeId, usize> = BTreeMap::new();
-    for group in groups.iter() {
-        for node in &group.candidates {
-            load.entry(*node).or_default();
+    let before: Vec<_> = groups.iter().map(|group| group.leader).collect();
+    let mut loads = Loads::default();
+    for (at, group) in groups.iter().enumerate() {
+        loads.add(at, group);
+    }
+    for (at, group) in groups.iter_mut().enumerate() {
+        if !group.candidates.contains(&group.leader)
+            && let Some(&to) = group.candidates.iter().min_by_key(|it| loads.of(**it))
+        {
+            loads.hand_over(at, group, to);
         }
-        *load.entry(group.leader).or_default() += 1;
     }
-    let mut moves = BTreeMap::new();
-    while let Some((at, to)) = next(groups, &load) {
-        let group = &mut groups[at];
-        let from = std::mem::replace(&mut group.leader, to);
-        *load.entry(from).or_default() -= 1;
-        *load.entry(to).or_default() += 1;
-        let step = moves.entry(group.group).or_insert_with(|| Move {
-            fsm: group.fsm.clone(),
-            group: group.group,
-            from,
-            to,
-        });
-        step.to = to;
+    while let Some((at, to)) = loads.best_move() {
+        loads.hand_over(at, &mut groups[at], to);
     }
-    moves.into_values().collect()
+    let moved = groups.iter().zip(before);
+    let moved = moved.filter(|(group, from)| group.leader != *from);
+    let mut moves = Vec::from_iter(moved.map(|(group, from)| Move {
+        fsm: group.fsm.clone(),
+        group: group.group,
+        from,
+        to: group.leader,
+    }));
+    moves.sort_by_key(|step| step.group);
+    moves
 }
 
-/// The move that helps most: of a group whose leader should not lead it, or from the fullest node.
-fn next(groups: &[Placed], load: &BTreeMap<NodeId, usize>) -> Option<(usize, NodeId)> {
-    let of = |node: &NodeId| load.get(node).copied().unwrap_or(0);
-    let moves = groups.iter().enumerate().filter_map(|(at, group)| {
-        let to = *group.candidates.iter().min_by_key(|node| of(node))?;
-        let misplaced = !group.candidates.contains(&group.leader);
-        let gain = of(&group.leader).saturating_sub(of(&to));
-        (misplaced || gain >= 2).then_some((misplaced, gain, at, to))
-    });
-    let best = moves.max_by_key(|(misplaced, gain, at, _)| (*misplaced, *gain, Reverse(*at)));
-    best.map(|(_, _, at, to)| (at, to))
+/// What the nodes lead. A move is chosen among the pairs of nodes, which are few however many groups there are.
+#[derive(Debug, Default)]
+struct Loads {
+    led: BTreeMap<NodeId, usize>,
+    /// The positions of the groups that the first node leads and the second may lead.
+    movable: BTreeMap<(NodeId, NodeId), BTreeSet<usize>>,
+}
+
+impl Loads {
+    fn of(&self, node: NodeId) -> usize {
+        self.led.get(&node).copied().unwrap_or(0)
+    }
+
+    fn add(&mut self, at: usize, group: &Placed) {
+        *self.led.entry(group.leader).or_default() += 1;
+        for node in &group.candidates {
+            self.movable.entry((group.leader, *node)).or_default().insert(at);
+        }
+    }
+
+    fn hand_over(&mut self, at: usize, group: &mut Placed, to: NodeId) {
+        let from = std::mem::replace(&mut group.leader, to);
+        *self.led.entry(from).or_default() -= 1;
+        for node in &group.candidates {
+            self.movable.entry((from, *node)).or_default().remove(&at);
+        }
+        self.add(at, group);
+    }
+
+    /// The move between the two nodes that differ most.
+    fn best_move(&self) -> Option<(usize, NodeId)> {
+        let moves = self.movable.iter().filter_map(|((from, to), groups)| {
+            let gain = self.of(*from).saturating_sub(self.of(*to));
+            (gain >= 2).then_some((Reverse(gain), *groups.first()?, *to))
+        });
+        moves.min().map(|(_, at, to)| (at, to))
+    }
 }
 
 #[cfg(test)]
@@ -140,6 +169,20 @@ mod tests {
         assert_eq!(loads(&groups), [3, 3, 3]);
         assert_eq!(moves.len(), 6);
         assert!(plan(&mut groups).is_empty());
+    }
+
+    #[test]
+    fn a_new_node_gets_its_share_of_very_many_groups() {
+        let placed = (0..100_000).map(|id| {
+            let voters = [id % 11, id / 11 % 12, id / 132 % 12];
+            group(id, voters[0], &voters)
+        });
+        let mut groups: Vec<_> = placed.collect();
+        assert_eq!(plan(&mut groups).len(), 8333);
+        for node in 0..12 {
+            let led = groups.iter().filter(|it| it.leader.0 == node).count();
+            assert!((8333..=8334).contains(&led), "n{node} leads {led}");
+        }
     }
 
     #[test]

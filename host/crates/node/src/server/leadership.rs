@@ -2,12 +2,13 @@
 
 pub(super) mod spread;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use coracle_client::{Code, Drained, Happening, Leaders, Leadership};
+use coracle_client::{Code, Drained, FsmStatus, Happening, Leaders, Leadership};
+use coracle_driver::features::Feature;
 use coracle_driver::{Event, GroupStatus};
-use coracle_proto::{Configuration, DEFAULT_PRIORITY, GroupId, NodeId, Role};
+use coracle_proto::{Configuration, DEFAULT_PRIORITY, GroupId, NodeId, Role, Term};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, sleep};
 
@@ -17,9 +18,9 @@ use crate::server::consensus::fitness::Fitness;
 use crate::server::known::Known;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
-use crate::server::replicas::Replicas;
+use crate::server::replicas::{Replicas, halfway};
 use crate::server::router::Router;
-use crate::server::rpc::reply::Unwilling;
+use crate::server::rpc::reply::{Observed, Unwilling};
 use crate::server::rpc::{Done, Failure, Why, request};
 use crate::server::settings::Settings;
 
@@ -37,6 +38,12 @@ const CAMPAIGN_TIMEOUTS: u32 = 2;
 
 /// A node that is drained stands for election after all the others.
 const DRAINED_PRIORITY: u8 = 0;
+
+/// For other nodes to say what they lead, for a status. That has to come quickly also while one of them hangs.
+const STATUS_PATIENCE: Duration = Duration::from_millis(300);
+
+/// The groups that a node leads, with their terms, as they travel.
+type Leading = BTreeMap<u64, Term>;
 
 /// Moves the leadership of groups.
 #[derive(Debug)]
@@ -71,10 +78,14 @@ impl Leaderships {
         deadline: Instant,
     ) -> Result<Leaders, ApiError> {
         let Some(name) = fsm else {
-            return Ok(self.all());
+            return Ok(self.all(deadline).await);
         };
         let group = self.router.group_of(&name, deadline).await?;
-        let groups = vec![self.leadership(Some(name), group)];
+        let leader = self.router.find_leader(group, halfway(deadline)).await;
+        let groups = vec![Leadership {
+            leader: leader.map(|node| node.0),
+            ..self.leadership(Some(name), group)
+        }];
         Ok(Leaders { groups })
     }
 
@@ -91,17 +102,68 @@ impl Leaderships {
         Ok(self.change_leader(fsm, group, action, deadline).await?)
     }
 
-    /// Who leads, as this node knows.
-    fn all(&self) -> Leaders {
+    /// Answers another node.
+    pub(crate) fn leading_here(&self) -> Leading {
+        let directory = self.known.directory();
+        let groups = directory.fsms.values().map(|it| it.group);
+        let led = groups.filter(|it| self.known.leader(*it) == Some(self.node));
+        led.filter_map(|it| Some((it.0, self.known.term(it)?))).collect()
+    }
+
+    /// Term and leader of the fsms without a replica here, as the other nodes say of themselves.
+    async fn led_elsewhere(&self, deadline: Instant) -> BTreeMap<GroupId, (Term, NodeId)> {
+        let (directory, mut found) = (self.known.directory(), BTreeMap::new());
+        let is_remote = |group: GroupId| self.known.worker(group).is_none();
+        if !directory.fsms.values().any(|it| is_remote(it.group)) {
+            return found;
+        }
+        let (deadline, mut asked) = (deadline.min(Instant::now() + PATIENCE), JoinSet::new());
+        for &node in directory.members.nodes.keys() {
+            let features = self.peers.introduction(node).map(|it| it.features);
+            if node != self.node && features.is_some_and(|it| it.contains(Feature::Placement.name())) {
+                let peers = Arc::clone(&self.peers);
+                asked.spawn(async move {
+                    let Observed(json) = peers.ask(node, request::Leading, deadline).await.ok()?;
+                    Some((node, serde_json::from_str::<Leading>(&json).ok()?))
+                });
+            }
+        }
+        for (node, leading) in asked.join_all().await.into_iter().flatten() {
+            for (group, term) in leading.into_iter().filter(|it| is_remote(GroupId(it.0))) {
+                // A deposed leader may not know it yet.
+                let newest = found.entry(GroupId(group)).or_insert((term, node));
+                *newest = (term, node).max(*newest);
+            }
+        }
+        found
+    }
+
+    /// Adds to a status who leads the fsms without a replica here.
+    pub(crate) async fn name_leaders(&self, fsms: &mut [FsmStatus]) {
+        let elsewhere = self.led_elsewhere(Instant::now() + STATUS_PATIENCE).await;
+        for fsm in fsms {
+            if let Some((term, leader)) = elsewhere.get(&GroupId(fsm.group)) {
+                (fsm.term, fsm.leader) = (*term, Some(leader.0));
+            }
+        }
+    }
+
+    /// Who leads, as this node knows or is told.
+    async fn all(&self, deadline: Instant) -> Leaders {
+        let elsewhere = self.led_elsewhere(halfway(deadline)).await;
         let directory = self.known.directory();
         let system = std::iter::once((None, GroupId::SYSTEM));
         let fsms = directory.fsms.iter();
         let fsms = fsms.map(|(name, fsm)| (Some(name.clone()), fsm.group));
-        let groups = system.chain(fsms);
+        let groups = system.chain(fsms).map(|(fsm, group)| {
+            let mut shown = self.leadership(fsm, group);
+            if let Some((term, leader)) = elsewhere.get(&group) {
+                (shown.term, shown.leader) = (*term, Some(leader.0));
+            }
+            shown
+        });
         Leaders {
-            groups: groups
-                .map(|(fsm, group)| self.leadership(fsm, group))
-                .collect(),
+            groups: groups.collect(),
         }
     }
 
@@ -132,8 +194,9 @@ impl Leaderships {
             LeaderAction::Forget => return self.forget(fsm, group),
             LeaderAction::Verify => {
                 index = Some(self.router.confirm(group, false, deadline).await?);
-                self.known
-                    .leader(group)
+                self.router
+                    .find_leader(group, deadline)
+                    .await
                     .ok_or_else(|| match self.known.worker(group) {
                         Some(_) => Why::NoLeader.into(),
                         None => self.replicas.not_hosted(group),

@@ -1,13 +1,13 @@
-//! Spreads the leaders of fsms over the nodes: when an operator asks, and when a node is back.
+//! Spreads the leaders of fsms over the nodes: when an operator asks, when a node is back, and when replicas have moved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use coracle_client::{Moved, NotMoved, Spread};
-use coracle_driver::directory::DirectoryState;
+use coracle_driver::directory::{DirectoryState, Fsm, Placement};
 use coracle_driver::fsm::WorkerState;
 use coracle_driver::steward::{self, Led, Move};
-use coracle_proto::NodeId;
+use coracle_proto::{Configuration, GroupId, NodeId, ReplicaId};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, sleep};
 use tracing::info;
@@ -28,6 +28,9 @@ const LOOK: Duration = Duration::from_millis(500);
 
 /// For the transfers of one round that nobody has asked for.
 const ROUND_TIME: Duration = Duration::from_secs(60);
+
+/// No transfer begins with less time than this, so that the caller learns what was done.
+const SHORTEST_TRANSFER: Duration = Duration::from_millis(250);
 
 /// Rounds after one absence, each after twice the pause: replicas that were not ready may be by then.
 const MAX_ROUNDS: u32 = 6;
@@ -69,7 +72,7 @@ impl Spreader {
         let mut drained: BTreeSet<_> = self.known.all_nodes().into_iter().collect();
         drained.retain(|node| survey.get(node).is_none_or(|it| it.unwilling));
         // They are counted from this list at the end, for this node may not know a group's new leader by then.
-        let led = self.led_fsms(&directory);
+        let led = self.led_fsms(&directory, deadline).await;
         // A transfer to a replica that cannot take over would hold the group's commands up.
         let is_ready = |step: &Move| {
             survey
@@ -88,6 +91,13 @@ impl Spreader {
             failed: early.collect(),
         };
         for few in moves.chunks(TRANSFERS_AT_ONCE) {
+            if Instant::now() + SHORTEST_TRANSFER >= deadline {
+                spread.failed.extend(few.iter().map(|step| NotMoved {
+                    fsm: step.fsm.clone(),
+                    reason: "the time was up: spread the leaders again".to_owned(),
+                }));
+                continue;
+            }
             let mut transfers = JoinSet::new();
             for step in few.iter().cloned() {
                 let this = Arc::clone(self);
@@ -110,16 +120,17 @@ impl Spreader {
                 }
             }
         }
+        let moved: BTreeMap<_, _> = spread.moved.iter().map(|it| (it.fsm.clone(), it.to)).collect();
         for led in led {
-            let moved = spread.moved.iter().find(|moved| moved.fsm == led.fsm);
-            let leader = moved.map_or(led.leader.0, |moved| moved.to);
+            let leader = moved.get(&led.fsm).copied().unwrap_or(led.leader.0);
             *spread.leaders.entry(leader).or_default() += 1;
         }
         spread
     }
 
     /// Spreads the leaders whenever this node is back: after its start, a drain, or a time in which it was unfit or cut
-    /// off. At other times they stay where elections and operators have put them.
+    /// off. It also does when the cluster has moved replicas here, which all begin as followers. At other times leaders
+    /// stay where elections and operators have put them.
     pub(crate) async fn spread_after_absence(self: Arc<Self>) {
         let settle = Duration::from_millis(self.settings.file.raft.spread_after_ms);
         let is_away = || self.fitness.is_unwilling() || !self.known.is_in_touch();
@@ -127,6 +138,7 @@ impl Spreader {
             while is_away() {
                 sleep(LOOK).await;
             }
+            let arrived = self.arrived();
             // In a new cluster there is nothing to get back.
             let rounds = if self.known.directory().fsms.iter().next().is_none() {
                 0
@@ -150,14 +162,38 @@ impl Spreader {
                         "leaders were spread over the nodes"
                     );
                 }
-                if spread.failed.is_empty() && self.knows_its_place() {
+                // Nodes that get replicas together may spread at once, and each then counts wrongly.
+                let is_checked = arrived.is_empty() || spread.moved.is_empty();
+                if is_checked && spread.failed.is_empty() && self.knows_its_place() {
                     break;
                 }
             }
+            let (mut looked, mut seen) = (Instant::now(), None);
             while !is_away() {
                 sleep(LOOK).await;
+                // A look goes through all fsms.
+                let index = Some(self.known.latest_directory().0);
+                if index != seen && looked.elapsed() >= settle {
+                    (looked, seen) = (Instant::now(), index);
+                    if !self.arrived().is_subset(&arrived) {
+                        break;
+                    }
+                }
             }
         }
+    }
+
+    /// The voters that the cluster has moved to this node.
+    fn arrived(&self) -> BTreeSet<(GroupId, ReplicaId)> {
+        let directory = self.known.directory();
+        let fsms = directory.fsms.values();
+        let placed = fsms.filter(|fsm| matches!(fsm.placement, Placement::Replicas { .. }));
+        let arrived = placed.filter_map(|fsm| {
+            let mut voters = fsm.members.as_ref()?.voters.iter();
+            let own = voters.find(|it| it.node == self.node && it.born > 0)?;
+            Some((fsm.group, *own))
+        });
+        arrived.collect()
     }
 
     /// Whether this node has all the votes that it is to have, and knows the leaders of their groups.
@@ -190,7 +226,8 @@ impl Spreader {
         let mut before = BTreeSet::new();
         loop {
             sleep(LOOK).await;
-            let mut waiting = self.known.led_workers();
+            let mut waiting = self.known.standing_still();
+            waiting.retain(|it| self.known.leader(it.group) == Some(self.node));
             waiting.retain(|it| matches!(it.state, WorkerState::WaitingForPlugin { .. }));
             let now = waiting.iter().map(|it| it.group).collect();
             // Code that was compiled before is loaded in a moment.
@@ -219,17 +256,31 @@ impl Spreader {
         }
     }
 
-    /// The groups of fsms whose leader this node knows.
-    fn led_fsms(&self, directory: &DirectoryState) -> Vec<Led> {
+    /// The groups of fsms whose leader this node knows or is told.
+    async fn led_fsms(&self, directory: &DirectoryState, deadline: Instant) -> Vec<Led> {
+        let elsewhere = self.leaderships.led_elsewhere(deadline).await;
         let fsms = directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
         let led = fsms.filter_map(|(name, fsm)| {
+            let told = elsewhere.get(&fsm.group).map(|(_, leader)| *leader);
             Some(Led {
                 fsm: name.clone(),
                 group: fsm.group,
-                leader: self.known.leader(fsm.group)?,
-                configuration: self.known.worker(fsm.group)?.configuration.clone(),
+                leader: told.or_else(|| self.known.leader(fsm.group))?,
+                configuration: self.staying_voters(directory, fsm),
             })
         });
         led.collect()
+    }
+
+    /// The members of an fsm without the voters that are about to go, and would have to hand over again.
+    fn staying_voters(&self, directory: &DirectoryState, fsm: &Fsm) -> Configuration {
+        let mut set = match (self.known.worker(fsm.group), &fsm.members) {
+            (Some(status), _) => status.configuration.clone(),
+            (None, Some(members)) => Configuration::initial(members.nodes().voters),
+            (None, None) => Configuration::initial(fsm.nodes.iter().copied()),
+        };
+        let wanted = directory.wanted(fsm).voters;
+        set.voters.retain(|it| wanted.contains(&it.node));
+        set
     }
 }
