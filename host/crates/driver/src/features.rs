@@ -60,6 +60,11 @@ features! {
     Restores = "restores",
     /// The directory has the [lineage](crate::directory::Lineage) of the cluster, and what the schedule has verified.
     VerifiedBackups = "verified-backups",
+    /// Fsms may have a [number of replicas](crate::directory::ReplicaSet), and the directory rules for it. A node that names it also
+    /// tells another what it carries and leads.
+    Placement = "placement",
+    /// One request to the leader of group 0 may create many fsms.
+    CreateMany = "create-many",
 }
 
 impl Feature {

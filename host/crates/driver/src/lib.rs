@@ -18,6 +18,7 @@ mod hasher;
 mod log;
 mod node;
 pub mod payload;
+pub mod placement;
 pub mod recording;
 pub mod rollback;
 mod run;

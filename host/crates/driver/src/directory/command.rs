@@ -15,6 +15,7 @@ use super::history::HistoryStep;
 use super::node::{Founder, NewNode, NodeRole};
 use super::plugins::Plugin;
 use super::refusal::Refusal;
+use super::replicas::PlacementStep;
 use super::signatures::Signer;
 use super::tenant::Quotas;
 use super::token::JoinToken;
@@ -169,6 +170,10 @@ pub enum DirectoryCommand {
     Backups(BackupStep),
     /// Like `CreateFsmAbove`, for an fsm that has no state machine until a restore gives it one. Only with the feature `restores`.
     CreateFsmForRestore { fsm: NewFsm, base: Index },
+    /// Like `CreateFsmAbove` or `CreateFsmForRestore`, for an fsm with a number of replicas. Only with the feature `placement`.
+    CreatePlacedFsm { fsm: NewFsm, replicas: u8, base: Index, for_restore: bool },
+    /// Only with the feature `placement`.
+    Placement(PlacementStep),
 }
 
 impl DirectoryCommand {
@@ -181,7 +186,7 @@ impl DirectoryCommand {
     pub(crate) fn creates_a_group(bytes: &[u8]) -> bool {
         matches!(
             Self::decode(bytes),
-            Ok(Self::CreateFsm(_) | Self::CreateFsmAbove { .. } | Self::CreateFsmForRestore { .. })
+            Ok(Self::CreateFsm(_) | Self::CreateFsmAbove { .. } | Self::CreateFsmForRestore { .. } | Self::CreatePlacedFsm { .. })
         )
     }
 

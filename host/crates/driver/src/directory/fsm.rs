@@ -6,6 +6,8 @@ use coracle_contract::{Digest, Limits};
 use coracle_proto::{Configuration, GroupId, Index, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
+use super::replicas::ReplicaSet;
+
 /// An fsm that somebody asks for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewFsm {
@@ -42,6 +44,61 @@ pub struct Fsm {
     pub members: Option<GroupMembers>,
 }
 
+impl Fsm {
+    /// Its replicas, if the cluster chooses their nodes.
+    pub fn replica_set(&self) -> Option<&ReplicaSet> {
+        match &self.placement {
+            Placement::Replicas(set) => Some(set),
+            Placement::All | Placement::Nodes(_) => None,
+        }
+    }
+
+    /// The nodes of its members, as of the last report of its leader.
+    pub fn present(&self) -> Wanted {
+        let founders = || Wanted {
+            voters: self.nodes.iter().copied().collect(),
+            ..Wanted::default()
+        };
+        self.members.as_ref().map_or_else(founders, GroupMembers::nodes)
+    }
+
+    /// Those of them that vote, with or without its state.
+    pub(crate) fn voters(&self) -> Vec<NodeId> {
+        let present = self.present();
+        present.voters.into_iter().chain(present.witnesses).collect()
+    }
+
+    /// Whether the cluster has chosen this node for one of its replicas.
+    pub(crate) fn is_placed_on(&self, node: NodeId) -> bool {
+        !self.retiring && self.replica_set().is_some_and(|it| it.nodes.contains(&node))
+    }
+
+    /// The nodes that the cluster has chosen for it, and that do not vote yet.
+    pub fn coming(&self) -> Vec<NodeId> {
+        let Some(set) = self.replica_set() else {
+            return Vec::new();
+        };
+        let voters = self.present().voters;
+        set.nodes.iter().copied().filter(|it| !voters.contains(it)).collect()
+    }
+
+    /// The nodes from which the cluster moves it away.
+    pub fn going(&self) -> Vec<NodeId> {
+        let Some(set) = self.replica_set() else {
+            return Vec::new();
+        };
+        let Wanted { voters, learners, witnesses } = self.present();
+        let all = voters.into_iter().chain(learners).chain(witnesses);
+        all.filter(|it| !set.nodes.contains(it)).collect()
+    }
+
+    /// Whether its members are not yet on the nodes that the cluster has chosen.
+    pub fn is_moving(&self) -> bool {
+        let is_settled = self.coming().is_empty() && self.going().is_empty();
+        !self.retiring && !is_settled
+    }
+}
+
 /// Where an fsm is to run.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Placement {
@@ -50,6 +107,8 @@ pub enum Placement {
     All,
     /// On these nodes, ascending.
     Nodes(Vec<NodeId>),
+    /// On nodes that the cluster chooses. Only with the feature `placement`.
+    Replicas(ReplicaSet),
 }
 
 /// A group's committed configuration.

@@ -48,13 +48,13 @@ impl Fsms {
     }
 
     /// The groups whose fsms have come, gone or changed since `before`; some twice, and perhaps others too.
-    pub(crate) fn changed<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = GroupId> + 'a {
+    pub fn changed<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = GroupId> + 'a {
         let (now, before) = (&self.by_name, &before.by_name);
         let differ = now.unshared(before).chain(before.unshared(now));
         differ.map(|(_, fsm)| fsm.group)
     }
 
-    pub(super) fn of(&self, group: GroupId) -> Option<(&str, &Fsm)> {
+    pub(crate) fn of(&self, group: GroupId) -> Option<(&str, &Fsm)> {
         let (_, name) = self.names.get(&group)?;
         Some((name, self.get(name)?))
     }
@@ -81,7 +81,7 @@ impl Fsms {
         let before = self.clone();
         for (name, _) in before
             .iter()
-            .filter(|(_, fsm)| fsm.placement != Placement::All)
+            .filter(|(_, fsm)| matches!(fsm.placement, Placement::Nodes(_)))
         {
             if let Some(Placement::Nodes(nodes)) = self.get_mut(name).map(|it| &mut it.placement) {
                 change(nodes);

@@ -157,6 +157,11 @@ impl History {
                 .is_some_and(|it| it.upgrade == index && it.released.is_none())
     }
 
+    /// Whether replicas keep a state for a way back, or are about to.
+    pub(crate) fn keeps_a_state(&self) -> bool {
+        self.pending.is_some() || self.kept.is_some_and(|it| it.released.is_none())
+    }
+
     /// The plugins that a way back needs.
     pub(super) fn plugins(&self) -> impl Iterator<Item = Digest> {
         let revisions = self.pending.iter().chain(self.upgrade());

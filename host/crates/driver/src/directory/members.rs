@@ -43,6 +43,12 @@ impl ClusterMembers {
         node.0 <= self.last_node && !self.nodes.contains_key(&node)
     }
 
+    /// Whether this node stays and is no witness.
+    pub fn runs_fsms(&self, node: NodeId) -> bool {
+        let witness = NodeRole::Witness;
+        self.staying(node).is_ok_and(|it| it.role != witness && it.staged != Some(witness))
+    }
+
     /// The nodes that stay and have this role.
     pub fn with_role(&self, role: NodeRole) -> BTreeSet<NodeId> {
         let stay = self.nodes.iter().filter(|(_, node)| !node.leaving);

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{MAX_ACCESS_TOKENS, MAX_MADE_TOKENS};
 use super::members::{MAX_CLUSTER_NODES, MAX_CLUSTER_VOTERS, MAX_NODE_TEXT};
+use super::replicas::MAX_REPLICAS;
 use super::signatures::MAX_SIGNERS;
 use super::state::MAX_NAME;
 use super::tenant::{MAX_TENANTS, MAX_WEIGHT, Quota};
@@ -189,6 +190,17 @@ pub enum Refusal {
         "no other authority has signed the nodes' certificates: begin with `coracle authority replace`"
     )]
     AuthorityUnused,
+    #[error("this fsm may have {min} to {max} replicas, not {count}: choose within that, or see `coracle placement set`")]
+    BadReplicas { count: u8, min: u8, max: u8 },
+    #[error(
+        "the least, the default and the most replicas must be in this order, from 1 to {MAX_REPLICAS}, and would be {numbers:?}"
+    )]
+    BadReplicaRule { numbers: Vec<u8> },
+    #[error("the cluster's admin has named the nodes of fsm {name}: only that admin may give it a number of replicas")]
+    NodesNamed { name: String },
+    /// `DropNode` before the node's replicas have moved.
+    #[error("fsm {name} has not moved away from node {node} yet; see `coracle placement show`")]
+    NotVacated { name: String, node: u64 },
 }
 
 impl Refusal {

@@ -18,6 +18,7 @@ use super::members::ClusterMembers;
 use super::node::NodeRole;
 use super::plugins::Plugin;
 use super::refusal::Refusal;
+use super::replicas::PlacementRules;
 use super::signatures::Signer;
 use super::tenant::{DEFAULT_TENANT, Quotas, tenant_of};
 use super::verification::{Lineage, Verification};
@@ -70,6 +71,8 @@ pub struct DirectoryState {
     pub(super) verification: Option<Verification>,
     /// The cluster has one from when it uses the feature `verified-backups`.
     pub lineage: Option<Lineage>,
+    /// How many replicas fsms get, and when those of a node that is down are replaced.
+    pub placement: PlacementRules,
 }
 
 impl DirectoryState {
@@ -113,6 +116,7 @@ impl DirectoryState {
             backups: self.backups.is_some(),
             for_restore: !self.for_restore.is_empty(),
             lineage: self.lineage.is_some() || self.verification.is_some(),
+            placement: self.uses(Feature::Placement) || self.placement != PlacementRules::default(),
         };
         versions::pack(&present, in_use)
     }
@@ -138,6 +142,11 @@ impl DirectoryState {
 
     /// The members that the group of an fsm is to have.
     pub fn wanted(&self, fsm: &Fsm) -> Wanted {
+        // The roles of the nodes do not count here. One that leaves stays until another was chosen in its place.
+        if let Some(set) = fsm.replica_set() {
+            let voters = set.nodes.iter().copied().collect();
+            return Wanted { voters, ..Wanted::default() };
+        }
         let here = |role| {
             let mut nodes = self.members.with_role(role);
             if let Placement::Nodes(placed) = &fsm.placement {
@@ -167,6 +176,8 @@ impl DirectoryState {
             C::CreateFsm(new) => self.create(index, new, 0),
             C::CreateFsmAbove { fsm, base } => self.create(index, fsm, base),
             C::CreateFsmForRestore { fsm, base } => self.create_for_restore(index, fsm, base),
+            C::CreatePlacedFsm { fsm, replicas, base, for_restore } => self.create_placed(index, fsm, replicas, (base, for_restore)),
+            C::Placement(step) => self.step_placement(step),
             C::SetFsmPlugin { group, plugin } => self.set_plugin(group, plugin),
             C::RetireFsm { name } => self.retire(name),
             C::DropFsm { group } => self.drop_fsm(group),
@@ -250,7 +261,7 @@ impl DirectoryState {
         Ok(Vec::new())
     }
 
-    fn create(&mut self, index: Index, new: NewFsm, base: Index) -> CommandResult {
+    pub(super) fn create(&mut self, index: Index, new: NewFsm, base: Index) -> CommandResult {
         check_fsm_name(&new.name)?;
         check_unique(&new)?;
         let reply = |group: GroupId| group.0.to_le_bytes().to_vec();
@@ -291,12 +302,16 @@ impl DirectoryState {
         self.fsms.insert(new.name.clone(), fsm);
         self.fit_kept(tenant_of(&new.name));
         self.bases.extend((base > 0).then_some((group, base)));
-        self.forget_plugins();
+        // Which plugins are unused may take a look at all fsms, and changes only by the first fsm of one. Older releases
+        // always look, and after a migration they may find more.
+        if self.unused.contains(&new.plugin) || !self.uses(Feature::CreateMany) {
+            self.forget_plugins();
+        }
         Ok(reply(group))
     }
 
     /// An fsm that the same request has created before stays as it is.
-    fn create_for_restore(&mut self, index: Index, new: NewFsm, base: Index) -> CommandResult {
+    pub(super) fn create_for_restore(&mut self, index: Index, new: NewFsm, base: Index) -> CommandResult {
         let is_new = !self.fsms.contains_key(&new.name);
         let reply = self.create(index, new, base)?;
         self.for_restore.extend(is_new.then_some(GroupId(index)));
@@ -335,6 +350,9 @@ impl DirectoryState {
     }
 
     fn place(&mut self, name: String, placement: Placement) -> CommandResult {
+        if matches!(placement, Placement::Replicas(_)) {
+            return Err(Refusal::Malformed);
+        }
         if let Placement::Nodes(nodes) = &placement {
             if nodes.is_empty() || !nodes.is_sorted_by(|a, b| a < b) {
                 return Err(Refusal::BadNodes);
@@ -412,6 +430,7 @@ impl DirectoryState {
     }
 
     fn drop_node(&mut self, index: Index, node: NodeId, expected: Option<Index>) -> CommandResult {
+        self.check_vacated(node)?;
         let reply = self.members.drop_node(index, node, expected)?;
         self.fsms
             .change_places(|nodes| nodes.retain(|placed| *placed != node));

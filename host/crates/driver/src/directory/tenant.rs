@@ -132,6 +132,7 @@ impl DirectoryState {
         }
         self.tenants.remove(name);
         self.signers.remove(name);
+        self.placement.tenants.remove(name);
         let whole = Scope::Tenant(name.to_owned());
         self.access.retain(|_, token| !whole.covers(&token.scope));
         self.disown_plugins(name, |_| true);

@@ -4,11 +4,11 @@
 use std::borrow::Cow;
 
 /// The version that has all fields.
-const PRESENT: u8 = 10;
+const PRESENT: u8 = 11;
 
 /// Each version after the first, and the bytes that its fields take while they are empty: one for a map, two for the
 /// trail and for the authorities.
-const ADDED: [(u8, usize); 9] = [
+const ADDED: [(u8, usize); 10] = [
     (2, 7),  // `access` to `trail`
     (3, 2),  // `authorities`
     (4, 1),  // `limits`
@@ -18,6 +18,7 @@ const ADDED: [(u8, usize); 9] = [
     (8, 1),  // `backups`
     (9, 1),  // `for_restore`
     (10, 2), // `verification`, `lineage`
+    (11, 5), // `placement`
 ];
 
 /// The last fields of a state, and whether each is in use.
@@ -30,11 +31,13 @@ pub(super) struct InUse {
     pub(super) backups: bool,
     pub(super) for_restore: bool,
     pub(super) lineage: bool,
+    pub(super) placement: bool,
 }
 
 /// Puts the present form into the oldest version that loses nothing: older nodes can read that, and write the same.
 pub(super) fn pack(present: &[u8], in_use: InUse) -> Vec<u8> {
     let version = match in_use {
+        InUse { placement: true, .. } => 11,
         InUse { lineage: true, .. } => 10,
         InUse {
             for_restore: true, ..

@@ -37,6 +37,19 @@ struct Comparison {
 }
 
 impl Comparisons {
+    /// Like [`due`](Self::due) for one group. What is known of the others stays.
+    pub fn due_of(&mut self, now: Instant, own: &WorkerStatus) -> Option<Index> {
+        if own.group == GroupId::SYSTEM {
+            return None;
+        }
+        self.0.entry(own.group).or_default().due(now, own)
+    }
+
+    /// This node no longer leads a group.
+    pub fn forget(&mut self, group: GroupId) {
+        self.0.remove(&group);
+    }
+
     /// The pause between two rounds.
     pub const INTERVAL: Duration = Duration::from_secs(1);
 

@@ -687,6 +687,7 @@ impl Applier {
             return;
         }
         self.changes = Vec::new();
+        self.totals.note_sleep(self.guest.live());
         let events = self.replicated.events_mut();
         let large = events.filter(|it| it.bytes() > UNSHELVED_BYTES);
         let is_saved = large

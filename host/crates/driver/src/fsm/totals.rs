@@ -3,6 +3,7 @@
 use coracle_contract::{FailureClass, Limits};
 use coracle_proto::Index;
 
+use super::instance::Instance;
 use super::replicated::Recorded;
 use super::verdict::{Explained, Verdict};
 use crate::task::Outcome;
@@ -10,6 +11,8 @@ use crate::task::Outcome;
 /// Counts of a worker, from the start of this process on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Totals {
+    /// The memory that the instance had when it was last told to sleep, in bytes.
+    pub slept_bytes: u64,
     /// Entries.
     pub entries: u64,
     /// Commands in them, whatever became of them, but for those that are to be sent again.
@@ -91,6 +94,10 @@ impl LastCommands {
 }
 
 impl Totals {
+    pub(super) fn note_sleep(&mut self, live: Option<&Instance>) {
+        self.slept_bytes = live.map_or(self.slept_bytes, Instance::memory_bytes);
+    }
+
     /// Commands and timers that the guest was called for.
     pub fn calls(&self) -> u64 {
         self.ok + self.refused + self.failed

@@ -17,6 +17,9 @@ use super::{View, Wish, errands};
 /// Without any change a steward looks again after this long.
 const INTERVAL: Duration = Duration::from_millis(500);
 
+/// Between two looks at a group that moves. The next move of its nodes waits for it.
+const MOVE_INTERVAL: Duration = Duration::from_millis(50);
+
 /// A look at all groups costs some microseconds for each. If there are many, so much time for each passes
 /// between two such looks.
 const INTERVAL_PER_GROUP: Duration = Duration::from_millis(1);
@@ -64,6 +67,13 @@ impl Focus {
     /// Takes note of all that was wanted in a turn, also of what has to wait.
     pub(super) fn wanted(&mut self, wishes: &[Wish]) {
         self.groups = wishes.iter().filter_map(group_of).collect();
+    }
+
+    /// Has the next turn see these groups that move. Returns when that is due, if there are any.
+    pub(super) fn follow(&mut self, now: Instant, moving: Vec<GroupId>) -> Option<Instant> {
+        let due = (!moving.is_empty()).then(|| now + MOVE_INTERVAL);
+        self.groups.extend(moving);
+        due
     }
 
     /// Ends a turn, and returns when the next look is due.

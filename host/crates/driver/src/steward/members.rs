@@ -7,7 +7,7 @@ use crate::directory::{DirectoryCommand, Fsm, GroupMembers, Wanted};
 use crate::fsm::WorkerState;
 
 use super::plan::{Step, next_step};
-use super::{Errand, View, Wish, command};
+use super::{Errand, View, Wish, command, moves};
 
 /// What the leaders of the groups of fsms want. Only one wish about each group is carried out at a
 /// time, the first.
@@ -30,7 +30,11 @@ pub(super) fn led(view: &View) -> Vec<Wish> {
             let report = reported(status, fsm);
             // The directory drops a leaving node unless its copy of some group's members names it. So a learner gets its vote
             // only once it is named there: a voter that is gone from the cluster may cost the group its majority for good.
-            let change = changed(status, &view.directory.1.wanted(fsm));
+            let wanted = view.directory.1.wanted(fsm);
+            let change = match fsm.replica_set() {
+                Some(_) => moves::next(view, status, &wanted),
+                None => changed(status, &wanted),
+            };
             wishes.extend(change.filter(|change| report.is_none() || !promotes(change)));
             wishes.extend(report);
             wishes.extend(upgraded(view, fsm));

@@ -31,6 +31,7 @@ mod focus;
 mod healing;
 mod hosting;
 mod members;
+mod moves;
 mod nodes;
 mod plan;
 mod since;
@@ -147,6 +148,7 @@ impl Steward {
         wishes.retain(|wish| self.errands.admit(now, wish));
         self.focus.trusts(now, self.trusts(view));
         let look = self.focus.looked(now, view, self.is_idle(view));
+        let look = self.focus.follow(now, moves::under_way(view)).map_or(look, |soon| soon.min(look));
         self.deadline = self.errands.deadline().map_or(look, |due| due.min(look));
         wishes
     }

@@ -224,6 +224,7 @@ fn departed(directory: &DirectoryState) -> Option<NodeId> {
     let mut leaving = directory.members.nodes.iter().filter(|(_, it)| it.leaving);
     let free = |node: &NodeId| {
         directory.fsms.values().all(|fsm| match &fsm.members {
+            _ if fsm.is_placed_on(*node) => false,
             Some(members) => members.all().all(|id| id.node != *node),
             None => !fsm.nodes.contains(node),
         })

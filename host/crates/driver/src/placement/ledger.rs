@@ -1,0 +1,109 @@
+//! What each node carries. It follows the changes of the directory, so that no decision looks at all fsms.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coracle_proto::{GroupId, Instant, NodeId};
+
+use super::LOAD_BYTES;
+use crate::directory::{DirectoryState, Fsms, Placement};
+
+/// The most load of one replica. Sizes come from other nodes, and no sum of them may overflow.
+const MAX_WEIGHT: u64 = 1 << 24;
+
+/// What the fsms have in common that need the same move.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Class {
+    pub(super) nodes: Vec<NodeId>,
+    pub(super) count: u8,
+}
+
+/// Groups, each behind the load of one of its replicas.
+pub(super) type ByWeight = BTreeSet<(u64, GroupId)>;
+
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    /// The fsms that are counted here.
+    fsms: Fsms,
+    /// Those that are more than 1.
+    weights: BTreeMap<GroupId, u64>,
+    /// Without the fsms that run on all nodes. A replica that moves counts where it goes.
+    loads: BTreeMap<NodeId, u64>,
+    /// The fsms whose members are as wanted.
+    settled: BTreeMap<Class, ByWeight>,
+    /// The others, and when the directory last had news of each.
+    moving: BTreeMap<GroupId, Instant>,
+}
+
+impl Ledger {
+    pub(super) fn follow(&mut self, now: Instant, directory: &DirectoryState) {
+        let changed = BTreeSet::from_iter(directory.fsms.changed(&self.fsms));
+        changed.iter().for_each(|group| self.count(*group, false));
+        self.fsms = directory.fsms.clone();
+        for group in changed {
+            self.count(group, true);
+            match self.fsms.of(group).is_some_and(|(_, fsm)| fsm.is_moving()) {
+                true => self.moving.insert(group, now),
+                false => self.moving.remove(&group),
+            };
+        }
+    }
+
+    /// Takes the sizes of replicas, in bytes, instead of those before. The largest of a group counts.
+    pub(super) fn weigh(&mut self, sizes: impl Iterator<Item = (GroupId, u64)>) {
+        let mut weights = BTreeMap::new();
+        for (group, bytes) in sizes.filter(|(_, bytes)| *bytes >= LOAD_BYTES) {
+            let weight = weights.entry(group).or_insert(1);
+            *weight = (1 + bytes / LOAD_BYTES).clamp(*weight, MAX_WEIGHT);
+        }
+        let groups = weights.keys().chain(self.weights.keys()).copied();
+        let changed = BTreeSet::from_iter(groups.filter(|it| weights.get(it) != self.weights.get(it)));
+        changed.iter().for_each(|group| self.count(*group, false));
+        self.weights = weights;
+        changed.iter().for_each(|group| self.count(*group, true));
+    }
+
+    /// Adds an fsm to the sums, or takes it out of them.
+    fn count(&mut self, group: GroupId, adds: bool) {
+        let Some((_, fsm)) = self.fsms.of(group).filter(|(_, fsm)| !fsm.retiring) else {
+            return;
+        };
+        let weight = self.weight(group);
+        let nodes = match &fsm.placement {
+            Placement::All => return,
+            Placement::Nodes(nodes) => nodes,
+            Placement::Replicas(set) => &set.nodes,
+        };
+        for node in nodes {
+            let load = self.loads.entry(*node).or_default();
+            assert!(adds || *load >= weight, "{group} was counted for {node}");
+            *load = if adds { *load + weight } else { *load - weight };
+        }
+        let Some(set) = fsm.replica_set().filter(|_| !fsm.is_moving()) else {
+            return;
+        };
+        let class = Class { nodes: nodes.clone(), count: set.count };
+        let groups = self.settled.entry(class.clone()).or_default();
+        if adds {
+            groups.insert((weight, group));
+        } else if groups.remove(&(weight, group)) && groups.is_empty() {
+            self.settled.remove(&class);
+        }
+    }
+
+    /// The load of one replica of a group.
+    pub(super) fn weight(&self, group: GroupId) -> u64 {
+        self.weights.get(&group).copied().unwrap_or(1)
+    }
+
+    pub(super) fn load(&self, node: NodeId) -> u64 {
+        self.loads.get(&node).copied().unwrap_or(0)
+    }
+
+    pub(super) fn settled(&self) -> &BTreeMap<Class, ByWeight> {
+        &self.settled
+    }
+
+    pub(super) fn moving(&self) -> &BTreeMap<GroupId, Instant> {
+        &self.moving
+    }
+}

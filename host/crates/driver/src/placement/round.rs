@@ -1,0 +1,266 @@
+//! The moves that begin in one turn: first those that fsms need, then those that even out the load.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use coracle_proto::quorum::majority;
+use coracle_proto::{GroupId, Instant, NodeId};
+
+use super::ledger::{ByWeight, Class, Ledger};
+use super::sites::Sites;
+use crate::directory::{DirectoryCommand, DirectoryState, Fsm, MoveReason, PlacementStep, ReplicaSet};
+
+/// Two nodes are even while they differ by at most one of so many parts of the higher load.
+const BALANCE_PARTS: u64 = 100;
+
+/// A move that shows no progress for so long, for each unit of its load, no longer keeps others from its nodes.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A replica goes, or comes, or both.
+#[derive(Debug, Clone, Copy)]
+struct Move {
+    from: Option<NodeId>,
+    to: Option<NodeId>,
+    reason: MoveReason,
+}
+
+pub(super) struct Round<'a> {
+    directory: &'a DirectoryState,
+    ledger: &'a Ledger,
+    sites: Sites,
+    stuck: &'a BTreeSet<GroupId>,
+    /// The nodes that take part in a move.
+    busy: BTreeSet<NodeId>,
+    /// The groups that `commands` are for.
+    moved: BTreeSet<GroupId>,
+    commands: Vec<DirectoryCommand>,
+}
+
+impl<'a> Round<'a> {
+    pub(super) fn new(now: Instant, directory: &'a DirectoryState, ledger: &'a Ledger, sites: Sites, stuck: &'a BTreeSet<GroupId>) -> Self {
+        let mut round = Self {
+            directory,
+            ledger,
+            sites,
+            stuck,
+            busy: BTreeSet::new(),
+            moved: BTreeSet::new(),
+            commands: Vec::new(),
+        };
+        for (group, since) in ledger.moving() {
+            let (fsm, _) = round.fsm(*group);
+            let weight = u32::try_from(ledger.weight(*group)).unwrap_or(u32::MAX);
+            let goes_on = now.since(*since) < STALL_TIMEOUT.saturating_mul(weight)
+                && round.has_majority(&fsm.voters())
+                && round.are_up(&fsm.coming());
+            if goes_on {
+                round.occupy(fsm.going().into_iter().chain(fsm.coming()));
+            }
+        }
+        round
+    }
+
+    pub(super) fn decide(mut self) -> Vec<DirectoryCommand> {
+        let ledger = self.ledger;
+        for group in ledger.moving().keys() {
+            self.redirect(*group);
+        }
+        for (class, groups) in ledger.settled() {
+            self.try_move(groups, self.repair(class));
+        }
+        for (class, groups) in ledger.settled() {
+            self.try_move(groups, self.improve(class));
+        }
+        self.balance();
+        self.commands
+    }
+
+    /// Gives a move another goal if it cannot reach the one that it has.
+    fn redirect(&mut self, group: GroupId) {
+        let (fsm, set) = self.fsm(group);
+        let (voters, coming) = (fsm.voters(), fsm.coming());
+        let failed = coming.iter().find(|it| self.sites.get(**it).fails_newcomers);
+        let failed = failed.map(|node| (*node, MoveReason::Down));
+        let Some((node, reason)) = self.first_to_go(&set.nodes).or(failed) else {
+            return;
+        };
+        // The voter that was to go has the state, so to keep it takes no transfer.
+        let mut kept = voters.iter().copied().filter(|it| !set.nodes.contains(it));
+        let step = match kept.find(|it| self.first_to_go(&[*it]).is_none()) {
+            Some(to) => Some(Move { from: Some(node), to: Some(to), reason }),
+            None if !self.has_majority(&voters) => None,
+            None => self.replace(&set.nodes, node, reason),
+        };
+        if let Some(step) = step {
+            self.begin(group, step);
+        }
+    }
+
+    /// The urgent move that the fsms of a class need.
+    fn repair(&self, Class { nodes, count }: &Class) -> Option<Move> {
+        let (count, reason) = (usize::from(*count), MoveReason::Count);
+        if !self.has_majority(nodes) {
+            return None;
+        }
+        if nodes.len() > count {
+            return Some(Move { from: self.sites.worst(nodes), to: None, reason });
+        }
+        if let Some((node, reason)) = self.first_to_go(nodes) {
+            return self.replace(nodes, node, reason);
+        }
+        let to = (nodes.len() < count).then(|| self.target(nodes, nodes))??;
+        Some(Move { from: None, to: Some(to), reason })
+    }
+
+    /// The move that takes the fsms of a class from a drained node, or from a crowded zone.
+    fn improve(&self, class: &Class) -> Option<Move> {
+        let nodes = &class.nodes;
+        let from = self.sites.worst(nodes).filter(|_| self.is_sound(class))?;
+        let (reason, crowd) = (self.sites.get(from).exit, self.sites.crowd(from, nodes));
+        let most = match reason {
+            Some(_) => crowd,
+            None => crowd.checked_sub(1).filter(|_| self.sites.all_have_zones())?,
+        };
+        let rest = without(nodes, from);
+        let to = self.target(nodes, &rest)?;
+        (self.sites.crowd(to, &rest) <= most).then_some(Move {
+            from: Some(from),
+            to: Some(to),
+            reason: reason.unwrap_or(MoveReason::Zone),
+        })
+    }
+
+    /// Moves replicas between the nodes whose loads differ most.
+    fn balance(&mut self) {
+        let accepting = self.sites.accepting();
+        let pairs = accepting.clone().flat_map(|from| accepting.clone().map(move |to| (from, to)));
+        let pairs = pairs.filter_map(|(from, to)| {
+            let load = self.sites.get(from).load;
+            let gap = load.checked_sub(self.sites.get(to).load)?;
+            (gap >= 2 && gap > load / BALANCE_PARTS).then_some((Reverse(gap), from, to))
+        });
+        let pairs = BTreeSet::from_iter(pairs);
+        drop(accepting);
+        if pairs.is_empty() {
+            return;
+        }
+        let classes = self.ledger.settled().iter().filter(|(class, groups)| {
+            self.is_sound(class) && groups.iter().any(|it| self.may_move(it.1, MoveReason::Balance))
+        });
+        let (classes, mut widest) = (Vec::from_iter(classes), None);
+        for (Reverse(gap), from, to) in pairs {
+            let step = Move { from: Some(from), to: Some(to), reason: MoveReason::Balance };
+            // A small gap may close by itself while a wide one is being closed.
+            if widest.is_some_and(|widest| gap * 2 <= widest || !self.is_free(step)) {
+                continue;
+            }
+            let fitting = classes.iter().filter(|(Class { nodes, .. }, _)| {
+                nodes.contains(&from)
+                    && !nodes.contains(&to)
+                    && self.sites.crowd(to, &without(nodes, from)) <= self.sites.crowd(from, nodes)
+            });
+            // With more than half of the gap, the two would only change their roles.
+            let heaviest = fitting.filter_map(|(_, groups)| {
+                let mut light = groups.range(..=(gap / 2, GroupId(u64::MAX)));
+                light.rfind(|it| self.may_move(it.1, step.reason))
+            });
+            if let Some(&(_, group)) = heaviest.max() {
+                widest.get_or_insert(gap);
+                if self.is_free(step) {
+                    self.begin(group, step);
+                }
+            }
+        }
+    }
+
+    /// The one of these nodes that has to be replaced first, and why. One that is down holds the others up.
+    fn first_to_go(&self, nodes: &[NodeId]) -> Option<(NodeId, MoveReason)> {
+        let exits = nodes.iter().filter_map(|it| Some((*it, self.sites.get(*it).exit?)));
+        let urgent = exits.filter(|(_, reason)| reason.is_urgent());
+        urgent.min_by_key(|(node, reason)| (self.sites.get(*node).is_up, *reason))
+    }
+
+    /// The move that takes `node` out of `nodes`. It goes without a successor only if it leaves a cluster that has none.
+    fn replace(&self, nodes: &[NodeId], node: NodeId, reason: MoveReason) -> Option<Move> {
+        let rest = without(nodes, node);
+        let shrinks = reason == MoveReason::Leaving && self.sites.others(nodes).next().is_none();
+        let to = match shrinks && !rest.is_empty() {
+            true => None,
+            false => Some(self.target(nodes, &rest)?),
+        };
+        Some(Move { from: Some(node), to, reason })
+    }
+
+    /// The free node, outside `nodes`, that suits those that stay best. A better zone is waited for, a lower load is not.
+    fn target(&self, nodes: &[NodeId], staying: &[NodeId]) -> Option<NodeId> {
+        let rank = |it: &NodeId| (self.sites.crowd(*it, staying), self.busy.contains(it), self.sites.get(*it).load);
+        let others = self.sites.accepting().filter(|it| !nodes.contains(it));
+        others.min_by_key(rank).filter(|it| !self.busy.contains(it))
+    }
+
+    /// Begins a move for one of these groups, if its nodes are free.
+    fn try_move(&mut self, groups: &ByWeight, step: Option<Move>) {
+        let Some(step) = step.filter(|it| self.is_free(*it)) else {
+            return;
+        };
+        // Those that stand still come last, since their moves may hold the nodes until they time out.
+        let mut able = groups.iter().map(|it| it.1).filter(|it| self.may_move(*it, step.reason));
+        let running = able.clone().find(|it| !self.stuck.contains(it));
+        if let Some(group) = running.or_else(|| able.next()) {
+            self.begin(group, step);
+        }
+    }
+
+    fn begin(&mut self, group: GroupId, Move { from, to, reason }: Move) {
+        let before = self.fsm(group).1.nodes.clone();
+        let staying = before.iter().copied().filter(|it| Some(*it) != from);
+        let after = Vec::from_iter(BTreeSet::from_iter(staying.chain(to)));
+        assert!(!after.is_empty(), "{group} keeps a replica");
+        self.sites.shift(from, to, self.ledger.weight(group));
+        self.occupy(from.into_iter().chain(to));
+        self.moved.insert(group);
+        let step = PlacementStep::Move { group, before, after, reason };
+        self.commands.push(DirectoryCommand::Placement(step));
+    }
+
+    /// A node that is down has no work with its replicas, so many may be replaced at once.
+    fn occupy(&mut self, nodes: impl Iterator<Item = NodeId>) {
+        self.busy.extend(nodes.filter(|it| self.sites.get(*it).is_up));
+    }
+
+    fn is_free(&self, step: Move) -> bool {
+        step.from.iter().chain(&step.to).all(|it| !self.busy.contains(it))
+    }
+
+    fn may_move(&self, group: GroupId, reason: MoveReason) -> bool {
+        let history = self.directory.histories.get(group);
+        let has_way_back = history.is_some_and(|it| it.keeps_a_state());
+        let is_delicate = has_way_back || self.stuck.contains(&group);
+        !self.moved.contains(&group) && (reason.is_urgent() || !is_delicate)
+    }
+
+    /// Whether the fsms of a class need nothing urgent, and have all their replicas.
+    fn is_sound(&self, Class { nodes, count }: &Class) -> bool {
+        nodes.len() == usize::from(*count) && self.are_up(nodes) && self.first_to_go(nodes).is_none()
+    }
+
+    fn are_up(&self, nodes: &[NodeId]) -> bool {
+        nodes.iter().all(|it| self.sites.get(*it).is_up)
+    }
+
+    fn has_majority(&self, voters: &[NodeId]) -> bool {
+        let up = voters.iter().filter(|it| self.sites.get(**it).is_up);
+        up.count() >= majority(voters.len())
+    }
+
+    fn fsm(&self, group: GroupId) -> (&'a Fsm, &'a ReplicaSet) {
+        let found = self.directory.fsm_of(group);
+        let placed = found.and_then(|(_, fsm)| Some((fsm, fsm.replica_set()?)));
+        placed.expect("invariant: the ledger has followed this directory")
+    }
+}
+
+fn without(nodes: &[NodeId], node: NodeId) -> Vec<NodeId> {
+    nodes.iter().copied().filter(|it| *it != node).collect()
+}

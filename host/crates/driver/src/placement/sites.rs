@@ -1,0 +1,160 @@
+//! The nodes as places for replicas: how each stands, and which is best.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use coracle_proto::{GroupId, Instant, NodeId};
+
+use super::NodeReport;
+use crate::directory::{DirectoryState, MoveReason};
+
+/// A replica that is being added goes elsewhere once its node has been unusable for so long.
+const NEWCOMER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What the nodes have said, and since when.
+#[derive(Debug, Default)]
+pub(super) struct Observations {
+    /// When they were last asked. Times are counted up to there, for nothing is known of later.
+    at: Instant,
+    nodes: BTreeMap<NodeId, Observed>,
+    stuck: BTreeSet<GroupId>,
+}
+
+#[derive(Debug, Default)]
+struct Observed {
+    /// The last that it has named.
+    zone: Option<String>,
+    is_drained: bool,
+    down_since: Option<Instant>,
+    /// Since when it has been down, drained or unfit.
+    unusable_since: Option<Instant>,
+}
+
+impl Observations {
+    pub(super) fn note(&mut self, now: Instant, directory: &DirectoryState, reports: &BTreeMap<NodeId, NodeReport>) {
+        self.at = now;
+        self.stuck = reports.values().flat_map(|it| &it.stuck).copied().collect();
+        let members = &directory.members.nodes;
+        self.nodes.retain(|node, _| members.contains_key(node));
+        for node in members.keys() {
+            let (seen, report) = (self.nodes.entry(*node).or_default(), reports.get(node));
+            let is_unusable = report.is_none_or(|it| it.is_drained || it.is_unfit);
+            seen.down_since = report.is_none().then(|| seen.down_since.unwrap_or(now));
+            seen.unusable_since = is_unusable.then(|| seen.unusable_since.unwrap_or(now));
+            seen.is_drained = report.is_some_and(|it| it.is_drained);
+            if let Some(report) = report {
+                seen.zone.clone_from(&report.zone);
+            }
+        }
+    }
+
+    /// The groups that have a replica which stands still.
+    pub(super) fn stuck(&self) -> &BTreeSet<GroupId> {
+        &self.stuck
+    }
+
+    pub(super) fn sites(&self, directory: &DirectoryState, load: impl Fn(NodeId) -> u64) -> Sites {
+        let replace_after = directory.placement.replace_after_seconds.map(Duration::from_secs);
+        let lasts = |since: Option<Instant>, time| since.is_some_and(|it| self.at.since(it) >= time);
+        let site = |node: NodeId| {
+            let seen = self.nodes.get(&node);
+            let exit = match seen {
+                _ if !directory.members.runs_fsms(node) => Some(MoveReason::Leaving),
+                Some(it) if replace_after.is_some_and(|time| lasts(it.down_since, time)) => Some(MoveReason::Down),
+                Some(it) if it.is_drained => Some(MoveReason::Drained),
+                _ => None,
+            };
+            Site {
+                zone: seen.and_then(|it| it.zone.clone()),
+                load: load(node),
+                is_up: seen.is_some_and(|it| it.down_since.is_none()),
+                accepts: exit.is_none() && seen.is_some_and(|it| it.unusable_since.is_none()),
+                fails_newcomers: seen.is_some_and(|it| lasts(it.unusable_since, NEWCOMER_TIMEOUT)),
+                exit,
+            }
+        };
+        Sites(directory.members.nodes.keys().map(|it| (*it, site(*it))).collect())
+    }
+}
+
+/// How one node stands.
+#[derive(Debug)]
+pub(super) struct Site {
+    zone: Option<String>,
+    pub(super) load: u64,
+    pub(super) is_up: bool,
+    /// It takes further replicas now.
+    pub(super) accepts: bool,
+    /// It has taken none for so long that nobody waits for it.
+    pub(super) fails_newcomers: bool,
+    /// Why its replicas are to go.
+    pub(super) exit: Option<MoveReason>,
+}
+
+/// A node that the directory has dropped. After a recovery, its copy of a group's members may name one.
+static GONE: Site = Site {
+    zone: None,
+    load: 0,
+    is_up: false,
+    accepts: false,
+    fails_newcomers: true,
+    exit: Some(MoveReason::Leaving),
+};
+
+#[derive(Debug)]
+pub(super) struct Sites(BTreeMap<NodeId, Site>);
+
+impl Sites {
+    pub(super) fn get(&self, node: NodeId) -> &Site {
+        self.0.get(&node).unwrap_or(&GONE)
+    }
+
+    /// The nodes that take further replicas now.
+    pub(super) fn accepting(&self) -> impl Iterator<Item = NodeId> + Clone {
+        self.0.iter().filter(|(_, it)| it.accepts).map(|(node, _)| *node)
+    }
+
+    /// The nodes besides these that could take a replica, now or once they are back.
+    pub(super) fn others(&self, nodes: &[NodeId]) -> impl Iterator<Item = NodeId> {
+        let staying = self.0.iter().filter(|(_, it)| it.exit != Some(MoveReason::Leaving));
+        staying.map(|(node, _)| *node).filter(|it| !nodes.contains(it))
+    }
+
+    /// False while an operator gives them zones one by one.
+    pub(super) fn all_have_zones(&self) -> bool {
+        self.others(&[]).all(|node| self.get(node).zone.is_some())
+    }
+
+    /// How many of `others` share a node's zone. Commits count a node without one for no zone, so it is never the first choice.
+    pub(super) fn crowd(&self, node: NodeId, others: &[NodeId]) -> usize {
+        let zone = &self.get(node).zone;
+        let shares = |it: &&NodeId| **it != node && self.get(**it).zone == *zone;
+        others.iter().filter(shares).count() + usize::from(zone.is_none())
+    }
+
+    /// The next node for a new fsm that has these so far.
+    pub(super) fn best_founder(&self, nodes: &[NodeId]) -> Option<NodeId> {
+        self.others(nodes).min_by_key(|node| {
+            let site = self.get(*node);
+            (!site.is_up, !site.accepts, self.crowd(*node, nodes), site.load)
+        })
+    }
+
+    /// The one of these that an fsm can do without best.
+    pub(super) fn worst(&self, nodes: &[NodeId]) -> Option<NodeId> {
+        nodes.iter().copied().max_by_key(|node| {
+            let site = self.get(*node);
+            (!site.is_up, site.exit.is_some(), self.crowd(*node, nodes), site.load)
+        })
+    }
+
+    /// Counts a replica for another node.
+    pub(super) fn shift(&mut self, from: Option<NodeId>, to: Option<NodeId>, weight: u64) {
+        if let Some(site) = from.and_then(|it| self.0.get_mut(&it)) {
+            site.load = site.load.saturating_sub(weight);
+        }
+        if let Some(site) = to.and_then(|it| self.0.get_mut(&it)) {
+            site.load += weight;
+        }
+    }
+}

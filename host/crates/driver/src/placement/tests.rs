@@ -1,0 +1,303 @@
+use coracle_contract::{Digest, Limits};
+use coracle_proto::Configuration;
+use proptest::prelude::*;
+
+use super::*;
+use crate::directory::{
+    DirectoryCommand as C, GroupMembers, MoveReason, NewFsm, NodeRole, Placement, PlacementStep, Plugin, Refusal, ReplicaRule,
+};
+use crate::features::tests::cluster;
+
+const PLUGIN: Digest = Digest([3; 32]);
+
+/// A directory and its placer, with groups that follow when they are told to.
+struct Rig {
+    state: DirectoryState,
+    placer: Placer,
+    now: Instant,
+    index: u64,
+    zones: Vec<char>,
+    reports: BTreeMap<NodeId, NodeReport>,
+}
+
+impl Rig {
+    /// A node for each letter, which is its zone; `-` for none. Only the first votes in the directory, and so many are up.
+    fn new(zones: &str, up: u64) -> Self {
+        let mut roles = vec![NodeRole::Learner; zones.len()];
+        roles[0] = NodeRole::Voter;
+        let mut rig = Self {
+            state: cluster(&roles),
+            placer: Placer::default(),
+            now: Instant::default(),
+            index: 1,
+            zones: zones.chars().collect(),
+            reports: BTreeMap::new(),
+        };
+        let plugin = Plugin { name: "kv".into(), version: "1".into(), bytes: 1 };
+        rig.apply(C::RegisterPlugin { digest: PLUGIN, plugin }).unwrap();
+        rig.start(1..=up);
+        rig
+    }
+
+    fn start(&mut self, nodes: impl IntoIterator<Item = u64>) {
+        for node in nodes {
+            let zone = Some(self.zones[node as usize - 1]).filter(|it| *it != '-');
+            self.report(node).zone = zone.map(String::from);
+        }
+    }
+
+    fn report(&mut self, node: u64) -> &mut NodeReport {
+        self.reports.entry(NodeId(node)).or_default()
+    }
+
+    fn stop(&mut self, node: u64) {
+        self.reports.remove(&NodeId(node));
+        self.pass(0);
+    }
+
+    fn pass(&mut self, seconds: u64) {
+        self.now = self.now + Duration::from_secs(seconds);
+        self.placer.observe(self.now, &self.state, &self.reports);
+    }
+
+    fn apply(&mut self, command: C) -> Result<Vec<u8>, Refusal> {
+        self.index += 1;
+        self.state.apply(self.index, 0, command)
+    }
+
+    fn remove(&mut self, node: u64) {
+        self.apply(C::RemoveNode { node: NodeId(node), expected: None }).unwrap();
+    }
+
+    fn create_on(&mut self, name: &str, nodes: Vec<NodeId>, replicas: u8) -> Result<Vec<u8>, Refusal> {
+        let fsm = NewFsm { name: name.into(), plugin: PLUGIN, config: Vec::new(), limits: Limits::default(), nodes };
+        self.apply(C::CreatePlacedFsm { fsm, replicas, base: 0, for_restore: false })
+    }
+
+    fn create(&mut self, fsms: u64, replicas: u8) -> Vec<GroupId> {
+        self.pass(0);
+        let groups = Vec::from_iter((1..=fsms).map(|it| GroupId(self.index + it)));
+        let names = Vec::from_iter(groups.iter().map(GroupId::to_string));
+        for (name, nodes) in names.iter().zip(self.placer.choose(self.now, &self.state, &names, replicas)) {
+            self.create_on(name, nodes, replicas).unwrap();
+        }
+        groups
+    }
+
+    fn set_count(&mut self, group: GroupId, count: u8, by_admin: bool) -> Result<Vec<u8>, Refusal> {
+        self.apply(C::Placement(PlacementStep::SetCount { group, count, by_admin }))
+    }
+
+    fn set_rule(&mut self, rule: ReplicaRule, replace_after_seconds: Option<u64>) -> Result<Vec<u8>, Refusal> {
+        self.apply(C::Placement(PlacementStep::SetClusterRule { rule, replace_after_seconds }))
+    }
+
+    /// The moves of one turn.
+    fn turn(&mut self) -> Vec<(GroupId, MoveReason)> {
+        self.pass(0);
+        let commands = self.placer.turn(self.now, &self.state).into_iter();
+        let begin = |command: C| {
+            let C::Placement(PlacementStep::Move { group, reason, .. }) = command else {
+                panic!("{command:?}");
+            };
+            self.apply(command).unwrap();
+            (group, reason)
+        };
+        commands.map(begin).collect()
+    }
+
+    /// Ends one move after another until none is left, and counts them by their reasons.
+    fn settle(&mut self) -> Vec<(&'static str, usize)> {
+        let (mut counts, mut open) = (BTreeMap::new(), Vec::new());
+        for _ in 0..10_000 {
+            open.extend(self.turn());
+            let fsms = open.iter().map(|it| self.state.fsm_of(it.0).unwrap().1);
+            let mut busy = Vec::from_iter(fsms.flat_map(|it| [it.going(), it.coming()].concat()));
+            busy.retain(|it| self.reports.contains_key(it));
+            assert_eq!(BTreeSet::from_iter(&busy).len(), busy.len(), "one move for each node");
+            if open.is_empty() {
+                return counts.into_iter().collect();
+            }
+            let (group, reason) = open.remove(0);
+            *counts.entry(reason.word()).or_default() += 1;
+            let voters = self.nodes(group).into_iter().map(NodeId);
+            let members = GroupMembers::of(&Configuration::initial(voters));
+            self.apply(C::ReportMembers { group, members }).unwrap();
+        }
+        panic!("the moves do not end");
+    }
+
+    fn nodes(&self, group: GroupId) -> Vec<u64> {
+        let wanted = self.state.wanted(self.state.fsm_of(group).unwrap().1);
+        wanted.voters.iter().map(|it| it.0).collect()
+    }
+
+    fn counts(&self) -> Vec<usize> {
+        let on = |node: &NodeId| self.state.fsms.values().filter(|it| it.is_placed_on(*node)).count();
+        self.state.members.nodes.keys().map(on).collect()
+    }
+}
+
+#[test]
+fn new_fsms_go_to_all_zones_and_within_them_to_the_emptiest_nodes() {
+    let mut rig = Rig::new("aaabbc", 6);
+    rig.create(60, 3);
+    assert_eq!(rig.counts(), [20, 20, 20, 30, 30, 60]);
+    assert_eq!(rig.settle(), []);
+}
+
+#[test]
+fn fsms_that_are_created_side_by_side_do_not_choose_the_same_nodes() {
+    let mut rig = Rig::new("--", 2);
+    rig.pass(0);
+    let [a, b] = ["a", "b"].map(|it| rig.placer.choose(rig.now, &rig.state, &[it.into()], 1));
+    assert_ne!(a, b);
+}
+
+#[test]
+fn from_three_nodes_to_six_and_to_five_the_replicas_end_even_with_few_moves() {
+    let mut rig = Rig::new("------", 3);
+    rig.create(300, 3);
+    rig.start(4..=6);
+    assert_eq!(rig.settle(), [("balance", 450)]);
+    assert_eq!(rig.counts(), [150; 6]);
+    rig.remove(2);
+    let moves: usize = rig.settle().iter().map(|it| it.1).sum();
+    assert_eq!(rig.counts(), [180, 0, 180, 180, 180, 180]);
+    assert!(moves <= 165, "{moves}");
+}
+
+#[test]
+fn a_node_that_is_down_moves_nothing_until_the_time_that_was_set() {
+    let mut rig = Rig::new("----", 4);
+    rig.create(8, 3);
+    rig.stop(4);
+    rig.pass(999);
+    assert_eq!(rig.settle(), []);
+    rig.set_rule(ReplicaRule::default(), Some(1000)).unwrap();
+    assert_eq!(rig.settle(), []);
+    rig.pass(1);
+    assert_eq!(rig.settle(), [("down", 6)]);
+}
+
+#[test]
+fn a_drained_node_keeps_what_would_lose_a_zone_or_stands_still() {
+    let mut rig = Rig::new("abcc", 3);
+    let groups = rig.create(4, 3);
+    rig.start([4]);
+    rig.report(1).stuck.insert(groups[0]);
+    rig.report(2).is_drained = true;
+    rig.report(3).is_drained = true;
+    assert_eq!(rig.settle(), [("drained", 3)]);
+    assert_eq!(rig.counts(), [4, 4, 1, 3]);
+}
+
+#[test]
+fn a_new_zone_gets_a_replica_of_each_fsm() {
+    let mut rig = Rig::new("aabc", 3);
+    rig.create(4, 3);
+    rig.start([4]);
+    assert_eq!(rig.settle(), [("zone", 4)]);
+    assert_eq!(rig.counts(), [2, 2, 4, 4]);
+}
+
+#[test]
+fn a_large_fsm_counts_for_many_small_ones() {
+    let mut rig = Rig::new("--", 2);
+    let groups = rig.create(10, 1);
+    rig.report(1).sizes.push((groups[0], 8 * LOAD_BYTES));
+    rig.settle();
+    assert_eq!(rig.counts(), [1, 9]);
+}
+
+#[test]
+fn a_move_to_a_node_that_stays_away_is_taken_back() {
+    let mut rig = Rig::new("----", 3);
+    rig.create(2, 3);
+    rig.start([4]);
+    let [(group, _)] = rig.turn()[..] else { panic!("one move") };
+    rig.stop(4);
+    rig.pass(29);
+    assert_eq!(rig.turn(), []);
+    rig.pass(1);
+    assert_eq!(rig.turn(), [(group, MoveReason::Down)]);
+    assert_eq!(rig.nodes(group), [1, 2, 3]);
+}
+
+#[test]
+fn a_leaving_node_waits_for_a_successor_unless_there_can_be_none() {
+    let mut rig = Rig::new("----", 3);
+    let group = rig.create(1, 3)[0];
+    rig.remove(3);
+    assert_eq!(rig.settle(), []);
+    let dropped = rig.apply(C::DropNode { node: NodeId(3), expected: None });
+    assert!(matches!(dropped, Err(Refusal::NotVacated { .. })));
+    rig.remove(4);
+    assert_eq!(rig.settle(), [("leaving", 1)]);
+    assert_eq!(rig.nodes(group), [1, 2]);
+}
+
+#[test]
+fn a_number_is_reached_step_by_step_and_a_node_that_is_down_goes_first() {
+    let mut rig = Rig::new("-----", 5);
+    let group = rig.create(1, 1)[0];
+    rig.set_count(group, 5, false).unwrap();
+    assert_eq!(rig.settle(), [("count", 4)]);
+    rig.stop(2);
+    rig.set_count(group, 4, false).unwrap();
+    rig.settle();
+    assert_eq!(rig.nodes(group), [1, 3, 4, 5]);
+}
+
+#[test]
+fn a_tenant_stays_within_its_bounds_and_leaves_named_nodes_alone() {
+    let mut rig = Rig::new("---", 3);
+    let group = rig.create(1, 1)[0];
+    let rule = |min, max| ReplicaRule { replicas: None, min: Some(min), max: Some(max) };
+    for bad in [rule(3, 2), rule(0, 2), rule(1, 10)] {
+        assert!(matches!(rig.set_rule(bad, None), Err(Refusal::BadReplicaRule { .. })));
+    }
+    rig.set_rule(rule(2, 3), None).unwrap();
+    let refused = Err(Refusal::BadReplicas { count: 1, min: 2, max: 3 });
+    assert_eq!(rig.create_on("b", vec![NodeId(1)], 1), refused);
+    assert_eq!(rig.set_count(group, 1, false), refused);
+    let (name, placement) = (group.to_string(), Placement::Nodes(vec![NodeId(1)]));
+    rig.apply(C::PlaceFsm { name, placement }).unwrap();
+    assert!(matches!(rig.set_count(group, 2, false), Err(Refusal::NodesNamed { .. })));
+    rig.set_count(group, 2, true).unwrap();
+}
+
+#[test]
+fn a_creation_may_be_repeated_with_other_nodes_but_not_another_number() {
+    let mut rig = Rig::new("--", 2);
+    let first = rig.create_on("a", vec![NodeId(1)], 1).unwrap();
+    assert_eq!(rig.create_on("a", vec![NodeId(2)], 1), Ok(first));
+    assert!(matches!(rig.create_on("a", vec![NodeId(1)], 2), Err(Refusal::NameTaken { .. })));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..ProptestConfig::default() })]
+
+    #[test]
+    fn moves_end_with_every_fsm_in_as_many_zones_as_it_can_have(
+        zones in "[abc]{4,8}",
+        fsms in prop::collection::vec((1..=3_u8, 1..=5_u8, 0..9_u64), 1..20),
+    ) {
+        let mut rig = Rig::new(&zones, 3);
+        for (first, then, size) in fsms {
+            let group = rig.create(1, first)[0];
+            rig.report(1).sizes.push((group, size * LOAD_BYTES));
+            rig.set_count(group, then, false).unwrap();
+        }
+        rig.start(4..=zones.len() as u64);
+        rig.remove(2);
+        rig.settle();
+        let spanned = |nodes: &[NodeId]| BTreeSet::from_iter(nodes.iter().map(|it| rig.zones[it.0 as usize - 1])).len();
+        let staying = Vec::from_iter(rig.reports.keys().copied().filter(|it| it.0 != 2));
+        for set in rig.state.fsms.values().filter_map(|it| it.replica_set()) {
+            prop_assert!(!set.nodes.contains(&NodeId(2)));
+            prop_assert_eq!(set.nodes.len(), staying.len().min(set.count.into()));
+            prop_assert_eq!(spanned(&set.nodes), spanned(&staying).min(set.nodes.len()));
+        }
+    }
+}

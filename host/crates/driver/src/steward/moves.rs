@@ -1,0 +1,66 @@
+//! The next step of a group whose replicas the cluster moves.
+//!
+//! An operator who removes a voter has decided to do without it. Nobody has asked for a move, so it waits for as long as it
+//! would leave the group with fewer current copies.
+
+use std::collections::BTreeSet;
+
+use coracle_proto::{Change, GroupId, NodeId, Role, Status};
+
+use super::members::changed;
+use super::plan::has_caught_up;
+use super::{Errand, Peer, View, Wish};
+use crate::GroupStatus;
+use crate::directory::{GroupMembers, Wanted};
+
+/// Like [`changed`], for an fsm with a number of replicas.
+pub(super) fn next(view: &View, status: &GroupStatus, wanted: &Wanted) -> Option<Wish> {
+    let wish = hand_over(status, wanted).or_else(|| changed(status, wanted))?;
+    let Wish::Begin(Errand::ChangeMembers { change, .. }) = &wish else {
+        return Some(wish);
+    };
+    keeps_copies(view, &status.raft, wanted, &change.changes).then_some(wish)
+}
+
+/// The groups that this node leads and that move. No event says that a learner has caught up, so they are looked at often.
+pub(super) fn under_way(view: &View) -> Vec<GroupId> {
+    let led = view.groups.values().filter(|it| it.raft.role == Role::Leader);
+    let moves = |group: &GroupId| view.directory.1.fsm_of(*group).is_some_and(|it| it.1.is_moving());
+    led.map(|it| it.group).filter(moves).collect()
+}
+
+/// A leader that is to go first hands over to a voter that stays, so that one change swaps it for its successor.
+fn hand_over(status: &GroupStatus, wanted: &Wanted) -> Option<Wish> {
+    if wanted.voters.contains(&status.raft.id.node) {
+        return None;
+    }
+    let mut staying = GroupMembers::of(&status.raft.configuration).nodes();
+    staying.voters.retain(|it| wanted.voters.contains(it));
+    changed(status, &staying).filter(|it| matches!(it, Wish::Begin(Errand::HandOver { .. })))
+}
+
+/// Whether these changes give votes only to current replicas, and take none before its successor has one.
+fn keeps_copies(view: &View, raft: &Status, wanted: &Wanted, changes: &[Change]) -> bool {
+    let before = BTreeSet::from_iter(raft.configuration.voters.iter().map(|it| it.node));
+    let mut after = before.clone();
+    for change in changes {
+        match change {
+            Change::Voter(node) | Change::Witness(node) => after.insert(*node),
+            Change::Learner(node) | Change::Remove(node) => after.remove(node),
+        };
+    }
+    let current = |voters: &BTreeSet<NodeId>| voters.iter().filter(|it| is_current(view, raft, **it)).count();
+    let has_successors = after.is_superset(&wanted.voters);
+    let has_enough = current(&after) >= current(&before).min(wanted.voters.len());
+    after.difference(&before).all(|it| is_current(view, raft, *it))
+        && (after.is_superset(&before) || has_successors && has_enough)
+}
+
+fn is_current(view: &View, raft: &Status, node: NodeId) -> bool {
+    // In a short log, a replica that still waits for its snapshot is not many entries behind.
+    let mut peers = raft.peers.iter();
+    let has_state = peers.any(|it| it.id.node == node && it.matched >= raft.configuration.index);
+    // A silent group does not find out by itself who has gone.
+    let is_there = view.peers.get(&node) == Some(&Peer::Connected);
+    node == raft.id.node || has_state && is_there && has_caught_up(raft, node)
+}
