@@ -100,7 +100,7 @@ func (c *Client) Fsm(name string) *Fsm {
 		return fsm.(*Fsm)
 	}
 	path := fsmPath(name)
-	newLane := func() *lane { return &lane{client: c, path: path + "/apply", used: time.Now()} }
+	newLane := func() *lane { return &lane{client: c, fsm: path, path: path + "/apply", used: time.Now()} }
 	fsm, _ := c.fsms.LoadOrStore(name, &Fsm{client: c, path: path, lane: newLane(), waiting: newLane()})
 	return fsm.(*Fsm)
 }
@@ -117,6 +117,8 @@ func (c *Client) Close() error {
 // attempt is one request to one node.
 type attempt struct {
 	endpoint, path string
+	// It is for the leader of the fsm with this path.
+	fsm string
 	// GET if it is empty.
 	method   string
 	body     []byte
@@ -149,11 +151,13 @@ type answer struct {
 	inDoubt bool
 }
 
-// index is 0 without the header, and no entry has that.
-func (a answer) index() uint64 {
-	index, _ := strconv.ParseUint(a.header.Get("Coracle-Index"), 10, 64)
-	return index
+// number is 0 without the header, and no node or entry has that.
+func (a answer) number(header string) uint64 {
+	number, _ := strconv.ParseUint(a.header.Get(header), 10, 64)
+	return number
 }
+
+func (a answer) index() uint64 { return a.number("Coracle-Index") }
 
 // isRelayed tells whether a proxy has put its name to it, as no node does.
 func (a answer) isRelayed() bool {
@@ -274,7 +278,7 @@ func (c *Client) repeat(ctx context.Context, a attempt) answer {
 	inDoubt, longDeadline := false, time.Now().Add(longestAttempt)
 	for pause := firstPause; ; pause = min(2*pause, longestPause) {
 		c.discover(ctx, a.deadline)
-		a.endpoint = c.nodes.prefer(0)
+		a.endpoint = c.route(a.fsm, false)
 		if !a.until.IsZero() {
 			// A node uses the key up with "not yet" when its time is over. So it is told all of the time, and left after a
 			// slice of it, in case it is gone.
@@ -284,6 +288,7 @@ func (c *Client) repeat(ctx context.Context, a attempt) answer {
 		heard := c.send(ctx, a)
 		p := heard.problem
 		if p == nil {
+			c.nodes.learn(a, heard.number("Coracle-Leader"))
 			return heard
 		}
 		// The problem of a closed client is shared among goroutines, and comes without an index.

@@ -106,6 +106,10 @@ func (f *Fsm) Query(ctx context.Context, method string, args, result any, option
 	defer w.leave()
 	for {
 		a := attempt{method: http.MethodPost, path: f.path + "/call/" + method, body: body, headers: headers}
+		// A stale query must not depend on a leader.
+		if all.consistency != "stale" {
+			a.fsm = f.path
+		}
 		if a.deadline = time.Now().Add(f.client.timeout); w.until.After(a.deadline) {
 			a.deadline = w.until
 		}
@@ -139,6 +143,7 @@ func (f *Fsm) applyWithKey(ctx context.Context, command []byte, key string, unti
 	heard := f.client.repeat(ctx, attempt{
 		method:   http.MethodPost,
 		path:     f.path + "/apply",
+		fsm:      f.path,
 		body:     command,
 		headers:  map[string]string{"Content-Type": "application/octet-stream", keyHeader: key},
 		deadline: f.client.deadline(until),

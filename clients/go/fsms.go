@@ -35,11 +35,18 @@ type FsmInfo struct {
 // CreateFsm returns when the new fsm serves, and changes nothing if just such an fsm exists. It needs the role deploy.
 // The nodes compile a new plugin first, so a request may take five minutes unless ctx ends sooner.
 func (c *Client) CreateFsm(ctx context.Context, name string, options FsmOptions) (info FsmInfo, err error) {
+	return c.CreateFsmWithReplicas(ctx, name, options, 0)
+}
+
+// CreateFsmWithReplicas is [Client.CreateFsm] for an fsm that runs on so many nodes. With 0, the rule of its tenant or
+// cluster says on how many.
+func (c *Client) CreateFsmWithReplicas(ctx context.Context, name string, options FsmOptions, replicas int) (info FsmInfo, err error) {
 	spec := struct {
-		Plugin string            `json:"plugin"`
-		Config map[string]string `json:"config,omitempty"`
-		Limits map[string]uint64 `json:"limits,omitempty"`
-	}{options.Digest, options.Config, options.Limits}
+		Plugin   string            `json:"plugin"`
+		Config   map[string]string `json:"config,omitempty"`
+		Limits   map[string]uint64 `json:"limits,omitempty"`
+		Replicas int               `json:"replicas,omitempty"`
+	}{options.Digest, options.Config, options.Limits, replicas}
 	hasFile := len(options.Plugin) > 0
 	if hasFile == (options.Digest != "") {
 		return info, badCall("the plugin of %s: give either Plugin or Digest", name)

@@ -67,8 +67,8 @@ func (j *job) isOver() bool { return j.state.Load() == over }
 // lane has the commands for one fsm. It gathers them into batches, numbers them in a session, and repeats them until
 // they are answered. One batch is on its way at a time, and the calls that come meanwhile make the next one.
 type lane struct {
-	client *Client
-	path   string
+	client    *Client
+	fsm, path string
 
 	mutex     sync.Mutex
 	queue     []*job
@@ -77,9 +77,9 @@ type lane struct {
 	trouble atomic.Pointer[problem]
 
 	// While it is running, only the goroutine of drain uses the rest.
-	session          string
-	answered, leader uint64
-	used             time.Time
+	session  string
+	answered uint64
+	used     time.Time
 	// Whether the commands without an answer may have been applied.
 	inDoubt bool
 }
@@ -233,7 +233,7 @@ func (l *lane) conclude(jobs []*job) ([]*job, *problem) {
 // attempt opens a session, or else sends the jobs. It says how many are answered, and why not all.
 func (l *lane) attempt(jobs []*job, deadline time.Time) (count int, p *problem) {
 	c, headers := l.client, map[string]string{"Content-Type": packedType}
-	a := attempt{endpoint: c.nodes.prefer(l.leader), method: http.MethodPost, path: l.path, headers: headers, deadline: deadline}
+	a := attempt{endpoint: c.route(l.fsm, true), fsm: l.fsm, method: http.MethodPost, path: l.path, headers: headers, deadline: deadline}
 	if l.session == "" {
 		heard := c.send(c.life, a)
 		if heard.problem != nil {
@@ -258,7 +258,7 @@ func (l *lane) attempt(jobs []*job, deadline time.Time) (count int, p *problem) 
 	}
 	heard := c.send(c.life, a)
 	if p = heard.problem; heard.status == http.StatusOK {
-		count, p = l.deliver(jobs, heard)
+		count, p = l.deliver(jobs, a, heard)
 	}
 	l.answered += uint64(count)
 	if p != nil {
@@ -272,7 +272,7 @@ func (l *lane) attempt(jobs []*job, deadline time.Time) (count int, p *problem) 
 }
 
 // deliver hands out the answers that have come, also if the response broke off behind them.
-func (l *lane) deliver(jobs []*job, heard answer) (count int, p *problem) {
+func (l *lane) deliver(jobs []*job, a attempt, heard answer) (count int, p *problem) {
 	for rest := heard.body; len(rest) >= frameBytes; {
 		kind, end := rest[frameBytes-1], frameBytes-1+uint64(le.Uint32(rest))
 		if end < frameBytes || end > uint64(len(rest)) {
@@ -288,7 +288,7 @@ func (l *lane) deliver(jobs []*job, heard answer) (count int, p *problem) {
 		}
 		left := le.Uint32(frame[answersBytes-lengthBytes:])
 		if left > 0 {
-			l.leader = le.Uint64(frame)
+			l.client.nodes.learn(a, le.Uint64(frame))
 		}
 		for frame = frame[answersBytes:]; left > 0 && count < len(jobs) && len(frame) >= answerBytes; left-- {
 			end := answerBytes + uint64(le.Uint32(frame[answerBytes-lengthBytes:]))

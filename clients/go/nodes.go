@@ -32,6 +32,10 @@ type nodes struct {
 	byID       map[uint64]string
 	failed     map[string]time.Time
 	membersDue time.Time
+	// Which node leads each fsm, by its path, and at which endpoint a node has answered.
+	leaders map[string]uint64
+	reached map[uint64]string
+	lookDue time.Time
 	// isUsed: a call has been made. isDenied: the token may not list the members.
 	isUsed, isDenied bool
 	// A call has been made since follow last looked.
@@ -46,26 +50,20 @@ type member struct {
 }
 
 func newNodes(endpoints []string) *nodes {
-	return &nodes{endpoints: endpoints, current: endpoints[0], failed: map[string]time.Time{}}
+	return &nodes{
+		endpoints: endpoints, current: endpoints[0], failed: map[string]time.Time{},
+		leaders: map[string]uint64{}, reached: map[uint64]string{}, lookDue: time.Now().Add(firstLook),
+	}
 }
 
 func (n *nodes) moveOn(failed string) {
 	n.Lock()
 	defer n.Unlock()
 	n.failed[failed] = time.Now()
+	n.lose(failed)
 	if n.current == failed {
 		n.current = n.endpoints[(slices.Index(n.endpoints, failed)+1)%len(n.endpoints)]
 	}
-}
-
-// prefer gives the endpoint of a node, unless it has failed lately; or else the usual one. No node has the id 0.
-func (n *nodes) prefer(node uint64) string {
-	n.Lock()
-	defer n.Unlock()
-	if endpoint, ok := n.byID[node]; ok && time.Since(n.failed[endpoint]) >= shunned {
-		return endpoint
-	}
-	return n.current
 }
 
 // follow asks for the members although no call does.

@@ -51,7 +51,7 @@ func (w *waiter) woken(ctx context.Context, err error) bool {
 	for asked := time.Now(); asked.Before(w.until); asked = time.Now() {
 		held := min(w.until.Sub(asked), waitSlice)
 		heard := c.send(ctx, attempt{
-			endpoint: c.nodes.prefer(0),
+			endpoint: c.route(w.fsm.path, false),
 			path:     fmt.Sprintf("%s/wait?topic=%s&index=%d", w.fsm.path, url.QueryEscape(notYet.Topic), notYet.Index),
 			headers:  map[string]string{"Coracle-Wait": duration(held)},
 			deadline: asked.Add(held + c.timeout),

@@ -152,7 +152,7 @@ func (w *Watcher) recover(p *problem, deadline time.Time) error {
 func (w *Watcher) open(deadline time.Time) *problem {
 	c := w.fsm.client
 	c.discover(w.ctx, deadline)
-	w.endpoint = c.nodes.prefer(0)
+	w.endpoint = c.route(w.fsm.path, false)
 	path := w.fsm.path + "/watch?" + w.query.Encode()
 	opened, p := c.open(w.ctx, attempt{endpoint: w.endpoint, path: path, deadline: deadline})
 	if p != nil {

@@ -5,9 +5,18 @@ from collections.abc import Hashable, Sequence
 from typing import Any, Generic, TypeVar
 
 from . import _context
-from ._cluster import Cluster
+from ._cluster import Cluster, Request, Response
+from ._connections import Connections
 
 S = TypeVar("S")
+
+
+def _send_alone(settings: _context.Settings, request: Request) -> Response:
+    connections = Connections(settings.tls())
+    try:
+        return connections.send(request)
+    finally:
+        connections.close()
 
 
 class BaseClient(Generic[S]):
@@ -25,7 +34,7 @@ class BaseClient(Generic[S]):
         context: str | None = None,
         timeout: float = 10.0,
     ) -> None:
-        self._cluster = Cluster(_context.find(endpoints, token, ca, context), timeout)
+        self._cluster = Cluster(_context.find(endpoints, token, ca, context), timeout, _send_alone)
         self._senders: dict[Hashable, S] = {}
         self._check_imports()
 

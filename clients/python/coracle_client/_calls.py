@@ -78,11 +78,6 @@ def result(reply: bytes, index: int) -> Result:
     return Result(value(reply, index), index)
 
 
-def _index(response: Response) -> int:
-    index = response.headers.get("coracle-index", "")
-    return int(index) if index.isdecimal() else 0
-
-
 def query(
     cluster: Cluster,
     fsm: str,
@@ -97,15 +92,16 @@ def query(
     headers = {"Content-Type": "application/json", "Coracle-Consistency": escaped(consistency)}
     if min_index is not None:
         headers["Coracle-Min-Index"] = escaped(str(min_index))
-    waiter = Waiter(cluster, fsm, wait)
+    # A stale query must not depend on a leader.
+    waiter, led = Waiter(cluster, fsm, wait), "" if consistency == "stale" else fsm
     while True:
         try:
-            response = yield from cluster.read(path, body, cluster.deadline(waiter.until), headers)
+            response = yield from cluster.read(path, body, cluster.deadline(waiter.until), headers, led)
         except NotYet as error:
             if not (yield from waiter.woken(error)):
                 raise
         else:
-            return result(response.body, _index(response))
+            return result(response.body, response.number("coracle-index"))
 
 
 def keyed(cluster: Cluster, fsm: str, command: bytes, key: str, wait: float) -> Flow[tuple[bytes, int]]:
@@ -120,13 +116,13 @@ def keyed(cluster: Cluster, fsm: str, command: bytes, key: str, wait: float) -> 
         headers = {"Content-Type": "application/octet-stream", "Idempotency-Key": key}
         if (rest := max(0.0, until - time.monotonic())) > 0:
             headers["Coracle-Wait"] = duration(min(rest, LONGEST_WAIT))
-        request = cluster.request(path, command, deadline, headers, held=min(rest, WAIT_SLICE))
+        request = cluster.request(path, command, deadline, headers, held=min(rest, WAIT_SLICE), fsm=fsm)
         # A node that has fallen silent is not waited for to the end, and to hang up leaves the key unused.
         request.is_cut = rest > WAIT_SLICE
         return request
 
     response = yield from cluster.repeat(attempt, deadline, True)
-    return response.body, _index(response)
+    return response.body, response.number("coracle-index")
 
 
 class Waiter:
@@ -149,7 +145,7 @@ class Waiter:
         while (asked := time.monotonic()) < self.until:
             held = min(self.until - asked, WAIT_SLICE)
             headers = {"Coracle-Wait": duration(held)}
-            request = cluster.request(path, None, asked + held + cluster.timeout, headers, held=held)
+            request = cluster.request(path, None, asked + held + cluster.timeout, headers, held=held, fsm=self._fsm)
             response = yield request
             woken, now = _woken(response), time.monotonic()
             if woken or cluster.closed:

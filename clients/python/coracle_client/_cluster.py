@@ -4,6 +4,7 @@ What takes several requests is a generator, a `Flow`: it yields requests and pau
 plain client and the one for asyncio share every decision.
 """
 
+import contextlib
 import ipaddress
 import json
 import time
@@ -12,8 +13,10 @@ from dataclasses import dataclass, field
 from typing import TypeVar
 from urllib.parse import quote, urlsplit
 
+from ._background import start
 from ._context import Settings, is_endpoint
 from ._errors import CLOSED, REPEAT, BadCall, CoracleError, Problem
+from ._leaders import Leaders
 
 # Times are in seconds.
 FIRST_PAUSE = 0.02
@@ -58,6 +61,8 @@ class Request:
     # The client will hang up before the node answers.
     is_cut: bool = False
     most_bytes: int = MAX_REPLY_BYTES
+    # It is for the leader of this fsm.
+    fsm: str = ""
 
 
 @dataclass
@@ -72,6 +77,11 @@ class Response:
     def problem(self) -> Problem | None:
         return self.failure or (None if self.status == 200 else Problem.read(self.body, self.status))
 
+    def number(self, header: str) -> int:
+        """0 without the header, which no node and no entry has."""
+        text = self.headers.get(header, "")
+        return int(text) if text.isdecimal() else 0
+
     def leaves_open(self, problem: Problem) -> bool:
         """Whether the request may have had its effect in spite of this problem."""
         # A proxy puts its name to it, as no node does. It tells only of the last node that it has asked.
@@ -80,6 +90,8 @@ class Response:
 
 T = TypeVar("T")
 Flow = Generator[Request | float, Response, T]
+# Sends a request by a connection of its own.
+SendAlone = Callable[[Settings, Request], Response]
 
 
 def escaped(text: str) -> str:
@@ -101,7 +113,7 @@ def duration(seconds: float) -> str:
 class Cluster:
     """Threads share it without a lock: each change is one assignment, and a lost one costs one more attempt."""
 
-    def __init__(self, settings: Settings, timeout: float) -> None:
+    def __init__(self, settings: Settings, timeout: float, send_alone: SendAlone) -> None:
         if not timeout > 0:
             raise CoracleError(f"the timeout is {timeout}; want a number of seconds above 0", "settings")
         self.settings = settings
@@ -112,6 +124,8 @@ class Cluster:
         self._nodes: dict[int, str] = {}
         self._failed: dict[str, float] = {}
         self._members_due = 0.0
+        self._leaders = Leaders()
+        self._send_alone = send_alone
 
     def deadline(self, until: float = 0.0) -> float:
         """The end of a call that begins now. A try of one that waits goes on `until` the wait is over."""
@@ -128,6 +142,7 @@ class Cluster:
         held: float = 0.0,
         method: str | None = None,
         timeout: float | None = None,
+        fsm: str = "",
     ) -> Request:
         """One attempt. `held`: for so long the node may hold it on purpose. `timeout`: not the client's, but this."""
         share = min(max((timeout or self.timeout) / ATTEMPT_SHARE, MIN_ATTEMPT), LONGEST_ATTEMPT)
@@ -137,26 +152,50 @@ class Cluster:
         if self.settings.token:
             sent["Authorization"] = "Bearer " + self.settings.token
         method = method or ("GET" if body is None else "POST")
-        return Request(method, self.current, path, sent, body, now + held + limit + GRACE, held > 0)
+        return Request(method, self.route(fsm), path, sent, body, now + held + limit + GRACE, held > 0, fsm=fsm)
 
     def move_on(self, failed: str) -> None:
         self._failed[failed] = time.monotonic()
+        self._leaders.lose(failed)
         if self.current == failed:
             endpoints = self._endpoints
             after = endpoints.index(failed) + 1 if failed in endpoints else 0
             self.current = endpoints[after % len(endpoints)]
 
-    def leader(self, node: int) -> str | None:
-        """The endpoint of this node, unless it has failed lately."""
-        endpoint = self._nodes.get(node)
+    def route(self, fsm: str, dares: bool = False) -> str:
+        """The endpoint of an fsm's leader if it has answered and not failed lately, or else the usual one.
+
+        A batch `dares` to be the first at a member's address.
+        """
+        node = self._leaders.by_fsm.get(fsm, 0)
+        endpoint = self._leaders.reached.get(node) or (self._nodes.get(node) if dares else None)
         if endpoint and time.monotonic() - self._failed.get(endpoint, -SHUNNED) >= SHUNNED:
             return endpoint
-        return None
+        if node and not endpoint and len(self._endpoints) > 1:
+            for unknown in self._leaders.look_at(list(self._nodes.values()) or self._endpoints):
+                start(self._identify, unknown)
+        return self.current
+
+    def learn(self, request: Request, leader: int) -> None:
+        """The answer to a request has named this leader, or 0."""
+        if request.fsm and leader:
+            self._leaders.note(request.fsm, leader)
+            if self._nodes.get(leader) == request.endpoint:
+                self._leaders.reach(leader, request.endpoint)
+
+    def _identify(self, endpoint: str) -> None:
+        """Runs beside the calls, so that none waits for an address that leads nowhere."""
+        request = self.request("/v1/whoami", None, time.monotonic() + MEMBERS_PATIENCE)
+        request.endpoint = endpoint
+        response = self._send_alone(self.settings, request)
+        with contextlib.suppress(ValueError, KeyError, TypeError, RecursionError):
+            if not response.problem() and (node := json.loads(response.body)["node"]):
+                self._leaders.reach(node, endpoint)
 
     def read(
-        self, path: str, body: bytes | None, deadline: float, headers: Mapping[str, str] | None = None
+        self, path: str, body: bytes | None, deadline: float, headers: Mapping[str, str] | None = None, fsm: str = ""
     ) -> Flow[Response]:
-        return self.repeat(lambda: self.request(path, body, deadline, headers), deadline, False)
+        return self.repeat(lambda: self.request(path, body, deadline, headers, fsm=fsm), deadline, False)
 
     def repeat(self, attempt: Callable[[], Request], deadline: float, writes: bool) -> Flow[Response]:
         """Repeats a request that may be repeated, until it succeeds or the time is up."""
@@ -167,6 +206,7 @@ class Cluster:
             response = yield from self._ask(request)
             problem = response.problem()
             if problem is None:
+                self.learn(request, response.number("coracle-leader"))
                 return response
             in_doubt = writes and not problem.is_verdict() and (in_doubt or response.leaves_open(problem))
             now = time.monotonic()

@@ -50,6 +50,7 @@ class Events:
         # Why the stream has ended. It counts when the events before it are taken.
         self.problem: Problem | None = None
         self._cluster = cluster
+        self._fsm = fsm
         self._path = fsm_path(fsm) + "/watch?"
         self._topics = [f"topic={escaped(it)}" for it in topics]
         places = ("after", after), ("index", index)
@@ -88,7 +89,7 @@ class Events:
             yield min(self._pause, self._left)
         yield from cluster.discover(deadline)
         self._buffer.clear()
-        request = cluster.request(self._path + "&".join(self._topics + self._from), None, deadline)
+        request = cluster.request(self._path + "&".join(self._topics + self._from), None, deadline, fsm=self._fsm)
         self._endpoint, self.has_heard = request.endpoint, False
         return request
 

@@ -37,14 +37,16 @@ def create(
     plugin: Plugin,
     config: Mapping[str, str] | None,
     limits: Mapping[str, int] | None,
+    replicas: int | None,
     timeout: float,
 ) -> Flow[FsmInfo]:
     path, deadline = fsm_path(name), time.monotonic() + timeout
     digest, file = _read(plugin)
     try:
-        body = json.dumps({"plugin": digest, "config": dict(config or {}), "limits": dict(limits or {})}).encode()
+        spec = {"plugin": digest, "config": dict(config or {}), "limits": dict(limits or {})}
+        body = json.dumps(spec if replicas is None else {**spec, "replicas": replicas}).encode()
     except (TypeError, ValueError) as error:
-        raise BadCall(f"want texts in config and integers in limits: {error}", "bad-call") from None
+        raise BadCall(f"want texts in config, and integers in limits and replicas: {error}", "bad-call") from None
 
     def put(path: str, body: bytes, kind: str, writes: bool) -> Flow[Response]:
         headers = {"Content-Type": "application/" + kind}

@@ -9,7 +9,15 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Protocol
 
-from ._cluster import FIRST_PAUSE, LONGEST_PAUSE, Cluster, Flow, Response, fsm_path
+from ._cluster import (
+    FIRST_PAUSE,
+    LONGEST_PAUSE,
+    Cluster,
+    Flow,
+    Request,
+    Response,
+    fsm_path,
+)
 from ._errors import CLOSED, CoracleError, NotApplied, Problem, Refused, Unknown
 
 # What a node applies in one step. It would forget the first answers of a larger batch before they have arrived.
@@ -62,7 +70,6 @@ class Lane:
         self._session: str | None = None
         self._answered = 0
         self._used = 0.0
-        self._leader = 0
         # Whether the commands without an answer may have been applied.
         self._in_doubt = False
 
@@ -144,7 +151,7 @@ class Lane:
     def _attempt(self, jobs: list[Job], deadline: float) -> Flow[Problem | None]:
         cluster, headers = self._cluster, {"Content-Type": PACKED}
         if self._session is None:
-            request = cluster.request(self._path, b"", deadline, headers)
+            request = cluster.request(self._path, b"", deadline, headers, fsm=self.fsm)
             response = yield request
             problem = response.problem()
             if problem is None:
@@ -157,18 +164,18 @@ class Lane:
             parts = [_LENGTH.pack(len(jobs))]
             for command, _, _ in jobs:
                 parts += (_LENGTH.pack(len(command)), command)
-            request = cluster.request(self._path, b"".join(parts), deadline, headers)
-            request.endpoint = cluster.leader(self._leader) or request.endpoint
+            request = cluster.request(self._path, b"".join(parts), deadline, headers, fsm=self.fsm)
+            request.endpoint = cluster.route(self.fsm, dares=True)
             request.most_bytes *= len(jobs)
             earlier, self._in_doubt = self._in_doubt, True
             response = yield request
-            problem = self._deliver(jobs, response) if response.status == 200 else response.problem()
+            problem = self._deliver(jobs, request, response) if response.status == 200 else response.problem()
             self._in_doubt = earlier or (problem is not None and response.leaves_open(problem))
         if problem and problem.retryable:
             cluster.move_on(request.endpoint)
         return problem
 
-    def _deliver(self, jobs: list[Job], response: Response) -> Problem | None:
+    def _deliver(self, jobs: list[Job], request: Request, response: Response) -> Problem | None:
         """Hands out the answers that have come, also if the response broke off behind them."""
         body, at, count = response.body, 0, 0
         problem = response.failure or Problem.lost("the answer broke off")
@@ -183,7 +190,8 @@ class Lane:
                     break
                 if kind != _KIND_ANSWERS:
                     continue
-                self._leader, _, _, _, answers = _ANSWERS.unpack_from(body, start)
+                leader, _, _, _, answers = _ANSWERS.unpack_from(body, start)
+                self._cluster.learn(request, leader)
                 start += _ANSWERS.size
                 for _, _, caller in jobs[count : count + answers]:
                     status, index, size = _ANSWER.unpack_from(body, start)

@@ -31,13 +31,15 @@ class Client(BaseClient[Sender]):
         *,
         config: Mapping[str, str] | None = None,
         limits: Mapping[str, int] | None = None,
+        replicas: int | None = None,
         timeout: float = CREATE_TIMEOUT,
     ) -> FsmInfo:
         """Creates an fsm from a plugin's file, bytes or SHA-256, and returns when it serves.
 
         The same call may be repeated. A cluster that answers gets `timeout` seconds, since it may have to compile.
+        It runs on as many nodes as `replicas` says, or else as the rule of its tenant or cluster says.
         """
-        return self._sender().run(_fsms.create(self._cluster, name, plugin, config, limits, timeout))
+        return self._sender().run(_fsms.create(self._cluster, name, plugin, config, limits, replicas, timeout))
 
     def list_fsms(self) -> list[FsmInfo]:
         """The fsms that the token may read, by name."""

@@ -122,7 +122,9 @@ export class Fsm {
     const headers: Record<string, string> = { "content-type": "application/json", "coracle-consistency": consistency };
     if (minIndex !== undefined) headers["coracle-min-index"] = `${minIndex}`;
     const path = `${fsmPath(this.name)}/call/${method}`;
-    const read = (deadline: number) => this.#cluster.repeat({ path, body, headers, signal, deadline });
+    // A stale query must not depend on a leader.
+    const fsm = consistency === "stale" ? undefined : this.name;
+    const read = (deadline: number) => this.#cluster.repeat({ path, fsm, body, headers, signal, deadline });
     const answer = applied(await new Waiter(this.#cluster, this.name, waitMs || 0).tries(read, signal));
     return { value: this.#value(answer), index: answer.index };
   }
@@ -161,6 +163,7 @@ export class Fsm {
     const until = performance.now() + Math.max(0, options.waitMs || 0);
     const attempt = {
       path: `${fsmPath(this.name)}/apply`,
+      fsm: this.name,
       body: typeof command === "string" ? new TextEncoder().encode(command) : command,
       headers: { "content-type": "application/octet-stream", "idempotency-key": key },
       deadline: until + this.#cluster.settings.timeoutMs,

@@ -3,6 +3,7 @@
 import { isEndpoint, type Settings } from "./context.js";
 import { BadCall, CLOSED, errorOf, isVerdict, type Problem, REPEAT } from "./errors.js";
 import { type Attempt, Exchange, type Response, text } from "./exchange.js";
+import { Leaders } from "./leaders.js";
 import { type Transport, transportFor } from "./transport.js";
 
 export const FIRST_PAUSE = 20;
@@ -43,6 +44,7 @@ export class Cluster {
   #endpoints: string[];
   #nodes = new Map<number, string>();
   readonly #failed = new Map<string, number>();
+  readonly #leaders = new Leaders();
   #membersDue = 0;
   readonly #exchanges = new Set<Exchange>();
   /** The watches and waits among them. */
@@ -90,15 +92,31 @@ export class Cluster {
 
   moveOn(failed: string): void {
     this.#failed.set(failed, performance.now());
+    this.#leaders.lose(failed);
     if (this.current !== failed) return;
     this.current = this.#endpoints[(this.#endpoints.indexOf(failed) + 1) % this.#endpoints.length];
   }
 
-  /** The endpoint of a node, unless it has failed lately; or else the usual one. */
-  prefer(node: number): string {
-    const endpoint = this.#nodes.get(node);
-    const isGood = endpoint && performance.now() - (this.#failed.get(endpoint) ?? -SHUNNED) >= SHUNNED;
-    return isGood ? endpoint : this.current;
+  /**
+   * The endpoint of an fsm's leader if it has answered and not failed lately, or else the usual one. A batch `dares` to
+   * be the first at a member's address.
+   */
+  route(fsm = "", dares = false): string {
+    const node = this.#leaders.byFsm.get(fsm) ?? 0;
+    const endpoint = this.#leaders.reached.get(node) ?? (dares ? this.#nodes.get(node) : undefined);
+    if (endpoint && performance.now() - (this.#failed.get(endpoint) ?? -SHUNNED) >= SHUNNED) return endpoint;
+    if (node && !endpoint && this.#endpoints.length > 1) {
+      const all = this.#nodes.size > 0 ? this.#nodes.values() : this.#endpoints;
+      for (const unknown of this.#leaders.lookAt(all)) void this.#identify(unknown);
+    }
+    return this.current;
+  }
+
+  /** An answer from this endpoint has named the leader of an fsm. A browser stays with one node. */
+  learn(fsm: string | undefined, leader: number, endpoint: string): void {
+    if (!fsm || !leader || this.settings.fetch) return;
+    this.#leaders.note(fsm, leader);
+    if (this.#nodes.get(leader) === endpoint) this.#leaders.reach(leader, endpoint);
   }
 
   /** One attempt. After a problem that may pass, the next one goes to another node. */
@@ -123,6 +141,7 @@ export class Cluster {
       await this.discover(deadline, signal);
       const response = await this.send({ ...attempt, isUrgent });
       const [{ problem }, now] = [response, performance.now()];
+      this.learn(attempt.fsm, Number(response.header("coracle-leader")), response.exchange.endpoint);
       if (!problem) return response;
       signal?.throwIfAborted();
       inDoubt = writes && !isVerdict(problem) && (inDoubt || this.leavesOpen(response, problem));
@@ -153,6 +172,21 @@ export class Cluster {
     } catch {
       // A node that has just started or joined may know nobody yet.
       this.#membersDue = now + MEMBERS_PATIENCE;
+    }
+  }
+
+  /** Runs beside the calls, so that none waits for an address that leads nowhere. */
+  async #identify(endpoint: string): Promise<void> {
+    const deadline = performance.now() + MEMBERS_PATIENCE;
+    const exchange = new Exchange(this, { path: "/v1/whoami", deadline, atMost: MEMBERS_PATIENCE, endpoint });
+    const opened = await exchange.open();
+    if ("code" in opened) return;
+    const { problem, body } = await exchange.finish(opened);
+    try {
+      const { node } = JSON.parse(text(body));
+      if (node && !problem) this.#leaders.reach(node, endpoint);
+    } catch {
+      // What is no node gets no calls.
     }
   }
 

@@ -38,6 +38,8 @@ export interface Attempt {
   isUrgent?: boolean;
   /** How many the response may have. */
   replies?: number;
+  /** It is for the leader of this fsm. */
+  fsm?: string;
   endpoint?: string;
   signal?: AbortSignal;
 }
@@ -80,7 +82,7 @@ export class Exchange {
   constructor(cluster: Cluster, attempt: Attempt) {
     this.#cluster = cluster;
     this.#attempt = attempt;
-    this.endpoint = attempt.endpoint ?? cluster.current;
+    this.endpoint = attempt.endpoint ?? cluster.route(attempt.fsm);
     this.#turns = cluster.settings.isBrowser ? Turns.at(this.endpoint) : undefined;
   }
 

@@ -28,6 +28,7 @@ export class Follower<T> {
   ready: Event<T>[] = [];
   hasBegun = false;
   readonly #cluster: Cluster;
+  readonly #fsm: string;
   readonly #path: string;
   readonly #topics: string[];
   readonly #signal: AbortSignal | undefined;
@@ -52,6 +53,7 @@ export class Follower<T> {
     this.#patience = patienceMs ?? PATIENCE;
     if (!(this.#patience > 0)) throw new BadCall(`patienceMs is ${patienceMs}; want a number above 0`, "bad-call");
     this.#cluster = cluster;
+    this.#fsm = fsm;
     this.#path = `${fsmPath(fsm)}/watch?`;
     this.#topics = topics.map((it) => `topic=${escaped(it)}`);
     this.#signal = signal;
@@ -110,7 +112,8 @@ export class Follower<T> {
     await cluster.discover(deadline, signal);
     if (!this.goesOn()) return;
     const path = this.#path + [...this.#topics, ...this.#from].join("&");
-    const exchange = new Exchange(cluster, { path, deadline, signal, isWatch: true, isUrgent: !this.hasBegun });
+    const attempt = { path, fsm: this.#fsm, deadline, signal, isWatch: true, isUrgent: !this.hasBegun };
+    const exchange = new Exchange(cluster, attempt);
     this.#exchange = exchange;
     const opened = await exchange.open();
     if ("code" in opened) return this.#fail(opened);

@@ -15,6 +15,8 @@ export interface CreateFsmOptions {
   config?: Record<string, string>;
   /** Those that differ from the defaults, by name. */
   limits?: Record<string, number>;
+  /** On how many nodes it runs. By default the rule of its tenant or cluster says. */
+  replicas?: number;
   /** For a cluster that answers, since it may have to compile. Five minutes by default. */
   timeoutMs?: number;
   signal?: AbortSignal;
@@ -36,10 +38,10 @@ function isAbsent(error: unknown): boolean {
 }
 
 export async function createFsm(cluster: Cluster, name: string, options: CreateFsmOptions): Promise<FsmInfo> {
-  const { config = {}, limits = {}, timeoutMs = CREATE_TIMEOUT, signal } = options;
+  const { config = {}, limits = {}, replicas, timeoutMs = CREATE_TIMEOUT, signal } = options;
   const [path, deadline] = [fsmPath(name), performance.now() + timeoutMs];
   const { digest, file } = await read(options.plugin);
-  const body = new TextEncoder().encode(toJson({ plugin: digest, config, limits }));
+  const body = new TextEncoder().encode(toJson({ plugin: digest, config, limits, replicas }));
   const put = (path: string, body: Uint8Array<ArrayBuffer>, kind: string, writes: boolean) => {
     const headers = { "content-type": `application/${kind}` };
     return cluster.repeat({ method: "PUT", path, body, headers, deadline, timeoutMs, signal }, writes);

@@ -47,6 +47,7 @@ function fail(job: Job, error: unknown): void {
 
 export class Lane {
   readonly #cluster: Cluster;
+  readonly #fsm: string;
   readonly #path: string;
   /** Calls that wait have a lane of their own, since they hold it for as long as an outage lasts. */
   readonly #waits: boolean;
@@ -58,12 +59,12 @@ export class Lane {
   #session: string | undefined;
   #answered = 0;
   #used = 0;
-  #leader = 0;
   /** Whether the commands without an answer may have been applied. */
   #inDoubt = false;
 
   constructor(cluster: Cluster, fsm: string, waits: boolean) {
     this.#cluster = cluster;
+    this.#fsm = fsm;
     this.#path = `${fsmPath(fsm)}/apply`;
     this.#waits = waits;
   }
@@ -156,8 +157,8 @@ export class Lane {
   }
 
   async #open(deadline: number): Promise<Problem | undefined> {
-    const headers = { "content-type": PACKED };
-    const response = await this.#cluster.send({ path: this.#path, deadline, headers, body: new Uint8Array() });
+    const [headers, body] = [{ "content-type": PACKED }, new Uint8Array()];
+    const response = await this.#cluster.send({ path: this.#path, fsm: this.#fsm, deadline, headers, body });
     if (response.problem) return response.problem;
     [this.#session, this.#answered] = [response.header("coracle-session"), 0];
     return this.#session ? undefined : lost("the node has opened no session");
@@ -172,18 +173,18 @@ export class Lane {
     // A browser may send a request twice without saying so.
     const isBrowser = this.#cluster.settings.fetch !== undefined;
     if (!this.#inDoubt && !isBrowser) headers["coracle-first-attempt"] = "true";
-    const [endpoint, body, earlier] = [this.#cluster.prefer(this.#leader), packed(jobs), this.#inDoubt];
+    const [endpoint, body, earlier] = [this.#cluster.route(this.#fsm, true), packed(jobs), this.#inDoubt];
     const replies = jobs.length;
     this.#inDoubt = true;
     const response = await this.#cluster.send({ path: this.#path, deadline, headers, endpoint, body, replies });
-    const problem = response.status === 200 ? this.#deliver(jobs, response) : response.problem;
+    const problem = response.status === 200 ? this.#deliver(jobs, endpoint, response) : response.problem;
     this.#inDoubt = earlier || this.#cluster.leavesOpen(response, problem);
     if (problem?.retryable) this.#cluster.moveOn(endpoint);
     return problem;
   }
 
   /** Hands out the answers that have come, also if the response broke off behind them. */
-  #deliver(jobs: Job[], { body, problem }: Response): Problem | undefined {
+  #deliver(jobs: Job[], endpoint: string, { body, problem }: Response): Problem | undefined {
     const view = new DataView(body.buffer, body.byteOffset, body.length);
     const u64 = (at: number) => view.getUint32(at, true) + view.getUint32(at + 4, true) * 2 ** 32;
     let [end, count] = [0, 0];
@@ -194,7 +195,7 @@ export class Lane {
       if (end > body.length) break;
       if (kind === KIND_PROBLEM) problem = readProblem(text(body.subarray(at + LENGTH_BYTES, end)));
       if (kind !== KIND_ANSWERS || at + ANSWERS_BYTES > end) continue;
-      this.#leader = u64(at) || this.#leader;
+      this.#cluster.learn(this.#fsm, u64(at), endpoint);
       at += ANSWERS_BYTES;
       const last = Math.min(jobs.length, count + view.getUint32(at - LENGTH_BYTES, true));
       while (count < last && at + ANSWER_BYTES <= end) {

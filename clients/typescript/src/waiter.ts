@@ -39,7 +39,7 @@ export class Waiter {
     let due: number | undefined;
     for (let asked; (asked = performance.now()) < this.#until; ) {
       const deadline = this.#until + this.#cluster.settings.timeoutMs;
-      const response = await this.#cluster.send({ path, deadline, until: this.#until, signal });
+      const response = await this.#cluster.send({ path, fsm: this.#fsm, deadline, until: this.#until, signal });
       const [woken, { held, isCut }, now] = [isWoken(response), response.exchange, performance.now()];
       signal?.throwIfAborted();
       if (woken || this.#cluster.isClosed) return true;

@@ -33,7 +33,8 @@ def watching(step):
 
 
 def creating(step):
-    return some(step, "config", "limits") | {"name": step["fsm"], "plugin": step.get("file") or step["digest"]}
+    plugin = step.get("file") or step["digest"]
+    return some(step, "config", "limits", "replicas") | {"name": step["fsm"], "plugin": plugin}
 
 
 def tell(step, answer):

@@ -7,6 +7,7 @@ mod installed; // installs the packages, and builds programs with them
 mod manual; // the blocks of the libraries' pages
 mod nodes; // the cluster, and how programs find it
 mod pattern; // what an answer has to be like
+mod placement; // which node gets a call, among mocks
 mod proxy; // meddles with requests
 mod queue; // workers in three languages
 mod relay; // forgets connections

@@ -11,7 +11,7 @@
 //! | `apply` | `fsm`, `text`, `idempotency_key` | `value` |
 //! | `watch` | `fsm`, `topics`, `after`, `index`; `patience_ms`, for which it goes on while no node serves it | |
 //! | `next` | `count`; `skip` more before them, which are not told; `poll_ms`, after which a wait is cancelled and begun again where that can be done | `events` |
-//! | `create_fsm` | `fsm`, the plugin's `file` or `digest`, `config`, `limits` | `name`, `plugin` |
+//! | `create_fsm` | `fsm`, the plugin's `file` or `digest`, `config`, `limits`; except in Rust, `replicas` | `name`, `plugin` |
 //! | `list_fsms` | | `fsms`, each with `name`, `plugin`, `config` and `limits` |
 //! | `remove_fsm` | `fsm` | |
 //!

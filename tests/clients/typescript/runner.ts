@@ -30,6 +30,7 @@ interface Step {
   digest: string;
   config?: Record<string, string>;
   limits?: Record<string, number>;
+  replicas?: number;
 }
 
 let client: Client | undefined;

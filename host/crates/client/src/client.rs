@@ -12,10 +12,12 @@ pub(crate) mod events;
 mod exact;
 mod history;
 mod https;
+mod leaders;
 mod members;
 mod methods;
 mod native;
 pub(crate) mod operate;
+mod placement;
 mod pool;
 mod proxy;
 mod releases;
@@ -53,6 +55,7 @@ use crate::model::{
 use crate::{ClientError, Code, Endpoint, header, random_key};
 pub use events::EventStream;
 pub use exact::ExactClient;
+use leaders::Leaders;
 pub use methods::{Called, Fsm};
 use native::{Lanes, Links};
 use pool::Pool;
@@ -82,6 +85,9 @@ struct Inner {
     /// Those at the beginning. The links follow the members.
     endpoints: Vec<Endpoint>,
     links: Links,
+    leaders: Leaders,
+    /// That takes the native protocol, in which nodes say who they are, and a retry if the leader is gone.
+    seeks_leaders: bool,
     /// Goes with every request.
     authorization: Option<HeaderValue>,
     /// Position of the endpoint that answered last.
@@ -189,6 +195,8 @@ impl ClientBuilder {
             lanes: self.native.then(Arc::default),
             inner: Arc::new(Inner {
                 links,
+                leaders: Leaders::default(),
+                seeks_leaders: self.native && self.retries,
                 http: Pool::new(https::connector(tls)),
                 followed: Arc::default(),
                 is_busy: AtomicBool::new(false),
@@ -351,6 +359,7 @@ impl Client {
     ) -> Result<Applied, ClientError> {
         let mut call = Call::new(Method::POST, fsm_path(fsm, "/apply")?, self.inner.timeout);
         (call.body, call.waits_until) = (command, until);
+        call.fsm = Some(fsm.to_owned());
         if let Some(key) = key {
             call.set_key(key)?;
         }
@@ -392,6 +401,7 @@ impl Client {
     ) -> Result<Queried, ClientError> {
         let mut call = Call::new(Method::POST, fsm_path(fsm, "/query")?, self.inner.timeout);
         call.body = request;
+        call.fsm = options.prefers_leader().then(|| fsm.to_owned());
         call.repeatable = true;
         call.read_only = true;
         call.set_header(header::CONSISTENCY, options.consistency.word())?;
@@ -657,6 +667,7 @@ impl Inner {
 
     /// Moves on from `failed`, once however many requests have seen it fail.
     fn move_on(&self, failed: usize) {
+        self.links.shun(failed);
         let count = self.links.count();
         let next = |now| (now % count == failed).then_some((failed + 1) % count);
         // Otherwise another request has moved on already.

@@ -10,6 +10,8 @@ pub const INDEX: &str = "coracle-index";
 pub const TERM: &str = "coracle-term";
 /// Reply: the node that has answered.
 pub const NODE: &str = "coracle-node";
+/// Reply: the node that leads the fsm, where known.
+pub const LEADER: &str = "coracle-leader";
 /// Reply to a query: how old its state may be, in milliseconds, where that is known.
 pub const STALENESS_MS: &str = "coracle-staleness-ms";
 /// Request: a stale query is refused if the state is older than this, e.g. `500ms`.

@@ -19,6 +19,7 @@ type step struct {
 	File, Digest                          string
 	Config                                map[string]string
 	Limits                                map[string]uint64
+	Replicas                              int
 	Key                                   *string       `json:"idempotency_key"`
 	PatienceMs                            time.Duration `json:"patience_ms"`
 	Verb, Token, CA, Context              string
@@ -84,6 +85,10 @@ func carryOut(ctx context.Context, s step) (_ answer, err error) {
 			if options.Plugin, err = os.ReadFile(s.File); err != nil {
 				return nil, err
 			}
+		}
+		if s.Replicas > 0 {
+			_, err := client.CreateFsmWithReplicas(ctx, s.Fsm, options, s.Replicas)
+			return map[string]any{}, err
 		}
 		info, err := client.CreateFsm(ctx, s.Fsm, options)
 		return answer{"name": info.Name, "plugin": info.Plugin}, err

@@ -91,6 +91,7 @@ impl Fsm {
     ) -> Result<Called<T>, ClientError> {
         let mut call = self.call_of(method, arguments, self.client.inner.timeout)?;
         call.set_key(key)?;
+        call.fsm = Some(self.name.clone());
         let waiter = Waiter::new(self, self.wait);
         (call.held_until, call.waits_until) = (waiter.until(), waiter.until());
         let reply = self.client.send(&call).await?;

@@ -57,6 +57,8 @@ pub(super) struct Call {
     headers: HeaderMap,
     limit: Duration,
     pub(super) body: Bytes,
+    /// It is for the leader of this fsm.
+    pub(super) fsm: Option<String>,
     /// Whether sending it twice is the same as sending it once.
     pub(super) repeatable: bool,
     /// Whether a node works at it for long, and another one would begin again: an attempt may take all the time.
@@ -86,6 +88,7 @@ impl Call {
             headers: HeaderMap::new(),
             limit,
             body: Bytes::new(),
+            fsm: None,
             repeatable: false,
             long: false,
             read_only: false,
@@ -150,7 +153,7 @@ impl Client {
         tries: &mut Tries<'_>,
     ) -> Result<Reply, ClientError> {
         loop {
-            let at = self.inner.current();
+            let at = self.inner.route(call.fsm.as_deref());
             let is_prompt = !call.long && call.held().unwrap_or_default().is_zero();
             let mut unanswered = Unanswered {
                 client: &self.inner,
@@ -162,7 +165,13 @@ impl Client {
                 .await;
             unanswered.end();
             match heard {
-                Ok(reply) => return Ok(reply),
+                Ok(reply) => {
+                    if let Some(fsm) = &call.fsm {
+                        let leader = header_number(&reply.headers, header::LEADER);
+                        self.inner.leaders.note(fsm, leader);
+                    }
+                    return Ok(reply);
+                }
                 Err(failed) => tries.again(at, failed).await?,
             }
         }

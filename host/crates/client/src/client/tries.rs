@@ -120,6 +120,10 @@ impl<'a> Tries<'a> {
     /// The attempt at this endpoint has failed. Returns when it is time for the next one, or with what the caller is told.
     pub(super) async fn again(&mut self, at: usize, failed: Failed) -> Result<(), ClientError> {
         let (next, problem) = self.judge(at, failed)?;
+        if problem.as_ref().is_none_or(|it| it.retryable) {
+            // Also if no time is left, or the next request would go to the same leader.
+            self.client.links.shun(at);
+        }
         let nobody = self.unreachable >= self.client.links.count();
         let exhausted =
             nobody && (!self.client.retries || self.began.elapsed() >= UNREACHABLE_PATIENCE);

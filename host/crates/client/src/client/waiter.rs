@@ -110,7 +110,7 @@ impl<'a> Waiter<'a> {
     /// What one node says. If it fails in a way that may pass, the next one is asked from now on.
     async fn ask(&self, call: &Call) -> Option<bool> {
         let (client, inner) = (&self.fsm.client, &self.fsm.client.inner);
-        let (at, limit) = (inner.current(), inner.time_to_begin());
+        let (at, limit) = (inner.route(Some(&self.fsm.name)), inner.time_to_begin());
         match client.attempt(call, &inner.links.endpoint(at), limit).await {
             Ok(reply) => return reply.json::<Woken>().ok().map(|it| it.woken),
             Err(Failed::Problem(problem)) if !problem.retryable => {}

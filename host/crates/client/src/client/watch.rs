@@ -91,7 +91,7 @@ impl Fsm {
         let until = Instant::now() + self.client.inner.timeout;
         // The first frame is a heartbeat, which says where it begins.
         while !watch.has_heard {
-            let at = self.client.inner.current();
+            let at = self.client.inner.route(Some(&self.name));
             let late = |_| {
                 Err(ClientError::NoAnswer(vec![
                     self.client.inner.links.attempt(at, "no answer in time"),
@@ -214,7 +214,7 @@ impl Watch {
     async fn next_stream(&mut self) -> Result<EventStream, ClientError> {
         let (path, client) = (self.path()?, &self.fsm.client);
         if self.opening.is_empty() {
-            self.at = client.inner.current();
+            self.at = client.inner.route(Some(&self.fsm.name));
             let endpoint = client.inner.links.endpoint(self.at);
             self.opening
                 .spawn(open(client.clone(), endpoint, path, self.pause));

@@ -137,7 +137,8 @@ impl Commands {
             }
             self.direct = self.leader.and_then(|node| self.client.links.find(node));
         }
-        let at = self.direct.unwrap_or_else(|| self.client.current());
+        let usual = || self.client.route(Some(&self.fsm));
+        let at = self.direct.unwrap_or_else(usual);
         let pending = self.send(
             at,
             (session, first),
@@ -262,6 +263,7 @@ impl Commands {
     }
 
     fn deliver(&mut self, jobs: &mut Vec<Job<Applied>>, answers: Answers) {
+        self.client.leaders.note(&self.fsm, answers.node);
         if std::mem::replace(&mut self.leader, answers.node) != answers.node {
             self.direct = None;
         }

@@ -19,6 +19,8 @@ use crate::{AttemptError, ClientError, Endpoint};
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// An endpoint that spoke only HTTP is asked again after so long: it may have been upgraded.
 const HTTP_ONLY: Duration = Duration::from_secs(60);
+/// For so long a node that has failed is not preferred for being the leader.
+const SHUNNED: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(in crate::client) struct Links {
@@ -34,6 +36,7 @@ struct Link {
     target: Arc<Target>,
     /// The way to the connection's task, and when that was started.
     connection: Mutex<Option<(mpsc::UnboundedSender<Asked>, Instant)>>,
+    failed: Mutex<Option<Instant>>,
 }
 
 /// Where a connection goes, and what it has learned there.
@@ -76,6 +79,17 @@ impl Target {
 }
 
 impl Link {
+    fn node(&self) -> u64 {
+        self.target.node.load(Ordering::Relaxed)
+    }
+
+    fn forget_node_if_closed(&self) {
+        let connection = lock(&self.connection);
+        if connection.as_ref().is_none_or(|(it, _)| it.is_closed()) {
+            self.target.node.store(0, Ordering::Relaxed);
+        }
+    }
+
     /// None if the endpoint speaks only HTTP.
     fn connect(&self, patience: Duration) -> Option<mpsc::UnboundedSender<Asked>> {
         let mut connection = lock(&self.connection);
@@ -132,6 +146,7 @@ impl Links {
                 spoke_http: Mutex::default(),
             }),
             connection: Mutex::default(),
+            failed: Mutex::default(),
         })
     }
 
@@ -165,7 +180,7 @@ impl Links {
 
     /// The endpoint of this node. If that is not known, the others are asked who they are, for the next time.
     pub(super) fn find(&self, node: u64) -> Option<usize> {
-        let is = |link: &Link, node| link.target.node.load(Ordering::Relaxed) == node;
+        let is = |link: &Link, node| link.node() == node;
         let all = lock(&self.all);
         let found = all.iter().position(|link| is(link, node));
         for link in all.iter().filter(|link| found.is_none() && is(link, 0)) {
@@ -175,6 +190,23 @@ impl Links {
             }
         }
         found
+    }
+
+    /// The same unless it has failed lately. The others are asked only with `may_look`.
+    pub(in crate::client) fn find_sound(&self, node: u64, may_look: bool) -> Option<usize> {
+        let at = match may_look {
+            true => self.find(node),
+            false => lock(&self.all).iter().position(|link| link.node() == node),
+        }?;
+        let failed = *lock(&self.get(at).failed);
+        let is_sound = failed.is_none_or(|then| then.elapsed() >= SHUNNED);
+        is_sound.then_some(at)
+    }
+
+    pub(in crate::client) fn shun(&self, at: usize) {
+        let link = self.get(at);
+        *lock(&link.failed) = Some(Instant::now());
+        link.forget_node_if_closed();
     }
 
     /// Sends a request behind those that were sent to this endpoint before.
@@ -229,12 +261,7 @@ impl Links {
             Ok(Some(Response::Answers(it))) => (1..=pending.bodies).contains(&it.each.len()),
             Ok(Some(other)) => matches!(other, Response::Opened(_)) && pending.bodies == 0,
             Ok(None) | Err(_) => {
-                if lock(&link.connection)
-                    .as_ref()
-                    .is_none_or(|(it, _)| it.is_closed())
-                {
-                    link.target.node.store(0, Ordering::Relaxed);
-                }
+                link.forget_node_if_closed();
                 true
             }
         };
@@ -258,12 +285,20 @@ impl Inner {
     ) -> Result<Option<Response>, ClientError> {
         let mut tries = Tries::new(self, deadline);
         tries.read_only = true;
+        let stays = matches!(ask, Ask::Query(options, _) if !options.prefers_leader());
         loop {
-            let mut pending = self
-                .links
-                .send(self.current(), fsm, ask.clone(), tries.limit());
+            let at = self.route((!stays).then_some(fsm));
+            let mut pending = self.links.send(at, fsm, ask.clone(), tries.limit());
             match self.links.hear(&mut pending).await {
-                Ok(response) => return Ok(response),
+                Ok(response) => {
+                    if let Some(Response::Answers(answers)) = &response {
+                        // A node that does not answer from its own state has asked the leader.
+                        let asked = self.links.get(at).node();
+                        let leader = answers.node.filter(|it| *it != asked);
+                        self.leaders.note(fsm, leader);
+                    }
+                    return Ok(response);
+                }
                 Err(failed) => tries.again(pending.at, failed).await?,
             }
         }

@@ -15,7 +15,7 @@ use coracle_driver::directory::Scope;
 
 use super::gate::{self, Refusal};
 use super::operation::{Content, Operation, post};
-use super::{Api, batch, page, request, ui, waiting};
+use super::{Api, batch, page, reply, request, ui, waiting};
 use crate::api::admission::{Came, Inflight};
 use crate::api::exchange::APPLY;
 
@@ -111,9 +111,12 @@ async fn serve(api: &Api, came: &Came, fsm: String, request: Request) -> Result<
         Ok(admitted) => admitted,
         Err(error) => return Err(gate::refuse(headers, body, error).await),
     };
+    // The libraries send single commands only with a key, so the others are spared the look-up.
+    let has_key = headers.contains_key(header::IDEMPOTENCY_KEY);
+    let leader = has_key.then(|| reply::leader(api, &fsm)).flatten();
     if headers.contains_key(header::WAIT) {
         let applied = waiting::apply(api, (came, headers), fsm, (permit, command));
-        return Ok(Box::pin(applied).await?.into_response());
+        return Ok((leader, Box::pin(applied).await?).into_response());
     }
     let (caller, time) = (&permit.caller, permit.time);
     let key = request::key(headers)?.map(|key| caller.own_key(key));
@@ -123,7 +126,6 @@ async fn serve(api: &Api, came: &Came, fsm: String, request: Request) -> Result<
         .service()
         .apply(fsm, caller.message(command), key, time.deadline());
     let applied = time.act(applied).await;
-    Ok(applied
-        .map_err(|error| caller.may_see_in(&scope, error))?
-        .into_response())
+    let applied = applied.map_err(|error| caller.may_see_in(&scope, error))?;
+    Ok((leader, applied).into_response())
 }

@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 
 use super::gate::{self, Refusal};
 use super::operation::READ;
-use super::{Api, request, waiting};
+use super::{Api, reply, request, waiting};
 use crate::api::ApiError;
 use crate::api::admission::{Entrance, Permit};
 use crate::api::exchange::APPLY;
@@ -39,6 +39,7 @@ pub(super) async fn call(
     let name = names.map(|Path((fsm, _))| Path(fsm));
     let (fsm, permit, body) = gate::admit_for_fsm(&api, &parts, name, CALL, body).await?;
     let (kind, command) = checked(&api, (&permit, headers), (&fsm, &method), body).await?;
+    let leader = reply::leader(&api, &fsm);
     let mut response = if kind == MethodKind::Query {
         let queried = waiting::query(&api, (came, headers), CALL, fsm, (permit, command));
         queried.await?.into_response()
@@ -59,7 +60,7 @@ pub(super) async fn call(
     };
     let json = HeaderValue::from_static("application/json");
     response.headers_mut().insert(CONTENT_TYPE, json);
-    Ok(response)
+    Ok((leader, response).into_response())
 }
 
 /// The refusals that another plugin of the fsm might not have made.

@@ -2,12 +2,12 @@
 
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
+use axum::response::{IntoResponse as _, Response};
 use coracle_client::header;
 
 use super::gate::{self, Refusal};
 use super::operation::{Content, OCTETS, Operation, READ, post};
-use super::{Api, waiting};
-use crate::api::Queried;
+use super::{Api, reply, waiting};
 use crate::api::admission::Entrance;
 use crate::api::exchange::APPLY;
 
@@ -41,9 +41,11 @@ async fn query(
     State(api): State<Api>,
     name: Result<Path<String>, PathRejection>,
     request: Request,
-) -> Result<Queried, Refusal> {
+) -> Result<Response, Refusal> {
     let (parts, body) = request.into_parts();
     let (fsm, permit, body) = gate::admit_for_fsm(&api, &parts, name, QUERY, body).await?;
     let asked = (gate::came(&parts.extensions), &parts.headers);
-    Ok(waiting::query(&api, asked, QUERY, fsm, (permit, body)).await?)
+    let leader = reply::leader(&api, &fsm);
+    let queried = waiting::query(&api, asked, QUERY, fsm, (permit, body)).await?;
+    Ok((leader, queried).into_response())
 }

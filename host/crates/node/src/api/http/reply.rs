@@ -7,9 +7,11 @@ use axum::response::{IntoResponse, Response};
 use coracle_client::{Code, Outcome, header};
 
 use super::super::{ApiError, Applied, Queried};
+use super::Api;
 use super::audit::Failed;
 
 const INDEX: HeaderName = HeaderName::from_static(header::INDEX);
+const LEADER: HeaderName = HeaderName::from_static(header::LEADER);
 const NODE: HeaderName = HeaderName::from_static(header::NODE);
 const TERM: HeaderName = HeaderName::from_static(header::TERM);
 const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream");
@@ -19,6 +21,12 @@ const IDENTITY: HeaderValue = HeaderValue::from_static("identity");
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 /// Seconds until a retryable request should come again, where nothing better is known.
 const RETRY_SECONDS: HeaderValue = HeaderValue::from_static("1");
+
+/// The header that tells a client where to send its next request for an fsm.
+pub(super) fn leader(api: &Api, fsm: &str) -> Option<[(HeaderName, HeaderValue); 1]> {
+    let node = api.service().methods().leader_of(fsm)?;
+    Some([(LEADER, HeaderValue::from(node))])
+}
 
 impl IntoResponse for Applied {
     fn into_response(self) -> Response {

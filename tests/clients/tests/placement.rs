@@ -1,0 +1,34 @@
+//! Which node gets a call. `placement.py` plays the nodes, drives a runner, and asserts by itself.
+
+use std::process::Command;
+
+use crate::installed::{Language, succeed};
+
+fn passes_in(language: Language, arguments: &[&str]) {
+    if language.is_here() && Language::Python.is_here() {
+        let (runner, mut test) = (language.program("runner"), Command::new("python3"));
+        test.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/placement.py"));
+        test.arg(runner.get_program()).args(runner.get_args());
+        succeed(test.args(arguments));
+    }
+}
+
+#[test]
+fn python() {
+    passes_in(Language::Python, &[]);
+}
+
+#[test]
+fn asyncio() {
+    passes_in(Language::Python, &["asyncio"]);
+}
+
+#[test]
+fn typescript() {
+    passes_in(Language::TypeScript, &[]);
+}
+
+#[test]
+fn go() {
+    passes_in(Language::Go, &[]);
+}
