@@ -54,6 +54,26 @@ pub struct Inventory {
     /// Tells the cluster from others of its name. Only with the feature `verified-backups`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<LineageRecord>,
+    /// Only if there are rules for its scope.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement: Option<PlacementRecord>,
+}
+
+/// The rules for replicas. A backup of a part of the cluster has only that of its tenant.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlacementRecord {
+    pub cluster: RuleRecord,
+    pub tenants: BTreeMap<String, RuleRecord>,
+    /// How long a node may be down before its replicas are replaced.
+    pub replace_after_seconds: Option<u64>,
+}
+
+/// The default and the bounds for numbers of replicas.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RuleRecord {
+    pub replicas: Option<u8>,
+    pub min: Option<u8>,
+    pub max: Option<u8>,
 }
 
 /// When a cluster got its identity, and from which clusters it was restored.
@@ -84,8 +104,11 @@ pub struct PartingRecord {
 /// An fsm. Its plugin, config and limits are in its state, because they change with its own log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FsmRecord {
-    /// None: it runs on all nodes.
+    /// The nodes that were named for it. Without these and `replicas`, it runs on all.
     pub placement: Option<Vec<u64>>,
+    /// Its number of replicas, whose nodes the cluster chooses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<u8>,
 }
 
 /// A plugin.
@@ -119,4 +142,35 @@ pub struct TokenRecord {
     pub expires: Option<u64>,
     /// The token with which it is revoked.
     pub parent: Option<Hash>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn placement_has_its_golden_text() {
+        let (replicas, min, max) = (Some(3), Some(2), Some(5));
+        let rules = PlacementRecord {
+            cluster: RuleRecord { replicas, min, max },
+            tenants: [("shop".to_owned(), RuleRecord { max, ..RuleRecord::default() })].into(),
+            replace_after_seconds: Some(1800),
+        };
+        let inventory = Inventory {
+            fsms: [("kv".to_owned(), FsmRecord { placement: None, replicas })].into(),
+            placement: Some(rules),
+            ..Inventory::default()
+        };
+        let text = serde_json::to_string(&inventory).unwrap();
+        let kept = coracle_golden::text("golden/inventory-placement.v1.json", &text);
+        assert_eq!(serde_json::from_str::<Inventory>(&kept).unwrap(), inventory);
+    }
+
+    #[test]
+    fn unused_placement_adds_no_bytes() {
+        let fsm = serde_json::to_string(&FsmRecord::default()).unwrap();
+        assert_eq!(fsm, r#"{"placement":null}"#);
+        let inventory = serde_json::to_string(&Inventory::default()).unwrap();
+        assert!(inventory.ends_with(r#""features":[]}"#), "{inventory}");
+    }
 }

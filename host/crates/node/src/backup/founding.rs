@@ -1,18 +1,20 @@
 //! The directory of a cluster that is made from a backup. It is built by commands, so it keeps all their rules.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
 
 use coracle_backup::{Hash, TokenRecord};
 use coracle_client::check_fsm_name;
 use coracle_contract::Digest;
 use coracle_driver::directory::{
     AccessToken, DirectoryCommand as C, DirectoryState, Founder, Lineage, MAX_ACCESS_TOKENS,
-    NewFsm, Placement, Plugin, Quota, Quotas, Role, Signer,
+    NewFsm, Placement, PlacementStep, Plugin, Quota, Quotas, Role, Signer,
 };
 use coracle_driver::features::Feature;
-use coracle_proto::{Index, NodeId};
+use coracle_driver::placement::Placer;
+use coracle_proto::{Index, Instant, NodeId};
 
-use super::saved::{Saved, now_in_micros};
+use super::saved::{Saved, now_in_micros, rule_of};
 use super::{BackupError, place_of};
 
 /// A directory, and the index of its last command. That is far above the old one's, so every fsm gets a group that none
@@ -71,8 +73,9 @@ impl<'a> Founding<'a> {
             new.register(*digest)?;
         }
         new.create_fsms(&nodes)?;
-        // Last, because an fsm goes on that was there before a quota or a signer.
+        // Last, because an fsm goes on that was there before a quota, a signer or a rule.
         new.restrict_tenants()?;
+        new.restrict_replicas()?;
         if inventory.tokens.len() > MAX_ACCESS_TOKENS {
             return Err(saved.unusable(format!("it has more than {MAX_ACCESS_TOKENS} tokens")));
         }
@@ -125,30 +128,59 @@ impl<'a> Founding<'a> {
     }
 
     fn create_fsms(&mut self, all: &[u64]) -> Result<(), BackupError> {
-        let saved = self.saved;
+        let (saved, mut placer) = (self.saved, Placer::default());
         for (name, fsm) in &saved.fsms {
             let spec = &fsm.header.spec;
             // It was unused until now, and may have been dropped for others.
             if !self.state.plugins.contains_key(&spec.plugin) {
                 self.register(fsm.plugin())?;
             }
+            let base = saved.index_above(fsm.header.last.index)?;
+            let on = |nodes| NewFsm {
+                name: name.clone(),
+                plugin: spec.plugin,
+                config: spec.config.clone(),
+                limits: spec.limits,
+                nodes,
+            };
+            if let Some(replicas) = saved.replicas(name) {
+                // On too few nodes it keeps its number, and gets the other replicas when nodes join.
+                let chosen = placer.choose(Instant(0), &self.state, slice::from_ref(name), replicas);
+                let (fsm, for_restore) = (on(chosen.concat()), false);
+                self.apply_placing(C::CreatePlacedFsm { fsm, replicas, base, for_restore })?;
+                continue;
+            }
             let placed = saved.placement(name, all);
             let nodes =
                 Vec::from_iter(placed.as_deref().unwrap_or(all).iter().copied().map(NodeId));
-            self.apply(C::CreateFsmAbove {
-                base: saved.index_above(fsm.header.last.index)?,
-                fsm: NewFsm {
-                    name: name.clone(),
-                    plugin: spec.plugin,
-                    config: spec.config.clone(),
-                    limits: spec.limits,
-                    nodes: nodes.clone(),
-                },
-            })?;
+            let fsm = on(nodes.clone());
+            self.apply(C::CreateFsmAbove { base, fsm })?;
             if placed.is_some() {
                 let (name, placement) = (name.clone(), Placement::Nodes(nodes));
                 self.apply(C::PlaceFsm { name, placement })?;
             }
+        }
+        Ok(())
+    }
+
+    /// Applies a command of the feature `placement`, which a backup of a part of a cluster does not name.
+    fn apply_placing(&mut self, command: C) -> Result<(), BackupError> {
+        self.state.features.insert(Feature::Placement.name().to_owned());
+        self.apply(command)
+    }
+
+    fn restrict_replicas(&mut self) -> Result<(), BackupError> {
+        let saved = self.saved;
+        let Some(rules) = &saved.inventory.placement else {
+            return Ok(());
+        };
+        self.apply_placing(C::Placement(PlacementStep::SetClusterRule {
+            rule: rule_of(rules.cluster),
+            replace_after_seconds: rules.replace_after_seconds,
+        }))?;
+        for (tenant, rule) in &rules.tenants {
+            let (tenant, rule) = (tenant.clone(), rule_of(*rule));
+            self.apply_placing(C::Placement(PlacementStep::SetTenantRule { tenant, rule }))?;
         }
         Ok(())
     }

@@ -6,10 +6,10 @@ use std::io;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use coracle_backup::{Error, Hash, Inventory, Repository, Scope, State};
+use coracle_backup::{Error, Hash, Inventory, Repository, RuleRecord, Scope, State};
 use coracle_client::{MAX_INDEX_ABOVE, check_fsm_name};
 use coracle_contract::printable;
-use coracle_driver::directory::Parting;
+use coracle_driver::directory::{Parting, ReplicaRule};
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::SnapshotHeader;
 use coracle_driver::{Section, SnapshotError, SnapshotReader};
@@ -120,6 +120,7 @@ impl Saved {
             saved.fsms.insert(name, SavedFsm { header, chunks });
         }
         saved.check()?;
+        saved.check_replicas()?;
         Ok(saved)
     }
 
@@ -127,7 +128,8 @@ impl Saved {
     fn check(&self) -> Result<(), BackupError> {
         let inventory = &self.inventory;
         let owners = inventory.plugins.values().flat_map(|it| &it.owners);
-        let tenants = inventory.tenants.keys().chain(owners);
+        let ruled = inventory.placement.iter().flat_map(|it| it.tenants.keys());
+        let tenants = inventory.tenants.keys().chain(owners).chain(ruled);
         let others = tenants.clone().chain(self.missing.keys());
         for name in self.fsms.keys().chain(others) {
             check_fsm_name(name).map_err(|it| self.unusable(it))?;
@@ -144,6 +146,21 @@ impl Saved {
             Some((name, _)) => Err(self.unusable(format!("it lacks the plugin of {name}"))),
             None => Ok(()),
         }
+    }
+
+    /// Finds numbers that no cluster takes, before a restore has changed anything.
+    fn check_replicas(&self) -> Result<(), BackupError> {
+        let rules = self.inventory.placement.iter();
+        for rule in rules.flat_map(|it| it.tenants.values().chain([&it.cluster])) {
+            rule_of(*rule).check().map_err(|it| self.unusable(it))?;
+        }
+        for name in self.fsms.keys() {
+            if let Some(count) = self.replicas(name) {
+                let checked = ReplicaRule::default().check_count(count);
+                checked.map_err(|it| self.unusable(format!("{name}: {it}")))?;
+            }
+        }
+        Ok(())
     }
 
     pub fn unusable(&self, reason: impl Display) -> BackupError {
@@ -243,10 +260,19 @@ impl Saved {
             .filter(|it| !it.is_empty())
     }
 
-    /// Where it ran; none: on all nodes.
+    /// The nodes that were named for it.
     pub fn placed(&self, fsm: &str) -> Option<&Vec<u64>> {
         self.inventory.fsms.get(fsm)?.placement.as_ref()
     }
+
+    /// Its number of replicas, if it had one.
+    pub fn replicas(&self, fsm: &str) -> Option<u8> {
+        self.inventory.fsms.get(fsm)?.replicas
+    }
+}
+
+pub(super) fn rule_of(RuleRecord { replicas, min, max }: RuleRecord) -> ReplicaRule {
+    ReplicaRule { replicas, min, max }
 }
 
 pub(crate) type Sections = BoxStream<'static, Result<(Section, Bytes), Error>>;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use coracle_backup::{FsmRecord, Hash, Inventory, PluginRecord, TenantRecord, TokenRecord};
+use coracle_backup::{FsmRecord, Hash, Inventory, PlacementRecord, PluginRecord, RuleRecord, TenantRecord, TokenRecord};
 use coracle_client::{BackupOf, Code};
 use coracle_driver::directory::{
-    AccessToken, DEFAULT_TENANT, DirectoryState, Fsm, NodeRole, Placement, Role, Scope,
+    AccessToken, DEFAULT_TENANT, DirectoryState, Fsm, NodeRole, Placement, ReplicaRule, Role, Scope,
 };
 use tokio::time::Instant;
 
@@ -73,6 +73,7 @@ impl Inventories {
                 .map(|(name, fsm)| ((*name).clone(), record(fsm)))
                 .collect(),
             lineage: directory.lineage.as_ref().map(record_of),
+            placement: rules(&directory, &scope, access),
             ..Inventory::default()
         };
         if scope == Scope::Cluster {
@@ -125,10 +126,31 @@ fn allowed(access: &AccessToken, of: BackupOf) -> Result<Scope, ApiError> {
 
 fn record(fsm: &Fsm) -> FsmRecord {
     let placement = match &fsm.placement {
-        Placement::All => None,
+        Placement::All | Placement::Replicas(_) => None,
         Placement::Nodes(nodes) => Some(nodes.iter().map(|it| it.0).collect()),
     };
-    FsmRecord { placement }
+    let replicas = fsm.replica_set().map(|it| it.count);
+    FsmRecord { placement, replicas }
+}
+
+fn rules(directory: &DirectoryState, scope: &Scope, access: &AccessToken) -> Option<PlacementRecord> {
+    let record = |ReplicaRule { replicas, min, max }: ReplicaRule| RuleRecord { replicas, min, max };
+    let all = &directory.placement;
+    let tenants = all.tenants.iter().filter(|it| has_tenant(scope, access, it.0));
+    let mut rules = PlacementRecord {
+        tenants: tenants.map(|(name, it)| (name.clone(), record(*it))).collect(),
+        ..PlacementRecord::default()
+    };
+    if *scope == Scope::Cluster {
+        rules.cluster = record(all.cluster);
+        rules.replace_after_seconds = all.replace_after_seconds;
+    }
+    (rules != PlacementRecord::default()).then_some(rules)
+}
+
+/// Whether what was set for a tenant goes into the backup.
+fn has_tenant(scope: &Scope, access: &AccessToken, name: &str) -> bool {
+    scope.tenant().is_none_or(|it| it == name) && access.allows(Role::Read, &Scope::Tenant(name.to_owned()))
 }
 
 fn plugins(
@@ -171,10 +193,7 @@ fn tenants(
     access: &AccessToken,
 ) -> BTreeMap<String, TenantRecord> {
     let names = directory.tenants.keys().chain(directory.signers.keys());
-    let names = names.filter(|name| {
-        scope.tenant().is_none_or(|it| it == *name)
-            && access.allows(Role::Read, &Scope::Tenant((*name).clone()))
-    });
+    let names = names.filter(|name| has_tenant(scope, access, name));
     let records = names.map(|name| {
         let quotas = directory.tenants.get(name).into_iter().flatten();
         let signers = directory.signers.get(name).into_iter().flatten();
