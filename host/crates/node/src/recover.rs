@@ -8,6 +8,7 @@ mod copy;
 mod directory;
 mod error;
 mod folder;
+mod hosts;
 mod plan;
 mod report;
 mod same;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_contract::{
-    Digest, Environment, Fault, Limits, Machine, MachineSpec, Machines, Source,
+    Digest, Environment, Fault, Machine, MachineSpec, Machines, Source,
 };
 use coracle_driver::directory::{
-    DirectoryCommand, DirectoryHandle, DirectoryState, Fsm, NativeMachines, NewFsm, NodeRole,
-    Placement,
+    DirectoryCommand, DirectoryHandle, DirectoryState, Fsm, MoveReason, NativeMachines, NewFsm, NodeRole,
+    Placement, PlacementStep, tenant_of,
 };
 use coracle_driver::fsm::{Worker, WorkerContext, WorkerOptions, WorkerState};
 use coracle_driver::payload::MAX_GROUP_COMMANDS;
@@ -17,6 +17,7 @@ use coracle_driver::task::{Command, Task};
 use coracle_proto::{GroupId, NodeId};
 
 use super::folder::Folder;
+use super::hosts::Hosts;
 
 /// Number of entries that are applied at once.
 const BUDGET: usize = 1024;
@@ -71,6 +72,7 @@ pub(super) fn removals(
     lost: &BTreeMap<GroupId, String>,
 ) -> Vec<Vec<Command>> {
     let mut commands = promotions(state, survivors);
+    let mut hosts = Hosts::after(state, survivors, &commands);
     for (group, name) in lost {
         let name = name.clone();
         commands.push(DirectoryCommand::RetireFsm { name });
@@ -80,15 +82,7 @@ pub(super) fn removals(
         .fsms
         .iter()
         .filter(|it| !lost.contains_key(&it.1.group));
-    for (name, fsm) in kept {
-        let stays = |nodes: &[NodeId]| nodes.iter().all(|node| survivors.contains(node));
-        if matches!(&fsm.placement, Placement::Nodes(nodes) if !stays(nodes)) {
-            commands.push(DirectoryCommand::PlaceFsm {
-                name: name.clone(),
-                placement: Placement::All,
-            });
-        }
-    }
+    commands.extend(kept.filter_map(|(name, fsm)| vacated(name, fsm, survivors, &mut hosts)));
     let known = left
         .iter()
         .filter(|node| state.members.nodes.contains_key(node));
@@ -99,7 +93,7 @@ pub(super) fn removals(
     }
     let created = lost.values().filter_map(|name| {
         let fsm = state.fsms.get(name).filter(|fsm| !fsm.retiring)?;
-        Some(created_again(name, fsm, state.limits_of(fsm), survivors))
+        Some(created_again(state, (name.as_str(), fsm), survivors, &mut hosts))
     });
     let command = |command: &DirectoryCommand| Command {
         body: Bytes::from(command.encode()),
@@ -133,19 +127,55 @@ fn promotions(state: &DirectoryState, survivors: &BTreeSet<NodeId>) -> Vec<Direc
     promoted.collect()
 }
 
+/// The command that takes the lost nodes out of an fsm's placement, if that has any.
+fn vacated(name: &str, fsm: &Fsm, survivors: &BTreeSet<NodeId>, hosts: &mut Hosts) -> Option<DirectoryCommand> {
+    let survives = |node: &NodeId| survivors.contains(node);
+    let everywhere = DirectoryCommand::PlaceFsm {
+        name: name.to_owned(),
+        placement: Placement::All,
+    };
+    let set = match &fsm.placement {
+        Placement::Nodes(nodes) if !nodes.iter().all(survives) => return Some(everywhere),
+        Placement::Replicas(set) if !set.nodes.iter().all(survives) => set,
+        _ => return None,
+    };
+    let staying = set.nodes.iter().copied().filter(survives).collect();
+    Some(match hosts.complete(staying, set.count) {
+        after if after.is_empty() => everywhere,
+        after => DirectoryCommand::Placement(PlacementStep::Move {
+            group: fsm.group,
+            before: set.nodes.clone(),
+            after,
+            reason: MoveReason::Leaving,
+        }),
+    })
+}
+
 fn created_again(
-    name: &str,
-    fsm: &Fsm,
-    limits: Limits,
+    state: &DirectoryState,
+    (name, fsm): (&str, &Fsm),
     survivors: &BTreeSet<NodeId>,
+    hosts: &mut Hosts,
 ) -> DirectoryCommand {
-    DirectoryCommand::CreateFsm(NewFsm {
+    let on = |nodes| NewFsm {
         name: name.to_owned(),
         plugin: fsm.plugin,
         config: fsm.config.clone(),
-        limits,
-        nodes: survivors.iter().copied().collect(),
-    })
+        limits: state.limits_of(fsm),
+        nodes,
+    };
+    let Some(set) = fsm.replica_set() else {
+        return DirectoryCommand::CreateFsm(on(survivors.iter().copied().collect()));
+    };
+    // The rule may be newer than the fsm, and would refuse its number.
+    let (min, max) = state.placement.of(tenant_of(name)).bounds().into_inner();
+    let replicas = set.count.max(min).min(max);
+    DirectoryCommand::CreatePlacedFsm {
+        fsm: on(hosts.complete(Vec::new(), replicas)),
+        replicas,
+        base: 0,
+        for_restore: false,
+    }
 }
 
 /// Group 0 runs nothing but the directory.

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use coracle_driver::directory::DirectoryState;
+use coracle_driver::directory::{DirectoryState, MAX_CLUSTER_NODES};
 use coracle_driver::payload::encode_commands;
 use coracle_driver::{RecoveredGroup, SnapshotRef};
 use coracle_proto::{
@@ -17,7 +17,7 @@ use super::error::{RecoverError, io_error};
 use super::folder::Folder;
 
 /// Most folders at once: as many as a cluster has nodes.
-pub(super) const MAX_FOLDERS: usize = 15;
+pub(super) const MAX_FOLDERS: usize = MAX_CLUSTER_NODES;
 
 /// Distance of the new term from the highest one that was found. Lost nodes that come back by
 /// mistake may have held elections; their terms must remain lower.
