@@ -3,7 +3,7 @@
 mod answers;
 mod how;
 mod lines;
-mod source;
+pub(crate) mod source;
 
 use std::path::PathBuf;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_client::{Endpoint, MemberInfo, MemberList};
+use coracle_client::{Client, Endpoint, FsmState, MemberInfo, MemberList};
 use coracle_transport::Address;
 use tokio::task::JoinSet;
 
@@ -45,6 +45,16 @@ impl Global {
             return Ok(members);
         }
         Ok(Vec::new())
+    }
+
+    /// A client for what takes the state of an fsm. The other members stand in for a node that is not known to have that.
+    pub(super) async fn replica_client(&self, fsm: &str) -> Result<Client, Failure> {
+        let builder = self.builder(self.known_endpoints()?)?.retries(false);
+        let asked = builder.timeout(PATIENCE).admin_timeout(PATIENCE).build()?;
+        match asked.get_fsm(fsm).await {
+            Ok(info) if info.state != FsmState::Elsewhere => self.client(),
+            _ => self.following_client().await,
+        }
     }
 
     /// Keeps the members of the context up to date, so that a later command finds one when its endpoints are down.

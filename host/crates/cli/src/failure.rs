@@ -145,6 +145,11 @@ impl Failure {
         matches!(self.exit, Exit::Refused)
     }
 
+    /// Whether the cluster does not answer in time, so that the next request would fare no better.
+    pub(super) fn is_outage(&self) -> bool {
+        matches!(self.exit, Exit::NoEndpoint | Exit::Unavailable | Exit::TimedOut)
+    }
+
     /// What is said, without the hint.
     pub(super) fn message(&self) -> &str {
         &self.message
@@ -158,7 +163,8 @@ impl Failure {
         }
     }
 
-    fn json(&self) -> Value {
+    /// The message for programs.
+    pub(super) fn json(&self) -> Value {
         let mut object = Map::new();
         object.insert("message".into(), self.message.clone().into());
         object.insert("exit".into(), (self.exit as u8).into());

@@ -1,20 +1,23 @@
 //! `coracle fsm` and `coracle upgrade`: state machines and the plugins that they run.
 
+mod many;
+mod place;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use coracle_client::{
-    Checked, Client, ClientError, Code, CreateFsm, DigestHex, FsmInfo, MAX_INDEX_ABOVE, Outcome,
-    PlaceFsm, Probation, Restore, Skip, Upgraded,
+    Checked, Client, ClientError, Code, CreateFsm, CreateOptions, DigestHex, FsmInfo, MAX_INDEX_ABOVE, Outcome,
+    Probation, Restore, Skip, Upgraded,
 };
 use coracle_contract as contract;
 
 use super::failure::Exit;
 use super::restore::awaiting;
 use super::{
-    Failure, Global, console, members, methods, plan, plugin, progress, rollback, snapshot, times,
+    Failure, Global, console, members, methods, placement, plan, plugin, progress, rollback, snapshot, times,
     verification,
 };
 
@@ -22,9 +25,11 @@ use super::{
 pub(super) enum Fsm {
     /// Create an fsm from a plugin
     Create(Create),
+    /// Create many fsms from one plugin, by a file of their names
+    CreateMany(many::CreateMany),
     /// List the fsms
     List,
-    /// Show one fsm, with its methods and timers
+    /// Show one fsm, with its replicas, methods and timers
     Show {
         /// The fsm
         name: String,
@@ -38,8 +43,8 @@ pub(super) enum Fsm {
     },
     /// Undo the last upgrade
     Rollback(rollback::Rollback),
-    /// Choose the nodes on which an fsm runs; it moves there without a stop
-    Place(Place),
+    /// Choose the nodes on which an fsm runs, or their number; it moves there without a stop
+    Place(place::Place),
     /// Skip an entry of the log at which an fsm stands still on every node
     Skip(SkipEntry),
     /// Choose whose state counts, where the replicas of an fsm have diverged without a majority
@@ -61,6 +66,7 @@ tokens go on growing. If higher ones may have been handed out after the backup, 
 
 Examples:
   coracle fsm create kv kv.wasm
+  coracle fsm create orders shop.wasm --replicas 3
   coracle fsm create kv2 --from-snapshot kv.snapshot
   coracle fsm create locks --from-snapshot locks.snapshot --index-above 1000000000
   coracle fsm create jobs queue.wasm --config retries=3 --limit memory_bytes=67108864")]
@@ -83,12 +89,33 @@ pub(super) struct Create {
     /// Begin the log above this index, if that is higher than the snapshot's; at most 2^52
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=MAX_INDEX_ABOVE))]
     index_above: Option<u64>,
+    #[command(flatten)]
+    properties: Properties,
+}
+
+// What `create` and `create-many` give a new fsm. A doc comment would become their help.
+#[derive(Debug, Args)]
+struct Properties {
+    /// Run it on so many nodes, which the cluster chooses [default: by `coracle placement show`, or on all]
+    #[arg(long, value_name = "N", value_parser = placement::count)]
+    replicas: Option<u8>,
     /// A setting that the plugin understands; may be repeated
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = setting)]
     settings: Vec<(String, String)>,
     /// A limit of the sandbox that differs from its default, e.g. memory_bytes; may be repeated
     #[arg(long = "limit", value_name = "KEY=NUMBER", value_parser = limit)]
     limits: Vec<(String, u64)>,
+}
+
+impl Properties {
+    /// The request, in which the plugin is still to be named.
+    fn spec(&self) -> Result<CreateFsm, Failure> {
+        Ok(CreateFsm {
+            plugin: DigestHex([0; 32]),
+            config: self.settings.iter().cloned().collect(),
+            limits: given_limits(&self.limits)?,
+        })
+    }
 }
 
 #[derive(Debug, Args)]
@@ -188,26 +215,6 @@ impl Limits {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Example:
-  coracle fsm place kv --node n1,n2,n4")]
-pub(super) struct Place {
-    /// The fsm
-    name: String,
-    /// The nodes on which it is to run, separated by commas
-    #[arg(
-        long = "node",
-        value_name = "NODE",
-        value_delimiter = ',',
-        required_unless_present = "all"
-    )]
-    nodes: Vec<String>,
-    /// Run it on all nodes, also on those that join later
-    #[arg(long, conflicts_with = "nodes")]
-    all: bool,
-}
-
-#[derive(Debug, Args)]
-#[command(after_help = "\
 An fsm stands still on a node that cannot apply the next entry of its log: the entry wants more
 memory than the node has, or the node is at fault. If every node stands still there and the cause
 cannot be removed, skip the entry. The fsm then goes on as if it had never been in the log; clients
@@ -272,28 +279,6 @@ impl Trust {
     }
 }
 
-impl Place {
-    async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
-        let list = client.members().await?;
-        let ids = self.nodes.iter().map(|node| members::resolve(&list, node));
-        let nodes = match self.all {
-            true => None,
-            false => Some(ids.collect::<Result<Vec<_>, _>>()?),
-        };
-        let on = match &nodes {
-            Some(ids) => Vec::from_iter(ids.iter().map(|id| format!("n{id}"))).join(", "),
-            None => "all nodes".to_owned(),
-        };
-        let placed = client.place_fsm(&self.name, &PlaceFsm { nodes }).await?;
-        members::wait_for_groups(client, &self.name, global).await?;
-        if global.json() {
-            return console::json(&placed);
-        }
-        console::say(&format!("fsm {} runs on {on}", placed.name));
-        Ok(())
-    }
-}
-
 pub(super) fn setting(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
@@ -311,7 +296,12 @@ pub(super) fn limit(text: &str) -> Result<(String, u64), String> {
 
 impl Fsm {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let client = global.client()?;
+        let client = match self {
+            Self::Rollback(rollback::Rollback { name, .. })
+            | Self::Skip(SkipEntry { name, .. })
+            | Self::Trust(Trust { name, .. }) => global.replica_client(name).await?,
+            _ => global.client()?,
+        };
         match self {
             Self::Create(create) => {
                 let info = create.run(&client).await?;
@@ -321,6 +311,7 @@ impl Fsm {
                     print(&[info])
                 }
             }
+            Self::CreateMany(many) => many.run(&client, global).await,
             Self::List => {
                 let list = client.list_fsms().await?;
                 if global.json() {
@@ -351,11 +342,7 @@ impl Fsm {
 
 impl Create {
     async fn run(&self, client: &Client) -> Result<FsmInfo, Failure> {
-        let spec = CreateFsm {
-            plugin: DigestHex([0; 32]),
-            config: self.settings.iter().cloned().collect(),
-            limits: given_limits(&self.limits)?,
-        };
+        let spec = self.properties.spec()?;
         let plugin = self.plugin.as_deref().or(self.former_plugin.as_deref());
         match (&self.from_snapshot, plugin) {
             (Some(file), plugin) => self.create_from(client, file, plugin, spec).await,
@@ -379,23 +366,24 @@ impl Create {
         index: u64,
     ) -> Result<(FsmInfo, Option<String>), Failure> {
         let name = &self.name;
-        if index == 0 {
-            return Ok((create(client, name, plugin, spec).await?, None));
-        }
         coracle_client::check_fsm_name(name).map_err(|e| Failure::usage(e.to_string()))?;
         spec.plugin = resolve(client, plugin).await?;
         let label = format!("creating fsm {name}");
-        let why = match progress::during(&label, client.create_fsm_above(name, &spec, index)).await
-        {
+        let mut options = CreateOptions::default();
+        options.replicas = self.properties.replicas;
+        options.index_above = (index > 0).then_some(index);
+        let created = client.create_fsm_with(name, &spec, options);
+        let why = match progress::during(&label, created).await {
             // If it has another cause, the second try is refused too.
             Err(ClientError::Problem(it))
-                if matches!(it.code, Code::Conflict | Code::BadRequest) =>
+                if index > 0 && matches!(it.code, Code::Conflict | Code::BadRequest) =>
             {
                 it.detail
             }
             created => return Ok((created?, None)),
         };
-        let info = progress::during(&label, client.create_fsm(name, &spec)).await?;
+        options.index_above = None;
+        let info = progress::during(&label, client.create_fsm_with(name, &spec, options)).await?;
         let warning = format!(
             "warning: the log index of {name} does not begin above {index}, so fencing tokens may repeat: {why}\n\
              If they must not, remove the fsm, and create it again when all nodes are up and run this release."
@@ -413,7 +401,7 @@ impl Create {
     ) -> Result<(FsmInfo, Option<String>), Failure> {
         spec.plugin = resolve(client, plugin).await?;
         let (name, known) = (&self.name, PathBuf::from(spec.plugin.to_string()));
-        let created = awaiting::create(client, name, &spec, index);
+        let created = awaiting::create(client, name, &spec, index, self.properties.replicas);
         match progress::during(&format!("creating fsm {name}"), created).await? {
             Ok(info) => Ok((info, None)),
             Err(warning) => {
@@ -438,7 +426,7 @@ impl Create {
         if spec.config.is_empty() {
             spec.config = image.config.clone();
         }
-        if self.limits.is_empty() {
+        if self.properties.limits.is_empty() {
             spec.limits = image.limits();
         }
         let own = PathBuf::from(image.plugin.to_string());
@@ -457,7 +445,7 @@ impl Create {
         let existed = self.exists(client).await?;
         snapshot::bring(client, file, &image).await?;
         let plugin = plugin.unwrap_or(&own);
-        let lower = image.lower_limits().filter(|_| self.limits.is_empty());
+        let lower = image.lower_limits().filter(|_| self.properties.limits.is_empty());
         let index = image.index.max(self.index_above.unwrap_or(0));
         let (info, low) = match (
             self.create_empty(client, plugin, spec.clone(), index).await,
@@ -475,6 +463,7 @@ impl Create {
             }
             (created, _) => created?,
         };
+        self.insist_on_replicas(client, existed).await?;
         let restore = Restore {
             image: image.digest,
             fresh: true,
@@ -502,6 +491,19 @@ impl Create {
             }
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Has the cluster refuse a number that it does not allow. For a restore it has taken the nearest one instead.
+    async fn insist_on_replicas(&self, client: &Client, existed: bool) -> Result<(), Failure> {
+        if let Some(count) = self.properties.replicas
+            && let Err(error) = client.set_replicas(&self.name, count).await
+        {
+            if !existed && error.outcome() == Outcome::NotApplied {
+                client.remove_fsm(&self.name).await?;
+            }
+            return Err(error.into());
+        }
+        Ok(())
     }
 
     async fn exists(&self, client: &Client) -> Result<bool, Failure> {
@@ -546,7 +548,7 @@ impl Upgrade {
     }
 
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let client = global.client()?;
+        let client = global.replica_client(&self.fsm).await?;
         if self.plan {
             let plugin = resolve(&client, &self.plugin).await?;
             return plan::show(&client, &self.fsm, plugin, global).await;
@@ -637,8 +639,13 @@ async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failur
     }
     let info = info.into_known();
     let found = methods::of(client, name).await;
+    // An older node cannot say.
+    let replicas = client.replicas(name).await.ok();
     if global.json() {
         let mut shown = serde_json::json!(info);
+        if let Some(replicas) = replicas {
+            shown["placement"] = serde_json::json!(replicas);
+        }
         if let Some((schema, timers)) = found {
             (shown["schema"], shown["timers"]) =
                 (serde_json::json!(schema), serde_json::json!(timers));
@@ -646,6 +653,9 @@ async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failur
         return console::json(&shown);
     }
     print(&[info])?;
+    if let Some(replicas) = replicas {
+        console::data(&format!("\n{}", placement::of_fsm(&replicas)))?;
+    }
     let Some((schema, timers)) = found else {
         return Ok(());
     };

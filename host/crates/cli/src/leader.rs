@@ -162,7 +162,11 @@ Example:
 pub(super) enum Node {
     /// List the nodes: the same as `coracle members list`
     List,
-    /// Hand over all leaderships, and take no new ones
+    /// Hand over all leaderships, let replicas move away, and take no new ones
+    #[command(after_help = "\
+Returns when the leaderships are handed over. Fsms with a number of replicas then move theirs to
+other nodes, where one can take them; `coracle placement show` says how far that is. Other fsms stay.
+A restart needs no drain: a node that is stopped hands its leaderships over, and nothing is copied.")]
     Drain,
     /// Let the node take part again
     Undrain,

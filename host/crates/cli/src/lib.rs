@@ -37,6 +37,7 @@ mod members;
 mod mentions;
 mod methods;
 mod panic_hook;
+mod placement;
 mod plan;
 mod plugin;
 mod progress;
@@ -45,6 +46,7 @@ mod recover;
 mod replay;
 mod restore;
 mod rollback;
+mod settling;
 mod shell;
 mod slow;
 mod snapshot;
@@ -248,6 +250,9 @@ enum Command {
     /// Change which nodes the cluster has: add, promote, demote, replace and remove them
     #[command(subcommand)]
     Members(members::Members),
+    /// Choose how many replicas fsms get, and show which of them move
+    #[command(subcommand)]
+    Placement(placement::Placement),
     /// Choose the cluster that commands use, and who you are there
     #[command(subcommand)]
     Context(context::Contexts),
@@ -478,6 +483,7 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
         Command::Slow(command) => command.run(global).await,
         Command::Ui(command) => command.run(global).await,
         Command::Members(command) => command.run(global).await,
+        Command::Placement(command) => command.run(global).await,
         Command::Context(command) => command.run(global).await,
         Command::Token(command) => command.run(global).await,
         Command::Ticket(command) => command.run(global).await,
@@ -543,6 +549,15 @@ mod tests {
             "coracle apply kv --lines f --key k",
             "coracle fsm create kv",
             "coracle fsm create kv f --config novalue",
+            "coracle fsm create kv f --replicas 0",
+            "coracle fsm create-many names f --replicas 10",
+            "coracle fsm place kv",
+            "coracle fsm place kv --replicas 3 --all",
+            "coracle fsm place kv --replicas 3 --node n1",
+            "coracle placement set",
+            "coracle placement set --tenant shop",
+            "coracle placement set --tenant shop --replace-after 1h",
+            "coracle placement set --replace-after 0s",
             "coracle status --timeout soon",
             "coracle status --timeout 0s",
             "coracle status --timeout 11m",

@@ -1,22 +1,12 @@
 //! `coracle members`: the nodes of a cluster and their roles.
 
-use std::time::{Duration, Instant};
-
 use clap::{Args, Subcommand};
 use coracle_client::{
-    ChangeMember, Client, MemberChange, MemberChanged, MemberInfo, MemberList, MemberRole, node_id,
+    ChangeMember, Client, ClientError, MemberChange, MemberChanged, MemberInfo, MemberList, MemberRole, node_id,
 };
-use tokio::time::sleep;
 
-use super::failure::Exit;
+use super::settling::{self, Outstanding};
 use super::{Failure, Global, console, ticket};
-
-/// Time between two looks at the members while the command waits.
-const POLL: Duration = Duration::from_millis(200);
-/// Time between two lines that say what the command waits for.
-const LINE_INTERVAL: Duration = Duration::from_secs(5);
-/// Time for a change to reach every group, unless `--timeout` says otherwise.
-const PATIENCE: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Members {
@@ -69,6 +59,9 @@ pub(super) struct Promote {
 #[command(after_help = "\
 Its fsms move to the other nodes; then the node stops by itself. Its id is never used again. The
 change is refused if a majority of the voters that would be left does not answer.
+
+It waits for as long as replicas keep leaving the node, and gives up after five minutes in which none
+has, or after --timeout. The removal goes on by itself then.
 
 Example:
   coracle members remove n3")]
@@ -257,55 +250,24 @@ async fn wait(
     change: &MemberChange,
     global: &Global,
 ) -> Result<(), Failure> {
-    wait_until(client, global, |list| outstanding(list, node, change)).await
-}
-
-/// Waits until an fsm runs on the nodes that were chosen for it.
-pub(super) async fn wait_for_groups(
-    client: &Client,
-    fsm: &str,
-    global: &Global,
-) -> Result<(), Failure> {
-    let left = |list: &MemberList| list.pending.iter().find(|name| *name == fsm).cloned();
-    wait_until(client, global, left).await
-}
-
-async fn wait_until(
-    client: &Client,
-    global: &Global,
-    left: impl Fn(&MemberList) -> Option<String>,
-) -> Result<(), Failure> {
-    let started = Instant::now();
-    let patience = global.timeout.unwrap_or(PATIENCE);
-    let mut said = started;
-    loop {
-        let left = match client.members().await {
-            Ok(list) => left(&list),
-            // Whoever led may have been the one that goes.
-            Err(error) => Some(error.to_string()),
-        };
-        let Some(left) = left else {
-            return Ok(());
-        };
-        if said.elapsed() >= LINE_INTERVAL {
-            console::say(&format!("  waiting for {left} ({:?})", started.elapsed()));
-            said = Instant::now();
+    let look = async || {
+        let mut list = client.members().await?;
+        // The cluster may balance its replicas for hours, whatever this change was. An older node knows of no moves.
+        if !list.pending.is_empty()
+            && let Ok(placement) = client.placement().await
+        {
+            let unrelated = placement.moves.iter();
+            for it in unrelated.filter(|it| it.reason != "leaving" || !it.from.contains(&node)) {
+                list.pending.retain(|name| *name != it.fsm);
+            }
         }
-        if started.elapsed() > patience {
-            return Err(Failure::new(
-                Exit::TimedOut,
-                format!(
-                    "the change is recorded, but {left} has not followed within {patience:?}; it \
-                     goes on by itself, see `coracle members list`"
-                ),
-            ));
-        }
-        sleep(POLL).await;
-    }
+        Ok::<_, ClientError>(outstanding(&list, node, change))
+    };
+    settling::wait(global, "`coracle members list`", look).await
 }
 
-/// The groups or the node that have not followed a change yet, as text; none if all have.
-fn outstanding(list: &MemberList, node: u64, change: &MemberChange) -> Option<String> {
+/// The groups or the node that have not followed a change yet; none if all have.
+fn outstanding(list: &MemberList, node: u64, change: &MemberChange) -> Option<Outstanding> {
     let member = list.members.iter().find(|member| member.node == node);
     let done = match (change, member) {
         (MemberChange::Remove | MemberChange::Replace { .. }, member) => member.is_none(),
@@ -317,10 +279,16 @@ fn outstanding(list: &MemberList, node: u64, change: &MemberChange) -> Option<St
     if done && list.pending.is_empty() {
         return None;
     }
-    Some(match list.pending.as_slice() {
+    let what = match list.pending.as_slice() {
         [] => format!("n{node}"),
         groups => named(groups),
-    })
+    };
+    let replicas = member.filter(|it| it.leaving).map(|it| it.fsms);
+    let what = match replicas {
+        Some(left @ 2..) => format!("{what} (n{node} still has {left} replicas)"),
+        _ => what,
+    };
+    Some(Outstanding { what, replicas })
 }
 
 /// Groups that have not followed a change. Programs know the directory among them as `group 0`.

@@ -21,6 +21,7 @@ const TICK: Duration = Duration::from_millis(120);
 pub(super) enum Unit {
     Bytes,
     Commands,
+    Fsms,
 }
 
 /// Work whose amount is known or counted.
@@ -125,8 +126,8 @@ fn style(unit: Unit, bounded: bool) -> ProgressStyle {
     let template = match (unit, bounded) {
         (Unit::Bytes, true) => "{msg} [{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} eta {eta}",
         (Unit::Bytes, false) => "{msg} {spinner} {bytes} {bytes_per_sec}",
-        (Unit::Commands, true) => "{msg} [{bar:30}] {pos}/{len} {per_sec} eta {eta}",
-        (Unit::Commands, false) => "{msg} {spinner} {pos} {per_sec}",
+        (Unit::Commands | Unit::Fsms, true) => "{msg} [{bar:30}] {pos}/{len} {per_sec} eta {eta}",
+        (Unit::Commands | Unit::Fsms, false) => "{msg} {spinner} {pos} {per_sec}",
     };
     let style = ProgressStyle::with_template(template);
     style
@@ -138,6 +139,7 @@ fn line(label: &str, unit: Unit, done: u64, total: Option<u64>, elapsed: Duratio
     let word = match unit {
         Unit::Bytes => "bytes",
         Unit::Commands => "commands",
+        Unit::Fsms => "fsms",
     };
     let of = total.map_or_else(String::new, |total| {
         let percent = done.saturating_mul(100).checked_div(total).unwrap_or(100);

@@ -24,6 +24,10 @@ The survivors become the only nodes. They continue from the best log among them;
 nodes had acknowledged is gone. Never start a lost node again. Each folder is copied before it is
 changed.
 
+Name the folders of all nodes that are left, also of learners: an fsm that is in none of them begins
+anew, empty. Each survivor gets a copy of every fsm; those with a number of replicas return to that
+number once the nodes run.
+
 Examples:
   coracle recover cluster/n2                                  show what would happen
   coracle recover cluster/n2 --yes --copies /backup

@@ -28,7 +28,7 @@ Examples:
   coracle fsm rollback kv --replay --yes")]
 pub(super) struct Rollback {
     /// The fsm
-    name: String,
+    pub(super) name: String,
     /// Run the old code with today's state
     #[arg(long, group = "way")]
     code: bool,

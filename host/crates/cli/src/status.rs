@@ -3,16 +3,18 @@
 mod releases;
 mod zones;
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use coracle_client::{
-    Client, ClientError, Endpoint, RecoveredInfo, Releases, Status as NodeStatus, StatusReport,
+    Client, ClientError, Endpoint, FsmState, FsmStatus, RecoveredInfo, Releases, StatusReport,
 };
 use coracle_contract::printable;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
 use super::times::moment;
-use super::{Failure, Global, console};
+use super::{Failure, Global, console, placement};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -20,7 +22,8 @@ Asks every endpoint and the other members that they name, and shows what each no
 leader. Nodes that have the same
 APPLIED must have the same CHAIN. With -o json it prints the status of the first node that answers,
 and in `nodes` the answer of each endpoint. Below the nodes it says which features are in use, and
-for which nodes the others wait. Below the fsms it names those whose state cannot be exported.
+for which nodes the others wait. Below the fsms it names those that move, with the reason, and those
+whose state cannot be exported. An fsm is `elsewhere` if no node that answers has a replica of it.
 
 Example:
   coracle status --endpoint http://127.0.0.1:7401")]
@@ -164,13 +167,10 @@ pub(super) fn text(views: &[View]) -> String {
                     status.term.to_string(),
                     printable(view.version().unwrap_or("unknown")).to_string(),
                 ]);
-                fsms.extend(fsm_rows(status));
             }
             Err(_) => nodes.push(head(&["?", &view.endpoint, "unreachable", "-", "-"])),
         }
     }
-    // By fsm, then by node: what should be equal stands one above the other.
-    fsms[1..].sort_by(|a, b| a[..2].cmp(&b[..2]));
     let mut text = console::table(&nodes);
     let reports = || views.iter().filter_map(|view| view.status.as_ref().ok());
     for status in reports() {
@@ -188,8 +188,14 @@ pub(super) fn text(views: &[View]) -> String {
     for line in zones::lines(&reports().collect::<Vec<_>>()) {
         text = format!("{text}\n{line}");
     }
+    fsms.extend(fsm_rows(reports()));
     if fsms.len() > 1 {
         text = format!("{text}\n\n{}", console::table(&fsms));
+    }
+    // The directory's leader knows best.
+    let newest = reports().max_by_key(|it| (it.term, it.leader == Some(it.node)));
+    if let Some(report) = newest.filter(|it| !it.moves.is_empty()) {
+        text = format!("{text}\n\n{}", placement::moves(&report.moves));
     }
     for report in reports() {
         for it in &report.unfit {
@@ -230,25 +236,39 @@ fn recovery(node: u64, recovered: &RecoveredInfo) -> String {
     )
 }
 
-fn fsm_rows(status: &NodeStatus) -> impl Iterator<Item = Vec<String>> {
+/// A row for each replica, and one for an fsm that runs on none of the nodes that answer.
+fn fsm_rows<'a>(reports: impl Iterator<Item = &'a StatusReport>) -> Vec<Vec<String>> {
+    let all = reports.flat_map(|report| report.fsms.iter().map(move |it| (report.node, it)));
+    let (absent, present): (Vec<_>, Vec<_>) = all.partition(|(_, it)| it.state == FsmState::Elsewhere);
+    let mut shown = BTreeSet::from_iter(present.iter().map(|(_, it)| it.name.as_str()));
+    let mut rows = Vec::from_iter(present.iter().map(|(node, it)| replica_row(*node, it)));
+    for (_, fsm) in absent {
+        if shown.insert(fsm.name.as_str()) {
+            rows.push(vec![fsm.name.clone(), "-".to_owned(), fsm.state.to_string()]);
+        }
+    }
+    // By fsm, then by node: what should be equal stands one above the other.
+    rows.sort_by(|a, b| a[..2].cmp(&b[..2]));
+    rows
+}
+
+fn replica_row(node: u64, fsm: &FsmStatus) -> Vec<String> {
     let short = |hex: &str| hex.get(..12).unwrap_or(hex).to_owned();
-    status.fsms.iter().map(move |fsm| {
-        vec![
-            fsm.name.clone(),
-            format!("n{}", status.node),
-            match fsm.stuck_index {
-                Some(index) => format!("{} at {index}", fsm.state),
-                None => fsm.state.to_string(),
-            },
-            name(fsm.leader),
-            fsm.term.to_string(),
-            fsm.applied_index.to_string(),
-            fsm.first_index.to_string(),
-            fsm.snapshot_index.to_string(),
-            short(&fsm.plugin),
-            short(&fsm.chain),
-        ]
-    })
+    vec![
+        fsm.name.clone(),
+        format!("n{node}"),
+        match fsm.stuck_index {
+            Some(index) => format!("{} at {index}", fsm.state),
+            None => fsm.state.to_string(),
+        },
+        name(fsm.leader),
+        fsm.term.to_string(),
+        fsm.applied_index.to_string(),
+        fsm.first_index.to_string(),
+        fsm.snapshot_index.to_string(),
+        short(&fsm.plugin),
+        short(&fsm.chain),
+    ]
 }
 
 fn name(leader: Option<u64>) -> String {
@@ -257,7 +277,7 @@ fn name(leader: Option<u64>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use coracle_client::NodeRelease;
+    use coracle_client::{NodeRelease, Status as NodeStatus};
 
     use super::*;
 
@@ -286,6 +306,16 @@ mod tests {
             releases: None,
             status,
         }
+    }
+
+    #[test]
+    fn moves_are_shown_as_the_leader_knows_them() {
+        let mut views = [view(1), view(2)];
+        let moves = json!([{"fsm": "kv", "from": [], "to": [4], "reason": "count"}]);
+        views[0].status.as_mut().unwrap().moves = serde_json::from_value(moves).unwrap();
+        let table = "\n\nMOVING  FROM  TO  REASON\nkv      -     n4  count";
+        assert!(text(&views).ends_with(table), "{}", text(&views));
+        assert_eq!(document(&views).unwrap()["moves"][0]["reason"], "count");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The commands of `--lines`, read ahead by a thread of their own.
+//! The commands of `--lines` or the names of `fsm create-many`, read ahead by a thread of their own.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -16,18 +16,18 @@ const PIECE_LINES: usize = 8192;
 const READ_AHEAD: usize = 4;
 
 /// A command and where it comes from.
-pub(super) struct Line {
-    pub(super) number: u64,
-    pub(super) command: Bytes,
+pub(crate) struct Line {
+    pub(crate) number: u64,
+    pub(crate) command: Bytes,
     /// Bytes of the source up to its end; roughly, if that is not UTF-8.
     pub(super) offset: u64,
 }
 
 /// Lines of one read.
-pub(super) type Piece = Result<Vec<Line>, Failure>;
+pub(crate) type Piece = Result<Vec<Line>, Failure>;
 
 /// The commands of a file or of stdin, and the size of the source if it has one.
-pub(super) fn open(
+pub(crate) fn open(
     file: &Path,
     verbatim: bool,
 ) -> Result<(mpsc::Receiver<Piece>, Option<u64>), Failure> {

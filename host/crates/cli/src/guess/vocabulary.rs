@@ -11,6 +11,7 @@ pub(super) const NOUNS: Table = &[
     (&["namespace"], "tenant"),
     (&["setting"], "config"),
     (&["ctx"], "context"),
+    (&["replica", "replication"], "placement"),
 ];
 
 /// Commands at the top that only show something, so that asking for them runs them.
@@ -43,6 +44,8 @@ pub(super) const ELSEWHERE: Table = &[
     (&["history"], "fsm history"),
     (&["limits"], "fsm limits"),
     (&["fsm upgrade", "fsm update"], "upgrade"),
+    (&["fsm bulk-create", "fsm batch-create"], "fsm create-many"),
+    (&["moves"], "placement show"),
     (&["fsm call"], "call"),
     (&["fsm apply"], "apply"),
     (&["fsm query"], "query"),
@@ -163,8 +166,13 @@ pub(super) const HINTS: Table = &[
         "see `coracle health`, `coracle status` and `coracle node list`; `coracle ui` has charts",
     ),
     (
-        &["scale", "fsm scale", "fsm move"],
-        "`coracle fsm place` chooses the nodes of an fsm, and `coracle ticket create` lets a new node join",
+        &["scale", "fsm scale", "fsm move", "fsm replicas"],
+        "`coracle fsm place` chooses the nodes of an fsm or their number, and `coracle ticket create` lets a new node join",
+    ),
+    (
+        &["balance", "rebalance", "placement rebalance"],
+        "fsms with a number of replicas are balanced by themselves: see `coracle placement show`; \
+         `coracle leader spread` balances the leaders",
     ),
     (
         &["plan", "diff", "rollout", "fsm plan"],

@@ -1,6 +1,6 @@
 //! An fsm between its creation and the restore that gives it its state.
 
-use coracle_client::{AWAITING_RESTORE, Client, ClientError, Code, CreateFsm, Exact, FsmInfo};
+use coracle_client::{AWAITING_RESTORE, Client, ClientError, Code, CreateFsm, CreateOptions, Exact, FsmInfo};
 
 /// Whether it has no state yet, so that nothing is lost with it.
 pub(crate) fn is_awaiting(fsm: &Exact<FsmInfo>) -> bool {
@@ -14,8 +14,12 @@ pub(crate) async fn create(
     name: &str,
     spec: &CreateFsm,
     index: u64,
+    replicas: Option<u8>,
 ) -> Result<Result<FsmInfo, String>, ClientError> {
-    match client.create_fsm_for_restore(name, spec, index).await {
+    let mut options = CreateOptions::default();
+    (options.replicas, options.index_above) = (replicas, Some(index));
+    options.for_restore = true;
+    match client.create_fsm_with(name, spec, options).await {
         // If it has another cause, the ordinary creation is refused too.
         Err(ClientError::Problem(it)) if matches!(it.code, Code::Conflict | Code::BadRequest) => {
             Ok(Err(format!(

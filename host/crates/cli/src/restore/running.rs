@@ -57,7 +57,8 @@ struct Job<'a> {
 
 impl Options {
     pub(super) async fn run(&self, global: &Global, saved: &Saved) -> Result<(), Failure> {
-        let client = global.client()?;
+        // Only a node with a replica can say whether an fsm is unused.
+        let client = global.following_client().await?;
         let mut around = Surroundings::of(&client, saved, self.data_only).await?;
         let mut jobs = self.plan(&client, saved).await?;
         let mut wanted = Vec::from_iter(jobs.iter_mut().filter(|it| it.result != Step::Kept));
@@ -78,6 +79,7 @@ impl Options {
         let uploads = check(saved, &wanted, &around).await?;
         announce(saved, &wanted);
         around.tenants().await?;
+        around.rules().await?;
         around.settings().await?;
         for (digest, tenant) in around.unused_plugins() {
             if let Err(failure) = around.plugin(digest, tenant).await {
@@ -91,11 +93,7 @@ impl Options {
         for (job, upload) in wanted.iter_mut().zip(uploads) {
             if let Err(failure) = job.run(&client, (saved, upload), &mut around).await {
                 let failure = failure.at(job.fsm);
-                // The next fsm would fare no better.
-                if matches!(
-                    failure.exit,
-                    Exit::NoEndpoint | Exit::Unavailable | Exit::TimedOut
-                ) {
+                if failure.is_outage() {
                     return Err(failure.then("then run the restore again"));
                 }
                 job.result = Step::Failed;
@@ -199,12 +197,24 @@ impl Job<'_> {
     async fn create(&self, client: &Client, saved: &Saved) -> Result<bool, Failure> {
         let (name, fsm) = (self.fsm, self.saved.1);
         let (spec, index) = (creation(fsm), saved.index_above(fsm.header.last.index)?);
-        let Err(warning) = awaiting::create(client, name, &spec, index).await? else {
+        let replicas = saved.replicas(self.saved.0);
+        if replicas.is_some() && awaiting::create(client, name, &spec, index, replicas).await?.is_ok() {
             return Ok(true);
-        };
-        client.create_fsm_above(name, &spec, index).await?;
-        console::say(&warning);
-        Ok(false)
+        }
+        // Its state matters more than its number, which the cluster may be unable to take.
+        let waiting = awaiting::create(client, name, &spec, index, None).await?;
+        if let Err(warning) = &waiting {
+            client.create_fsm_above(name, &spec, index).await?;
+            console::say(warning);
+        }
+        if let Some(count) = replicas
+            && let Err(error) = client.set_replicas(name, count).await
+        {
+            console::say(&format!(
+                "warning: {name} does not get its number of replicas, {count}: {error}; see `coracle fsm place`"
+            ));
+        }
+        Ok(waiting.is_ok())
     }
 
     /// What a restore that has failed for good leaves to do. An fsm that it has created goes again, if nothing is lost by that.

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coracle_backup::{Hash, Scope};
+use coracle_backup::{Hash, PlacementRecord, RuleRecord, Scope};
 use coracle_client::{
-    Client, Code, DigestHex, MemberRole, PlaceFsm, SetSigners, SetTenant, TenantInfo,
+    Client, ClientError, Code, DigestHex, MemberRole, PlaceFsm, ReplicaRule, SetSigners, SetTenant, TenantInfo,
 };
 use coracle_contract::printable;
 use coracle_driver::directory::tenant_of;
@@ -86,9 +86,7 @@ impl<'a> Surroundings<'a> {
         let tenants = self.saved.inventory.tenants.iter();
         for (name, tenant) in tenants.filter(|it| scope.tenant().is_none_or(|name| name == it.0)) {
             let today = there.iter().find(|it| it.name == *name);
-            if today
-                .is_some_and(|it: &TenantInfo| it.used.get("fsms").is_some_and(|fsms| *fsms > 0))
-            {
+            if today.is_some_and(has_fsms) {
                 continue;
             }
             if today.is_none_or(|it| it.quotas.is_empty() && !tenant.quotas.is_empty()) {
@@ -102,6 +100,49 @@ impl<'a> Surroundings<'a> {
                 self.client
                     .set_signers(name, &SetSigners { signers })
                     .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The rules for replicas that this cluster lacks. As with quotas, a tenant that is in use stays as it is.
+    pub(super) async fn rules(&self) -> Result<(), Failure> {
+        let rules = self.saved.inventory.placement.as_ref();
+        let Some(rules) = rules.filter(|_| self.is_trusted) else {
+            return Ok(());
+        };
+        match self.set_rules(rules).await {
+            // Beside a node that is down or of an earlier release, the states are still worth having.
+            Err(error) if matches!(error.code(), Some(Code::Conflict | Code::NotFound)) => {
+                console::say(&format!(
+                    "warning: the rules for replicas are not back: {error}; see `coracle placement set`"
+                ));
+                Ok(())
+            }
+            done => Ok(done?),
+        }
+    }
+
+    async fn set_rules(&self, saved: &PlacementRecord) -> Result<(), ClientError> {
+        let (client, scope) = (self.client, place_of(&self.saved.scope));
+        let today = client.placement().await?;
+        let rule = match today.rule == ReplicaRule::default() {
+            true => rule_of(saved.cluster),
+            false => today.rule,
+        };
+        let seconds = today.replace_after_seconds.or(saved.replace_after_seconds);
+        let differs = (rule, seconds) != (today.rule, today.replace_after_seconds);
+        if differs && self.saved.scope == Scope::Cluster {
+            client.set_placement(rule, seconds).await?;
+            console::say("the cluster's rules for replicas are back");
+        }
+        let there = client.list_tenants().await?.tenants;
+        for (name, rule) in &saved.tenants {
+            let is_used = there.iter().any(|it| it.name == *name && has_fsms(it));
+            let is_wanted = scope.tenant().is_none_or(|it| it == name);
+            if is_wanted && !is_used && !today.tenants.contains_key(name) {
+                client.set_tenant_placement(name, rule_of(*rule)).await?;
+                console::say(&format!("tenant {name} has its rule for replicas back"));
             }
         }
         Ok(())
@@ -148,6 +189,11 @@ impl<'a> Surroundings<'a> {
     /// Places `fsm` as the one was placed that the backup calls `saved_as`.
     pub(super) async fn place(&self, saved_as: &str, fsm: &str) -> Result<(), Failure> {
         if self.saved.placed(saved_as).is_none() {
+            // A default that has come back with it must not change it.
+            let had_rules = self.saved.inventory.placement.is_some();
+            if self.is_trusted && had_rules && self.saved.replicas(saved_as).is_none() {
+                self.client.place_fsm(fsm, &PlaceFsm { nodes: None }).await?;
+            }
             return Ok(());
         }
         if self.is_trusted {
@@ -165,7 +211,7 @@ impl<'a> Surroundings<'a> {
             }
         }
         console::say(&format!(
-            "note: {fsm} ran on chosen nodes, and runs on all now: see `coracle fsm place`"
+            "note: {fsm} ran on chosen nodes, and runs on all now, or on the default number: see `coracle fsm place`"
         ));
         Ok(())
     }
@@ -204,4 +250,14 @@ impl<'a> Surroundings<'a> {
         }
         Ok(())
     }
+}
+
+fn has_fsms(tenant: &TenantInfo) -> bool {
+    tenant.used.get("fsms").is_some_and(|fsms| *fsms > 0)
+}
+
+fn rule_of(record: RuleRecord) -> ReplicaRule {
+    let mut rule = ReplicaRule::default();
+    (rule.replicas, rule.min, rule.max) = (record.replicas, record.min, record.max);
+    rule
 }

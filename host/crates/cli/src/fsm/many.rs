@@ -1,0 +1,200 @@
+//! `coracle fsm create-many`: equal fsms, from a file of names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use coracle_client::{Client, ClientError, CreateFsm, FsmsCreated, MAX_CREATED_FSMS, check_fsm_name};
+use coracle_contract::printable;
+use coracle_driver::directory::{DEFAULT_TENANT, tenant_of};
+use coracle_node::text;
+use serde_json::{Map, Value, json};
+
+use super::{Properties, resolve};
+use crate::apply::source;
+use crate::failure::Exit;
+use crate::progress::{Progress, Unit};
+use crate::{Failure, Global, console};
+
+/// Names of one file. All are held in memory, since they are checked before the first is sent.
+const MAX_NAMES: usize = 1_000_000;
+
+/// Failures that are printed as text; JSON has all.
+const SHOWN_FAILURES: usize = 20;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Returns when all serve, and prints their number. All get the same plugin, settings and limits. The
+names are checked before anything is sent; blank lines and repeated names are skipped.
+
+Each fsm succeeds or fails alone, and one that exists as it is asked for counts as created. So after a
+failure, run the same command again. The exit code is 8 if the outcome for any fsm is unknown, and
+else that of the first failure. With -o json it lists each name as `created`, `failed` or `untried`.
+
+Example:
+  coracle fsm create-many rooms.txt lobby.wasm --replicas 3")]
+pub(crate) struct CreateMany {
+    /// A file with a name on each line, such as room-1 or shop/cart-1; - is stdin
+    file: PathBuf,
+    /// The plugin: a file, or the digest (its beginning will do) or name of a plugin that the cluster has
+    plugin: PathBuf,
+    #[command(flatten)]
+    properties: Properties,
+}
+
+impl CreateMany {
+    pub(super) async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
+        let (names, spec) = (read_names(&self.file).await?, self.properties.spec()?);
+        let plugin = resolve(client, &self.plugin).await?;
+        let spec = CreateFsm { plugin, ..spec };
+        let progress = Progress::new("creating", Unit::Fsms, Some(names.len() as u64));
+        let (mut tally, mut is_out) = (Tally::default(), false);
+        for batch in batches(&names) {
+            if is_out {
+                tally.untried.extend_from_slice(batch);
+                continue;
+            }
+            let (tenant, replicas) = (tenant_of(&batch[0]), self.properties.replicas);
+            let bare = Vec::from_iter(batch.iter().map(|it| without_tenant(it).to_owned()));
+            let answer = client.create_fsms(tenant, &bare, &spec, replicas).await;
+            let answer = answer.map_err(Failure::from);
+            is_out = answer.as_ref().is_err_and(Failure::is_outage);
+            tally.add(batch, answer);
+            progress.add(batch.len() as u64);
+        }
+        progress.finish();
+        tally.report(names.len(), global)
+    }
+}
+
+/// The names of a file, each once, and those of a tenant together.
+async fn read_names(file: &Path) -> Result<Vec<String>, Failure> {
+    let (mut pieces, _) = source::open(file, false)?;
+    let mut names = BTreeSet::new();
+    while let Some(piece) = pieces.recv().await {
+        for line in piece? {
+            let wrong = |why: String| Failure::usage(format!("line {}: {}", line.number, printable(&why)));
+            names.extend(name_in(&line.command).map_err(wrong)?.map(str::to_owned));
+        }
+        if names.len() > MAX_NAMES {
+            return Err(Failure::usage(format!("there are more than {MAX_NAMES} names: split the file")));
+        }
+    }
+    if names.is_empty() {
+        return Err(Failure::usage("there is no name: put one on each line"));
+    }
+    let mut names = Vec::from_iter(names);
+    names.sort_by(|a, b| tenant_of(a).cmp(tenant_of(b)));
+    Ok(names)
+}
+
+/// None if the line has nothing that can be seen.
+fn name_in(line: &[u8]) -> Result<Option<&str>, String> {
+    let name = text::value(line).map_err(|_| "it is not UTF-8: save it as UTF-8")?;
+    if name.is_empty() {
+        return Ok(None);
+    }
+    check_fsm_name(name).map_err(|it| it.to_string())?;
+    match name.split_once('/') {
+        Some((DEFAULT_TENANT, bare)) => Err(format!("{name} is written without its tenant, as {bare}")),
+        _ => Ok(Some(name)),
+    }
+}
+
+fn without_tenant(name: &str) -> &str {
+    name.split_once('/').map_or(name, |(_, bare)| bare)
+}
+
+/// What goes into one request each. None is empty.
+fn batches(names: &[String]) -> impl Iterator<Item = &[String]> {
+    let tenants = names.chunk_by(|a, b| tenant_of(a) == tenant_of(b));
+    tenants.flat_map(|it| it.chunks(MAX_CREATED_FSMS))
+}
+
+/// What has become of the names.
+#[derive(Default)]
+struct Tally {
+    created: BTreeMap<String, u64>,
+    /// Each failure behind the names that it is for: one, or those of a whole request.
+    failed: Vec<(Vec<String>, Failure)>,
+    untried: Vec<String>,
+}
+
+impl Tally {
+    fn add(&mut self, batch: &[String], answer: Result<FsmsCreated, Failure>) {
+        match answer {
+            Ok(done) => {
+                self.created.extend(done.created);
+                for (name, problem) in done.failed {
+                    let error = ClientError::Problem(Box::new(problem));
+                    self.failed.push((vec![name], error.into()));
+                }
+            }
+            Err(failure) => self.failed.push((batch.to_vec(), failure)),
+        }
+    }
+
+    /// An unknown outcome comes first, since the other codes would say that an fsm does not exist.
+    fn exit(&self) -> Option<Exit> {
+        let exits = self.failed.iter().map(|(_, failure)| failure.exit);
+        exits.min_by_key(|it| *it != Exit::TimedOut)
+    }
+
+    fn json(&self) -> Value {
+        let mut failed = Map::new();
+        for (names, failure) in &self.failed {
+            let error = failure.json()["error"].take();
+            failed.extend(names.iter().map(|it| (it.clone(), error.clone())));
+        }
+        json!({ "created": self.created, "failed": failed, "untried": self.untried })
+    }
+
+    fn report(self, total: usize, global: &Global) -> Result<(), Failure> {
+        let (exit, created, untried) = (self.exit(), self.created.len(), self.untried.len());
+        let failed: usize = self.failed.iter().map(|(names, _)| names.len()).sum();
+        if global.json() {
+            console::json(&self.json())?;
+        } else {
+            for (names, failure) in self.failed.into_iter().take(SHOWN_FAILURES) {
+                let which = match names.as_slice() {
+                    [first, .., last] => format!("{first} to {last}"),
+                    one => one.concat(),
+                };
+                failure.at(&printable(&which)).print(false);
+            }
+            console::value(created, &format!("{created} of {total} fsms serve"))?;
+        }
+        let Some(exit) = exit else {
+            return Ok(());
+        };
+        let text = format!("of {total} fsms, created: {created}, failed: {failed}, not tried: {untried}");
+        Err(Failure::new(exit, text).hint("it is safe to run the same command again; -o json names each fsm"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_is_of_one_tenant_and_fits_a_request() {
+        let rooms = (0..=MAX_CREATED_FSMS).map(|it| format!("room-{it}"));
+        let names = Vec::from_iter(rooms.chain(["shop/a", "shop/b"].map(str::to_owned)));
+        let sizes = Vec::from_iter(batches(&names).map(<[_]>::len));
+        assert_eq!(sizes, [MAX_CREATED_FSMS, 1, 2]);
+    }
+
+    #[test]
+    fn the_exit_code_is_the_first_unless_an_outcome_is_unknown() {
+        let mut tally = Tally::default();
+        assert_eq!(tally.exit(), None);
+        for (exit, overall) in [
+            (Exit::Conflict, Exit::Conflict),
+            (Exit::Forbidden, Exit::Conflict),
+            (Exit::TimedOut, Exit::TimedOut),
+        ] {
+            tally.add(&["a".to_owned()], Err(Failure::new(exit, "no")));
+            assert_eq!(tally.exit(), Some(overall));
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! `coracle fsm place`: where an fsm runs.
+
+use clap::Args;
+use coracle_client::{Client, ClientError, PlaceFsm};
+
+use crate::settling::{self, Outstanding};
+use crate::{Failure, Global, console, members, placement};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Returns when the fsm has moved. With --replicas the cluster chooses the nodes, and moves the replicas
+when its nodes change. Only the cluster's admin may use --node and --all.
+
+Examples:
+  coracle fsm place kv --replicas 3
+  coracle fsm place kv --node n1,n2,n4")]
+pub(crate) struct Place {
+    /// The fsm
+    name: String,
+    /// Run it on so many nodes, which the cluster chooses
+    #[arg(long, value_name = "N", value_parser = placement::count, conflicts_with_all = ["nodes", "all"])]
+    replicas: Option<u8>,
+    /// The nodes on which it is to run, separated by commas
+    #[arg(
+        long = "node",
+        value_name = "NODE",
+        value_delimiter = ',',
+        required_unless_present_any = ["all", "replicas"]
+    )]
+    nodes: Vec<String>,
+    /// Run it on all nodes, also on those that join later
+    #[arg(long, conflicts_with = "nodes")]
+    all: bool,
+}
+
+impl Place {
+    pub(super) async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
+        match self.replicas {
+            Some(count) => self.by_count(client, count, global).await,
+            None => self.by_name(client, global).await,
+        }
+    }
+
+    async fn by_count(&self, client: &Client, count: u8, global: &Global) -> Result<(), Failure> {
+        let name = &self.name;
+        client.set_replicas(name, count).await?;
+        let look = async || {
+            let now = client.replicas(name).await?;
+            let gap = now.nodes.len().abs_diff(count.into()) as u64;
+            let is_done = now.replicas == Some(count) && gap == 0 && now.moving.is_none();
+            Ok::<_, ClientError>((!is_done).then(|| Outstanding {
+                what: format!("{name} (on {})", placement::names(&now.nodes)),
+                replicas: Some(gap),
+            }))
+        };
+        settling::wait(global, "`coracle placement show`", look).await?;
+        let placed = client.replicas(name).await?;
+        if global.json() {
+            return console::json(&placed);
+        }
+        let on = placement::names(&placed.nodes);
+        console::say(&format!("fsm {name} runs on {on}"));
+        Ok(())
+    }
+
+    async fn by_name(&self, client: &Client, global: &Global) -> Result<(), Failure> {
+        let list = client.members().await?;
+        let ids = self.nodes.iter().map(|node| members::resolve(&list, node));
+        let nodes = match self.all {
+            true => None,
+            false => Some(ids.collect::<Result<Vec<_>, _>>()?),
+        };
+        let on = match &nodes {
+            Some(ids) => placement::names(ids),
+            None => "all nodes".to_owned(),
+        };
+        let placed = client.place_fsm(&self.name, &PlaceFsm { nodes }).await?;
+        let look = async || {
+            let mut pending = client.members().await?.pending.into_iter();
+            let found = pending.find(|it| *it == self.name);
+            Ok::<_, ClientError>(found.map(|what| Outstanding { what, replicas: None }))
+        };
+        settling::wait(global, "`coracle members list`", look).await?;
+        if global.json() {
+            return console::json(&placed);
+        }
+        console::say(&format!("fsm {} runs on {on}", placed.name));
+        Ok(())
+    }
+}

@@ -1,0 +1,156 @@
+//! `coracle placement`: the rules for numbers of replicas, and the replicas that move.
+
+use std::time::Duration;
+
+use clap::{ArgGroup, Args, Subcommand};
+use coracle_client::{Client, ClusterPlacement, FsmReplicas, ReplicaMove, ReplicaRule};
+use coracle_driver::directory::MAX_REPLICAS;
+
+use super::{Failure, Global, console, times};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Placement {
+    /// Show the rules, how many replicas each node has, and which of them move
+    Show,
+    /// Change the default and the bounds for numbers of replicas
+    Set(Set),
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("numbers").required(true).multiple(true))]
+#[command(after_help = "\
+Changes only the numbers that are given; the value `none` removes one. A tenant's rule takes the place
+of the cluster's whole rule. Fsms that exist stay as they are: `coracle fsm place` changes one.
+
+Examples:
+  coracle placement set --replicas 3 --min 3 --max 5
+  coracle placement set --tenant trial --replicas 1 --max 1
+  coracle placement set --max none --replace-after 30m")]
+pub(super) struct Set {
+    /// Change the rule of this tenant, and not the cluster's
+    #[arg(long, value_name = "NAME")]
+    tenant: Option<String>,
+    /// For new fsms that name no number; without it they get --max, and without both all nodes
+    #[arg(long, value_name = "N", group = "numbers", value_parser = count_or_none)]
+    replicas: Option<OrNone<u8>>,
+    /// The fewest replicas that an fsm may ask for
+    #[arg(long, value_name = "N", group = "numbers", value_parser = count_or_none)]
+    min: Option<OrNone<u8>>,
+    /// The most replicas that an fsm may ask for
+    #[arg(long, value_name = "N", group = "numbers", value_parser = count_or_none)]
+    max: Option<OrNone<u8>>,
+    /// Replace the replicas of a node that has been down for so long, e.g. 30m
+    #[arg(long, value_name = "TIME", group = "numbers", value_parser = seconds_or_none, conflicts_with = "tenant")]
+    replace_after: Option<OrNone<u64>>,
+}
+
+/// A value, or the word that removes one.
+#[derive(Debug, Clone, Copy)]
+struct OrNone<T>(Option<T>);
+
+/// Parses a number of replicas.
+pub(super) fn count(text: &str) -> Result<u8, String> {
+    let count = text.parse::<u8>().ok();
+    let count = count.filter(|it| (1..=MAX_REPLICAS).contains(it));
+    count.ok_or_else(|| format!("want a number from 1 to {MAX_REPLICAS}"))
+}
+
+fn count_or_none(text: &str) -> Result<OrNone<u8>, String> {
+    or_none(text, count)
+}
+
+fn seconds_or_none(text: &str) -> Result<OrNone<u64>, String> {
+    or_none(text, |it| Ok(times::lifetime(it)?.as_secs()))
+}
+
+fn or_none<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<OrNone<T>, String> {
+    let value = (text != "none").then(|| parse(text)).transpose();
+    value.map(OrNone).map_err(|why| format!("{why}; `none` removes the value"))
+}
+
+impl Placement {
+    pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        let client = global.client()?;
+        let mut placement = client.placement().await?;
+        if let Self::Set(set) = self {
+            placement = set.change(&client, &placement).await?;
+        }
+        match self {
+            _ if global.json() => console::json(&placement),
+            Self::Set(_) => console::data(&rules(&placement)),
+            Self::Show => console::data(&text(&placement)),
+        }
+    }
+}
+
+impl Set {
+    async fn change(&self, client: &Client, before: &ClusterPlacement) -> Result<ClusterPlacement, Failure> {
+        if let Some(tenant) = &self.tenant {
+            let rule = self.over(before.tenants.get(tenant).copied().unwrap_or_default());
+            return Ok(client.set_tenant_placement(tenant, rule).await?);
+        }
+        let seconds = self.replace_after.map_or(before.replace_after_seconds, |it| it.0);
+        Ok(client.set_placement(self.over(before.rule), seconds).await?)
+    }
+
+    fn over(&self, mut rule: ReplicaRule) -> ReplicaRule {
+        rule.replicas = self.replicas.map_or(rule.replicas, |it| it.0);
+        rule.min = self.min.map_or(rule.min, |it| it.0);
+        rule.max = self.max.map_or(rule.max, |it| it.0);
+        rule
+    }
+}
+
+fn text(placement: &ClusterPlacement) -> String {
+    let mut nodes = vec![["NODE", "REPLICAS"].map(str::to_owned).to_vec()];
+    let counts = placement.replicas.iter();
+    nodes.extend(counts.map(|(node, count)| vec![format!("n{node}"), count.to_string()]));
+    let moving = match placement.moves.as_slice() {
+        [] => "no replica moves".to_owned(),
+        all => moves(all),
+    };
+    [rules(placement), console::table(&nodes), moving].join("\n\n")
+}
+
+fn rules(placement: &ClusterPlacement) -> String {
+    let number = |it: Option<u8>| it.map_or_else(|| "-".to_owned(), |it| it.to_string());
+    let row = |whose: &str, it: &ReplicaRule| {
+        vec![whose.to_owned(), number(it.replicas), number(it.min), number(it.max)]
+    };
+    let head = ["TENANT", "REPLICAS", "MIN", "MAX"].map(str::to_owned);
+    let mut rows = vec![head.to_vec(), row("(cluster)", &placement.rule)];
+    rows.extend(placement.tenants.iter().map(|(name, it)| row(name, it)));
+    let fate = match placement.replace_after_seconds.map(Duration::from_secs) {
+        Some(time) => format!("replaced after {}", times::span(time)),
+        None => "not replaced".to_owned(),
+    };
+    let table = console::table(&rows);
+    format!("{table}\nthe replicas of a node that is down are {fate}")
+}
+
+/// A table of moves, with their reasons.
+pub(super) fn moves(all: &[ReplicaMove]) -> String {
+    let mut rows = vec![["MOVING", "FROM", "TO", "REASON"].map(str::to_owned).to_vec()];
+    let row = |it: &ReplicaMove| vec![it.fsm.clone(), names(&it.from), names(&it.to), it.reason.clone()];
+    rows.extend(all.iter().map(row));
+    console::table(&rows)
+}
+
+/// Where one fsm runs, and its move.
+pub(super) fn of_fsm(fsm: &FsmReplicas) -> String {
+    let wanted = fsm.replicas.map(|it| format!(" of {it}"));
+    let (has, nodes) = (fsm.nodes.len(), names(&fsm.nodes));
+    let line = format!("replicas: {has}{}, on {nodes}", wanted.unwrap_or_default());
+    match fsm.moving.as_slice() {
+        [] => line,
+        moving => format!("{line}\n\n{}", moves(moving)),
+    }
+}
+
+/// The nodes as text: `n1, n2`.
+pub(super) fn names(nodes: &[u64]) -> String {
+    match nodes {
+        [] => "-".to_owned(),
+        _ => Vec::from_iter(nodes.iter().map(|it| format!("n{it}"))).join(", "),
+    }
+}

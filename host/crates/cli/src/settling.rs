@@ -1,0 +1,97 @@
+//! Waits until the groups have followed a change that the directory has recorded.
+
+use std::time::{Duration, Instant};
+
+use coracle_client::{ClientError, Code};
+use tokio::time::sleep;
+
+use super::failure::Exit;
+use super::{Failure, Global, console};
+
+/// The least and the most time between two looks. A node may go through all fsms for each, so a long wait has fewer.
+const POLL: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
+/// Time between two lines that say what the command waits for.
+const LINE_INTERVAL: Duration = Duration::from_secs(5);
+/// Time without progress after which the command gives up, unless `--timeout` limits the whole wait.
+const PATIENCE: Duration = Duration::from_secs(300);
+
+/// What has not followed yet.
+pub(super) struct Outstanding {
+    pub(super) what: String,
+    /// The replicas that still have to come or go, if that is known.
+    pub(super) replicas: Option<u64>,
+}
+
+/// When a wait ends, counted from its beginning.
+struct Deadline {
+    timeout: Option<Duration>,
+    /// The fewest replicas that were outstanding, and since when.
+    best: (u64, Duration),
+}
+
+impl Deadline {
+    fn new(timeout: Option<Duration>) -> Self {
+        let best = (u64::MAX, Duration::ZERO);
+        Self { timeout, best }
+    }
+
+    fn has_passed(&mut self, now: Duration, replicas: Option<u64>) -> bool {
+        if let Some(fewer) = replicas.filter(|it| *it < self.best.0) {
+            self.best = (fewer, now);
+        }
+        now > self.timeout.unwrap_or(self.best.1 + PATIENCE)
+    }
+}
+
+/// Looks until nothing is outstanding. `see` names the command that shows the rest if time runs out.
+pub(super) async fn wait(
+    global: &Global,
+    see: &str,
+    look: impl AsyncFn() -> Result<Option<Outstanding>, ClientError>,
+) -> Result<(), Failure> {
+    let started = Instant::now();
+    let (mut said, mut deadline) = (started, Deadline::new(global.timeout));
+    loop {
+        let (what, replicas) = match look().await {
+            Ok(None) => return Ok(()),
+            Ok(Some(it)) => (it.what, it.replicas),
+            Err(error) if error.code() == Some(Code::NotFound) => return Err(error.into()),
+            // Whoever led may have been the one that goes.
+            Err(error) => (error.to_string(), None),
+        };
+        let waited = started.elapsed();
+        if said.elapsed() >= LINE_INTERVAL {
+            console::say(&format!("  waiting for {what} ({waited:.0?})"));
+            said = Instant::now();
+        }
+        if deadline.has_passed(waited, replicas) {
+            let waited = global.timeout.unwrap_or(waited);
+            let text = format!(
+                "the change is recorded, but {what} has not followed within {waited:.0?}; it goes on by itself, see {see}"
+            );
+            return Err(Failure::new(Exit::TimedOut, text));
+        }
+        sleep((waited / 20).clamp(POLL.0, POLL.1)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_lasts_while_replicas_get_fewer() {
+        let mut deadline = Deadline::new(None);
+        assert!(!deadline.has_passed(Duration::ZERO, Some(5000)));
+        assert!(!deadline.has_passed(PATIENCE * 9, Some(40)));
+        assert!(!deadline.has_passed(PATIENCE * 10, Some(41)));
+        assert!(deadline.has_passed(PATIENCE * 11, Some(40)));
+    }
+
+    #[test]
+    fn a_timeout_ends_it_whatever_the_progress() {
+        let mut deadline = Deadline::new(Some(PATIENCE));
+        assert!(!deadline.has_passed(Duration::ZERO, Some(2)));
+        assert!(deadline.has_passed(PATIENCE * 2, Some(1)));
+    }
+}
