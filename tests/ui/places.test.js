@@ -97,6 +97,18 @@ test("a token for a missing fsm gets a warning, and an expired one a mark", asyn
   await ui.sees("There is no fsm ordres");
 });
 
+test("moves are listed with their reasons, for the cluster and for one fsm (they are mocked)", async (t) => {
+  const ui = await open(t, browser, await cluster.link());
+  const moving = { fsm: "payroll", from: [1], to: [3], reason: "drained" };
+  const others = Array.from({ length: 30 }, (_, n) => ({ fsm: `room-${n}`, from: [], to: [2], reason: "novel" }));
+  await ui.page.route("**/v1/placement", (route) => route.fulfill({ json: { moves: [moving, ...others] } }));
+  await ui.page.route("**/v1/fsms/payroll/replicas", (route) => route.fulfill({ json: { replicas: 2, moving } }));
+  await ui.sees(/Moving replicas 20 of 31 .* payroll n1 n3 drained its node is drained room-0 . n2 novel/);
+  await ui.inspect("moves");
+  await ui.go("fsms/payroll/replicas");
+  await ui.sees(/It is to have 2 replicas.* payroll n1 n3 drained/);
+});
+
 test("every node has a page, and an fsm shows its replicas, also when one is down", async (t) => {
   const ui = await open(t, browser, await cluster.link());
   await ui.go("nodes");

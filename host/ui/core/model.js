@@ -123,6 +123,10 @@
  * @property {string | null} chain
  */
 
+/** @typedef {{fsm: string, from: number[], to: number[], reason: string}} Move */
+
+/** @typedef {{replicas: number | null, moving: Move | null}} FsmReplicas */
+
 /**
  * @typedef {object} Stats
  * @property {number} node

@@ -1,20 +1,33 @@
 // Where an fsm runs, and how far each replica is.
 
-/** @import { Members, ReplicaRow, Stats } from "../core/model.js" */
+/** @import { FsmReplicas, Members, ReplicaRow, Stats } from "../core/model.js" */
 import { LONG, get, path, send } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { NONE, bytes, nodeName, whole } from "../core/format.js";
+import { NONE, bytes, counted, nodeName, whole } from "../core/format.js";
 import { mayOnCluster } from "../core/session.js";
 import { badge, card, digest, nodeLink, stateBadge } from "../parts/blocks.js";
 import { ask, button, choice } from "../parts/controls.js";
 import { live } from "../parts/live.js";
+import { livePlacement, movesCard } from "../parts/moves.js";
 import { table } from "../parts/table.js";
 
 /** @param {AbortSignal} signal @param {string} name */
 export function replicasTab(signal, name) {
   /** @returns {Promise<Stats>} */
   const load = () => get(path`/v1/stats?fsm=${name}`, signal);
-  return live(signal, load, ({ fsms }) => view(name, fsms[0]?.replicas ?? []));
+  return [
+    live(signal, load, ({ fsms }) => view(name, fsms[0]?.replicas ?? [])),
+    livePlacement(signal, path`/v1/fsms/${name}/replicas`, wanted),
+  ];
+}
+
+/** @param {FsmReplicas} fsm */
+function wanted({ replicas, moving }) {
+  if (!replicas) return null;
+  return [
+    h("p", "", `It is to have ${counted(replicas, "replica")}, on nodes that the cluster chooses.`),
+    movesCard({ moves: moving ? [moving] : [] }),
+  ];
 }
 
 /** @param {string} name @param {ReplicaRow[]} rows */
@@ -66,6 +79,7 @@ async function place(name, rows) {
       "",
       "The fsm moves to these nodes while it serves. With all of them, it also runs on those that join later.",
     ),
+    h("p", "muted", "This takes the place of a number of replicas: the cluster will not move the fsm by itself."),
     staying.map((it, at) => choice(boxes[at], nodeName(it.node), " ", h("span", "muted", it.role))),
   ];
   ask(`Placement of ${name}`, fields, "Place", async () => {

@@ -15,6 +15,7 @@ import { charts, sparkline } from "../parts/chart.js";
 import { demoSwitch } from "../parts/demo.js";
 import { icon } from "../parts/icon.js";
 import { polled } from "../parts/live.js";
+import { livePlacement, movesCard } from "../parts/moves.js";
 import { ring, standing } from "../parts/ring.js";
 import { table } from "../parts/table.js";
 
@@ -60,7 +61,8 @@ export function overviewPage(signal) {
   const invitation = h("span", "muted", "This is the demo. Kill the leader, and watch the others elect a new one.");
   const demo = session.demo && h("footer", "row spread", invitation, switches);
   const hero = h("section", "card hero", h("div", "stack", judgement, figures), picture, demo);
-  return [heading("Overview", about), hero, findings, may("read") && work(signal)];
+  const moves = livePlacement(signal, "/v1/placement", movesCard);
+  return [heading("Overview", about), hero, findings, moves, may("read") && work(signal)];
 }
 
 /** @param {Health} health */

@@ -1,0 +1,52 @@
+// Replicas on their way to other nodes, and why.
+
+/** @import { Child } from "../core/dom.js" */
+/** @import { Move } from "../core/model.js" */
+import { get } from "../core/api.js";
+import { h, patch } from "../core/dom.js";
+import { NONE, nodeName, whole } from "../core/format.js";
+import { repeat } from "../core/poll.js";
+import { may } from "../core/session.js";
+import { card, fsmLink } from "./blocks.js";
+import { table } from "./table.js";
+
+const SHOWN_MOVES = 20;
+const PAUSE_MS = 2000;
+
+/** @type {Record<string, string>} */
+const REASONS = {
+  leaving: "its node is being removed, or has become a witness",
+  down: "its node does not answer",
+  count: "the fsm has too many replicas, or too few",
+  drained: "its node is drained",
+  zone: "its zone has too many of the fsm's replicas",
+  balance: "its node has more load than another",
+};
+
+/**
+ * Shows `view` of a document about placement, and nothing while there is none: the rest of the page says why.
+ * @template Data
+ * @param {AbortSignal} signal @param {string} url @param {(data: Data) => Child} view
+ */
+export function livePlacement(signal, url, view) {
+  const body = h("div", "contents");
+  repeat(signal, PAUSE_MS, async () => patch(body, await get(url, signal).then(view, () => null)));
+  return body;
+}
+
+/** @param {{moves: Move[]}} placement */
+export function movesCard({ moves }) {
+  if (moves.length === 0) return null;
+  const list = table(
+    moves.slice(0, SHOWN_MOVES),
+    [
+      ["Fsm", (it) => (may("read") ? fsmLink(it.fsm) : it.fsm)],
+      ["From", (it) => it.from.map(nodeName).join(", ") || NONE],
+      ["To", (it) => it.to.map(nodeName).join(", ") || NONE],
+      ["Reason", (it) => [it.reason, h("small", "", REASONS[it.reason])]],
+    ],
+    "No replica moves.",
+  );
+  const more = moves.length > SHOWN_MOVES && h("small", "", `${SHOWN_MOVES} of ${whole(moves.length)}`);
+  return card("Moving replicas", list, more);
+}
