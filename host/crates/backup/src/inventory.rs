@@ -153,11 +153,25 @@ mod tests {
         let (replicas, min, max) = (Some(3), Some(2), Some(5));
         let rules = PlacementRecord {
             cluster: RuleRecord { replicas, min, max },
-            tenants: [("shop".to_owned(), RuleRecord { max, ..RuleRecord::default() })].into(),
+            tenants: [(
+                "shop".to_owned(),
+                RuleRecord {
+                    max,
+                    ..RuleRecord::default()
+                },
+            )]
+            .into(),
             replace_after_seconds: Some(1800),
         };
         let inventory = Inventory {
-            fsms: [("kv".to_owned(), FsmRecord { placement: None, replicas })].into(),
+            fsms: [(
+                "kv".to_owned(),
+                FsmRecord {
+                    placement: None,
+                    replicas,
+                },
+            )]
+            .into(),
             placement: Some(rules),
             ..Inventory::default()
         };

@@ -147,7 +147,10 @@ impl Failure {
 
     /// Whether the cluster does not answer in time, so that the next request would fare no better.
     pub(super) fn is_outage(&self) -> bool {
-        matches!(self.exit, Exit::NoEndpoint | Exit::Unavailable | Exit::TimedOut)
+        matches!(
+            self.exit,
+            Exit::NoEndpoint | Exit::Unavailable | Exit::TimedOut
+        )
     }
 
     /// What is said, without the hint.

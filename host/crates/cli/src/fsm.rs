@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use coracle_client::{
-    Checked, Client, ClientError, Code, CreateFsm, CreateOptions, DigestHex, FsmInfo, MAX_INDEX_ABOVE, Outcome,
-    Probation, Restore, Skip, Upgraded,
+    Checked, Client, ClientError, Code, CreateFsm, CreateOptions, DigestHex, FsmInfo,
+    MAX_INDEX_ABOVE, Outcome, Probation, Restore, Skip, Upgraded,
 };
 use coracle_contract as contract;
 
 use super::failure::Exit;
 use super::restore::awaiting;
 use super::{
-    Failure, Global, console, members, methods, placement, plan, plugin, progress, rollback, snapshot, times,
-    verification,
+    Failure, Global, console, members, methods, placement, plan, plugin, progress, rollback,
+    snapshot, times, verification,
 };
 
 #[derive(Debug, Subcommand)]
@@ -445,7 +445,9 @@ impl Create {
         let existed = self.exists(client).await?;
         snapshot::bring(client, file, &image).await?;
         let plugin = plugin.unwrap_or(&own);
-        let lower = image.lower_limits().filter(|_| self.properties.limits.is_empty());
+        let lower = image
+            .lower_limits()
+            .filter(|_| self.properties.limits.is_empty());
         let index = image.index.max(self.index_above.unwrap_or(0));
         let (info, low) = match (
             self.create_empty(client, plugin, spec.clone(), index).await,

@@ -24,7 +24,15 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "For operators who run a cluster",
         &[
-            "init", "start", "node", "members", "ticket", "placement", "config", "backup", "restore",
+            "init",
+            "start",
+            "node",
+            "members",
+            "ticket",
+            "placement",
+            "config",
+            "backup",
+            "restore",
         ],
     ),
     (

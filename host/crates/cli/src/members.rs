@@ -2,7 +2,8 @@
 
 use clap::{Args, Subcommand};
 use coracle_client::{
-    ChangeMember, Client, ClientError, MemberChange, MemberChanged, MemberInfo, MemberList, MemberRole, node_id,
+    ChangeMember, Client, ClientError, MemberChange, MemberChanged, MemberInfo, MemberList,
+    MemberRole, node_id,
 };
 
 use super::settling::{self, Outstanding};

@@ -65,7 +65,9 @@ fn seconds_or_none(text: &str) -> Result<OrNone<u64>, String> {
 
 fn or_none<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<OrNone<T>, String> {
     let value = (text != "none").then(|| parse(text)).transpose();
-    value.map(OrNone).map_err(|why| format!("{why}; `none` removes the value"))
+    value
+        .map(OrNone)
+        .map_err(|why| format!("{why}; `none` removes the value"))
 }
 
 impl Placement {
@@ -84,13 +86,21 @@ impl Placement {
 }
 
 impl Set {
-    async fn change(&self, client: &Client, before: &ClusterPlacement) -> Result<ClusterPlacement, Failure> {
+    async fn change(
+        &self,
+        client: &Client,
+        before: &ClusterPlacement,
+    ) -> Result<ClusterPlacement, Failure> {
         if let Some(tenant) = &self.tenant {
             let rule = self.over(before.tenants.get(tenant).copied().unwrap_or_default());
             return Ok(client.set_tenant_placement(tenant, rule).await?);
         }
-        let seconds = self.replace_after.map_or(before.replace_after_seconds, |it| it.0);
-        Ok(client.set_placement(self.over(before.rule), seconds).await?)
+        let seconds = self
+            .replace_after
+            .map_or(before.replace_after_seconds, |it| it.0);
+        Ok(client
+            .set_placement(self.over(before.rule), seconds)
+            .await?)
     }
 
     fn over(&self, mut rule: ReplicaRule) -> ReplicaRule {
@@ -115,7 +125,12 @@ fn text(placement: &ClusterPlacement) -> String {
 fn rules(placement: &ClusterPlacement) -> String {
     let number = |it: Option<u8>| it.map_or_else(|| "-".to_owned(), |it| it.to_string());
     let row = |whose: &str, it: &ReplicaRule| {
-        vec![whose.to_owned(), number(it.replicas), number(it.min), number(it.max)]
+        vec![
+            whose.to_owned(),
+            number(it.replicas),
+            number(it.min),
+            number(it.max),
+        ]
     };
     let head = ["TENANT", "REPLICAS", "MIN", "MAX"].map(str::to_owned);
     let mut rows = vec![head.to_vec(), row("(cluster)", &placement.rule)];
@@ -130,8 +145,19 @@ fn rules(placement: &ClusterPlacement) -> String {
 
 /// A table of moves, with their reasons.
 pub(super) fn moves(all: &[ReplicaMove]) -> String {
-    let mut rows = vec![["MOVING", "FROM", "TO", "REASON"].map(str::to_owned).to_vec()];
-    let row = |it: &ReplicaMove| vec![it.fsm.clone(), names(&it.from), names(&it.to), it.reason.clone()];
+    let mut rows = vec![
+        ["MOVING", "FROM", "TO", "REASON"]
+            .map(str::to_owned)
+            .to_vec(),
+    ];
+    let row = |it: &ReplicaMove| {
+        vec![
+            it.fsm.clone(),
+            names(&it.from),
+            names(&it.to),
+            it.reason.clone(),
+        ]
+    };
     rows.extend(all.iter().map(row));
     console::table(&rows)
 }

@@ -239,12 +239,17 @@ fn recovery(node: u64, recovered: &RecoveredInfo) -> String {
 /// A row for each replica, and one for an fsm that runs on none of the nodes that answer.
 fn fsm_rows<'a>(reports: impl Iterator<Item = &'a StatusReport>) -> Vec<Vec<String>> {
     let all = reports.flat_map(|report| report.fsms.iter().map(move |it| (report.node, it)));
-    let (absent, present): (Vec<_>, Vec<_>) = all.partition(|(_, it)| it.state == FsmState::Elsewhere);
+    let (absent, present): (Vec<_>, Vec<_>) =
+        all.partition(|(_, it)| it.state == FsmState::Elsewhere);
     let mut shown = BTreeSet::from_iter(present.iter().map(|(_, it)| it.name.as_str()));
     let mut rows = Vec::from_iter(present.iter().map(|(node, it)| replica_row(*node, it)));
     for (_, fsm) in absent {
         if shown.insert(fsm.name.as_str()) {
-            rows.push(vec![fsm.name.clone(), "-".to_owned(), fsm.state.to_string()]);
+            rows.push(vec![
+                fsm.name.clone(),
+                "-".to_owned(),
+                fsm.state.to_string(),
+            ]);
         }
     }
     // By fsm, then by node: what should be equal stands one above the other.

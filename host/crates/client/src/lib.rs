@@ -63,6 +63,7 @@ mod members;
 mod methods;
 mod model;
 mod nearest;
+mod placement;
 mod policy;
 mod problem;
 mod releases;
@@ -116,6 +117,10 @@ pub use model::{
     FsmStatus, InvalidDigest, InvalidName, LimitsSet, NAME_PATTERN, NodeStaging, PluginInfo,
     PluginList, Probe, RecoveredInfo, Removed, SetLimits, SignPlugin, Skip, Skipped, Snapshotted,
     Stage, Staging, Status, Trust, Trusted, Upgrade, Upgraded, check_fsm_name,
+};
+pub use placement::{
+    ClusterPlacement, CreateOptions, FsmReplicas, FsmsCreated, MAX_CREATED_FSMS, ReplicaMove,
+    ReplicaRule,
 };
 pub use problem::{Code, Outcome, Problem};
 pub use releases::{EnableTokens, FeatureInfo, NodeRelease, Releases, TokensEnabled};

@@ -55,6 +55,9 @@ pub struct StatusReport {
     /// The fsms on this node that have timers, or whose timers have failed, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timers: Vec<crate::FsmTimers>,
+    /// The replicas that move, sorted by fsm.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<crate::ReplicaMove>,
 }
 
 /// An fsm whose state cannot be written, or does not come back.
@@ -104,6 +107,7 @@ impl StatusReport {
             clock: None,
             zones: None,
             timers: Vec::new(),
+            moves: Vec::new(),
         }
     }
 }

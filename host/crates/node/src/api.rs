@@ -12,6 +12,7 @@ pub mod members;
 pub mod methods;
 mod native;
 pub mod observe;
+pub mod placement;
 pub(crate) mod record;
 pub mod service;
 pub mod snapshots;

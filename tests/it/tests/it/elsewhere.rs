@@ -15,7 +15,9 @@ fn place(cluster: &Cluster, fsm: &str, nodes: &[u64]) {
     let wanted = PlaceFsm {
         nodes: Some(nodes.to_vec()),
     };
-    cluster.run(cluster.client().place_fsm(fsm, &wanted)).unwrap();
+    cluster
+        .run(cluster.client().place_fsm(fsm, &wanted))
+        .unwrap();
     for node in cluster.ids() {
         eventually("the replicas to move", || {
             let status = cluster.fsm_status(node, fsm)?;
@@ -63,7 +65,12 @@ fn no_request_fails_while_a_replica_leaves_the_asked_node_and_comes_back() {
             }
         }
     });
-    http(&cluster, 3, ADD, &format!("{{\"n\":{}}}", 1_000_000 - total));
+    http(
+        &cluster,
+        3,
+        ADD,
+        &format!("{{\"n\":{}}}", 1_000_000 - total),
+    );
     assert_eq!(Answer::read(waiter).body, 1_000_000);
 }
 
@@ -93,14 +100,30 @@ fn a_node_without_replicas_names_and_spreads_the_leaders() {
         let_lead(&cluster, fsm, 2);
     }
     eventually("node 3 to name the leader", || {
-        let last = |fsm| cluster.run(client.leaders(fsm)).unwrap().groups.pop().unwrap().leader;
-        let named = [last(None), last(Some("b")), cluster.fsm_status(3, "b")?.leader];
+        let last = |fsm| {
+            cluster
+                .run(client.leaders(fsm))
+                .unwrap()
+                .groups
+                .pop()
+                .unwrap()
+                .leader
+        };
+        let named = [
+            last(None),
+            last(Some("b")),
+            cluster.fsm_status(3, "b")?.leader,
+        ];
         let leader = Some(cluster.wait_for_fsm_leader("b"));
-        (named == [leader; 3]).then_some(()).ok_or(format!("{named:?}"))
+        (named == [leader; 3])
+            .then_some(())
+            .ok_or(format!("{named:?}"))
     });
     eventually("two nodes to lead one each", || {
         let spread = cluster.run(client.spread_leaders()).unwrap();
-        (spread.leaders.len() == 2).then_some(()).ok_or(format!("{spread:?}"))
+        (spread.leaders.len() == 2)
+            .then_some(())
+            .ok_or(format!("{spread:?}"))
     });
 }
 
@@ -116,7 +139,9 @@ fn a_node_that_gets_replicas_gets_leaders() {
     }
     eventually("each node to lead one", || {
         let leaders = BTreeSet::from(FSMS.map(|it| cluster.wait_for_fsm_leader(it)));
-        (leaders.len() == 2).then_some(()).ok_or(format!("{leaders:?}"))
+        (leaders.len() == 2)
+            .then_some(())
+            .ok_or(format!("{leaders:?}"))
     });
 }
 
@@ -125,8 +150,12 @@ fn a_state_is_saved_and_restored_through_a_node_without_a_replica() {
     let cluster = Cluster::start(2);
     cluster.create_fsm("kv", "kv", &[]);
     place(&cluster, "kv", &[1]);
-    assert_eq!(http(&cluster, 2, "GET /v1/fsms/kv/snapshots", "").code(), (503, "unavailable"));
-    let run = |words: &[&str]| cluster.coracle_ok(&[words, &["--endpoint", cluster.http(2)]].concat());
+    assert_eq!(
+        http(&cluster, 2, "GET /v1/fsms/kv/snapshots", "").code(),
+        (503, "unavailable")
+    );
+    let run =
+        |words: &[&str]| cluster.coracle_ok(&[words, &["--endpoint", cluster.http(2)]].concat());
     let file = cluster.folder().join("saved").display().to_string();
     run(&["apply", "kv", "put", "a", "1"]);
     run(&["snapshot", "save", "kv", &file]);

@@ -162,11 +162,9 @@ fn an_fsm_moves_to_where_it_is_placed_and_is_served_by_every_node() {
     let at = format!("http://{}", cluster.addresses(leader).1);
     let asked = ["query", "kv", "get", "a", "--endpoint", &at];
     assert_eq!(cluster.coracle_ok(&asked), "1\n");
-    let stale = cluster.coracle(&[&asked[..], &["--stale", "--timeout", "1s"]].concat());
-    let said = String::from_utf8_lossy(&stale.stderr).into_owned();
-    assert!(
-        said.contains(&format!("kv does not run on n{leader}")),
-        "{said}"
+    assert_eq!(
+        cluster.coracle_ok(&[&asked[..], &["--stale"]].concat()),
+        "1\n"
     );
     let shown = cluster.fsm_status(leader, "kv").unwrap();
     assert_eq!(shown.state, FsmState::Elsewhere);

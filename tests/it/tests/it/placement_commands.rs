@@ -18,9 +18,13 @@ fn start(nodes: u64) -> Cluster {
 /// Waits until an fsm has this number of replicas and rests on so many nodes, and answers those.
 fn settled(cluster: &Cluster, fsm: &str, number: Option<u8>, nodes: usize) -> Vec<u64> {
     let client = cluster.client();
-    eventually(&format!("{fsm} to settle"), || match cluster.run(client.replicas(fsm)) {
-        Ok(it) if (it.replicas, it.nodes.len()) == (number, nodes) && it.moving.is_none() => Ok(it.nodes),
-        other => Err(format!("{other:?}")),
+    eventually(&format!("{fsm} to settle"), || {
+        match cluster.run(client.replicas(fsm)) {
+            Ok(it) if (it.replicas, it.nodes.len()) == (number, nodes) && it.moving.is_none() => {
+                Ok(it.nodes)
+            }
+            other => Err(format!("{other:?}")),
+        }
     })
 }
 
@@ -45,10 +49,20 @@ fn the_commands_of_the_page_work_and_a_rule_changes_only_by_the_numbers_given() 
         }
         let mut shell = Command::new("sh");
         shell.arg("-c").arg(line.replace(" 5000 ", " 4 "));
-        assert!(shell.current_dir(cluster.folder()).status().unwrap().success(), "{line}");
+        assert!(
+            shell
+                .current_dir(cluster.folder())
+                .status()
+                .unwrap()
+                .success(),
+            "{line}"
+        );
     }
     for fsm in ["orders", "kv", "room-4"] {
-        has(&ok(&cluster, &format!("fsm show {fsm}")), "replicas: 3 of 3, on n1, n2, n3");
+        has(
+            &ok(&cluster, &format!("fsm show {fsm}")),
+            "replicas: 3 of 3, on n1, n2, n3",
+        );
     }
     has(&ok(&cluster, "placement show"), "replaced after 30m");
 
@@ -58,7 +72,10 @@ fn the_commands_of_the_page_work_and_a_rule_changes_only_by_the_numbers_given() 
     let tenants = json!({"trial": {"replicas": 1, "min": null, "max": 2}});
     assert_eq!(rules(&cluster), [rule.clone(), tenants, json!(1800)]);
     ok(&cluster, "placement set --replace-after none");
-    ok(&cluster, "placement set --tenant trial --replicas none --max none");
+    ok(
+        &cluster,
+        "placement set --tenant trial --replicas none --max none",
+    );
     assert_eq!(rules(&cluster), [rule, json!({}), Value::Null]);
 }
 
@@ -74,19 +91,33 @@ fn place_and_remove_return_when_the_replicas_have_moved() {
     let gone = settled(&cluster, "kv", Some(2), 2)[0];
     cluster.remove(gone);
     let others = Vec::from_iter((1..=3).filter(|it| *it != gone));
-    assert_eq!(json(&cluster, "fsm show kv")["placement"]["nodes"], json!(others));
+    assert_eq!(
+        json(&cluster, "fsm show kv")["placement"]["nodes"],
+        json!(others)
+    );
 }
 
 #[test]
 fn one_endpoint_without_a_replica_is_enough() {
     let cluster = start(2);
     fs::copy(plugin("kv-v2"), cluster.folder().join("v2.wasm")).unwrap();
-    ok(&cluster, "fsm create kv kv.wasm --replicas 1 --index-above 1000");
+    ok(
+        &cluster,
+        "fsm create kv kv.wasm --replicas 1 --index-above 1000",
+    );
     let host = settled(&cluster, "kv", Some(1), 1)[0];
-    let there = |line: &str| ok(&cluster, &format!("--endpoint {} {line}", cluster.http(3 - host)));
+    let there = |line: &str| {
+        ok(
+            &cluster,
+            &format!("--endpoint {} {line}", cluster.http(3 - host)),
+        )
+    };
     there("apply kv put boat coracle");
     assert!(cluster.run(cluster.client().barrier("kv")).unwrap().index > 1000);
-    has(&there("fsm show kv"), &format!("replicas: 1 of 1, on n{host}"));
+    has(
+        &there("fsm show kv"),
+        &format!("replicas: 1 of 1, on n{host}"),
+    );
     eventually("one row, for the replica", || {
         let status = there("status");
         let rows = Vec::from_iter(status.lines().filter(|it| it.starts_with("kv ")));
@@ -120,15 +151,25 @@ fn one_endpoint_without_a_replica_is_enough() {
 #[test]
 fn many_fsms_come_from_a_file_as_people_save_it_and_each_fails_alone() {
     let cluster = start(1);
-    let (file, line) = (cluster.folder().join("names"), "fsm create-many names kv.wasm");
-    for (text, words) in [("a\n\nNo Name\n", "line 3"), ("a\ndefault/b", "line 2"), ("\n", "no name")] {
+    let (file, line) = (
+        cluster.folder().join("names"),
+        "fsm create-many names kv.wasm",
+    );
+    for (text, words) in [
+        ("a\n\nNo Name\n", "line 3"),
+        ("a\ndefault/b", "line 2"),
+        ("\n", "no name"),
+    ] {
         fs::write(&file, text).unwrap();
         has(&by(&cluster, TOKEN, line, 2), words);
     }
     assert_eq!(json(&cluster, "plugin list")["plugins"], json!([]));
 
     ok(&cluster, "tenant create shop");
-    ok(&cluster, "fsm create taken kv.wasm --limit memory_bytes=33554432");
+    ok(
+        &cluster,
+        "fsm create taken kv.wasm --limit memory_bytes=33554432",
+    );
     let text = "\u{feff}a \r\n\r\n shop/a\r\ntaken\r\na\r\nz".encode_utf16();
     fs::write(&file, Vec::from_iter(text.flat_map(u16::to_le_bytes))).unwrap();
     has(&by(&cluster, TOKEN, line, 6), "error: taken: ");
@@ -168,7 +209,9 @@ fn both_kinds_of_restore_bring_numbers_and_rules_back_onto_fewer_nodes() {
         settled(new, "shop/wide", Some(3), 2);
         eventually("a and b to be apart", || {
             let [a, b] = ["a", "b"].map(|it| settled(new, it, Some(1), 1));
-            (a != b).then_some(()).ok_or_else(|| format!("both are on {a:?}"))
+            (a != b)
+                .then_some(())
+                .ok_or_else(|| format!("both are on {a:?}"))
         });
         assert_eq!(ok(new, "query b get boat"), "coracle");
     };
@@ -195,7 +238,10 @@ fn a_recovery_keeps_the_numbers_and_the_survivors_share_the_replicas() {
     for node in cluster.ids() {
         cluster.kill(node);
     }
-    ok(&cluster, "recover cluster/n1 cluster/n2 --survivors n1,n2 --yes");
+    ok(
+        &cluster,
+        "recover cluster/n1 cluster/n2 --survivors n1,n2 --yes",
+    );
     cluster.start_node(1);
     cluster.start_node(2);
 
@@ -205,7 +251,9 @@ fn a_recovery_keeps_the_numbers_and_the_survivors_share_the_replicas() {
             let [one, two] = [1, 2].map(|node| cluster.fsm_status(node, name));
             let mut states = [one?, two?].map(|it| it.state.to_string());
             states.sort();
-            (states == ["elsewhere", "running"]).then_some(()).ok_or_else(|| states.join(", "))
+            (states == ["elsewhere", "running"])
+                .then_some(())
+                .ok_or_else(|| states.join(", "))
         });
         settled(&cluster, name, Some(1), 1);
         ok(&cluster, &format!("apply {name} put after 1"));

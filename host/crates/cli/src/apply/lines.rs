@@ -149,7 +149,7 @@ impl Load<'_> {
             if let Some(progress) = &self.progress {
                 progress.set(match self.unit {
                     Unit::Bytes => offset,
-                    Unit::Commands => self.summary.count,
+                    Unit::Commands | Unit::Fsms => self.summary.count,
                 });
             }
         }

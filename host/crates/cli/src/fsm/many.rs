@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use coracle_client::{Client, ClientError, CreateFsm, FsmsCreated, MAX_CREATED_FSMS, check_fsm_name};
+use coracle_client::{
+    Client, ClientError, CreateFsm, FsmsCreated, MAX_CREATED_FSMS, check_fsm_name,
+};
 use coracle_contract::printable;
 use coracle_driver::directory::{DEFAULT_TENANT, tenant_of};
 use coracle_node::text;
@@ -73,11 +75,14 @@ async fn read_names(file: &Path) -> Result<Vec<String>, Failure> {
     let mut names = BTreeSet::new();
     while let Some(piece) = pieces.recv().await {
         for line in piece? {
-            let wrong = |why: String| Failure::usage(format!("line {}: {}", line.number, printable(&why)));
+            let wrong =
+                |why: String| Failure::usage(format!("line {}: {}", line.number, printable(&why)));
             names.extend(name_in(&line.command).map_err(wrong)?.map(str::to_owned));
         }
         if names.len() > MAX_NAMES {
-            return Err(Failure::usage(format!("there are more than {MAX_NAMES} names: split the file")));
+            return Err(Failure::usage(format!(
+                "there are more than {MAX_NAMES} names: split the file"
+            )));
         }
     }
     if names.is_empty() {
@@ -96,7 +101,9 @@ fn name_in(line: &[u8]) -> Result<Option<&str>, String> {
     }
     check_fsm_name(name).map_err(|it| it.to_string())?;
     match name.split_once('/') {
-        Some((DEFAULT_TENANT, bare)) => Err(format!("{name} is written without its tenant, as {bare}")),
+        Some((DEFAULT_TENANT, bare)) => {
+            Err(format!("{name} is written without its tenant, as {bare}"))
+        }
         _ => Ok(Some(name)),
     }
 }
@@ -167,8 +174,10 @@ impl Tally {
         let Some(exit) = exit else {
             return Ok(());
         };
-        let text = format!("of {total} fsms, created: {created}, failed: {failed}, not tried: {untried}");
-        Err(Failure::new(exit, text).hint("it is safe to run the same command again; -o json names each fsm"))
+        let text =
+            format!("of {total} fsms, created: {created}, failed: {failed}, not tried: {untried}");
+        Err(Failure::new(exit, text)
+            .hint("it is safe to run the same command again; -o json names each fsm"))
     }
 }
 

@@ -78,7 +78,10 @@ impl Place {
         let look = async || {
             let mut pending = client.members().await?.pending.into_iter();
             let found = pending.find(|it| *it == self.name);
-            Ok::<_, ClientError>(found.map(|what| Outstanding { what, replicas: None }))
+            Ok::<_, ClientError>(found.map(|what| Outstanding {
+                what,
+                replicas: None,
+            }))
         };
         settling::wait(global, "`coracle members list`", look).await?;
         if global.json() {

@@ -1,6 +1,8 @@
 //! An fsm between its creation and the restore that gives it its state.
 
-use coracle_client::{AWAITING_RESTORE, Client, ClientError, Code, CreateFsm, CreateOptions, Exact, FsmInfo};
+use coracle_client::{
+    AWAITING_RESTORE, Client, ClientError, Code, CreateFsm, CreateOptions, Exact, FsmInfo,
+};
 
 /// Whether it has no state yet, so that nothing is lost with it.
 pub(crate) fn is_awaiting(fsm: &Exact<FsmInfo>) -> bool {

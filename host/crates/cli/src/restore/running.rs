@@ -129,7 +129,8 @@ impl Options {
                 }
                 Ok(it) if is_ready_for(client, &it, its).await => Step::Filled,
                 Ok(_)
-                    if saved.placed(saved_as).is_some() && is_just_restored(client, fsm).await =>
+                    if is_placed_afterwards(saved, saved_as)
+                        && is_just_restored(client, fsm).await =>
                 {
                     Step::Placed
                 }
@@ -198,7 +199,11 @@ impl Job<'_> {
         let (name, fsm) = (self.fsm, self.saved.1);
         let (spec, index) = (creation(fsm), saved.index_above(fsm.header.last.index)?);
         let replicas = saved.replicas(self.saved.0);
-        if replicas.is_some() && awaiting::create(client, name, &spec, index, replicas).await?.is_ok() {
+        if replicas.is_some()
+            && awaiting::create(client, name, &spec, index, replicas)
+                .await?
+                .is_ok()
+        {
             return Ok(true);
         }
         // Its state matters more than its number, which the cluster may be unable to take.
@@ -354,4 +359,10 @@ fn report(global: &Global, saved: &Saved, jobs: &[Job<'_>]) -> Result<(), Failur
     console::data(&console::table(&Vec::from_iter(
         [head].into_iter().chain(rows),
     )))
+}
+
+/// Whether an fsm may be created on other nodes than it had: they were named, or all of them despite a default.
+fn is_placed_afterwards(saved: &Saved, name: &str) -> bool {
+    saved.placed(name).is_some()
+        || saved.inventory.placement.is_some() && saved.replicas(name).is_none()
 }

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_backup::{Hash, PlacementRecord, RuleRecord, Scope};
 use coracle_client::{
-    Client, ClientError, Code, DigestHex, MemberRole, PlaceFsm, ReplicaRule, SetSigners, SetTenant, TenantInfo,
+    Client, ClientError, Code, DigestHex, MemberRole, PlaceFsm, ReplicaRule, SetSigners, SetTenant,
+    TenantInfo,
 };
 use coracle_contract::printable;
 use coracle_driver::directory::tenant_of;
@@ -192,7 +193,9 @@ impl<'a> Surroundings<'a> {
             // A default that has come back with it must not change it.
             let had_rules = self.saved.inventory.placement.is_some();
             if self.is_trusted && had_rules && self.saved.replicas(saved_as).is_none() {
-                self.client.place_fsm(fsm, &PlaceFsm { nodes: None }).await?;
+                self.client
+                    .place_fsm(fsm, &PlaceFsm { nodes: None })
+                    .await?;
             }
             return Ok(());
         }

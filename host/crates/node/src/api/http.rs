@@ -50,6 +50,7 @@ mod openapi;
 mod operation;
 mod page;
 mod parts;
+mod placement;
 mod plugin;
 mod query;
 mod reply;
@@ -117,6 +118,7 @@ fn operations() -> Vec<Operation> {
         plugin::operations(),
         backups::operations(),
         members::operations(),
+        placement::operations(),
         access::operations(),
         authority::operations(),
         tenants::operations(),

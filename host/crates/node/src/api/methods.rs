@@ -24,6 +24,11 @@ pub struct Wanted {
 /// Methods, timers, events and waiting.
 #[expect(unused_variables, reason = "what is not served needs no arguments")]
 pub trait MethodService: Send + Sync {
+    /// The node that leads an fsm, as far as this one knows without asking.
+    fn leader_of(&self, fsm: &str) -> Option<u64> {
+        None
+    }
+
     /// The methods of an fsm. Unless it must be `current`, it may be that before the last upgrade.
     fn schema(
         self: Arc<Self>,

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::methods::NoMethods;
 use super::observe::{ObserveService, Unobserved};
+use super::placement::{NoPlacement, PlacementService};
 use super::{
     AccessService, ApiError, AuthorityService, Caller, MemberService, MethodService,
     SnapshotService, TenantService, TimeService,
@@ -191,6 +192,11 @@ pub trait Service:
     /// Answers once everything that was acknowledged before is applied here.
     fn barrier(self: Arc<Self>, fsm: String, deadline: Instant) -> Future<Barrier> {
         not_served()
+    }
+
+    /// What serves numbers of replicas, and fsms in batches.
+    fn placement(self: Arc<Self>) -> Arc<dyn PlacementService> {
+        Arc::new(NoPlacement)
     }
 
     /// What serves backups.

@@ -145,9 +145,15 @@ impl<'a> Founding<'a> {
             };
             if let Some(replicas) = saved.replicas(name) {
                 // On too few nodes it keeps its number, and gets the other replicas when nodes join.
-                let chosen = placer.choose(Instant(0), &self.state, slice::from_ref(name), replicas);
+                let chosen =
+                    placer.choose(Instant(0), &self.state, slice::from_ref(name), replicas);
                 let (fsm, for_restore) = (on(chosen.concat()), false);
-                self.apply_placing(C::CreatePlacedFsm { fsm, replicas, base, for_restore })?;
+                self.apply_placing(C::CreatePlacedFsm {
+                    fsm,
+                    replicas,
+                    base,
+                    for_restore,
+                })?;
                 continue;
             }
             let placed = saved.placement(name, all);
@@ -165,7 +171,9 @@ impl<'a> Founding<'a> {
 
     /// Applies a command of the feature `placement`, which a backup of a part of a cluster does not name.
     fn apply_placing(&mut self, command: C) -> Result<(), BackupError> {
-        self.state.features.insert(Feature::Placement.name().to_owned());
+        self.state
+            .features
+            .insert(Feature::Placement.name().to_owned());
         self.apply(command)
     }
 

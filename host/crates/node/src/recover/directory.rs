@@ -4,12 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_contract::{
-    Digest, Environment, Fault, Machine, MachineSpec, Machines, Source,
-};
+use coracle_contract::{Digest, Environment, Fault, Machine, MachineSpec, Machines, Source};
 use coracle_driver::directory::{
-    DirectoryCommand, DirectoryHandle, DirectoryState, Fsm, MoveReason, NativeMachines, NewFsm, NodeRole,
-    Placement, PlacementStep, tenant_of,
+    DirectoryCommand, DirectoryHandle, DirectoryState, Fsm, MoveReason, NativeMachines, NewFsm,
+    NodeRole, Placement, PlacementStep, tenant_of,
 };
 use coracle_driver::fsm::{Worker, WorkerContext, WorkerOptions, WorkerState};
 use coracle_driver::payload::MAX_GROUP_COMMANDS;
@@ -93,7 +91,12 @@ pub(super) fn removals(
     }
     let created = lost.values().filter_map(|name| {
         let fsm = state.fsms.get(name).filter(|fsm| !fsm.retiring)?;
-        Some(created_again(state, (name.as_str(), fsm), survivors, &mut hosts))
+        Some(created_again(
+            state,
+            (name.as_str(), fsm),
+            survivors,
+            &mut hosts,
+        ))
     });
     let command = |command: &DirectoryCommand| Command {
         body: Bytes::from(command.encode()),
@@ -128,7 +131,12 @@ fn promotions(state: &DirectoryState, survivors: &BTreeSet<NodeId>) -> Vec<Direc
 }
 
 /// The command that takes the lost nodes out of an fsm's placement, if that has any.
-fn vacated(name: &str, fsm: &Fsm, survivors: &BTreeSet<NodeId>, hosts: &mut Hosts) -> Option<DirectoryCommand> {
+fn vacated(
+    name: &str,
+    fsm: &Fsm,
+    survivors: &BTreeSet<NodeId>,
+    hosts: &mut Hosts,
+) -> Option<DirectoryCommand> {
     let survives = |node: &NodeId| survivors.contains(node);
     let everywhere = DirectoryCommand::PlaceFsm {
         name: name.to_owned(),

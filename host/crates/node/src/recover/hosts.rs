@@ -13,12 +13,18 @@ pub(super) struct Hosts(BTreeMap<NodeId, usize>);
 
 impl Hosts {
     /// Those that the directory will accept after these promotions, of which it may refuse some.
-    pub(super) fn after(state: &DirectoryState, survivors: &BTreeSet<NodeId>, promotions: &[DirectoryCommand]) -> Self {
+    pub(super) fn after(
+        state: &DirectoryState,
+        survivors: &BTreeSet<NodeId>,
+        promotions: &[DirectoryCommand],
+    ) -> Self {
         let mut promoted = state.clone();
         for command in promotions {
             let _refused = promoted.apply(state.members.index + 1, 0, command.clone());
         }
-        let able = survivors.iter().filter(|it| promoted.members.runs_fsms(**it));
+        let able = survivors
+            .iter()
+            .filter(|it| promoted.members.runs_fsms(**it));
         let mut loads = BTreeMap::from_iter(able.map(|it| (*it, 0)));
         let sets = state.fsms.values().filter_map(Fsm::replica_set);
         for node in sets.flat_map(|it| &it.nodes) {

@@ -290,6 +290,7 @@ fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
             Runner::new(parts, &owners.features, &owners.inventories, &owners.states).run(),
         ),
         tokio::spawn(AdminRequests::new(parts, &owners.certificates).watch()),
+        tokio::spawn(Arc::clone(&owners.mover).run()),
         tokio::spawn(Watcher::new(parts).run()),
         tokio::spawn(Arc::clone(&owners.monitor).watch_log()),
         tokio::spawn(Arc::clone(&owners.monitor).watch_stuck()),

@@ -98,7 +98,7 @@ impl Configurator {
         }];
         if change.all_nodes {
             let mut others = JoinSet::new();
-            for node in self.known.staying_nodes() {
+            for node in self.known.serving_nodes() {
                 if node != self.node {
                     let (this, set) = (Arc::clone(self), set.clone());
 

@@ -2,6 +2,7 @@
 
 pub(super) mod catalog;
 pub(super) mod checkpoints;
+pub(super) mod creation;
 mod declarations;
 mod differences;
 pub(super) mod histories;
@@ -14,6 +15,7 @@ pub(super) mod retention;
 pub(super) mod revisions;
 pub(super) mod rollbacks;
 pub(super) mod snapshots;
+pub(super) mod starts;
 pub(super) mod trials;
 pub(super) mod turns;
 pub(super) mod upgrades;

@@ -196,7 +196,15 @@ impl Monitor {
     pub(crate) fn readiness(&self) -> Vec<Check> {
         let mut checks = self.own_checks();
         let notable = self.notable();
-        for (name, _, status) in self.own_replicas(&notable) {
+        for (name, fsm, status) in self.own_replicas(&notable) {
+            // Requests go to the other replicas of an fsm that moves.
+            if fsm
+                .replica_set()
+                .is_some_and(|it| !it.nodes.contains(&self.node))
+                || fsm.coming().contains(&self.node)
+            {
+                continue;
+            }
             // A plugin is fetched in a moment, as a rule.
             let why = match status.state {
                 WorkerState::WaitingForPlugin { .. } => self.behind(&status),
@@ -380,7 +388,7 @@ impl Monitor {
         let failing = self.own_checks().into_iter().filter(|it| !it.ok).collect();
         let notable = self.notable();
         let fsms = notable.fsms().into_values();
-        let here = fsms.filter(|fsm| !self.known.is_elsewhere(&notable.directory, fsm));
+        let here = fsms.filter(|fsm| self.known.counts_here(&notable.directory, fsm));
         let groups: Vec<_> = here.map(|fsm| fsm.group).chain([GroupId::SYSTEM]).collect();
         let those = |is: &dyn Fn(GroupId) -> bool| {
             groups.iter().filter(|it| is(**it)).map(|it| it.0).collect()
@@ -424,7 +432,7 @@ impl Monitor {
     /// Asks all nodes how they are.
     pub(crate) async fn survey(&self, deadline: Instant) -> Survey {
         let deadline = deadline.min(Instant::now() + PATIENCE);
-        let nodes = self.known.staying_nodes().into_iter();
+        let nodes = self.known.serving_nodes().into_iter();
         let asked =
             nodes.map(|node| async move { Some((node, self.report_of(node, deadline).await?)) });
         join_all(asked).await.into_iter().flatten().collect()
@@ -453,7 +461,7 @@ impl Monitor {
 
     pub(crate) async fn cluster_health(&self, deadline: Instant) -> Health {
         let survey = self.survey(deadline).await;
-        let nodes = self.known.staying_nodes();
+        let nodes = self.known.serving_nodes();
         let (directory, now) = (self.known.directory(), self.known.time.seconds());
         let mut health = verdict::judge(&directory, &nodes, &survey);
         limits::add(&mut health, &survey);

@@ -149,21 +149,32 @@ impl Known {
         &self.founders
     }
 
-    /// The nodes that stay in the cluster, witnesses included, in ascending order.
-    pub(super) fn staying_nodes(&self) -> Vec<NodeId> {
-        let nodes = &self.directory().members.nodes;
+    /// The nodes that the cluster counts on, witnesses included, in ascending order. One that leaves counts until its
+    /// replicas have moved, which may take hours.
+    pub(super) fn serving_nodes(&self) -> Vec<NodeId> {
+        let directory = self.directory();
+        let nodes = &directory.members.nodes;
         if nodes.is_empty() {
             return self.founders.clone();
         }
-        let staying = nodes.iter().filter(|(_, node)| !node.leaving);
-        staying.map(|(id, _)| *id).collect()
+        let is_needed = |node: &NodeId| {
+            let mut placed = directory
+                .fsms
+                .values()
+                .filter(|it| it.replica_set().is_some());
+            placed.any(|it| it.present().voters.contains(node))
+        };
+        let serving = nodes
+            .iter()
+            .filter(|(id, node)| !node.leaving || is_needed(id));
+        serving.map(|(id, _)| *id).collect()
     }
 
-    /// The nodes that stay in the cluster and run fsms, in ascending order.
+    /// Those of them that run fsms.
     pub(super) fn all_nodes(&self) -> Vec<NodeId> {
         let directory = self.directory();
         let role = |id: &NodeId| directory.members.nodes.get(id).map(|node| node.role);
-        let mut nodes = self.staying_nodes();
+        let mut nodes = self.serving_nodes();
         nodes.retain(|id| role(id) != Some(NodeRole::Witness));
         nodes
     }
@@ -176,6 +187,12 @@ impl Known {
         }
         let wanted = directory.wanted(fsm);
         !wanted.voters.contains(&self.node) && !wanted.learners.contains(&self.node)
+    }
+
+    /// Whether an fsm is to run here, or still does while it moves away.
+    pub(super) fn counts_here(&self, directory: &DirectoryState, fsm: &Fsm) -> bool {
+        !self.is_elsewhere(directory, fsm)
+            || fsm.going().contains(&self.node) && self.worker(fsm.group).is_some()
     }
 
     /// The directory, and the entry of group 0 that it is the state after.

@@ -107,7 +107,8 @@ impl Leaderships {
         let directory = self.known.directory();
         let groups = directory.fsms.values().map(|it| it.group);
         let led = groups.filter(|it| self.known.leader(*it) == Some(self.node));
-        led.filter_map(|it| Some((it.0, self.known.term(it)?))).collect()
+        led.filter_map(|it| Some((it.0, self.known.term(it)?)))
+            .collect()
     }
 
     /// Term and leader of the fsms without a replica here, as the other nodes say of themselves.
@@ -120,7 +121,9 @@ impl Leaderships {
         let (deadline, mut asked) = (deadline.min(Instant::now() + PATIENCE), JoinSet::new());
         for &node in directory.members.nodes.keys() {
             let features = self.peers.introduction(node).map(|it| it.features);
-            if node != self.node && features.is_some_and(|it| it.contains(Feature::Placement.name())) {
+            if node != self.node
+                && features.is_some_and(|it| it.contains(Feature::Placement.name()))
+            {
                 let peers = Arc::clone(&self.peers);
                 asked.spawn(async move {
                     let Observed(json) = peers.ask(node, request::Leading, deadline).await.ok()?;

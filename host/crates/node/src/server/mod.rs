@@ -11,7 +11,7 @@
 //! | `backups`, `leadership`, `steward` | what goes into backups, and their schedule; who leads; what the driver's steward wants |
 //! | `health`, `observe` | how this node and the cluster are; what goes on in fsms |
 //! | `deploy`, `membership` | plugins, fsms and snapshots; the nodes of the cluster |
-//! | `clocks`, `security` | whether time is right; tokens, tenants, certificates and the audit trail |
+//! | `clocks`, `placement`, `security` | whether time is right; where replicas go; tokens, tenants, certificates and the audit trail |
 //! | `data`, `features`, `repair`, `configurator` | commands and queries; features; stuck and diverged replicas; changes of settings |
 //! | `parts` | all of the parts below, in one value |
 //! | `router`, `dispatch` | here, or at the leader; where the output of consensus goes |
@@ -53,6 +53,7 @@ mod observe;
 mod owners;
 mod parts;
 mod peers;
+mod placement;
 mod queue;
 mod repair;
 mod replicas;

@@ -17,6 +17,7 @@ use crate::server::data::throttle::Throttle;
 use crate::server::data::waits::Waits;
 use crate::server::deploy::catalog::Catalog;
 use crate::server::deploy::checkpoints::Checkpoints;
+use crate::server::deploy::creation::Creator;
 use crate::server::deploy::histories::Histories;
 use crate::server::deploy::lifecycle::Lifecycle;
 use crate::server::deploy::plans::Plans;
@@ -25,6 +26,7 @@ use crate::server::deploy::restores::Restores;
 use crate::server::deploy::revisions::Revisions;
 use crate::server::deploy::rollbacks::Rollbacks;
 use crate::server::deploy::snapshots::Snapshots;
+use crate::server::deploy::starts::Starts;
 use crate::server::deploy::trials::Trials;
 use crate::server::deploy::turns::Turns;
 use crate::server::deploy::upgrades::Upgrades;
@@ -44,6 +46,9 @@ use crate::server::observe::slow::SlowLog;
 use crate::server::observe::stats::Statistics;
 use crate::server::observe::tails::Tails;
 use crate::server::parts::Parts;
+use crate::server::placement::Placements;
+use crate::server::placement::mover::Mover;
+use crate::server::placement::report::LoadReporter;
 use crate::server::repair::divergence::Divergence;
 use crate::server::repair::skips::Skips;
 use crate::server::security::audit::Audit;
@@ -79,6 +84,11 @@ pub(crate) struct Owners {
     pub(crate) tickets: Arc<Tickets>,
     pub(crate) joins: Arc<Joins>,
     pub(crate) catalog: Arc<Catalog>,
+    pub(crate) placements: Arc<Placements>,
+    pub(crate) load: Arc<LoadReporter>,
+    pub(crate) mover: Arc<Mover>,
+    pub(crate) starts: Arc<Starts>,
+    pub(crate) creator: Arc<Creator>,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) verifier: Arc<Verifier>,
@@ -124,6 +134,11 @@ impl Owners {
         let rollbacks = Rollbacks::new(&parts, &revisions, &histories, &plans, &replays);
         let monitor = Monitor::new(&parts, &clocks);
         let leaderships = Leaderships::new(&parts);
+        let placements = Placements::new(&parts, &features);
+        let load = LoadReporter::new(&parts);
+        let mover = Mover::new(&parts, &load);
+        let starts = Starts::new(&parts);
+        let creator = Creator::new(&parts, &mover, &starts);
         Arc::new(Self {
             rewinds: Rewinds::new(&parts, &features, &clocks),
             commands: Commands::new(&parts, &throttle, &meter),
@@ -143,7 +158,12 @@ impl Owners {
             tickets: Tickets::new(&parts, &certificates),
             joins: Joins::new(&parts, &features, &certificates),
             catalog: Catalog::new(&parts, &features, &tokenless),
-            lifecycle: Lifecycle::new(&parts, &features),
+            lifecycle: Lifecycle::new(&parts, &features, &placements, &creator),
+            placements,
+            load,
+            mover,
+            starts,
+            creator,
             upgrades: Upgrades::new(&parts, &features, &revisions, &verifier, &plans),
             restores: Restores::new(&parts, &turns, &revisions),
             trials: Trials::new(&parts, &histories, &plans, &rollbacks),

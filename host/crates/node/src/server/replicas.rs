@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::metrics::{Ended, Metrics};
 use crate::server::consensus::Inbox;
 use crate::server::known::Known;
+pub(crate) use crate::server::known::workers::stands_still;
 use crate::server::rpc::reply::{Applied, CallReply, Entered, RunReply};
 use crate::server::rpc::{Failure, Reply, Why, request};
 
@@ -137,8 +138,10 @@ impl Replicas {
 
     /// Whether a read may have failed here only because the replica moves, so that the leader should answer it.
     pub(crate) fn is_due_to_move(&self, group: GroupId, failure: &Failure) -> bool {
-        matches!(failure.code(), Code::Unavailable | Code::Busy | Code::TooStale)
-            && (failure.why == Why::NotHosted || !self.is_settled(group) || self.is_elsewhere(group))
+        matches!(
+            failure.code(),
+            Code::Unavailable | Code::Busy | Code::TooStale
+        ) && (failure.why == Why::NotHosted || !self.is_settled(group) || self.is_elsewhere(group))
     }
 
     /// Why a group has no worker here.
@@ -437,19 +440,6 @@ pub(crate) fn directory_refusal(failure: Failure) -> Failure {
 /// For a step that leaves half of the time to the rest.
 pub(crate) fn halfway(deadline: Instant) -> Instant {
     deadline - deadline.saturating_duration_since(Instant::now()) / 2
-}
-
-/// Whether a replica applies nothing for a reason that may be its node's alone.
-pub(crate) fn stands_still(status: &WorkerStatus) -> bool {
-    matches!(
-        status.state,
-        WorkerState::Halted { .. }
-            | WorkerState::Quarantined(_)
-            | WorkerState::WaitingForPlugin { .. }
-            | WorkerState::WaitingForSnapshot { .. }
-            | WorkerState::WaitingForRoom { .. }
-            | WorkerState::WaitingForUpgrade { .. }
-    )
 }
 
 /// Whether a worker applies entries, or will in a moment.

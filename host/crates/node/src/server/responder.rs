@@ -15,7 +15,6 @@ use tokio::time::Instant;
 use tracing::{debug, info};
 
 use crate::server::consensus::Inbox;
-use crate::server::deploy::lifecycle::Origin;
 use crate::server::known::Known;
 use crate::server::library::Library;
 use crate::server::library::plugins::PluginError;
@@ -206,9 +205,12 @@ async fn execute(owners: &Owners, from: NodeId, call: Call) -> Result<CallReply,
         ReadPoint(it) => parts.replicas.read_point_here(it, deadline).await?,
         Directory(it) => parts.replicas.encoded_here(it, deadline).await?,
 
-        CreateFsm(it) => owners.lifecycle.create_here(it, (0, Origin::Init), deadline).await?,
-        CreateFsmAbove(it) => owners.lifecycle.create_here(it.fsm, (it.base, Origin::Init), deadline).await?,
-        CreateFsmForRestore(it) => owners.lifecycle.create_here(it.fsm, (it.base, Origin::Restore), deadline).await?,
+        CreateFsm(it) => owners.creator.create_one(it, (0, false), deadline).await?,
+        CreateFsmAbove(it) => owners.creator.create_one(it.fsm, (it.base, false), deadline).await?,
+        CreateFsmForRestore(it) => owners.creator.create_one(it.fsm, (it.base, true), deadline).await?,
+        CreateFsms(it) => owners.creator.create(it, deadline).await?,
+        LastIndexes(it) => tell(&owners.creator.last_indexes_here(&it.names)),
+        Started(it) => owners.starts.started_here(&it.groups, deadline).await,
         RemoveFsm(it) => owners.lifecycle.remove_here(it, deadline).await?,
         Upgrade(it) => owners.upgrades.upgrade_here(it, deadline).await?,
         SetLimits(it) => owners.upgrades.limit_here(it, deadline).await?,
@@ -248,6 +250,8 @@ async fn execute(owners: &Owners, from: NodeId, call: Call) -> Result<CallReply,
 
         Transfer(it) => owners.leaderships.transfer_here(it.group, it.to, deadline).await?,
         Draining(_) => Unwilling(parts.fitness.is_unwilling()),
+        Leading(_) => tell(&owners.leaderships.leading_here()),
+        Load(_) => tell(&owners.load.report()),
         Health(_) => owners.monitor.tell_health(),
         Timings(it) => tell(&owners.slow.timings_here(&it.entries)),
         SlowRecords(it) => tell(&owners.slow.list_here(&it)),

@@ -211,7 +211,11 @@ impl Router {
         call: &Call,
         deadline: Instant,
     ) -> Option<Result<CallReply, Failure>> {
-        let nodes = self.remote.get(group).into_iter().chain(self.members_of(group));
+        let nodes = self
+            .remote
+            .get(group)
+            .into_iter()
+            .chain(self.members_of(group));
         let reaches = |node: NodeId| node != self.node && self.peers.reaches(node);
         let ask = |node: NodeId| {
             self.metrics.api.forwarded.inc();
@@ -241,7 +245,11 @@ impl Router {
 
     /// Who leads a group as the replica here knows, or else who has last answered for it.
     pub(crate) fn last_leader(&self, group: GroupId) -> Option<NodeId> {
-        let remote = || self.remote.get(group).filter(|_| !self.replicas.is_settled(group));
+        let remote = || {
+            self.remote
+                .get(group)
+                .filter(|_| !self.replicas.is_settled(group))
+        };
         self.known.leader(group).or_else(remote)
     }
 

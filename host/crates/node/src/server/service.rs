@@ -17,6 +17,7 @@ use coracle_client::{
     TokensEnabled, Trust, Trusted, Upgraded, UploadReceived, Verification, Version,
 };
 use coracle_client::{BackupOf, BackupSchedule, BackupStatus};
+use coracle_client::{ClusterPlacement, CreateOptions, FsmReplicas, FsmsCreated, ReplicaRule};
 use coracle_client::{FsmHistory, Rollback, RollbackPlan, RolledBack, UpgradePlan, Way};
 use coracle_client::{FsmTimers, SlowCommands};
 use coracle_contract::Digest;
@@ -34,13 +35,13 @@ use crate::api::backups::BackupService;
 use crate::api::observe::{
     FsmOutput, LogPage, NodeList, ObserveService, PluginUses, Selection, Stats,
 };
+use crate::api::placement::PlacementService;
 use crate::api::{
     AccessService, ApiError, Applied, AuthorityService, Caller, Connected, Future, LeaderAction,
     MemberService, Message, MethodService, OpenSnapshot, Queried, Service, SnapshotService,
     TenantService, TimeService, Wanted,
 };
 use crate::events::Subscriber;
-use crate::server::deploy::lifecycle::Origin;
 use crate::server::epochs::epochs;
 use crate::server::observe::uses::plugin_uses;
 use crate::server::owners::Owners;
@@ -81,9 +82,9 @@ impl Service for Owners {
             = catalog.file(caller, digest, deadline);
         fn staging(caller: Caller, digest: DigestHex) -> Staging = catalog.staging(caller, digest);
         fn create_fsm(name: String, spec: CreateFsm, base: u64, deadline: Instant) -> FsmInfo
-            = lifecycle.create(name, spec, (base, Origin::Init), deadline);
+            = lifecycle.create(name, spec, above(base, false), deadline);
         fn create_fsm_for_restore(name: String, spec: CreateFsm, base: u64, deadline: Instant) -> FsmInfo
-            = lifecycle.create(name, spec, (base, Origin::Restore), deadline);
+            = lifecycle.create(name, spec, above(base, true), deadline);
         fn awaits_restore(name: String, deadline: Instant) -> bool = lifecycle.awaits_restore(&name, deadline);
         fn remove_fsm(name: String, deadline: Instant) -> Removed
             = lifecycle.remove(name, deadline);
@@ -115,7 +116,6 @@ impl Service for Owners {
         fn set_config(change: ConfigChange, deadline: Instant) -> ConfigChanged
             = configurator.configure(change, deadline);
         fn scrape() -> String = scraper.metrics_text();
-        fn status() -> StatusReport = reporter.status();
         fn leaders(fsm: Option<String>, deadline: Instant) -> Leaders
             = leaderships.leaders(fsm, deadline);
         fn lead(fsm: Option<String>, action: LeaderAction, deadline: Instant) -> Leadership
@@ -124,6 +124,18 @@ impl Service for Owners {
 
     fn methods(self: Arc<Self>) -> Arc<dyn MethodService> {
         self
+    }
+
+    fn placement(self: Arc<Self>) -> Arc<dyn PlacementService> {
+        self
+    }
+
+    fn status(self: Arc<Self>) -> Future<StatusReport> {
+        Box::pin(async move {
+            let mut report = self.reporter.status().await?;
+            self.leaderships.name_leaders(&mut report.status.fsms).await;
+            Ok(report)
+        })
     }
 
     fn observer(self: Arc<Self>) -> Arc<dyn ObserveService> {
@@ -139,6 +151,7 @@ impl Service for Owners {
     }
 
     fn drain(self: Arc<Self>, on: bool, deadline: Instant) -> Future<Drained> {
+        self.load.set_drained(on);
         Box::pin(async move { Ok(self.leaderships.set_draining(on, deadline).await) })
     }
 
@@ -193,6 +206,29 @@ impl Service for Owners {
     }
 }
 
+fn above(base: u64, for_restore: bool) -> CreateOptions {
+    let mut options = CreateOptions::default();
+    (options.index_above, options.for_restore) = (Some(base), for_restore);
+    options
+}
+
+impl PlacementService for Owners {
+    serve! {
+        fn create_placed(name: String, spec: CreateFsm, options: CreateOptions, deadline: Instant) -> FsmInfo
+            = lifecycle.create(name, spec, options, deadline);
+        fn create_many(names: Vec<String>, spec: CreateFsm, replicas: Option<u8>, deadline: Instant) -> FsmsCreated
+            = lifecycle.create_many(names, spec, replicas, deadline);
+        fn replicas(name: String, deadline: Instant) -> FsmReplicas = placements.replicas(name, deadline);
+        fn set_replicas(caller: Caller, name: String, count: u8, deadline: Instant) -> FsmReplicas
+            = placements.set_replicas(caller, name, count, deadline);
+        fn overview(deadline: Instant) -> ClusterPlacement = placements.overview(deadline);
+        fn set_cluster_rule(rule: ReplicaRule, replace_after: Option<u64>, deadline: Instant) -> ClusterPlacement
+            = placements.set_cluster_rule(rule, replace_after, deadline);
+        fn set_tenant_rule(tenant: String, rule: ReplicaRule, deadline: Instant) -> ClusterPlacement
+            = placements.set_tenant_rule(tenant, rule, deadline);
+    }
+}
+
 impl MethodService for Owners {
     serve! {
         fn schema(fsm: String, current: bool, deadline: Instant) -> Arc<Schema>
@@ -216,6 +252,11 @@ impl MethodService for Owners {
 
     fn is_stopping(&self) -> bool {
         self.feeds.is_closed()
+    }
+
+    fn leader_of(&self, fsm: &str) -> Option<u64> {
+        let group = self.parts.known.directory().fsm(fsm)?.group;
+        self.parts.router.last_leader(group).map(|node| node.0)
     }
 
     fn allows_origin(&self, origin: &str) -> bool {

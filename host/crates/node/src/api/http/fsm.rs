@@ -9,9 +9,9 @@ use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_client::{
-    AWAITING_RESTORE, Barrier, Checked, CreateFsm, DigestHex, FsmInfo, FsmList, FsmState,
-    LimitsSet, MAX_INDEX_ABOVE, Probation, Removed, SetLimits, Skip, Skipped, Snapshotted,
-    TakeSnapshot, Trust, Trusted, Upgraded, header,
+    AWAITING_RESTORE, Barrier, Checked, CreateFsm, CreateOptions, DigestHex, FsmInfo, FsmList,
+    FsmState, LimitsSet, MAX_INDEX_ABOVE, Probation, Removed, SetLimits, Skip, Skipped,
+    Snapshotted, TakeSnapshot, Trust, Trusted, Upgraded, header,
 };
 use coracle_contract::Limits;
 use schemars::JsonSchema;
@@ -169,30 +169,34 @@ struct NewFsm {
     /// It serves nothing until a restore has given it its state. The answer does not wait for that.
     #[serde(default)]
     for_restore: bool,
+    /// How many replicas it has, on nodes that the cluster chooses; without this, as the cluster's rules say.
+    replicas: Option<u8>,
 }
 
 /// More than a user may choose, or the backups of an fsm that began there could not be restored. Every index stays below
 /// 2^53, which JSON and JavaScript hold exactly.
 const MAX_BASE: u64 = MAX_INDEX_ABOVE + MAX_INDEX_ABOVE / 2;
 
-impl TryFrom<NewFsm> for CreateFsm {
-    type Error = ApiError;
-
-    fn try_from(new: NewFsm) -> Result<Self, ApiError> {
-        let limits = with_stored_names(new.limits)?;
-        let unset = limits.iter().filter(|(_, value)| value.is_none());
-        let unset = unset.map(|(name, _)| (name.clone(), 0)).collect();
-        let known = Limits::default().with(&unset);
-        known.map_err(|unknown| request::bad_request(format!("limits: {unknown}")))?;
-        let limits = limits.into_iter();
-        Ok(Self {
-            plugin: new.plugin,
-            config: new.config,
-            limits: limits
-                .filter_map(|(name, value)| Some((name, value?)))
-                .collect(),
-        })
-    }
+/// What a new fsm is made of, without the limits that are `null`.
+pub(super) fn spec_of(
+    plugin: DigestHex,
+    config: BTreeMap<String, String>,
+    limits: BTreeMap<String, Option<u64>>,
+) -> Result<CreateFsm, ApiError> {
+    let limits = with_stored_names(limits)?;
+    let unset = limits.iter().filter(|(_, value)| value.is_none());
+    let unset = unset.map(|(name, _)| (name.clone(), 0)).collect();
+    let known = Limits::default().with(&unset);
+    known.map_err(|unknown| request::bad_request(format!("limits: {unknown}")))?;
+    let limits = limits
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?)))
+        .collect();
+    Ok(CreateFsm {
+        plugin,
+        config,
+        limits,
+    })
 }
 
 /// Limits under the names that a leader of any release knows.
@@ -217,9 +221,18 @@ async fn create(
         )));
     }
     let (service, deadline) = (api.service(), time.deadline());
+    let spec = spec_of(new.plugin, new.config, new.limits)?;
     let created = match new.for_restore {
-        true => service.create_fsm_for_restore(name, new.try_into()?, base, deadline),
-        false => service.create_fsm(name, new.try_into()?, base, deadline),
+        for_restore if new.replicas.is_some() => {
+            let mut options = CreateOptions::default();
+            (options.replicas, options.index_above, options.for_restore) =
+                (new.replicas, Some(base), for_restore);
+            service
+                .placement()
+                .create_placed(name, spec, options, deadline)
+        }
+        true => service.create_fsm_for_restore(name, spec, base, deadline),
+        false => service.create_fsm(name, spec, base, deadline),
     };
     time.act(created).await.map(Json)
 }

@@ -60,7 +60,7 @@ pub(super) fn operations() -> Vec<Operation> {
     ]
 }
 
-fn given(name: Name) -> Result<String, ApiError> {
+pub(super) fn given(name: Name) -> Result<String, ApiError> {
     let name = name.map_err(|e| ApiError::new(Code::BadRequest, e.to_string()));
     name.map(|Path(name)| name)
 }

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use coracle_backup::{FsmRecord, Hash, Inventory, PlacementRecord, PluginRecord, RuleRecord, TenantRecord, TokenRecord};
+use coracle_backup::{
+    FsmRecord, Hash, Inventory, PlacementRecord, PluginRecord, RuleRecord, TenantRecord,
+    TokenRecord,
+};
 use coracle_client::{BackupOf, Code};
 use coracle_driver::directory::{
     AccessToken, DEFAULT_TENANT, DirectoryState, Fsm, NodeRole, Placement, ReplicaRule, Role, Scope,
@@ -130,15 +133,28 @@ fn record(fsm: &Fsm) -> FsmRecord {
         Placement::Nodes(nodes) => Some(nodes.iter().map(|it| it.0).collect()),
     };
     let replicas = fsm.replica_set().map(|it| it.count);
-    FsmRecord { placement, replicas }
+    FsmRecord {
+        placement,
+        replicas,
+    }
 }
 
-fn rules(directory: &DirectoryState, scope: &Scope, access: &AccessToken) -> Option<PlacementRecord> {
-    let record = |ReplicaRule { replicas, min, max }: ReplicaRule| RuleRecord { replicas, min, max };
+fn rules(
+    directory: &DirectoryState,
+    scope: &Scope,
+    access: &AccessToken,
+) -> Option<PlacementRecord> {
+    let record =
+        |ReplicaRule { replicas, min, max }: ReplicaRule| RuleRecord { replicas, min, max };
     let all = &directory.placement;
-    let tenants = all.tenants.iter().filter(|it| has_tenant(scope, access, it.0));
+    let tenants = all
+        .tenants
+        .iter()
+        .filter(|it| has_tenant(scope, access, it.0));
     let mut rules = PlacementRecord {
-        tenants: tenants.map(|(name, it)| (name.clone(), record(*it))).collect(),
+        tenants: tenants
+            .map(|(name, it)| (name.clone(), record(*it)))
+            .collect(),
         ..PlacementRecord::default()
     };
     if *scope == Scope::Cluster {
@@ -150,7 +166,8 @@ fn rules(directory: &DirectoryState, scope: &Scope, access: &AccessToken) -> Opt
 
 /// Whether what was set for a tenant goes into the backup.
 fn has_tenant(scope: &Scope, access: &AccessToken, name: &str) -> bool {
-    scope.tenant().is_none_or(|it| it == name) && access.allows(Role::Read, &Scope::Tenant(name.to_owned()))
+    scope.tenant().is_none_or(|it| it == name)
+        && access.allows(Role::Read, &Scope::Tenant(name.to_owned()))
 }
 
 fn plugins(

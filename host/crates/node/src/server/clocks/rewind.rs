@@ -68,7 +68,7 @@ impl Rewinds {
         let mut done = ClocksAccepted::default();
         let mut answers = JoinSet::new();
         let deadline = deadline.min(Instant::now() + ANSWER);
-        for node in self.known.staying_nodes() {
+        for node in self.known.serving_nodes() {
             let peers = Arc::clone(&self.peers);
             let own = (node == self.node).then(|| self.accept_here(back_only));
             // An older release holds nothing back.

@@ -4,44 +4,34 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_client::{Code, CreateFsm, DigestHex, FsmInfo, FsmState, Outcome, Removed};
+use coracle_client::{
+    Code, CreateFsm, CreateOptions, DigestHex, FsmInfo, FsmState, FsmsCreated, Outcome, Removed,
+};
 use coracle_contract::{Digest, Limits};
 use coracle_driver::directory::{
-    DEFAULT_TENANT, DirectoryCommand, Fsm, NewFsm, NodeRole, Quota, Role, Scope, tenant_of,
+    DEFAULT_TENANT, DirectoryCommand, Fsm, Quota, Role, Scope, tenant_of,
 };
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::WorkerState;
-use coracle_driver::payload::Attachment;
-use coracle_proto::{GroupId, Index, NodeId, ReadMode};
+use coracle_proto::GroupId;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use crate::api::{ApiError, Caller};
 use crate::config::new_fsm_limits;
+use crate::server::deploy::creation::Creator;
 use crate::server::features::Features;
 use crate::server::known::Known;
-use crate::server::library::Library;
 use crate::server::parts::Parts;
-use crate::server::peers::Peers;
+use crate::server::placement::Placements;
 use crate::server::replicas::{Replicas, halfway, state_of};
 use crate::server::router::Router;
+use crate::server::rpc::reply::Created;
 use crate::server::rpc::{Failure, Why, request};
 use crate::server::settings::Settings;
 
-/// For the other nodes to say what they remember of a name.
-const LAST_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// For a replica to show that it is current. Otherwise the directory says what its fsm runs.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Where the first state of an fsm comes from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Origin {
-    /// The plugin makes it.
-    Init,
-    /// A restore brings it, and until then the fsm has no state machine.
-    Restore,
-}
 
 /// The limits of a new fsm, with the room for timers that every release gives.
 fn with_few_timers() -> Limits {
@@ -62,22 +52,27 @@ fn are_saved(given: &BTreeMap<String, u64>) -> bool {
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
     known: Arc<Known>,
-    peers: Arc<Peers>,
+    placements: Arc<Placements>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
-    library: Arc<Library>,
+    creator: Arc<Creator>,
     settings: Arc<Settings>,
     features: Arc<Features>,
 }
 
 impl Lifecycle {
-    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &Parts,
+        features: &Arc<Features>,
+        placements: &Arc<Placements>,
+        creator: &Arc<Creator>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
-            peers: Arc::clone(&parts.peers),
+            placements: Arc::clone(placements),
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
-            library: Arc::clone(&parts.library),
+            creator: Arc::clone(creator),
             settings: Arc::clone(&parts.settings),
             features: Arc::clone(features),
         })
@@ -87,39 +82,118 @@ impl Lifecycle {
         &self,
         name: String,
         spec: CreateFsm,
-        (base, origin): (u64, Origin),
+        options: CreateOptions,
         deadline: Instant,
     ) -> Result<FsmInfo, ApiError> {
-        let on = |built_in| {
-            let limits = self.settings.default_limits(built_in).with(&spec.limits);
-            limits.map_err(|error| ApiError::new(Code::BadRequest, format!("limits: {error}")))
-        };
-        let usual = on(self.built_in_limits(&name, &spec, deadline).await?)?;
-        let former = on(Limits::default())?;
-        // A request may be repeated, if it comes to the same limits. The first may have met other defaults.
-        let possible = [former, on(new_fsm_limits())?, on(with_few_timers())?];
-        let first = self.known.directory().fsm(&name).map(|it| it.limits);
-        let limits = first.filter(|it| possible.contains(it)).unwrap_or(usual);
-        match self
-            .create_with(
-                name.clone(),
-                (spec.clone(), limits),
-                (base, origin),
-                deadline,
-            )
-            .await
-        {
+        let mut request = self
+            .request(std::slice::from_ref(&name), &spec, options, deadline)
+            .await?;
+        let former = self.limits_on(Limits::default(), &spec)?;
+        let created = match self.send(request.clone(), deadline).await {
             // The leader's ceilings count, and those of release 0.2.0 are below these defaults.
-            Err(error)
-                if limits != former
-                    && error.problem().code == Code::BadRequest
-                    && error.problem().outcome == Outcome::NotApplied =>
+            Err(failure)
+                if request.fsm.limits != former
+                    && failure.code() == Code::BadRequest
+                    && failure.outcome() == Outcome::NotApplied =>
             {
-                self.create_with(name, (spec, former), (base, origin), deadline)
-                    .await
+                request.fsm.limits = former;
+                self.send(request.clone(), deadline).await
             }
             created => created,
+        };
+        let group = created
+            .and_then(Created::only)
+            .map_err(|it| it.of(&name, &self.known.hints))?;
+        // It exists, however far this node is.
+        self.wait_hosted(group, halfway(deadline)).await;
+        Ok(match self.known.directory().fsm_of(group) {
+            Some((_, fsm)) => self.fsm_info(&name, fsm, true),
+            None => FsmInfo {
+                name,
+                group: group.0,
+                plugin: spec.plugin,
+                config: spec.config,
+                limits: by_name(&request.fsm.limits),
+                state: FsmState::Starting,
+            },
+        })
+    }
+
+    pub(crate) async fn create_many(
+        &self,
+        names: Vec<String>,
+        spec: CreateFsm,
+        replicas: Option<u8>,
+        deadline: Instant,
+    ) -> Result<FsmsCreated, ApiError> {
+        let mut options = CreateOptions::default();
+        options.replicas = replicas;
+        let request = self.request(&names, &spec, options, deadline).await?;
+        let mut each = match self.send(request, deadline).await {
+            Ok(Created(each)) => each.into_iter(),
+            Err(failure) if names.len() == 1 => vec![Err(failure)].into_iter(),
+            Err(failure) => return Err(failure.into()),
+        };
+        let mut all = FsmsCreated::default();
+        for name in names {
+            match each.next().unwrap_or_else(|| Err(Why::Nonsense.into())) {
+                Ok(group) => all.created.extend([(name, group.0)]),
+                Err(failure) => {
+                    let error = failure.of(&name, &self.known.hints);
+                    all.failed.insert(name, error.problem().clone());
+                }
+            }
         }
+        Ok(all)
+    }
+
+    /// What to ask of the leader of group 0 for these names, which are of one tenant.
+    async fn request(
+        &self,
+        names: &[String],
+        spec: &CreateFsm,
+        options: CreateOptions,
+        deadline: Instant,
+    ) -> Result<request::CreateFsms, ApiError> {
+        let nameless = || ApiError::new(Code::BadRequest, "name at least one fsm");
+        let (name, more) = names.split_first().ok_or_else(nameless)?;
+        let on = |built_in| self.limits_on(built_in, spec);
+        let usual = on(self.built_in_limits(name, spec, deadline).await?)?;
+        if let Some(count) = options.replicas.filter(|_| !options.for_restore) {
+            self.router.catch_up(deadline).await?;
+            if names
+                .iter()
+                .any(|it| self.known.directory().fsm(it).is_none())
+            {
+                self.placements.check_count(name, count)?;
+            }
+        }
+        // A request may be repeated, if it comes to the same limits. The first may have met other defaults.
+        let possible = [
+            on(Limits::default())?,
+            on(new_fsm_limits())?,
+            on(with_few_timers())?,
+        ];
+        let first = names
+            .iter()
+            .find_map(|it| Some(self.known.directory().fsm(it)?.limits));
+        Ok(request::CreateFsms {
+            fsm: request::CreateFsm {
+                name: name.clone(),
+                plugin: Digest(spec.plugin.0),
+                config: spec.config.clone(),
+                limits: first.filter(|it| possible.contains(it)).unwrap_or(usual),
+            },
+            more: more.to_vec(),
+            replicas: options.replicas,
+            base: options.index_above.unwrap_or(0),
+            for_restore: options.for_restore,
+        })
+    }
+
+    fn limits_on(&self, built_in: Limits, spec: &CreateFsm) -> Result<Limits, ApiError> {
+        let limits = self.settings.default_limits(built_in).with(&spec.limits);
+        limits.map_err(|error| ApiError::new(Code::BadRequest, format!("limits: {error}")))
     }
 
     /// More room for timers needs the feature `methods`, without which there are none. It also counts as a tenant's memory, so
@@ -143,186 +217,43 @@ impl Lifecycle {
         })
     }
 
-    async fn create_with(
+    /// Sends a creation in the oldest form that holds all of it.
+    async fn send(
         &self,
-        name: String,
-        (spec, limits): (CreateFsm, Limits),
-        (base, origin): (u64, Origin),
+        request: request::CreateFsms,
         deadline: Instant,
-    ) -> Result<FsmInfo, ApiError> {
-        let plugin = Digest(spec.plugin.0);
-        if !limits.suit_older_nodes() {
-            self.features
-                .use_feature_soon(Feature::Methods, deadline)
-                .await?;
+    ) -> Result<Created, Failure> {
+        let (base, for_restore) = (request.base, request.for_restore);
+        let features = [
+            (!request.fsm.limits.suit_older_nodes()).then_some(Feature::Methods),
+            (base > 0).then_some(Feature::IndexAbove),
+            for_restore.then_some(Feature::Restores),
+            request.replicas.map(|_| Feature::Placement),
+            (!request.more.is_empty()).then_some(Feature::CreateMany),
+        ];
+        for feature in features.into_iter().flatten() {
+            self.features.use_feature_soon(feature, deadline).await?;
         }
-        let fsm = request::CreateFsm {
-            name: name.clone(),
-            plugin,
-            config: spec.config,
-            limits,
-        };
-        let asked = fsm.clone();
-        if base > 0 {
-            self.features
-                .use_feature_soon(Feature::IndexAbove, deadline)
-                .await?;
+        let router = &self.router;
+        if request.replicas.is_some() || !request.more.is_empty() {
+            let here = |it| self.creator.create(it, deadline);
+            return Ok(router.change(request, deadline, here).await?.reply());
         }
-        let (router, here) = (&self.router, |fsm| {
-            self.create_here(fsm, (base, origin), deadline)
+        let (fsm, here) = (request.fsm, |fsm| {
+            self.creator.create_one(fsm, (base, for_restore), deadline)
         });
-        let done = match (origin, base) {
-            (Origin::Init, 0) => router.change(fsm, deadline, here).await,
-            (Origin::Init, _) => {
+        let done = match (for_restore, base) {
+            (false, 0) => router.change(fsm, deadline, here).await,
+            (false, _) => {
                 let request = request::CreateFsmAbove { fsm, base };
                 router.change(request, deadline, |it| here(it.fsm)).await
             }
-            (Origin::Restore, _) => {
-                self.features
-                    .use_feature_soon(Feature::Restores, deadline)
-                    .await?;
+            (true, _) => {
                 let request = request::CreateFsmForRestore { fsm, base };
                 router.change(request, deadline, |it| here(it.fsm)).await
             }
         };
-        let group = done.map_err(|it| it.of(&name, &self.known.hints))?.reply();
-        // It exists, however far this node is.
-        self.wait_hosted(group, halfway(deadline)).await;
-        Ok(match self.known.directory().fsm_of(group) {
-            Some((_, fsm)) => self.fsm_info(&name, fsm, true),
-            None => FsmInfo {
-                name,
-                group: group.0,
-                plugin: spec.plugin,
-                config: asked.config,
-                limits: by_name(&limits),
-                state: FsmState::Starting,
-            },
-        })
-    }
-
-    /// Creates the fsm and waits for its first entry's outcome. One whose state machine does not
-    /// start is removed again, so that its name is free for the next attempt. Its log begins right above `base`.
-    pub(crate) async fn create_here(
-        &self,
-        fsm: request::CreateFsm,
-        (mut base, origin): (Index, Origin),
-        deadline: Instant,
-    ) -> Result<GroupId, Failure> {
-        let request::CreateFsm {
-            name,
-            plugin,
-            config,
-            limits,
-        } = fsm;
-        let allowed = self.settings.file.check_limits(&limits, None);
-        allowed
-            .map_err(|wrong| Failure::not_applied(Code::BadRequest, format!("limits: {wrong}")))?;
-        let system = GroupId::SYSTEM;
-        self.replicas.check_leads(system)?;
-        let point = self
-            .replicas
-            .read_point(system, ReadMode::Index, deadline)
-            .await?;
-        // A plugin that was uploaded a moment ago may not have arrived in this node's copy of the directory.
-        self.replicas.wait_applied(system, point, deadline).await?;
-        let known = self.known.directory();
-        let tenant = tenant_of(&name);
-        if !known.may_use(tenant, &plugin) {
-            return Err(Why::NoPlugin { plugin }.into());
-        }
-        self.known.usage.check(tenant)?;
-        let new = NewFsm {
-            name: name.clone(),
-            plugin,
-            config: config.into_iter().collect(),
-            limits,
-            nodes: self.first_voters(),
-        };
-        if known.fsm(&name).is_none() {
-            // Before all nodes compile the plugin for nothing.
-            known.check_room(&new).map_err(Why::Directory)?;
-            // Every release with methods can begin a log above 1.
-            if known.uses(Feature::Methods) {
-                base = base.max(self.last_index_of(&name, deadline).await);
-            }
-        }
-        // Other uploads may make the directory forget it meanwhile, and a late one register it again without its bytes.
-        let _held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
-        self.library.stage_everywhere(plugin, deadline).await?;
-        let command = match (origin, base) {
-            (Origin::Init, 0) => DirectoryCommand::CreateFsm(new),
-            (Origin::Init, _) => DirectoryCommand::CreateFsmAbove { fsm: new, base },
-            (Origin::Restore, _) => DirectoryCommand::CreateFsmForRestore { fsm: new, base },
-        };
-        let created = self.replicas.directory_here(&command, deadline).await?;
-        let group = created_group(created.index, &created.reply);
-        if origin == Origin::Restore {
-            return Ok(group);
-        }
-        if self.router.awaits_restore(group, deadline).await {
-            let words = format!(
-                "there is an fsm {name} that waits for its restore: run that again, or remove the fsm first"
-            );
-            return Err(Failure::not_applied(Code::Conflict, words));
-        }
-        match self.wait_started(group, deadline).await? {
-            WorkerState::Failed { reason } => {
-                let retire = DirectoryCommand::RetireFsm { name };
-                let retired = self.replicas.directory_here(&retire, deadline).await;
-                retired.map_err(Failure::in_doubt)?;
-                self.wait_dropped(group, deadline).await;
-                Err(Why::NotStarted { cause: reason }.into())
-            }
-            WorkerState::Halted { reason } => Err(Why::HaltedAtOnce { cause: reason }.into()),
-            _ => Ok(group),
-        }
-    }
-
-    /// How far a removed fsm of this name had come, as far as the nodes that answer remember.
-    async fn last_index_of(&self, name: &str, deadline: Instant) -> Index {
-        let deadline = halfway(deadline).min(Instant::now() + LAST_INDEX_TIMEOUT);
-        let mut others = self.known.all_nodes();
-        others.retain(|node| *node != self.known.node && self.peers.reaches(*node));
-        let ask = |node| {
-            self.peers
-                .ask(node, request::LastIndex { name: name.into() }, deadline)
-        };
-        let answers = join_all(others.into_iter().map(ask)).await;
-        let own = self.library.departed.last_index(name);
-        answers
-            .into_iter()
-            .flatten()
-            .flatten()
-            .fold(own, Index::max)
-    }
-
-    /// The voters of the cluster: learners and witnesses follow once the group has a leader.
-    fn first_voters(&self) -> Vec<NodeId> {
-        let voters = self.known.directory().members.with_role(NodeRole::Voter);
-        if voters.is_empty() {
-            return self.known.founders().to_vec();
-        }
-        voters.into_iter().collect()
-    }
-
-    async fn wait_started(
-        &self,
-        group: GroupId,
-        deadline: Instant,
-    ) -> Result<WorkerState, Failure> {
-        let started = || match self.known.worker(group)?.state.clone() {
-            WorkerState::Starting | WorkerState::WaitingForPlugin { .. } => None,
-            state => Some(state),
-        };
-        let started = self.known.until(deadline, started).await;
-        Ok(started.ok_or(Why::Unfinished)?)
-    }
-
-    /// Past the deadline the removal goes on by itself; the name is free a little later.
-    async fn wait_dropped(&self, group: GroupId, deadline: Instant) {
-        let dropped = || self.known.directory().fsm_of(group).is_none().then_some(());
-        self.known.until(deadline, dropped).await;
+        Ok(Created(vec![Ok(done?.reply())]))
     }
 
     /// Waits until this node serves a group that was just created, unless it runs elsewhere.
@@ -467,13 +398,4 @@ impl Lifecycle {
 fn by_name(limits: &Limits) -> BTreeMap<String, u64> {
     let all = limits.by_name();
     all.map(|(name, value)| (name.to_owned(), value)).collect()
-}
-
-/// A group is named after its creating entry; asked for the same again, the directory answers the
-/// group that exists.
-fn created_group(index: u64, reply: &[u8]) -> GroupId {
-    match reply.try_into() {
-        Ok(bytes) => GroupId(u64::from_le_bytes(bytes)),
-        Err(_) => GroupId(index),
-    }
 }

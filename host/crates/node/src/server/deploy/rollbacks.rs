@@ -249,7 +249,9 @@ impl Rollbacks {
             // Before a large file travels in vain.
             let applied = self.known.worker(group).map_or(0, |it| it.applied);
             self.check_quiet(group, (after, applied)).await?;
-            self.library.image_everywhere(group, image, deadline).await?;
+            self.library
+                .image_everywhere(group, image, deadline)
+                .await?;
         }
         let this = Arc::clone(self);
         let enter = move |runs, seen, deadline| async move {

@@ -84,7 +84,7 @@ impl Scraper {
         let hosted = statuses.len();
         let quiet = statuses.iter().filter(|status| status.raft.quiet).count();
         let transport = &self.peers.transport;
-        let peers = self.known.staying_nodes().into_iter();
+        let peers = self.known.serving_nodes().into_iter();
         let peers = peers.filter(|node| *node != self.node);
         let most = usize::try_from(self.settings.get().metrics.max_fsms).unwrap_or(usize::MAX);
         let named = first_fsms(&directory, most);

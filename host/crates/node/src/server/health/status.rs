@@ -18,6 +18,7 @@ use crate::server::known::Known;
 use crate::server::membership::zones::zone_status;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
+use crate::server::placement::moves;
 use crate::server::replicas::state_of;
 use crate::server::rpc::{Failure, Why};
 
@@ -87,6 +88,7 @@ impl Reporter {
             Some(timers)
         });
         report.timers = timers.collect();
+        report.moves = moves(&directory);
         report.unfit = self.fitness.reasons();
         report.clock = self.clocks.clock_info();
         report.zones = zone_status(&self.inbox, &self.known, &self.peers, &statuses).await;

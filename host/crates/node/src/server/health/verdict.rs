@@ -7,7 +7,7 @@ use coracle_client::{Finding, Health};
 use coracle_driver::directory::{DirectoryState, Fsm};
 use coracle_driver::rollback::probations::AutomaticRollback;
 use coracle_proto::quorum::majority;
-use coracle_proto::{GroupId, NodeId, ReplicaId};
+use coracle_proto::{GroupId, NodeId};
 
 use super::{Report, Survey, TimeTrouble, Trouble};
 
@@ -19,19 +19,18 @@ struct Voters {
     group: GroupId,
     all: Vec<NodeId>,
     witnesses: Vec<NodeId>,
+    /// The nodes to which a replica moves.
+    coming: Vec<NodeId>,
 }
 
 impl Voters {
     fn of(fsm: &Fsm) -> Self {
-        let nodes = |replicas: &[ReplicaId]| replicas.iter().map(|it| it.node).collect();
-        let (all, witnesses) = match &fsm.members {
-            Some(members) => (nodes(&members.voters), nodes(&members.witnesses)),
-            None => (fsm.nodes.clone(), Vec::new()),
-        };
+        let present = fsm.present();
         Self {
             group: fsm.group,
-            all,
-            witnesses,
+            all: present.voters.union(&present.witnesses).copied().collect(),
+            witnesses: present.witnesses.into_iter().collect(),
+            coming: fsm.coming(),
         }
     }
 
@@ -171,12 +170,17 @@ impl Topic {
                 "`coracle fsm history` says why; see `coracle fsm rollback`, or upgrade to a mended plugin",
             ),
         };
-        let more = match names.len().saturating_sub(NAMED) {
-            0 => String::new(),
-            more => format!(" and {more} more"),
-        };
-        let named = names[..names.len().min(NAMED)].join(", ");
-        Finding::new(condition, format!("{named}{more}: {what}"), remedy).with_lasting(is_lasting)
+        Finding::new(condition, format!("{}: {what}", listed(names)), remedy)
+            .with_lasting(is_lasting)
+    }
+}
+
+/// The first of these names, and how many more there are.
+pub(super) fn listed(names: &[&str]) -> String {
+    let named = names[..names.len().min(NAMED)].join(", ");
+    match names.len().saturating_sub(NAMED) {
+        0 => named,
+        more => format!("{named} and {more} more"),
     }
 }
 
@@ -228,6 +232,7 @@ pub(super) fn judge(directory: &DirectoryState, nodes: &[NodeId], survey: &Surve
         group: GroupId::SYSTEM,
         all: nodes.iter().copied().filter(votes).collect(),
         witnesses: Vec::new(),
+        coming: Vec::new(),
     };
     let fsms = directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
     let fsms = fsms.map(|(name, fsm)| (name.as_str(), Voters::of(fsm)));
@@ -252,6 +257,8 @@ fn judge_groups<'a>(
         let replicas = survey
             .iter()
             .filter_map(|(node, it)| Some(Topic::Replica(*node, *it.troubles.get(group)?)));
+        // A replica that is being added has to catch up, and nothing counts on it yet.
+        let replicas = replicas.filter(|it| !matches!(it, Topic::Replica(node, Trouble::Starting | Trouble::Behind) if voters.coming.contains(node)));
         let is_unexportable = survey.values().any(|it| it.unexportable.contains(group));
         let is_unfilled = survey.values().any(|it| it.unfilled.contains(group));
         let has_dormant = survey.values().any(|it| it.dormant.contains(group));
@@ -361,6 +368,7 @@ mod tests {
             group: GroupId(9),
             all: nodes.to_vec(),
             witnesses: witnesses.iter().copied().map(NodeId).collect(),
+            coming: Vec::new(),
         };
         let health = judge_groups([("kv", voters)].into_iter(), |_| None, nodes, survey);
         (health.condition, health.survives)

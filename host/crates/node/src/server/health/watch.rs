@@ -134,7 +134,7 @@ impl Watch<'_> {
             let is_watched = match directory.fsm_of(*group) {
                 Some((name, fsm)) => {
                     (tenant_of(name) != DEFAULT_TENANT) == self.of_tenants
-                        && !known.is_elsewhere(&directory, fsm)
+                        && known.counts_here(&directory, fsm)
                 }
                 None => *group == GroupId::SYSTEM && !self.of_tenants,
             };

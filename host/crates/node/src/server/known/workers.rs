@@ -17,6 +17,7 @@ pub(crate) enum Subscriber {
     TenantLag,
     Health,
     Divergence,
+    Load,
     Sleep,
 }
 

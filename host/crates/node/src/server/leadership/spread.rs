@@ -120,7 +120,11 @@ impl Spreader {
                 }
             }
         }
-        let moved: BTreeMap<_, _> = spread.moved.iter().map(|it| (it.fsm.clone(), it.to)).collect();
+        let moved: BTreeMap<_, _> = spread
+            .moved
+            .iter()
+            .map(|it| (it.fsm.clone(), it.to))
+            .collect();
         for led in led {
             let leader = moved.get(&led.fsm).copied().unwrap_or(led.leader.0);
             *spread.leaders.entry(leader).or_default() += 1;

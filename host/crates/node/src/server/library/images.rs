@@ -187,7 +187,8 @@ impl Library {
         let is_placed = directory.fsm_of(group)?.1.placement != Placement::All;
         let set = &status.configuration;
         let voters: Vec<_> = set.voters.iter().map(|it| it.node).collect();
-        (is_placed && set.witnesses.is_empty() && voters.contains(&self.known.node)).then_some(voters)
+        (is_placed && set.witnesses.is_empty() && voters.contains(&self.known.node))
+            .then_some(voters)
     }
 
     async fn fetch_image(&self, source: NodeId, image: Digest) -> Result<SnapshotInfo, NotFetched> {

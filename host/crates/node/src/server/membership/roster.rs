@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use coracle_client::{MemberInfo, MemberList, MemberRole};
-use coracle_driver::directory::{DirectoryState, GroupMembers, Node, NodeRole, Wanted};
+use coracle_driver::directory::{DirectoryState, GroupMembers, Node, NodeRole};
 use coracle_proto::quorum::majority;
 use coracle_proto::{Configuration, NodeId, ReplicaId, Role, Status};
 
@@ -150,15 +150,10 @@ fn pending(state: &DirectoryState, raft: Option<&Status>) -> Vec<String> {
             || !configuration.outgoing.is_empty()
             || GroupMembers::of(configuration).nodes() != state.wanted_system()
     });
-    let fsms = state.fsms.iter().filter(|(_, fsm)| {
-        let founders = || Wanted {
-            voters: fsm.nodes.iter().copied().collect(),
-            ..Wanted::default()
-        };
-        let members = fsm.members.as_ref();
-        let members = members.map_or_else(founders, GroupMembers::nodes);
-        !fsm.retiring && members != state.wanted(fsm)
-    });
+    let fsms = state
+        .fsms
+        .iter()
+        .filter(|(_, fsm)| !fsm.retiring && fsm.present() != state.wanted(fsm));
     let names = fsms.map(|(name, _)| name.clone());
     let system = system.map(|_| "group 0".to_owned());
     system.into_iter().chain(names).take(MAX_PENDING).collect()

@@ -45,7 +45,7 @@ impl Survey {
         let now = Instant::now();
         let deadline = now + PATIENCE.min((deadline - now) / 2);
         let asked = FuturesUnordered::new();
-        for node in self.known.staying_nodes() {
+        for node in self.known.serving_nodes() {
             if node != self.known.node {
                 let (peers, request) = (Arc::clone(&self.peers), request.clone());
                 asked.push(async move { (node, ask_one(&peers, node, request, deadline).await) });

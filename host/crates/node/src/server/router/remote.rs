@@ -68,7 +68,8 @@ pub(super) async fn search<T, F: Future<Output = Result<T, Failure>>>(
     }
     // A follower that stands still refuses for good too, so only the leader's word ends the tries while others may elect one.
     let leaders: Vec<_> = refusals.values().filter_map(Failure::leader).collect();
-    let leads = |node: &NodeId, it: &Failure| leaders.contains(node) && it.code() != Code::NotLeader;
+    let leads =
+        |node: &NodeId, it: &Failure| leaders.contains(node) && it.code() != Code::NotLeader;
     let (node, failure) = refusals
         .into_iter()
         .max_by_key(|(node, it)| (leads(node, it), it.code() == Code::NotLeader, it.is_final()))?;

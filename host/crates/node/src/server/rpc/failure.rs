@@ -425,6 +425,8 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | R::ReplacesItself { .. }
         | R::BadNodeText { .. }
         | R::BadUses { .. }
+        | R::BadReplicas { .. }
+        | R::BadReplicaRule { .. }
         | R::BadWeight { .. } => Code::BadRequest,
         R::LastVoter { .. } | R::NoVoterPlaced { .. } | R::OnlyPlace { .. } => {
             Code::WouldLoseQuorum
@@ -453,10 +455,11 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | R::TooManySigners
         | R::AuthorityInUse
         | R::AuthorityUnused
+        | R::NotVacated { .. }
         | R::BadPlacement { .. } => Code::Conflict,
         R::OverQuota { .. } => Code::Quota,
         R::UnknownAccess => Code::Unauthorized,
-        R::MoreAccess | R::Unsigned { .. } => Code::Forbidden,
+        R::MoreAccess | R::NodesNamed { .. } | R::Unsigned { .. } => Code::Forbidden,
         R::NotFounded => Code::Unavailable,
     }
 }

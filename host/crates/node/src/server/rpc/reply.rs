@@ -64,6 +64,7 @@ replies! {
     TimeIfAhead: [Self(time)] = [Ahead { time }];
     HealthJson: [Self(json)] = [Health { json }];
     Observed: [Self(json)] = [Health { json }];
+    Created: [Self(each)] = [Created(each)];
     Page: [page] = [Events(page)];
     Described: [Self { schema, tables }] = [Described { schema, tables }];
 }
@@ -134,6 +135,17 @@ pub(crate) struct MemberChanged {
 pub(crate) struct Staged {
     pub(crate) stage: Stage,
     pub(crate) seconds: u64,
+}
+
+/// What became of each of some new fsms, in the order of the request.
+#[derive(Debug)]
+pub(crate) struct Created(pub(crate) Vec<Result<GroupId, Failure>>);
+
+impl Created {
+    /// For a request with one name.
+    pub(crate) fn only(mut self) -> Result<GroupId, Failure> {
+        self.0.pop().unwrap_or_else(|| Err(Why::Nonsense.into()))
+    }
 }
 
 /// Whether a node wants no leadership.
@@ -236,6 +248,8 @@ pub(crate) enum CallReply {
     Events(Page),
     /// The methods and timers of an fsm.
     Described { schema: String, tables: TableStatus },
+    /// What became of each of some new fsms.
+    Created(Vec<Result<GroupId, Failure>>),
 }
 
 /// What became of one command of a run.

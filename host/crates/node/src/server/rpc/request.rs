@@ -114,6 +114,11 @@ calls! {
     CreateFsmForRestore -> GroupId,
     Resources -> reply::Observed,
     TryWay -> reply::Observed,
+    CreateFsms -> reply::Created,
+    LastIndexes -> reply::Observed,
+    Started -> reply::Created,
+    Load -> reply::Observed,
+    Leading -> reply::Observed,
 }
 
 /// Apply a command at the leader of the group.
@@ -477,6 +482,44 @@ pub(crate) struct TryWay {
     pub(crate) wait_ms: u32,
 }
 
+/// Create equal fsms of one tenant: at the leader of group 0.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct CreateFsms {
+    pub(crate) fsm: CreateFsm,
+    /// The names of the others. Only with the feature `create-many`.
+    pub(crate) more: Vec<String>,
+    /// Only with the feature `placement`.
+    pub(crate) replicas: Option<u8>,
+    pub(crate) base: Index,
+    pub(crate) for_restore: bool,
+}
+
+impl CreateFsms {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.fsm.name).chain(&self.more)
+    }
+}
+
+/// Like `LastIndex`, with 0 for a name that is not remembered. Only with the feature `create-many`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct LastIndexes {
+    pub(crate) names: Vec<String>,
+}
+
+/// Whether these new fsms run on the node that is asked. Only to one that names the feature `placement`, like the next two.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Started {
+    pub(crate) groups: Vec<GroupId>,
+}
+
+/// What the node that is asked carries, and whether it takes more.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Load;
+
+/// The groups that the node which is asked leads.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Leading;
+
 impl Call {
     /// Whether it changes nothing.
     pub(crate) fn is_read(&self) -> bool {
@@ -546,6 +589,11 @@ impl Call {
             | Self::StageImage(_)
             | Self::Named(_)
             | Self::LastIndex(_)
+            | Self::CreateFsms(_)
+            | Self::LastIndexes(_)
+            | Self::Started(_)
+            | Self::Load(_)
+            | Self::Leading(_)
             | Self::Stage(_) => None,
         }
     }
@@ -589,6 +637,10 @@ impl Call {
             | Self::TryWay(_)
             | Self::Recall(_)
             | Self::LastIndex(_)
+            | Self::LastIndexes(_)
+            | Self::Started(_)
+            | Self::Load(_)
+            | Self::Leading(_)
             | Self::Rewind(_)
             | Self::Named(_)
             | Self::Moved(_)
@@ -598,6 +650,7 @@ impl Call {
             | Self::CreateFsmAbove(_)
             | Self::CreateFsmForRestore(_)
             | Self::RemoveFsm(_)
+            | Self::CreateFsms(_)
             | Self::Transfer(_)
             | Self::Restore(_)
             | Self::UpgradeBy(_)

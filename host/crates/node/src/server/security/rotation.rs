@@ -206,7 +206,7 @@ impl Rotation {
         loop {
             let mut behind = Vec::new();
             // Somebody may join meanwhile.
-            for node in self.known.staying_nodes() {
+            for node in self.known.serving_nodes() {
                 let directory = self.known.directory();
                 let known = directory.members.nodes.get(&node);
                 let votes = known.is_some_and(|known| known.role.votes());

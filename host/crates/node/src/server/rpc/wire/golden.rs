@@ -239,6 +239,26 @@ fn calls() -> Vec<Call> {
             way: Way::Replay,
             wait_ms: 9,
         }),
+        C::CreateFsms(request::CreateFsms {
+            fsm: request::CreateFsm {
+                name: "a".into(),
+                plugin: Digest([7; 32]),
+                config: BTreeMap::new(),
+                limits: Limits::default(),
+            },
+            more: vec!["b".into()],
+            replicas: Some(3),
+            base: 300,
+            for_restore: true,
+        }),
+        C::LastIndexes(request::LastIndexes {
+            names: vec!["a".into()],
+        }),
+        C::Started(request::Started {
+            groups: vec![group],
+        }),
+        C::Load(request::Load),
+        C::Leading(request::Leading),
     ]
 }
 
@@ -348,6 +368,7 @@ fn replies() -> Vec<CallReply> {
             schema: "{}".into(),
             tables: tables(),
         },
+        CallReply::Created(vec![Ok(GroupId(9)), Err(Why::Unfinished.into())]),
     ]
 }
 
@@ -535,7 +556,7 @@ fn who_gives_a_command_stands_before_it_in_these_bytes() {
 #[test]
 fn every_call_has_its_golden_bytes() {
     check_variants(
-        "../../golden/calls.v7.hex",
+        "../../golden/calls.v8.hex",
         calls(),
         |call| call.encode().into(),
         |bytes| Call::decode(&Bytes::copy_from_slice(bytes)),
@@ -554,6 +575,8 @@ fn the_calls_of_earlier_releases_are_written_as_before() {
     assert!(kept("calls.v7.hex").starts_with(&kept("calls.v6.hex")));
     assert!(kept("failure-reasons.v3.hex").starts_with(&kept("failure-reasons.v2.hex")));
     assert!(kept("replies.v3.hex").starts_with(&kept("replies.v2.hex")));
+    assert!(kept("calls.v8.hex").starts_with(&kept("calls.v7.hex")));
+    assert!(kept("replies.v4.hex").starts_with(&kept("replies.v3.hex")));
     let reasons = kept("failure-reasons.v2.hex");
     assert!(reasons.starts_with(&kept("failure-reasons.v1.hex")));
     assert!(kept("replies.v2.hex").starts_with(&kept("replies.v1.hex")));
@@ -561,7 +584,7 @@ fn the_calls_of_earlier_releases_are_written_as_before() {
 
 #[test]
 fn every_reply_has_its_golden_bytes() {
-    check_variants("../../golden/replies.v3.hex", replies(), encode, |bytes| {
+    check_variants("../../golden/replies.v4.hex", replies(), encode, |bytes| {
         decode(bytes).map(|(reply, _)| reply)
     });
 }

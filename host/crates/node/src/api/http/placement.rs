@@ -1,0 +1,261 @@
+//! `/v1/placement`, the replicas of an fsm, and fsms in batches.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::{Extension, Json};
+use bytes::Bytes;
+use coracle_client::{
+    ClusterPlacement, DigestHex, FsmReplicas, FsmsCreated, MAX_CREATED_FSMS, ReplicaRule,
+    check_fsm_name, header,
+};
+use coracle_driver::directory::DEFAULT_TENANT;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::fsm::{ADMIN_TIMEOUT, Name, spec_of};
+use super::operation::{CLUSTER_ADMIN, DEPLOY, MONITOR, Operation, READ, get, post, put};
+use super::request::bad_request;
+use super::tenants::given;
+use super::{Api, request};
+use crate::api::{ApiError, Caller};
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        get(
+            MONITOR,
+            "/v1/placement",
+            overview,
+            "getPlacement",
+            "The rules for replicas, how many each node has, and which move.",
+        )
+        .answers::<ClusterPlacement>(),
+        put(
+            CLUSTER_ADMIN,
+            "/v1/placement",
+            set_cluster_rule,
+            "setPlacement",
+            "Replaces the cluster's rule for replicas.",
+        )
+        .takes::<SetPlacement>()
+        .answers::<ClusterPlacement>(),
+        put(
+            CLUSTER_ADMIN,
+            "/v1/tenants/{tenant}/placement",
+            set_tenant_rule,
+            "setTenantPlacement",
+            "Replaces a tenant's rule for replicas.",
+        )
+        .takes::<SetPlacement>()
+        .answers::<ClusterPlacement>(),
+        get(
+            READ,
+            "/v1/fsms/{fsm}/replicas",
+            replicas,
+            "getReplicas",
+            "Where the replicas of an fsm are.",
+        )
+        .answers::<FsmReplicas>(),
+        put(
+            DEPLOY,
+            "/v1/fsms/{fsm}/replicas",
+            set_replicas,
+            "setReplicas",
+            "Gives an fsm a number of replicas, whose nodes the cluster chooses.",
+        )
+        .takes::<SetReplicas>()
+        .answers::<FsmReplicas>(),
+        post(
+            DEPLOY,
+            "/v1/tenants/{tenant}/fsms",
+            create_many,
+            "createFsms",
+            "Creates equal fsms; each succeeds or fails alone.",
+        )
+        .headers(&[header::TIMEOUT])
+        .takes::<CreateFsms>()
+        .takes_settings()
+        .answers::<FsmsCreated>(),
+    ]
+}
+
+/// A rule for replicas. What is left out is no longer set.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct SetPlacement {
+    /// For a new fsm that names no number.
+    replicas: Option<u8>,
+    /// The least that may be asked for.
+    min: Option<u8>,
+    /// The most that may be asked for.
+    max: Option<u8>,
+    /// How long a node may be down before its replicas are replaced. Only for the cluster.
+    replace_after_seconds: Option<u64>,
+}
+
+impl SetPlacement {
+    fn rule(&self) -> ReplicaRule {
+        let mut rule = ReplicaRule::default();
+        (rule.replicas, rule.min, rule.max) = (self.replicas, self.min, self.max);
+        rule
+    }
+}
+
+/// Body of `PUT /v1/fsms/{fsm}/replicas`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct SetReplicas {
+    /// How many it is to have.
+    replicas: u8,
+}
+
+/// Body of `POST /v1/tenants/{tenant}/fsms`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct CreateFsms {
+    /// Their names, without the tenant.
+    #[schemars(length(min = 1, max = MAX_CREATED_FSMS))]
+    names: Vec<String>,
+    /// The plugin to run; it must have been uploaded.
+    plugin: DigestHex,
+    /// The plugin's settings.
+    #[serde(default)]
+    config: BTreeMap<String, String>,
+    /// Limits that differ from the defaults, by name.
+    #[serde(default)]
+    limits: BTreeMap<String, Option<u64>>,
+    /// How many replicas each has; without this, as the cluster's rules say.
+    replicas: Option<u8>,
+}
+
+async fn overview(
+    State(api): State<Api>,
+    headers: HeaderMap,
+) -> Result<Json<ClusterPlacement>, ApiError> {
+    let time = api.time(&headers)?;
+    let shown = api.service().placement().overview(time.deadline());
+    time.read(shown).await.map(Json)
+}
+
+async fn set_cluster_rule(
+    State(api): State<Api>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<ClusterPlacement>, ApiError> {
+    let (time, service) = (api.time(&headers)?, api.service().placement());
+    let wanted: SetPlacement = request::json(&body)?;
+    if wanted.replace_after_seconds == Some(0) {
+        let words = "replace_after_seconds is 0: give at least 1, or leave it out to wait for ever";
+        return Err(bad_request(words.into()));
+    }
+    let set =
+        service.set_cluster_rule(wanted.rule(), wanted.replace_after_seconds, time.deadline());
+    time.act(set).await.map(Json)
+}
+
+async fn set_tenant_rule(
+    State(api): State<Api>,
+    tenant: Name,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<ClusterPlacement>, ApiError> {
+    let (time, service) = (api.time(&headers)?, api.service().placement());
+    let wanted: SetPlacement = request::json(&body)?;
+    if wanted.replace_after_seconds.is_some() {
+        let words = "replace_after_seconds holds for all tenants: set it at /v1/placement";
+        return Err(bad_request(words.into()));
+    }
+    let set = service.set_tenant_rule(given(tenant)?, wanted.rule(), time.deadline());
+    time.act(set).await.map(Json)
+}
+
+async fn replicas(
+    State(api): State<Api>,
+    name: Name,
+    headers: HeaderMap,
+) -> Result<Json<FsmReplicas>, ApiError> {
+    let (time, service) = (api.time(&headers)?, api.service().placement());
+    let shown = service.replicas(request::fsm_name(name)?, time.deadline());
+    time.read(shown).await.map(Json)
+}
+
+async fn set_replicas(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    name: Name,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<FsmReplicas>, ApiError> {
+    let (time, service) = (api.time(&headers)?, api.service().placement());
+    let SetReplicas { replicas } = request::json(&body)?;
+    let set = service.set_replicas(caller, request::fsm_name(name)?, replicas, time.deadline());
+    time.act(set).await.map(Json)
+}
+
+async fn create_many(
+    State(api): State<Api>,
+    tenant: Name,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<FsmsCreated>, ApiError> {
+    let (time, service) = (
+        api.time_or(&headers, ADMIN_TIMEOUT)?,
+        api.service().placement(),
+    );
+    let new: CreateFsms = request::json(&body)?;
+    let names = full_names(&given(tenant)?, new.names)?;
+    let spec = spec_of(new.plugin, new.config, new.limits)?;
+    let created = service.create_many(names, spec, new.replicas, time.deadline());
+    time.act(created).await.map(Json)
+}
+
+/// Each name once, with its tenant. The caller's right was checked for that, so no name may bring another.
+fn full_names(tenant: &str, names: Vec<String>) -> Result<Vec<String>, ApiError> {
+    if !(1..=MAX_CREATED_FSMS).contains(&names.len()) {
+        let words = format!(
+            "one request creates 1 to {MAX_CREATED_FSMS} fsms, not {}",
+            names.len()
+        );
+        return Err(bad_request(words));
+    }
+    let full = |name: String| {
+        let name = match tenant {
+            _ if name.contains('/') => {
+                return Err(bad_request(format!(
+                    "name {name:.80?}: give it without a tenant"
+                )));
+            }
+            DEFAULT_TENANT => name,
+            _ => format!("{tenant}/{name}"),
+        };
+        check_fsm_name(&name).map_err(|it| bad_request(it.to_string()))?;
+        Ok(name)
+    };
+    BTreeSet::from_iter(names).into_iter().map(full).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_stays_within_its_tenant_and_its_limit() {
+        let full = |tenant, names: &[&str]| {
+            full_names(tenant, names.iter().map(|it| (*it).into()).collect()).ok()
+        };
+        assert_eq!(
+            full("shop", &["b", "a", "b"]).unwrap(),
+            ["shop/a", "shop/b"]
+        );
+        assert_eq!(full("default", &["a"]).unwrap(), ["a"]);
+        for names in [
+            &["bank/a"][..],
+            &["a", "B"],
+            &[],
+            &["a"; MAX_CREATED_FSMS + 1],
+        ] {
+            assert_eq!(full("default", names), None);
+        }
+    }
+}

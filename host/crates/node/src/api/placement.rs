@@ -1,0 +1,83 @@
+//! What the HTTP layer asks of a node about numbers of replicas, and fsms in batches.
+
+use std::sync::Arc;
+
+use coracle_client::{
+    ClusterPlacement, CreateFsm, CreateOptions, FsmInfo, FsmReplicas, FsmsCreated, ReplicaRule,
+};
+use tokio::time::Instant;
+
+use super::service::not_served;
+use super::{Caller, Future};
+
+/// The placement of replicas.
+#[expect(unused_variables, reason = "what is not served needs no arguments")]
+pub trait PlacementService: Send + Sync {
+    /// Creates an fsm with a number of replicas.
+    fn create_placed(
+        self: Arc<Self>,
+        name: String,
+        spec: CreateFsm,
+        options: CreateOptions,
+        deadline: Instant,
+    ) -> Future<FsmInfo> {
+        not_served()
+    }
+
+    /// Creates equal fsms, at least one and all of one tenant.
+    fn create_many(
+        self: Arc<Self>,
+        names: Vec<String>,
+        spec: CreateFsm,
+        replicas: Option<u8>,
+        deadline: Instant,
+    ) -> Future<FsmsCreated> {
+        not_served()
+    }
+
+    /// Where the replicas of an fsm are.
+    fn replicas(self: Arc<Self>, name: String, deadline: Instant) -> Future<FsmReplicas> {
+        not_served()
+    }
+
+    /// Gives an fsm a number of replicas; answers when that is recorded.
+    fn set_replicas(
+        self: Arc<Self>,
+        caller: Caller,
+        name: String,
+        count: u8,
+        deadline: Instant,
+    ) -> Future<FsmReplicas> {
+        not_served()
+    }
+
+    /// The rules, what each node has, and what moves.
+    fn overview(self: Arc<Self>, deadline: Instant) -> Future<ClusterPlacement> {
+        not_served()
+    }
+
+    /// Replaces the cluster's rule, and the seconds for which a node may be down.
+    fn set_cluster_rule(
+        self: Arc<Self>,
+        rule: ReplicaRule,
+        replace_after: Option<u64>,
+        deadline: Instant,
+    ) -> Future<ClusterPlacement> {
+        not_served()
+    }
+
+    /// Replaces a tenant's rule.
+    fn set_tenant_rule(
+        self: Arc<Self>,
+        tenant: String,
+        rule: ReplicaRule,
+        deadline: Instant,
+    ) -> Future<ClusterPlacement> {
+        not_served()
+    }
+}
+
+/// Serves none of it.
+pub(super) struct NoPlacement;
+
+impl PlacementService for NoPlacement {}

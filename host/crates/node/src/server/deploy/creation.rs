@@ -1,0 +1,283 @@
+//! Creates fsms at the leader of group 0. What they have in common is done once, and their entries share the log's syncs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::{Code, MAX_CREATED_FSMS};
+use coracle_driver::directory::{DirectoryCommand, DirectoryState, NewFsm, NodeRole, tenant_of};
+use coracle_driver::features::Feature;
+use coracle_driver::payload::Attachment;
+use coracle_proto::{Configuration, GroupId, Index, NodeId, ReadMode};
+use futures_util::future::join_all;
+use tokio::time::Instant;
+
+use super::starts::Starts;
+use crate::server::consensus::Inbox;
+use crate::server::known::Known;
+use crate::server::library::Library;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::placement::mover::Mover;
+use crate::server::replicas::{Replicas, halfway};
+use crate::server::rpc::reply::{Created, Observed};
+use crate::server::rpc::request::CreateFsms;
+use crate::server::rpc::{Failure, Why, request};
+use crate::server::settings::Settings;
+
+/// For the other nodes to say what they remember of a name.
+const LAST_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct Creator {
+    known: Arc<Known>,
+    inbox: Inbox,
+    peers: Arc<Peers>,
+    replicas: Arc<Replicas>,
+    library: Arc<Library>,
+    settings: Arc<Settings>,
+    mover: Arc<Mover>,
+    starts: Arc<Starts>,
+}
+
+impl Creator {
+    pub(crate) fn new(parts: &Parts, mover: &Arc<Mover>, starts: &Arc<Starts>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            peers: Arc::clone(&parts.peers),
+            replicas: Arc::clone(&parts.replicas),
+            library: Arc::clone(&parts.library),
+            settings: Arc::clone(&parts.settings),
+            mover: Arc::clone(mover),
+            starts: Arc::clone(starts),
+        })
+    }
+
+    /// Answers a request that every release can send.
+    pub(crate) async fn create_one(
+        &self,
+        fsm: request::CreateFsm,
+        (base, for_restore): (Index, bool),
+        deadline: Instant,
+    ) -> Result<GroupId, Failure> {
+        let request = CreateFsms {
+            fsm,
+            more: Vec::new(),
+            replicas: None,
+            base,
+            for_restore,
+        };
+        self.create(request, deadline).await?.only()
+    }
+
+    /// Creates the fsms, and waits for the outcome of each one's first entry.
+    pub(crate) async fn create(
+        &self,
+        request: CreateFsms,
+        deadline: Instant,
+    ) -> Result<Created, Failure> {
+        self.check(&request, deadline).await?;
+        let plugin = request.fsm.plugin;
+        // Other uploads may make the directory forget it meanwhile, and a late one register it again without its bytes.
+        let _held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
+        self.library.stage_everywhere(plugin, deadline).await?;
+        let commands = self.commands(&request, deadline).await?;
+        let mut each = join_all(commands.iter().map(|it| self.propose(it, deadline))).await;
+        if !request.for_restore {
+            self.starts.settle(&mut each, deadline).await;
+        }
+        match &each[..] {
+            // The router tries again where that may help.
+            [Err(failure)] => Err(failure.clone()),
+            _ => Ok(Created(each)),
+        }
+    }
+
+    /// Refuses what no node should compile the plugin for.
+    async fn check(&self, request: &CreateFsms, deadline: Instant) -> Result<(), Failure> {
+        let (fsm, system) = (&request.fsm, GroupId::SYSTEM);
+        let (tenant, plugin) = (tenant_of(&fsm.name), fsm.plugin);
+        if request.more.len() >= MAX_CREATED_FSMS
+            || request.names().any(|it| tenant_of(it) != tenant)
+        {
+            let words = format!("a batch has at most {MAX_CREATED_FSMS} fsms, of one tenant");
+            return Err(Failure::not_applied(Code::BadRequest, words));
+        }
+        let allowed = self.settings.file.check_limits(&fsm.limits, None);
+        allowed
+            .map_err(|wrong| Failure::not_applied(Code::BadRequest, format!("limits: {wrong}")))?;
+        self.replicas.check_leads(system)?;
+        let point = self
+            .replicas
+            .read_point(system, ReadMode::Index, deadline)
+            .await?;
+        // A plugin that was uploaded a moment ago may not have arrived in this node's copy of the directory.
+        self.replicas.wait_applied(system, point, deadline).await?;
+        let directory = self.known.directory();
+        if !directory.may_use(tenant, &plugin) {
+            return Err(Why::NoPlugin { plugin }.into());
+        }
+        self.known.usage.check(tenant)?;
+        if request.names().all(|it| directory.fsm(it).is_none()) {
+            directory
+                .check_room(&new_fsm(fsm, &fsm.name, Vec::new()))
+                .map_err(Why::Directory)?;
+        }
+        Ok(())
+    }
+
+    /// The command for each name. One that exists is asked for with its first nodes, whatever the cluster's are now.
+    async fn commands(
+        &self,
+        request: &CreateFsms,
+        deadline: Instant,
+    ) -> Result<Vec<DirectoryCommand>, Failure> {
+        let directory = self.known.directory();
+        let rule = directory.placement.of(tenant_of(&request.fsm.name));
+        let asked = request.replicas.map(|count| match request.for_restore {
+            true => count.max(*rule.bounds().start()).min(*rule.bounds().end()),
+            false => count,
+        });
+        let count = asked.or(rule.default_count());
+        let names = Vec::from_iter(
+            request
+                .names()
+                .filter(|it| directory.fsm(it).is_none())
+                .cloned(),
+        );
+        let bases = self.last_indexes(&directory, &names, deadline).await;
+        let nodes = match count {
+            Some(count) => self.choose(&names, count).await?,
+            None => vec![self.first_voters(); names.len()],
+        };
+        let new = BTreeMap::from_iter(names.iter().zip(nodes.into_iter().zip(bases)));
+        let command = |name: &String| {
+            let (nodes, base, count) = match directory.fsm(name) {
+                Some(old) => (&old.nodes, request.base, asked),
+                None => (&new[name].0, new[name].1.max(request.base), count),
+            };
+            let (fsm, for_restore) = (
+                new_fsm(&request.fsm, name, nodes.clone()),
+                request.for_restore,
+            );
+            match count {
+                Some(replicas) => DirectoryCommand::CreatePlacedFsm {
+                    fsm,
+                    replicas,
+                    base,
+                    for_restore,
+                },
+                None if for_restore => DirectoryCommand::CreateFsmForRestore { fsm, base },
+                None if base > 0 => DirectoryCommand::CreateFsmAbove { fsm, base },
+                None => DirectoryCommand::CreateFsm(fsm),
+            }
+        };
+        Ok(request.names().map(command).collect())
+    }
+
+    /// Refuses if one of the fsms could never commit.
+    async fn choose(&self, names: &[String], count: u8) -> Result<Vec<Vec<NodeId>>, Failure> {
+        let chosen = self.mover.choose(names, count).await?;
+        let zones = self
+            .inbox
+            .look(|node| node.zones().clone())
+            .await
+            .ok_or(Why::Stopping)?;
+        let spans = |nodes: &Vec<NodeId>| {
+            zones.are_spanned(&Configuration::initial(nodes.iter().copied()), |_| true)
+        };
+        if zones.are_awaited() && !chosen.iter().all(spans) {
+            let words = format!(
+                "commits wait for {} zones, and {count} replicas on the nodes that are ready would stand in fewer: ask for more, or bring a zone back",
+                zones.needed()
+            );
+            return Err(Failure::not_applied(Code::Conflict, words));
+        }
+        Ok(chosen)
+    }
+
+    /// A group is named after its creating entry; asked for the same again, the directory answers the group that exists.
+    async fn propose(
+        &self,
+        command: &DirectoryCommand,
+        deadline: Instant,
+    ) -> Result<GroupId, Failure> {
+        let applied = self.replicas.directory_here(command, deadline).await?;
+        Ok(GroupId(
+            applied
+                .reply
+                .try_into()
+                .map_or(applied.index, u64::from_le_bytes),
+        ))
+    }
+
+    /// How far a removed fsm of each name had come, as far as the nodes that answer remember.
+    async fn last_indexes(
+        &self,
+        directory: &DirectoryState,
+        names: &[String],
+        deadline: Instant,
+    ) -> Vec<Index> {
+        // Every release with methods can begin a log above 1.
+        if names.is_empty() || !directory.uses(Feature::Methods) {
+            return vec![0; names.len()];
+        }
+        let deadline = halfway(deadline).min(Instant::now() + LAST_INDEX_TIMEOUT);
+        let mut others = self.known.all_nodes();
+        others.retain(|node| *node != self.known.node && self.peers.reaches(*node));
+        let asked = others
+            .into_iter()
+            .map(|node| self.last_indexes_at(node, names, deadline));
+        let mut highest = self.last_indexes_here(names);
+        for answer in join_all(asked).await.into_iter().flatten() {
+            for (highest, index) in highest.iter_mut().zip(answer) {
+                *highest = index.max(*highest);
+            }
+        }
+        highest
+    }
+
+    async fn last_indexes_at(
+        &self,
+        node: NodeId,
+        names: &[String],
+        deadline: Instant,
+    ) -> Option<Vec<Index>> {
+        if let [name] = names {
+            let request = request::LastIndex { name: name.clone() };
+            return Some(vec![self.peers.ask(node, request, deadline).await.ok()??]);
+        }
+        let request = request::LastIndexes {
+            names: names.to_vec(),
+        };
+        let Observed(json) = self.peers.ask(node, request, deadline).await.ok()?;
+        serde_json::from_str(&json).ok()
+    }
+
+    pub(crate) fn last_indexes_here(&self, names: &[String]) -> Vec<Index> {
+        names
+            .iter()
+            .map(|it| self.library.departed.last_index(it))
+            .collect()
+    }
+
+    /// The voters of the cluster: learners and witnesses follow once the group has a leader.
+    fn first_voters(&self) -> Vec<NodeId> {
+        let voters = self.known.directory().members.with_role(NodeRole::Voter);
+        if voters.is_empty() {
+            return self.known.founders().to_vec();
+        }
+        voters.into_iter().collect()
+    }
+}
+
+fn new_fsm(like: &request::CreateFsm, name: &str, nodes: Vec<NodeId>) -> NewFsm {
+    NewFsm {
+        name: name.to_owned(),
+        plugin: like.plugin,
+        config: like.config.clone().into_iter().collect(),
+        limits: like.limits,
+        nodes,
+    }
+}

@@ -1,0 +1,174 @@
+//! Finds out whether new fsms have started, on whichever nodes they run.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::Code;
+use coracle_driver::directory::DirectoryCommand;
+use coracle_driver::features::Feature;
+use coracle_driver::fsm::WorkerState;
+use coracle_proto::{GroupId, NodeId};
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::reply::Created;
+use crate::server::rpc::{Failure, Why, request};
+
+/// How long one node waits for its replicas to start, before another is asked.
+const START_WAIT: Duration = Duration::from_secs(2);
+
+/// Between two rounds of asking.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+type Outcome = Result<GroupId, Failure>;
+
+#[derive(Debug)]
+pub(crate) struct Starts {
+    known: Arc<Known>,
+    peers: Arc<Peers>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+}
+
+impl Starts {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            peers: Arc::clone(&parts.peers),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+        })
+    }
+
+    /// Turns the outcomes of creations into those of the starts. This node must lead group 0.
+    pub(super) async fn settle(&self, each: &mut [Outcome], deadline: Instant) {
+        let groups = each.iter().flatten().copied().collect();
+        let started = &self.wait(groups, deadline).await;
+        let settled = each.iter_mut().map(|outcome| async move {
+            let Ok(group) = *outcome else {
+                return;
+            };
+            *outcome = started
+                .get(&group)
+                .cloned()
+                .unwrap_or_else(|| Err(Why::Unfinished.into()));
+            if matches!(outcome, Err(it) if matches!(it.why, Why::NotStarted { .. }))
+                && let Err(failure) = self.remove(group, deadline).await
+            {
+                *outcome = Err(failure.in_doubt());
+            }
+        });
+        join_all(Vec::from_iter(settled)).await;
+    }
+
+    /// What has become of those groups of which that is known by the deadline.
+    async fn wait(&self, mut open: Vec<GroupId>, deadline: Instant) -> BTreeMap<GroupId, Outcome> {
+        let mut ended = BTreeMap::new();
+        for round in 0.. {
+            let mut by_node = BTreeMap::<NodeId, Vec<GroupId>>::new();
+            for group in &open {
+                by_node
+                    .entry(self.informant(*group, round))
+                    .or_default()
+                    .push(*group);
+            }
+            let asked = by_node
+                .into_iter()
+                .map(|(node, groups)| self.ask(node, groups, deadline));
+            ended.extend(join_all(asked).await.into_iter().flatten());
+            open.retain(|it| {
+                !ended.contains_key(it) && self.known.directory().fsm_of(*it).is_some()
+            });
+            if open.is_empty() || Instant::now() + RETRY_PAUSE >= deadline {
+                break;
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        ended
+    }
+
+    /// The node to ask about a group: this one if it has a replica, or else each of its voters in turn.
+    fn informant(&self, group: GroupId, round: usize) -> NodeId {
+        let (own, directory) = (self.known.node, self.known.directory());
+        let voters = directory.fsm_of(group).map(|(_, fsm)| fsm.present().voters);
+        let can_say = |node: &NodeId| {
+            let introduction = self.peers.introduction(*node);
+            introduction.is_some_and(|it| it.features.contains(Feature::Placement.name()))
+        };
+        let others = voters.filter(|it| !it.contains(&own)).into_iter().flatten();
+        let others = Vec::from_iter(others.filter(can_say));
+        round.checked_rem(others.len()).map_or(own, |at| others[at])
+    }
+
+    async fn ask(
+        &self,
+        node: NodeId,
+        groups: Vec<GroupId>,
+        deadline: Instant,
+    ) -> Vec<(GroupId, Outcome)> {
+        let answer = if node == self.known.node {
+            Ok(self.started_here(&groups, deadline).await)
+        } else {
+            let request = request::Started {
+                groups: groups.clone(),
+            };
+            self.peers
+                .ask(node, request, deadline.min(Instant::now() + 2 * START_WAIT))
+                .await
+        };
+        let outcomes = groups
+            .into_iter()
+            .zip(answer.into_iter().flat_map(|it| it.0));
+        outcomes
+            .filter(|(_, it)| !matches!(it, Err(it) if it.why == Why::Unfinished))
+            .collect()
+    }
+
+    /// What has become of the first entries of these groups on this node.
+    pub(crate) async fn started_here(&self, groups: &[GroupId], deadline: Instant) -> Created {
+        let (mut each, until) = (Vec::new(), deadline.min(Instant::now() + START_WAIT));
+        for &group in groups {
+            if self.router.awaits_restore(group, deadline).await {
+                let name = self.known.name_of(group).unwrap_or_default();
+                let words = format!(
+                    "there is an fsm {name} that waits for its restore: run that again, or remove the fsm first"
+                );
+                each.push(Err(Failure::not_applied(Code::Conflict, words)));
+                continue;
+            }
+            let started = || match self.known.worker(group)?.state.clone() {
+                WorkerState::Starting | WorkerState::WaitingForPlugin { .. } => None,
+                WorkerState::Failed { reason } => Some(Err(Why::NotStarted { cause: reason })),
+                WorkerState::Halted { reason } => Some(Err(Why::HaltedAtOnce { cause: reason })),
+                _ => Some(Ok(group)),
+            };
+            let started = self.known.until(until, started).await;
+            each.push(
+                started
+                    .unwrap_or(Err(Why::Unfinished))
+                    .map_err(Failure::from),
+            );
+        }
+        Created(each)
+    }
+
+    /// Frees the name of an fsm that has not started, for the next attempt. Past the deadline that goes on by itself.
+    async fn remove(&self, group: GroupId, deadline: Instant) -> Result<(), Failure> {
+        let name = || Some(self.known.directory().fsm_of(group)?.0.to_owned());
+        if let Some(name) = name() {
+            self.replicas
+                .directory_here(&DirectoryCommand::RetireFsm { name }, deadline)
+                .await?;
+        }
+        self.known
+            .until(deadline, || name().is_none().then_some(()))
+            .await;
+        Ok(())
+    }
+}

@@ -1,0 +1,75 @@
+//! What `coracle health` says of replicas that move, or are missing.
+
+use std::collections::BTreeMap;
+
+use coracle_client::Condition::{Degraded, Healthy};
+use coracle_client::{Finding, Health};
+use coracle_driver::directory::{DirectoryState, MoveReason};
+
+use super::Survey;
+use super::verdict::listed;
+
+/// What is said once for all fsms of which it is true.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Topic {
+    /// It has fewer replicas than it should, and whether the cluster lacks the nodes for more.
+    Short {
+        lacks_nodes: bool,
+    },
+    /// Its move waits for a node that does not answer.
+    Held,
+    Moves(MoveReason),
+}
+
+pub(super) fn add(health: &mut Health, directory: &DirectoryState, survey: &Survey) {
+    let members = &directory.members;
+    let nodes = members
+        .nodes
+        .keys()
+        .filter(|it| members.runs_fsms(**it))
+        .count();
+    let mut topics = BTreeMap::<Topic, Vec<&str>>::new();
+    for (name, fsm) in directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring) {
+        let Some(set) = fsm.replica_set() else {
+            continue;
+        };
+        let voters = fsm.present().voters.len();
+        let short = (voters < set.count.into()).then_some(Topic::Short {
+            lacks_nodes: nodes <= voters,
+        });
+        let moves = match fsm.coming().iter().all(|it| survey.contains_key(it)) {
+            true => fsm.is_moving().then_some(Topic::Moves(set.reason)),
+            false => Some(Topic::Held),
+        };
+        for topic in short.into_iter().chain(moves) {
+            topics.entry(topic).or_default().push(name);
+        }
+    }
+    for (topic, names) in topics {
+        const SHORT: &str = "there are fewer replicas than were asked for";
+        const WAIT: &str = "wait; `coracle placement show` lists the moves";
+        let (condition, what, remedy) = match topic {
+            Topic::Short { lacks_nodes: true } => (
+                Degraded,
+                SHORT.into(),
+                "let nodes join, or ask for fewer with `coracle fsm place`",
+            ),
+            Topic::Short { lacks_nodes: false } => (Degraded, SHORT.into(), WAIT),
+            Topic::Held => (
+                Degraded,
+                "a replica is to move to a node that does not answer".into(),
+                "start that node, or wait until another is chosen",
+            ),
+            Topic::Moves(reason) => (
+                Healthy,
+                format!("a replica moves, for the reason `{}`", reason.word()),
+                WAIT,
+            ),
+        };
+        let finding = Finding::new(condition, format!("{}: {what}", listed(&names)), remedy);
+        health.condition = health.condition.max(condition);
+        health
+            .findings
+            .push(finding.with_lasting(topic == Topic::Short { lacks_nodes: true }));
+    }
+}

@@ -1,0 +1,211 @@
+//! Numbers of replicas and their rules, for clients (docs/placement.md).
+
+pub(super) mod mover;
+pub(super) mod report;
+
+use std::sync::Arc;
+
+use coracle_client::{ClusterPlacement, Code, FsmReplicas, ReplicaMove, ReplicaRule};
+use coracle_driver::directory::{
+    self, DirectoryCommand, DirectoryState, Fsm, PlacementStep, Role, Scope, tenant_of,
+};
+use coracle_driver::features::Feature;
+use coracle_proto::NodeId;
+use tokio::time::Instant;
+
+use crate::api::Caller;
+use crate::server::features::Features;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why};
+use crate::server::settings::Settings;
+
+/// Shows and changes how many replicas fsms have.
+#[derive(Debug)]
+pub(crate) struct Placements {
+    known: Arc<Known>,
+    router: Arc<Router>,
+    settings: Arc<Settings>,
+    features: Arc<Features>,
+}
+
+impl Placements {
+    pub(crate) fn new(parts: &Parts, features: &Arc<Features>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            router: Arc::clone(&parts.router),
+            settings: Arc::clone(&parts.settings),
+            features: Arc::clone(features),
+        })
+    }
+
+    pub(crate) async fn overview(&self, deadline: Instant) -> Result<ClusterPlacement, Failure> {
+        self.router.catch_up(deadline).await?;
+        Ok(overview(&self.known.directory()))
+    }
+
+    pub(crate) async fn replicas(
+        &self,
+        name: String,
+        deadline: Instant,
+    ) -> Result<FsmReplicas, Failure> {
+        self.router.catch_up(deadline).await?;
+        replicas(&self.known.directory(), name)
+    }
+
+    pub(crate) async fn set_replicas(
+        &self,
+        caller: Caller,
+        name: String,
+        count: u8,
+        deadline: Instant,
+    ) -> Result<FsmReplicas, Failure> {
+        self.router.catch_up(deadline).await?;
+        let group = self.router.group_of(&name, deadline).await?;
+        self.check_count(&name, count)?;
+        let by_admin = caller.access.allows(Role::Admin, &Scope::Cluster);
+        self.record(
+            PlacementStep::SetCount {
+                group,
+                count,
+                by_admin,
+            },
+            deadline,
+        )
+        .await?;
+        replicas(&self.known.directory(), name).map_err(Failure::in_doubt)
+    }
+
+    pub(crate) async fn set_cluster_rule(
+        &self,
+        rule: ReplicaRule,
+        replace_after_seconds: Option<u64>,
+        deadline: Instant,
+    ) -> Result<ClusterPlacement, Failure> {
+        let rule = stored(rule);
+        self.record(
+            PlacementStep::SetClusterRule {
+                rule,
+                replace_after_seconds,
+            },
+            deadline,
+        )
+        .await?;
+        Ok(overview(&self.known.directory()))
+    }
+
+    pub(crate) async fn set_tenant_rule(
+        &self,
+        tenant: String,
+        rule: ReplicaRule,
+        deadline: Instant,
+    ) -> Result<ClusterPlacement, Failure> {
+        let rule = stored(rule);
+        self.router.catch_up(deadline).await?;
+        self.record(PlacementStep::SetTenantRule { tenant, rule }, deadline)
+            .await?;
+        Ok(overview(&self.known.directory()))
+    }
+
+    /// Refuses a number of replicas that an fsm may not have, or that the cluster cannot give it.
+    pub(crate) fn check_count(&self, name: &str, count: u8) -> Result<(), Failure> {
+        let directory = self.known.directory();
+        let rule = directory.placement.of(tenant_of(name));
+        rule.check_count(count).map_err(Why::Directory)?;
+        let mut nodes = self.known.all_nodes();
+        nodes.retain(|id| directory.members.nodes.get(id).is_none_or(|it| !it.leaving));
+        let (nodes, zones) = (nodes.len(), self.settings.get().raft.commit_zones as usize);
+        let words = match usize::from(count) {
+            count if count > nodes => format!(
+                "{count} replicas need as many nodes that run fsms, and the cluster has {nodes}: ask for fewer, or let nodes join"
+            ),
+            count if count < zones => format!(
+                "commits wait for {zones} zones, so an fsm needs at least as many replicas, not {count}"
+            ),
+            _ => return Ok(()),
+        };
+        Err(Failure::not_applied(Code::Conflict, words))
+    }
+
+    async fn record(&self, step: PlacementStep, deadline: Instant) -> Result<(), Failure> {
+        let command = DirectoryCommand::Placement(step);
+        // What is refused anyway must not bar the way back to an earlier release.
+        let mut trial = DirectoryState::clone(&self.known.directory());
+        trial.apply(0, 0, command.clone()).map_err(Why::Directory)?;
+        self.features
+            .use_feature_soon(Feature::Placement, deadline)
+            .await?;
+        self.router.record(command, deadline).await
+    }
+}
+
+/// The moves that are under way, by the names of their fsms.
+pub(crate) fn moves(directory: &DirectoryState) -> Vec<ReplicaMove> {
+    directory
+        .fsms
+        .iter()
+        .filter_map(|(name, fsm)| move_of(name, fsm))
+        .collect()
+}
+
+fn move_of(name: &str, fsm: &Fsm) -> Option<ReplicaMove> {
+    let set = fsm.replica_set().filter(|_| fsm.is_moving())?;
+    let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|it| it.0).collect();
+    let mut shown = ReplicaMove::default();
+    (shown.fsm, shown.reason) = (name.to_owned(), set.reason.word().to_owned());
+    (shown.from, shown.to) = (ids(fsm.going()), ids(fsm.coming()));
+    Some(shown)
+}
+
+/// The nodes that have an fsm's state. A learner that the cluster has chosen may still wait for it.
+fn holders(fsm: &Fsm) -> impl Iterator<Item = u64> {
+    let mut present = fsm.present();
+    if fsm.replica_set().is_none() {
+        present.voters.append(&mut present.learners);
+    }
+    present.voters.into_iter().map(|it| it.0)
+}
+
+fn overview(directory: &DirectoryState) -> ClusterPlacement {
+    let (rules, mut all) = (&directory.placement, ClusterPlacement::default());
+    all.rule = shown(rules.cluster);
+    all.tenants = rules
+        .tenants
+        .iter()
+        .map(|(name, rule)| (name.clone(), shown(*rule)))
+        .collect();
+    all.replace_after_seconds = rules.replace_after_seconds;
+    all.replicas = directory.members.nodes.keys().map(|it| (it.0, 0)).collect();
+    for node in directory.fsms.values().flat_map(holders) {
+        all.replicas.entry(node).and_modify(|count| *count += 1);
+    }
+    all.moves = moves(directory);
+    all
+}
+
+fn replicas(directory: &DirectoryState, name: String) -> Result<FsmReplicas, Failure> {
+    let Some(fsm) = directory.fsm(&name) else {
+        return Err(Why::NoFsm { name }.into());
+    };
+    let mut its = FsmReplicas::default();
+    its.replicas = fsm.replica_set().map(|it| it.count);
+    its.nodes = holders(fsm).collect();
+    its.moving = move_of(&name, fsm);
+    its.rule = shown(directory.placement.of(tenant_of(&name)));
+    Ok(its)
+}
+
+fn stored(
+    ReplicaRule {
+        replicas, min, max, ..
+    }: ReplicaRule,
+) -> directory::ReplicaRule {
+    directory::ReplicaRule { replicas, min, max }
+}
+
+fn shown(stored: directory::ReplicaRule) -> ReplicaRule {
+    let mut rule = ReplicaRule::default();
+    (rule.replicas, rule.min, rule.max) = (stored.replicas, stored.min, stored.max);
+    rule
+}

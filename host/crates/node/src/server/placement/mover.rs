@@ -1,0 +1,162 @@
+//! Polls the driver's [`Placer`] while this node leads group 0.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use coracle_driver::directory::{DirectoryCommand, DirectoryState};
+use coracle_driver::features::Feature;
+use coracle_driver::placement::{NodeReport, Placer};
+use coracle_proto::{GroupId, NodeId, ReadMode};
+use futures_util::future::join_all;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info};
+
+use super::report::LoadReporter;
+use crate::server::clock::Clock;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::peers::Peers;
+use crate::server::replicas::Replicas;
+use crate::server::rpc::reply::Observed;
+use crate::server::rpc::{Failure, request};
+
+/// Between two rounds of asking the nodes how they are.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A node that takes longer to say that counts as down.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// For group 0 to confirm its leader, or to apply a move.
+const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Between two turns at least, however often the directory changes.
+const TURN_PAUSE: Duration = Duration::from_millis(20);
+
+/// Chooses the nodes of new fsms, and has replicas moved.
+#[derive(Debug)]
+pub(crate) struct Mover {
+    known: Arc<Known>,
+    peers: Arc<Peers>,
+    replicas: Arc<Replicas>,
+    reporter: Arc<LoadReporter>,
+    clock: Clock,
+    /// With the term of group 0 that it is for. There is one from the first survey of that term on.
+    placer: Mutex<Option<(u64, Placer)>>,
+    surveyed: Notify,
+}
+
+impl Mover {
+    pub(crate) fn new(parts: &Parts, reporter: &Arc<LoadReporter>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            peers: Arc::clone(&parts.peers),
+            replicas: Arc::clone(&parts.replicas),
+            reporter: Arc::clone(reporter),
+            clock: parts.library.uses.clock,
+            placer: Mutex::default(),
+            surveyed: Notify::new(),
+        })
+    }
+
+    /// The nodes for each of these new fsms. This node must lead group 0.
+    pub(crate) async fn choose(
+        &self,
+        names: &[String],
+        count: u8,
+    ) -> Result<Vec<Vec<NodeId>>, Failure> {
+        loop {
+            let chosen = self
+                .with(|placer, directory| placer.choose(self.clock.now(), directory, names, count));
+            match chosen {
+                Some(chosen) => return Ok(chosen),
+                None => self.survey().await?,
+            }
+        }
+    }
+
+    /// Runs for as long as the node does. Surveys have their own pace, so that a silent node holds no move up.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let surveys = async {
+            loop {
+                sleep(SURVEY_INTERVAL).await;
+                self.reporter.measure();
+                if self.known.directory().uses(Feature::Placement) {
+                    let _not_the_leader = self.survey().await;
+                }
+            }
+        };
+        let turns = async {
+            loop {
+                let directory = self.known.watch_worker(GroupId::SYSTEM);
+                let moves = self.with(|placer, directory| placer.turn(self.clock.now(), directory));
+                let directory = directory.filter(|_| moves.is_some());
+                join_all(moves.iter().flatten().map(|it| self.propose(it))).await;
+                sleep(TURN_PAUSE).await;
+                tokio::select! {
+                    () = self.surveyed.notified() => {}
+                    Some(()) = async { directory?.changed().await.ok() } => {}
+                }
+            }
+        };
+        tokio::join!(surveys, turns);
+    }
+
+    async fn propose(&self, command: &DirectoryCommand) {
+        let deadline = Instant::now() + DIRECTORY_TIMEOUT;
+        match self.replicas.directory_here(command, deadline).await {
+            Ok(_) => info!(?command, "a replica is to move"),
+            Err(failure) => debug!(?command, %failure, "a move is decided anew"),
+        }
+    }
+
+    /// Tells the placer of this term how the nodes are.
+    async fn survey(&self) -> Result<(), Failure> {
+        let (system, term) = (GroupId::SYSTEM, self.term()?);
+        if self.with(|_, _| ()).is_none() {
+            // It has to know the moves that the last leader began.
+            let deadline = Instant::now() + DIRECTORY_TIMEOUT;
+            self.replicas
+                .read_point(system, ReadMode::Index, deadline)
+                .await?;
+        }
+        let directory = self.known.directory();
+        let asked = directory
+            .members
+            .nodes
+            .keys()
+            .map(|node| async move { Some((*node, self.report_of(*node).await?)) });
+        let reports =
+            BTreeMap::from_iter(join_all(Vec::from_iter(asked)).await.into_iter().flatten());
+        let mut placer = self.placer.lock().unwrap_or_else(PoisonError::into_inner);
+        let (_, placer) = placer.get_or_insert_with(|| (term, Placer::default()));
+        placer.observe(self.clock.now(), &directory, &reports);
+        self.surveyed.notify_one();
+        Ok(())
+    }
+
+    async fn report_of(&self, node: NodeId) -> Option<NodeReport> {
+        if node == self.known.node {
+            return Some(self.reporter.report());
+        }
+        let asked = self
+            .peers
+            .ask(node, request::Load, Instant::now() + SURVEY_TIMEOUT);
+        let Observed(json) = asked.await.ok()?;
+        serde_json::from_str(&json).ok()
+    }
+
+    /// The term in which this node leads group 0.
+    fn term(&self) -> Result<u64, Failure> {
+        self.replicas.check_leads(GroupId::SYSTEM)?;
+        Ok(self.known.term(GroupId::SYSTEM).unwrap_or(0))
+    }
+
+    /// None unless there is a placer for this term. An older one has not watched the nodes all the time.
+    fn with<T>(&self, decide: impl FnOnce(&mut Placer, &DirectoryState) -> T) -> Option<T> {
+        let mut placer = self.placer.lock().unwrap_or_else(PoisonError::into_inner);
+        placer.take_if(|(term, _)| self.term().ok() != Some(*term));
+        Some(decide(&mut placer.as_mut()?.1, &self.known.directory()))
+    }
+}
