@@ -33,6 +33,7 @@ mod hosting;
 mod members;
 mod moves;
 mod nodes;
+mod orphans;
 mod plan;
 mod since;
 mod spread;

@@ -11,6 +11,7 @@ use crate::directory::{DirectoryCommand, DirectoryState, Wanted};
 use crate::fsm::WorkerStatus;
 use crate::{Event, GroupStatus};
 
+use super::orphans::Orphans;
 use super::plan::has_caught_up;
 use super::since::Since;
 use super::{Address, Errand, Fetch, Peer, StewardConfig, Stop, View, Wish, command, members};
@@ -28,6 +29,7 @@ pub(super) struct Nodes {
     caught_up: Since,
     /// Members of group 0 that the directory has dropped.
     dropped: Since,
+    orphans: Orphans,
     /// The election priority that the node was told.
     priority: u8,
     /// Where this node is reached, until the directory has it.
@@ -39,6 +41,7 @@ impl Nodes {
         Self {
             caught_up: Since::default(),
             dropped: Since::default(),
+            orphans: Orphans::default(),
             priority: DEFAULT_PRIORITY,
             moved,
         }
@@ -69,7 +72,8 @@ impl Nodes {
         wishes.extend(self.own_priority(config.node, directory));
         wishes.extend(lacks_authority(config.node, view));
         let duty = self.duty(now, config, view, system);
-        wishes.extend(duty.filter(|_| system.raft.role == Role::Leader));
+        let duties = duty.into_iter().chain(self.orphans.turn(now, view));
+        wishes.extend(duties.filter(|_| system.raft.role == Role::Leader));
         wishes.extend(self.own_address(config.node, directory, system));
         let wanted = self.wanted_system(now, directory, system);
         wishes.extend(members::changed(system, &wanted));

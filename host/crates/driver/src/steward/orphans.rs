@@ -1,0 +1,43 @@
+//! Fsms that are to be removed, and whose majority is lost for good.
+//!
+//! Their logs can never say that they are retired. They would keep their names, and their lost nodes in the cluster.
+
+use std::time::Duration;
+
+use coracle_proto::quorum::majority;
+use coracle_proto::{Instant, NodeId};
+
+use super::since::Since;
+use super::{Peer, View, Wish, command};
+use crate::directory::{DirectoryCommand, Fsm};
+
+/// A node that an operator has removed counts as lost once it has not answered for so long.
+const LOST_AFTER: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(super) struct Orphans {
+    /// The leaving nodes that do not answer.
+    silent: Since,
+}
+
+impl Orphans {
+    /// What the leader of group 0 wants. An fsm that runs on all voters has a majority whenever that group has one.
+    pub(super) fn turn(&mut self, now: Instant, view: &View) -> Vec<Wish> {
+        let leaving = view.directory.1.members.nodes.iter().filter(|(_, it)| it.leaving);
+        let silent = leaving.map(|(node, _)| *node).filter(|it| view.peers.get(it) == Some(&Peer::Away));
+        let lost = self.silent.lasting(now, silent, LOST_AFTER);
+        if lost.is_empty() {
+            return Vec::new();
+        }
+        let orphans = view.fsms().into_iter().filter(|it| is_orphan(it, &lost));
+        orphans.map(|it| command(DirectoryCommand::DropFsm { group: it.group })).collect()
+    }
+}
+
+fn is_orphan(fsm: &Fsm, lost: &[NodeId]) -> bool {
+    if !fsm.retiring || fsm.replica_set().is_none() {
+        return false;
+    }
+    let voters = fsm.voters();
+    voters.iter().filter(|it| !lost.contains(it)).count() < majority(voters.len())
+}
