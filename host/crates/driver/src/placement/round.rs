@@ -83,6 +83,9 @@ impl<'a> Round<'a> {
         let failed = coming.iter().find(|it| self.sites.get(**it).fails_newcomers);
         let failed = failed.map(|node| (*node, MoveReason::Down));
         let Some((node, reason)) = self.first_to_go(&set.nodes).or(failed) else {
+            if let Some(step) = coming.iter().find_map(|it| self.better_zone(set, *it)) {
+                self.begin(group, step);
+            }
             return;
         };
         // The voter that was to go has the state, so to keep it takes no transfer.
@@ -95,6 +98,16 @@ impl<'a> Round<'a> {
         if let Some(step) = step {
             self.begin(group, step);
         }
+    }
+
+    /// Sends a replica that does not vote yet to a better zone, which has come back since it was placed.
+    ///
+    /// Where commits wait for zones, a leader never makes the change that would leave it too few.
+    fn better_zone(&self, set: &ReplicaSet, from: NodeId) -> Option<Move> {
+        let rest = without(&set.nodes, from);
+        let to = self.target(&set.nodes, &rest).filter(|_| self.sites.all_have_zones())?;
+        let is_better = self.sites.crowd(to, &rest) == 0 && self.sites.crowd(from, &rest) > 0;
+        is_better.then_some(Move { from: Some(from), to: Some(to), reason: set.reason })
     }
 
     /// The urgent move that the fsms of a class need.

@@ -19,7 +19,16 @@ pub(super) fn next(view: &View, status: &GroupStatus, wanted: &Wanted) -> Option
     let Wish::Begin(Errand::ChangeMembers { change, .. }) = &wish else {
         return Some(wish);
     };
-    keeps_copies(view, &status.raft, wanted, &change.changes).then_some(wish)
+    let is_safe = is_reported(view, status.group, &status.raft) && keeps_copies(view, &status.raft, wanted, &change.changes);
+    // Without changes, it only leaves a joint configuration, which is never reported.
+    (is_safe || change.changes.is_empty()).then_some(wish)
+}
+
+/// Whether this node's directory has the group's present members. An older one may want fewer, from before the group grew.
+fn is_reported(view: &View, group: GroupId, raft: &Status) -> bool {
+    let members = view.directory.1.fsm_of(group).and_then(|(_, fsm)| fsm.members.as_ref());
+    let known = members.map_or(0, |it| it.index);
+    known >= raft.configuration.index
 }
 
 /// The groups that this node leads and that move. No event says that a learner has caught up, so they are looked at often.
@@ -41,7 +50,9 @@ fn hand_over(status: &GroupStatus, wanted: &Wanted) -> Option<Wish> {
 
 /// Whether these changes give votes only to current replicas, and take none before its successor has one.
 fn keeps_copies(view: &View, raft: &Status, wanted: &Wanted, changes: &[Change]) -> bool {
-    let before = BTreeSet::from_iter(raft.configuration.voters.iter().map(|it| it.node));
+    // A witness has to go before its node can get a full replica, so it cannot wait for that successor.
+    let present = GroupMembers::of(&raft.configuration).nodes();
+    let before = &present.voters | &(&present.witnesses - &wanted.voters);
     let mut after = before.clone();
     for change in changes {
         match change {

@@ -4,5 +4,6 @@ mod discards;
 mod focus;
 mod fsms;
 mod healing;
+mod moves;
 mod nodes;
 mod rig;

@@ -1,0 +1,147 @@
+//! How the leader of an fsm with a number of replicas follows a move.
+
+use coracle_proto::Change::{Learner, Remove, Voter};
+use coracle_proto::{Change, GroupId, NodeId, PeerStatus};
+
+use super::rig::{Rig, founder, replica};
+use crate::directory::{DirectoryCommand, Founder, GroupMembers, JoinToken, MoveReason, NewNode, NodeRole, PlacementStep};
+use crate::fsm::WorkerState;
+use crate::steward::{Errand, Peer, Wish};
+
+const GROUP: u64 = 9;
+
+/// The entry of the group's present members. It is so recent that a replica without it is not far behind.
+const CONFIGURED: u64 = 990;
+
+const NEW: NodeId = NodeId(4);
+
+/// Node 1 leads a group with these members, which is wanted on `goal`. Node 4 is a learner of the cluster.
+fn moving(voters: &[u64], learners: &[u64], goal: &[u64]) -> Rig {
+    let (mut rig, group) = (Rig::new(1), GroupId(GROUP));
+    rig.create(GROUP);
+    rig.view.peers.insert(NEW, Peer::Connected);
+    let configuration = &mut rig.group(GROUP, voters).configuration;
+    configuration.index = CONFIGURED;
+    configuration.learners = learners.iter().map(|it| replica(*it, CONFIGURED)).collect();
+    let members = GroupMembers::of(configuration);
+    rig.lead(GROUP);
+    rig.worker(GROUP, WorkerState::Running);
+    let token = JoinToken { verifier: [0; 32], role: NodeRole::Learner, expires: u64::MAX, uses_left: 1 };
+    let Founder { quic, http, .. } = founder(NEW.0);
+    let commands = [
+        DirectoryCommand::CreateToken { id: 1, token },
+        DirectoryCommand::AddNode(NewNode { token: 1, key: [4; 32], name: None, quic, http }),
+        DirectoryCommand::ReportMembers { group, members },
+        DirectoryCommand::Placement(PlacementStep::SetCount { group, count: u8::try_from(goal.len()).unwrap(), by_admin: true }),
+        DirectoryCommand::Placement(PlacementStep::Move {
+            group,
+            before: [1, 2, 3].map(NodeId).into(),
+            after: goal.iter().copied().map(NodeId).collect(),
+            reason: MoveReason::Balance,
+        }),
+    ];
+    for (index, command) in (GROUP + 1..).zip(commands) {
+        rig.apply(index, command);
+    }
+    rig
+}
+
+fn changes(rig: &mut Rig) -> Vec<Change> {
+    let changes = rig.turn().into_iter().find_map(|wish| match wish {
+        Wish::Begin(Errand::ChangeMembers { change, .. }) => Some(change.changes),
+        _ => None,
+    });
+    changes.unwrap_or_default()
+}
+
+fn newcomer(rig: &mut Rig) -> &mut PeerStatus {
+    let mut peers = rig.raft(GROUP).peers.iter_mut();
+    peers.find(|it| it.id.node == NEW).unwrap()
+}
+
+fn hand_over(to: u64) -> Wish {
+    let (group, to) = (GroupId(GROUP), NodeId(to));
+    Wish::Begin(Errand::HandOver { group, to })
+}
+
+#[test]
+fn a_new_replica_begins_without_a_vote() {
+    assert_eq!(changes(&mut moving(&[1, 2, 3], &[], &[1, 2, 4])), [Learner(NEW)]);
+}
+
+#[test]
+fn one_change_swaps_a_voter_for_its_successor_once_that_has_the_log() {
+    let mut rig = moving(&[1, 2, 3], &[4], &[1, 2, 4]);
+    newcomer(&mut rig).matched = CONFIGURED - 1;
+    assert_eq!(changes(&mut rig), []);
+    newcomer(&mut rig).matched = CONFIGURED;
+    assert_eq!(changes(&mut rig), [Voter(NEW), Remove(NodeId(3))]);
+}
+
+#[test]
+fn a_successor_that_is_not_connected_gets_no_vote() {
+    let mut rig = moving(&[1, 2, 3], &[4], &[1, 2, 4]);
+    rig.view.peers.insert(NEW, Peer::Away);
+    assert_eq!(changes(&mut rig), []);
+}
+
+#[test]
+fn even_a_voter_that_is_down_stays_until_its_successor_answers() {
+    let mut rig = moving(&[1, 2, 3], &[4], &[1, 2, 4]);
+    rig.view.peers.insert(NodeId(3), Peer::Away);
+    newcomer(&mut rig).active = false;
+    assert_eq!(changes(&mut rig), []);
+    newcomer(&mut rig).active = true;
+    assert_eq!(changes(&mut rig), [Voter(NEW), Remove(NodeId(3))]);
+}
+
+#[test]
+fn a_group_shrinks_only_to_current_copies() {
+    let mut rig = moving(&[1, 2, 3], &[], &[1, 2]);
+    rig.view.peers.insert(NodeId(2), Peer::Away);
+    assert_eq!(changes(&mut rig), []);
+    rig.view.peers.insert(NodeId(2), Peer::Connected);
+    assert_eq!(changes(&mut rig), [Remove(NodeId(3))]);
+}
+
+#[test]
+fn a_directory_that_is_older_than_the_members_takes_no_vote() {
+    let mut rig = moving(&[1, 2, 3], &[], &[1, 2]);
+    rig.raft(GROUP).configuration.index += 1;
+    assert_eq!(changes(&mut rig), []);
+}
+
+#[test]
+fn the_learner_of_a_move_that_was_given_up_goes() {
+    let mut rig = moving(&[1, 2, 3], &[4], &[1, 2, 3]);
+    rig.view.peers.insert(NEW, Peer::Away);
+    assert_eq!(changes(&mut rig), [Remove(NEW)]);
+}
+
+#[test]
+fn a_witness_makes_way_for_a_full_replica_on_its_node() {
+    let mut rig = moving(&[1, 2, 3], &[], &[1, 2, 3]);
+    rig.raft(GROUP).configuration.witnesses = [replica(3, 0)].into();
+    assert_eq!(changes(&mut rig), [Remove(NodeId(3))]);
+}
+
+#[test]
+fn a_leader_that_is_to_go_first_hands_over() {
+    assert_eq!(moving(&[1, 2], &[], &[2, 4]).turn(), [hand_over(2)]);
+}
+
+#[test]
+fn the_only_replica_leads_until_its_successor_votes() {
+    assert_eq!(changes(&mut moving(&[1], &[], &[4])), [Learner(NEW)]);
+    assert_eq!(changes(&mut moving(&[1], &[4], &[4])), [Voter(NEW)]);
+    assert_eq!(moving(&[1, 4], &[], &[4]).turn(), [hand_over(4)]);
+}
+
+#[test]
+fn a_group_that_waits_for_its_learner_is_looked_at_sooner() {
+    let mut waiting = moving(&[1, 2, 3], &[4], &[1, 2, 4]);
+    let mut settled = moving(&[1, 2, 3], &[], &[1, 2, 3]);
+    newcomer(&mut waiting).matched = 0;
+    assert_eq!((waiting.turn(), settled.turn()), (vec![], vec![]));
+    assert!(waiting.rests_for() < settled.rests_for());
+}
