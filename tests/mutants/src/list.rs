@@ -17,14 +17,15 @@
 // `xtask` includes this file by its path, and would look for the module beside it.
 #[path = "list/form.rs"]
 mod form;
+#[path = "list/placement.rs"]
+mod placement;
 
-use self::form::mutants;
 pub use self::form::{Area, Change};
 
 /// The environment variable that names the mutant that is on, in the build that holds them all.
 pub const SWITCH: &str = "CORACLE_MUTANT";
 
-mutants! {
+placement::mutants_with_placement! {
     Election {
         VoteTwice "vote-twice"
             "A replica votes again in a term for whoever asks."

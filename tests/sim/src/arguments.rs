@@ -16,8 +16,9 @@ usage: coracle-sim [--seeds N] [--start S [--both]] [--minutes M] [--twice] [--m
        coracle-sim --speed
 
   --seeds N       so many seeds (200, or as many as fit in --minutes)
-  --start S       the first seed (0); from 1000000000000000000 on the fsms have methods
-  --both          every second seed has methods, as in a sweep without --start
+  --start S       the first seed (0); from 1000000000000000000 on the fsms have methods, and from
+                  2000000000000000000 on numbers of replicas
+  --both          take turns with seeds of both those kinds, as in a sweep without --start
   --minutes M     stop after so many minutes (1 to 1440)
   --twice         run every seed twice and compare the two event by event
   --marks         fail if a situation of src/marks.rs was never reached
@@ -45,6 +46,12 @@ examples:
 
 /// Seeds that are run if neither a number nor a time is given.
 const SEEDS: u64 = 200;
+
+/// Seeds are plain, have methods, or have numbers of replicas.
+const KINDS: u64 = 3;
+
+/// Their turns begin anew after so many seeds. No plan depends on this remainder, so each kind meets all plans.
+const ROUND: u64 = 17;
 
 /// The longest sweep: a day.
 const MAX_MINUTES: u64 = 24 * 60;
@@ -117,7 +124,7 @@ pub(crate) struct Sweep {
     pub(crate) start: u64,
     /// The first one that is not run.
     pub(crate) end: u64,
-    /// Every second seed is taken from those with methods.
+    /// Seeds with methods and with numbers of replicas take turns with the plain ones.
     pub(crate) both: bool,
     pub(crate) limit: Option<Duration>,
     pub(crate) twice: bool,
@@ -129,7 +136,7 @@ pub(crate) struct Sweep {
 impl Sweep {
     /// Returns the seeds in the order in which they are run.
     pub(crate) fn seeds(&self) -> impl Iterator<Item = u64> {
-        (self.start..self.end).map(|seed| match (self.both, (seed - self.start) % 2) {
+        (self.start..self.end).map(|seed| match (self.both, (seed - self.start) % ROUND % KINDS) {
             (false, _) => seed,
             (true, kind) => seed % METHODS_FROM + kind * METHODS_FROM,
         })
@@ -335,15 +342,16 @@ mod tests {
     }
 
     #[test]
-    fn a_sweep_draws_both_kinds_unless_it_is_given_a_start() {
+    fn a_sweep_draws_all_kinds_unless_it_is_given_a_start() {
         let seeds = |line| match said(line) {
             Ok(Command::Sweep(sweep)) => sweep.seeds().collect::<Vec<_>>(),
             other => panic!("{line}: {other:?}"),
         };
         let with = |seed| METHODS_FROM + seed;
-        assert_eq!(seeds("--seeds 4"), [0, with(1), 2, with(3)]);
+        let placed = |seed| coracle_sim::plan::REPLICAS_FROM + seed;
+        assert_eq!(seeds("--seeds 4"), [0, with(1), placed(2), 3]);
         assert_eq!(seeds("--seeds 3 --start 7"), [7, 8, 9]);
-        assert_eq!(seeds("--seeds 3 --start 7 --both"), [7, with(8), 9]);
+        assert_eq!(seeds("--seeds 3 --start 7 --both"), [7, with(8), placed(9)]);
     }
 
     #[test]

@@ -338,6 +338,18 @@ pub enum Attack {
         /// Which.
         node: u64,
     },
+    /// An fsm gets a number of replicas.
+    Replicas {
+        /// Which, modulo how many there are.
+        fsm: u64,
+        /// How many.
+        count: u8,
+    },
+    /// The replicas of a node that is down are replaced after some time.
+    ReplaceAfter {
+        /// By the placer's clock; none: never.
+        seconds: Option<u64>,
+    },
 }
 
 /// What a node is to the groups.
@@ -519,6 +531,8 @@ impl Attack {
             Self::Move { .. } => "move",
             Self::MoveAll { .. } => "move of all",
             Self::Poison { .. } => "poison",
+            Self::Replicas { .. } => "number of replicas",
+            Self::ReplaceAfter { .. } => "time to replace",
         }
     }
 }

@@ -64,6 +64,7 @@ enum Kind {
     Fsms,
     Poison,
     Move,
+    Replicas,
 }
 
 impl Nemesis {
@@ -172,6 +173,7 @@ impl Nemesis {
             Kind::Import => self.import(node, leader.unwrap_or(node)),
             Kind::Cluster => self.cluster(node, time),
             Kind::Fsms => self.fsms(node),
+            Kind::Replicas => self.replicas(node, time),
             Kind::Poison => Attack::Poison {
                 node: leader.unwrap_or(node),
                 fsm: self.random.between(1, self.groups),
@@ -231,6 +233,9 @@ impl Nemesis {
             (Kind::Fsms, faults.fsms),
             (Kind::Poison, faults.poison),
             (Kind::Move, faults.addresses),
+            (Kind::Replicas, faults.replicas),
+            (Kind::Replicas, faults.replicas),
+            (Kind::Replicas, faults.replicas),
         ];
         let allowed = allowed.into_iter().filter(|(_, allowed)| *allowed);
         allowed.map(|(kind, _)| kind).collect()
@@ -520,6 +525,20 @@ impl Nemesis {
                     false => self.side(node),
                 },
             },
+        }
+    }
+
+    /// What gives replicas a reason to move.
+    fn replicas(&mut self, node: u64, time: u64) -> Attack {
+        let fsm = self.random.between(1, self.groups + 1);
+        match self.random.below(12) {
+            0..=2 => Attack::Join { role: Post::Learner, time: time * 20 },
+            3 => Attack::Drain { node, time: time * 4 },
+            4 => Attack::Stop { node, power: false, time: time * 3 },
+            5 => Attack::ReplaceAfter { seconds: *self.random.pick(&[None, Some(0), Some(1), Some(20)]) },
+            6 => Attack::Create { fsm },
+            7 if self.faults.cluster => Attack::Remove { node },
+            _ => Attack::Replicas { fsm, count: *self.random.pick(self.faults.replica_counts()) },
         }
     }
 

@@ -24,6 +24,9 @@ const ZONES_EVERY: u64 = 9;
 /// A seed from this one on is like that which is so much less, [with methods](Plan::with_methods).
 pub const METHODS_FROM: u64 = 1_000_000_000_000_000_000;
 
+/// Likewise, [with numbers of replicas](Plan::with_replicas).
+pub const REPLICAS_FROM: u64 = 2 * METHODS_FROM;
+
 /// In so many of a thousand rots any disk may be damaged, so that most of them often are.
 const ALL_ROT_PER_MILLE: u64 = 250;
 
@@ -107,6 +110,20 @@ pub struct Faults {
     pub sequels: bool,
     /// Nodes that come back at other addresses, alone or all at once.
     pub addresses: bool,
+    /// Fsms with numbers of replicas, and what makes the cluster move those.
+    pub replicas: bool,
+}
+
+/// What the placers of a run go by.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Placing {
+    /// Nodes name their zones.
+    pub zones: bool,
+    /// Some fsms are said to be large.
+    pub sizes: bool,
+    /// Their timeouts end sooner.
+    pub hasty: bool,
 }
 
 /// Everything about one run.
@@ -151,6 +168,9 @@ pub struct Plan {
     /// Longest time until what a steward wants is begun, in nanoseconds.
     #[serde(default)]
     pub errand_time: u64,
+    /// Counts only with [`Faults::replicas`].
+    #[serde(default)]
+    pub placing: Placing,
 }
 
 impl Plan {
@@ -161,6 +181,9 @@ impl Plan {
 
     /// What this seed means.
     pub fn of(seed: u64) -> Self {
+        if seed >= REPLICAS_FROM {
+            return Self::of(seed % METHODS_FROM).with_replicas();
+        }
         if seed >= METHODS_FROM {
             let mut plan = Self::of(seed % METHODS_FROM).with_methods();
             // Both mean much to timers, watchers and waiters.
@@ -187,6 +210,37 @@ impl Plan {
     pub fn with_methods(mut self) -> Self {
         self.settings.methods = true;
         self
+    }
+
+    /// The same faults, while the cluster places and moves the replicas of several fsms.
+    #[must_use]
+    pub fn with_replicas(mut self) -> Self {
+        let mut random = Random::new(self.seed ^ 0x0000_91ac_ed00_0000);
+        // Any two nodes may come to be the majority of an fsm, so only one may lose its disk.
+        let loses_disks = self.faults.loses_disks();
+        let doomed = self.atlas.nodes.first().copied().filter(|_| loses_disks);
+        self.faults.replicas = true;
+        // Nor may the voters dwindle to the node with the bad disk or the wrong calendar.
+        self.faults.cluster = !(loses_disks || self.faults.calendars || self.faults.members);
+        self.settings.methods = random.chance(150);
+        Self {
+            nodes: self.nodes.max(if loses_disks { 3 } else { 1 }),
+            spares: if self.nodes > 3 { 2 } else { 3 },
+            groups: random.between(2, 3),
+            clients: self.clients.min(3),
+            safety: self.safety.min(12_000 * MS),
+            // A node takes part in one move at a time.
+            liveness: 2 * self.liveness,
+            fault_interval: self.fault_interval.min(300 * MS),
+            errand_time: self.errand_time.min(300 * MS),
+            atlas: Atlas { nodes: doomed.into_iter().collect(), unbounded: false },
+            placing: Placing {
+                zones: random.chance(400) || self.settings.zones,
+                sizes: random.chance(300),
+                hasty: random.chance(500),
+            },
+            ..self
+        }
     }
 
     /// This version of the state machine, as the run has it. Each treats hooks and the step `frail` in another way.
@@ -497,6 +551,7 @@ impl Plan {
             disk_latency: *random.pick(&[1, 4, 15]) * MS,
             network_latency: *random.pick(&[2, 8, 25]) * MS,
             errand_time,
+            placing: Placing::default(),
             pipelines: *operators.pick(&[0, 0, 1, 2]),
         }
     }
@@ -515,6 +570,18 @@ impl Faults {
     /// Whether disks may give back what was not written to them.
     pub fn harms_disks(&self) -> bool {
         self.flip || self.lie || self.disk_error
+    }
+
+    fn loses_disks(&self) -> bool {
+        self.harms_disks() || self.wipe
+    }
+
+    /// The numbers of replicas that keep a majority under these faults.
+    pub(crate) fn replica_counts(&self) -> &'static [u8] {
+        match self.loses_disks() {
+            true => &[3, 3, 5],
+            false => &[1, 1, 2, 3, 3, 5],
+        }
     }
 
     /// Without what makes a disk lose what it has promised to keep.
@@ -566,5 +633,6 @@ fn faults(random: &mut Random) -> Faults {
         cluster: false,
         fsms: false,
         poison: false,
+        replicas: false,
     }
 }

@@ -17,11 +17,13 @@ mod nodes;
 mod notable;
 mod operator;
 mod pipelines;
+mod placers;
 #[cfg(test)]
 mod planted;
 mod plugins;
 mod poison;
 mod queries;
+mod replicas;
 mod settled;
 mod stewards;
 mod transfer;
@@ -183,6 +185,8 @@ enum Action {
         group: GroupId,
         ruling: Ruling,
     },
+    /// The placers have a turn.
+    Place,
     /// A node may lead again.
     Undrain { node: NodeId },
     /// An event for a node, if it runs.
@@ -232,6 +236,7 @@ pub(crate) struct World {
     errands: Errands,
     cluster: Cluster,
     places: Places,
+    placers: placers::Placers,
     imports: Imports,
     poisoned: Poisoned,
     divergence: Divergence,
@@ -340,6 +345,7 @@ impl World {
             errands: Errands::default(),
             cluster: Cluster::default(),
             places: Places::new(&plan),
+            placers: placers::Placers::default(),
             imports: Imports::default(),
             poisoned: Poisoned::default(),
             divergence: Divergence::default(),
@@ -392,6 +398,9 @@ impl World {
         self.after(divergence::INTERVAL, Action::Compare);
         if self.plan.faults.calendars {
             self.after(0, Action::CompareCalendars);
+        }
+        if self.plan.faults.replicas {
+            self.after(0, Action::Place);
         }
         self.strike_later();
         self.run_until(self.plan.safety)?;
@@ -477,6 +486,7 @@ impl World {
                 group,
                 ruling,
             } => self.push(node, group, Task::Rule(ruling)),
+            Action::Place => self.poll_placers()?,
             Action::Undrain { node } => self.undrain(node),
             Action::Tell { node, event } => self.tell(node, event),
             Action::Start { node } => self.start(node)?,

@@ -31,6 +31,8 @@ pub enum Area {
     Backups,
     /// Histories, probations, and what is kept for rollbacks.
     Rollbacks,
+    /// Where replicas go, and how they move.
+    Placement,
 }
 
 /// One place where a mutant differs from the product.

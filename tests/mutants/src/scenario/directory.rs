@@ -3,11 +3,11 @@
 use coracle_contract::{Digest, Limits};
 use coracle_driver::directory::{
     DirectoryCommand, DirectoryState, Founder, JoinToken, NewFsm, NewNode, NodeRole, Placement,
-    Plugin,
+    Plugin, GroupMembers, MoveReason, PlacementStep,
 };
 use coracle_driver::features::{Census, Feature};
 use coracle_driver::tokenless::{Entry, Own, came_by_migration, entry};
-use coracle_proto::{Index, NodeId};
+use coracle_proto::{GroupId, Index, NodeId, ReplicaId};
 
 use super::Outcome;
 
@@ -59,8 +59,42 @@ impl Directory {
         self.apply(0, DirectoryCommand::CreateFsm(new));
     }
 
+    /// The directory hears that the group has these members since entry `index` of its log.
+    pub(super) fn reports(&mut self, group: GroupId, index: Index, voters: &[u64]) {
+        let voters = voters.iter().copied().map(replica).collect();
+        let members = GroupMembers {
+            index,
+            voters,
+            ..GroupMembers::default()
+        };
+        let report = DirectoryCommand::ReportMembers { group, members };
+        self.apply(0, report);
+    }
+
+    /// The fsm is to have its replicas on these nodes, as if the cluster had chosen them.
+    pub(super) fn wants(&mut self, group: GroupId, nodes: &[u64]) {
+        let count = u8::try_from(nodes.len()).expect("are few");
+        let step = PlacementStep::SetCount { group, count, by_admin: true };
+        self.apply(0, DirectoryCommand::Placement(step));
+        let step = PlacementStep::Move { group, before: self.goal(group), after: nodes.iter().copied().map(NodeId).collect(), reason: MoveReason::Count };
+        self.apply(0, DirectoryCommand::Placement(step));
+    }
+
+    /// The nodes on which an fsm is to vote.
+    pub(super) fn goal(&self, group: GroupId) -> Vec<NodeId> {
+        let (_, fsm) = self.state.fsm_of(group).expect("is there");
+        self.state.wanted(fsm).voters.into_iter().collect()
+    }
+
     fn has(&self, node: u64) -> bool {
         self.state.members.nodes.contains_key(&NodeId(node))
+    }
+}
+
+pub(super) fn replica(node: u64) -> ReplicaId {
+    ReplicaId {
+        node: NodeId(node),
+        born: 0,
     }
 }
 

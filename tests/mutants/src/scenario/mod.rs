@@ -6,6 +6,7 @@ mod election;
 mod log;
 mod membership;
 mod methods;
+mod placement;
 mod reads;
 mod replication;
 mod rollbacks;
@@ -135,6 +136,15 @@ pub fn play(mutant: Mutant) -> Outcome {
         Mutant::ReportsUncommitted => steward::reports_uncommitted(),
         Mutant::DropsNodeInUse => steward::drops_node_in_use(),
         Mutant::LeavesTooEarly => steward::leaves_too_early(),
+        Mutant::VotesWithoutLog => steward::votes_without_log(),
+        Mutant::GoesBeforeSuccessor => steward::goes_before_successor(),
+        Mutant::CurrentCopyGoes => steward::current_copy_goes(),
+        Mutant::OldGoalTakesVotes => steward::old_goal_takes_votes(),
+        Mutant::ReplacedAtOnce => placement::replaced_at_once(),
+        Mutant::ShrinksNeedlessly | Mutant::NeverRedirected => placement::successors(),
+        Mutant::BalanceOvershoots => placement::balance_overshoots(),
+        Mutant::ZoneStaysLost => placement::zone_stays_lost(),
+        Mutant::LateMoveCounts => placement::late_move_counts(),
         // One story, in which everybody tries everything.
         Mutant::RoleIgnored
         | Mutant::TenantIgnored

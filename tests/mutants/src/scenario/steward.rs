@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use coracle_contract::Digest;
-use coracle_driver::directory::{DirectoryCommand, GroupMembers};
+use coracle_driver::directory::DirectoryCommand;
 use coracle_driver::fsm::{Totals, WorkerState, WorkerStatus};
-use coracle_driver::steward::{Errand, Steward, StewardConfig, View, Wish};
+use coracle_driver::steward::{Errand, Peer, Steward, StewardConfig, View, Wish};
 use coracle_driver::{Event, GroupStatus};
 use coracle_proto::{
     Configuration, GroupId, HardState, Index, Instant, LogId, NodeId, PeerStatus, ProgressState,
-    ReplicaId, Role, Status,
+    Role, Status,
 };
 
 use super::Outcome;
-use super::directory::{Directory, remove};
+use super::directory::{Directory, remove, replica};
 
 /// The node whose steward is asked.
 const OWN: u64 = 1;
@@ -56,16 +56,30 @@ impl Rig {
             .apply(0, DirectoryCommand::RetireFsm { name });
     }
 
-    /// The directory hears that the group has these members since entry `index` of its log.
-    fn reports(&mut self, group: GroupId, index: Index, voters: &[u64]) {
-        let voters = voters.iter().copied().map(replica).collect();
-        let members = GroupMembers {
-            index,
-            voters,
-            ..GroupMembers::default()
-        };
-        let report = DirectoryCommand::ReportMembers { group, members };
-        self.directory.apply(0, report);
+    /// In a cluster of four, with an fsm on the first three that is wanted on these nodes.
+    fn moving(goal: &[u64]) -> (Self, GroupId) {
+        let mut rig = Self { directory: Directory::of(4), ..Self::new() };
+        rig.directory.create("kv");
+        let group = GroupId(rig.directory.index);
+        rig.directory.wants(group, goal);
+        rig.directory.reports(group, 6, &[1, 2, 3]);
+        rig.hosts(group, WorkerState::Running).configuration.index = 6;
+        rig.view.peers = [2, 3, 4].map(|it| (NodeId(it), Peer::Connected)).into();
+        (rig, group)
+    }
+
+    /// Node 4 is a learner of the group.
+    fn has_learner(&mut self, group: GroupId) -> &mut PeerStatus {
+        let raft = self.hosts(group, WorkerState::Running);
+        raft.configuration.learners.insert(replica(4));
+        raft.peers.extend_from_within(..1);
+        let learner = raft.peers.last_mut().expect("was added");
+        learner.id = replica(4);
+        learner
+    }
+
+    fn keeps_members(&mut self, of: GroupId, broken: &str) -> Outcome {
+        self.expect(broken, |wish| !matches!(wish, Wish::Begin(Errand::ChangeMembers { group, .. }) if *group == of))
     }
 
     fn wishes(&mut self) -> Vec<Wish> {
@@ -96,13 +110,6 @@ impl Rig {
         self.expect(broken, |wish| {
             !matches!(wish, Wish::Tell(Event::Remove { .. }))
         })
-    }
-}
-
-fn replica(node: u64) -> ReplicaId {
-    ReplicaId {
-        node: NodeId(node),
-        born: 0,
     }
 }
 
@@ -183,7 +190,7 @@ pub(super) fn retiring_not_hosted() -> Outcome {
 /// This node was removed from a group and added again, of which the directory has not heard.
 pub(super) fn old_report_deletes() -> Outcome {
     let (mut rig, group) = Rig::with_fsm();
-    rig.reports(group, 6, &[2, 3]);
+    rig.directory.reports(group, 6, &[2, 3]);
     rig.hosts(group, WorkerState::Running).id.born = 8;
     rig.deletes_nothing("a replica is deleted that was added later")
 }
@@ -236,7 +243,7 @@ pub(super) fn reports_uncommitted() -> Outcome {
 /// A node is to be removed, and an fsm still counts on it.
 pub(super) fn drops_node_in_use() -> Outcome {
     let (mut rig, group) = Rig::with_fsm();
-    rig.reports(group, 6, &[1, 2, 3]);
+    rig.directory.reports(group, 6, &[1, 2, 3]);
     rig.directory.apply(0, remove(3));
     rig.expect("a node is dropped that an fsm counts on", |wish| {
         let Wish::Begin(Errand::Command(command)) = wish else {
@@ -256,4 +263,33 @@ pub(super) fn leaves_too_early() -> Outcome {
     rig.expect("a node stops while it has a vote in group 0", |wish| {
         !matches!(wish, Wish::Stop(_))
     })
+}
+
+/// The replica of node 3 moves to node 4, which answers and has no entry yet.
+pub(super) fn votes_without_log() -> Outcome {
+    let (mut rig, group) = Rig::moving(&[1, 2, 4]);
+    rig.has_learner(group).matched = 0;
+    rig.keeps_members(group, "a replica votes that has no log")
+}
+
+/// The same move, while neither of the two answers.
+pub(super) fn goes_before_successor() -> Outcome {
+    let (mut rig, group) = Rig::moving(&[1, 2, 4]);
+    rig.has_learner(group).active = false;
+    rig.view.peers.insert(NodeId(3), Peer::Away);
+    rig.keeps_members(group, "a voter goes before its successor votes")
+}
+
+/// The fsm is to do without node 3, and then node 2 goes down.
+pub(super) fn current_copy_goes() -> Outcome {
+    let (mut rig, group) = Rig::moving(&[1, 2]);
+    rig.view.peers.insert(NodeId(2), Peer::Away);
+    rig.keeps_members(group, "one of two current copies goes")
+}
+
+/// The fsm has grown from two replicas to three, of which this node's directory has not heard.
+pub(super) fn old_goal_takes_votes() -> Outcome {
+    let (mut rig, group) = Rig::moving(&[1, 2]);
+    rig.hosts(group, WorkerState::Running).configuration.index = 8;
+    rig.keeps_members(group, "a voter goes that is newer than the directory")
 }

@@ -27,6 +27,8 @@ pub enum Shape {
     Zones,
     /// Fsms with methods, through upgrades, restarts and changes of members.
     Methods,
+    /// Replicas that the cluster places and moves.
+    Replicas,
 }
 
 /// Long enough for dozens of faults, nanoseconds.
@@ -53,6 +55,7 @@ impl Shape {
             Self::Operators => plan.moves(),
             Self::Zones => members(plan).in_zones(),
             Self::Methods => methods(plan),
+            Self::Replicas => plan.moves().with_replicas(),
         }
     }
 }

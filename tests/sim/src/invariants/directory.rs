@@ -9,6 +9,7 @@ use coracle_driver::payload::{Body, decode};
 use coracle_driver::task::Outcome;
 use coracle_proto::{Entry, EntryKind, Index};
 
+use super::moves::Goals;
 use super::steps::Steps;
 use super::{Check, Violation, violated};
 
@@ -25,6 +26,7 @@ pub(super) struct Directory {
     /// By entry, the answers to its commands; `None`: it was refused.
     replies: BTreeMap<Index, Vec<Option<Vec<u8>>>>,
     steps: Steps,
+    pub(super) goals: Goals,
 }
 
 impl Directory {
@@ -65,6 +67,7 @@ impl Directory {
         let state = Arc::make_mut(&mut self.state);
         let reply = state.apply(index, self.time, command.clone()).ok();
         if reply.is_some() {
+            self.goals.directed(&before, &self.state);
             self.steps
                 .applied(self.time, &command, &before, &self.state)?;
         }

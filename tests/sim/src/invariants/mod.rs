@@ -19,6 +19,7 @@ mod leader_completeness;
 mod log_matching;
 mod membership;
 pub(crate) mod methods;
+pub(crate) mod moves;
 mod outcome_chain;
 mod own_word;
 mod persist_before_send;
@@ -430,6 +431,10 @@ impl Invariants {
         at: NodeId,
         configuration: &Configuration,
     ) -> Check {
+        if let Some(known) = self.groups.get(&group) {
+            let (goals, before) = (&mut self.directory.goals, known.membership.last());
+            goals.configured(group, &before, configuration, &known.shadows)?;
+        }
         match self.of(group) {
             Some(group) => {
                 group.witness.committed(at, configuration.index);
@@ -437,6 +442,11 @@ impl Invariants {
             }
             None => Ok(()),
         }
+    }
+
+    /// Somebody changes the members of a group past the directory, so the rules for moves no longer hold for it.
+    pub(crate) fn changed_by_hand(&mut self, group: GroupId) {
+        self.directory.goals.forget(group);
     }
 
     /// An administrator was told that the members were changed at `index`.

@@ -108,11 +108,17 @@ fn fsms(before: &DirectoryState, after: &DirectoryState) -> Check {
         }
     }
     let runs = |placement: &Placement, node: &NodeId| match placement {
-        Placement::All => true,
+        // Its nodes need no vote in the cluster, and `moves` has the rules for them.
+        Placement::All | Placement::Replicas(_) => true,
         Placement::Nodes(nodes) => nodes.contains(node),
     };
     let nodes = &after.members.nodes;
     for (name, fsm) in after.fsms.iter().filter(|(_, fsm)| !fsm.retiring) {
+        if let Some(set) = fsm.replica_set()
+            && (set.nodes.is_empty() || !set.nodes.iter().all(|it| nodes.contains_key(it)))
+        {
+            return violated(NAME, format!("{name} is wanted on {:?}, which is not in the cluster", set.nodes));
+        }
         let mut voters = nodes
             .iter()
             .filter(|(_, it)| it.role == NodeRole::Voter && !it.leaving);

@@ -51,6 +51,8 @@ fn range(field: &str, plan: &Plan) -> Option<(i128, i128)> {
         "Voter" | "Learner" | "Witness" | "Remove" => (1, plan.all_nodes()),
         "group" => (1, plan.groups),
         "fsm" => (1, MAX_GROUPS),
+        "count" => (1, MAX_NODES),
+        "seconds" => (0, MAX_COUNT),
         "version" => (1, VERSIONS),
         "safety" | "liveness" | "fault_interval" => (MS, MAX_TIME),
         "time" | "period" | "disk_latency" | "network_latency" | "errand_time" => (0, MAX_TIME),

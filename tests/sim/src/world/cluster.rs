@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use coracle_contract::MachineSpec;
 use coracle_driver::Event;
 use coracle_driver::directory::{
-    DirectoryCommand, JoinToken, NewFsm, NewNode, NodeRole, Placement,
+    DirectoryCommand, JoinToken, NewFsm, NewNode, NodeRole, Placement, PlacementStep, ReplicaRule,
 };
 use coracle_driver::steward::{Led, Stop, spread};
 use coracle_proto::{DEFAULT_PRIORITY, GroupId, NodeId, Role};
@@ -99,6 +99,16 @@ impl World {
                 };
                 DirectoryCommand::RetireFsm { name }
             }
+            Attack::Replicas { fsm, count } => {
+                let Some(group) = self.fsm(fsm) else {
+                    return;
+                };
+                DirectoryCommand::Placement(PlacementStep::SetCount { group, count, by_admin: true })
+            }
+            Attack::ReplaceAfter { seconds } => DirectoryCommand::Placement(PlacementStep::SetClusterRule {
+                rule: ReplicaRule::default(),
+                replace_after_seconds: seconds,
+            }),
             _ => return,
         };
         self.order([command].into(), Asker::Operator);
@@ -202,6 +212,10 @@ impl World {
         self.tell(node, Event::SetPriority(DRAINED_PRIORITY));
         self.hand_over(node, None);
         self.after(time, Action::Undrain { node });
+    }
+
+    pub(super) fn is_drained(&self, node: NodeId) -> bool {
+        self.cluster.drained.get(&node) == Some(&self.life(node))
     }
 
     pub(super) fn undrain(&mut self, node: NodeId) {

@@ -131,6 +131,8 @@ impl World {
     /// Of the disks that were nearly full, the last one stays so. The other nodes have to serve.
     pub(super) fn leave_one_short(&mut self) {
         let all = std::mem::take(&mut self.short_until).into_iter();
+        // Such a node gets no replica, so an fsm might never have its number.
+        let all = all.filter(|_| !self.plan.faults.replicas);
         if let Some((node, _)) = all.max_by_key(|(_, until)| *until) {
             self.short_until.insert(node, u64::MAX);
             self.count("disk stays full");

@@ -19,6 +19,7 @@ impl World {
             return;
         }
         for group in self.invariants.fsms() {
+            self.invariants.changed_by_hand(group);
             let change = ConfigurationChange {
                 expect: None,
                 changes: changes.clone(),

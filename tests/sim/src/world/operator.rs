@@ -63,7 +63,7 @@ impl Orders {
     pub(super) fn create_with(&self, plugin: Digest) -> bool {
         let mut next = self.waiting.values().filter_map(|it| it.steps.front());
         next.any(|command| match command {
-            DirectoryCommand::CreateFsm(fsm) | DirectoryCommand::CreateFsmAbove { fsm, .. } => {
+            DirectoryCommand::CreateFsm(fsm) | DirectoryCommand::CreateFsmAbove { fsm, .. } | DirectoryCommand::CreatePlacedFsm { fsm, .. } => {
                 fsm.plugin == plugin
             }
             _ => false,
@@ -231,7 +231,7 @@ impl World {
                         Some(Refusal::BadPlacement { .. }),
                         Some(
                             DirectoryCommand::CreateFsm(new)
-                            | DirectoryCommand::CreateFsmAbove { fsm: new, .. },
+                            | DirectoryCommand::CreateFsmAbove { fsm: new, .. } | DirectoryCommand::CreatePlacedFsm { fsm: new, .. },
                         ),
                     ) => {
                         let members = &self.invariants.directory().members;
@@ -296,6 +296,7 @@ fn counted(command: &DirectoryCommand) -> Option<&'static str> {
         DirectoryCommand::ReplaceNode { .. } => "nodes replaced",
         DirectoryCommand::DropNode { .. } => "nodes removed",
         DirectoryCommand::CreateFsm(_) | DirectoryCommand::CreateFsmAbove { .. } => "fsms created",
+        DirectoryCommand::CreatePlacedFsm { .. } => "fsms created with a number",
         DirectoryCommand::PlaceFsm { .. } => "fsms placed",
         DirectoryCommand::DropFsm { .. } => "fsms removed",
         _ => return None,

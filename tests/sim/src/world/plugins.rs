@@ -93,7 +93,10 @@ impl World {
                     }
                     create => create,
                 };
-                self.order([create].into(), Asker::Operator);
+                match self.with_replicas(create) {
+                    Some(create) => self.order([create].into(), Asker::Operator),
+                    None => self.prepare(plan),
+                }
             }
             Plan::Upgrade {
                 node,

@@ -34,6 +34,7 @@ impl World {
             .or_else(|| self.left_over())
             .or_else(|| self.wrong_time())
             .or_else(|| self.misplaced())
+            .or_else(|| self.unplaced())
             .or_else(|| self.timer_to_come())
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use coracle_driver::task::{Answer, Outcome, WaiterId};
-use coracle_proto::GroupId;
+use coracle_proto::{GroupId, NodeId};
 
 use super::World;
 use crate::invariants::{Check, violated};
@@ -29,6 +29,8 @@ pub(super) enum Purpose {
     Poison,
     /// An errand of a steward, about this group.
     Errand(u64, GroupId),
+    /// A move that the placer of this node wants.
+    Move(NodeId),
 }
 
 /// Whether this is not the waiter of a client.
@@ -60,6 +62,10 @@ impl World {
             Some(Purpose::Errand(number, _)) => {
                 self.count_answer(answer);
                 self.errand_answered(number, answer);
+                Ok(())
+            }
+            Some(Purpose::Move(node)) => {
+                self.placers.answered(node, waiter);
                 Ok(())
             }
             Some(Purpose::Poison) => {

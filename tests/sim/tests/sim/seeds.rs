@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use coracle_sim::plan::{METHODS_FROM, Storage};
+use coracle_sim::plan::{METHODS_FROM, REPLICAS_FROM, Storage};
 use coracle_sim::{Plan, Summary, Tape, record, replay, run};
 
 /// Seeds of the first test, in two halves that run side by side.
@@ -18,6 +18,9 @@ const RENUMBERED: u64 = 40;
 /// Seeds whose fsms have methods, and how many of them the quick tier runs.
 const WITH_METHODS: u64 = 90;
 const QUICK: u64 = 4;
+
+/// Seeds whose fsms have numbers of replicas.
+const WITH_REPLICAS: u64 = 60;
 
 /// Seeds that are run twice.
 const TWICE: u64 = 20;
@@ -57,6 +60,32 @@ fn timers_events_and_waiting_keep_every_invariant() {
         "watcher ahead of a replica",
         "watcher behind the oldest event",
         "watcher reset",
+    ] {
+        assert!(seen.contains(what), "no {what}");
+    }
+}
+
+#[test]
+fn a_few_seeds_with_replicas_keep_every_invariant() {
+    let seeds = REPLICAS_FROM..REPLICAS_FROM + QUICK;
+    let seen = BTreeSet::from_iter(seeds.flat_map(|seed| attempt(seed).counts.into_keys()));
+    assert!(seen.contains("moves for balance"), "{seen:?}");
+}
+
+#[test]
+fn replicas_move_for_every_reason_and_keep_every_invariant() {
+    let seeds = REPLICAS_FROM + QUICK..REPLICAS_FROM + WITH_REPLICAS;
+    let seen = BTreeSet::from_iter(seeds.flat_map(|seed| attempt(seed).counts.into_keys()));
+    for what in [
+        "fsms created with a number",
+        "moves for a number",
+        "moves for a zone",
+        "moves for balance",
+        "moves from a drained node",
+        "moves from a leaving node",
+        "moves from a node that is down",
+        "moves redirected",
+        "nodes removed",
     ] {
         assert!(seen.contains(what), "no {what}");
     }

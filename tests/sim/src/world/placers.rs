@@ -1,0 +1,149 @@
+//! Polls a placer at each node that believes it leads group 0, as a host does it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use coracle_driver::directory::{DirectoryCommand, MoveReason, PlacementStep};
+use coracle_driver::fsm::WorkerState;
+use coracle_driver::placement::{LOAD_BYTES, NodeReport, Placer};
+use coracle_driver::task::{Command, WaiterId};
+use coracle_proto::{GroupId, Instant, NodeId, Role, Term};
+
+use super::waiters::Purpose;
+use super::{Action, World};
+use crate::client::Ask;
+use crate::invariants::{Check, moves};
+use crate::plan::MS;
+use crate::settings::zone_of;
+
+/// Between two turns, nanoseconds.
+const TURN_INTERVAL: u64 = 50 * MS;
+
+/// Between two rounds of reports, by the placer's clock.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The clock of a hasty placer runs so many times as fast, so that its timeouts end while the faults last.
+const HASTE: u64 = 30;
+
+/// The placers of a run.
+#[derive(Debug, Default)]
+pub(super) struct Placers {
+    at: BTreeMap<NodeId, Polled>,
+    /// When one of them last wanted a move.
+    pub(super) last_move: u64,
+}
+
+#[derive(Debug, Default)]
+struct Polled {
+    placer: Placer,
+    term: Term,
+    observed: Option<Instant>,
+    /// For how long each node that is missing from the reports has been so.
+    silent: BTreeMap<NodeId, Duration>,
+    /// Its commands that have no answer yet.
+    waiters: BTreeSet<WaiterId>,
+}
+
+impl Placers {
+    pub(super) fn answered(&mut self, node: NodeId, waiter: WaiterId) {
+        if let Some(polled) = self.at.get_mut(&node) {
+            polled.waiters.remove(&waiter);
+        }
+    }
+}
+
+impl World {
+    pub(super) fn poll_placers(&mut self) -> Check {
+        self.after(TURN_INTERVAL, Action::Place);
+        self.remove_lost_nodes();
+        for node in self.node_ids() {
+            let known = self.placers.at.remove(&node);
+            let status = self.running(node).and_then(|it| it.node.status(GroupId::SYSTEM));
+            let Some(status) = status.filter(|it| it.raft.role == Role::Leader) else {
+                continue;
+            };
+            let term = status.raft.hard_state.term;
+            let mut polled = known.filter(|it| it.term == term).unwrap_or_default();
+            polled.term = term;
+            if self.processes[&node].paused_until <= self.now && polled.waiters.is_empty() {
+                self.poll_placer(node, &mut polled)?;
+            }
+            self.placers.at.insert(node, polled);
+        }
+        Ok(())
+    }
+
+    fn poll_placer(&mut self, node: NodeId, polled: &mut Polled) -> Check {
+        let now = self.placer_time(node);
+        let Some(directory) = self.running(node).map(|it| it.directory.state()) else {
+            return Ok(());
+        };
+        let passed = polled.observed.map_or(REPORT_INTERVAL, |it| now.since(it));
+        if passed >= REPORT_INTERVAL {
+            let nodes = directory.members.nodes.keys().copied();
+            let reports = BTreeMap::from_iter(nodes.clone().filter_map(|it| Some((it, self.node_report(node, it)?))));
+            let silence = |node| (node, polled.silent.get(&node).map_or(Duration::ZERO, |it| *it + passed));
+            polled.silent = nodes.filter(|it| !reports.contains_key(it)).map(silence).collect();
+            polled.observed = Some(now);
+            polled.placer.observe(now, &directory, &reports);
+        }
+        for command in polled.placer.turn(now, &directory) {
+            let waiter = self.waiter(Purpose::Move(node));
+            let text = || format!("{node} places: {command:?}");
+            self.trace.note(self.now, (40, node, waiter), text);
+            if let DirectoryCommand::Placement(PlacementStep::Move { group, after, reason, .. }) = &command {
+                moves::decided(&directory, &polled.silent, *group, after)?;
+                self.count(counted(*reason));
+                if directory.fsm_of(*group).is_some_and(|it| it.1.is_moving()) {
+                    self.count("moves redirected");
+                }
+            }
+            self.placers.last_move = self.now;
+            polled.waiters.insert(waiter);
+            let command = Command { body: command.encode().into(), key: None, caller: None };
+            self.request(node, GroupId::SYSTEM, waiter, Ask::Command(command))?;
+        }
+        Ok(())
+    }
+
+    /// The nodes of a new fsm, if there is a placer that knows any.
+    pub(super) fn choose(&mut self, name: &str, count: u8) -> Option<Vec<NodeId>> {
+        let (&node, _) = self.placers.at.iter().max_by_key(|(_, it)| it.term)?;
+        let (now, directory) = (self.placer_time(node), self.running(node)?.directory.state());
+        let placer = &mut self.placers.at.get_mut(&node)?.placer;
+        let nodes = placer.choose(now, &directory, &[name.to_owned()], count).pop();
+        nodes.filter(|it| !it.is_empty())
+    }
+
+    fn placer_time(&self, node: NodeId) -> Instant {
+        let pace = if self.plan.placing.hasty { HASTE } else { 1 };
+        Instant(self.processes[&node].clock.at(self.now).0 * pace)
+    }
+
+    /// What a node tells the one that asks, if it answers.
+    fn node_report(&self, asker: NodeId, node: NodeId) -> Option<NodeReport> {
+        let (process, placing) = (self.processes.get(&node)?, self.plan.placing);
+        let answers = process.paused_until <= self.now && (node == asker || self.reaches(asker, node));
+        let running = process.running.as_ref().filter(|_| answers)?;
+        let large = running.workers.keys().filter(|_| placing.sizes);
+        let stuck = running.workers.iter().filter(|(_, it)| matches!(it.status().state, WorkerState::Halted { .. } | WorkerState::Quarantined(_)));
+        Some(NodeReport {
+            zone: zone_of(node).filter(|_| placing.zones).map(str::to_owned),
+            is_drained: self.is_drained(node),
+            is_unfit: running.low,
+            sizes: large.map(|it| (*it, it.0 % 4 * LOAD_BYTES)).collect(),
+            stuck: stuck.map(|(group, _)| *group).collect(),
+        })
+    }
+}
+
+fn counted(reason: MoveReason) -> &'static str {
+    match reason {
+        MoveReason::Leaving => "moves from a leaving node",
+        MoveReason::Down => "moves from a node that is down",
+        MoveReason::Count => "moves for a number",
+        MoveReason::Drained => "moves from a drained node",
+        MoveReason::Zone => "moves for a zone",
+        MoveReason::Balance => "moves for balance",
+    }
+}
