@@ -146,6 +146,13 @@ impl Run {
     /// # Errors
     /// If it does not in time.
     pub fn join(&mut self, role: &str) -> Result<u64, Failure> {
+        let id = self.admit(role)?;
+        self.caught_up(id)?;
+        Ok(id)
+    }
+
+    /// Like [`join`](Self::join), for a node that may get no replica.
+    pub(crate) fn admit(&mut self, role: &str) -> Result<u64, Failure> {
         let role = if role == "learner" {
             MemberRole::Learner
         } else {
@@ -164,7 +171,6 @@ impl Run {
         })?;
         let id = self.cluster.join(&made.ticket)?;
         self.timeline.note("join", &format!("n{id} as {role:?}"));
-        self.caught_up(id)?;
         Ok(id)
     }
 

@@ -9,6 +9,7 @@ mod group; // groups of processes with limits
 mod kill; // crashes, alone and together
 mod members; // nodes that come and go
 mod memory; // too little memory
+mod moves; // replicas that the cluster moves
 mod network; // partitions and bad weather
 mod pause; // processes that stand still
 mod rolling; // one restart after the other
@@ -43,6 +44,7 @@ pub const ALL: &[Scenario] = &[
     slow::PROCESSOR,
     rolling::RESTART,
     members::CHURN,
+    moves::MOVES,
     snapshot::INTERRUPTED,
     upgrade::UNDER_KILLS,
     upgrade::WHILE_RESTARTING,

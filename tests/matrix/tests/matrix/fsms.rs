@@ -18,6 +18,7 @@ pub(crate) const RESTORE: &str = "restore";
 pub(crate) const UPLOAD: &str = "upload";
 pub(crate) const LIMITS: &str = "limits";
 pub(crate) const PLACEMENT: &str = "placement";
+pub(crate) const REPLICAS: &str = "replicas";
 pub(crate) const REMOVAL: &str = "removal";
 pub(crate) const SNAPSHOT: &str = "snapshot";
 pub(crate) const EXPORT: &str = "export";
@@ -34,6 +35,7 @@ pub(crate) const UPGRADED: &str = "upgraded";
 
 /// There is none, until the node is asked for it.
 pub(crate) const CREATION: &str = "creation";
+pub(crate) const BATCH_CREATION: &str = "batch-creation";
 
 /// Those that begin with [`BANK`].
 pub(crate) const BANKS: &[&str] = &[
@@ -50,6 +52,7 @@ pub(crate) const BANKS: &[&str] = &[
     UPLOAD,
     LIMITS,
     PLACEMENT,
+    REPLICAS,
     REMOVAL,
     SNAPSHOT,
     EXPORT,

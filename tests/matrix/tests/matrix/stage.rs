@@ -89,6 +89,10 @@ impl Stage {
             let line = format!("PUT /v1/plugins/{}", plugin.digest);
             leader.must(Request::new(&line).bytes(plugin.bytes.clone()));
         }
+        // The first use of a feature needs all nodes up.
+        for feature in ["placement", "create-many"] {
+            leader.change(&format!("POST /v1/features/{feature}"), &json!({}));
+        }
         each(fsms::BANKS, |fsm| {
             self.create(fsm, &BANK.digest);
             leader.call(fsm, "transfer", &transfer("first"));

@@ -19,8 +19,10 @@ const LEADERSHIP: &str = "POST /v1/leader/{action}";
 pub(super) const ROWS: &[Row] = &[
     row(CREATE, "a new name", fsms::CREATION, TheCluster, create),
     row(CREATE, "a name that is taken", fsms::CREATED, TheCluster, create_again),
+    row("POST /v1/tenants/{tenant}/fsms", "a new name", fsms::BATCH_CREATION, TheCluster, create_many),
     row("DELETE /v1/fsms/{fsm}", "an fsm", fsms::REMOVAL, TheCluster, remove),
     row("PUT /v1/fsms/{fsm}/placement", "on one node", fsms::PLACEMENT, TheCluster, place),
+    row("PUT /v1/fsms/{fsm}/replicas", "on every node", fsms::REPLICAS, TheCluster, set_replicas),
     row("PATCH /v1/fsms/{fsm}/limits", "one limit", fsms::LIMITS, TheCluster, limit),
     row("POST /v1/fsms/{fsm}/upgrade", "verified", fsms::UPGRADE, ItsState, upgrade),
     row("POST /v1/fsms/{fsm}/upgrade/plan", "one more field", fsms::UPGRADE_PLAN, ItsState, plan_upgrade),
@@ -120,6 +122,16 @@ fn create(trial: &Trial<'_>) -> Vec<Answer> {
         .into()
 }
 
+fn create_many(trial: &Trial<'_>) -> Vec<Answer> {
+    let (fsm, request) = (trial.row.fsm, trial.request().fill("tenant", "default"));
+    let answer = trial.send(&request.json(&json!({"names": [fsm], "plugin": BANK.digest})));
+    let answer = answer.check(|response| {
+        let shown = trial.leader.show(fsm).unwrap_or_default();
+        equal(&response.json()["created"], &json!({fsm: shown["group"]}))
+    });
+    answer.makes_true(move |leader| leader.show(fsm).is_some()).into()
+}
+
 fn create_again(trial: &Trial<'_>) -> Vec<Answer> {
     let answer = send(trial, &json!({"plugin": BANK_V2.digest})).refused_with("conflict");
     let is_replaced =
@@ -142,6 +154,12 @@ fn place(trial: &Trial<'_>) -> Vec<Answer> {
     send(trial, &json!({"nodes": [LEADER]}))
         .makes_true(is_placed)
         .into()
+}
+
+/// With fewer than three, the replica of n1 might go.
+fn set_replicas(trial: &Trial<'_>) -> Vec<Answer> {
+    let is_set = |leader: &Leader| leader.get(&format!("/v1/fsms/{}/replicas", fsms::REPLICAS))["replicas"] == 3;
+    send(trial, &json!({"replicas": 3})).makes_true(is_set).into()
 }
 
 fn limit(trial: &Trial<'_>) -> Vec<Answer> {

@@ -37,6 +37,8 @@ pub(super) const ROWS: &[Row] = &[
     row("GET /v1/fsms/{fsm}/openapi.json", "behind an upgrade", UPGRADED, TheCluster, |it| same(it, &["paths", "components"])),
     row("GET /v1/fsms/{fsm}/history", "behind an upgrade", UPGRADED, TheCluster, history),
     row("GET /v1/fsms/{fsm}/timers", "one has failed", TIMERS, TheCluster, |it| same(it, &[])),
+    row("GET /v1/fsms/{fsm}/replicas", "a new fsm", CREATED, TheCluster, |it| same(it, &["replicas", "rule"])),
+    row("GET /v1/fsms/{fsm}/replicas", "a removed fsm", REMOVED, TheCluster, |it| it.send(&it.request()).refused_with("not-found").into()),
     row(SHOW, "behind an upgrade", UPGRADED, TheCluster, |it| same(it, SHOWN)),
     row(SHOW, "with new limits", READS, TheCluster, |it| same(it, SHOWN)),
     row(SHOW, "a new fsm", CREATED, TheCluster, |it| same(it, SHOWN)),
