@@ -51,6 +51,7 @@ pub(crate) const QUICK: Tier = Tier {
         ("tests/mutants", ""),
         ("tests/sim", ""),
         ("tests/sim", "seeds::a_few_seeds_with_methods"),
+        ("tests/sim", "seeds::a_few_seeds_with_replicas"),
         ("tests/it", "access::"),
         ("tests/it", "alerts::"),
         ("tests/it", "answers::queries::"),

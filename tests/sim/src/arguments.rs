@@ -136,10 +136,12 @@ pub(crate) struct Sweep {
 impl Sweep {
     /// Returns the seeds in the order in which they are run.
     pub(crate) fn seeds(&self) -> impl Iterator<Item = u64> {
-        (self.start..self.end).map(|seed| match (self.both, (seed - self.start) % ROUND % KINDS) {
-            (false, _) => seed,
-            (true, kind) => seed % METHODS_FROM + kind * METHODS_FROM,
-        })
+        (self.start..self.end).map(
+            |seed| match (self.both, (seed - self.start) % ROUND % KINDS) {
+                (false, _) => seed,
+                (true, kind) => seed % METHODS_FROM + kind * METHODS_FROM,
+            },
+        )
     }
 }
 

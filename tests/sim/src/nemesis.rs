@@ -532,13 +532,28 @@ impl Nemesis {
     fn replicas(&mut self, node: u64, time: u64) -> Attack {
         let fsm = self.random.between(1, self.groups + 1);
         match self.random.below(12) {
-            0..=2 => Attack::Join { role: Post::Learner, time: time * 20 },
-            3 => Attack::Drain { node, time: time * 4 },
-            4 => Attack::Stop { node, power: false, time: time * 3 },
-            5 => Attack::ReplaceAfter { seconds: *self.random.pick(&[None, Some(0), Some(1), Some(20)]) },
+            0..=2 => Attack::Join {
+                role: Post::Learner,
+                time: time * 20,
+            },
+            3 => Attack::Drain {
+                node,
+                time: time * 4,
+            },
+            4 => Attack::Stop {
+                node,
+                power: false,
+                time: time * 3,
+            },
+            5 => Attack::ReplaceAfter {
+                seconds: *self.random.pick(&[None, Some(0), Some(1), Some(20)]),
+            },
             6 => Attack::Create { fsm },
             7 if self.faults.cluster => Attack::Remove { node },
-            _ => Attack::Replicas { fsm, count: *self.random.pick(self.faults.replica_counts()) },
+            _ => Attack::Replicas {
+                fsm,
+                count: *self.random.pick(self.faults.replica_counts()),
+            },
         }
     }
 

@@ -233,7 +233,10 @@ impl Plan {
             liveness: 2 * self.liveness,
             fault_interval: self.fault_interval.min(300 * MS),
             errand_time: self.errand_time.min(300 * MS),
-            atlas: Atlas { nodes: doomed.into_iter().collect(), unbounded: false },
+            atlas: Atlas {
+                nodes: doomed.into_iter().collect(),
+                unbounded: false,
+            },
             placing: Placing {
                 zones: random.chance(400) || self.settings.zones,
                 sizes: random.chance(300),

@@ -52,13 +52,25 @@ pub struct Placer {
 
 impl Placer {
     /// Takes in what the nodes say. One that is missing has not answered.
-    pub fn observe(&mut self, now: Instant, directory: &DirectoryState, reports: &BTreeMap<NodeId, NodeReport>) {
+    pub fn observe(
+        &mut self,
+        now: Instant,
+        directory: &DirectoryState,
+        reports: &BTreeMap<NodeId, NodeReport>,
+    ) {
         self.observations.note(now, directory, reports);
-        self.ledger.weigh(reports.values().flat_map(|it| it.sizes.iter().copied()));
+        self.ledger
+            .weigh(reports.values().flat_map(|it| it.sizes.iter().copied()));
     }
 
     /// The nodes for each of these new fsms, ascending; fewer than `count` if the cluster has no more.
-    pub fn choose(&mut self, now: Instant, directory: &DirectoryState, names: &[String], count: u8) -> Vec<Vec<NodeId>> {
+    pub fn choose(
+        &mut self,
+        now: Instant,
+        directory: &DirectoryState,
+        names: &[String],
+        count: u8,
+    ) -> Vec<Vec<NodeId>> {
         let mut sites = self.sites(now, directory);
         let choose = |name: &String| {
             let mut nodes = Vec::new();
@@ -78,7 +90,14 @@ impl Placer {
     /// The moves that begin now. Call it again once the directory has them, and after each [`observe`](Self::observe).
     pub fn turn(&mut self, now: Instant, directory: &DirectoryState) -> Vec<DirectoryCommand> {
         let sites = self.sites(now, directory);
-        Round::new(now, directory, &self.ledger, sites, self.observations.stuck()).decide()
+        Round::new(
+            now,
+            directory,
+            &self.ledger,
+            sites,
+            self.observations.stuck(),
+        )
+        .decide()
     }
 
     fn sites(&mut self, now: Instant, directory: &DirectoryState) -> Sites {
@@ -86,7 +105,9 @@ impl Placer {
         self.reserved.retain(|name, (since, _)| {
             now.since(*since) < RESERVATION_TIME && !directory.fsms.contains_key(name)
         });
-        let mut sites = self.observations.sites(directory, |node| self.ledger.load(node));
+        let mut sites = self
+            .observations
+            .sites(directory, |node| self.ledger.load(node));
         for node in self.reserved.values().flat_map(|(_, nodes)| nodes) {
             sites.shift(None, Some(*node), 1);
         }

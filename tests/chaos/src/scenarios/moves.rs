@@ -43,7 +43,9 @@ fn faults(run: &mut Run) -> Result<(), Failure> {
     set_replicas(run, REPLICAS)?;
     let joined = [run.admit("learner")?, run.admit("learner")?];
     restart_leader(run, None)?;
-    settled(run, REPLICAS, |used| joined.iter().all(|it| used.contains(it)))?;
+    settled(run, REPLICAS, |used| {
+        joined.iter().all(|it| used.contains(it))
+    })?;
     for _ in 0..run.times(DRAINS.0, DRAINS.1) {
         drain(run)?;
     }
@@ -60,13 +62,17 @@ fn drain(run: &mut Run) -> Result<(), Failure> {
     let mut others = run.cluster.running();
     others.retain(|it| *it != alone);
     run.timeline.note("drain", &format!("n{drained}"));
-    run.eventually("a drain", |run| ask(run, &[drained], async |it| it.drain(true).await))?;
+    run.eventually("a drain", |run| {
+        ask(run, &[drained], async |it| it.drain(true).await)
+    })?;
     // Two learners may have nothing to say to each other, so not every direction drops a packet.
     run.cut("partition", &apart(&[alone], &others))?;
     run.stay(CUT)?;
     run.heal()?;
     settled(run, REPLICAS, |used| !used.contains(&drained))?;
-    run.eventually("the drain to end", |run| ask(run, &[drained], async |it| it.drain(false).await))?;
+    run.eventually("the drain to end", |run| {
+        ask(run, &[drained], async |it| it.drain(false).await)
+    })?;
     run.writes(10)
 }
 
@@ -104,13 +110,21 @@ fn restart_leader(run: &mut Run, spared: Option<u64>) -> Result<(), Failure> {
 
 fn set_replicas(run: &mut Run, count: u8) -> Result<(), Failure> {
     for fsm in [FSM, BANK] {
-        run.eventually("a number of replicas to be set", |run| ask(run, &run.awake(), async |it| it.set_replicas(fsm, count).await))?;
+        run.eventually("a number of replicas to be set", |run| {
+            ask(run, &run.awake(), async |it| {
+                it.set_replicas(fsm, count).await
+            })
+        })?;
     }
     Ok(())
 }
 
 /// Waits until both fsms rest on so many nodes, and all those nodes together are as expected.
-fn settled(run: &mut Run, count: u8, is_expected: impl Fn(&BTreeSet<u64>) -> bool) -> Result<(), Failure> {
+fn settled(
+    run: &mut Run,
+    count: u8,
+    is_expected: impl Fn(&BTreeSet<u64>) -> bool,
+) -> Result<(), Failure> {
     let used = run.eventually("the replicas to have moved", |run| {
         let mut used = BTreeSet::new();
         for fsm in [FSM, BANK] {
@@ -129,7 +143,13 @@ fn settled(run: &mut Run, count: u8, is_expected: impl Fn(&BTreeSet<u64>) -> boo
     Ok(())
 }
 
-fn ask<T>(run: &Run, nodes: &[u64], request: impl AsyncFnOnce(Client) -> Result<T, ClientError>) -> Result<T, String> {
+fn ask<T>(
+    run: &Run,
+    nodes: &[u64],
+    request: impl AsyncFnOnce(Client) -> Result<T, ClientError>,
+) -> Result<T, String> {
     let client = client_of(nodes, REQUEST, true).map_err(|it| it.to_string())?;
-    run.runtime.block_on(request(client)).map_err(|it| it.to_string())
+    run.runtime
+        .block_on(request(client))
+        .map_err(|it| it.to_string())
 }

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use coracle_contract::{Digest, Limits, MachineSpec, Reply, read_outcomes};
 use coracle_driver::directory::{
-    AccessToken, DirectoryCommand, DirectoryState, Founder, GroupMembers, JoinToken, NewFsm,
-    NewNode, NodeRole, Placement, Plugin, Refusal, Role, Scope, MoveReason, PlacementStep, ReplicaRule,
+    AccessToken, DirectoryCommand, DirectoryState, Founder, GroupMembers, JoinToken, MoveReason,
+    NewFsm, NewNode, NodeRole, Placement, PlacementStep, Plugin, Refusal, ReplicaRule, Role, Scope,
 };
 use coracle_driver::fsm::{SnapshotHeader, fuzzing};
 use coracle_driver::payload::{self, Body};
@@ -384,22 +384,59 @@ fn directory_commands() -> Vec<DirectoryCommand> {
 /// They follow the first two of [`directory_commands`].
 fn placement_commands() -> Vec<DirectoryCommand> {
     let (group, nodes) = (GroupId(3), vec![NodeId(1), NodeId(2)]);
-    let rule = ReplicaRule { replicas: Some(2), min: Some(1), max: Some(5) };
-    let fsm = NewFsm { name: "a".into(), plugin: Digest([3; 32]), config: Vec::new(), limits: Limits::default(), nodes: nodes.clone() };
-    let create = |for_restore| DirectoryCommand::CreatePlacedFsm { fsm: fsm.clone(), replicas: 2, base: 7, for_restore };
+    let rule = ReplicaRule {
+        replicas: Some(2),
+        min: Some(1),
+        max: Some(5),
+    };
+    let fsm = NewFsm {
+        name: "a".into(),
+        plugin: Digest([3; 32]),
+        config: Vec::new(),
+        limits: Limits::default(),
+        nodes: nodes.clone(),
+    };
+    let create = |for_restore| DirectoryCommand::CreatePlacedFsm {
+        fsm: fsm.clone(),
+        replicas: 2,
+        base: 7,
+        for_restore,
+    };
     let steps = [
-        PlacementStep::SetClusterRule { rule, replace_after_seconds: Some(60) },
-        PlacementStep::SetTenantRule { tenant: "default".into(), rule },
-        PlacementStep::SetCount { group, count: 3, by_admin: false },
-        PlacementStep::Move { group, before: nodes, after: vec![NodeId(1), NodeId(3)], reason: MoveReason::Balance },
+        PlacementStep::SetClusterRule {
+            rule,
+            replace_after_seconds: Some(60),
+        },
+        PlacementStep::SetTenantRule {
+            tenant: "default".into(),
+            rule,
+        },
+        PlacementStep::SetCount {
+            group,
+            count: 3,
+            by_admin: false,
+        },
+        PlacementStep::Move {
+            group,
+            before: nodes,
+            after: vec![NodeId(1), NodeId(3)],
+            reason: MoveReason::Balance,
+        },
     ];
-    [&[false, true].map(create)[..], &steps.map(DirectoryCommand::Placement)].concat()
+    [
+        &[false, true].map(create)[..],
+        &steps.map(DirectoryCommand::Placement),
+    ]
+    .concat()
 }
 
 /// A directory after so many of the commands that found it and place an fsm.
 fn placed(commands: u64) -> DirectoryState {
     let mut state = DirectoryState::default();
-    let all = directory_commands().into_iter().take(2).chain(placement_commands());
+    let all = directory_commands()
+        .into_iter()
+        .take(2)
+        .chain(placement_commands());
     for (index, command) in (1..=commands).zip(all) {
         state.apply(index, 1, command).expect("the seed is sound");
     }
@@ -412,33 +449,35 @@ const MAX_COMMANDS: usize = 24;
 /// Applies commands, some of them damaged, to the directory that is [`placed`] up to `index`.
 fn direct(tape: &[u8], seeds: &[Vec<u8>], mut index: u64) {
     let (mut tape, mut state) = (Tape::new(tape), placed(index));
-        while !tape.is_empty() && index < MAX_COMMANDS as u64 {
-            index += 1;
-            let time = tape.small(1 << 40);
-            let seed = tape.pick(seeds).clone();
-            let bytes = match tape.byte() % 3 {
-                0 => damaged(&mut tape, seed),
-                _ => seed,
-            };
-            let allowed = SLACK + 64 * bytes.len();
-            let command = within(allowed, || DirectoryCommand::decode(&bytes));
-            if let Ok(command) = command {
-                let again = DirectoryCommand::decode(&command.encode());
-                assert_eq!(again, Ok(command.clone()), "it comes back");
-                let before = state.clone();
-                if let Err(refusal) = state.apply(index, time, command) {
-                    assert_eq!(state, before, "what is refused changes nothing");
-                    assert_eq!(Refusal::decode(&refusal.encode()), Some(refusal));
-                }
+    while !tape.is_empty() && index < MAX_COMMANDS as u64 {
+        index += 1;
+        let time = tape.small(1 << 40);
+        let seed = tape.pick(seeds).clone();
+        let bytes = match tape.byte() % 3 {
+            0 => damaged(&mut tape, seed),
+            _ => seed,
+        };
+        let allowed = SLACK + 64 * bytes.len();
+        let command = within(allowed, || DirectoryCommand::decode(&bytes));
+        if let Ok(command) = command {
+            let again = DirectoryCommand::decode(&command.encode());
+            assert_eq!(again, Ok(command.clone()), "it comes back");
+            let before = state.clone();
+            if let Err(refusal) = state.apply(index, time, command) {
+                assert_eq!(state, before, "what is refused changes nothing");
+                assert_eq!(Refusal::decode(&refusal.encode()), Some(refusal));
             }
         }
-        assert_eq!(DirectoryState::decode(&state.encode()), Ok(state));
+    }
+    assert_eq!(DirectoryState::decode(&state.encode()), Ok(state));
 }
 
 #[test]
 fn directory() {
     let seeds = Vec::from_iter(directory_commands().iter().map(DirectoryCommand::encode));
-    fuzz!(15_000, 300, |tape: &[u8]| { direct(tape, &seeds, 0); });
+    fuzz!(15_000, 300, |tape: &[u8]| {
+        direct(tape, &seeds, 0);
+    });
 }
 
 /// It begins with an fsm, because chance seldom creates the group that the commands name.
@@ -446,7 +485,9 @@ fn directory() {
 fn placement() {
     let commands = [directory_commands(), placement_commands()].concat();
     let seeds = Vec::from_iter(commands.iter().map(DirectoryCommand::encode));
-    fuzz!(5_000, 300, |tape: &[u8]| { direct(tape, &seeds, 3); });
+    fuzz!(5_000, 300, |tape: &[u8]| {
+        direct(tape, &seeds, 3);
+    });
 }
 
 #[test]
@@ -458,7 +499,11 @@ fn directory_state() {
         refused.extend(state.apply(index, 1, command).err().map(|why| (name, why)));
     }
     assert!(state.fsm("a").is_some(), "{refused:?}");
-    let seeds = [state.encode(), placed(u64::MAX).encode(), DirectoryState::default().encode()];
+    let seeds = [
+        state.encode(),
+        placed(u64::MAX).encode(),
+        DirectoryState::default().encode(),
+    ];
     fuzz!(15_000, 200, |tape: &[u8]| {
         let bytes = input(&mut Tape::new(tape), &seeds);
         let read = within(SLACK + 64 * bytes.len(), || DirectoryState::decode(&bytes));

@@ -90,7 +90,11 @@ const WITHOUT_A_ROW: &[(&str, &[&str])] = &[
     ),
     (
         "it concerns the rules for numbers of replicas, or the nodes' shares of all fsms",
-        &["GET /v1/placement", "PUT /v1/placement", "PUT /v1/tenants/{tenant}/placement"],
+        &[
+            "GET /v1/placement",
+            "PUT /v1/placement",
+            "PUT /v1/tenants/{tenant}/placement",
+        ],
     ),
     (
         "it concerns the schedule of backups",

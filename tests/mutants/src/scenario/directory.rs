@@ -2,8 +2,8 @@
 
 use coracle_contract::{Digest, Limits};
 use coracle_driver::directory::{
-    DirectoryCommand, DirectoryState, Founder, JoinToken, NewFsm, NewNode, NodeRole, Placement,
-    Plugin, GroupMembers, MoveReason, PlacementStep,
+    DirectoryCommand, DirectoryState, Founder, GroupMembers, JoinToken, MoveReason, NewFsm,
+    NewNode, NodeRole, Placement, PlacementStep, Plugin,
 };
 use coracle_driver::features::{Census, Feature};
 use coracle_driver::tokenless::{Entry, Own, came_by_migration, entry};
@@ -74,9 +74,18 @@ impl Directory {
     /// The fsm is to have its replicas on these nodes, as if the cluster had chosen them.
     pub(super) fn wants(&mut self, group: GroupId, nodes: &[u64]) {
         let count = u8::try_from(nodes.len()).expect("are few");
-        let step = PlacementStep::SetCount { group, count, by_admin: true };
+        let step = PlacementStep::SetCount {
+            group,
+            count,
+            by_admin: true,
+        };
         self.apply(0, DirectoryCommand::Placement(step));
-        let step = PlacementStep::Move { group, before: self.goal(group), after: nodes.iter().copied().map(NodeId).collect(), reason: MoveReason::Count };
+        let step = PlacementStep::Move {
+            group,
+            before: self.goal(group),
+            after: nodes.iter().copied().map(NodeId).collect(),
+            reason: MoveReason::Count,
+        };
         self.apply(0, DirectoryCommand::Placement(step));
     }
 

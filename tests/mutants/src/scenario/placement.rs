@@ -23,12 +23,20 @@ impl Rig {
         let group = GroupId(directory.index);
         directory.wants(group, &[1, 2, 3]);
         directory.reports(group, 6, &[1, 2, 3]);
-        Self { directory, group, placer: Placer::default() }
+        Self {
+            directory,
+            group,
+            placer: Placer::default(),
+        }
     }
 
     /// At this second, these nodes answer.
     fn turn(&mut self, second: u64, up: &[u64]) {
-        let report = |node| NodeReport { zone: Some(if matches!(node, 3 | 5) { "b" } else { "a" }.into()), sizes: vec![(self.group, LOAD_BYTES)], ..NodeReport::default() };
+        let report = |node| NodeReport {
+            zone: Some(if matches!(node, 3 | 5) { "b" } else { "a" }.into()),
+            sizes: vec![(self.group, LOAD_BYTES)],
+            ..NodeReport::default()
+        };
         let reports = up.iter().map(|it| (NodeId(*it), report(*it))).collect();
         let now = Instant(second * SECOND);
         self.placer.observe(now, &self.directory.state, &reports);
@@ -49,7 +57,10 @@ impl Rig {
 /// A node is down for a second less than it may be, and then for that second too.
 pub(super) fn replaced_at_once() -> Outcome {
     let mut rig = Rig::new();
-    let step = PlacementStep::SetClusterRule { rule: ReplicaRule::default(), replace_after_seconds: Some(60) };
+    let step = PlacementStep::SetClusterRule {
+        rule: ReplicaRule::default(),
+        replace_after_seconds: Some(60),
+    };
     rig.directory.apply(0, DirectoryCommand::Placement(step));
     rig.turn(0, &[1, 2, 4]);
     rig.turn(59, &[1, 2, 4]);

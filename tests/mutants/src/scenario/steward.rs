@@ -58,7 +58,10 @@ impl Rig {
 
     /// In a cluster of four, with an fsm on the first three that is wanted on these nodes.
     fn moving(goal: &[u64]) -> (Self, GroupId) {
-        let mut rig = Self { directory: Directory::of(4), ..Self::new() };
+        let mut rig = Self {
+            directory: Directory::of(4),
+            ..Self::new()
+        };
         rig.directory.create("kv");
         let group = GroupId(rig.directory.index);
         rig.directory.wants(group, goal);

@@ -38,18 +38,37 @@ impl Goals {
     }
 
     /// A replica votes only once it has the log, and a voter goes only once all votes of some goal are given.
-    pub(super) fn configured(&mut self, group: GroupId, before: &Configuration, after: &Configuration, shadows: &BTreeMap<NodeId, Shadow>) -> Check {
-        let Some(goals) = self.0.get_mut(&group).filter(|_| after.index > before.index) else {
+    pub(super) fn configured(
+        &mut self,
+        group: GroupId,
+        before: &Configuration,
+        after: &Configuration,
+        shadows: &BTreeMap<NodeId, Shadow>,
+    ) -> Check {
+        let Some(goals) = self
+            .0
+            .get_mut(&group)
+            .filter(|_| after.index > before.index)
+        else {
             return Ok(());
         };
-        let has_log = |id: &ReplicaId| shadows[&id.node].has_had(|log| log.born == id.born && log.last().index >= id.born);
-        if let Some(id) = after.voters.difference(&before.voters).find(|id| !has_log(id)) {
+        let has_log = |id: &ReplicaId| {
+            shadows[&id.node].has_had(|log| log.born == id.born && log.last().index >= id.born)
+        };
+        if let Some(id) = after
+            .voters
+            .difference(&before.voters)
+            .find(|id| !has_log(id))
+        {
             return violated(NAME, format!("{id} votes in {group} before it has the log"));
         }
         let votes = |node: &NodeId| after.voters.iter().any(|id| id.node == *node);
         let has_arrived = goals.iter().any(|goal| goal.iter().all(votes));
         if !has_arrived && !after.voters.is_superset(&before.voters) {
-            return violated(NAME, format!("{group} goes from {before} to {after}, and is wanted on one of {goals:?}"));
+            return violated(
+                NAME,
+                format!("{group} goes from {before} to {after}, and is wanted on one of {goals:?}"),
+            );
         }
         goals.drain(..goals.len() - 1);
         Ok(())
@@ -59,28 +78,45 @@ impl Goals {
 /// The nodes that stay, and neither are witnesses nor become so.
 pub(crate) fn full_nodes(directory: &DirectoryState) -> BTreeSet<NodeId> {
     let staying = directory.members.nodes.iter().filter(|(_, it)| !it.leaving);
-    let full = staying.filter(|(_, it)| ![Some(it.role), it.staged].contains(&Some(NodeRole::Witness)));
+    let full =
+        staying.filter(|(_, it)| ![Some(it.role), it.staged].contains(&Some(NodeRole::Witness)));
     full.map(|(node, _)| *node).collect()
 }
 
 /// A placer that sees this directory wants a group on the nodes `after`. The `silent` nodes have not answered it for so long.
-pub(crate) fn decided(directory: &DirectoryState, silent: &BTreeMap<NodeId, Duration>, group: GroupId, after: &[NodeId]) -> Check {
+pub(crate) fn decided(
+    directory: &DirectoryState,
+    silent: &BTreeMap<NodeId, Duration>,
+    group: GroupId,
+    after: &[NodeId],
+) -> Check {
     let found = directory.fsm_of(group);
     let Some((fsm, set)) = found.and_then(|(_, fsm)| Some((fsm, fsm.replica_set()?))) else {
         return violated(NAME, format!("{group} is moved, and has no number"));
     };
     let (before, count, full) = (&set.nodes, usize::from(set.count), full_nodes(directory));
-    let wrong = |why| violated(NAME, format!("{group} with {count} replicas moves from {before:?} to {after:?}: {why}"));
+    let wrong = |why| {
+        violated(
+            NAME,
+            format!("{group} with {count} replicas moves from {before:?} to {after:?}: {why}"),
+        )
+    };
     if after.len() < before.len().min(count).min(full.len()) {
         return wrong("those are too few");
     }
     if after.len() > before.len().max(count) {
         return wrong("those are too many");
     }
-    let patience = directory.placement.replace_after_seconds.map_or(Duration::MAX, Duration::from_secs);
-    let is_merely_down = |node: &NodeId| full.contains(node) && silent.get(node).is_some_and(|it| *it < patience);
+    let patience = directory
+        .placement
+        .replace_after_seconds
+        .map_or(Duration::MAX, Duration::from_secs);
+    let is_merely_down =
+        |node: &NodeId| full.contains(node) && silent.get(node).is_some_and(|it| *it < patience);
     let voters = fsm.present().voters;
-    let mut going = before.iter().filter(|it| voters.contains(it) && !after.contains(it));
+    let mut going = before
+        .iter()
+        .filter(|it| voters.contains(it) && !after.contains(it));
     if before.len() <= count && going.any(is_merely_down) {
         return wrong("a node is merely down");
     }

@@ -117,7 +117,13 @@ fn fsms(before: &DirectoryState, after: &DirectoryState) -> Check {
         if let Some(set) = fsm.replica_set()
             && (set.nodes.is_empty() || !set.nodes.iter().all(|it| nodes.contains_key(it)))
         {
-            return violated(NAME, format!("{name} is wanted on {:?}, which is not in the cluster", set.nodes));
+            return violated(
+                NAME,
+                format!(
+                    "{name} is wanted on {:?}, which is not in the cluster",
+                    set.nodes
+                ),
+            );
         }
         let mut voters = nodes
             .iter()

@@ -103,12 +103,18 @@ impl World {
                 let Some(group) = self.fsm(fsm) else {
                     return;
                 };
-                DirectoryCommand::Placement(PlacementStep::SetCount { group, count, by_admin: true })
+                DirectoryCommand::Placement(PlacementStep::SetCount {
+                    group,
+                    count,
+                    by_admin: true,
+                })
             }
-            Attack::ReplaceAfter { seconds } => DirectoryCommand::Placement(PlacementStep::SetClusterRule {
-                rule: ReplicaRule::default(),
-                replace_after_seconds: seconds,
-            }),
+            Attack::ReplaceAfter { seconds } => {
+                DirectoryCommand::Placement(PlacementStep::SetClusterRule {
+                    rule: ReplicaRule::default(),
+                    replace_after_seconds: seconds,
+                })
+            }
             _ => return,
         };
         self.order([command].into(), Asker::Operator);

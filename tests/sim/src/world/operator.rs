@@ -63,9 +63,9 @@ impl Orders {
     pub(super) fn create_with(&self, plugin: Digest) -> bool {
         let mut next = self.waiting.values().filter_map(|it| it.steps.front());
         next.any(|command| match command {
-            DirectoryCommand::CreateFsm(fsm) | DirectoryCommand::CreateFsmAbove { fsm, .. } | DirectoryCommand::CreatePlacedFsm { fsm, .. } => {
-                fsm.plugin == plugin
-            }
+            DirectoryCommand::CreateFsm(fsm)
+            | DirectoryCommand::CreateFsmAbove { fsm, .. }
+            | DirectoryCommand::CreatePlacedFsm { fsm, .. } => fsm.plugin == plugin,
             _ => false,
         })
     }
@@ -231,7 +231,8 @@ impl World {
                         Some(Refusal::BadPlacement { .. }),
                         Some(
                             DirectoryCommand::CreateFsm(new)
-                            | DirectoryCommand::CreateFsmAbove { fsm: new, .. } | DirectoryCommand::CreatePlacedFsm { fsm: new, .. },
+                            | DirectoryCommand::CreateFsmAbove { fsm: new, .. }
+                            | DirectoryCommand::CreatePlacedFsm { fsm: new, .. },
                         ),
                     ) => {
                         let members = &self.invariants.directory().members;

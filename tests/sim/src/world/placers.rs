@@ -58,7 +58,9 @@ impl World {
         self.remove_lost_nodes();
         for node in self.node_ids() {
             let known = self.placers.at.remove(&node);
-            let status = self.running(node).and_then(|it| it.node.status(GroupId::SYSTEM));
+            let status = self
+                .running(node)
+                .and_then(|it| it.node.status(GroupId::SYSTEM));
             let Some(status) = status.filter(|it| it.raft.role == Role::Leader) else {
                 continue;
             };
@@ -81,9 +83,24 @@ impl World {
         let passed = polled.observed.map_or(REPORT_INTERVAL, |it| now.since(it));
         if passed >= REPORT_INTERVAL {
             let nodes = directory.members.nodes.keys().copied();
-            let reports = BTreeMap::from_iter(nodes.clone().filter_map(|it| Some((it, self.node_report(node, it)?))));
-            let silence = |node| (node, polled.silent.get(&node).map_or(Duration::ZERO, |it| *it + passed));
-            polled.silent = nodes.filter(|it| !reports.contains_key(it)).map(silence).collect();
+            let reports = BTreeMap::from_iter(
+                nodes
+                    .clone()
+                    .filter_map(|it| Some((it, self.node_report(node, it)?))),
+            );
+            let silence = |node| {
+                (
+                    node,
+                    polled
+                        .silent
+                        .get(&node)
+                        .map_or(Duration::ZERO, |it| *it + passed),
+                )
+            };
+            polled.silent = nodes
+                .filter(|it| !reports.contains_key(it))
+                .map(silence)
+                .collect();
             polled.observed = Some(now);
             polled.placer.observe(now, &directory, &reports);
         }
@@ -91,7 +108,13 @@ impl World {
             let waiter = self.waiter(Purpose::Move(node));
             let text = || format!("{node} places: {command:?}");
             self.trace.note(self.now, (40, node, waiter), text);
-            if let DirectoryCommand::Placement(PlacementStep::Move { group, after, reason, .. }) = &command {
+            if let DirectoryCommand::Placement(PlacementStep::Move {
+                group,
+                after,
+                reason,
+                ..
+            }) = &command
+            {
                 moves::decided(&directory, &polled.silent, *group, after)?;
                 self.count(counted(*reason));
                 if directory.fsm_of(*group).is_some_and(|it| it.1.is_moving()) {
@@ -100,7 +123,11 @@ impl World {
             }
             self.placers.last_move = self.now;
             polled.waiters.insert(waiter);
-            let command = Command { body: command.encode().into(), key: None, caller: None };
+            let command = Command {
+                body: command.encode().into(),
+                key: None,
+                caller: None,
+            };
             self.request(node, GroupId::SYSTEM, waiter, Ask::Command(command))?;
         }
         Ok(())
@@ -109,9 +136,14 @@ impl World {
     /// The nodes of a new fsm, if there is a placer that knows any.
     pub(super) fn choose(&mut self, name: &str, count: u8) -> Option<Vec<NodeId>> {
         let (&node, _) = self.placers.at.iter().max_by_key(|(_, it)| it.term)?;
-        let (now, directory) = (self.placer_time(node), self.running(node)?.directory.state());
+        let (now, directory) = (
+            self.placer_time(node),
+            self.running(node)?.directory.state(),
+        );
         let placer = &mut self.placers.at.get_mut(&node)?.placer;
-        let nodes = placer.choose(now, &directory, &[name.to_owned()], count).pop();
+        let nodes = placer
+            .choose(now, &directory, &[name.to_owned()], count)
+            .pop();
         nodes.filter(|it| !it.is_empty())
     }
 
@@ -123,10 +155,16 @@ impl World {
     /// What a node tells the one that asks, if it answers.
     fn node_report(&self, asker: NodeId, node: NodeId) -> Option<NodeReport> {
         let (process, placing) = (self.processes.get(&node)?, self.plan.placing);
-        let answers = process.paused_until <= self.now && (node == asker || self.reaches(asker, node));
+        let answers =
+            process.paused_until <= self.now && (node == asker || self.reaches(asker, node));
         let running = process.running.as_ref().filter(|_| answers)?;
         let large = running.workers.keys().filter(|_| placing.sizes);
-        let stuck = running.workers.iter().filter(|(_, it)| matches!(it.status().state, WorkerState::Halted { .. } | WorkerState::Quarantined(_)));
+        let stuck = running.workers.iter().filter(|(_, it)| {
+            matches!(
+                it.status().state,
+                WorkerState::Halted { .. } | WorkerState::Quarantined(_)
+            )
+        });
         Some(NodeReport {
             zone: zone_of(node).filter(|_| placing.zones).map(str::to_owned),
             is_drained: self.is_drained(node),

@@ -30,7 +30,12 @@ impl World {
         };
         let replicas = *self.random.pick(self.plan.faults.replica_counts());
         fsm.nodes = self.choose(&fsm.name, replicas)?;
-        Some(DirectoryCommand::CreatePlacedFsm { fsm, replicas, base, for_restore: false })
+        Some(DirectoryCommand::CreatePlacedFsm {
+            fsm,
+            replicas,
+            base,
+            for_restore: false,
+        })
     }
 
     /// After the faults, the operator removes the nodes that will never run again.
@@ -40,7 +45,10 @@ impl World {
         }
         let mut nodes = full_nodes(self.invariants.directory()).into_iter();
         if let Some(node) = nodes.find(|it| self.processes[it].lost) {
-            let remove = DirectoryCommand::RemoveNode { node, expected: None };
+            let remove = DirectoryCommand::RemoveNode {
+                node,
+                expected: None,
+            };
             self.order([remove].into(), Asker::Operator);
         }
     }
@@ -55,8 +63,12 @@ impl World {
         }
         let directory = self.invariants.directory();
         let full = full_nodes(directory);
-        let wrong = directory.fsms.values().find(|fsm| !self.is_placed_well(fsm, &full));
-        let wrong = wrong.map(|fsm| format!("{} stays at {:?} among {full:?}", fsm.group, fsm.placement));
+        let wrong = directory
+            .fsms
+            .values()
+            .find(|fsm| !self.is_placed_well(fsm, &full));
+        let wrong =
+            wrong.map(|fsm| format!("{} stays at {:?} among {full:?}", fsm.group, fsm.placement));
         wrong.or_else(|| self.unbalanced(&full))
     }
 
@@ -65,20 +77,31 @@ impl World {
             return true;
         };
         let nodes = BTreeSet::from_iter(self.state_machines(fsm.group));
-        let [own, all] = [&nodes, full].map(|it| BTreeSet::from_iter(it.iter().copied().map(zone_of)));
+        let [own, all] =
+            [&nodes, full].map(|it| BTreeSet::from_iter(it.iter().copied().map(zone_of)));
         let has_zones = self.plan.placing.zones && !all.contains(&None);
         nodes.len() == full.len().min(set.count.into())
-            && nodes.iter().all(|it| full.contains(it) && self.processes[it].lives_on())
+            && nodes
+                .iter()
+                .all(|it| full.contains(it) && self.processes[it].lives_on())
             && (!has_zones || own.len() == all.len().min(nodes.len()))
     }
 
     /// Without zones, sizes and named nodes, no node has two replicas more than another.
     fn unbalanced(&self, full: &BTreeSet<NodeId>) -> Option<String> {
         let (fsms, placing) = (&self.invariants.directory().fsms, self.plan.placing);
-        let has_named = fsms.values().any(|it| matches!(it.placement, Placement::Nodes(_)));
-        let load = |node| fsms.values().filter_map(Fsm::replica_set).filter(|it| it.nodes.contains(node)).count();
+        let has_named = fsms
+            .values()
+            .any(|it| matches!(it.placement, Placement::Nodes(_)));
+        let load = |node| {
+            fsms.values()
+                .filter_map(Fsm::replica_set)
+                .filter(|it| it.nodes.contains(node))
+                .count()
+        };
         let loads = Vec::from_iter(full.iter().map(load));
         let is_even = loads.iter().max()? - loads.iter().min()? <= 1;
-        (!(is_even || has_named || placing.zones || placing.sizes)).then(|| format!("{full:?} keep {loads:?} replicas"))
+        (!(is_even || has_named || placing.zones || placing.sizes))
+            .then(|| format!("{full:?} keep {loads:?} replicas"))
     }
 }

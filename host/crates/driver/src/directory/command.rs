@@ -171,7 +171,12 @@ pub enum DirectoryCommand {
     /// Like `CreateFsmAbove`, for an fsm that has no state machine until a restore gives it one. Only with the feature `restores`.
     CreateFsmForRestore { fsm: NewFsm, base: Index },
     /// Like `CreateFsmAbove` or `CreateFsmForRestore`, for an fsm with a number of replicas. Only with the feature `placement`.
-    CreatePlacedFsm { fsm: NewFsm, replicas: u8, base: Index, for_restore: bool },
+    CreatePlacedFsm {
+        fsm: NewFsm,
+        replicas: u8,
+        base: Index,
+        for_restore: bool,
+    },
     /// Only with the feature `placement`.
     Placement(PlacementStep),
 }
@@ -186,7 +191,10 @@ impl DirectoryCommand {
     pub(crate) fn creates_a_group(bytes: &[u8]) -> bool {
         matches!(
             Self::decode(bytes),
-            Ok(Self::CreateFsm(_) | Self::CreateFsmAbove { .. } | Self::CreateFsmForRestore { .. } | Self::CreatePlacedFsm { .. })
+            Ok(Self::CreateFsm(_)
+                | Self::CreateFsmAbove { .. }
+                | Self::CreateFsmForRestore { .. }
+                | Self::CreatePlacedFsm { .. })
         )
     }
 

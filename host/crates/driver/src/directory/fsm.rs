@@ -59,18 +59,27 @@ impl Fsm {
             voters: self.nodes.iter().copied().collect(),
             ..Wanted::default()
         };
-        self.members.as_ref().map_or_else(founders, GroupMembers::nodes)
+        self.members
+            .as_ref()
+            .map_or_else(founders, GroupMembers::nodes)
     }
 
     /// Those of them that vote, with or without its state.
     pub(crate) fn voters(&self) -> Vec<NodeId> {
         let present = self.present();
-        present.voters.into_iter().chain(present.witnesses).collect()
+        present
+            .voters
+            .into_iter()
+            .chain(present.witnesses)
+            .collect()
     }
 
     /// Whether the cluster has chosen this node for one of its replicas.
     pub(crate) fn is_placed_on(&self, node: NodeId) -> bool {
-        !self.retiring && self.replica_set().is_some_and(|it| it.nodes.contains(&node))
+        !self.retiring
+            && self
+                .replica_set()
+                .is_some_and(|it| it.nodes.contains(&node))
     }
 
     /// The nodes that the cluster has chosen for it, and that do not vote yet.
@@ -79,7 +88,11 @@ impl Fsm {
             return Vec::new();
         };
         let voters = self.present().voters;
-        set.nodes.iter().copied().filter(|it| !voters.contains(it)).collect()
+        set.nodes
+            .iter()
+            .copied()
+            .filter(|it| !voters.contains(it))
+            .collect()
     }
 
     /// The nodes from which the cluster moves it away.
@@ -87,7 +100,11 @@ impl Fsm {
         let Some(set) = self.replica_set() else {
             return Vec::new();
         };
-        let Wanted { voters, learners, witnesses } = self.present();
+        let Wanted {
+            voters,
+            learners,
+            witnesses,
+        } = self.present();
         let all = voters.into_iter().chain(learners).chain(witnesses);
         all.filter(|it| !set.nodes.contains(it)).collect()
     }

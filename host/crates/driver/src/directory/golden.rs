@@ -211,8 +211,23 @@ fn commands() -> Vec<DirectoryCommand> {
             },
             base: 1 << 52,
         },
-DirectoryCommand::CreatePlacedFsm { fsm: NewFsm { name: "fsm".into(), plugin: PLUGIN, config: config(), limits: limits(), nodes: vec![NODE] }, replicas: 3, base: 300, for_restore: true },
-DirectoryCommand::Placement(PlacementStep::SetCount { group: GroupId(9), count: 3, by_admin: true }),
+        DirectoryCommand::CreatePlacedFsm {
+            fsm: NewFsm {
+                name: "fsm".into(),
+                plugin: PLUGIN,
+                config: config(),
+                limits: limits(),
+                nodes: vec![NODE],
+            },
+            replicas: 3,
+            base: 300,
+            for_restore: true,
+        },
+        DirectoryCommand::Placement(PlacementStep::SetCount {
+            group: GroupId(9),
+            count: 3,
+            by_admin: true,
+        }),
     ]
 }
 
@@ -340,7 +355,19 @@ fn refusals() -> Vec<Refusal> {
         R::TooManySigners,
         R::AuthorityInUse,
         R::AuthorityUnused,
-Refusal::BadReplicas { count: 1, min: 3, max: 5 }, Refusal::BadReplicaRule { numbers: vec![5, 3] }, Refusal::NodesNamed { name: "fsm".into() }, Refusal::NotVacated { name: "fsm".into(), node: 300 },
+        Refusal::BadReplicas {
+            count: 1,
+            min: 3,
+            max: 5,
+        },
+        Refusal::BadReplicaRule {
+            numbers: vec![5, 3],
+        },
+        Refusal::NodesNamed { name: "fsm".into() },
+        Refusal::NotVacated {
+            name: "fsm".into(),
+            node: 300,
+        },
     ]
 }
 
@@ -431,7 +458,10 @@ fn the_commands_of_earlier_releases_are_written_as_before() {
     ] {
         assert!(kept("golden/directory-commands.v7.hex").starts_with(&kept(before)));
     }
-    assert!(kept("golden/directory-refusals.v2.hex").starts_with(&kept("golden/directory-refusals.v1.hex")));
+    assert!(
+        kept("golden/directory-refusals.v2.hex")
+            .starts_with(&kept("golden/directory-refusals.v1.hex"))
+    );
 }
 
 #[test]
@@ -634,22 +664,58 @@ fn a_state_with_a_lineage_and_verified_backups_has_its_golden_bytes() {
 #[test]
 fn placement_has_its_golden_bytes() {
     use MoveReason::{Balance, Count, Down, Drained, Leaving, Zone};
-    let rule = ReplicaRule { replicas: Some(3), min: Some(2), max: Some(5) };
+    let rule = ReplicaRule {
+        replicas: Some(3),
+        min: Some(2),
+        max: Some(5),
+    };
     let rules = [
-        ("cluster", PlacementStep::SetClusterRule { rule, replace_after_seconds: Some(300) }),
-        ("tenant", PlacementStep::SetTenantRule { tenant: DEFAULT_TENANT.into(), rule }),
+        (
+            "cluster",
+            PlacementStep::SetClusterRule {
+                rule,
+                replace_after_seconds: Some(300),
+            },
+        ),
+        (
+            "tenant",
+            PlacementStep::SetTenantRule {
+                tenant: DEFAULT_TENANT.into(),
+                rule,
+            },
+        ),
     ];
     let mut with = state();
     for (_, step) in rules.clone() {
         with.step_placement(step).expect("is set");
     }
-    let set = ReplicaSet { count: 3, nodes: vec![NodeId(1), NODE], reason: Zone };
-    let fsm = Fsm { limits: limits(), ..tests::placed(Placement::Replicas(set)) };
+    let set = ReplicaSet {
+        count: 3,
+        nodes: vec![NodeId(1), NODE],
+        reason: Zone,
+    };
+    let fsm = Fsm {
+        limits: limits(),
+        ..tests::placed(Placement::Replicas(set))
+    };
     with.fsms = Fsms::from_iter([("fsm".to_owned(), fsm)]);
-    check("golden/directory-state.v11.hex", &[("full", with)], DirectoryState::encode, |bytes| DirectoryState::decode(bytes).expect("a state"));
+    check(
+        "golden/directory-state.v11.hex",
+        &[("full", with)],
+        DirectoryState::encode,
+        |bytes| DirectoryState::decode(bytes).expect("a state"),
+    );
     let moves = [Leaving, Down, Count, Drained, Zone, Balance].map(|reason| {
         let (group, before, after) = (GroupId(9), vec![NodeId(1)], vec![NODE]);
-        (reason.word(), PlacementStep::Move { group, before, after, reason })
+        (
+            reason.word(),
+            PlacementStep::Move {
+                group,
+                before,
+                after,
+                reason,
+            },
+        )
     });
     let steps = rules.into_iter().chain(moves);
     check(

@@ -46,7 +46,8 @@ impl ClusterMembers {
     /// Whether this node stays and is no witness.
     pub fn runs_fsms(&self, node: NodeId) -> bool {
         let witness = NodeRole::Witness;
-        self.staying(node).is_ok_and(|it| it.role != witness && it.staged != Some(witness))
+        self.staying(node)
+            .is_ok_and(|it| it.role != witness && it.staged != Some(witness))
     }
 
     /// The nodes that stay and have this role.

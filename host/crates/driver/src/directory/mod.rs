@@ -48,7 +48,9 @@ pub use members::{ClusterMembers, MAX_CLUSTER_NODES, MAX_CLUSTER_VOTERS, MAX_NOD
 pub use node::{Founder, NewNode, Node, NodeRole};
 pub use plugins::{MAX_UNUSED_PLUGIN_BYTES, Plugin};
 pub use refusal::Refusal;
-pub use replicas::{MAX_REPLICAS, MoveReason, PlacementRules, PlacementStep, ReplicaRule, ReplicaSet};
+pub use replicas::{
+    MAX_REPLICAS, MoveReason, PlacementRules, PlacementStep, ReplicaRule, ReplicaSet,
+};
 pub use signatures::{MAX_SIGNERS, Signer};
 pub use state::{DirectoryState, MAX_NAME};
 pub use tenant::{DEFAULT_TENANT, MAX_TENANTS, MAX_WEIGHT, Quota, Quotas, tenant_of};

@@ -190,13 +190,17 @@ pub enum Refusal {
         "no other authority has signed the nodes' certificates: begin with `coracle authority replace`"
     )]
     AuthorityUnused,
-    #[error("this fsm may have {min} to {max} replicas, not {count}: choose within that, or see `coracle placement set`")]
+    #[error(
+        "this fsm may have {min} to {max} replicas, not {count}: choose within that, or see `coracle placement set`"
+    )]
     BadReplicas { count: u8, min: u8, max: u8 },
     #[error(
         "the least, the default and the most replicas must be in this order, from 1 to {MAX_REPLICAS}, and would be {numbers:?}"
     )]
     BadReplicaRule { numbers: Vec<u8> },
-    #[error("the cluster's admin has named the nodes of fsm {name}: only that admin may give it a number of replicas")]
+    #[error(
+        "the cluster's admin has named the nodes of fsm {name}: only that admin may give it a number of replicas"
+    )]
     NodesNamed { name: String },
     /// `DropNode` before the node's replicas have moved.
     #[error("fsm {name} has not moved away from node {node} yet; see `coracle placement show`")]

@@ -89,11 +89,20 @@ impl ReplicaRule {
 
     /// Refuses a rule that contradicts itself.
     pub fn check(self) -> Result<(), Refusal> {
-        let numbers = [Some(1), self.min, self.replicas, self.max, Some(MAX_REPLICAS)];
+        let numbers = [
+            Some(1),
+            self.min,
+            self.replicas,
+            self.max,
+            Some(MAX_REPLICAS),
+        ];
         match numbers.iter().flatten().is_sorted() {
             true => Ok(()),
             false => Err(Refusal::BadReplicaRule {
-                numbers: [self.min, self.replicas, self.max].into_iter().flatten().collect(),
+                numbers: [self.min, self.replicas, self.max]
+                    .into_iter()
+                    .flatten()
+                    .collect(),
             }),
         }
     }
@@ -167,13 +176,23 @@ impl DirectoryState {
             true => self.create_for_restore(index, new, base)?,
             false => self.create(index, new, base)?,
         };
-        self.set_replicas(GroupId(index), ReplicaSet { count, nodes, reason });
+        self.set_replicas(
+            GroupId(index),
+            ReplicaSet {
+                count,
+                nodes,
+                reason,
+            },
+        );
         Ok(reply)
     }
 
     pub(super) fn step_placement(&mut self, step: PlacementStep) -> CommandResult {
         match step {
-            PlacementStep::SetClusterRule { rule, replace_after_seconds } => {
+            PlacementStep::SetClusterRule {
+                rule,
+                replace_after_seconds,
+            } => {
                 rule.check()?;
                 self.placement.cluster = rule;
                 self.placement.replace_after_seconds = replace_after_seconds;
@@ -188,13 +207,29 @@ impl DirectoryState {
                     false => self.placement.tenants.insert(tenant, rule),
                 };
             }
-            PlacementStep::SetCount { group, count, by_admin } => self.set_count(group, count, by_admin)?,
-            PlacementStep::Move { group, before, after, reason } => {
+            PlacementStep::SetCount {
+                group,
+                count,
+                by_admin,
+            } => self.set_count(group, count, by_admin)?,
+            PlacementStep::Move {
+                group,
+                before,
+                after,
+                reason,
+            } => {
                 let set = self.fsm_of(group).and_then(|(_, fsm)| fsm.replica_set());
                 if let Some(count) = set.filter(|it| it.nodes == before).map(|it| it.count) {
                     self.check_hosts(&after, &before)?;
                     let nodes = after;
-                    self.set_replicas(group, ReplicaSet { count, nodes, reason });
+                    self.set_replicas(
+                        group,
+                        ReplicaSet {
+                            count,
+                            nodes,
+                            reason,
+                        },
+                    );
                 }
             }
         }
@@ -206,7 +241,10 @@ impl DirectoryState {
         let (name, fsm) = self.fsm_of(group).ok_or(unknown)?;
         self.placement.of(tenant_of(name)).check_count(count)?;
         let set = match &fsm.placement {
-            Placement::Replicas(set) => ReplicaSet { count, ..set.clone() },
+            Placement::Replicas(set) => ReplicaSet {
+                count,
+                ..set.clone()
+            },
             Placement::Nodes(_) if !by_admin => {
                 let name = name.to_owned();
                 return Err(Refusal::NodesNamed { name });
@@ -220,7 +258,11 @@ impl DirectoryState {
                 nodes.sort_unstable();
                 self.check_hosts(&nodes, &[])?;
                 let reason = MoveReason::Count;
-                ReplicaSet { count, nodes, reason }
+                ReplicaSet {
+                    count,
+                    nodes,
+                    reason,
+                }
             }
         };
         self.set_replicas(group, set);
@@ -247,7 +289,10 @@ impl DirectoryState {
     /// Refuses to let a node go while an fsm is to have a replica there.
     pub(super) fn check_vacated(&self, node: NodeId) -> Result<(), Refusal> {
         match self.fsms.iter().find(|(_, fsm)| fsm.is_placed_on(node)) {
-            Some((name, _)) => Err(Refusal::NotVacated { name: name.clone(), node: node.0 }),
+            Some((name, _)) => Err(Refusal::NotVacated {
+                name: name.clone(),
+                node: node.0,
+            }),
             None => Ok(()),
         }
     }

@@ -145,7 +145,10 @@ impl DirectoryState {
         // The roles of the nodes do not count here. One that leaves stays until another was chosen in its place.
         if let Some(set) = fsm.replica_set() {
             let voters = set.nodes.iter().copied().collect();
-            return Wanted { voters, ..Wanted::default() };
+            return Wanted {
+                voters,
+                ..Wanted::default()
+            };
         }
         let here = |role| {
             let mut nodes = self.members.with_role(role);
@@ -176,7 +179,12 @@ impl DirectoryState {
             C::CreateFsm(new) => self.create(index, new, 0),
             C::CreateFsmAbove { fsm, base } => self.create(index, fsm, base),
             C::CreateFsmForRestore { fsm, base } => self.create_for_restore(index, fsm, base),
-            C::CreatePlacedFsm { fsm, replicas, base, for_restore } => self.create_placed(index, fsm, replicas, (base, for_restore)),
+            C::CreatePlacedFsm {
+                fsm,
+                replicas,
+                base,
+                for_restore,
+            } => self.create_placed(index, fsm, replicas, (base, for_restore)),
             C::Placement(step) => self.step_placement(step),
             C::SetFsmPlugin { group, plugin } => self.set_plugin(group, plugin),
             C::RetireFsm { name } => self.retire(name),
@@ -311,7 +319,12 @@ impl DirectoryState {
     }
 
     /// An fsm that the same request has created before stays as it is.
-    pub(super) fn create_for_restore(&mut self, index: Index, new: NewFsm, base: Index) -> CommandResult {
+    pub(super) fn create_for_restore(
+        &mut self,
+        index: Index,
+        new: NewFsm,
+        base: Index,
+    ) -> CommandResult {
         let is_new = !self.fsms.contains_key(&new.name);
         let reply = self.create(index, new, base)?;
         self.for_restore.extend(is_new.then_some(GroupId(index)));

@@ -37,7 +37,9 @@ pub(super) struct InUse {
 /// Puts the present form into the oldest version that loses nothing: older nodes can read that, and write the same.
 pub(super) fn pack(present: &[u8], in_use: InUse) -> Vec<u8> {
     let version = match in_use {
-        InUse { placement: true, .. } => 11,
+        InUse {
+            placement: true, ..
+        } => 11,
         InUse { lineage: true, .. } => 10,
         InUse {
             for_restore: true, ..

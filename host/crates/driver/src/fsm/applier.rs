@@ -690,9 +690,8 @@ impl Applier {
         self.totals.note_sleep(self.guest.live());
         let events = self.replicated.events_mut();
         let large = events.filter(|it| it.bytes() > UNSHELVED_BYTES);
-        let is_saved = large
-            .as_ref()
-            .is_none_or(|it| it.are_saved_at(self.snapshots.index()));
+        let index = self.snapshots.index();
+        let is_saved = large.as_ref().is_none_or(|it| it.are_saved_at(index));
         if !is_saved || !self.guest.sleep(self.snapshots.backlog()) {
             outbox.progress(Progress::CheckpointDue { urgent: false });
         } else if let Some(events) = large {

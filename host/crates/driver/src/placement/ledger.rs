@@ -56,7 +56,8 @@ impl Ledger {
             *weight = (1 + bytes / LOAD_BYTES).clamp(*weight, MAX_WEIGHT);
         }
         let groups = weights.keys().chain(self.weights.keys()).copied();
-        let changed = BTreeSet::from_iter(groups.filter(|it| weights.get(it) != self.weights.get(it)));
+        let changed =
+            BTreeSet::from_iter(groups.filter(|it| weights.get(it) != self.weights.get(it)));
         changed.iter().for_each(|group| self.count(*group, false));
         self.weights = weights;
         changed.iter().for_each(|group| self.count(*group, true));
@@ -81,7 +82,10 @@ impl Ledger {
         let Some(set) = fsm.replica_set().filter(|_| !fsm.is_moving()) else {
             return;
         };
-        let class = Class { nodes: nodes.clone(), count: set.count };
+        let class = Class {
+            nodes: nodes.clone(),
+            count: set.count,
+        };
         let groups = self.settled.entry(class.clone()).or_default();
         if adds {
             groups.insert((weight, group));

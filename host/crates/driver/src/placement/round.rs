@@ -9,7 +9,9 @@ use coracle_proto::{GroupId, Instant, NodeId};
 
 use super::ledger::{ByWeight, Class, Ledger};
 use super::sites::Sites;
-use crate::directory::{DirectoryCommand, DirectoryState, Fsm, MoveReason, PlacementStep, ReplicaSet};
+use crate::directory::{
+    DirectoryCommand, DirectoryState, Fsm, MoveReason, PlacementStep, ReplicaSet,
+};
 
 /// Two nodes are even while they differ by at most one of so many parts of the higher load.
 const BALANCE_PARTS: u64 = 100;
@@ -38,7 +40,13 @@ pub(super) struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    pub(super) fn new(now: Instant, directory: &'a DirectoryState, ledger: &'a Ledger, sites: Sites, stuck: &'a BTreeSet<GroupId>) -> Self {
+    pub(super) fn new(
+        now: Instant,
+        directory: &'a DirectoryState,
+        ledger: &'a Ledger,
+        sites: Sites,
+        stuck: &'a BTreeSet<GroupId>,
+    ) -> Self {
         let mut round = Self {
             directory,
             ledger,
@@ -80,7 +88,9 @@ impl<'a> Round<'a> {
     fn redirect(&mut self, group: GroupId) {
         let (fsm, set) = self.fsm(group);
         let (voters, coming) = (fsm.voters(), fsm.coming());
-        let failed = coming.iter().find(|it| self.sites.get(**it).fails_newcomers);
+        let failed = coming
+            .iter()
+            .find(|it| self.sites.get(**it).fails_newcomers);
         let failed = failed.map(|node| (*node, MoveReason::Down));
         let Some((node, reason)) = self.first_to_go(&set.nodes).or(failed) else {
             if let Some(step) = coming.iter().find_map(|it| self.better_zone(set, *it)) {
@@ -91,7 +101,11 @@ impl<'a> Round<'a> {
         // The voter that was to go has the state, so to keep it takes no transfer.
         let mut kept = voters.iter().copied().filter(|it| !set.nodes.contains(it));
         let step = match kept.find(|it| self.first_to_go(&[*it]).is_none()) {
-            Some(to) => Some(Move { from: Some(node), to: Some(to), reason }),
+            Some(to) => Some(Move {
+                from: Some(node),
+                to: Some(to),
+                reason,
+            }),
             None if !self.has_majority(&voters) => None,
             None => self.replace(&set.nodes, node, reason),
         };
@@ -105,9 +119,15 @@ impl<'a> Round<'a> {
     /// Where commits wait for zones, a leader never makes the change that would leave it too few.
     fn better_zone(&self, set: &ReplicaSet, from: NodeId) -> Option<Move> {
         let rest = without(&set.nodes, from);
-        let to = self.target(&set.nodes, &rest).filter(|_| self.sites.all_have_zones())?;
+        let to = self
+            .target(&set.nodes, &rest)
+            .filter(|_| self.sites.all_have_zones())?;
         let is_better = self.sites.crowd(to, &rest) == 0 && self.sites.crowd(from, &rest) > 0;
-        is_better.then_some(Move { from: Some(from), to: Some(to), reason: set.reason })
+        is_better.then_some(Move {
+            from: Some(from),
+            to: Some(to),
+            reason: set.reason,
+        })
     }
 
     /// The urgent move that the fsms of a class need.
@@ -117,13 +137,21 @@ impl<'a> Round<'a> {
             return None;
         }
         if nodes.len() > count {
-            return Some(Move { from: self.sites.worst(nodes), to: None, reason });
+            return Some(Move {
+                from: self.sites.worst(nodes),
+                to: None,
+                reason,
+            });
         }
         if let Some((node, reason)) = self.first_to_go(nodes) {
             return self.replace(nodes, node, reason);
         }
         let to = (nodes.len() < count).then(|| self.target(nodes, nodes))??;
-        Some(Move { from: None, to: Some(to), reason })
+        Some(Move {
+            from: None,
+            to: Some(to),
+            reason,
+        })
     }
 
     /// The move that takes the fsms of a class from a drained node, or from a crowded zone.
@@ -133,7 +161,9 @@ impl<'a> Round<'a> {
         let (reason, crowd) = (self.sites.get(from).exit, self.sites.crowd(from, nodes));
         let most = match reason {
             Some(_) => crowd,
-            None => crowd.checked_sub(1).filter(|_| self.sites.all_have_zones())?,
+            None => crowd
+                .checked_sub(1)
+                .filter(|_| self.sites.all_have_zones())?,
         };
         let rest = without(nodes, from);
         let to = self.target(nodes, &rest)?;
@@ -147,7 +177,9 @@ impl<'a> Round<'a> {
     /// Moves replicas between the nodes whose loads differ most.
     fn balance(&mut self) {
         let accepting = self.sites.accepting();
-        let pairs = accepting.clone().flat_map(|from| accepting.clone().map(move |to| (from, to)));
+        let pairs = accepting
+            .clone()
+            .flat_map(|from| accepting.clone().map(move |to| (from, to)));
         let pairs = pairs.filter_map(|(from, to)| {
             let load = self.sites.get(from).load;
             let gap = load.checked_sub(self.sites.get(to).load)?;
@@ -159,11 +191,18 @@ impl<'a> Round<'a> {
             return;
         }
         let classes = self.ledger.settled().iter().filter(|(class, groups)| {
-            self.is_sound(class) && groups.iter().any(|it| self.may_move(it.1, MoveReason::Balance))
+            self.is_sound(class)
+                && groups
+                    .iter()
+                    .any(|it| self.may_move(it.1, MoveReason::Balance))
         });
         let (classes, mut widest) = (Vec::from_iter(classes), None);
         for (Reverse(gap), from, to) in pairs {
-            let step = Move { from: Some(from), to: Some(to), reason: MoveReason::Balance };
+            let step = Move {
+                from: Some(from),
+                to: Some(to),
+                reason: MoveReason::Balance,
+            };
             // A small gap may close by itself while a wide one is being closed.
             if widest.is_some_and(|widest| gap * 2 <= widest || !self.is_free(step)) {
                 continue;
@@ -189,7 +228,9 @@ impl<'a> Round<'a> {
 
     /// The one of these nodes that has to be replaced first, and why. One that is down holds the others up.
     fn first_to_go(&self, nodes: &[NodeId]) -> Option<(NodeId, MoveReason)> {
-        let exits = nodes.iter().filter_map(|it| Some((*it, self.sites.get(*it).exit?)));
+        let exits = nodes
+            .iter()
+            .filter_map(|it| Some((*it, self.sites.get(*it).exit?)));
         let urgent = exits.filter(|(_, reason)| reason.is_urgent());
         urgent.min_by_key(|(node, reason)| (self.sites.get(*node).is_up, *reason))
     }
@@ -202,12 +243,22 @@ impl<'a> Round<'a> {
             true => None,
             false => Some(self.target(nodes, &rest)?),
         };
-        Some(Move { from: Some(node), to, reason })
+        Some(Move {
+            from: Some(node),
+            to,
+            reason,
+        })
     }
 
     /// The free node, outside `nodes`, that suits those that stay best. A better zone is waited for, a lower load is not.
     fn target(&self, nodes: &[NodeId], staying: &[NodeId]) -> Option<NodeId> {
-        let rank = |it: &NodeId| (self.sites.crowd(*it, staying), self.busy.contains(it), self.sites.get(*it).load);
+        let rank = |it: &NodeId| {
+            (
+                self.sites.crowd(*it, staying),
+                self.busy.contains(it),
+                self.sites.get(*it).load,
+            )
+        };
         let others = self.sites.accepting().filter(|it| !nodes.contains(it));
         others.min_by_key(rank).filter(|it| !self.busy.contains(it))
     }
@@ -218,7 +269,10 @@ impl<'a> Round<'a> {
             return;
         };
         // Those that stand still come last, since their moves may hold the nodes until they time out.
-        let mut able = groups.iter().map(|it| it.1).filter(|it| self.may_move(*it, step.reason));
+        let mut able = groups
+            .iter()
+            .map(|it| it.1)
+            .filter(|it| self.may_move(*it, step.reason));
         let running = able.clone().find(|it| !self.stuck.contains(it));
         if let Some(group) = running.or_else(|| able.next()) {
             self.begin(group, step);
@@ -233,17 +287,26 @@ impl<'a> Round<'a> {
         self.sites.shift(from, to, self.ledger.weight(group));
         self.occupy(from.into_iter().chain(to));
         self.moved.insert(group);
-        let step = PlacementStep::Move { group, before, after, reason };
+        let step = PlacementStep::Move {
+            group,
+            before,
+            after,
+            reason,
+        };
         self.commands.push(DirectoryCommand::Placement(step));
     }
 
     /// A node that is down has no work with its replicas, so many may be replaced at once.
     fn occupy(&mut self, nodes: impl Iterator<Item = NodeId>) {
-        self.busy.extend(nodes.filter(|it| self.sites.get(*it).is_up));
+        self.busy
+            .extend(nodes.filter(|it| self.sites.get(*it).is_up));
     }
 
     fn is_free(&self, step: Move) -> bool {
-        step.from.iter().chain(&step.to).all(|it| !self.busy.contains(it))
+        step.from
+            .iter()
+            .chain(&step.to)
+            .all(|it| !self.busy.contains(it))
     }
 
     fn may_move(&self, group: GroupId, reason: MoveReason) -> bool {
@@ -255,7 +318,9 @@ impl<'a> Round<'a> {
 
     /// Whether the fsms of a class need nothing urgent, and have all their replicas.
     fn is_sound(&self, Class { nodes, count }: &Class) -> bool {
-        nodes.len() == usize::from(*count) && self.are_up(nodes) && self.first_to_go(nodes).is_none()
+        nodes.len() == usize::from(*count)
+            && self.are_up(nodes)
+            && self.first_to_go(nodes).is_none()
     }
 
     fn are_up(&self, nodes: &[NodeId]) -> bool {

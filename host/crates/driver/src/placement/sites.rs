@@ -31,7 +31,12 @@ struct Observed {
 }
 
 impl Observations {
-    pub(super) fn note(&mut self, now: Instant, directory: &DirectoryState, reports: &BTreeMap<NodeId, NodeReport>) {
+    pub(super) fn note(
+        &mut self,
+        now: Instant,
+        directory: &DirectoryState,
+        reports: &BTreeMap<NodeId, NodeReport>,
+    ) {
         self.at = now;
         self.stuck = reports.values().flat_map(|it| &it.stuck).copied().collect();
         let members = &directory.members.nodes;
@@ -54,13 +59,19 @@ impl Observations {
     }
 
     pub(super) fn sites(&self, directory: &DirectoryState, load: impl Fn(NodeId) -> u64) -> Sites {
-        let replace_after = directory.placement.replace_after_seconds.map(Duration::from_secs);
-        let lasts = |since: Option<Instant>, time| since.is_some_and(|it| self.at.since(it) >= time);
+        let replace_after = directory
+            .placement
+            .replace_after_seconds
+            .map(Duration::from_secs);
+        let lasts =
+            |since: Option<Instant>, time| since.is_some_and(|it| self.at.since(it) >= time);
         let site = |node: NodeId| {
             let seen = self.nodes.get(&node);
             let exit = match seen {
                 _ if !directory.members.runs_fsms(node) => Some(MoveReason::Leaving),
-                Some(it) if replace_after.is_some_and(|time| lasts(it.down_since, time)) => Some(MoveReason::Down),
+                Some(it) if replace_after.is_some_and(|time| lasts(it.down_since, time)) => {
+                    Some(MoveReason::Down)
+                }
                 Some(it) if it.is_drained => Some(MoveReason::Drained),
                 _ => None,
             };
@@ -73,7 +84,14 @@ impl Observations {
                 exit,
             }
         };
-        Sites(directory.members.nodes.keys().map(|it| (*it, site(*it))).collect())
+        Sites(
+            directory
+                .members
+                .nodes
+                .keys()
+                .map(|it| (*it, site(*it)))
+                .collect(),
+        )
     }
 }
 
@@ -111,13 +129,21 @@ impl Sites {
 
     /// The nodes that take further replicas now.
     pub(super) fn accepting(&self) -> impl Iterator<Item = NodeId> + Clone {
-        self.0.iter().filter(|(_, it)| it.accepts).map(|(node, _)| *node)
+        self.0
+            .iter()
+            .filter(|(_, it)| it.accepts)
+            .map(|(node, _)| *node)
     }
 
     /// The nodes besides these that could take a replica, now or once they are back.
     pub(super) fn others(&self, nodes: &[NodeId]) -> impl Iterator<Item = NodeId> {
-        let staying = self.0.iter().filter(|(_, it)| it.exit != Some(MoveReason::Leaving));
-        staying.map(|(node, _)| *node).filter(|it| !nodes.contains(it))
+        let staying = self
+            .0
+            .iter()
+            .filter(|(_, it)| it.exit != Some(MoveReason::Leaving));
+        staying
+            .map(|(node, _)| *node)
+            .filter(|it| !nodes.contains(it))
     }
 
     /// False while an operator gives them zones one by one.
@@ -136,7 +162,12 @@ impl Sites {
     pub(super) fn best_founder(&self, nodes: &[NodeId]) -> Option<NodeId> {
         self.others(nodes).min_by_key(|node| {
             let site = self.get(*node);
-            (!site.is_up, !site.accepts, self.crowd(*node, nodes), site.load)
+            (
+                !site.is_up,
+                !site.accepts,
+                self.crowd(*node, nodes),
+                site.load,
+            )
         })
     }
 
@@ -144,7 +175,12 @@ impl Sites {
     pub(super) fn worst(&self, nodes: &[NodeId]) -> Option<NodeId> {
         nodes.iter().copied().max_by_key(|node| {
             let site = self.get(*node);
-            (!site.is_up, site.exit.is_some(), self.crowd(*node, nodes), site.load)
+            (
+                !site.is_up,
+                site.exit.is_some(),
+                self.crowd(*node, nodes),
+                site.load,
+            )
         })
     }
 

@@ -4,7 +4,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::directory::{
-    DirectoryCommand as C, GroupMembers, MoveReason, NewFsm, NodeRole, Placement, PlacementStep, Plugin, Refusal, ReplicaRule,
+    DirectoryCommand as C, GroupMembers, MoveReason, NewFsm, NodeRole, Placement, PlacementStep,
+    Plugin, Refusal, ReplicaRule,
 };
 use crate::features::tests::cluster;
 
@@ -33,8 +34,16 @@ impl Rig {
             zones: zones.chars().collect(),
             reports: BTreeMap::new(),
         };
-        let plugin = Plugin { name: "kv".into(), version: "1".into(), bytes: 1 };
-        rig.apply(C::RegisterPlugin { digest: PLUGIN, plugin }).unwrap();
+        let plugin = Plugin {
+            name: "kv".into(),
+            version: "1".into(),
+            bytes: 1,
+        };
+        rig.apply(C::RegisterPlugin {
+            digest: PLUGIN,
+            plugin,
+        })
+        .unwrap();
         rig.start(1..=up);
         rig
     }
@@ -66,30 +75,65 @@ impl Rig {
     }
 
     fn remove(&mut self, node: u64) {
-        self.apply(C::RemoveNode { node: NodeId(node), expected: None }).unwrap();
+        self.apply(C::RemoveNode {
+            node: NodeId(node),
+            expected: None,
+        })
+        .unwrap();
     }
 
-    fn create_on(&mut self, name: &str, nodes: Vec<NodeId>, replicas: u8) -> Result<Vec<u8>, Refusal> {
-        let fsm = NewFsm { name: name.into(), plugin: PLUGIN, config: Vec::new(), limits: Limits::default(), nodes };
-        self.apply(C::CreatePlacedFsm { fsm, replicas, base: 0, for_restore: false })
+    fn create_on(
+        &mut self,
+        name: &str,
+        nodes: Vec<NodeId>,
+        replicas: u8,
+    ) -> Result<Vec<u8>, Refusal> {
+        let fsm = NewFsm {
+            name: name.into(),
+            plugin: PLUGIN,
+            config: Vec::new(),
+            limits: Limits::default(),
+            nodes,
+        };
+        self.apply(C::CreatePlacedFsm {
+            fsm,
+            replicas,
+            base: 0,
+            for_restore: false,
+        })
     }
 
     fn create(&mut self, fsms: u64, replicas: u8) -> Vec<GroupId> {
         self.pass(0);
         let groups = Vec::from_iter((1..=fsms).map(|it| GroupId(self.index + it)));
         let names = Vec::from_iter(groups.iter().map(GroupId::to_string));
-        for (name, nodes) in names.iter().zip(self.placer.choose(self.now, &self.state, &names, replicas)) {
+        for (name, nodes) in
+            names
+                .iter()
+                .zip(self.placer.choose(self.now, &self.state, &names, replicas))
+        {
             self.create_on(name, nodes, replicas).unwrap();
         }
         groups
     }
 
     fn set_count(&mut self, group: GroupId, count: u8, by_admin: bool) -> Result<Vec<u8>, Refusal> {
-        self.apply(C::Placement(PlacementStep::SetCount { group, count, by_admin }))
+        self.apply(C::Placement(PlacementStep::SetCount {
+            group,
+            count,
+            by_admin,
+        }))
     }
 
-    fn set_rule(&mut self, rule: ReplicaRule, replace_after_seconds: Option<u64>) -> Result<Vec<u8>, Refusal> {
-        self.apply(C::Placement(PlacementStep::SetClusterRule { rule, replace_after_seconds }))
+    fn set_rule(
+        &mut self,
+        rule: ReplicaRule,
+        replace_after_seconds: Option<u64>,
+    ) -> Result<Vec<u8>, Refusal> {
+        self.apply(C::Placement(PlacementStep::SetClusterRule {
+            rule,
+            replace_after_seconds,
+        }))
     }
 
     /// The moves of one turn.
@@ -114,7 +158,11 @@ impl Rig {
             let fsms = open.iter().map(|it| self.state.fsm_of(it.0).unwrap().1);
             let mut busy = Vec::from_iter(fsms.flat_map(|it| [it.going(), it.coming()].concat()));
             busy.retain(|it| self.reports.contains_key(it));
-            assert_eq!(BTreeSet::from_iter(&busy).len(), busy.len(), "one move for each node");
+            assert_eq!(
+                BTreeSet::from_iter(&busy).len(),
+                busy.len(),
+                "one move for each node"
+            );
             if open.is_empty() {
                 return counts.into_iter().collect();
             }
@@ -133,7 +181,13 @@ impl Rig {
     }
 
     fn counts(&self) -> Vec<usize> {
-        let on = |node: &NodeId| self.state.fsms.values().filter(|it| it.is_placed_on(*node)).count();
+        let on = |node: &NodeId| {
+            self.state
+                .fsms
+                .values()
+                .filter(|it| it.is_placed_on(*node))
+                .count()
+        };
         self.state.members.nodes.keys().map(on).collect()
     }
 }
@@ -215,7 +269,9 @@ fn a_move_to_a_node_that_stays_away_is_taken_back() {
     let mut rig = Rig::new("----", 3);
     rig.create(2, 3);
     rig.start([4]);
-    let [(group, _)] = rig.turn()[..] else { panic!("one move") };
+    let [(group, _)] = rig.turn()[..] else {
+        panic!("one move")
+    };
     rig.stop(4);
     rig.pass(29);
     assert_eq!(rig.turn(), []);
@@ -230,7 +286,10 @@ fn a_leaving_node_waits_for_a_successor_unless_there_can_be_none() {
     let group = rig.create(1, 3)[0];
     rig.remove(3);
     assert_eq!(rig.settle(), []);
-    let dropped = rig.apply(C::DropNode { node: NodeId(3), expected: None });
+    let dropped = rig.apply(C::DropNode {
+        node: NodeId(3),
+        expected: None,
+    });
     assert!(matches!(dropped, Err(Refusal::NotVacated { .. })));
     rig.remove(4);
     assert_eq!(rig.settle(), [("leaving", 1)]);
@@ -253,17 +312,31 @@ fn a_number_is_reached_step_by_step_and_a_node_that_is_down_goes_first() {
 fn a_tenant_stays_within_its_bounds_and_leaves_named_nodes_alone() {
     let mut rig = Rig::new("---", 3);
     let group = rig.create(1, 1)[0];
-    let rule = |min, max| ReplicaRule { replicas: None, min: Some(min), max: Some(max) };
+    let rule = |min, max| ReplicaRule {
+        replicas: None,
+        min: Some(min),
+        max: Some(max),
+    };
     for bad in [rule(3, 2), rule(0, 2), rule(1, 10)] {
-        assert!(matches!(rig.set_rule(bad, None), Err(Refusal::BadReplicaRule { .. })));
+        assert!(matches!(
+            rig.set_rule(bad, None),
+            Err(Refusal::BadReplicaRule { .. })
+        ));
     }
     rig.set_rule(rule(2, 3), None).unwrap();
-    let refused = Err(Refusal::BadReplicas { count: 1, min: 2, max: 3 });
+    let refused = Err(Refusal::BadReplicas {
+        count: 1,
+        min: 2,
+        max: 3,
+    });
     assert_eq!(rig.create_on("b", vec![NodeId(1)], 1), refused);
     assert_eq!(rig.set_count(group, 1, false), refused);
     let (name, placement) = (group.to_string(), Placement::Nodes(vec![NodeId(1)]));
     rig.apply(C::PlaceFsm { name, placement }).unwrap();
-    assert!(matches!(rig.set_count(group, 2, false), Err(Refusal::NodesNamed { .. })));
+    assert!(matches!(
+        rig.set_count(group, 2, false),
+        Err(Refusal::NodesNamed { .. })
+    ));
     rig.set_count(group, 2, true).unwrap();
 }
 
@@ -272,7 +345,10 @@ fn a_creation_may_be_repeated_with_other_nodes_but_not_another_number() {
     let mut rig = Rig::new("--", 2);
     let first = rig.create_on("a", vec![NodeId(1)], 1).unwrap();
     assert_eq!(rig.create_on("a", vec![NodeId(2)], 1), Ok(first));
-    assert!(matches!(rig.create_on("a", vec![NodeId(1)], 2), Err(Refusal::NameTaken { .. })));
+    assert!(matches!(
+        rig.create_on("a", vec![NodeId(1)], 2),
+        Err(Refusal::NameTaken { .. })
+    ));
 }
 
 proptest! {

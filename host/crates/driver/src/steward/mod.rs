@@ -149,7 +149,10 @@ impl Steward {
         wishes.retain(|wish| self.errands.admit(now, wish));
         self.focus.trusts(now, self.trusts(view));
         let look = self.focus.looked(now, view, self.is_idle(view));
-        let look = self.focus.follow(now, moves::under_way(view)).map_or(look, |soon| soon.min(look));
+        let look = self
+            .focus
+            .follow(now, moves::under_way(view))
+            .map_or(look, |soon| soon.min(look));
         self.deadline = self.errands.deadline().map_or(look, |due| due.min(look));
         wishes
     }

@@ -19,22 +19,35 @@ pub(super) fn next(view: &View, status: &GroupStatus, wanted: &Wanted) -> Option
     let Wish::Begin(Errand::ChangeMembers { change, .. }) = &wish else {
         return Some(wish);
     };
-    let is_safe = is_reported(view, status.group, &status.raft) && keeps_copies(view, &status.raft, wanted, &change.changes);
+    let is_safe = is_reported(view, status.group, &status.raft)
+        && keeps_copies(view, &status.raft, wanted, &change.changes);
     // Without changes, it only leaves a joint configuration, which is never reported.
     (is_safe || change.changes.is_empty()).then_some(wish)
 }
 
 /// Whether this node's directory has the group's present members. An older one may want fewer, from before the group grew.
 fn is_reported(view: &View, group: GroupId, raft: &Status) -> bool {
-    let members = view.directory.1.fsm_of(group).and_then(|(_, fsm)| fsm.members.as_ref());
+    let members = view
+        .directory
+        .1
+        .fsm_of(group)
+        .and_then(|(_, fsm)| fsm.members.as_ref());
     let known = members.map_or(0, |it| it.index);
     known >= raft.configuration.index
 }
 
 /// The groups that this node leads and that move. No event says that a learner has caught up, so they are looked at often.
 pub(super) fn under_way(view: &View) -> Vec<GroupId> {
-    let led = view.groups.values().filter(|it| it.raft.role == Role::Leader);
-    let moves = |group: &GroupId| view.directory.1.fsm_of(*group).is_some_and(|it| it.1.is_moving());
+    let led = view
+        .groups
+        .values()
+        .filter(|it| it.raft.role == Role::Leader);
+    let moves = |group: &GroupId| {
+        view.directory
+            .1
+            .fsm_of(*group)
+            .is_some_and(|it| it.1.is_moving())
+    };
     led.map(|it| it.group).filter(moves).collect()
 }
 
@@ -60,10 +73,17 @@ fn keeps_copies(view: &View, raft: &Status, wanted: &Wanted, changes: &[Change])
             Change::Learner(node) | Change::Remove(node) => after.remove(node),
         };
     }
-    let current = |voters: &BTreeSet<NodeId>| voters.iter().filter(|it| is_current(view, raft, **it)).count();
+    let current = |voters: &BTreeSet<NodeId>| {
+        voters
+            .iter()
+            .filter(|it| is_current(view, raft, **it))
+            .count()
+    };
     let has_successors = after.is_superset(&wanted.voters);
     let has_enough = current(&after) >= current(&before).min(wanted.voters.len());
-    after.difference(&before).all(|it| is_current(view, raft, *it))
+    after
+        .difference(&before)
+        .all(|it| is_current(view, raft, *it))
         && (after.is_superset(&before) || has_successors && has_enough)
 }
 

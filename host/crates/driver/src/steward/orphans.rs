@@ -23,14 +23,24 @@ pub(super) struct Orphans {
 impl Orphans {
     /// What the leader of group 0 wants. An fsm that runs on all voters has a majority whenever that group has one.
     pub(super) fn turn(&mut self, now: Instant, view: &View) -> Vec<Wish> {
-        let leaving = view.directory.1.members.nodes.iter().filter(|(_, it)| it.leaving);
-        let silent = leaving.map(|(node, _)| *node).filter(|it| view.peers.get(it) == Some(&Peer::Away));
+        let leaving = view
+            .directory
+            .1
+            .members
+            .nodes
+            .iter()
+            .filter(|(_, it)| it.leaving);
+        let silent = leaving
+            .map(|(node, _)| *node)
+            .filter(|it| view.peers.get(it) == Some(&Peer::Away));
         let lost = self.silent.lasting(now, silent, LOST_AFTER);
         if lost.is_empty() {
             return Vec::new();
         }
         let orphans = view.fsms().into_iter().filter(|it| is_orphan(it, &lost));
-        orphans.map(|it| command(DirectoryCommand::DropFsm { group: it.group })).collect()
+        orphans
+            .map(|it| command(DirectoryCommand::DropFsm { group: it.group }))
+            .collect()
     }
 }
 

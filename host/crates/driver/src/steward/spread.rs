@@ -121,7 +121,10 @@ impl Loads {
     fn add(&mut self, at: usize, group: &Placed) {
         *self.led.entry(group.leader).or_default() += 1;
         for node in &group.candidates {
-            self.movable.entry((group.leader, *node)).or_default().insert(at);
+            self.movable
+                .entry((group.leader, *node))
+                .or_default()
+                .insert(at);
         }
     }
 

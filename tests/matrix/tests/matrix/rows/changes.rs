@@ -129,7 +129,9 @@ fn create_many(trial: &Trial<'_>) -> Vec<Answer> {
         let shown = trial.leader.show(fsm).unwrap_or_default();
         equal(&response.json()["created"], &json!({fsm: shown["group"]}))
     });
-    answer.makes_true(move |leader| leader.show(fsm).is_some()).into()
+    answer
+        .makes_true(move |leader| leader.show(fsm).is_some())
+        .into()
 }
 
 fn create_again(trial: &Trial<'_>) -> Vec<Answer> {
@@ -158,8 +160,12 @@ fn place(trial: &Trial<'_>) -> Vec<Answer> {
 
 /// With fewer than three, the replica of n1 might go.
 fn set_replicas(trial: &Trial<'_>) -> Vec<Answer> {
-    let is_set = |leader: &Leader| leader.get(&format!("/v1/fsms/{}/replicas", fsms::REPLICAS))["replicas"] == 3;
-    send(trial, &json!({"replicas": 3})).makes_true(is_set).into()
+    let is_set = |leader: &Leader| {
+        leader.get(&format!("/v1/fsms/{}/replicas", fsms::REPLICAS))["replicas"] == 3
+    };
+    send(trial, &json!({"replicas": 3}))
+        .makes_true(is_set)
+        .into()
 }
 
 fn limit(trial: &Trial<'_>) -> Vec<Answer> {

@@ -4,7 +4,10 @@ use coracle_proto::Change::{Learner, Remove, Voter};
 use coracle_proto::{Change, GroupId, NodeId, PeerStatus};
 
 use super::rig::{Rig, founder, replica};
-use crate::directory::{DirectoryCommand, Founder, GroupMembers, JoinToken, MoveReason, NewNode, NodeRole, PlacementStep};
+use crate::directory::{
+    DirectoryCommand, Founder, GroupMembers, JoinToken, MoveReason, NewNode, NodeRole,
+    PlacementStep,
+};
 use crate::fsm::WorkerState;
 use crate::steward::{Errand, Peer, Wish};
 
@@ -26,13 +29,28 @@ fn moving(voters: &[u64], learners: &[u64], goal: &[u64]) -> Rig {
     let members = GroupMembers::of(configuration);
     rig.lead(GROUP);
     rig.worker(GROUP, WorkerState::Running);
-    let token = JoinToken { verifier: [0; 32], role: NodeRole::Learner, expires: u64::MAX, uses_left: 1 };
+    let token = JoinToken {
+        verifier: [0; 32],
+        role: NodeRole::Learner,
+        expires: u64::MAX,
+        uses_left: 1,
+    };
     let Founder { quic, http, .. } = founder(NEW.0);
     let commands = [
         DirectoryCommand::CreateToken { id: 1, token },
-        DirectoryCommand::AddNode(NewNode { token: 1, key: [4; 32], name: None, quic, http }),
+        DirectoryCommand::AddNode(NewNode {
+            token: 1,
+            key: [4; 32],
+            name: None,
+            quic,
+            http,
+        }),
         DirectoryCommand::ReportMembers { group, members },
-        DirectoryCommand::Placement(PlacementStep::SetCount { group, count: u8::try_from(goal.len()).unwrap(), by_admin: true }),
+        DirectoryCommand::Placement(PlacementStep::SetCount {
+            group,
+            count: u8::try_from(goal.len()).unwrap(),
+            by_admin: true,
+        }),
         DirectoryCommand::Placement(PlacementStep::Move {
             group,
             before: [1, 2, 3].map(NodeId).into(),
@@ -66,7 +84,10 @@ fn hand_over(to: u64) -> Wish {
 
 #[test]
 fn a_new_replica_begins_without_a_vote() {
-    assert_eq!(changes(&mut moving(&[1, 2, 3], &[], &[1, 2, 4])), [Learner(NEW)]);
+    assert_eq!(
+        changes(&mut moving(&[1, 2, 3], &[], &[1, 2, 4])),
+        [Learner(NEW)]
+    );
 }
 
 #[test]
