@@ -37,6 +37,8 @@ pub(super) struct Round<'a> {
     /// The groups that `commands` are for.
     moved: BTreeSet<GroupId>,
     commands: Vec<DirectoryCommand>,
+    /// A move for another reason than balance goes on. Balance waits, since such moves would undo much of its work.
+    is_repairing: bool,
 }
 
 impl<'a> Round<'a> {
@@ -55,14 +57,16 @@ impl<'a> Round<'a> {
             busy: BTreeSet::new(),
             moved: BTreeSet::new(),
             commands: Vec::new(),
+            is_repairing: false,
         };
         for (group, since) in ledger.moving() {
-            let (fsm, _) = round.fsm(*group);
+            let (fsm, set) = round.fsm(*group);
             let weight = u32::try_from(ledger.weight(*group)).unwrap_or(u32::MAX);
             let goes_on = now.since(*since) < STALL_TIMEOUT.saturating_mul(weight)
                 && round.has_majority(&fsm.voters())
                 && round.are_up(&fsm.coming());
             if goes_on {
+                round.is_repairing |= set.reason != MoveReason::Balance;
                 round.occupy(fsm.going().into_iter().chain(fsm.coming()));
             }
         }
@@ -80,7 +84,9 @@ impl<'a> Round<'a> {
         for (class, groups) in ledger.settled() {
             self.try_move(groups, self.improve(class));
         }
-        self.balance();
+        if !self.is_repairing && self.commands.is_empty() {
+            self.balance();
+        }
         self.commands
     }
 
@@ -157,7 +163,12 @@ impl<'a> Round<'a> {
     /// The move that takes the fsms of a class from a drained node, or from a crowded zone.
     fn improve(&self, class: &Class) -> Option<Move> {
         let nodes = &class.nodes;
-        let from = self.sites.worst(nodes).filter(|_| self.is_sound(class))?;
+        let worst = self.sites.worst(nodes).filter(|_| self.is_sound(class))?;
+        let mut all = std::iter::once(worst).chain(without(nodes, worst));
+        all.find_map(|from| self.relieve(nodes, from))
+    }
+
+    fn relieve(&self, nodes: &[NodeId], from: NodeId) -> Option<Move> {
         let (reason, crowd) = (self.sites.get(from).exit, self.sites.crowd(from, nodes));
         let most = match reason {
             Some(_) => crowd,

@@ -154,7 +154,11 @@ impl Rig {
     fn settle(&mut self) -> Vec<(&'static str, usize)> {
         let (mut counts, mut open) = (BTreeMap::new(), Vec::new());
         for _ in 0..10_000 {
-            open.extend(self.turn());
+            for begun in self.turn() {
+                // A move that gets another goal is still one move.
+                open.retain(|it: &(GroupId, MoveReason)| it.0 != begun.0);
+                open.push(begun);
+            }
             let fsms = open.iter().map(|it| self.state.fsm_of(it.0).unwrap().1);
             let mut busy = Vec::from_iter(fsms.flat_map(|it| [it.going(), it.coming()].concat()));
             busy.retain(|it| self.reports.contains_key(it));
