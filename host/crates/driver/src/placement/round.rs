@@ -78,7 +78,10 @@ impl<'a> Round<'a> {
         for group in ledger.moving().keys() {
             self.redirect(*group);
         }
-        for (class, groups) in ledger.settled() {
+        // Those that can go to the emptiest node come first, so that little is left to balance.
+        let mut classes = Vec::from_iter(ledger.settled());
+        classes.sort_by_cached_key(|(class, _)| Some(self.sites.get(self.repair(class)?.to?).load));
+        for (class, groups) in classes {
             self.try_move(groups, self.repair(class));
         }
         for (class, groups) in ledger.settled() {
@@ -226,9 +229,11 @@ impl<'a> Round<'a> {
             // With more than half of the gap, the two would only change their roles.
             let heaviest = fitting.filter_map(|(_, groups)| {
                 let mut light = groups.range(..=(gap / 2, GroupId(u64::MAX)));
-                light.rfind(|it| self.may_move(it.1, step.reason))
+                let (weight, group) = light.rfind(|it| self.may_move(it.1, step.reason))?;
+                // The largest class gives first. If two nodes shared most fsms, neither could take the other's.
+                Some((*weight, groups.len(), *group))
             });
-            if let Some(&(_, group)) = heaviest.max() {
+            if let Some((.., group)) = heaviest.max() {
                 widest.get_or_insert(gap);
                 if self.is_free(step) {
                     self.begin(group, step);
