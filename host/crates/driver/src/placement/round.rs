@@ -80,7 +80,10 @@ impl<'a> Round<'a> {
         }
         // Those that can go to the emptiest node come first, so that little is left to balance.
         let mut classes = Vec::from_iter(ledger.settled());
-        classes.sort_by_cached_key(|(class, _)| Some(self.sites.get(self.repair(class)?.to?).load));
+        classes.sort_by_cached_key(|(class, groups)| {
+            let to = self.repair(class)?.to?;
+            Some((self.sites.get(to).load, Reverse(groups.len())))
+        });
         for (class, groups) in classes {
             self.try_move(groups, self.repair(class));
         }
