@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::fsm::{Fsm, Placement};
 use super::pages::Pages;
+use super::tenant::{Needs, tenant_of};
 
 /// The fsms, encoded as a map by name. The directory is copied for every entry of group 0, so a copy shares
 /// with the original whatever has not changed.
@@ -16,6 +17,8 @@ use super::pages::Pages;
 pub struct Fsms {
     by_name: Pages<String, Fsm>,
     names: Pages<GroupId, String>,
+    /// By tenant, so that a quota is checked without a look at all fsms.
+    needs: Pages<String, Needs>,
 }
 
 impl Fsms {
@@ -42,7 +45,7 @@ impl Fsms {
         self.by_name.get(name).map(|(_, fsm)| fsm)
     }
 
-    /// To change anything but its group.
+    /// To change anything but its group and the limits that it was created with.
     pub fn get_mut(&mut self, name: &str) -> Option<&mut Fsm> {
         self.by_name.get_mut(name)
     }
@@ -64,8 +67,24 @@ impl Fsms {
         self.by_name.get_mut(name)
     }
 
+    /// What the fsms of a tenant take with the limits that they were created with; none if it has no fsm.
+    pub(super) fn needs_of(&self, tenant: &str) -> Option<Needs> {
+        self.needs.get(tenant).map(|(_, needs)| *needs)
+    }
+
+    fn change_needs(&mut self, tenant: &str, change: impl FnOnce(&mut Needs)) {
+        let mut needs = self.needs_of(tenant).unwrap_or_default();
+        change(&mut needs);
+        if needs == Needs::default() {
+            self.needs.remove(tenant);
+        } else {
+            self.needs.insert(tenant.to_owned(), needs);
+        }
+    }
+
     pub(super) fn insert(&mut self, name: String, fsm: Fsm) {
         self.remove(&name);
+        self.change_needs(tenant_of(&name), |it| it.take(&fsm.limits));
         self.names.insert(fsm.group, name.clone());
         self.by_name.insert(name, fsm);
     }
@@ -73,6 +92,7 @@ impl Fsms {
     pub(super) fn remove(&mut self, name: &str) {
         if let Some(removed) = self.by_name.remove(name) {
             self.names.remove(&removed.1.group);
+            self.change_needs(tenant_of(name), |it| it.give_back(&removed.1.limits));
         }
     }
 

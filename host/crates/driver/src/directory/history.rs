@@ -260,13 +260,6 @@ impl Histories {
         self.0.remove(&group);
     }
 
-    /// What an fsm's replicas each keep for a rollback.
-    pub(super) fn bytes(&self, group: GroupId) -> u64 {
-        self.get(group)
-            .and_then(|it| it.kept)
-            .map_or(0, |it| it.bytes)
-    }
-
     pub(super) fn take(&mut self, group: GroupId, step: HistoryStep) {
         let mut history = self.get(group).cloned().unwrap_or_default();
         history.take(step);
@@ -287,6 +280,16 @@ impl DirectoryState {
         Ok(Vec::new())
     }
 
+    /// The bytes that each replica keeps for a rollback, for the fsms of a tenant that keep any.
+    pub(super) fn kept_sizes(&self, tenant: &str) -> Vec<(u64, GroupId)> {
+        let sizes = self.histories.iter().filter_map(|(group, history)| {
+            let kept = history.kept.filter(|it| it.bytes > 0)?;
+            let (name, _) = self.fsm_of(*group)?;
+            (tenant_of(name) == tenant).then_some((kept.bytes, *group))
+        });
+        sizes.collect()
+    }
+
     /// Gives up kept states, the largest first, until the tenant is within its quota. So none is in the way of an fsm.
     pub(super) fn fit_kept(&mut self, tenant: &str) {
         let quota = Quota::SnapshotBytes;
@@ -297,13 +300,10 @@ impl DirectoryState {
             .usage(tenant)
             .get(&quota)
             .map_or(0, |used| used.saturating_sub(*most));
-        let fsms = self.fsms_of(tenant).filter_map(|name| self.fsm(name));
-        let mut sizes: Vec<_> = fsms
-            .map(|it| (self.histories.bytes(it.group), it.group))
-            .collect();
+        let mut sizes = self.kept_sizes(tenant);
         sizes.sort_unstable();
         while excess > 0
-            && let Some((bytes @ 1.., group)) = sizes.pop()
+            && let Some((bytes, group)) = sizes.pop()
             && let Some(history) = self.histories.0.get_mut(&group)
         {
             history.release(Release::OverQuota);

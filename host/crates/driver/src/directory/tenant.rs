@@ -106,6 +106,30 @@ fn needs(limits: &Limits) -> [(Quota, u64); 3] {
     ]
 }
 
+/// The sums of [`needs`] for some fsms. They never saturate, so they do not depend on the order of changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct Needs([u128; 3]);
+
+impl Needs {
+    pub(super) fn take(&mut self, limits: &Limits) {
+        for (sum, (_, more)) in self.0.iter_mut().zip(needs(limits)) {
+            *sum += u128::from(more);
+        }
+    }
+
+    pub(super) fn give_back(&mut self, limits: &Limits) {
+        for (sum, (_, less)) in self.0.iter_mut().zip(needs(limits)) {
+            *sum = sum.saturating_sub(u128::from(less));
+        }
+    }
+
+    fn by_quota(self) -> impl Iterator<Item = (Quota, u64)> {
+        let quotas = needs(&Limits::default()).map(|(quota, _)| quota);
+        let sums = self.0.map(|sum| u64::try_from(sum).unwrap_or(u64::MAX));
+        quotas.into_iter().zip(sums)
+    }
+}
+
 impl DirectoryState {
     /// Gives a tenant these quotas instead of those it had; creates it if there is none.
     pub(super) fn set_tenant(&mut self, name: String, quotas: Quotas) -> CommandResult {
@@ -149,9 +173,9 @@ impl DirectoryState {
     pub fn usage(&self, tenant: &str) -> Quotas {
         let mut used = self.reserved(tenant);
         if let Some(bytes) = used.get_mut(&Quota::SnapshotBytes) {
-            let fsms = self.fsms_of(tenant).filter_map(|name| self.fsm(name));
-            *bytes = fsms
-                .map(|it| self.histories.bytes(it.group))
+            let sizes = self.kept_sizes(tenant).into_iter();
+            *bytes = sizes
+                .map(|(size, _)| size)
                 .fold(*bytes, u64::saturating_add);
         }
         used
@@ -160,12 +184,18 @@ impl DirectoryState {
     /// The same without what is kept for rollbacks, which gives way.
     fn reserved(&self, tenant: &str) -> Quotas {
         let mut used = Quotas::from([(Quota::Plugins, self.plugins_of(tenant).count() as u64)]);
-        for fsm in self.fsms_of(tenant).filter_map(|name| self.fsm(name)) {
-            for (quota, more) in needs(&self.limits_of(fsm)) {
-                let used = used.entry(quota).or_default();
-                *used = used.saturating_add(more);
+        let Some(mut sums) = self.fsms.needs_of(tenant) else {
+            return used;
+        };
+        for (group, (limits, _)) in &self.limits {
+            if let Some((name, fsm)) = self.fsm_of(*group)
+                && tenant_of(name) == tenant
+            {
+                sums.give_back(&fsm.limits);
+                sums.take(limits);
             }
         }
+        used.extend(sums.by_quota());
         used
     }
 
@@ -370,6 +400,37 @@ mod tests {
         assert_eq!(state.usage("shop")[&Quota::MemoryBytes], 3 * memory);
         let back = DirectoryState::decode(&state.encode());
         assert_eq!(back, Ok(state));
+    }
+
+    #[test]
+    fn usage_follows_the_fsms_of_its_tenant_and_is_the_same_after_a_snapshot() {
+        let mut state = after([
+            register(PLUGIN),
+            tenant("shop", &[]),
+            create("shop/a"),
+            create("shop/b"),
+            create("kv"),
+            C::SetLimits {
+                group: GroupId(3),
+                limits: Limits {
+                    memory_bytes: u64::MAX,
+                    ..Limits::default()
+                },
+                seen: 1,
+            },
+        ]);
+        let usual = Limits::default().memory_bytes;
+        for (name, memory) in [("shop/a", u64::MAX), ("shop/b", usual)] {
+            assert_eq!(state.usage("shop")[&Quota::MemoryBytes], memory);
+            assert_eq!(state.usage(DEFAULT_TENANT)[&Quota::MemoryBytes], usual);
+            let back = DirectoryState::decode(&state.encode()).expect("a state");
+            assert_eq!(back.usage("shop"), state.usage("shop"));
+            let group = state.fsm(name).expect("is there").group;
+            let name = name.to_owned();
+            state.apply(9, 0, C::RetireFsm { name }).expect("retires");
+            state.apply(10, 0, C::DropFsm { group }).expect("is gone");
+        }
+        assert_eq!(state.usage("shop"), Quotas::from([(Quota::Plugins, 0)]));
     }
 
     #[test]
