@@ -106,6 +106,10 @@ impl Nodes {
         let staged = self.staged(now, directory, system);
         let staged = staged.map(|node| DirectoryCommand::CompleteStaging { node, expected });
         let departed = || {
+            // It may take a look at all fsms, in every turn.
+            if system.raft.role != Role::Leader {
+                return None;
+            }
             let node = departed(directory)?;
             Some(DirectoryCommand::DropNode { node, expected })
         };
