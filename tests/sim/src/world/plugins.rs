@@ -104,10 +104,16 @@ impl World {
                 version,
                 fails,
             } => {
+                let waiter = self.waiter(Purpose::Group(group));
+                if let Some(process) = self.processes.get(&node) {
+                    self.waiters
+                        .holds
+                        .insert(waiter, (node, process.life, plan.plugin()));
+                }
                 let event = Event::ProposeHost {
                     group,
                     entry: Body::Activate(self.plan.spec(version, crate::spec_of(version, fails))),
-                    waiter: Some(self.waiter(Purpose::Group(group))),
+                    waiter: Some(waiter),
                 };
                 self.tell(node, event);
             }
@@ -160,6 +166,10 @@ impl World {
         if let Some(process) = self.processes.get_mut(&node)
             && process.stored.get(&plugin) == Some(&since)
         {
+            let hold = (node, process.life, plugin);
+            if self.waiters.holds.values().any(|it| *it == hold) {
+                return;
+            }
             // A host stages and holds the plugin for each try of a creation, where this operator only repeats the command.
             if self.orders.create_with(plugin) {
                 self.store(node, plugin);

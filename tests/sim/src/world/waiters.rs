@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use coracle_contract::Digest;
 use coracle_driver::task::{Answer, Outcome, WaiterId};
 use coracle_proto::{GroupId, NodeId};
 
@@ -16,6 +17,8 @@ const CLIENT_BITS: u32 = 40;
 pub(super) struct Waiters {
     given: u64,
     waiting: BTreeMap<WaiterId, Purpose>,
+    /// The plugin that a node holds, in one of its lives, until its upgrade is answered.
+    pub(super) holds: BTreeMap<WaiterId, (NodeId, u64, Digest)>,
 }
 
 /// What a waiter is about.
@@ -50,6 +53,7 @@ impl World {
     pub(super) fn administered(&mut self, waiter: WaiterId, answer: &Answer) -> Check {
         let text = || format!("the administrator gets {answer:?}");
         self.trace.note(self.now, (14, waiter), text);
+        self.waiters.holds.remove(&waiter);
         let purpose = self.waiters.waiting.remove(&waiter);
         if let Answer::Changed { index } = answer
             && let Some(Purpose::Group(group) | Purpose::Errand(_, group)) = purpose

@@ -8,7 +8,7 @@ use coracle_client::{Checked, Code, DigestHex, LimitsSet, Outcome, Upgraded};
 use coracle_contract::{Digest, Limits, MachineSpec};
 use coracle_driver::directory::{Author, DirectoryCommand, Probation, Revision, RevisionKind};
 use coracle_driver::features::Feature;
-use coracle_driver::payload::Body;
+use coracle_driver::payload::{Attachment, Body};
 use coracle_proto::{GroupId, Index, ReadMode};
 use tokio::time::Instant;
 use tracing::warn;
@@ -202,12 +202,15 @@ impl Upgrades {
         self.replicas
             .read_point(group, ReadMode::Index, deadline)
             .await?;
+        // A later plan can make the directory forget the plugin before a slow disk has the entry that names it.
+        let held = self.library.uses.hold(Attachment::Plugin(plugin)).await;
         // From now on it stays on every node that has it.
         let plan = DirectoryCommand::PlanUpgrade { group, plugin };
         self.router.prepare(plan, deadline).await?;
         self.library.stage_everywhere(plugin, deadline).await?;
         let revisions = Arc::clone(&self.revisions);
         let upgrade = move |current: MachineSpec, seen, deadline| async move {
+            let _held = held;
             let revision = Revision {
                 probation: probation.filter(|_| current.plugin != plugin),
                 ..revisions.draft(RevisionKind::Upgrade, by, (current.plugin, plugin), seen)
