@@ -110,8 +110,31 @@ impl Node {
         events: impl IntoIterator<Item = Event>,
         out: &mut Outbox,
     ) {
+        self.turn_reading(self.config.max_log_reads, now, wall, events, out);
+    }
+
+    /// A turn for a thread that must not wait for the disk. If peers need entries from the log, the next one is due at once.
+    pub fn turn_in_memory(
+        &mut self,
+        now: Instant,
+        wall: u64,
+        events: impl IntoIterator<Item = Event>,
+        out: &mut Outbox,
+    ) {
+        self.turn_reading(0, now, wall, events, out);
+    }
+
+    fn turn_reading(
+        &mut self,
+        log_reads: usize,
+        now: Instant,
+        wall: u64,
+        events: impl IntoIterator<Item = Event>,
+        out: &mut Outbox,
+    ) {
         out.evicted.append(&mut self.evicted);
         let (mut groups, mut turn) = self.begin(now, wall, out);
+        turn.log_reads = log_reads;
         for event in events {
             groups.take(&mut turn, event);
         }

@@ -26,6 +26,7 @@ use crate::server::clock::Clock;
 use crate::server::consensus::event_trace::EventTrace;
 use crate::server::consensus::fitness::Fitness;
 use crate::server::consensus::log_writer::{Backlog, LogWriter};
+use crate::server::consensus::turns::Polled;
 use crate::server::consensus::{Consensus, Inbox};
 use crate::server::deploy::probations::Probations;
 use crate::server::deploy::retention::Retention;
@@ -323,11 +324,16 @@ fn consensus(
         clock.now(),
         u64::from_le_bytes(seed),
     );
-    let (inbox, metrics) = (parts.inbox.clone(), Arc::clone(&parts.metrics));
-    let dispatch = move |out: &mut Outbox| dispatch.run(out);
-    let alarm = parts.alarm.clone();
-    let clocks = (clock, Arc::clone(&parts.known.time));
-    let started = Consensus::start(node, clocks, inbox, metrics, alarm, trace, dispatch)?;
+    let polled = Polled {
+        node,
+        clock,
+        time: Arc::clone(&parts.known.time),
+        metrics: Arc::clone(&parts.metrics),
+        alarm: parts.alarm.clone(),
+        trace,
+        dispatch: Box::new(move |out: &mut Outbox| dispatch.run(out)),
+    };
+    let started = Consensus::start(polled, parts.inbox.clone())?;
     Ok(started)
 }
 

@@ -1,32 +1,28 @@
-//! The thread that polls the node: consensus for all groups.
+//! The way to the node, which runs consensus for all groups.
 
 pub(super) mod event_trace;
 pub(super) mod fitness;
 pub(super) mod log_writer;
 pub(super) mod metered_disk;
+pub(super) mod turns;
 pub(super) mod waiters;
 
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
 
 use coracle_driver::payload::{self, Body};
 use coracle_driver::task::{Answer, NotApplied, WaiterId};
-use coracle_driver::{Event, GroupStatus, Node, Outbox};
+use coracle_driver::{Event, GroupStatus, Node};
 use coracle_proto::{Envelope, GroupId, Message, NodeId};
 use coracle_transport::codec;
 
-use self::event_trace::EventTrace;
+use self::turns::{MAX_CARRIED, Polled, Turns};
 use self::waiters::Waiters;
-use crate::metrics::Metrics;
-use crate::server::alarm::Alarm;
-use crate::server::clock::Clock;
 use crate::server::queue::Queue;
 use crate::server::rpc::reply::from_answer;
 use crate::server::rpc::{Failure, Reply, Why};
-use crate::server::time::Time;
 
 /// Events from peers and clients that may wait; more are refused (peers repeat, clients are told).
 const MAX_OUTSIDE_EVENTS: usize = 16_384;
@@ -51,6 +47,7 @@ enum Item {
 pub(super) struct Inbox {
     node: NodeId,
     items: Arc<Queue<Item>>,
+    turns: Arc<Turns>,
     received: Arc<Received>,
     waiters: Arc<Waiters>,
     /// A task is about to wake the thread.
@@ -84,6 +81,7 @@ impl Inbox {
         Self {
             node,
             items: Arc::new(Queue::new()),
+            turns: Arc::default(),
             received: Arc::default(),
             waiters: Arc::default(),
             rings: Arc::default(),
@@ -96,9 +94,19 @@ impl Inbox {
         self.items.push(Item::Event(event));
     }
 
-    /// Adds completions of what the node asked for.
-    pub(super) fn push_all(&self, events: impl IntoIterator<Item = Event>) {
-        self.items.push_all(events.into_iter().map(Item::Event));
+    /// Adds a completion that can wait for the next turn, whoever causes that.
+    pub(super) fn leave(&self, event: Event) {
+        if let Err(item) = self.items.leave(Item::Event(event), MAX_CARRIED) {
+            self.items.push(item);
+        }
+    }
+
+    /// Adds completions of what the node asked for, and may take their turn.
+    ///
+    /// Threads that run guests must not call this: with their low priority they would keep the node from others.
+    pub(super) fn carry(&self, events: impl IntoIterator<Item = Event>) {
+        self.items.leave_all(events.into_iter().map(Item::Event));
+        self.turns.carry(self);
     }
 
     /// Adds an event from outside; false if too many wait.
@@ -141,10 +149,13 @@ impl Inbox {
         }
     }
 
-    /// Wakes the thread. For a crowd one task does that, behind the tasks whose requests have come already.
+    /// Causes a turn. A lone client takes it itself; several gain more by sharing one. For a crowd one task wakes the
+    /// thread, behind the tasks whose requests have come already.
     fn ring(&self) {
-        if self.waiters.len() <= CROWD {
-            return self.items.ring();
+        match self.waiters.len() {
+            0 | 1 => return self.turns.carry(self),
+            2..=CROWD => return self.items.ring(),
+            _ => {}
         }
         if !self.rings.swap(true, Ordering::SeqCst) {
             let inbox = self.clone();
@@ -192,11 +203,13 @@ impl Inbox {
             return false;
         }
         let item = Item::Received(envelopes, bytes);
-        let offered = self.items.offer(item, MAX_OUTSIDE_EVENTS);
-        if offered.is_err() {
+        let is_taken = self.items.leave(item, MAX_OUTSIDE_EVENTS).is_ok();
+        if is_taken {
+            self.turns.carry(self);
+        } else {
             self.received.remove(bytes);
         }
-        offered.is_ok()
+        is_taken
     }
 
     /// Looks at the node between two turns; `None` if it stopped or is overloaded.
@@ -252,23 +265,11 @@ pub(super) struct Consensus {
 }
 
 impl Consensus {
-    /// Starts it. `dispatch` does what a turn wants done; it must not block.
-    pub(super) fn start(
-        node: Node,
-        (clock, time): (Clock, Arc<Time>),
-        inbox: Inbox,
-        metrics: Arc<Metrics>,
-        alarm: Alarm,
-        trace: Option<EventTrace>,
-        dispatch: impl FnMut(&mut Outbox) + Send + 'static,
-    ) -> std::io::Result<Self> {
+    pub(super) fn start(polled: Polled, inbox: Inbox) -> std::io::Result<Self> {
         let events = inbox.clone();
         let thread = std::thread::Builder::new()
             .name("consensus".to_owned())
-            .spawn(move || {
-                let _guard = alarm.guard();
-                run(node, clock, &time, &events, &metrics, trace, dispatch);
-            })?;
+            .spawn(move || events.turns.run(polled, &events))?;
         Ok(Self {
             inbox,
             thread: Some(thread),
@@ -282,48 +283,7 @@ impl Consensus {
             // A panic in the thread was reported when it happened.
             let _ = thread.join();
         }
-    }
-}
-
-fn run(
-    mut node: Node,
-    clock: Clock,
-    time: &Time,
-    inbox: &Inbox,
-    metrics: &Metrics,
-    mut trace: Option<EventTrace>,
-    mut dispatch: impl FnMut(&mut Outbox),
-) {
-    let mut items = Vec::new();
-    let mut events = Vec::new();
-    let mut out = Outbox::default();
-    loop {
-        let patience = node
-            .deadline()
-            .map(|deadline| deadline.since(clock.now()).max(Duration::from_micros(100)));
-        if !inbox.items.take(&mut items, Node::MAX_EVENTS, patience) {
-            return;
-        }
-        let began = Instant::now();
-        for item in items.drain(..) {
-            match item {
-                Item::Event(event) => events.push(event),
-                Item::Received(envelopes, bytes) => {
-                    inbox.received.remove(bytes);
-                    events.push(Event::Received(envelopes));
-                }
-                Item::Look(look) => look(&node),
-            }
-        }
-        if let Some(trace) = &mut trace {
-            trace.takes(&events);
-        }
-        node.turn(clock.now(), time.now(), events.drain(..), &mut out);
-        if let Some(trace) = &mut trace {
-            trace.turned(&out);
-        }
-        dispatch(&mut out);
-        metrics.raft.consensus_thread().since(began);
+        self.inbox.turns.end();
     }
 }
 

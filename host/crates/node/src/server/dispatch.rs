@@ -1,4 +1,4 @@
-//! Does what a turn of the node wants done. Runs on the consensus thread and never blocks.
+//! Does what a turn of the node wants done. Runs under the lock of the node and never blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -75,6 +75,41 @@ impl<T> Queue<T> {
         Ok(())
     }
 
+    /// Like `push_all`, but no reader is woken for them.
+    pub(super) fn leave_all(&self, items: impl IntoIterator<Item = T>) {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if !state.closed {
+            state.items.extend(items);
+        }
+    }
+
+    /// Ends the present or the next [`wait`](Self::wait), with or without items.
+    pub(super) fn rouse(&self) {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if !std::mem::replace(&mut state.woken, true) {
+            drop(state);
+            self.filled.notify_one();
+        }
+    }
+
+    /// Waits until the reader is woken or `timeout` has passed. Answers false once closed.
+    pub(super) fn wait(&self, timeout: Duration) -> bool {
+        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let idle = |state: &mut State<T>| !state.woken && !state.closed;
+        let waited = self.filled.wait_timeout_while(state, timeout, idle);
+        let mut state = waited.unwrap_or_else(PoisonError::into_inner).0;
+        state.woken = false;
+        !state.closed
+    }
+
+    /// Moves at most as many items into `into` as `most` says of those that wait. A reader is woken for the rest.
+    pub(super) fn take_now(&self, into: &mut Vec<T>, most: impl FnOnce(&VecDeque<T>) -> usize) {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = most(&state.items).min(state.items.len());
+        into.extend(state.items.drain(..count));
+        self.wake(state);
+    }
+
     /// A reader that was woken under the lock would at once wait for it.
     fn wake(&self, mut state: MutexGuard<'_, State<T>>) {
         if state.items.is_empty() || std::mem::replace(&mut state.woken, true) {
@@ -142,6 +177,24 @@ mod tests {
         let mut out = Vec::new();
         assert!(queue.take(&mut out, 2, None));
         assert_eq!(out, [1, 2]);
+    }
+
+    #[test]
+    fn what_another_thread_does_not_take_wakes_the_reader() {
+        let (queue, mut out) = (Queue::new(), Vec::new());
+        let is_woken = |queue: &Queue<u8>| queue.state.lock().unwrap().woken;
+        queue.leave_all([1, 2]);
+        queue.take_now(&mut out, VecDeque::len);
+        assert!(!is_woken(&queue));
+
+        queue.leave_all([3]);
+        queue.take_now(&mut out, |_| 0);
+        assert!(is_woken(&queue));
+        assert_eq!(out, [1, 2]);
+        assert!(queue.wait(Duration::ZERO) && !is_woken(&queue));
+
+        queue.abandon();
+        assert!(!queue.wait(Duration::ZERO));
     }
 
     #[test]

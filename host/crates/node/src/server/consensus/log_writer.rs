@@ -153,7 +153,7 @@ fn run<S: Store>(
             backlog.bytes.fetch_sub(bytes, Ordering::Relaxed);
             kept.waiting.dec_by(bytes as i64);
             metrics.raft.log_thread().since(began);
-            inbox.push_all(batch.drain(..).filter_map(|write| {
+            inbox.carry(batch.drain(..).filter_map(|write| {
                 write.id.map(|id| Event::Persisted {
                     group: write.group,
                     id,

@@ -208,6 +208,12 @@ impl WorkerActor {
                 let progress = Progress::NextTimer(Some(due.max(self.throttled_until())));
                 self.reports.inbox.push(Event::Worker { group, progress });
             }
+            // Only a leader acts on it at once, and group 0, whose mark must be written.
+            Report::Progress(progress @ Progress::Applied(_))
+                if group != GroupId::SYSTEM && !self.reports.known.leads(group) =>
+            {
+                self.reports.inbox.leave(Event::Worker { group, progress });
+            }
             Report::Progress(progress) => {
                 match &progress {
                     Progress::Halted(reason) => {

@@ -1,0 +1,205 @@
+//! The turns of the node, and which thread takes them.
+//!
+//! Waking a thread costs more than a short turn. So whoever brings an event and finds the node free *carries* it: it
+//! takes the turn itself. The consensus thread takes all others: those with timers, with reads of the log, with many
+//! events, or with one that concerns all groups. Items leave the queue only under the node's lock, so they keep their order.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use coracle_driver::{Event, Node, Outbox};
+
+use super::event_trace::EventTrace;
+use super::{Inbox, Item};
+use crate::metrics::Metrics;
+use crate::server::alarm::Alarm;
+use crate::server::clock::Clock;
+use crate::server::time::Time;
+
+/// Events and messages in a carried turn. Its thread has other work, such as the packets of all peers.
+pub(super) const MAX_CARRIED: usize = 8;
+
+/// The shortest sleep of the consensus thread before a timer.
+const MIN_SLEEP: Duration = Duration::from_micros(100);
+/// Its longest sleep, and so the longest wait of an event for which nobody was woken.
+const MAX_SLEEP: Duration = Duration::from_secs(1);
+
+/// The node, and what a turn needs.
+pub(in crate::server) struct Polled {
+    pub(in crate::server) node: Node,
+    pub(in crate::server) clock: Clock,
+    pub(in crate::server) time: Arc<Time>,
+    pub(in crate::server) metrics: Arc<Metrics>,
+    pub(in crate::server) alarm: Alarm,
+    pub(in crate::server) trace: Option<EventTrace>,
+    /// Does what a turn wants done. It must not block.
+    pub(in crate::server) dispatch: Box<dyn FnMut(&mut Outbox) + Send>,
+}
+
+/// The lock of the node, which is empty before the start and after the stop. After a panic nobody takes a turn.
+#[derive(Default)]
+pub(super) struct Turns(Mutex<Option<Running>>);
+
+struct Running {
+    polled: Polled,
+    /// When the consensus thread wakes by itself.
+    wakes_at: coracle_proto::Instant,
+    items: Vec<Item>,
+    events: Vec<Event>,
+    out: Outbox,
+}
+
+#[derive(Clone, Copy)]
+enum Taker {
+    ConsensusThread,
+    Carrier,
+}
+
+impl Turns {
+    /// The life of the consensus thread.
+    pub(super) fn run(&self, polled: Polled, inbox: &Inbox) {
+        let _guard = polled.alarm.guard();
+        self.set(Some(Running {
+            polled,
+            wakes_at: coracle_proto::Instant::default(),
+            items: Vec::new(),
+            events: Vec::new(),
+            out: Outbox::default(),
+        }));
+        while self.take(inbox).is_some_and(|it| inbox.items.wait(it)) {}
+    }
+
+    /// Drops the node, once a turn that is being carried has ended.
+    pub(super) fn end(&self) {
+        self.set(None);
+    }
+
+    fn set(&self, running: Option<Running>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = running;
+    }
+
+    /// Takes a turn on the consensus thread, and says how long that may sleep then.
+    fn take(&self, inbox: &Inbox) -> Option<Duration> {
+        let mut running = self.0.lock().ok()?;
+        let running = running.as_mut()?;
+        inbox
+            .items
+            .take_now(&mut running.items, |_| Node::MAX_EVENTS);
+        running.turn(inbox, Taker::ConsensusThread);
+        let now = running.polled.clock.now();
+        let sleep = running
+            .polled
+            .node
+            .deadline()
+            .map_or(MAX_SLEEP, |it| it.since(now));
+        let sleep = sleep.clamp(MIN_SLEEP, MAX_SLEEP);
+        running.wakes_at = now + sleep;
+        Some(sleep)
+    }
+
+    /// Takes a turn for what waits on the caller's thread, or else wakes the consensus thread. It never waits.
+    pub(super) fn carry(&self, inbox: &Inbox) {
+        if self.try_carry(inbox).is_none() {
+            inbox.items.rouse();
+        }
+    }
+
+    /// `None` if something is left for the consensus thread.
+    fn try_carry(&self, inbox: &Inbox) -> Option<()> {
+        let mut running = self.0.try_lock().ok()?;
+        let running = running.as_mut()?;
+        if running.is_due_before(running.polled.clock.now()) {
+            return None;
+        }
+        inbox.items.take_now(&mut running.items, carriable);
+        if !running.items.is_empty() {
+            let _guard = running.polled.alarm.guard();
+            running.turn(inbox, Taker::Carrier);
+        }
+        (!running.is_due_before(running.wakes_at)).then_some(())
+    }
+}
+
+impl Running {
+    fn is_due_before(&self, time: coracle_proto::Instant) -> bool {
+        self.polled.node.deadline().is_some_and(|it| it < time)
+    }
+
+    fn turn(&mut self, inbox: &Inbox, taker: Taker) {
+        let (began, polled) = (Instant::now(), &mut self.polled);
+        let mut looks = Vec::new();
+        for item in self.items.drain(..) {
+            match item {
+                Item::Event(event) => self.events.push(event),
+                Item::Received(envelopes, bytes) => {
+                    inbox.received.remove(bytes);
+                    self.events.push(Event::Received(envelopes));
+                }
+                Item::Look(look) => looks.push(look),
+            }
+        }
+        if let Some(trace) = &mut polled.trace {
+            trace.takes(&self.events);
+        }
+        let (now, wall, events) = (polled.clock.now(), polled.time.now(), self.events.drain(..));
+        match taker {
+            Taker::ConsensusThread => polled.node.turn(now, wall, events, &mut self.out),
+            Taker::Carrier => polled.node.turn_in_memory(now, wall, events, &mut self.out),
+        }
+        if let Some(trace) = &mut polled.trace {
+            trace.turned(&self.out);
+        }
+        (polled.dispatch)(&mut self.out);
+        // After the turn, so that they see what was left without waking anybody.
+        for look in looks {
+            look(&polled.node);
+        }
+        polled.metrics.raft.consensus_thread().since(began);
+    }
+}
+
+/// How many of the waiting items a carrier takes: all if they make a short turn, else none.
+fn carriable(items: &VecDeque<Item>) -> usize {
+    let left = items.iter().try_fold(MAX_CARRIED, |left, item| match item {
+        Item::Received(envelopes, _) => left.checked_sub(envelopes.len().max(1)),
+        Item::Event(
+            Event::Propose { .. }
+            | Event::Read { .. }
+            | Event::Persisted { .. }
+            | Event::Worker { .. },
+        ) => left.checked_sub(1),
+        Item::Event(_) | Item::Look(_) => None,
+    });
+    left.map_or(0, |_| items.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_driver::task::Progress;
+    use coracle_proto::{GroupId, NodeId};
+
+    use super::*;
+
+    fn applied(count: usize) -> VecDeque<Item> {
+        let event = |_| Event::Worker {
+            group: GroupId(1),
+            progress: Progress::Applied(1),
+        };
+        (0..count).map(event).map(Item::Event).collect()
+    }
+
+    #[test]
+    fn a_long_turn_is_left_to_the_consensus_thread_as_a_whole() {
+        assert_eq!(carriable(&applied(MAX_CARRIED)), MAX_CARRIED);
+        assert_eq!(carriable(&applied(MAX_CARRIED + 1)), 0);
+        for long in [
+            Item::Look(Box::new(|_| {})),
+            Item::Event(Event::PeerDown(NodeId(2))),
+        ] {
+            let mut items = applied(2);
+            items.insert(1, long);
+            assert_eq!(carriable(&items), 0);
+        }
+    }
+}
