@@ -33,6 +33,15 @@ impl Raft {
         let known = (self.core.added_in().unwrap_or(self.core.known_in), own.born);
         evidence(envelope.term, &envelope.message).is_some_and(|term| (term, to.born) > known)
     }
+
+    /// Tells a replica that has just begun which message made the former one give way.
+    ///
+    /// Without it, this one would go by the term that it has taken over. The former may have raised that by
+    /// campaigning in vain, beyond the term of every log that could name a successor.
+    pub fn note_succession(&mut self, proof: &Envelope) {
+        debug_assert_eq!(proof.to, self.core.id());
+        self.core.known_in = evidence(proof.term, &proof.message).unwrap_or(self.core.known_in);
+    }
 }
 
 impl Core {

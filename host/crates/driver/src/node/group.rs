@@ -28,7 +28,7 @@ use coracle_proto::{
 use crate::task::{NotApplied, Task, WaiterId};
 use crate::{Floor, LogError, RecoveredGroup, Write, WriteKind, payload};
 
-use super::hosting::Heritage;
+use super::hosting::{Heritage, Succession};
 use super::queue::CommandQueue;
 use super::tail::Tail;
 use super::turn::Turn;
@@ -66,6 +66,8 @@ pub(super) struct Group {
     /// ends that, whatever becomes of the worker meanwhile.
     suspended: Option<String>,
 
+    /// The index before the first entry that the log ever had. A log that was shortened does not say it.
+    base: Option<Index>,
     /// Last entry of the log, durable or not.
     last: Index,
     /// Known to be committed, durable here or not.
@@ -120,17 +122,21 @@ impl Group {
         turn: &mut Turn<'_>,
         id: GroupId,
         born: Index,
-        hard_state: HardState,
+        succession: Option<&Succession>,
         floor: Floor,
     ) -> Self {
         let initial = Initial {
-            hard_state,
+            hard_state: succession.map_or_else(HardState::default, |it| it.hard_state),
             floor: floor.last,
             last: floor.last.index,
             configurations: vec![floor.configuration.clone()],
             ..Initial::default()
         };
         let mut group = Self::new(turn, id, born, initial);
+        if let Some(succession) = succession {
+            group.raft.note_succession(&succession.proof);
+        }
+        group.base = floor.base();
         group.kind = ReplicaKind::begun(group.replica, &group.committed);
         group.applied = floor.last.index;
         group.snapshots = Snapshotting::recovered(floor);
@@ -142,6 +148,7 @@ impl Group {
         let mut group = Self::new(turn, id, found.born, found.initial.clone());
         group.snapshots = Snapshotting::recovered(found.floor.clone());
         group.kind = ReplicaKind::recovered(group.replica, found);
+        group.base = found.floor.base().or((id == GroupId::SYSTEM).then_some(0));
         group.hinted = found.applied;
         group.inherited = group.last;
         group.callers.may_change_at(group.last);
@@ -178,6 +185,7 @@ impl Group {
             availability: Availability::default(),
             reason: String::new(),
             suspended: None,
+            base: None,
             last,
             commit,
             announced: commit,
@@ -212,6 +220,11 @@ impl Group {
         if create.is_some() {
             self.create = create;
         }
+    }
+
+    /// The directory says where the log began.
+    pub(super) fn set_base(&mut self, base: Index) {
+        self.base = Some(base);
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -386,19 +399,16 @@ impl Group {
         self.raft.gives_way_to(envelope)
     }
 
-    /// What the replica that takes this one's place begins with.
-    pub(super) fn into_heritage(self) -> Heritage {
-        let status = self.raft.status();
-        Heritage {
-            hard_state: status.hard_state,
-            // Where this one knows it no longer, the next one is given a snapshot.
-            base: if status.floor.term == 0 {
-                status.floor.index
-            } else {
-                0
+    /// What the replica that takes this one's place begins with; none while the base of the log is unknown.
+    pub(super) fn heritage(&self, proof: &Envelope) -> Option<Heritage> {
+        Some(Heritage {
+            base: self.base?,
+            create: self.create.clone(),
+            succession: Succession {
+                hard_state: self.raft.status().hard_state,
+                proof: proof.clone(),
             },
-            create: self.create,
-        }
+        })
     }
 
     /// This replica is removed.

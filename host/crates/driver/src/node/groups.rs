@@ -9,7 +9,7 @@ use crate::Floor;
 use crate::task::{NotApplied, Progress, WaiterId};
 
 use super::group::{Group, Proposer};
-use super::hosting::Hosting;
+use super::hosting::{Heritage, Hosting};
 use super::timers::Timers;
 use super::turn::Turn;
 use super::{Event, NodeConfig, Unfit};
@@ -205,7 +205,11 @@ impl Groups<'_> {
         if replica.gives_way_to(&envelope)
             && !self.hosting.was_removed(envelope.group, envelope.to.born)
         {
-            self.replace(turn, envelope.group, envelope.to.born);
+            match replica.heritage(&envelope) {
+                Some(heritage) => self.replace(turn, envelope.group, envelope.to.born, heritage),
+                // The steward answers with the base, and the sender repeats its message.
+                None => turn.stranger(&envelope),
+            }
             return;
         }
         // Another snapshot counts only once its file is here: see `SnapshotArrived`.
@@ -310,19 +314,20 @@ impl Groups<'_> {
         create: Option<MachineSpec>,
     ) {
         if self.all.contains_key(&group) {
-            self.with(turn, group, |replica, _| replica.set_create(create));
+            self.with(turn, group, |replica, _| {
+                replica.set_base(floor.last.index);
+                replica.set_create(create);
+            });
         } else {
             self.hosting.begin(turn, group, born, floor, create);
         }
     }
 
     /// The replica here is dead; another one of this node takes its place.
-    fn replace(&mut self, turn: &mut Turn<'_>, group: GroupId, born: Index) {
+    fn replace(&mut self, turn: &mut Turn<'_>, group: GroupId, born: Index, heritage: Heritage) {
         self.with(turn, group, Group::end);
-        if let Some(former) = self.all.remove(&group) {
-            self.hosting
-                .replace(turn, group, born, former.into_heritage());
-        }
+        self.all.remove(&group);
+        self.hosting.replace(turn, group, born, heritage);
         self.with(turn, group, |_, _| {});
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use coracle_contract::MachineSpec;
-use coracle_proto::{Configuration, GroupId, HardState, Index, PersistId, ReplicaId};
+use coracle_proto::{Configuration, Envelope, GroupId, HardState, Index, PersistId, ReplicaId};
 
 use crate::{Floor, Write, WriteKind};
 
@@ -23,8 +23,7 @@ pub(super) struct Hosting {
 struct Beginning {
     id: PersistId,
     born: Index,
-    /// That of the replica which it replaces.
-    former: Option<HardState>,
+    succession: Option<Succession>,
     floor: Floor,
     create: Option<MachineSpec>,
 }
@@ -32,9 +31,17 @@ struct Beginning {
 /// What a replica takes over from the one whose place it takes.
 #[derive(Debug)]
 pub(super) struct Heritage {
-    pub(super) hard_state: HardState,
+    pub(super) succession: Succession,
     pub(super) base: Index,
     pub(super) create: Option<MachineSpec>,
+}
+
+/// What consensus has to know of the replica that gave way.
+#[derive(Debug)]
+pub(super) struct Succession {
+    pub(super) hard_state: HardState,
+    /// The message that proved it dead.
+    pub(super) proof: Envelope,
 }
 
 impl Hosting {
@@ -77,7 +84,7 @@ impl Hosting {
         let beginning = Beginning {
             id: write_host(turn, group, born, floor.clone()),
             born,
-            former: None,
+            succession: None,
             floor,
             create,
         };
@@ -97,7 +104,7 @@ impl Hosting {
         let beginning = Beginning {
             id: write_host(turn, group, born, floor.clone()),
             born,
-            former: Some(former.hard_state),
+            succession: Some(former.succession),
             floor,
             create: former.create,
         };
@@ -120,16 +127,15 @@ impl Hosting {
         let first = goes_first(group, own, &begun.floor.configuration);
         let Beginning {
             born,
-            former,
+            succession,
             floor,
             create,
             ..
         } = begun;
-        if former.is_some() {
+        if succession.is_some() {
             turn.out.removed.push(group);
         }
-        let hard_state = former.unwrap_or_default();
-        let mut replica = Group::first(turn, group, born, hard_state, floor);
+        let mut replica = Group::first(turn, group, born, succession.as_ref(), floor);
         replica.set_create(create);
         if first {
             replica.found(turn);

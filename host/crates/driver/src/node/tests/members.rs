@@ -1,12 +1,12 @@
 //! Replicas that come, go and come again; witnesses; and who is listened to.
 
 use coracle_proto::{Configuration, Entry, EntryKind, Envelope, LogId, Message, ReplicaId};
-use coracle_proto::{NodeId, SnapshotMeta};
+use coracle_proto::{HardState, Initial, NodeId, SnapshotMeta};
 
 use super::rig::*;
-use crate::node::{Event, Stranger};
+use crate::node::{Event, NodeConfig, Stranger};
 use crate::task::{NotApplied, Task, WaiterId};
-use crate::{Write, WriteKind};
+use crate::{Floor, Recovered, RecoveredGroup, Write, WriteKind};
 
 #[test]
 fn a_leader_that_speaks_to_a_replica_that_is_not_here_is_told_once_per_turn() {
@@ -99,6 +99,65 @@ fn another_replica_takes_the_place_of_a_dead_one_with_its_term_and_without_a_tom
     assert_eq!((raft.id, raft.hard_state.term), (born(1, 5), 1));
     let out = bench.turn([said(4, 2, born(1, 8), beat())]);
     assert_eq!(out.writes.len(), 1, "it may be the other way round later");
+}
+
+#[test]
+fn the_successor_of_a_shortened_log_begins_at_the_base_and_gives_way_in_spite_of_its_term() {
+    let last = LogId {
+        term: 1,
+        index: 540,
+    };
+    let configuration = Configuration::initial([1, 2].map(NodeId));
+    let found = RecoveredGroup {
+        initial: Initial {
+            hard_state: HardState {
+                term: 9,
+                vote: None,
+            },
+            floor: last,
+            last: last.index,
+            configurations: vec![configuration.clone()],
+            ..Initial::default()
+        },
+        born: 0,
+        floor: Floor {
+            last,
+            configuration,
+            snapshot: Some(snapshot(last)),
+        },
+        applied: last.index,
+    };
+    let found = Recovered {
+        groups: [(GROUP, found)].into(),
+        ..Recovered::default()
+    };
+    let mut bench = Bench::new(&[]);
+    bench.node = restarted_node(NodeConfig::new(NodeId(1)), &found, 1);
+
+    let out = bench.turn([said(2, 2, born(1, 550), beat())]);
+    assert_eq!((out.writes.len(), out.strangers.len()), (0, 1));
+    bench.turn([Event::Host {
+        group: GROUP,
+        born: 550,
+        configuration: Configuration::default(),
+        base: 500,
+        create: None,
+    }]);
+    for successor in [born(1, 550), born(1, 555)] {
+        let out = bench.turn([said(2, 2, successor, beat())]);
+        bench.persist(&out);
+        let raft = bench.node.status(GROUP).unwrap().raft;
+        assert_eq!(
+            (raft.id, raft.floor.index, raft.hard_state.term),
+            (successor, 500, 9)
+        );
+    }
+    assert!(
+        bench
+            .turn([said(2, 2, born(1, 550), beat())])
+            .writes
+            .is_empty()
+    );
 }
 
 #[test]

@@ -112,9 +112,12 @@ impl Bench {
 
 /// A node that hosts nothing.
 pub(super) fn bare_node(config: NodeConfig, seed: u64) -> Node {
+    restarted_node(config, &Recovered::default(), seed)
+}
+
+pub(super) fn restarted_node(config: NodeConfig, found: &Recovered, seed: u64) -> Node {
     let log = Arc::new(EmptyLog);
-    let none = Recovered::default();
-    Node::new(config, &none, log, Box::new(Ones), Instant(0), seed)
+    Node::new(config, found, log, Box::new(Ones), Instant(0), seed)
 }
 
 #[derive(Debug)]
