@@ -51,9 +51,10 @@ impl Global {
     pub(super) async fn replica_client(&self, fsm: &str) -> Result<Client, Failure> {
         let builder = self.builder(self.known_endpoints()?)?.retries(false);
         let asked = builder.timeout(PATIENCE).admin_timeout(PATIENCE).build()?;
-        match asked.get_fsm(fsm).await {
-            Ok(info) if info.state != FsmState::Elsewhere => self.client(),
-            _ => self.following_client().await,
+        match asked.get_fsm(fsm).await.map(|info| info.state) {
+            // A replica that moves to the node is starting for as long as its state travels.
+            Ok(FsmState::Elsewhere | FsmState::Starting) | Err(_) => self.following_client().await,
+            Ok(_) => self.client(),
         }
     }
 

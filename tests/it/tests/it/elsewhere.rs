@@ -146,6 +146,33 @@ fn a_node_that_gets_replicas_gets_leaders() {
 }
 
 #[test]
+fn a_node_without_the_state_sends_the_client_on_also_while_a_replica_moves_to_it() {
+    let mut cluster = Cluster::start(3);
+    cluster.create_fsm("kv", "kv", &[]);
+    place(&cluster, "kv", &[1]);
+    let client = cluster.client_of(&[2]);
+    let plugin = cluster.run(client.get_fsm("kv")).unwrap().plugin;
+    let body = format!("{{\"plugin\":\"{plugin}\"}}");
+    let refused = http(&cluster, 2, "POST /v1/fsms/kv/upgrade", &body);
+    assert!(
+        refused.body.to_string().contains("ask one of n1"),
+        "{refused:?}"
+    );
+
+    // Without its source the move stays at its beginning.
+    cluster.kill(1);
+    let wanted = PlaceFsm {
+        nodes: Some(vec![1, 2]),
+    };
+    eventually("the move to be recorded", || {
+        let placed = cluster.run(client.place_fsm("kv", &wanted));
+        placed.map_err(|it| it.to_string())
+    });
+    let listed = http(&cluster, 2, "GET /v1/fsms/kv/snapshots", "");
+    assert_eq!(listed.code(), (503, "unavailable"));
+}
+
+#[test]
 fn a_state_is_saved_and_restored_through_a_node_without_a_replica() {
     let cluster = Cluster::start(2);
     cluster.create_fsm("kv", "kv", &[]);

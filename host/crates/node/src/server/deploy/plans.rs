@@ -230,7 +230,11 @@ impl Plans {
         deadline: Instant,
     ) -> Result<BTreeMap<String, u64>, ApiError> {
         if self.timers(group) == 0 {
-            return Ok(BTreeMap::new());
+            // A replica that has moved away meanwhile shows none either.
+            return match self.known.worker(group) {
+                Some(_) => Ok(BTreeMap::new()),
+                None => Err(self.replicas.not_hosted(group).into()),
+            };
         }
         let schema = self.schema(plugin).await?;
         self.checkpoints

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_client::{Code, DigestHex, SnapshotInfo, SnapshotList};
 use coracle_contract::Digest;
+use coracle_driver::directory::Placement;
 use coracle_driver::fsm::SnapshotHeader;
 use coracle_driver::{LogError, LogReader as _, SnapshotReader, SnapshotStore as _, recording};
 use coracle_log::{Reader, SnapshotInfo as FileInfo};
@@ -87,7 +88,8 @@ impl Snapshots {
     }
 
     async fn listed(&self, fsm: &str, deadline: Instant) -> Result<Vec<SnapshotInfo>, Failure> {
-        let group = self.router.resolve(fsm, deadline).await?.group;
+        let fsm = self.router.resolve(fsm, deadline).await?;
+        let group = fsm.group;
         // An empty list would keep the client from asking a node that has some.
         if self.known.worker(group).is_none() && self.replicas.is_elsewhere(group) {
             return Err(self.replicas.not_hosted(group));
@@ -102,6 +104,10 @@ impl Snapshots {
         let files = self.library.files.clone();
         let list = blocking(move || files.list(group)).await;
         let list = list.map_err(|reason| Failure::not_applied(Code::Internal, reason))?;
+        // A replica that moves here may not have got the snapshot of the others yet.
+        if list.is_empty() && fsm.placement != Placement::All && !self.replicas.is_settled(group) {
+            return Err(self.replicas.not_hosted(group));
+        }
         Ok(list.iter().filter_map(info).collect())
     }
 

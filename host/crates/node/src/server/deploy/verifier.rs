@@ -104,10 +104,8 @@ impl Verifier {
         if self.known.worker(group).is_some() {
             return Ok(());
         }
-        let text = format!(
-            "{name} does not run on {}, so no upgrade can be rehearsed here",
-            self.node
-        );
+        let why = self.replicas.not_hosted(group);
+        let text = format!("no upgrade of {name} can be rehearsed here: {why}");
         Err(ApiError::new(Code::Unavailable, text).with_hint(REHEARSE_ELSEWHERE))
     }
 

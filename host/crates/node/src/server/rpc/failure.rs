@@ -134,8 +134,7 @@ pub(crate) enum Why {
     #[error("this node does not host the fsm yet")]
     NotHosted,
     #[error(
-        "{fsm} does not run on {}, which has no state of it: ask one of {}, or ask for a \
-         linearizable answer",
+        "{fsm} does not run on {}, which has no state of it: ask one of {}",
         names(&[*.node]), names(.nodes)
     )]
     Elsewhere {
