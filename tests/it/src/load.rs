@@ -54,6 +54,11 @@ impl Load {
         Self::start_with(cluster, fsm, Duration::ZERO, || cluster.client_up_to(last))
     }
 
+    /// The same with a rest after each write.
+    pub fn start_calm_up_to(cluster: &Cluster, fsm: &str, rest: Duration, last: u64) -> Self {
+        Self::start_with(cluster, fsm, rest, || cluster.client_up_to(last))
+    }
+
     fn start_with(
         cluster: &Cluster,
         fsm: &str,

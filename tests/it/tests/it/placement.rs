@@ -1,9 +1,14 @@
 //! Fsms with a number of replicas, on nodes that come and go.
 
+use std::time::Duration;
+
 use coracle_client::{
     Code, Condition, CreateFsm, CreateOptions, FsmsCreated, MemberRole, ReplicaRule,
 };
 use coracle_it::{Cluster, Load, eventually, plugin};
+
+/// Between two writes of a writer. The check reads the keys one by one, so it would take longer than writers without a rest.
+const REST: Duration = Duration::from_millis(200);
 
 fn upload(cluster: &Cluster) -> CreateFsm {
     let bytes = std::fs::read(plugin("kv")).unwrap();
@@ -46,14 +51,17 @@ fn until_placed(cluster: &Cluster, counts: &[u64]) {
 fn replicas_spread_to_learners_and_leave_a_removed_node_under_load() {
     let mut cluster = Cluster::start(3);
     assert_eq!(create(&cluster, &upload(&cluster), 20, 3).created.len(), 20);
-    let loads = ["f0", "f9"].map(|fsm| Load::start_up_to(&cluster, fsm, 5));
+    let loads = ["f0", "f9"].map(|fsm| Load::start_calm_up_to(&cluster, fsm, REST, 5));
     cluster.join(MemberRole::Learner);
     cluster.join(MemberRole::Learner);
     until_placed(&cluster, &[12; 5]);
     cluster.remove(2);
     until_placed(&cluster, &[15; 4]);
-    for load in loads {
+    for load in &loads {
         load.wait_for(20);
+        load.pause();
+    }
+    for load in loads {
         load.check(&cluster);
     }
 }
