@@ -103,6 +103,8 @@ impl World {
                 let Some(group) = self.fsm(fsm) else {
                     return;
                 };
+                // A host refuses fewer replicas than the zones that commits wait for.
+                let count = count.max(1 + u8::from(self.plan.settings.zones));
                 DirectoryCommand::Placement(PlacementStep::SetCount {
                     group,
                     count,
