@@ -98,7 +98,7 @@ impl Turns {
         Some(sleep)
     }
 
-    /// Takes a turn for what waits on the caller's thread, or else wakes the consensus thread. It never waits.
+    /// Takes a turn for what waits on the caller's thread, or else wakes the consensus thread. It never waits for the node.
     pub(super) fn carry(&self, inbox: &Inbox) {
         if self.try_carry(inbox).is_none() {
             inbox.items.rouse();
