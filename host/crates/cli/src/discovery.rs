@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use coracle_client::{Client, Endpoint, FsmState, MemberInfo, MemberList};
+use coracle_client::{
+    Client, ClientError, Code, Endpoint, FsmState, MemberInfo, MemberList, Problem,
+};
 use coracle_transport::Address;
 use tokio::task::JoinSet;
 
@@ -49,13 +51,50 @@ impl Global {
 
     /// A client for what takes the state of an fsm. The other members stand in for a node that is not known to have that.
     pub(super) async fn replica_client(&self, fsm: &str) -> Result<Client, Failure> {
-        let builder = self.builder(self.known_endpoints()?)?.retries(false);
-        let asked = builder.timeout(PATIENCE).admin_timeout(PATIENCE).build()?;
+        let asked = self.hasty_client(self.known_endpoints()?)?;
         match asked.get_fsm(fsm).await.map(|info| info.state) {
             // A replica that moves to the node is starting for as long as its state travels.
             Ok(FsmState::Elsewhere | FsmState::Starting) | Err(_) => self.following_client().await,
             Ok(_) => self.client(),
         }
+    }
+
+    /// The same for reading its log or snapshots. It fails at once if no replica can be found.
+    pub(super) async fn reading_client(&self, fsm: &str) -> Result<Client, Failure> {
+        match self.is_out_of_reach(fsm).await? {
+            true => Err(no_replica(fsm)),
+            false => self.replica_client(fsm).await,
+        }
+    }
+
+    /// Whether no known endpoint has a replica, and the token may not ask for others.
+    pub(super) async fn is_out_of_reach(&self, fsm: &str) -> Result<bool, Failure> {
+        let endpoints = self.known_endpoints()?;
+        if !self.is_elsewhere(endpoints.clone(), fsm).await? {
+            return Ok(false);
+        }
+        let members = self.hasty_client(endpoints)?.members().await;
+        Ok(members.is_err_and(|it| it.code() == Some(Code::Forbidden)))
+    }
+
+    /// Whether each of these nodes says that it neither has a replica nor is to get one, so that trying again is of no use.
+    pub(super) async fn is_elsewhere(
+        &self,
+        endpoints: Vec<Endpoint>,
+        fsm: &str,
+    ) -> Result<bool, Failure> {
+        for endpoint in endpoints {
+            let info = self.hasty_client(vec![endpoint])?.get_fsm(fsm).await;
+            if !info.is_ok_and(|it| it.state == FsmState::Elsewhere) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn hasty_client(&self, endpoints: Vec<Endpoint>) -> Result<Client, Failure> {
+        let builder = self.builder(endpoints)?.retries(false);
+        Ok(builder.timeout(PATIENCE).admin_timeout(PATIENCE).build()?)
     }
 
     /// Keeps the members of the context up to date, so that a later command finds one when its endpoints are down.
@@ -70,6 +109,14 @@ impl Global {
         let context = context::find(self.context.as_deref()).ok().flatten();
         context.filter(|_| self.endpoints.is_empty())
     }
+}
+
+/// It has the code with which the nodes would answer until the timeout.
+pub(super) fn no_replica(fsm: &str) -> Failure {
+    let detail = format!("no node that was asked has a replica of {fsm}");
+    let problem = Problem::new(Code::Unavailable, detail);
+    let hint = format!("give --endpoint a node that has one: `coracle fsm show {fsm}` names them");
+    Failure::from(ClientError::Problem(Box::new(problem))).hint(&hint)
 }
 
 fn own(list: &MemberList) -> Option<&MemberInfo> {

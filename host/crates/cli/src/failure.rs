@@ -201,6 +201,16 @@ impl Failure {
     }
 }
 
+/// For the read that comes before an admin's change: its refusal names a role that would not be enough.
+pub(super) fn for_admin(mut error: ClientError) -> Failure {
+    if let ClientError::Problem(problem) = &mut error
+        && problem.code == Code::Forbidden
+    {
+        problem.detail = problem.detail.replacen("role monitor", "role admin", 1);
+    }
+    error.into()
+}
+
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         // The node's hint is for those who write their requests themselves.

@@ -96,7 +96,7 @@ pub(super) struct Create {
 // What `create` and `create-many` give a new fsm. A doc comment would become their help.
 #[derive(Debug, Args)]
 struct Properties {
-    /// Run it on so many nodes, which the cluster chooses [default: by `coracle placement show`, or on all]
+    /// Run it on so many nodes, which the cluster chooses [default: as the cluster's admin has set, or on all]
     #[arg(long, value_name = "N", value_parser = placement::count)]
     replicas: Option<u8>,
     /// A setting that the plugin understands; may be repeated

@@ -120,7 +120,7 @@ fn text(found: &Found) -> String {
         lines.push(format!("  what to do: {}", printable(&finding.remedy)));
     }
     if found.condition == Condition::Healthy && found.survives == 0 {
-        lines.push("to survive one, the cluster and each fsm need three voters, and a zone to spare if commits wait for zones: see `coracle ticket create --help`".into());
+        lines.push("to survive one, the cluster and each fsm need three voters, and a zone to spare if commits wait for zones: see `coracle ticket create --help` for more nodes, and `coracle fsm place --replicas` for more replicas".into());
     }
     lines.join("\n")
 }

@@ -54,7 +54,7 @@ impl History {
         let fsm = source.to_string_lossy();
         let folder = private_temporary(&temp_dir()).map_err(|e| failed(&temp_dir(), e))?;
         let copy = folder.path().join("history");
-        save(&global.replica_client(&fsm).await?, &fsm, &copy).await?;
+        save(&global.reading_client(&fsm).await?, &fsm, &copy).await?;
         Ok(Self {
             _folder: Some(folder),
             ..Self::open(&copy)?

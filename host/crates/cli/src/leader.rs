@@ -232,6 +232,9 @@ pub(super) struct Barrier {
 
 impl Barrier {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
+        if global.is_elsewhere(global.endpoints()?, &self.fsm).await? {
+            return Err(crate::discovery::no_replica(&self.fsm));
+        }
         let barrier = global.node_client()?.barrier(&self.fsm).await?;
         if global.json() {
             console::json(&barrier)

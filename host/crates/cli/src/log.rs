@@ -69,7 +69,7 @@ impl Log {
             return wanted.try_for_each(|entry| show(entry, &[], json));
         }
         let fsm = self.source.to_string_lossy();
-        let client = global.replica_client(&fsm).await?;
+        let client = global.reading_client(&fsm).await?;
         history::catch_up(&client, &fsm).await;
         let mut from = self.from;
         loop {
@@ -85,7 +85,7 @@ impl Log {
 
     async fn save(&self, global: &Global, folder: &Path) -> Result<(), Failure> {
         let fsm = self.source.to_string_lossy();
-        history::save(&global.replica_client(&fsm).await?, &fsm, folder).await?;
+        history::save(&global.reading_client(&fsm).await?, &fsm, folder).await?;
         let saved = History::of(global, folder).await?.entries;
         let ends = (saved.first(), saved.last());
         let (first, last) = (ends.0.map(|it| it.index), ends.1.map(|it| it.index));

@@ -2,9 +2,10 @@
 
 use clap::{Args, Subcommand};
 use coracle_client::{
-    ChangeMember, Client, ClientError, MemberChange, MemberChanged, MemberInfo, MemberList,
-    MemberRole, node_id,
+    ChangeMember, Client, ClientError, Condition, MemberChange, MemberChanged, MemberInfo,
+    MemberList, MemberRole, node_id,
 };
+use coracle_contract::printable;
 
 use super::settling::{self, Outstanding};
 use super::{Failure, Global, console, ticket};
@@ -251,6 +252,9 @@ async fn wait(
     change: &MemberChange,
     global: &Global,
 ) -> Result<(), Failure> {
+    if matches!(change, MemberChange::Remove | MemberChange::Replace { .. }) {
+        warn_of_stranded(client, node).await;
+    }
     let look = async || {
         let mut list = client.members().await?;
         // The cluster may balance its replicas for hours, whatever this change was. An older node knows of no moves.
@@ -265,6 +269,21 @@ async fn wait(
         Ok::<_, ClientError>(outstanding(&list, node, change))
     };
     settling::wait(global, "`coracle members list`", look).await
+}
+
+/// An fsm without a majority begins no move, so it holds a removal up without being among the pending groups.
+async fn warn_of_stranded(client: &Client, node: u64) {
+    let holds_up = |it: &MemberInfo| it.node == node && !it.reachable && it.fsms > 0;
+    let list = client.members().await;
+    if list.is_ok_and(|it| it.members.iter().any(holds_up))
+        && let Ok(health) = client.health().await
+    {
+        let findings = health.findings.iter();
+        for it in findings.filter(|it| it.condition == Condition::Unavailable) {
+            console::say(&format!("warning: {}", printable(&it.problem)));
+            console::say(&format!("  what to do: {}", printable(&it.remedy)));
+        }
+    }
 }
 
 /// The groups or the node that have not followed a change yet; none if all have.
@@ -286,6 +305,9 @@ fn outstanding(list: &MemberList, node: u64, change: &MemberChange) -> Option<Ou
     };
     let replicas = member.filter(|it| it.leaving).map(|it| it.fsms);
     let what = match replicas {
+        Some(left @ 1..) if member.is_some_and(|it| !it.reachable) => format!(
+            "{what} (n{node} is down, replicas left: {left}; `coracle health` names fsms without a majority, which cannot move)"
+        ),
         Some(left @ 2..) => format!("{what} (n{node} still has {left} replicas)"),
         _ => what,
     };

@@ -6,6 +6,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use coracle_client::{Client, ClusterPlacement, FsmReplicas, ReplicaMove, ReplicaRule};
 use coracle_driver::directory::MAX_REPLICAS;
 
+use super::failure::for_admin;
 use super::{Failure, Global, console, times};
 
 #[derive(Debug, Subcommand)]
@@ -73,10 +74,11 @@ fn or_none<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<OrNone
 impl Placement {
     pub(super) async fn run(&self, global: &Global) -> Result<(), Failure> {
         let client = global.client()?;
-        let mut placement = client.placement().await?;
-        if let Self::Set(set) = self {
-            placement = set.change(&client, &placement).await?;
-        }
+        let found = client.placement().await;
+        let placement = match self {
+            Self::Set(set) => set.change(&client, &found.map_err(for_admin)?).await?,
+            Self::Show => found?,
+        };
         match self {
             _ if global.json() => console::json(&placement),
             Self::Set(_) => console::data(&rules(&placement)),

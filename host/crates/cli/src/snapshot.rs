@@ -135,7 +135,7 @@ async fn take(global: &Global, fsm: &str) -> Result<(), Failure> {
 }
 
 async fn list(global: &Global, fsm: &str) -> Result<(), Failure> {
-    let list = global.replica_client(fsm).await?.snapshots(fsm).await?;
+    let list = global.reading_client(fsm).await?.snapshots(fsm).await?;
     if global.json() {
         return console::json(&list);
     }
@@ -167,7 +167,7 @@ fn short(digest: DigestHex) -> String {
 
 impl Save {
     async fn run(&self, global: &Global) -> Result<(), Failure> {
-        let client = global.replica_client(&self.fsm).await?;
+        let client = global.reading_client(&self.fsm).await?;
         let file = former::either(&self.file, &self.out);
         must_not_exist(file)?;
         let checked = match (self.last, self.index) {

@@ -183,6 +183,9 @@ fn a_state_is_saved_and_restored_through_a_node_without_a_replica() {
     );
     let run =
         |words: &[&str]| cluster.coracle_ok(&[words, &["--endpoint", cluster.http(2)]].concat());
+    let barrier = cluster.coracle(&["barrier", "kv", "--endpoint", cluster.http(2)]);
+    let said = String::from_utf8_lossy(&barrier.stderr);
+    assert!(said.contains("has a replica of kv"), "{said}");
     let file = cluster.folder().join("saved").display().to_string();
     run(&["apply", "kv", "put", "a", "1"]);
     run(&["snapshot", "save", "kv", &file]);

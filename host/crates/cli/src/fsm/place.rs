@@ -3,6 +3,7 @@
 use clap::Args;
 use coracle_client::{Client, ClientError, PlaceFsm};
 
+use crate::failure::for_admin;
 use crate::settling::{self, Outstanding};
 use crate::{Failure, Global, console, members, placement};
 
@@ -53,7 +54,7 @@ impl Place {
                 replicas: Some(gap),
             }))
         };
-        settling::wait(global, "`coracle placement show`", look).await?;
+        settling::wait(global, &format!("`coracle fsm show {name}`"), look).await?;
         let placed = client.replicas(name).await?;
         if global.json() {
             return console::json(&placed);
@@ -64,7 +65,7 @@ impl Place {
     }
 
     async fn by_name(&self, client: &Client, global: &Global) -> Result<(), Failure> {
-        let list = client.members().await?;
+        let list = client.members().await.map_err(for_admin)?;
         let ids = self.nodes.iter().map(|node| members::resolve(&list, node));
         let nodes = match self.all {
             true => None,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use coracle_backup::Scope;
-use coracle_client::{Client, ClientError, Code, CreateFsm, DigestHex, FsmInfo, Restore};
+use coracle_client::{Client, ClientError, Code, CreateFsm, DigestHex, FsmInfo, FsmState, Restore};
 use coracle_driver::payload::Body;
 use serde::Serialize;
 
@@ -60,7 +60,7 @@ impl Options {
         // Only a node with a replica can say whether an fsm is unused.
         let client = global.following_client().await?;
         let mut around = Surroundings::of(&client, saved, self.data_only).await?;
-        let mut jobs = self.plan(&client, saved).await?;
+        let mut jobs = self.plan(global, &client, saved).await?;
         let mut wanted = Vec::from_iter(jobs.iter_mut().filter(|it| it.result != Step::Kept));
         if wanted.is_empty() && !saved.fsms.is_empty() {
             let words = match &saved.scope {
@@ -108,6 +108,7 @@ impl Options {
 
     async fn plan<'a>(
         &'a self,
+        global: &Global,
         client: &Client,
         saved: &'a Saved,
     ) -> Result<Vec<Job<'a>>, Failure> {
@@ -126,6 +127,12 @@ impl Options {
                         "run that restore again, or `coracle fsm remove {fsm}`, which loses no state"
                     );
                     return Err(Failure::new(Exit::Conflict, words).hint(&hint));
+                }
+                Ok(it) if is_unseen(global, &it).await? => {
+                    console::say(&format!(
+                        "warning: {fsm} is kept even if it is unused: only a node with a replica can tell, and no endpoint has one"
+                    ));
+                    Step::Kept
                 }
                 Ok(it) if is_ready_for(client, &it, its).await => Step::Filled,
                 Ok(_)
@@ -285,6 +292,11 @@ impl Job<'_> {
             false => Ok(()),
         }
     }
+}
+
+/// Whether a look at its log could only time out.
+async fn is_unseen(global: &Global, fsm: &FsmInfo) -> Result<bool, Failure> {
+    Ok(fsm.state == FsmState::Elsewhere && global.is_out_of_reach(&fsm.name).await?)
 }
 
 /// Whether an fsm is as a restore would have created it.

@@ -16,6 +16,8 @@ enum Topic {
     Short {
         lacks_nodes: bool,
     },
+    /// It has too few, and no node that could take another answers.
+    Stranded,
     /// Its move waits for a node that does not answer.
     Held,
     Moves(MoveReason),
@@ -33,9 +35,14 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, survey: &Surv
         let Some(set) = fsm.replica_set() else {
             continue;
         };
-        let voters = fsm.present().voters.len();
-        let short = (voters < set.count.into()).then_some(Topic::Short {
-            lacks_nodes: nodes <= voters,
+        let voters = fsm.present().voters;
+        let short = (voters.len() < set.count.into()).then(|| {
+            let lacks_nodes = nodes <= voters.len();
+            let mut others = survey.keys().filter(|it| !voters.contains(*it));
+            match lacks_nodes || others.any(|it| members.runs_fsms(*it)) {
+                true => Topic::Short { lacks_nodes },
+                false => Topic::Stranded,
+            }
         });
         let moves = match fsm.coming().iter().all(|it| survey.contains_key(it)) {
             true => fsm.is_moving().then_some(Topic::Moves(set.reason)),
@@ -55,6 +62,11 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, survey: &Surv
                 "let nodes join, or ask for fewer with `coracle fsm place`",
             ),
             Topic::Short { lacks_nodes: false } => (Degraded, SHORT.into(), WAIT),
+            Topic::Stranded => (
+                Degraded,
+                SHORT.into(),
+                "no node that could take one answers: start those that are down, or let another join",
+            ),
             Topic::Held => (
                 Degraded,
                 "a replica is to move to a node that does not answer".into(),

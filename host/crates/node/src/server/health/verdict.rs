@@ -21,6 +21,8 @@ struct Voters {
     witnesses: Vec<NodeId>,
     /// The nodes to which a replica moves.
     coming: Vec<NodeId>,
+    /// Whether it is an fsm with a number of replicas.
+    is_counted: bool,
 }
 
 impl Voters {
@@ -31,6 +33,7 @@ impl Voters {
             all: present.voters.union(&present.witnesses).copied().collect(),
             witnesses: present.witnesses.into_iter().collect(),
             coming: fsm.coming(),
+            is_counted: fsm.replica_set().is_some(),
         }
     }
 
@@ -104,6 +107,8 @@ enum Lack {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
     Lacks(Lack),
+    /// An fsm with a number of replicas has no majority, but the directory has one: the cluster needs no recovery.
+    Minority,
     Replica(NodeId, Trouble),
     Unexportable,
     Unfilled,
@@ -119,6 +124,12 @@ impl Topic {
                 Unavailable,
                 "no majority of the voters answers".into(),
                 "start the nodes that are down; only if they are lost for good, see `coracle recover --help`",
+            ),
+            Self::Minority => (
+                Unavailable,
+                "no majority of the voters answers".into(),
+                "start the nodes that are down; only if they are lost for good, run `coracle members remove` for them and \
+                 `coracle fsm remove` side by side, then restore from a backup",
             ),
             Self::Lacks(Lack::Room) => (
                 Unavailable,
@@ -233,6 +244,7 @@ pub(super) fn judge(directory: &DirectoryState, nodes: &[NodeId], survey: &Surve
         all: nodes.iter().copied().filter(votes).collect(),
         witnesses: Vec::new(),
         coming: Vec::new(),
+        is_counted: false,
     };
     let fsms = directory.fsms.iter().filter(|(_, fsm)| !fsm.retiring);
     let fsms = fsms.map(|(name, fsm)| (name.as_str(), Voters::of(fsm)));
@@ -251,8 +263,15 @@ fn judge_groups<'a>(
     survey: &Survey,
 ) -> Health {
     let (mut topics, mut survives) = (BTreeMap::<Topic, Vec<&str>>::new(), nodes.len());
+    // The directory comes first.
+    let mut can_remove = false;
     for (name, voters) in groups {
         let (group, spare) = (&voters.group.0, voters.spare(survey));
+        can_remove |= voters.group == GroupId::SYSTEM && spare != Err(Lack::Majority);
+        let lacks = spare.err().map(|lack| match lack {
+            Lack::Majority if can_remove && voters.is_counted => Topic::Minority,
+            _ => Topic::Lacks(lack),
+        });
         survives = survives.min(spare.unwrap_or(0));
         let replicas = survey
             .iter()
@@ -264,7 +283,7 @@ fn judge_groups<'a>(
         let has_dormant = survey.values().any(|it| it.dormant.contains(group));
         let others = [
             is_unfilled.then_some(Topic::Unfilled),
-            spare.err().map(Topic::Lacks),
+            lacks,
             is_unexportable.then_some(Topic::Unexportable),
             has_dormant.then_some(Topic::Dormant),
             rollback(voters.group).map(Topic::Probation),
@@ -369,6 +388,7 @@ mod tests {
             all: nodes.to_vec(),
             witnesses: witnesses.iter().copied().map(NodeId).collect(),
             coming: Vec::new(),
+            is_counted: false,
         };
         let health = judge_groups([("kv", voters)].into_iter(), |_| None, nodes, survey);
         (health.condition, health.survives)
