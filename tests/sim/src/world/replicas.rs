@@ -30,6 +30,11 @@ impl World {
         };
         let replicas = *self.random.pick(self.plan.faults.replica_counts());
         fsm.nodes = self.choose(&fsm.name, replicas)?;
+        // A host refuses an fsm that could never commit.
+        let zones = fsm.nodes.iter().filter_map(|it| zone_of(*it));
+        if self.awaits_zones() && zones.clone().min() == zones.max() {
+            return None;
+        }
         Some(DirectoryCommand::CreatePlacedFsm {
             fsm,
             replicas,
