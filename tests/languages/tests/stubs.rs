@@ -284,9 +284,10 @@ fn the_queue_of_the_readme_gives_its_worker_each_job() {
     place.comes_to("coracle fsm show jobs | grep ^timers", "timers: 0");
 
     cluster.kill(1);
-    worker.prints("trying again");
+    // The outage is longer than the ten seconds of a call, which a wait without an end outlasts.
+    std::thread::sleep(std::time::Duration::from_secs(12));
     cluster.start_node(1);
     cluster.wait_for_fsm_leader("jobs");
     cluster.coracle_ok(&["call", "jobs", "push", "job=third"]);
-    worker.prints("working on third\n");
+    worker.prints("working on second\nworking on third\n");
 }

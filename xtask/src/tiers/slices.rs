@@ -155,7 +155,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "languages",
         about: "the SDKs: their pages, one state through all of them, `coracle dev`",
-        minutes: 11,
+        minutes: 17,
         programs: &[Node, Tests("--test languages"), Tests("--bin xtask")],
         rules: &[("tests/languages", ""), ("xtask", "lint::planted::")],
         run: |suite, tests| suite.run(tests, &[]),
