@@ -654,8 +654,10 @@ async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failur
         }
         return console::json(&shown);
     }
+    // Scripts read the last line of an fsm that runs on every node.
+    let is_elsewhere = info.state == coracle_client::FsmState::Elsewhere;
     print(&[info])?;
-    if let Some(replicas) = replicas {
+    if let Some(replicas) = replicas.filter(|it| it.replicas.is_some() || is_elsewhere) {
         console::data(&format!("\n{}", placement::of_fsm(&replicas)))?;
     }
     let Some((schema, timers)) = found else {
