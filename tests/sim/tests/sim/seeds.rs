@@ -69,7 +69,7 @@ fn timers_events_and_waiting_keep_every_invariant() {
 fn a_few_seeds_with_replicas_keep_every_invariant() {
     let seeds = REPLICAS_FROM..REPLICAS_FROM + QUICK;
     let seen = BTreeSet::from_iter(seeds.flat_map(|seed| attempt(seed).counts.into_keys()));
-    assert!(seen.contains("moves for balance"), "{seen:?}");
+    assert!(seen.contains("moves for a number"), "{seen:?}");
 }
 
 #[test]

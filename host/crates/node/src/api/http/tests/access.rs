@@ -83,6 +83,7 @@ fn a_monitor_only_looks_and_at_no_fsm() {
         "/v1/members",
         "/v1/members/{node}",
         "/v1/nodes",
+        "/v1/placement",
         "/v1/releases",
         "/v1/stats",
         "/v1/status",
