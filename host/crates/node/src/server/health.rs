@@ -354,6 +354,8 @@ impl Monitor {
             _ if self.known.awaits_restore(&status) => None,
             FsmState::Running => self.behind(&status).map(|_| Trouble::Behind),
             FsmState::Retired | FsmState::Elsewhere => None,
+            // It cannot store the next entry, so no majority can count on it.
+            FsmState::Starting if self.known.lag.lacks_snapshot(&status) => Some(Trouble::Behind),
             // One that ran before is rebuilt after a failed command, in a moment.
             FsmState::Starting if status.applied > 0 => {
                 self.behind(&status).map(|_| Trouble::Starting)

@@ -33,6 +33,8 @@ struct Replica {
     is_loading: bool,
     /// What it has to apply, and by when.
     target: Option<(Index, Instant)>,
+    /// The last entry of the newest snapshot that was on its way.
+    snapshot: Index,
 }
 
 /// Why a replica counts as behind.
@@ -98,8 +100,17 @@ impl Lag {
 
     /// A snapshot up to `index` is on its way to the replica.
     pub(crate) fn awaits_snapshot(&self, group: GroupId, index: Index) {
-        self.groups().entry(group).or_default().target = Some((index, Instant::now()));
+        let mut all = self.groups();
+        let replica = all.entry(group).or_default();
+        (replica.target, replica.snapshot) = (Some((index, Instant::now())), index);
         self.doubted().insert(group);
+    }
+
+    /// Whether a replica has yet to get or load a snapshot from its leader.
+    pub(crate) fn lacks_snapshot(&self, status: &WorkerStatus) -> bool {
+        let all = self.groups();
+        all.get(&status.group)
+            .is_some_and(|it| status.applied < it.snapshot)
     }
 
     /// The groups of which more has been demanded since this was last asked.
