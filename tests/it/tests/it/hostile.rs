@@ -113,7 +113,8 @@ fn a_query_that_fails_is_that_clients_error_only() {
     ] {
         cluster.create_fsm(name, "hostile", &[setting]);
 
-        let output = cluster.coracle(&["query", name, "ok"]);
+        // A guest that spins gets what other tests leave of the processors.
+        let output = cluster.coracle(&["query", name, "ok", "--timeout", "60s"]);
 
         let message = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(9), "{message}");

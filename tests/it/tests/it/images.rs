@@ -44,7 +44,8 @@ fn written(cluster: &Cluster, node: u64) -> u64 {
 
 #[test]
 fn traps_suspend_nobody_and_a_plugin_that_prints_and_cannot_be_saved_survives_restarts() {
-    let mut cluster = Cluster::start(3);
+    // Each trap counts toward the next checkpoint with all the fuel of a command.
+    let mut cluster = Cluster::start_frugal(3);
     cluster.create_fsm("h", "hostile", &["snapshot-trap=true", "restore-trap=true"]);
     let client = cluster.client();
     let apply =
