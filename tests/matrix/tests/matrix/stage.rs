@@ -90,9 +90,7 @@ impl Stage {
             leader.must(Request::new(&line).bytes(plugin.bytes.clone()));
         }
         // The first use of a feature needs all nodes up.
-        for feature in ["placement", "create-many"] {
-            leader.change(&format!("POST /v1/features/{feature}"), &json!({}));
-        }
+        leader.change("PUT /v1/placement", &json!({}));
         each(fsms::BANKS, |fsm| {
             self.create(fsm, &BANK.digest);
             leader.call(fsm, "transfer", &transfer("first"));
