@@ -56,6 +56,8 @@ pub(crate) struct Process {
     pub(crate) paused_until: u64,
     /// What was done to its disk.
     pub(crate) harms: BTreeSet<Harm>,
+    /// Its disk only pretends to sync the anchor.
+    pub(crate) fakes_anchor: bool,
     /// How often it stopped because of damage.
     pub(crate) damaged_stops: u64,
     /// The disk takes so many times as long until then.
@@ -171,6 +173,7 @@ impl Process {
             life: 0,
             paused_until: 0,
             harms: BTreeSet::new(),
+            fakes_anchor: false,
             damaged_stops: 0,
             slow: (1, 0),
             hung_until: 0,

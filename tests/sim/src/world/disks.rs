@@ -90,6 +90,10 @@ impl World {
         let Some(process) = self.processes.get_mut(&NodeId(node)) else {
             return;
         };
+        // Together they set back both log and anchor, which the manual says goes unnoticed.
+        if process.fakes_anchor && matches!(fault, Fault::Misdirect) {
+            return;
+        }
         let doomed = [Harm::Power, Harm::Error];
         if process.running.is_some() && doomed.iter().all(|harm| !process.harms.contains(harm)) {
             process.disk.fail_after(operations, fault);
@@ -215,6 +219,16 @@ impl World {
         let Some(place) = place else {
             return;
         };
+        if matches!(file, FileKind::Anchor) {
+            // A write of the log may be about to go astray: see `doom`.
+            if process
+                .harms
+                .is_superset(&[Harm::Error, Harm::Damage].into())
+            {
+                return;
+            }
+            process.fakes_anchor = true;
+        }
         process.disk.set_lying(Some(&place));
         process.harms.insert(Harm::Lie);
         set_harmed(true);
@@ -231,6 +245,7 @@ impl World {
             let before = snapshots(process);
             process.disk.crash(self.random.next());
             process.disk.set_lying(None);
+            process.fakes_anchor = false;
             if before != snapshots(process) {
                 self.count("snapshot lost to a lying sync");
             }
