@@ -10,6 +10,7 @@ use crate::judge::Traces;
 use crate::leader::Leader;
 use crate::stage::{LATEST, LEADER};
 use crate::trial::{Answer, Trial, equal, holds};
+use crate::verdict::Verdict;
 
 const CREATE: &str = "PUT /v1/fsms/{fsm}";
 const ROLLBACK: &str = "POST /v1/fsms/{fsm}/rollback";
@@ -124,7 +125,17 @@ fn create(trial: &Trial<'_>) -> Vec<Answer> {
 
 fn create_many(trial: &Trial<'_>) -> Vec<Answer> {
     let (fsm, request) = (trial.row.fsm, trial.request().fill("tenant", "default"));
-    let answer = trial.send(&request.json(&json!({"names": [fsm], "plugin": BANK.digest})));
+    let request = request.json(&json!({"names": [fsm], "plugin": BANK.digest}));
+    // Each name has its own verdict.
+    let answer = trial.persist(|| {
+        let mut answer = trial.send_once(&request);
+        if answer.is_success()
+            && let Some(problem) = answer.response.json()["failed"].get(fsm)
+        {
+            answer.cell.verdict = Verdict::of_document(problem);
+        }
+        answer
+    });
     let answer = answer.check(|response| {
         let shown = trial.leader.show(fsm).unwrap_or_default();
         equal(&response.json()["created"], &json!({fsm: shown["group"]}))
