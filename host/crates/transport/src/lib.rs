@@ -9,6 +9,7 @@
 mod address;
 mod bulk;
 mod calendar;
+mod carry;
 pub mod codec;
 mod config;
 mod dial;
@@ -43,6 +44,7 @@ mod writer;
 pub use address::{Address, InvalidAddress, Unresolved};
 pub use bulk::{BulkError, BulkReader, BulkSource, BytesSource, Progress};
 pub use calendar::Calendar;
+pub use carry::carry;
 pub use config::{Config, TransportError, TransportOptions};
 pub use failure::{FailureKind, PeerFailure};
 pub use handler::{BoxFuture, Handler, Refusal};

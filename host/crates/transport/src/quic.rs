@@ -8,10 +8,11 @@ use quinn::congestion::CubicConfig;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{
     AckFrequencyConfig, ClientConfig, Endpoint, EndpointConfig, IdleTimeout, ServerConfig,
-    TokioRuntime, TransportConfig, VarInt,
+    TransportConfig, VarInt,
 };
 use socket2::{Domain, Protocol, Socket, Type};
 
+use crate::carry::CarryingRuntime;
 use crate::config::{TransportError, TransportOptions};
 use crate::handler::Refusal;
 use crate::limits::{
@@ -49,7 +50,7 @@ pub(crate) fn endpoint(
     let open = || {
         let socket = socket(listen)?;
         let endpoint = EndpointConfig::default();
-        Endpoint::new(endpoint, Some(server), socket, Arc::new(TokioRuntime))
+        Endpoint::new(endpoint, Some(server), socket, Arc::new(CarryingRuntime))
     };
     open().map_err(|source| TransportError::Listen { listen, source })
 }

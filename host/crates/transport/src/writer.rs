@@ -8,6 +8,7 @@ use quinn::{Connection, SendStream, WriteError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::carry::Carriable;
 use crate::codec::{self, Saver};
 use crate::frame::{self, PREFIX_BYTES};
 use crate::lane::{Lane, LaneQueue};
@@ -29,7 +30,7 @@ pub(crate) fn spawn_all(
     for lane in lanes() {
         let (shared, peer) = (Arc::clone(shared), Arc::clone(peer));
         let (connection, stop) = (connection.clone(), stop.clone());
-        writers.spawn(async move {
+        writers.spawn(Carriable::new(Box::pin(async move {
             let frames = Frames::new(&shared);
             if let Err(error) = write_lane(frames, peer.queue(lane), lane, &connection, stop).await
             {
@@ -37,7 +38,7 @@ pub(crate) fn spawn_all(
                 tracing::debug!(%lane, "lane ended: {error}");
                 connection.closed().await;
             }
-        });
+        })));
     }
     writers
 }

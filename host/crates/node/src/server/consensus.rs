@@ -11,6 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use coracle_driver::payload::{self, Body};
 use coracle_driver::task::{Answer, NotApplied, WaiterId};
@@ -29,6 +30,9 @@ const MAX_OUTSIDE_EVENTS: usize = 16_384;
 
 /// With more clients waiting, the requests that have come already are read before the thread is woken, once for all.
 const CROWD: usize = 24;
+
+/// How long a completion may wait for a timer's turn. After a commit, that of its notice is due within this.
+const MAX_DELAY: Duration = Duration::from_millis(2);
 
 /// Bytes of messages from peers that may wait; above, more are refused. One batch always fits.
 const MAX_WAITING_BYTES: usize = 64 << 20;
@@ -101,12 +105,25 @@ impl Inbox {
         }
     }
 
+    /// Adds a completion that is urgent only for clients that wait. Without any, a turn that is due soon will do.
+    pub(super) fn push_soon(&self, event: Event) {
+        match self.waiters.len() {
+            0 => self.items.push_within(Item::Event(event), MAX_DELAY),
+            _ => self.push(event),
+        }
+    }
+
     /// Adds completions of what the node asked for, and may take their turn.
     ///
     /// Threads that run guests must not call this: with their low priority they would keep the node from others.
     pub(super) fn carry(&self, events: impl IntoIterator<Item = Event>) {
         self.items.leave_all(events.into_iter().map(Item::Event));
-        self.turns.carry(self);
+        self.turn_and_send();
+    }
+
+    /// May take a turn, and sends its messages once the node is free again.
+    fn turn_and_send(&self) {
+        coracle_transport::carry(|| self.turns.carry(self));
     }
 
     /// Adds an event from outside; false if too many wait.
@@ -153,7 +170,7 @@ impl Inbox {
     /// thread, behind the tasks whose requests have come already.
     fn ring(&self) {
         match self.waiters.len() {
-            0 | 1 => return self.turns.carry(self),
+            0 | 1 => return self.turn_and_send(),
             2..=CROWD => return self.items.ring(),
             _ => {}
         }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// A queue whose readers take what there is, all at once or a little at a time.
 ///
@@ -21,6 +21,8 @@ struct State<T> {
     closed: bool,
     /// A reader was woken, and has not taken anything since.
     woken: bool,
+    /// When the present [`wait`](Queue::wait) ends by itself.
+    waits_until: Option<Instant>,
 }
 
 impl<T> Queue<T> {
@@ -30,6 +32,7 @@ impl<T> Queue<T> {
                 items: VecDeque::new(),
                 closed: false,
                 woken: false,
+                waits_until: None,
             }),
             filled: Condvar::new(),
         }
@@ -43,6 +46,19 @@ impl<T> Queue<T> {
         }
         state.items.push_back(item);
         self.wake(state);
+    }
+
+    /// Like `push`, but a reader whose [`wait`](Self::wait) ends within `delay` anyway is not woken.
+    pub(super) fn push_within(&self, item: T, delay: Duration) {
+        let latest = Instant::now() + delay;
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if state.closed {
+            return;
+        }
+        state.items.push_back(item);
+        if state.waits_until.is_none_or(|it| it > latest) {
+            self.wake(state);
+        }
     }
 
     /// Adds many items, see `push`.
@@ -94,11 +110,12 @@ impl<T> Queue<T> {
 
     /// Waits until the reader is woken or `timeout` has passed. Answers false once closed.
     pub(super) fn wait(&self, timeout: Duration) -> bool {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.waits_until = Instant::now().checked_add(timeout);
         let idle = |state: &mut State<T>| !state.woken && !state.closed;
         let waited = self.filled.wait_timeout_while(state, timeout, idle);
         let mut state = waited.unwrap_or_else(PoisonError::into_inner).0;
-        state.woken = false;
+        (state.woken, state.waits_until) = (false, None);
         !state.closed
     }
 
@@ -168,6 +185,18 @@ mod tests {
     use std::thread;
 
     use super::*;
+
+    #[test]
+    fn an_item_that_may_wait_wakes_only_a_reader_that_would_sleep_for_longer() {
+        let hours = Duration::from_hours;
+        for (sleep, is_woken) in [(Some(1), false), (Some(3), true), (None, true)] {
+            let queue = Queue::new();
+            queue.state.lock().unwrap().waits_until = sleep.map(|it| Instant::now() + hours(it));
+            queue.push_within(1, hours(2));
+            let state = queue.state.lock().unwrap();
+            assert_eq!((state.items.len(), state.woken), (1, is_woken), "{sleep:?}");
+        }
+    }
 
     #[test]
     fn items_come_out_in_order_and_at_most_as_many_as_asked_for() {

@@ -209,10 +209,12 @@ impl WorkerActor {
                 self.reports.inbox.push(Event::Worker { group, progress });
             }
             // Only a leader acts on it at once, and group 0, whose mark must be written.
-            Report::Progress(progress @ Progress::Applied(_))
-                if group != GroupId::SYSTEM && !self.reports.known.leads(group) =>
-            {
-                self.reports.inbox.leave(Event::Worker { group, progress });
+            Report::Progress(progress @ Progress::Applied(_)) if group != GroupId::SYSTEM => {
+                let event = Event::Worker { group, progress };
+                match self.reports.known.leads(group) {
+                    true => self.reports.inbox.push_soon(event),
+                    false => self.reports.inbox.leave(event),
+                }
             }
             Report::Progress(progress) => {
                 match &progress {

@@ -1,0 +1,254 @@
+//! Small messages go out on the thread that has queued them.
+//!
+//! Two tasks stand between a lane and the socket: the lane's writer, and QUIC's driver of the connection. Waking their
+//! thread costs more than polling them. So those that are woken inside [`carry`] are polled at its end, by the same thread.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Instant;
+
+use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
+use tokio::runtime::Handle;
+
+/// Bytes of messages that a carrier sends. More are left to the transport's threads, which work beside it.
+const MAX_CARRIED_BYTES: usize = 16 << 10;
+/// Polls of a carrier: two tasks for each of two lanes of eight followers.
+const MAX_CARRIED_POLLS: usize = 32;
+
+type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+thread_local! {
+    static LOAD: RefCell<Option<Load>> = const { RefCell::new(None) };
+}
+
+/// Runs `work`, and then sends on this thread what it has given to [`Transport::send`](crate::Transport::send), if that is
+/// little. It never waits for the network. `work` must be short, since nothing of it is sent before its end.
+pub fn carry(work: impl FnOnce()) {
+    let _scope = Scope(LOAD.replace(Some(Load::default())));
+    work();
+    let next = || with_load(Load::next).flatten();
+    for task in std::iter::from_fn(next).take(MAX_CARRIED_POLLS) {
+        task.poll_here();
+    }
+}
+
+/// Notes that this thread has queued a message.
+pub(crate) fn count(bytes: usize) {
+    with_load(|load| load.bytes += bytes);
+}
+
+/// `None` outside of [`carry`].
+fn with_load<T>(change: impl FnOnce(&mut Load) -> T) -> Option<T> {
+    // A thread that ends may wake a task after its locals are gone.
+    let changed = LOAD.try_with(|load| load.borrow_mut().as_mut().map(change));
+    changed.ok().flatten()
+}
+
+/// What a carrier has queued and woken.
+#[derive(Default)]
+struct Load {
+    bytes: usize,
+    woken: VecDeque<Arc<Task>>,
+}
+
+impl Load {
+    fn next(&mut self) -> Option<Arc<Task>> {
+        self.woken.pop_front_if(|_| self.bytes <= MAX_CARRIED_BYTES)
+    }
+}
+
+/// Hands on what was not polled, also after a panic. It holds the load of the scope around it.
+struct Scope(Option<Load>);
+
+impl Drop for Scope {
+    fn drop(&mut self) {
+        for task in LOAD.replace(self.0.take()).unwrap_or_default().woken {
+            task.hand_on();
+        }
+    }
+}
+
+struct Task {
+    /// `None` once it has ended or was cancelled.
+    work: Mutex<Option<Work>>,
+    /// Wakes it on its runtime.
+    owner: Mutex<Waker>,
+    runtime: Handle,
+}
+
+impl Task {
+    fn hand_on(&self) {
+        // A runtime that shuts down may drop the task when it is woken, so no lock is held then.
+        let owner = self.owner.lock().unwrap_or_else(PoisonError::into_inner);
+        let waker = owner.clone();
+        drop(owner);
+        waker.wake();
+    }
+
+    fn poll_here(self: &Arc<Self>) {
+        let is_pending = self.work.try_lock().is_ok_and(|mut work| {
+            let _timers = self.runtime.enter();
+            self.poll(&mut work).is_pending()
+        });
+        if !is_pending {
+            self.hand_on();
+        }
+    }
+
+    fn poll(self: &Arc<Self>, work: &mut Option<Work>) -> Poll<()> {
+        if let Some(future) = work {
+            let waker = Waker::from(Arc::clone(self));
+            std::task::ready!(future.as_mut().poll(&mut Context::from_waker(&waker)));
+        }
+        *work = None;
+        Poll::Ready(())
+    }
+}
+
+impl Wake for Task {
+    fn wake(self: Arc<Self>) {
+        if with_load(|load| load.woken.push_back(Arc::clone(&self))).is_none() {
+            self.hand_on();
+        }
+    }
+}
+
+/// A future of the current runtime that a carrier may poll too.
+pub(crate) struct Carriable(Arc<Task>);
+
+impl Carriable {
+    pub(crate) fn new(work: Work) -> Self {
+        Self(Arc::new(Task {
+            work: Mutex::new(Some(work)),
+            owner: Mutex::new(Waker::noop().clone()),
+            runtime: Handle::current(),
+        }))
+    }
+}
+
+impl Future for Carriable {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let task = &self.0;
+        (task.owner.lock().unwrap_or_else(PoisonError::into_inner)).clone_from(context.waker());
+        // One that has panicked under a carrier has ended.
+        (task.work.lock()).map_or(Poll::Ready(()), |mut work| task.poll(&mut work))
+    }
+}
+
+impl Drop for Carriable {
+    /// The work holds wakers of its own task, so it would never be dropped with that.
+    fn drop(&mut self) {
+        *self.0.work.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+}
+
+/// Tokio for QUIC, with tasks that are [`Carriable`].
+#[derive(Debug)]
+pub(crate) struct CarryingRuntime;
+
+impl Runtime for CarryingRuntime {
+    fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
+        TokioRuntime.new_timer(at)
+    }
+
+    fn spawn(&self, work: Work) {
+        tokio::spawn(Carriable::new(work));
+    }
+
+    fn wrap_udp_socket(
+        &self,
+        socket: std::net::UdpSocket,
+    ) -> std::io::Result<Arc<dyn AsyncUdpSocket>> {
+        TokioRuntime.wrap_udp_socket(socket)
+    }
+
+    fn now(&self) -> Instant {
+        TokioRuntime.now()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::panic::{AssertUnwindSafe, catch_unwind};
+
+    use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+    use tokio::task::JoinHandle;
+
+    use super::*;
+
+    /// Tasks in a row that pass numbers on. All wait, and their runtime runs only while the test awaits something.
+    async fn chain(
+        length: usize,
+    ) -> (
+        UnboundedSender<u8>,
+        UnboundedReceiver<u8>,
+        Vec<JoinHandle<()>>,
+    ) {
+        let (first, mut last) = unbounded_channel();
+        let mut tasks = Vec::new();
+        for _ in 0..length {
+            let (to, next) = unbounded_channel();
+            let mut from = std::mem::replace(&mut last, next);
+            tasks.push(tokio::spawn(Carriable::new(Box::pin(async move {
+                while let Some(number) = from.recv().await {
+                    to.send(number).unwrap();
+                }
+            }))));
+        }
+        first.send(0).unwrap();
+        assert_eq!(last.recv().await, Some(0));
+        (first, last, tasks)
+    }
+
+    #[tokio::test]
+    async fn a_carrier_sends_a_little_itself_and_hands_the_rest_on() {
+        for (length, bytes, is_carried) in [
+            (MAX_CARRIED_POLLS, MAX_CARRIED_BYTES, true),
+            (MAX_CARRIED_POLLS + 1, 0, false),
+            (1, MAX_CARRIED_BYTES + 1, false),
+        ] {
+            let (first, mut last, _tasks) = chain(length).await;
+            carry(|| {
+                first.send(1).unwrap();
+                count(bytes);
+            });
+            assert_eq!(
+                !last.is_empty(),
+                is_carried,
+                "{length} tasks, {bytes} bytes"
+            );
+            assert_eq!(last.recv().await, Some(1));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_panic_of_the_carrier_loses_no_wakeup() {
+        let (first, mut last, _tasks) = chain(1).await;
+        let work = || {
+            first.send(1).unwrap();
+            panic!("as planned");
+        };
+        catch_unwind(AssertUnwindSafe(|| carry(work))).unwrap_err();
+        assert_eq!(last.recv().await, Some(1));
+        first.send(2).unwrap();
+        assert_eq!(last.recv().await, Some(2));
+    }
+
+    #[tokio::test]
+    async fn a_task_ends_on_its_runtime_when_it_ends_under_a_carrier_or_is_cancelled() {
+        let (first, last, mut tasks) = chain(1).await;
+        carry(|| drop(first));
+        assert!(last.is_closed());
+        tasks.remove(0).await.unwrap();
+
+        let (first, _last, mut tasks) = chain(1).await;
+        tasks[0].abort();
+        tasks.remove(0).await.unwrap_err();
+        assert!(first.is_closed());
+    }
+}
