@@ -9,7 +9,7 @@ use coracle_driver::directory::DirectoryCommand;
 use coracle_driver::payload::Body;
 use coracle_driver::steward::{Errand, Fetch, Stop};
 use coracle_driver::task::Task;
-use coracle_proto::{GroupId, Index, NodeId};
+use coracle_proto::{ConfigurationChange, GroupId, Index, NodeId, ReadMode};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
@@ -29,6 +29,9 @@ use crate::server::security::certificates::Certificates;
 
 /// Time for a step that needs a group's agreement.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time for a new leader to commit its first entry, before a change that it has refused goes back to the steward.
+const FIRST_COMMIT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Time for a peer to take note of an address.
 const MOVED_TIMEOUT: Duration = Duration::from_secs(2);
@@ -75,12 +78,7 @@ impl Executor {
         match errand {
             Errand::ChangeMembers { group, change } => {
                 info!(%group, %change, "changing the members");
-                let changed = self.inbox.ask(deadline, |waiter| Event::ChangeMembers {
-                    group,
-                    change,
-                    waiter,
-                });
-                changed.await
+                self.change_members(group, change, deadline).await
             }
             Errand::HandOver { group, to } => {
                 info!(%group, %to, "handing over: this node is to lose its vote");
@@ -121,6 +119,42 @@ impl Executor {
                 told.await.map(drop).map_err(|(_, failure)| failure)
             }
         }
+    }
+
+    /// Asks twice if need be, because a new leader refuses until it has committed an entry.
+    ///
+    /// Every move that begins with a hand-over meets that, and would hold its nodes for the steward's pause.
+    async fn change_members(
+        &self,
+        group: GroupId,
+        change: ConfigurationChange,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let refusal = match self.propose_change(group, change.clone(), deadline).await {
+            // It names the members that it was decided for, so it cannot hit others.
+            Err(failure) if failure.code() == Code::Conflict && change.expect.is_some() => failure,
+            ended => return ended,
+        };
+        let soon = Instant::now() + FIRST_COMMIT_TIMEOUT;
+        let point = self.replicas.read_point(group, ReadMode::Index, soon).await;
+        if point.is_err() {
+            return Err(refusal);
+        }
+        self.propose_change(group, change, deadline).await
+    }
+
+    async fn propose_change(
+        &self,
+        group: GroupId,
+        change: ConfigurationChange,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let changed = self.inbox.ask(deadline, |waiter| Event::ChangeMembers {
+            group,
+            change,
+            waiter,
+        });
+        changed.await
     }
 
     async fn fetch(&self, what: Fetch, from: &[NodeId]) -> Result<(), Failure> {
