@@ -151,7 +151,10 @@ impl<A: Actor> Crew<A> {
         };
         if slot.is_none() {
             ready.threads -= 1;
-            self.changed.notify_all();
+            // Only `stop` waits for this. After a burst, hundreds of idle threads would each wake all the others.
+            if ready.threads == 0 {
+                self.changed.notify_all();
+            }
         }
         slot
     }
