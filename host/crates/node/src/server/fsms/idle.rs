@@ -25,7 +25,7 @@ const TWINS_AFTER: Duration = Duration::from_secs(60);
 /// longer to wake.
 const SLEEP_BYTES: u64 = 16 << 20;
 
-/// So many fsms fall asleep before the small pieces of memory that they have had are given back.
+/// So many fsms fall asleep or leave before the small pieces of memory that they have had are given back.
 const TRIM_AFTER: usize = 256;
 
 /// An fsm that has an image, and for how long it has applied nothing.
@@ -37,7 +37,7 @@ struct Sweep {
     /// Those whose twins are to go.
     unused: Vec<Published>,
     awake: Vec<Awake>,
-    /// So many were told to sleep.
+    /// So many were told to sleep, or have left this node.
     sleepers: usize,
     /// Those that have something to give back later, even if nothing happens until then.
     unfinished: BTreeSet<GroupId>,
@@ -80,6 +80,7 @@ impl Fsms {
         for group in groups {
             let mut all = self.hosted();
             let Some(hosted) = all.get_mut(group) else {
+                sweep.sleepers += 1;
                 continue;
             };
             let idle = &mut hosted.idle;
