@@ -32,6 +32,9 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const AT_ONCE: usize = 32;
 const IN_ONE_LOOK: usize = 64;
 
+/// Groups of which one look finds out whether they are silent. Consensus takes no turn meanwhile.
+const SILENT_IN_ONE_LOOK: usize = 1024;
+
 /// Election timeouts after the start for which a group's leader is waited for. Without one no other node is better off, so
 /// the replica's own log counts then.
 const LEADERLESS_TIMEOUTS: u32 = 5;
@@ -101,6 +104,22 @@ impl Watcher {
         Some((group, seen))
     }
 
+    /// What the leaders of the silent ones among these groups would answer. Each said so when it fell silent.
+    async fn silent(&self, groups: &[GroupId]) -> Vec<(GroupId, Seen)> {
+        let mut followed = groups.to_vec();
+        followed.retain(|it| !self.known.leads(*it));
+        followed.truncate(SILENT_IN_ONE_LOOK);
+        let found = self.inbox.look(move |node| {
+            let said = |group: GroupId| -> Option<(GroupId, Seen)> {
+                let raft = node.status(group)?.raft;
+                let seen = (raft.commit, raft.leader?.node, Some(raft.hard_state.term));
+                raft.quiet.then_some((group, seen))
+            };
+            followed.into_iter().filter_map(said).collect::<Vec<_>>()
+        });
+        found.await.unwrap_or_default()
+    }
+
     async fn go_by_own_log(&self, group: GroupId) {
         let Some(status) = self.inbox.look(move |node| node.status(group)).await else {
             return;
@@ -152,6 +171,11 @@ impl Watch<'_> {
             Instant::now() + watcher.settings.get().raft.election_timeout() * LEADERLESS_TIMEOUTS;
         loop {
             let groups = self.groups();
+            // After a burst over many fsms, the questions would go on waking them for minutes.
+            if groups.len() > IN_ONE_LOOK {
+                let silent = watcher.silent(&groups).await;
+                self.seen.extend(silent);
+            }
             let asked = stream::iter(self.questions(&groups));
             let asked = asked.map(|(group, seen)| watcher.ask(group, seen));
             let answered: Vec<_> = asked.buffer_unordered(AT_ONCE).collect().await;
