@@ -338,3 +338,34 @@ fn report(changed: &MemberChanged, global: &Global) -> Result<(), Failure> {
         &format!("the change is recorded at index {index} of the directory"),
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What the removal of a node with so many replicas waits for.
+    fn awaited(reachable: bool, fsms: u64) -> String {
+        let member = serde_json::json!({
+            "node": 4, "role": "learner", "leaving": true, "quic": "q", "http": "h",
+            "priority": 1, "leads": false, "reachable": reachable, "fsms": fsms,
+        });
+        let list = MemberList {
+            view: 1,
+            cluster: "c".into(),
+            leader: Some(1),
+            term: 1,
+            index: 1,
+            tolerance: None,
+            pending: Vec::new(),
+            members: vec![serde_json::from_str(&member.to_string()).unwrap()],
+        };
+        outstanding(&list, 4, &MemberChange::Remove).unwrap().what
+    }
+
+    #[test]
+    fn the_removal_of_a_node_that_is_down_says_what_may_hold_it_up() {
+        assert!(awaited(false, 1).contains("n4 is down, replicas left: 1; `coracle health`"));
+        assert_eq!(awaited(false, 0), "n4");
+        assert_eq!(awaited(true, 2), "n4 (n4 still has 2 replicas)");
+    }
+}

@@ -149,6 +149,42 @@ fn one_endpoint_without_a_replica_is_enough() {
 }
 
 #[test]
+fn a_token_that_cannot_list_the_nodes_is_told_what_would_help() {
+    let cluster = start(2);
+    ok(&cluster, "tenant create shop");
+    ok(&cluster, "fsm create shop/kv kv.wasm --replicas 1");
+    let host = settled(&cluster, "shop/kv", Some(1), 1)[0];
+    let token = ok(
+        &cluster,
+        "token create access till --role admin --tenant shop",
+    );
+    let there = |line: &str, code: i32| {
+        let line = format!("--endpoint {} {line}", cluster.http(3 - host));
+        by(&cluster, &token, &line, code)
+    };
+    there("apply shop/kv put boat coracle", 0);
+    for line in [
+        "log shop/kv",
+        "snapshot list shop/kv",
+        "snapshot save shop/kv saved",
+    ] {
+        has(&there(line, 7), "no node that was asked has a replica");
+    }
+    for line in ["placement set --max 1", "fsm place shop/kv --node n1"] {
+        has(&there(line, 4), "role admin");
+    }
+    ok(&cluster, "backup backups --tenant shop");
+    has(
+        &there("restore backups --tenant shop", 6),
+        "is kept even if it is unused",
+    );
+    has(
+        &ok(&cluster, "health --wait 1m"),
+        "coracle fsm place --replicas",
+    );
+}
+
+#[test]
 fn many_fsms_come_from_a_file_as_people_save_it_and_each_fails_alone() {
     let cluster = start(1);
     let (file, line) = (

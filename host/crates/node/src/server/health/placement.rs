@@ -85,3 +85,57 @@ pub(super) fn add(health: &mut Health, directory: &DirectoryState, survey: &Surv
             .push(finding.with_lasting(topic == Topic::Short { lacks_nodes: true }));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use coracle_contract::{Digest, Limits};
+    use coracle_driver::directory::{DirectoryCommand, Founder, Fsm, Fsms, Placement, ReplicaSet};
+    use coracle_proto::{GroupId, NodeId};
+
+    use super::*;
+    use crate::server::health::Report;
+
+    /// The remedy for an fsm that has one of its two replicas, among so many nodes of which the first are up.
+    fn remedy(nodes: u64, up: u64) -> String {
+        let founders = (1..=nodes).map(|node| Founder {
+            node: NodeId(node),
+            quic: format!("q{node}"),
+            http: format!("h{node}"),
+        });
+        let found = DirectoryCommand::FoundCluster {
+            cluster: "c".into(),
+            founders: founders.collect(),
+        };
+        let mut directory = DirectoryState::default();
+        directory.apply(1, 0, found).unwrap();
+        let fsm = Fsm {
+            group: GroupId(9),
+            plugin: Digest([3; 32]),
+            created: Digest([3; 32]),
+            planned: None,
+            config: Vec::new(),
+            limits: Limits::default(),
+            nodes: vec![NodeId(1)],
+            retiring: false,
+            placement: Placement::Replicas(ReplicaSet {
+                count: 2,
+                nodes: vec![NodeId(1)],
+                reason: MoveReason::Count,
+            }),
+            members: None,
+        };
+        directory.fsms = Fsms::from_iter([("kv".to_owned(), fsm)]);
+        let survey: Survey = (1..=up).map(|it| (NodeId(it), Report::default())).collect();
+        let mut health = Health::default();
+        add(&mut health, &directory, &survey);
+        assert_eq!((health.condition, health.findings.len()), (Degraded, 1));
+        health.findings.remove(0).remedy
+    }
+
+    #[test]
+    fn waiting_for_a_replica_is_advised_only_if_a_node_that_answers_can_take_it() {
+        assert!(remedy(3, 2).starts_with("wait"));
+        assert!(remedy(3, 1).contains("start those that are down"));
+        assert!(remedy(1, 1).starts_with("let nodes join"));
+    }
+}

@@ -454,4 +454,32 @@ mod tests {
         assert_eq!(judged(3, &[3], &[], &[(1, Stuck)]), (Degraded, 0));
         assert_eq!(judged(3, &[3], &[2], &[(1, Stuck)]), (Unavailable, 0));
     }
+
+    #[test]
+    fn a_recovery_is_not_advised_while_an_fsm_without_a_majority_can_be_removed() {
+        let remedies = |up: &[u64], is_counted: bool| {
+            let voters = |group: GroupId, nodes: [u64; 3], is_counted: bool| Voters {
+                group,
+                all: nodes.map(NodeId).to_vec(),
+                witnesses: Vec::new(),
+                coming: Vec::new(),
+                is_counted,
+            };
+            let groups = [
+                ("the directory", voters(GroupId::SYSTEM, [1, 2, 3], false)),
+                ("kv", voters(GroupId(9), [3, 4, 5], is_counted)),
+            ];
+            let survey: Survey = up
+                .iter()
+                .map(|it| (NodeId(*it), Report::default()))
+                .collect();
+            let nodes = [1, 2, 3, 4, 5].map(NodeId);
+            let found = judge_groups(groups.into_iter(), |_| None, &nodes, &survey).findings;
+            ["coracle fsm remove", "coracle recover"]
+                .map(|words| found.iter().any(|it| it.remedy.contains(words)))
+        };
+        assert_eq!(remedies(&[1, 2, 3], true), [true, false]);
+        assert_eq!(remedies(&[1, 2, 3], false), [false, true]);
+        assert_eq!(remedies(&[3], true), [false, true]);
+    }
 }
