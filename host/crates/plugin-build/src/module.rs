@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use wasm_encoder::{ComponentSection as _, ConstExpr, DataSection, Module, RawSection};
 use wasmparser::{BinaryReader, DataKind, DataSectionReader, Operator, Parser, Payload};
 
-/// Segments of data with fewer zeros than this between them become one.
-const GAP: usize = 64;
+/// Segments of data with fewer zeros than this between them become one. The code that copies them is compiled anew for
+/// each build, and the heap of Python has some 3,000 smaller gaps.
+const GAP: usize = 512;
 
 /// The module without what only a debugger reads, which is ten times as large as the rest, and with few segments of data. The
 /// names of functions and the lines stay: a stack shows them.
