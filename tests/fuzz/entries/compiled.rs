@@ -33,6 +33,7 @@ impl Compiled {
             lines: crate::lines::Lines::default(),
             globals: Ok(1),
             schema: None,
+            libraries: crate::libraries::Libraries::default(),
         };
         cache.store(&key, &code)?;
         let path = folder.join(key.file());

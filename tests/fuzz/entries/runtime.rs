@@ -9,6 +9,7 @@ use crate::depth::instrument;
 use crate::engine::FEATURES;
 use crate::epoch::EPOCHS;
 use crate::inspect::inspect;
+use crate::libraries::Libraries;
 use crate::lines::Lines;
 use crate::process;
 use crate::stage::{Caps, StageError};
@@ -37,6 +38,10 @@ pub fn compiler_answers() -> [Vec<u8>; 2] {
         lines: Lines::default(),
         globals: Ok(1),
         schema: None,
+        libraries: Libraries {
+            codes: vec![vec![2; 10]],
+            memories: 1,
+        },
     };
     let refused = StageError::Imports(vec!["env".into()]);
     [Ok(code), Err(refused)]

@@ -135,9 +135,9 @@ impl Cache {
         {
             eviction::touch(&file);
         }
-        // A file of a release without methods ends before the schema.
-        let without_schema = |_| postcard::from_bytes(&[code, &[0]].concat());
-        Ok(postcard::from_bytes(code).or_else(without_schema).ok())
+        // A file of an earlier release ends before the schema, or before the two fields of the libraries.
+        let padded = |_| postcard::from_bytes(&[code, &[0; 3]].concat());
+        Ok(postcard::from_bytes(code).or_else(padded).ok())
     }
 
     /// Removes what was compiled under this key, if there is such a file.

@@ -20,6 +20,7 @@ use crate::frames::{self, MEASURED};
 use crate::functions::Functions;
 use crate::image::{self, Obstacle};
 use crate::inspect::{Inspection, inspect};
+use crate::libraries::{Libraries, Loaded, Split, split};
 use crate::lines::Lines;
 use crate::stage::{Caps, MAX_LABEL, StageError};
 
@@ -48,6 +49,8 @@ pub(crate) struct Compiled {
     pub(crate) globals: Result<u32, Obstacle>,
     /// What it has declared of its methods.
     pub(crate) schema: Option<Vec<u8>>,
+    /// The core modules that `code` imports.
+    pub(crate) libraries: Libraries,
 }
 
 impl Compiled {
@@ -104,19 +107,29 @@ fn compile_here(
     let lines = Lines::read(bytes, &instrumented).unwrap_or_default();
     let mut config = deterministic_config(&order.epoch);
     config.generate_address_map(!lines.is_empty());
-    if let Some(functions) = functions {
+    if let Some(functions) = functions.clone() {
         let kept = config.enable_incremental_compilation(functions);
         kept.map_err(not_compiled)?;
     }
-    let machine_code = |level| machine_code(config.clone(), &instrumented, level);
-    let component = match order.depth_counter {
-        true => native(order, &inspection, machine_code)?,
-        false => machine_code(OptLevel::Speed)?,
+    // A plugin with images needs none of the engine's code between components. Lines go by offsets in the whole.
+    let may_split = order.optimiser && MEASURED && globals.is_ok() && lines.is_empty();
+    let parts = match may_split.then(|| split(&instrumented)).flatten() {
+        Some(split) => in_parts(&order.epoch, &split, &inspection, &config, functions)?,
+        None => None,
+    };
+    let (component, libraries, loaded) = match parts {
+        Some(parts) => parts,
+        None => {
+            let machine_code = |level| machine_code(config.clone(), &instrumented, level);
+            let whole = native(order, &inspection, machine_code)?;
+            (whole, Libraries::default(), Loaded::default())
+        }
     };
     let budgets = Budgets::new(u64::MAX, None);
     let guest = Guest::link(
         order.epoch,
         &component,
+        &loaded,
         &budgets,
         0,
         Lines::default(),
@@ -124,7 +137,7 @@ fn compile_here(
     )?;
     let (Description { name, version }, schema) = guest.describe(&Limits::default())?;
     let code = component.serialize().map_err(not_compiled)?;
-    if converts_strings(&code) {
+    if converts_strings(&code) || libraries.codes.iter().any(|it| converts_strings(it)) {
         return Err(StageError::Composed);
     }
     let compiled = Compiled {
@@ -135,9 +148,44 @@ fn compile_here(
         lines,
         globals,
         schema,
+        libraries,
     };
     compiled.schema(&order.epoch)?;
     Ok(compiled)
+}
+
+/// Compiles one library after the other, and then the rest, all with the optimiser. None if a frame does not fit.
+fn in_parts(
+    epoch: &Epoch,
+    split: &Split<'_>,
+    inspection: &Inspection,
+    config: &Config,
+    functions: Option<Arc<Functions>>,
+) -> Result<Option<(Component, Libraries, Loaded)>, StageError> {
+    // This one keeps no single functions, which would only slow a library's first compilation.
+    let engine = new_engine(&deterministic_config(epoch))?;
+    let codes = split.libraries.iter().map(|library| {
+        let compile = || engine.precompile_module(library.bytes);
+        match &functions {
+            Some(functions) => functions.library(library.bytes, compile),
+            None => compile(),
+        }
+    });
+    let libraries = Libraries {
+        codes: codes.collect::<Result<Vec<_>, _>>().map_err(not_compiled)?,
+        memories: inspection.memories(),
+    };
+    let component = machine_code(config.clone(), &split.component, OptLevel::Speed)?;
+    let loaded = libraries.load(component.engine())?;
+    let (mut fits, mut within) = (true, Vec::new());
+    for (number, facts) in inspection.modules.iter().enumerate() {
+        match split.libraries.iter().position(|it| it.number == number) {
+            Some(index) => fits &= frames::fit_library(&loaded.modules[index], facts),
+            None => within.push(facts),
+        }
+    }
+    fits &= frames::fit(&component, &within)?;
+    Ok(fits.then_some((component, libraries, loaded)))
 }
 
 /// Compiles with the optimiser, unless it keeps so many values that the code has forgotten that the frames
@@ -147,14 +195,18 @@ fn native(
     inspection: &Inspection,
     machine_code: impl Fn(OptLevel) -> Result<Component, StageError>,
 ) -> Result<Component, StageError> {
+    if !order.depth_counter {
+        return machine_code(OptLevel::Speed);
+    }
+    let modules = Vec::from_iter(&inspection.modules);
     if order.optimiser && MEASURED {
         let component = machine_code(OptLevel::Speed)?;
-        if frames::fit(&component, inspection)? {
+        if frames::fit(&component, &modules)? {
             return Ok(component);
         }
     }
     let component = machine_code(OptLevel::None)?;
-    if MEASURED && !frames::fit(&component, inspection)? {
+    if MEASURED && !frames::fit(&component, &modules)? {
         return Err(StageError::Frames);
     }
     Ok(component)
@@ -166,9 +218,11 @@ fn machine_code(
     level: OptLevel,
 ) -> Result<Component, StageError> {
     config.cranelift_opt_level(level);
-    let engine = wasmtime::Engine::new(&config);
-    let engine = engine.map_err(|error| StageError::Engine(format!("{error:#}")))?;
-    Component::from_binary(&engine, bytes).map_err(not_compiled)
+    Component::from_binary(&new_engine(&config)?, bytes).map_err(not_compiled)
+}
+
+fn new_engine(config: &Config) -> Result<wasmtime::Engine, StageError> {
+    wasmtime::Engine::new(config).map_err(|error| StageError::Engine(format!("{error:#}")))
 }
 
 /// Whether components within it pass strings to each other. The engine converts these by functions of its own,

@@ -75,7 +75,7 @@ pub struct EngineOptions {
     pub compiler: Option<PathBuf>,
     /// That process also runs where it cannot give up its system calls.
     pub unconfined: bool,
-    /// Keep the code of each function in `cache` too. The next build of a plugin has most of them, and is ready sooner.
+    /// Keep the code of each function and shared library in `cache` too. The next build of a plugin has most of them, and is ready sooner.
     pub remember: bool,
     /// The epochs that it runs, oldest first.
     pub epochs: &'static [Epoch],
@@ -362,6 +362,7 @@ fn load(
     let mut guest = Guest::link(
         epoch,
         &component,
+        &compiled.libraries.load(engine)?,
         budgets,
         compiled.instance_bytes,
         compiled.lines,

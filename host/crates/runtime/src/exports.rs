@@ -7,7 +7,7 @@ use wasmtime::component::{
     Component, ComponentExportIndex, ComponentType, Func, Instance as Bound, InstancePre, Lift,
     Resource,
 };
-use wasmtime::{AsContextMut, Store};
+use wasmtime::{AsContextMut, Module, Store};
 
 use crate::budget::{Budgets, Share};
 use crate::chatter::{Chatter, Speaker, Voice};
@@ -17,6 +17,7 @@ use crate::fault::classify;
 use crate::image::{Body, Memory, Obstacle, with_memories};
 use crate::imports::{SinkHandle, SourceHandle, linker};
 use crate::inspect::{CALLER, MACHINE, METHODS};
+use crate::libraries::Loaded;
 use crate::lines::Lines;
 use crate::stage::StageError;
 use crate::store::{Data, Settings};
@@ -146,19 +147,25 @@ impl Guest {
     pub(crate) fn link(
         epoch: Epoch,
         component: &Component,
+        libraries: &Loaded,
         budgets: &Budgets,
         instance_bytes: u64,
         lines: Lines,
         globals: Result<u32, Obstacle>,
     ) -> Result<Self, StageError> {
         let mut code = budgets.memory.share();
-        let image = component.image_range();
-        let bytes = image.end.addr() - image.start.addr() + lines.bytes();
+        let images = libraries.modules.iter().map(Module::image_range);
+        let images = images.chain([component.image_range()]);
+        let sizes = images.map(|image| image.end.addr() - image.start.addr());
+        let bytes = sizes.sum::<usize>() + lines.bytes();
         let room = code.grow(bytes as u64);
         room.map_err(|none| StageError::NoMemory(none.to_string()))?;
         let parts = component.resources_required();
-        let memories = parts.map_or(0, |parts| u64::from(parts.num_memories));
-        let linked = linker(component).and_then(|linker| linker.instantiate_pre(component));
+        let memories = parts.map_or(libraries.memories, |parts| u64::from(parts.num_memories));
+        let linked = linker(component).and_then(|mut linker| {
+            libraries.define(&mut linker)?;
+            linker.instantiate_pre(component)
+        });
         let ty = component.component_type();
         let imports = |interface| {
             let mut all = ty.imports(component.engine());

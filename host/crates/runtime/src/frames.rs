@@ -13,10 +13,10 @@ mod x86_64;
 
 use std::collections::BTreeSet;
 
-use wasmtime::ModuleFunction;
 use wasmtime::component::Component;
+use wasmtime::{Module, ModuleFunction};
 
-use crate::inspect::Inspection;
+use crate::inspect::ModuleFacts;
 use crate::stage::StageError;
 
 /// Whether the code for this processor can be measured.
@@ -33,15 +33,14 @@ const LEAF_BYTES: u64 = 1 << 20;
 /// module may use beyond its own frame.
 const OTHER_BYTES: u64 = 512;
 
-/// Whether each function's frame is within its estimate.
+/// Whether each function's frame is within its estimate. `modules`: those of the plugin that are in this component.
 ///
 /// # Errors
 /// [`StageError::Composed`]: the engine's own code between components calls itself. It belongs to nobody's
 /// estimate (wasmtime#14354 is a recursion without end in there).
-pub(crate) fn fit(component: &Component, inspection: &Inspection) -> Result<bool, StageError> {
+pub(crate) fn fit(component: &Component, modules: &[&ModuleFacts]) -> Result<bool, StageError> {
     let text = component.text();
-    let modules = inspection.modules.len() as u32;
-    let own = |function: &ModuleFunction| function.module.as_u32() >= modules;
+    let own = |function: &ModuleFunction| function.module.as_u32() >= modules.len() as u32;
     let between: BTreeSet<usize> = component
         .functions()
         .filter(own)
@@ -53,25 +52,36 @@ pub(crate) fn fit(component: &Component, inspection: &Inspection) -> Result<bool
         if own(&function) && calls(code, function.offset, &between) {
             return Err(StageError::Composed);
         }
-        let module = inspection.modules.get(function.module.as_u32() as usize);
-        let estimate = module.and_then(|module| {
-            let own = function
-                .index
-                .as_u32()
-                .checked_sub(module.imported_functions)?;
-            module.functions.get(own as usize)
-        });
-        let most = match estimate {
-            // It is on the stack once, at its end.
-            Some(function) if function.calls.is_empty() && !function.indirect => LEAF_BYTES,
-            Some(function) => NATIVE_PER_ESTIMATED * function.frame,
-            // The one that ends a recursion, and those between components. Whoever calls the latter has
-            // room for them in its own estimate.
-            None => OTHER_BYTES,
-        };
-        fits &= native_frame(code) <= most;
+        let module = modules.get(function.module.as_u32() as usize);
+        fits &= native_frame(code) <= most_bytes(&function, module.copied());
     }
     Ok(fits)
+}
+
+/// The same for a module that was compiled apart from its component.
+pub(crate) fn fit_library(library: &Module, facts: &ModuleFacts) -> bool {
+    library.functions().all(|function| {
+        let code = &library.text()[function.offset..][..function.len];
+        native_frame(code) <= most_bytes(&function, Some(facts))
+    })
+}
+
+fn most_bytes(function: &ModuleFunction, module: Option<&ModuleFacts>) -> u64 {
+    let estimate = module.and_then(|module| {
+        let own = function
+            .index
+            .as_u32()
+            .checked_sub(module.imported_functions)?;
+        module.functions.get(own as usize)
+    });
+    match estimate {
+        // It is on the stack once, at its end.
+        Some(function) if function.calls.is_empty() && !function.indirect => LEAF_BYTES,
+        Some(function) => NATIVE_PER_ESTIMATED * function.frame,
+        // The one that ends a recursion, and those between components. Whoever calls the latter has
+        // room for them in its own estimate.
+        None => OTHER_BYTES,
+    }
 }
 
 fn calls(code: &[u8], offset: usize, functions: &BTreeSet<usize>) -> bool {

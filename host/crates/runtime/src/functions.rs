@@ -1,6 +1,7 @@
 //! Machine code of single functions, kept for a tenant's next plugin, which has most of them, too.
 //!
 //! The engine finds a function by a hash of all that its code is made from, so the result is that of compiling afresh.
+//! A [library](crate::libraries) is kept as if it were one large function.
 
 mod packs;
 mod pipe;
@@ -13,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
+use sha2::{Digest as _, Sha256};
 use wasmtime::CacheStore;
 
 pub(crate) use packs::Packs;
@@ -21,11 +23,27 @@ pub(crate) use pipe::{Pipe, serve};
 /// A smaller component is compiled within about a second, and does without.
 pub(crate) const MIN_COMPONENT_BYTES: usize = 1 << 20;
 
-/// A larger function is compiled each time.
-const MAX_FUNCTION_BYTES: usize = 16 << 20;
+/// A larger function or library is compiled each time. Python's interpreter has about 20 MiB.
+const MAX_CODE_BYTES: usize = 64 << 20;
 
 /// The engine's hash of a function, of its own version and of its settings.
 pub(crate) type Key = [u8; 32];
+
+/// How the key of a library begins. The rest is a hash.
+const LIBRARY: &[u8] = b"library:";
+
+/// The key of an instrumented core module. A store serves one epoch and engine, but cannot tell the engine's patch releases
+/// apart, so the version of Coracle counts too.
+fn library_key(module: &[u8]) -> Key {
+    let hash = Sha256::new().chain_update(env!("CARGO_PKG_VERSION"));
+    let mut key: Key = hash.chain_update(module).finalize().into();
+    key[..LIBRARY.len()].copy_from_slice(LIBRARY);
+    key
+}
+
+pub(crate) fn is_library(key: &Key) -> bool {
+    key.starts_with(LIBRARY)
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Function {
@@ -64,25 +82,49 @@ impl Functions {
         let saved = Duration::from_micros(self.saved_micros.load(Ordering::Relaxed));
         processor_time(ClockId::ProcessCPUTime) + saved
     }
+
+    /// The code of a library: what was kept, or else what `compile` makes, on any number of threads.
+    pub(crate) fn library(
+        &self,
+        module: &[u8],
+        compile: impl FnOnce() -> wasmtime::Result<Vec<u8>>,
+    ) -> wasmtime::Result<Vec<u8>> {
+        let key = library_key(module);
+        if let Some(code) = self.reuse(&key) {
+            return Ok(code);
+        }
+        let began = processor_time(ClockId::ProcessCPUTime);
+        let code = compile()?;
+        let micros = micros_since(ClockId::ProcessCPUTime, began);
+        let library = Function { micros, code };
+        if library.code.len() <= MAX_CODE_BYTES {
+            self.store.put(&key, &library);
+        }
+        Ok(library.code)
+    }
+
+    fn reuse(&self, key: &Key) -> Option<Vec<u8>> {
+        let Function { micros, code } = self.store.get(key)?;
+        self.saved_micros
+            .fetch_add(micros.into(), Ordering::Relaxed);
+        Some(code)
+    }
 }
 
 impl CacheStore for Functions {
     fn get(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
-        let Some(function) = self.store.get(key.try_into().ok()?) else {
+        let Some(code) = self.reuse(key.try_into().ok()?) else {
             MISSED_AT.set(processor_time(ClockId::ThreadCPUTime));
             return None;
         };
-        self.saved_micros
-            .fetch_add(function.micros.into(), Ordering::Relaxed);
-        Some(Cow::Owned(function.code))
+        Some(Cow::Owned(code))
     }
 
     fn insert(&self, key: &[u8], code: Vec<u8>) -> bool {
-        let (Ok(key), ..=MAX_FUNCTION_BYTES) = (key.try_into(), code.len()) else {
+        let (Ok(key), ..=MAX_CODE_BYTES) = (key.try_into(), code.len()) else {
             return false;
         };
-        let took = processor_time(ClockId::ThreadCPUTime).saturating_sub(MISSED_AT.get());
-        let micros = u32::try_from(took.as_micros()).unwrap_or(u32::MAX);
+        let micros = micros_since(ClockId::ThreadCPUTime, MISSED_AT.get());
         self.store.put(key, &Function { micros, code });
         true
     }
@@ -96,6 +138,11 @@ impl fmt::Debug for Functions {
 
 fn processor_time(clock: ClockId) -> Duration {
     clock_gettime(clock).try_into().unwrap_or_default()
+}
+
+fn micros_since(clock: ClockId, began: Duration) -> u32 {
+    let took = processor_time(clock).saturating_sub(began);
+    u32::try_from(took.as_micros()).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

@@ -161,6 +161,11 @@ fn reader() -> (Parser, Validator) {
 }
 
 impl Inspection {
+    /// The memories of all instances.
+    pub(crate) fn memories(&self) -> u64 {
+        self.over_instances(|it| it.memories)
+    }
+
     /// The sum over all instances of core modules. One of an unknown module may be of any.
     fn over_instances(&self, of: fn(&ModuleFacts) -> u64) -> u64 {
         let most = self.modules.iter().map(of).max().unwrap_or(0);
@@ -358,10 +363,9 @@ impl<'a> Walk<'a> {
 
     fn verdict(mut self) -> Result<Inspection, StageError> {
         self.inspection.instances = std::mem::take(&mut self.structure.instances);
-        let total = |of: fn(&ModuleFacts) -> u64| self.inspection.over_instances(of);
         self.caps
-            .check("memories", total(|it| it.memories), self.caps.memories)?;
-        let bytes = total(ModuleFacts::instance_bytes);
+            .check("memories", self.inspection.memories(), self.caps.memories)?;
+        let bytes = self.inspection.over_instances(ModuleFacts::instance_bytes);
         self.caps.check(
             "bytes for globals, functions and elements",
             bytes,

@@ -26,6 +26,7 @@ mod image;
 mod imports;
 mod inspect;
 mod instance;
+mod libraries;
 mod limiter;
 mod lines;
 mod output;

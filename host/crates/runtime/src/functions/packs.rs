@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use tempfile::NamedTempFile;
 
-use super::{Function, Key, MAX_FUNCTION_BYTES, Store};
+use super::{Function, Key, MAX_CODE_BYTES, Store, is_library};
 use crate::eviction::{self, Capacity, MAX_IDLE};
 use crate::secret::{MAC_BYTES, Secret};
 
@@ -172,9 +172,10 @@ impl Store for Packs {
     fn get(&self, key: &Key) -> Option<Function> {
         let entry = self.entries.get(key)?;
         let (pack, micros) = (&self.files[entry.pack], entry.micros);
-        let is_barred =
-            micros >= COSTLY_MICROS && *self.costly_pack.get_or_init(|| entry.pack) != entry.pack;
-        if is_barred || entry.length as usize > MAX_FUNCTION_BYTES {
+        // Nothing is compiled at the same time as a library, so the memory for it adds to no other.
+        let is_costly = micros >= COSTLY_MICROS && !is_library(key);
+        let is_barred = is_costly && *self.costly_pack.get_or_init(|| entry.pack) != entry.pack;
+        if is_barred || entry.length as usize > MAX_CODE_BYTES {
             return None;
         }
         let mut code = vec![0; entry.length as usize];

@@ -9,7 +9,7 @@
 use std::io::{self, BufRead, Read, Write};
 use std::sync::Mutex;
 
-use super::{Function, Key, MAX_FUNCTION_BYTES, Store};
+use super::{Function, Key, MAX_CODE_BYTES, Store};
 
 /// The compiler's final answer begins with 0 or 1, and so with neither of these.
 const GET: u8 = 2;
@@ -81,7 +81,7 @@ fn send(to: &mut impl Write, tag: u8, key: &[u8], function: Option<&Function>) -
 fn read_function(from: &mut impl Read) -> io::Result<Function> {
     let micros = u32::from_le_bytes(read_array(from)?);
     let length = u32::from_le_bytes(read_array(from)?) as usize;
-    if length > MAX_FUNCTION_BYTES {
+    if length > MAX_CODE_BYTES {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let mut code = vec![0; length];

@@ -110,6 +110,19 @@ fn costly_functions_come_only_as_they_were_compiled_together() {
 }
 
 #[test]
+fn libraries_come_from_any_number_of_packs() {
+    let folder = tempfile::tempdir().unwrap();
+    let keys = [b"a", b"b"].map(|module| library_key(module));
+    for key in &keys {
+        let packs = open(folder.path(), "");
+        packs.put(key, &function(1, COSTLY_MICROS));
+        packs.keep().unwrap();
+    }
+    let packs = open(folder.path(), "");
+    assert!(keys.iter().all(|key| packs.get(key).is_some()));
+}
+
+#[test]
 fn a_compiler_is_charged_for_each_function_that_it_is_given() {
     let folder = tempfile::tempdir().unwrap();
     compile(folder.path(), "", &[1], 3_600_000_000);

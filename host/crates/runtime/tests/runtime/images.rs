@@ -454,3 +454,21 @@ fn only_a_plugin_that_is_imaged_can_do_without_the_logical_form() {
         assert!(refused.to_string().contains("has no snapshot"), "{refused}");
     });
 }
+
+#[test]
+fn an_image_is_the_same_whether_or_not_a_module_is_compiled_apart() {
+    on_guest_stack(|| {
+        let (engine, whole) = scribbler(Paging::Tracked);
+        let bytes = libraries::with_libraries(SCRIBBLER, &["Main"]);
+        let split = engine.stage(&bytes).unwrap();
+        let commands = [*b"g\0\0\0", *b"w\x01\x02\x03", *b"h\0\0\0"];
+        let mut live = after(&whole, &commands);
+        let saved = Saved::of(&*live.freeze().unwrap());
+        assert!(saved == Saved::of(&*after(&split, &commands).freeze().unwrap()));
+        let mut loaded = fork(&split, &saved.load(&split).unwrap());
+        assert_eq!(
+            apply(&mut loaded, &commands[1]),
+            apply(&mut live, &commands[1])
+        );
+    });
+}

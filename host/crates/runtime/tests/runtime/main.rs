@@ -10,6 +10,8 @@ mod failures;
 mod golden;
 /// Freeze, fork, save and load.
 mod images;
+/// Core modules that are compiled apart from their component.
+mod libraries;
 /// What a guest hands over that is no value of its type.
 mod malformed;
 /// Recursions.
