@@ -8,6 +8,7 @@ use crate::compile::Compiled as Code;
 use crate::depth::instrument;
 use crate::engine::FEATURES;
 use crate::epoch::EPOCHS;
+pub use crate::functions::fuzzing::{MAX_CODE_BYTES, is_served, read_pack, requests, write_pack};
 use crate::inspect::inspect;
 use crate::libraries::Libraries;
 use crate::lines::Lines;

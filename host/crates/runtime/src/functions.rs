@@ -145,5 +145,9 @@ fn micros_since(clock: ClockId, began: Duration) -> u32 {
     u32::try_from(took.as_micros()).unwrap_or(u32::MAX)
 }
 
+#[cfg(feature = "fuzzing")]
+#[path = "../../../../tests/fuzz/entries/functions.rs"]
+pub(crate) mod fuzzing;
+
 #[cfg(test)]
 mod tests;

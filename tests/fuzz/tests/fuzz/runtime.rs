@@ -88,3 +88,37 @@ fn compiled_code() {
         assert_eq!(taken.expect("a file"), sound, "only what was written here");
     });
 }
+
+#[test]
+fn packs() {
+    /// The end of a pack, where its entries are.
+    const TAIL: usize = 100;
+    let folder = tempfile::tempdir().expect("a folder");
+    fuzzing::write_pack(folder.path()).expect("a folder");
+    assert_eq!(fuzzing::read_pack(folder.path()), Some(true));
+    let mut files = fs::read_dir(folder.path()).expect("a folder").flatten();
+    let path = files.next().expect("a pack").path();
+    let mut code = fs::read(&path).expect("a pack");
+    let tail = code.split_off(code.len() - TAIL);
+    fuzz!(500, 100, |tape: &[u8]| {
+        let end = damaged(&mut Tape::new(tape), tail.clone());
+        fs::write(&path, [&code[..], &end[..]].concat()).expect("a folder");
+        let read = within(SLACK + fuzzing::MAX_CODE_BYTES, || {
+            fuzzing::read_pack(folder.path())
+        });
+        assert_ne!(read, Some(false), "only what was written here");
+    });
+}
+
+#[test]
+fn compiler_requests() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let seeds = [fuzzing::requests()];
+    assert!(fuzzing::is_served(folder.path(), &seeds[0]));
+    fuzz!(2_000, 200, |tape: &[u8]| {
+        let bytes = input(&mut Tape::new(tape), &seeds);
+        within(SLACK + fuzzing::MAX_CODE_BYTES, || {
+            fuzzing::is_served(folder.path(), &bytes)
+        });
+    });
+}
