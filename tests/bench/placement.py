@@ -4,110 +4,102 @@
     tests/bench/placement.py target/release/coracle target/plugins/kv.wasm 3000 --nodes 3 6 5
 """
 
-import argparse
-import itertools
 import sys
 import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).parent / "peers"))
-from clusters import Coracle, free_ports, run
-from many_fsms import PARTS, Clients, pss_mib, watch_idle
+from crowds import Clients, Nodes, arguments, tell
 
 # Seconds between two looks at the moves. Two equal looks without one end the wait.
 LOOK = 3
+# Looks for each line of progress.
+LOOKS_PER_LINE = 5
 # Seconds between two commands while replicas move.
 COMMAND_PAUSE = 0.05
 
 
-class Nodes(Coracle):
-    def create(self):
-        self.ask("health", "--wait", "2m")
-
-    def resize(self, count):
-        while len(self.nodes) < count:
-            ticket = run(self.program, "ticket", "create", "--role", "learner", env=self.env).strip()
-            port, folder = free_ports(), self.folder / f"joined-{time.monotonic_ns()}"
-            addresses = ["--quic", f"127.0.0.1:{port}", "--http", f"127.0.0.1:{port + 1}"]
-            self.spawn(self.program, "start", folder, "--join", ticket, *addresses, env=self.env)
-            while len(self.ask("placement", "show")["replicas"]) < len(self.nodes):
-                time.sleep(0.2)
-        while len(self.nodes) > count:
-            last = max(map(int, self.ask("placement", "show")["replicas"]))
-            self.ask("members", "remove", f"n{last}")
-            self.nodes[-1].wait()
-            self.nodes.pop()
-
-    def settle(self):
-        before = None
-        while (now := self.ask("placement", "show")) != before or now["moves"]:
-            before = now
-            time.sleep(LOOK)
-
-    def show(self):
-        leaders = Counter(it["leader"] for it in self.ask("leader", "show")["groups"])
-        replicas = self.ask("placement", "show")["replicas"]
-        ids = sorted(replicas, key=int)
-        print(f"  replicas {[replicas[it] for it in ids]}, leaders {[leaders[int(it)] for it in ids]}")
-        print(f"  PSS in MiB {[round(pss_mib(it)) for it in self.nodes]}")
+def by_node(replicas: dict[str, int]) -> list[int]:
+    return [replicas[it] for it in sorted(replicas, key=int)]
 
 
-def create_all(cluster, count):
-    names = cluster.folder / "names.txt"
-    for part in range(PARTS):
-        numbers = range(count * part // PARTS, count * (part + 1) // PARTS)
-        names.write_text("".join(f"f{it}\n" for it in numbers))
-        began, before = time.monotonic(), cluster.cpu_seconds()
-        cluster.ask("fsm", "create-many", names, cluster.plugin, "--replicas", 3)
-        rate, cpu = len(numbers) / (time.monotonic() - began), (cluster.cpu_seconds() - before) / len(numbers)
-        print(f"  up to {numbers.stop}: {rate:.0f} a second, {cpu * 1000:.1f} ms of processor each")
+def settle(cluster: Nodes, nodes: int, began: float) -> float:
+    """Waits until the cluster has so many nodes, and nothing moves. Returns when that was first seen."""
+    before, since, looks, used = None, began, 0, cluster.cpu_seconds()
+    while (now := cluster.ask("placement", "show")) != before or now["moves"] or len(now["replicas"]) != nodes:
+        before, since, looks = now, time.monotonic(), looks + 1
+        if looks % LOOKS_PER_LINE == 0:
+            cpu = cluster.cpu_seconds() - used
+            tell(f"  after {since - began:.0f} s and {cpu:.0f} s of processor: replicas {by_node(now['replicas'])}")
+        time.sleep(LOOK)
+    return since
 
 
-def command_until(ended, clients, count):
-    """Plain requests without a key, to each fsm in turn. Returns how many."""
-    for sent in itertools.count():
-        if ended.wait(COMMAND_PAUSE):
-            break
-        clients.command(sent % count, "put a 1")
+def resize(cluster: Nodes, nodes: int) -> float:
+    """Returns the seconds until the replicas have followed."""
+    began = time.monotonic()
+    while len(cluster.nodes) < nodes:
+        cluster.join()
+    for node in sorted(map(int, cluster.ask("placement", "show")["replicas"]))[nodes:]:
+        cluster.ask("members", "remove", f"n{node}", "--no-wait")
+    settled = settle(cluster, nodes, began)
+    while len(cluster.nodes) > nodes:
+        cluster.nodes[-1].wait()
+        cluster.nodes.pop()
+    return settled - began
+
+
+def command_until(ended: threading.Event, clients: Clients) -> int:
+    """Commands to each fsm in turn. Returns how many."""
+    sent = 0
+    while not ended.wait(COMMAND_PAUSE):
+        clients.command(sent % clients.options.count)
+        sent += 1
     return sent
 
 
-def resize_under_load(cluster, nodes, count):
-    began, ended, clients = time.monotonic(), threading.Event(), Clients(cluster)
+def resize_under_load(cluster: Nodes, clients: Clients, nodes: int) -> None:
+    ended = threading.Event()
     with ThreadPoolExecutor(1) as thread:
-        sent = thread.submit(command_until, ended, clients, count)
+        sent = thread.submit(command_until, ended, clients)
         try:
-            cluster.resize(nodes)
-            cluster.settle()
+            took = resize(cluster, nodes)
         finally:
             ended.set()
-    took = time.monotonic() - began
-    print(f"{nodes} nodes after {took:.0f} s; {len(clients.repeated)} of {sent.result()} commands failed at first")
+    tell(f"{nodes} nodes after {took:.0f} s and {sent.result()} commands; {clients.troubles()}")
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("program", type=Path, help="the coracle binary")
-    parser.add_argument("plugin", type=Path, help="kv.wasm")
-    parser.add_argument("count", type=int, help="fsms to create")
+def show(cluster: Nodes) -> None:
+    replicas = cluster.ask("placement", "show")["replicas"]
+    tell(f"  replicas {by_node(replicas)}")
+    try:
+        leaders = Counter(it["leader"] for it in cluster.ask("leader", "show")["groups"])
+    except SystemExit as failure:
+        # Its answer grows with the fsms, and the figures that follow do not need it.
+        tell(f"  {failure}")
+        return
+    tell(f"  leaders {by_node({it: leaders[int(it)] for it in replicas})}, unknown {leaders[None]}")
+
+
+def main() -> None:
+    parser = arguments(__doc__)
     parser.add_argument("--nodes", type=int, nargs="+", default=[3], help="sizes of the cluster, each at least 3")
-    parser.add_argument("--wait", type=float, default=90, help="seconds until the fsms count as idle")
-    parser.add_argument("--idle", type=float, default=20, help="seconds for which they are watched then")
+    parser.add_argument("--sample", type=int, default=3000, help="fsms that get a command once all are created")
     options = parser.parse_args()
-    sys.stdout.reconfigure(line_buffering=True)
-    with Nodes(options.program.resolve(), options.plugin.resolve(), seconds=0) as cluster:
-        cluster.resize(options.nodes[0])
-        cluster.settle()
-        cluster.show()
-        create_all(cluster, options.count)
+    with Nodes(options) as cluster:
+        resize(cluster, options.nodes[0])
+        cluster.ask("health", "--wait", "2m")
+        cluster.create_all("--replicas", "3")
+        clients = Clients(cluster)
+        clients.command_some(options.sample, options.clients)
         for nodes in options.nodes:
-            resize_under_load(cluster, nodes, options.count)
-            watch_idle(cluster, options)
-            cluster.show()
+            if nodes != len(cluster.nodes):
+                resize_under_load(cluster, clients, nodes)
+            cluster.watch_idle()
+            show(cluster)
+        clients.finish()
 
 
 if __name__ == "__main__":

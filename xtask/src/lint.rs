@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     /// How many files were there when the checks began.
-    const MAX_EXEMPT: usize = 46;
+    const MAX_EXEMPT: usize = 44;
 
     #[test]
     fn the_list_of_exempt_files_only_shrinks() {
