@@ -5,13 +5,15 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Instant;
 
 use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
 use tokio::runtime::Handle;
+use tokio::task::coop::has_budget_remaining;
 
 /// Bytes of messages that a carrier sends. More are left to the transport's threads, which work beside it.
 const MAX_CARRIED_BYTES: usize = 16 << 10;
@@ -29,15 +31,30 @@ thread_local! {
 pub fn carry(work: impl FnOnce()) {
     let _scope = Scope(LOAD.replace(Some(Load::default())));
     work();
-    let next = || with_load(Load::next).flatten();
+    let next = || with_load(|load| load.woken.pop_front()).flatten();
     for task in std::iter::from_fn(next).take(MAX_CARRIED_POLLS) {
         task.poll_here();
+        // A task wakes itself when it has much to do.
+        if with_load(|load| load.woken.iter().any(|it| Arc::ptr_eq(it, &task))) == Some(true) {
+            break;
+        }
     }
 }
 
-/// Notes that this thread has queued a message.
-pub(crate) fn count(bytes: usize) {
-    with_load(|load| load.bytes += bytes);
+/// Goes on under a carrier only if that may still send so many bytes, and otherwise on the transport's threads.
+pub(crate) async fn spend(bytes: usize) {
+    let spend = |load: &mut Load| {
+        load.bytes += bytes;
+        load.bytes
+    };
+    poll_fn(|context| {
+        if with_load(spend).is_none_or(|spent| spent <= MAX_CARRIED_BYTES) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// `None` outside of [`carry`].
@@ -47,17 +64,11 @@ fn with_load<T>(change: impl FnOnce(&mut Load) -> T) -> Option<T> {
     changed.ok().flatten()
 }
 
-/// What a carrier has queued and woken.
+/// What a carrier has sent and woken.
 #[derive(Default)]
 struct Load {
     bytes: usize,
     woken: VecDeque<Arc<Task>>,
-}
-
-impl Load {
-    fn next(&mut self) -> Option<Arc<Task>> {
-        self.woken.pop_front_if(|_| self.bytes <= MAX_CARRIED_BYTES)
-    }
 }
 
 /// Hands on what was not polled, also after a panic. It holds the load of the scope around it.
@@ -74,17 +85,25 @@ impl Drop for Scope {
 struct Task {
     /// `None` once it has ended or was cancelled.
     work: Mutex<Option<Work>>,
-    /// Wakes it on its runtime.
-    owner: Mutex<Waker>,
+    owner: Mutex<Owner>,
     runtime: Handle,
 }
 
+/// The task as its runtime knows it.
+struct Owner {
+    waker: Waker,
+    /// The runtime has found a carrier at the work. It never waits for one, because it serves all peers.
+    was_turned_away: bool,
+}
+
 impl Task {
+    fn owner(&self) -> MutexGuard<'_, Owner> {
+        self.owner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn hand_on(&self) {
         // A runtime that shuts down may drop the task when it is woken, so no lock is held then.
-        let owner = self.owner.lock().unwrap_or_else(PoisonError::into_inner);
-        let waker = owner.clone();
-        drop(owner);
+        let waker = self.owner().waker.clone();
         waker.wake();
     }
 
@@ -93,7 +112,8 @@ impl Task {
             let _timers = self.runtime.enter();
             self.poll(&mut work).is_pending()
         });
-        if !is_pending {
+        // Without a budget, Tokio would wake it only behind the other tasks of the carrier's own runtime.
+        if !is_pending || !has_budget_remaining() || self.owner().was_turned_away {
             self.hand_on();
         }
     }
@@ -123,7 +143,10 @@ impl Carriable {
     pub(crate) fn new(work: Work) -> Self {
         Self(Arc::new(Task {
             work: Mutex::new(Some(work)),
-            owner: Mutex::new(Waker::noop().clone()),
+            owner: Mutex::new(Owner {
+                waker: Waker::noop().clone(),
+                was_turned_away: false,
+            }),
             runtime: Handle::current(),
         }))
     }
@@ -133,10 +156,17 @@ impl Future for Carriable {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let task = &self.0;
-        (task.owner.lock().unwrap_or_else(PoisonError::into_inner)).clone_from(context.waker());
-        // One that has panicked under a carrier has ended.
-        (task.work.lock()).map_or(Poll::Ready(()), |mut work| task.poll(&mut work))
+        let mut owner = self.0.owner();
+        owner.waker.clone_from(context.waker());
+        let work = self.0.work.try_lock();
+        owner.was_turned_away = work.is_err();
+        drop(owner);
+        match work {
+            Ok(mut work) => self.0.poll(&mut work),
+            Err(TryLockError::WouldBlock) => Poll::Pending,
+            // It has panicked under a carrier.
+            Err(TryLockError::Poisoned(_)) => Poll::Ready(()),
+        }
     }
 }
 
@@ -181,12 +211,12 @@ mod tests {
 
     use super::*;
 
-    /// Tasks in a row that pass numbers on. All wait, and their runtime runs only while the test awaits something.
+    /// Tasks in a row that pass numbers of bytes on. All wait, and their runtime runs only while the test awaits something.
     async fn chain(
         length: usize,
     ) -> (
-        UnboundedSender<u8>,
-        UnboundedReceiver<u8>,
+        UnboundedSender<usize>,
+        UnboundedReceiver<usize>,
         Vec<JoinHandle<()>>,
     ) {
         let (first, mut last) = unbounded_channel();
@@ -196,6 +226,7 @@ mod tests {
             let mut from = std::mem::replace(&mut last, next);
             tasks.push(tokio::spawn(Carriable::new(Box::pin(async move {
                 while let Some(number) = from.recv().await {
+                    spend(number).await;
                     to.send(number).unwrap();
                 }
             }))));
@@ -208,22 +239,42 @@ mod tests {
     #[tokio::test]
     async fn a_carrier_sends_a_little_itself_and_hands_the_rest_on() {
         for (length, bytes, is_carried) in [
-            (MAX_CARRIED_POLLS, MAX_CARRIED_BYTES, true),
+            (
+                MAX_CARRIED_POLLS,
+                MAX_CARRIED_BYTES / MAX_CARRIED_POLLS,
+                true,
+            ),
             (MAX_CARRIED_POLLS + 1, 0, false),
-            (1, MAX_CARRIED_BYTES + 1, false),
+            (2, MAX_CARRIED_BYTES / 2 + 1, false),
         ] {
             let (first, mut last, _tasks) = chain(length).await;
-            carry(|| {
-                first.send(1).unwrap();
-                count(bytes);
-            });
+            carry(|| first.send(bytes).unwrap());
             assert_eq!(
                 !last.is_empty(),
                 is_carried,
                 "{length} tasks, {bytes} bytes"
             );
-            assert_eq!(last.recv().await, Some(1));
+            assert_eq!(last.recv().await, Some(bytes));
         }
+    }
+
+    #[tokio::test]
+    async fn the_runtime_does_not_wait_for_a_carrier_and_is_woken_after_it() {
+        let carriable = Carriable::new(Box::pin(std::future::pending()));
+        let task = Arc::clone(&carriable.0);
+        let mut carriable = Box::pin(carriable);
+        let other = Carriable::new(Box::pin(async {}));
+        let runtime = Waker::from(Arc::clone(&other.0));
+        let carried = task.work.lock().unwrap();
+        assert!(
+            carriable
+                .as_mut()
+                .poll(&mut Context::from_waker(&runtime))
+                .is_pending()
+        );
+        drop(carried);
+        carry(|| task.poll_here());
+        assert!(other.0.work.lock().unwrap().is_none(), "the waker was used");
     }
 
     #[tokio::test]

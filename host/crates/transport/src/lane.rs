@@ -7,7 +7,6 @@ use std::sync::{Mutex, MutexGuard};
 use coracle_proto::{Envelope, GroupId, Message, NodeId};
 use tokio::sync::Notify;
 
-use crate::carry;
 use crate::codec;
 use crate::limits::{APPEND_LANES, HELD_CONTROL_BYTES, MAX_BATCH_ENVELOPES, MAX_FRAME_BYTES};
 
@@ -128,7 +127,6 @@ impl LaneQueue {
                 return Err(Dropped { count, reason });
             }
             state.put(bytes, envelope);
-            carry::count(bytes);
             self.ready.notify_one();
         }
         Ok(())

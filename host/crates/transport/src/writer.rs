@@ -8,7 +8,7 @@ use quinn::{Connection, SendStream, WriteError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::carry::Carriable;
+use crate::carry::{self, Carriable};
 use crate::codec::{self, Saver};
 use crate::frame::{self, PREFIX_BYTES};
 use crate::lane::{Lane, LaneQueue};
@@ -107,6 +107,7 @@ impl<'a> Frames<'a> {
     ) -> Result<(), WriteError> {
         let counters = &self.shared.counters;
         let size: usize = batch.iter().map(codec::weight).sum();
+        carry::spend(size).await;
         let mut body = BytesMut::with_capacity(PREFIX_BYTES + codec::BATCH_OVERHEAD + size);
         body.extend_from_slice(&[0; PREFIX_BYTES]);
         codec::encode_into(batch, &mut body);
