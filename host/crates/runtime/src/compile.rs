@@ -113,10 +113,11 @@ fn compile_here(
     }
     // A plugin with images needs none of the engine's code between components. Lines go by offsets in the whole.
     let may_split = order.optimiser && MEASURED && globals.is_ok() && lines.is_empty();
-    let parts = match may_split.then(|| split(&instrumented)).flatten() {
-        Some(split) => in_parts(&order.epoch, &split, &inspection, &config, functions)?,
-        None => None,
-    };
+    let parts = functions.filter(|_| may_split).and_then(|functions| {
+        let split = split(&instrumented, inspection.core_imports())?;
+        // Only what fails as a whole is refused, as it is on a node without a cache.
+        in_parts(&order.epoch, &split, &inspection, &config, &functions).ok()?
+    });
     let (component, libraries, loaded) = match parts {
         Some(parts) => parts,
         None => {
@@ -160,16 +161,12 @@ fn in_parts(
     split: &Split<'_>,
     inspection: &Inspection,
     config: &Config,
-    functions: Option<Arc<Functions>>,
+    functions: &Functions,
 ) -> Result<Option<(Component, Libraries, Loaded)>, StageError> {
     // This one keeps no single functions, which would only slow a library's first compilation.
     let engine = new_engine(&deterministic_config(epoch))?;
     let codes = split.libraries.iter().map(|library| {
-        let compile = || engine.precompile_module(library.bytes);
-        match &functions {
-            Some(functions) => functions.library(library.bytes, compile),
-            None => compile(),
-        }
+        functions.library(library.bytes, || engine.precompile_module(library.bytes))
     });
     let libraries = Libraries {
         codes: codes.collect::<Result<Vec<_>, _>>().map_err(not_compiled)?,

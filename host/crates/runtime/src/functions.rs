@@ -32,11 +32,9 @@ pub(crate) type Key = [u8; 32];
 /// How the key of a library begins. The rest is a hash.
 const LIBRARY: &[u8] = b"library:";
 
-/// The key of an instrumented core module. A store serves one epoch and engine, but cannot tell the engine's patch releases
-/// apart, so the version of Coracle counts too.
+/// The key of an instrumented core module. A store serves one epoch and engine.
 fn library_key(module: &[u8]) -> Key {
-    let hash = Sha256::new().chain_update(env!("CARGO_PKG_VERSION"));
-    let mut key: Key = hash.chain_update(module).finalize().into();
+    let mut key: Key = Sha256::digest(module).into();
     key[..LIBRARY.len()].copy_from_slice(LIBRARY);
     key
 }

@@ -87,6 +87,7 @@ pub(crate) struct Inspection {
 pub(crate) struct ModuleFacts {
     /// Results of each type.
     pub(crate) results: Vec<Vec<ValType>>,
+    imports: u64,
     pub(crate) imported_functions: u32,
     pub(crate) globals: u32,
     imported_memories: u32,
@@ -164,6 +165,11 @@ impl Inspection {
     /// The memories of all instances.
     pub(crate) fn memories(&self) -> u64 {
         self.over_instances(|it| it.memories)
+    }
+
+    /// The imports of all instances.
+    pub(crate) fn core_imports(&self) -> u64 {
+        self.over_instances(|it| it.imports)
     }
 
     /// The sum over all instances of core modules. One of an unknown module may be of any.
@@ -293,6 +299,7 @@ impl<'a> Walk<'a> {
             }
             Payload::ImportSection(section) => {
                 for import in section.into_imports() {
+                    self.module()?.imports += 1;
                     match import?.ty {
                         TypeRef::Func(_) => self.module()?.imported_functions += 1,
                         TypeRef::Global(_) => self.module()?.add_global(true),

@@ -4,7 +4,7 @@
 //! module. Finding its functions one by one takes a third of the time of compiling them.
 //!
 //! The component imports each library in the place where it had it. So all indexes, the order of instances, images and fuel
-//! stay the same. It is done with and without a cache.
+//! stay the same. Without a cache the component stays whole.
 
 use serde::{Deserialize, Serialize};
 use wasm_encoder::{
@@ -26,6 +26,12 @@ const MARK: &str = "dylink.0";
 
 /// A smaller library stays in the component, where calls of it are direct.
 const MIN_LIBRARY_BYTES: usize = 64 << 10;
+
+/// Core imports and canonical functions of a component that is split; Python has about 2,300. For each the engine may look
+/// names of a library up, in every start and fork, and for no fuel.
+const MAX_LOOKUPS: u64 = 8192;
+/// The longest such name.
+const MAX_NAME_BYTES: usize = 256;
 
 /// A component that imports its libraries, and those.
 pub(crate) struct Split<'a> {
@@ -86,10 +92,10 @@ fn import_name(index: usize) -> String {
     format!("library{index}")
 }
 
-/// Takes the libraries out of a valid component. None if it has none, or cannot import them.
-pub(crate) fn split(bytes: &[u8]) -> Option<Split<'_>> {
+/// Takes the libraries out of a valid component whose instances have so many imports. None if it has none, or cannot import them.
+pub(crate) fn split(bytes: &[u8], core_imports: u64) -> Option<Split<'_>> {
     const CORE_MODULE: u8 = ComponentSectionId::CoreModule as u8;
-    let (libraries, types): (Vec<_>, Vec<_>) = find(bytes)?.into_iter().unzip();
+    let (libraries, types): (Vec<_>, Vec<_>) = find(bytes, core_imports)?.into_iter().unzip();
     let mut types = types.iter().enumerate();
     let component = rewrite_sections(bytes, |id, data, out| {
         if id == CORE_MODULE && is_library(data) {
@@ -116,7 +122,7 @@ fn is_library(module: &[u8]) -> bool {
 }
 
 /// The libraries of the outer component, with their types.
-fn find(component: &[u8]) -> Option<Vec<(Library<'_>, ModuleType)>> {
+fn find(component: &[u8], mut lookups: u64) -> Option<Vec<(Library<'_>, ModuleType)>> {
     let (mut found, mut open) = (Vec::new(), None);
     let (mut depth, mut number, mut has_core_types) = (0_u32, 0, false);
     let walked = walk_sections(component, |payload, valid| {
@@ -124,6 +130,7 @@ fn find(component: &[u8]) -> Option<Vec<(Library<'_>, ModuleType)>> {
             Payload::Version { .. } => depth += 1,
             Payload::End(_) => depth -= 1,
             Payload::CoreTypeSection(_) => has_core_types = true,
+            Payload::ComponentCanonicalSection(section) => lookups += u64::from(section.count()),
             Payload::ModuleSection {
                 unchecked_range, ..
             } => {
@@ -142,7 +149,7 @@ fn find(component: &[u8]) -> Option<Vec<(Library<'_>, ModuleType)>> {
         Ok(())
     });
     // The types of the imports would shift the indexes of its own.
-    if walked.is_err() || has_core_types || found.is_empty() {
+    if walked.is_err() || has_core_types || found.is_empty() || lookups > MAX_LOOKUPS {
         return None;
     }
     found.into_iter().collect()
@@ -152,13 +159,17 @@ fn module_type(types: TypesRef<'_>) -> Option<ModuleType> {
     let mut module = ModuleType::new();
     for (from, name, entity) in types.core_imports()? {
         let ty = entity_type(entity, types, &mut module)?;
-        module.import(from, name, ty);
+        module.import(short(from)?, short(name)?, ty);
     }
     for (name, entity) in types.core_exports()? {
         let ty = entity_type(entity, types, &mut module)?;
-        module.export(name, ty);
+        module.export(short(name)?, ty);
     }
     Some(module)
+}
+
+fn short(name: &str) -> Option<&str> {
+    (name.len() <= MAX_NAME_BYTES).then_some(name)
 }
 
 /// The type of an import or export. That of a function is declared in `module` first.

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::{MARK, MIN_LIBRARY_BYTES, split};
+use super::{MARK, MAX_LOOKUPS, MAX_NAME_BYTES, MIN_LIBRARY_BYTES, split};
 use crate::compile::{Compiled, Order, STACK_BYTES, compile};
 use crate::epoch::EPOCHS;
 use crate::functions::{self, Function, Functions, Key, Store};
@@ -21,7 +21,7 @@ fn taken(content: &str) -> Option<Vec<usize>> {
     let text = format!("(component {})", content.replace("MARK", &mark()));
     let bytes = wat::parse_str(text).unwrap();
     wasmparser::validate(&bytes).unwrap();
-    split(&bytes).map(|split| split.libraries.iter().map(|it| it.number).collect())
+    split(&bytes, MAX_LOOKUPS).map(|split| split.libraries.iter().map(|it| it.number).collect())
 }
 
 #[test]
@@ -45,6 +45,15 @@ fn a_component_with_core_types_or_without_large_libraries_stays_whole() {
     assert_eq!(taken("(core module MARK) (core type (module))"), None);
     assert_eq!(taken(r#"(core module (@custom "dylink.0" ""))"#), None);
     assert_eq!(taken("(core module)"), None);
+}
+
+#[test]
+fn a_component_with_long_names_or_many_lookups_stays_whole() {
+    let library = |name: &str| format!(r#"(core module $A MARK (func (export "{name}")))"#);
+    assert_eq!(taken(&library(&"f".repeat(MAX_NAME_BYTES))), Some(vec![0]));
+    assert_eq!(taken(&library(&"f".repeat(MAX_NAME_BYTES + 1))), None);
+    let one_more = r#"(core instance $a (instantiate $A)) (func (canon lift (core func $a "f")))"#;
+    assert_eq!(taken(&(library("f") + one_more)), None);
 }
 
 /// Keeps only libraries, and says that each took an hour.

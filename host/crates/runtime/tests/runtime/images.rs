@@ -458,9 +458,8 @@ fn only_a_plugin_that_is_imaged_can_do_without_the_logical_form() {
 #[test]
 fn an_image_is_the_same_whether_or_not_a_module_is_compiled_apart() {
     on_guest_stack(|| {
-        let (engine, whole) = scribbler(Paging::Tracked);
-        let bytes = libraries::with_libraries(SCRIBBLER, &["Main"]);
-        let split = engine.stage(&bytes).unwrap();
+        let (_engine, whole) = scribbler(Paging::Tracked);
+        let [split, _] = libraries::with_libraries(SCRIBBLER, &["Main"]);
         let commands = [*b"g\0\0\0", *b"w\x01\x02\x03", *b"h\0\0\0"];
         let mut live = after(&whole, &commands);
         let saved = Saved::of(&*live.freeze().unwrap());

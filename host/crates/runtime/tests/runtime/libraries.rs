@@ -1,15 +1,30 @@
 use super::*;
 
-/// The component, with each of these modules marked as a shared library.
-pub(super) fn with_libraries(text: &str, modules: &[&str]) -> Vec<u8> {
-    let padding = " ".repeat(64 << 10);
+/// The plugin with each of these modules as a shared library: from the compiler, and from the disk.
+pub(super) fn with_libraries(text: &str, modules: &[&str]) -> [Plugin; 2] {
+    let padding = " ".repeat(1 << 20);
     let marked = modules.iter().fold(text.to_owned(), |text, module| {
         let head = format!("(core module ${module}");
         assert!(text.contains(&head));
         let marked = format!(r#"{head} (@custom "dylink.0" (before first) "{padding}")"#);
         text.replace(&head, &marked)
     });
-    component(&marked)
+    let folder = tempfile::tempdir().unwrap();
+    let engine = Engine::new(EngineOptions {
+        cache: Some(folder.path().to_owned()),
+        remember: true,
+        ..EngineOptions::default()
+    });
+    let (engine, bytes) = (engine.unwrap(), component(&marked));
+    let plugins = [(); 2].map(|()| engine.stage(&bytes).unwrap());
+    let import = format!("library{}", modules.len() - 1);
+    let files = std::fs::read_dir(folder.path()).unwrap();
+    let mut files = files.filter_map(|it| std::fs::read(it.unwrap().path()).ok());
+    assert!(
+        files.any(|it| String::from_utf8_lossy(&it).contains(&import)),
+        "it is split"
+    );
+    plugins
 }
 
 /// The replies or the failure with its stack, and the fuel before and after.
@@ -26,17 +41,10 @@ fn outcome(plugin: &Plugin, command: u8) -> (String, u64, u64) {
 fn replies_fuel_and_stacks_are_those_of_the_whole_component() {
     on_guest_stack(|| {
         for modules in [&["Main"][..], &["Heap"], &["Heap", "Main", "Post"]] {
-            let folder = tempfile::tempdir().unwrap();
-            let engine = Engine::new(EngineOptions {
-                cache: Some(folder.path().to_owned()),
-                ..EngineOptions::default()
-            });
-            let (engine, bytes) = (engine.unwrap(), with_libraries(MACHINE, modules));
-            for source in ["the compiler", "the disk"] {
-                let split = engine.stage(&bytes).unwrap();
+            for split in with_libraries(MACHINE, modules) {
                 for command in *b"antRWpzrf" {
                     let whole = outcome(plugin(), command);
-                    assert_eq!(outcome(&split, command), whole, "{modules:?} from {source}");
+                    assert_eq!(outcome(&split, command), whole, "{modules:?}");
                 }
             }
         }
