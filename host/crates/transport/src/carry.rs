@@ -15,6 +15,8 @@ use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
 use tokio::runtime::Handle;
 use tokio::task::coop::has_budget_remaining;
 
+use crate::socket::Socket;
+
 /// Bytes of messages that a carrier sends. More are left to the transport's threads, which work beside it.
 const MAX_CARRIED_BYTES: usize = 16 << 10;
 /// Polls of a carrier: two tasks for each of two lanes of eight followers.
@@ -194,7 +196,7 @@ impl Runtime for CarryingRuntime {
         &self,
         socket: std::net::UdpSocket,
     ) -> std::io::Result<Arc<dyn AsyncUdpSocket>> {
-        TokioRuntime.wrap_udp_socket(socket)
+        Ok(Arc::new(Socket::new(socket)?))
     }
 
     fn now(&self) -> Instant {

@@ -35,6 +35,7 @@ mod quic;
 mod release;
 mod request;
 mod shared;
+mod socket;
 mod stats;
 mod tls;
 mod transport;
