@@ -19,7 +19,7 @@ from pathlib import Path
 from peers.clusters import Coracle, run, say
 
 # Seconds after which `coracle dev` has failed.
-PATIENCE = 600
+DEV_TIMEOUT = 600
 # What the template answers to a negative number, before and after the change. The lengths differ, so that data moves.
 OLD, NEW = "cannot be negative", "must never be below zero"
 
@@ -98,7 +98,7 @@ def by_dev(program: Path, project: Path, source: Path) -> Times:
     command, pipe = ["env", f"CORACLE_CACHE={project.parent}/cache", str(program), "dev", str(project)], subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, text=True) as dev:
         assert dev.stdin and dev.stdout
-        alarm = threading.Timer(PATIENCE, dev.kill)
+        alarm = threading.Timer(DEV_TIMEOUT, dev.kill)
         alarm.daemon = True
         alarm.start()
         with timed(times, "dev, first"):

@@ -28,7 +28,7 @@ impl Socket {
         udp.set_nonblocking(true)?;
         Ok(Self {
             offload: UdpSocketState::new((&udp).into())?,
-            udp: AsyncFd::with_interest(udp, Interest::READABLE)?,
+            udp: watch(udp, Interest::READABLE)?,
             is_full: AtomicBool::new(false),
         })
     }
@@ -83,6 +83,14 @@ impl AsyncUdpSocket for Socket {
     }
 }
 
+#[allow(
+    deprecated,
+    reason = "it is sound for a type that owns its descriptor, and its successor is unsafe"
+)]
+fn watch(udp: UdpSocket, interest: Interest) -> io::Result<AsyncFd<UdpSocket>> {
+    AsyncFd::with_interest(udp, interest)
+}
+
 /// Lets one connection wait for room in the socket.
 #[derive(Debug)]
 struct Room {
@@ -95,9 +103,7 @@ impl UdpPoller for Room {
     fn poll_writable(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.watched.is_none() && self.socket.is_full.swap(false, Ordering::Relaxed) {
             let second = self.socket.udp.get_ref().try_clone();
-            self.watched = second
-                .and_then(|it| AsyncFd::with_interest(it, Interest::WRITABLE))
-                .ok();
+            self.watched = second.and_then(|it| watch(it, Interest::WRITABLE)).ok();
             // A node that is out of descriptors tries again behind its other tasks.
             if self.watched.is_none() {
                 context.waker().wake_by_ref();
