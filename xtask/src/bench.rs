@@ -27,19 +27,34 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
     step("running the benchmarks", &mut bench)
 }
 
-/// `bench --peers [applications] ARGS`. Without arguments it runs both parts. Its figures are published, so its
-/// build is the full one.
+/// `bench --peers [PART] ARGS`. Its figures are published, so its build is the full one.
+///
+/// Without arguments it runs all parts but those with many fsms, which take their number and much longer.
 fn peers(plugins: &Path, arguments: &[String]) -> Result<(), Failure> {
-    let node = build::node(Profile::Release)?;
-    let part = |script: &str, plugin: &Path, arguments: &[String]| {
-        let mut bench = Command::new(root().join("tests/bench/peers").join(script));
-        bench.arg(&node).arg(plugin).args(arguments);
-        step("measuring beside etcd", &mut bench)
+    let (node, kv) = (build::node(Profile::Release)?, plugins.join("kv.wasm"));
+    let (node, kv) = (node.as_path(), kv.as_path());
+    let parts = [
+        ("etcd", "peers/measure.py", vec![node, kv]),
+        ("applications", "peers/applications.py", vec![node, plugins]),
+        ("sleeps", "peers/sleeps.py", vec![kv, node]),
+        ("loading", "loading.py", vec![node]),
+    ];
+    let crowds = [
+        ("idle", "many_fsms.py", vec![node, kv]),
+        ("placement", "placement.py", vec![node, kv]),
+    ];
+    let run = |(name, script, files): &(&str, &str, Vec<&Path>), arguments: &[String]| {
+        let mut bench = Command::new(root().join("tests/bench").join(script));
+        step(
+            &format!("measuring: {name}"),
+            bench.args(files).args(arguments),
+        )
     };
-    let plain = || part("measure.py", &plugins.join("kv.wasm"), arguments);
-    match arguments {
-        [] => plain().and_then(|()| part("applications.py", plugins, &[])),
-        [first, rest @ ..] if first == "applications" => part("applications.py", plugins, rest),
-        _ => plain(),
+    let Some((first, rest)) = arguments.split_first() else {
+        return parts.iter().try_for_each(|part| run(part, &[]));
+    };
+    match parts.iter().chain(&crowds).find(|(name, ..)| name == first) {
+        Some(part) => run(part, rest),
+        None => run(&parts[0], arguments),
     }
 }
