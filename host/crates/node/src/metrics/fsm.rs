@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use coracle_driver::fsm::{Finding, LastCommands, Needs, WorkerStatus};
 use coracle_driver::rollback::probations::AutomaticRollback;
+use coracle_proto::GroupId;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -180,11 +181,14 @@ impl Fsms {
                 self.show_one(group, worker);
             }
         }
-        let hosted: std::collections::BTreeSet<_> = shown.keys().copied().collect();
-        let full = hosted.len() == scene.hosted;
-        for times in [&self.apply, &self.query] {
-            times.show(shown.clone(), &|group| !full || hosted.contains(&group));
-        }
+        self.apply.show(shown.clone());
+        self.query.show(shown);
+    }
+
+    /// A replica has left this node.
+    pub(crate) fn forget(&self, group: GroupId) {
+        self.apply.forget(group);
+        self.query.forget(group);
     }
 
     fn show_limits(&self, group: &GroupScene, worker: &WorkerStatus) {

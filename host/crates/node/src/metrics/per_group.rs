@@ -29,11 +29,13 @@ impl PerGroup {
         groups.all.entry(group).or_insert_with(seconds).clone()
     }
 
-    /// The groups that are shown, by name. Those that are not here at all (`hosted`) are forgotten.
-    pub(super) fn show(&self, shown: BTreeMap<GroupId, String>, hosted: &dyn Fn(GroupId) -> bool) {
-        let mut groups = self.groups();
-        groups.all.retain(|group, _| hosted(*group));
-        groups.shown = shown;
+    /// The groups that are shown, by name.
+    pub(super) fn show(&self, shown: BTreeMap<GroupId, String>) {
+        self.groups().shown = shown;
+    }
+
+    pub(super) fn forget(&self, group: GroupId) {
+        self.groups().all.remove(&group);
     }
 
     fn groups(&self) -> MutexGuard<'_, Groups> {
@@ -55,5 +57,30 @@ impl EncodeMetric for PerGroup {
 
     fn metric_type(&self) -> MetricType {
         MetricType::Histogram
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prometheus_client::encoding::text::encode;
+    use prometheus_client::registry::Registry;
+
+    use super::*;
+
+    #[test]
+    fn times_are_kept_while_they_are_not_shown_and_go_with_their_replica() {
+        let (times, mut registry) = (PerGroup::default(), Registry::default());
+        registry.register("times", "", times.clone());
+        let names = [(GroupId(1), "stays".into()), (GroupId(2), "goes".into())];
+        for (group, _) in &names {
+            times.of(*group).observe(1.0);
+        }
+        times.show(BTreeMap::new());
+        times.forget(GroupId(2));
+        times.show(names.into());
+        let mut text = String::new();
+        encode(&mut text, &registry).unwrap();
+        assert!(text.contains("times_count{fsm=\"stays\"} 1"), "{text}");
+        assert!(!text.contains("goes"), "{text}");
     }
 }

@@ -272,6 +272,7 @@ impl Dispatch {
     fn remove(&mut self, group: GroupId) {
         self.inherited.remove(&group);
         self.fsms.remove(group);
+        self.metrics.fsms.forget(group);
         self.metrics.timeline.forget(group);
         self.reports.known.tell(group, Happening::FsmRemoved);
         self.reports.known.forget(group);
