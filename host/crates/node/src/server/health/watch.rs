@@ -145,7 +145,7 @@ struct Watch<'a> {
 }
 
 impl Watch<'_> {
-    /// Those on the agenda that are to run here, in ascending order.
+    /// Those on the agenda that are to run here, in the order of their turns.
     fn groups(&mut self) -> Vec<GroupId> {
         let known = &self.watcher.known;
         let directory = self.agenda.update(known);
@@ -162,7 +162,9 @@ impl Watch<'_> {
             }
             is_watched
         });
-        self.agenda.groups.iter().copied().collect()
+        let (open, next) = (&self.agenda.groups, self.next);
+        let in_turn = open.range(next..).chain(open.range(..next));
+        in_turn.copied().collect()
     }
 
     async fn run(mut self) {
@@ -194,9 +196,8 @@ impl Watch<'_> {
     /// What is asked now. Groups with nothing to ask or wait for leave the agenda.
     fn questions(&mut self, groups: &[GroupId]) -> Vec<(GroupId, Seen)> {
         let known = &self.watcher.known;
-        let (earlier, later) = groups.split_at(groups.partition_point(|it| *it < self.next));
         let (mut first, mut again) = (Vec::new(), Vec::new());
-        for &group in later.iter().chain(earlier) {
+        for &group in groups {
             let Some(status) = known.worker(group) else {
                 continue;
             };
