@@ -62,8 +62,13 @@ pub fn limits() -> Vec<Case> {
         ),
         limited("no fuel for a command", "command_fuel=0", Works)
             .step("apply h a", FUEL)
-            .step("apply h a", Fails("fuel", "fsm limits h command_fuel="))
-            .step("query h g", Works),
+            .step(
+                "apply h a",
+                Fails("fuel", "fsm limits mallory/h command_fuel=20000000000`"),
+            )
+            .step("query h g", Works)
+            .step("fsm limits mallory/h command_fuel=20000000000", Works)
+            .step("apply h a", Works),
         limited("no fuel for a query", "query_fuel=0", Works)
             .step("query h g", FUEL)
             .step("apply h a", Works),
