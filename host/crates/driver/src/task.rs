@@ -172,9 +172,9 @@ pub enum NotApplied {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Outcome {
     /// The guest's answer.
-    Ok(Vec<u8>),
+    Ok(#[serde(with = "serde_bytes")] Vec<u8>),
     /// The guest refused it.
-    Refused(Vec<u8>),
+    Refused(#[serde(with = "serde_bytes")] Vec<u8>),
     /// The call failed; the command has no effect.
     Failed(FailureClass),
     /// A host entry did what it says.
@@ -191,9 +191,9 @@ pub enum Outcome {
     /// An operator had the entry skipped; it has no effect.
     Skipped,
     /// A method has refused it for now: it may succeed after an event on this topic.
-    NotYet(Vec<u8>),
+    NotYet(#[serde(with = "serde_bytes")] Vec<u8>),
     /// A machine with methods has no such method, or the arguments do not fit; in its own words.
-    BadCall(Vec<u8>),
+    BadCall(#[serde(with = "serde_bytes")] Vec<u8>),
 }
 
 /// A step of a host entry that can fail.

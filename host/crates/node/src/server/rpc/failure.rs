@@ -33,6 +33,7 @@ pub(crate) struct Failure {
 /// by the code and passes the sentence on.
 #[derive(Serialize, Deserialize)]
 struct Told {
+    #[serde(with = "serde_bytes")]
     why: Vec<u8>,
     code: Code,
     words: String,
@@ -117,7 +118,10 @@ pub(crate) enum Why {
     Ended { cause: String },
 
     #[error("{}", refused(.reply))]
-    Refused { reply: Vec<u8> },
+    Refused {
+        #[serde(with = "serde_bytes")]
+        reply: Vec<u8>,
+    },
     #[error("the call into the state machine failed: {}; it has no effect", how(*.class))]
     Failed { class: FailureClass },
     #[error("{}; everything is as before", host_entry(*.step, *.class, .message))]

@@ -196,11 +196,16 @@ pub(crate) enum CallReply {
     Applied {
         index: Index,
         term: u64,
+        #[serde(with = "serde_bytes")]
         reply: Vec<u8>,
         replayed: bool,
     },
     /// Answered by a state that had applied `index`.
-    Queried { index: Index, reply: Vec<u8> },
+    Queried {
+        index: Index,
+        #[serde(with = "serde_bytes")]
+        reply: Vec<u8>,
+    },
     /// A read point, or where a host entry was applied.
     At { index: Index },
     /// A group.
@@ -257,11 +262,13 @@ pub(crate) enum CallReply {
 pub(crate) enum RunReply {
     Ok {
         index: Index,
+        #[serde(with = "serde_bytes")]
         reply: Vec<u8>,
         replayed: bool,
     },
     Refused {
         index: Index,
+        #[serde(with = "serde_bytes")]
         reply: Vec<u8>,
     },
     /// A failure travels without its detail, which is therefore beside it.
