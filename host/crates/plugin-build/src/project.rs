@@ -19,6 +19,7 @@ const SCRIPTS: &[(&str, &str)] = &[
     ("kv", include_str!("../sdk/scripts/kv.txt")),
     ("lock", include_str!("../sdk/scripts/lock.txt")),
     ("queue", include_str!("../sdk/scripts/queue.txt")),
+    ("shop", include_str!("../sdk/scripts/shop.txt")),
     ("ledger", include_str!("../sdk/scripts/ledger.txt")),
 ];
 

@@ -124,7 +124,7 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
     let script = std::fs::read_to_string(folder.join("build.js")).unwrap_or_default();
     write(
         &contract,
-        component::contract(true, script.contains("methods")),
+        component::contract(true, script.contains("methods"), false),
     )?;
     let mut node = NODE.command(folder)?;
     run(NODE.name, node.arg("build.js").arg(contract).arg(&output))?;

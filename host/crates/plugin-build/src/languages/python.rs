@@ -86,7 +86,7 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
             folder,
             &["@command", "@query", "@coracle.command", "@coracle.query"],
         )?;
-    let contract = contract(mentions(folder, &["caller"])?, has_methods);
+    let contract = contract(mentions(folder, &["caller"])?, has_methods, false);
     write(&scratch.path().join("wit/fsm.wit"), contract)?;
     let mut componentize = COMPONENTIZE.command(folder)?;
     componentize
