@@ -105,6 +105,7 @@ mod machine; // the trait
 pub mod methods; // named methods, timers and events
 mod short; // the macro for a state and two functions
 pub mod state;
+pub mod store;
 mod value; // a value of any type
 
 #[cfg(target_family = "wasm")]

@@ -4,6 +4,7 @@
 
 use super::context::check_topic;
 use super::{Call, Context, Failure, Kind, Method, Methods, Refusal, Target, find, sized};
+use crate::store::HAS_WRITTEN;
 use crate::{BadFrame, commands};
 
 pub(super) const OK: u8 = 0;
@@ -60,6 +61,7 @@ fn apply<M: Methods>(machine: &mut M, context: &Context, command: &[u8], out: &m
         None => &[Kind::Command],
     };
     let mut undo = UNDO;
+    HAS_WRITTEN.set(false);
     let ran = split::<M>(command, kinds).and_then(|(method, arguments)| {
         if method.signature.checks_first {
             undo = 0;
@@ -67,6 +69,9 @@ fn apply<M: Methods>(machine: &mut M, context: &Context, command: &[u8], out: &m
         let mut call = Call::new(&method.signature, arguments);
         (method.run)(Target::Change(machine, context), &mut call, out)
     });
+    if HAS_WRITTEN.get() {
+        undo = UNDO;
+    }
     let (status, text) = match ran {
         Ok(()) => return OK,
         Err(Failure::BadCall(why)) => (BAD_CALL, why),

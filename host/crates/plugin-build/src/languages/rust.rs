@@ -58,7 +58,7 @@ pub(crate) const RUST: Language = Language {
         "state/check.rs" "state/mark.rs" "state/tagged.rs" "state/tagged/read.rs" "test_host.rs" "value.rs"
         "guest/methods.rs" "json/arguments.rs" "methods.rs" "methods/call.rs" "methods/context.rs" "methods/dispatch.rs"
         "methods/macros.rs" "methods/refusal.rs" "methods/schema.rs" "methods/shape.rs" "methods/test_host.rs"
-        "methods/known.rs"
+        "methods/known.rs" "store.rs" "store/imported.rs" "store/memory.rs"
         "methods/timer.rs" "methods/trace.rs" "methods/native.rs" "testing.rs" "testing/exports.rs" "testing/timers.rs"
     ),
     tools: &[&CARGO, &WASM],

@@ -1,0 +1,86 @@
+//! The tables of a node. Only this uses the interface `store`, so that a plugin without tables does not import it.
+
+use std::collections::BTreeMap;
+
+use super::Row;
+use crate::guest::bindings::coracle::fsm::store;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Store;
+
+impl Store {
+    pub(crate) fn current() -> Self {
+        Self
+    }
+
+    pub(crate) fn get(&self, table: &str, key: &[u8]) -> Option<Row> {
+        let mut value = store::get(table.as_bytes(), key);
+        let version = number(&mut &value[..])?;
+        value.drain(..size_of::<u32>());
+        let key = key.to_vec();
+        Some(Row {
+            key,
+            version,
+            value,
+        })
+    }
+
+    pub(super) fn put(&self, table: &str, key: &[u8], version: u32, value: &[u8]) {
+        store::put(table.as_bytes(), key, version, value);
+    }
+
+    pub(super) fn remove(&self, table: &str, key: &[u8]) -> bool {
+        store::remove(table.as_bytes(), key)
+    }
+
+    pub(crate) fn scan(
+        &self,
+        table: &str,
+        start: &[u8],
+        end: &[u8],
+        reverse: bool,
+        most: u32,
+    ) -> Vec<Row> {
+        let rest = &mut &store::scan(table.as_bytes(), start, end, reverse, most)[..];
+        let row = || {
+            Some(Row {
+                key: sized(rest)?,
+                version: number(rest)?,
+                value: sized(rest)?,
+            })
+        };
+        std::iter::from_fn(row).collect()
+    }
+
+    pub(crate) fn count(&self, table: &str) -> u64 {
+        store::count(table.as_bytes())
+    }
+
+    pub(super) fn clear(&self, table: &str) {
+        store::clear(table.as_bytes());
+    }
+
+    pub(super) fn tables(&self) -> BTreeMap<String, BTreeMap<u32, u64>> {
+        let rest = &mut &store::tables()[..];
+        let table = || {
+            let name = String::from_utf8(sized(rest)?).ok()?;
+            let versions = 0..number(rest)?;
+            let counts = versions.map(|_| Some((number(rest)?, u64::from_le_bytes(array(rest)?))));
+            Some((name, counts.collect::<Option<_>>()?))
+        };
+        std::iter::from_fn(table).collect()
+    }
+}
+
+fn array<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
+    rest.split_off(..N)?.try_into().ok()
+}
+
+fn number(rest: &mut &[u8]) -> Option<u32> {
+    array(rest).map(u32::from_le_bytes)
+}
+
+fn sized(rest: &mut &[u8]) -> Option<Vec<u8>> {
+    let length = number(rest)? as usize;
+    rest.split_off(..length).map(<[u8]>::to_vec)
+}
