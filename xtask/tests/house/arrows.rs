@@ -23,12 +23,18 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("coracle-transport", &["coracle-driver", "coracle-proto"]),
     ("coracle-os", &[]),
+    ("coracle-store", &["coracle-contract"]),
     ("coracle-backup", &[]),
     ("coracle-runtime", &["coracle-contract", "coracle-os"]),
     ("coracle-plugin-build", &[]),
     (
         "coracle-plugin-test",
-        &["coracle-contract", "coracle-driver", "coracle-runtime"],
+        &[
+            "coracle-contract",
+            "coracle-driver",
+            "coracle-runtime",
+            "coracle-store",
+        ],
     ),
     ("coracle-stubs", &["coracle-contract"]),
     ("coracle-client", &[]),
@@ -44,6 +50,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "coracle-os",
             "coracle-proto",
             "coracle-runtime",
+            "coracle-store",
             "coracle-transport",
         ],
     ),
@@ -70,6 +77,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "coracle-plugin-test",
             "coracle-proto",
             "coracle-runtime",
+            "coracle-store",
             "coracle-stubs",
             "coracle-transport",
         ],
@@ -179,6 +187,7 @@ const TESTS: &[&str] = &["coracle-golden", "coracle-hostile"];
 
 /// Dependencies with a type or a runtime that must not spread: only these may use them directly.
 const KEPT_IN: &[(&str, &[&str])] = &[
+    ("lsm-tree", &["coracle-store"]),
     ("redb", &["coracle-log"]),
     ("object_store", &["coracle-backup"]),
     ("seccompiler", &["coracle-os"]),

@@ -4,6 +4,7 @@ use std::any::Any;
 use std::fmt;
 
 use crate::Fault;
+use crate::rows::Rows;
 
 /// Bytes of a page of an image, on every machine.
 pub const PAGE_BYTES: usize = 4096;
@@ -23,6 +24,11 @@ pub struct Generation(pub u64);
 pub trait Image: Any + Send + Sync + fmt::Debug {
     /// All of it but its pages: the sizes of its memories, its globals and its handles. The same on every replica.
     fn outline(&self) -> Vec<u8>;
+
+    /// The rows of its tables, if the plugin can have any.
+    fn rows(&self) -> Option<&Rows> {
+        None
+    }
 
     /// When it was taken.
     fn generation(&self) -> Generation;
@@ -46,4 +52,9 @@ pub trait Pages {
     /// # Errors
     /// Ends the loading.
     fn next(&mut self) -> Result<Option<(u32, &Page)>, Fault>;
+
+    /// The rows that were saved with them, if there were any.
+    fn rows(&self) -> Option<&Rows> {
+        None
+    }
 }

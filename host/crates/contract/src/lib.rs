@@ -3,7 +3,7 @@
 //!
 //! `coracle-driver` decides when a machine is called, `coracle-runtime` runs it in a sandbox. Both
 //! take these types from here, because replicas only agree if every part of the host means the same
-//! by them. This crate knows neither Raft nor WebAssembly.
+//! by them. This crate knows neither Raft, WebAssembly nor the engine that keeps rows on disk.
 
 mod digest;
 mod environment;
@@ -15,6 +15,7 @@ mod limits;
 mod machine;
 mod method;
 mod printable;
+pub mod rows;
 mod schema;
 mod well_formed;
 
@@ -31,7 +32,7 @@ pub use method::{
 };
 pub use printable::printable;
 pub use schema::{
-    BadCall, Definition, MAX_SCHEMA_BYTES, Method, MethodKind, Mismatch, ON_MEMBERS, ON_START,
-    Outline, Parameter, Primitive, Schema, SchemaError, Topic, Type,
+    BadCall, Definition, FILL_INDEXES, MAX_SCHEMA_BYTES, Method, MethodKind, Mismatch, ON_MEMBERS,
+    ON_START, Outline, Parameter, Primitive, Schema, SchemaError, Topic, Type,
 };
 pub use well_formed::well_formed;

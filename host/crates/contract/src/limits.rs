@@ -62,10 +62,15 @@ limits! {
     timer_bytes = 32 << 20,
     /// Bytes of the newest events that are kept, 96 for each included.
     event_bytes = 4 << 20,
+    /// Bytes of the rows of all tables and indexes, 32 for each included.
+    store_bytes = 1 << 30,
 }
 
 /// How many limits every release knows. The others are stored only if one of them is not at its default.
 const FIRST_LIMITS: usize = 11;
+
+/// How many limits the releases know that have the feature `methods`, and lack `store`.
+const LIMITS_BEFORE_STORE: usize = 13;
 
 /// Limits that people know by another name than the one that is stored and sent: that one, and theirs.
 const RENAMED: [(&str, &str); 1] = [("group_reply_bytes", "batch_reply_bytes")];
@@ -136,6 +141,11 @@ impl Limits {
         later(self).eq(later(Self::default()))
     }
 
+    /// Whether only nodes with the feature `store` can read them.
+    pub fn need_store(self) -> bool {
+        self.store_bytes != Self::default().store_bytes
+    }
+
     fn names(self) -> String {
         let names = self.by_name().map(|(name, _)| Self::public_name(name));
         names.collect::<Vec<_>>().join(", ")
@@ -147,6 +157,8 @@ impl From<Limits> for Vec<u64> {
         let mut numbers: Self = limits.by_name().map(|(_, value)| value).collect();
         if limits.suit_older_nodes() {
             numbers.truncate(FIRST_LIMITS);
+        } else if !limits.need_store() {
+            numbers.truncate(LIMITS_BEFORE_STORE);
         }
         numbers
     }
@@ -158,7 +170,7 @@ impl TryFrom<Vec<u64>> for Limits {
     fn try_from(numbers: Vec<u64>) -> Result<Self, String> {
         let mut limits = Self::default();
         let fields = limits.fields();
-        if ![FIRST_LIMITS, fields.len()].contains(&numbers.len()) {
+        if ![FIRST_LIMITS, LIMITS_BEFORE_STORE, fields.len()].contains(&numbers.len()) {
             return Err(format!(
                 "{} limits, this build knows {}",
                 numbers.len(),
@@ -204,6 +216,20 @@ mod tests {
             |bytes| postcard::from_bytes(bytes).expect("limits"),
         );
         assert_eq!(Vec::from(Limits::default()).len(), FIRST_LIMITS);
+    }
+
+    #[test]
+    fn the_limit_of_the_store_stands_last() {
+        let limits = Limits {
+            store_bytes: 5 << 30,
+            ..Limits::default()
+        };
+        coracle_golden::check(
+            "golden/limits.v3.hex",
+            &[("more_rows", limits)],
+            |limits| postcard::to_stdvec(limits).expect("numbers encode"),
+            |bytes| postcard::from_bytes(bytes).expect("limits"),
+        );
     }
 
     #[test]

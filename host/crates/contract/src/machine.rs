@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::rows::{Rows, Store};
 use crate::{
     Digest, Draws, Environment, Fault, Gate, Image, Limits, Origin, Pages, Returned, Schema,
 };
@@ -84,6 +85,11 @@ pub trait Source {
     /// # Errors
     /// The host's fault; ends the restore.
     fn read(&mut self, max: usize) -> Result<Vec<u8>, String>;
+
+    /// The rows that belong to this state, if there are any.
+    fn rows(&self) -> Option<&Rows> {
+        None
+    }
 }
 
 /// One running instance. After a [`Fault`] other than a refusal it is poisoned: every later call is
@@ -113,6 +119,11 @@ pub trait Machine: Send + fmt::Debug {
     ) -> Result<Vec<Returned>, Fault> {
         let _ = (environment, frame, origin);
         Err(Fault::Host("this state machine has no methods".into()))
+    }
+
+    /// The rows of its tables, if it can have any. [`freeze`](Self::freeze) flushes them when that is due.
+    fn rows(&self) -> Option<&Rows> {
+        None
     }
 
     /// Its last call is to be undone, and it is only good for being dropped. The next fork may take its memory over.
@@ -207,6 +218,11 @@ pub trait Machine: Send + fmt::Debug {
 pub trait Machines: Send + Sync + fmt::Debug {
     /// Whether this node has the plugin, compiled or ready to be.
     fn has(&self, plugin: &Digest) -> bool;
+
+    /// Where its instances keep their rows; none: in memory.
+    fn store(&self) -> Option<Arc<dyn Store>> {
+        None
+    }
 
     /// The methods of a plugin, if it has any: what [`Machine::schema`] says of its instances.
     ///

@@ -24,6 +24,9 @@ pub const ON_START: &str = "on_start";
 /// The timer method that the host calls with the members of the fsm's group, at first and after each change.
 pub const ON_MEMBERS: &str = "on_members";
 
+/// The timer method with which an SDK fills new indexes. The host calls it when it calls [`ON_START`].
+pub const FILL_INDEXES: &str = "coracle_fill_indexes";
+
 /// What a plugin with methods says of them. Members that this build does not know are passed over.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -1,0 +1,297 @@
+//! The rows of a machine's tables, as a value that is cheap to copy (docs/design-tables.md).
+//!
+//! Recent writes are in a persistent map, above a [`Tree`] that never changes. A copy is therefore all that an image, an
+//! undo or a query needs. No answer depends on which rows are in the tree.
+
+mod error;
+mod format;
+mod gaps;
+mod scan;
+mod table;
+mod tree;
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rpds::RedBlackTreeMapSync as Map;
+
+use gaps::Gaps;
+use table::Table;
+
+pub use error::{RowsError, StoreError};
+pub use format::{Chunks, PlainRows};
+pub use scan::Range;
+pub use table::{Row, RowsSummary, TableSummary};
+pub use tree::{Changes, Entries, Live, Store, Tree, TreeFile, TreeFiles};
+
+/// Tables of one fsm that have rows. Part of the semantics, like the next five.
+pub const MAX_TABLES: usize = 256;
+pub const MAX_NAME_BYTES: usize = 128;
+pub const MAX_KEY_BYTES: usize = 1 << 10;
+pub const MAX_VALUE_BYTES: usize = 1 << 20;
+/// Versions that the rows of one table have at a time.
+pub const MAX_VERSIONS: usize = 64;
+/// What a row counts beside its key and its value.
+pub const ROW_OVERHEAD: u64 = 32;
+
+/// The memory of a recent write beside its key and its value.
+const CHANGE_OVERHEAD: u64 = 192;
+
+/// A write flushes by itself at so many times the bytes at which a flush is due.
+const SPILL_FACTOR: u64 = 4;
+
+/// All rows of one machine at one moment. The default has none, and no store: all its rows stay in memory.
+#[derive(Clone, Default)]
+pub struct Rows {
+    tables: Map<String, Table>,
+    /// The id of the next table. None is used twice, so the rows of a cleared table need not be deleted.
+    next_id: u64,
+    bytes: u64,
+    recent: Map<Bytes, Change>,
+    recent_bytes: u64,
+    /// Bytes of the rows that were deleted since the last flush. The tree has not heard of that.
+    freed_bytes: u64,
+    tree: Option<Arc<dyn Tree>>,
+    store: Option<Arc<dyn Store>>,
+    gaps: Gaps,
+    accesses: u64,
+}
+
+/// A write that is not in the tree yet.
+#[derive(Debug, Clone)]
+struct Change {
+    /// None: it is deleted.
+    row: Option<Row>,
+    /// The tree has no such row, so its deletion leaves no trace.
+    is_new: bool,
+}
+
+impl Rows {
+    /// No rows. Those to come go into this store once they are many.
+    pub fn new(store: Option<Arc<dyn Store>>) -> Self {
+        Self {
+            store,
+            ..Self::default()
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.tables.is_empty()
+    }
+
+    /// What counts toward the limit `store_bytes`.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// The sum of the hashes of all rows, which is the same on every replica.
+    pub fn sum(&self) -> u64 {
+        let sums = self.tables.values().map(|it| it.sum);
+        sums.fold(0, u64::wrapping_add)
+    }
+
+    /// The tables by name; none if there is no row.
+    pub fn summary(&self) -> Option<RowsSummary> {
+        let tables = self.tables.iter().map(|(name, it)| it.summary(name));
+        (!self.is_empty()).then(|| RowsSummary {
+            tables: tables.collect(),
+        })
+    }
+
+    pub fn count(&self, table: &str) -> u64 {
+        self.tables.get(table).map_or(0, Table::rows)
+    }
+
+    /// The memory of its recent writes. It differs between replicas, like the next.
+    pub fn memory_bytes(&self) -> u64 {
+        self.recent_bytes + self.gaps.memory_bytes()
+    }
+
+    /// How often it may have gone to the disk since it was made or read, which a restart would repeat.
+    pub fn accesses(&self) -> u64 {
+        self.accesses
+    }
+
+    pub fn get(&mut self, table: &str, key: &[u8]) -> Result<Option<Row>, StoreError> {
+        match self
+            .tables
+            .get(table)
+            .filter(|_| key.len() <= MAX_KEY_BYTES)
+        {
+            Some(table) => Ok(self.find(&table.place(key))?.row),
+            None => Ok(None),
+        }
+    }
+
+    /// Adds or replaces a row. All rows together may grow to `limit` bytes. After an error the rows are as before.
+    pub fn put(&mut self, name: &str, key: &[u8], row: Row, limit: u64) -> Result<(), RowsError> {
+        let table = self.table_for(name)?;
+        let place = table.place(key);
+        table::check_sizes(key.len(), row.value().len())?;
+        let old = self.find(&place)?;
+        self.replace((name, table), place, old, row, limit)
+    }
+
+    /// Deletes a row, and answers whether there was one.
+    pub fn remove(&mut self, name: &str, key: &[u8]) -> Result<bool, StoreError> {
+        let table = self.tables.get(name).filter(|_| key.len() <= MAX_KEY_BYTES);
+        let Some(mut table) = table.cloned() else {
+            return Ok(false);
+        };
+        let place = table.place(key);
+        let mut change = self.find(&place)?;
+        let Some(old) = change.row.take() else {
+            return Ok(false);
+        };
+        table.subtract(name, key, &old)?;
+        change.is_new &= !self.spill_if_due()?;
+        self.set_change(place, change);
+        self.set_table(name, Some(table).filter(|it| it.rows() > 0));
+        Ok(true)
+    }
+
+    /// Deletes all rows of a table, in constant time.
+    pub fn clear(&mut self, name: &str) {
+        self.set_table(name, None);
+    }
+
+    /// Whether a flush would free enough memory or disk.
+    pub fn is_flush_due(&self) -> bool {
+        self.store.as_ref().is_some_and(|store| {
+            let frees_disk = self.freed_bytes > self.bytes.max(store.flush_bytes());
+            self.recent_bytes >= store.flush_bytes() || (frees_disk && self.tree.is_some())
+        })
+    }
+
+    /// Moves the recent writes into a new tree, if there is a store. Copies keep the tree that they have.
+    pub fn flush(&mut self) -> Result<(), StoreError> {
+        let tree = match (&self.tree, &self.store) {
+            (Some(tree), _) => Arc::clone(tree),
+            (None, Some(store)) => store.create()?,
+            (None, None) => return Ok(()),
+        };
+        let live = self.live();
+        let changes = self.recent.iter().filter(|(place, _)| live.has(place));
+        let changes = changes.map(|(place, it)| (&place[..], it.row.as_ref().map(Row::as_bytes)));
+        self.tree = Some(tree.with(&mut { changes }, &live)?);
+        (self.recent, self.recent_bytes, self.freed_bytes) = (Map::default(), 0, 0);
+        Ok(())
+    }
+
+    /// An error if a copy of it, or a merge, has found its files damaged.
+    pub fn check(&self) -> Result<(), StoreError> {
+        self.tree.as_ref().map_or(Ok(()), |tree| tree.check())
+    }
+
+    fn live(&self) -> Live {
+        Live {
+            ids: self.tables.values().map(|it| it.id).collect(),
+            next_id: self.next_id,
+            rows: self.tables.values().map(Table::rows).sum(),
+            bytes: self.bytes,
+        }
+    }
+
+    fn find(&mut self, place: &[u8]) -> Result<Change, StoreError> {
+        if let Some(change) = self.recent.get(place) {
+            return Ok(change.clone());
+        }
+        self.accesses += u64::from(self.tree.is_some());
+        let found = self
+            .tree
+            .as_ref()
+            .map_or(Ok(None), |tree| tree.get(place))?;
+        Ok(Change {
+            is_new: found.is_none(),
+            row: found.map(Row::stored).transpose()?,
+        })
+    }
+
+    /// A copy of the table that is to be written, which may be a new one.
+    fn table_for(&self, name: &str) -> Result<Table, RowsError> {
+        match self.tables.get(name) {
+            Some(table) => Ok(table.clone()),
+            None if self.tables.size() >= MAX_TABLES => Err(RowsError::Tables),
+            None => table::check_name(name).map(|()| Table::new(self.next_id)),
+        }
+    }
+
+    fn replace(
+        &mut self,
+        (name, mut table): (&str, Table),
+        place: Bytes,
+        old: Change,
+        row: Row,
+        limit: u64,
+    ) -> Result<(), RowsError> {
+        let (key, before) = (table::key_of(&place), table.bytes);
+        if let Some(old) = &old.row {
+            table.subtract(name, key, old)?;
+        }
+        table.add(name, key, &row)?;
+        let needed = self.bytes - before + table.bytes;
+        if needed > limit.max(self.bytes) {
+            return Err(RowsError::Full { needed, limit });
+        }
+        let is_new = !self.spill_if_due()? && old.is_new;
+        self.gaps.fill(&place);
+        let row = Some(row);
+        self.set_change(place, Change { row, is_new });
+        self.set_table(name, Some(table));
+        Ok(())
+    }
+
+    /// Keeps one long call within bounded memory. Answers whether it has flushed.
+    fn spill_if_due(&mut self) -> Result<bool, StoreError> {
+        let most = self
+            .store
+            .as_ref()
+            .map(|it| SPILL_FACTOR * it.flush_bytes());
+        match most.is_some_and(|most| self.recent_bytes >= most) {
+            true => self.flush().map(|()| true),
+            false => Ok(false),
+        }
+    }
+
+    fn set_change(&mut self, place: Bytes, change: Change) {
+        let size = |it: &Change| {
+            let row = it.row.as_ref().map_or(0, |row| row.as_bytes().len());
+            CHANGE_OVERHEAD + (place.len() + row) as u64
+        };
+        self.recent_bytes -= self.recent.get(&place).map_or(0, size);
+        if change.is_new && change.row.is_none() {
+            self.recent.remove_mut(&place);
+        } else {
+            self.recent_bytes += size(&change);
+            self.recent.insert_mut(place, change);
+        }
+    }
+
+    fn set_table(&mut self, name: &str, table: Option<Table>) {
+        let before = self.tables.get(name).map_or(0, |it| it.bytes);
+        let after = table.as_ref().map_or(0, |it| it.bytes);
+        self.bytes = self.bytes - before + after;
+        self.freed_bytes = self
+            .freed_bytes
+            .saturating_add(before.saturating_sub(after));
+        if let Some(table) = table {
+            self.next_id = self.next_id.max(table.id.saturating_add(1));
+            self.tables.insert_mut(name.to_owned(), table);
+        } else if self.tables.remove_mut(name) && self.is_empty() {
+            *self = Self {
+                accesses: self.accesses,
+                ..Self::new(self.store.take())
+            };
+        }
+    }
+}
+
+/// Rows are a tenant's data, which no log may show.
+impl fmt::Debug for Rows {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Rows")
+            .field("bytes", &self.bytes)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,267 @@
+//! Rows on their way into a snapshot file and out of it.
+//!
+//! ```text
+//! plain:   for each table by name:  u8 1 | name: bytes
+//!            for each row by key:   u8 2 | key: bytes | u32 version | value: bytes
+//! linked:  u8 3 | the listing in postcard: bytes
+//!            for each recent write: u8 2 | place: bytes | u32 version | value: bytes    or    u8 4 | place: bytes
+//! bytes:   u32 length | so many bytes                                                   little-endian
+//! ```
+//!
+//! Plain rows depend on nothing but the rows. Linked ones need the files of a tree, and never leave the cluster.
+
+use std::io::Read;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::error::{RowsError, StoreError};
+use super::scan::Range;
+use super::table::{ID_BYTES, Row, Table, miscounted};
+use super::tree::{Store, TreeFile, TreeFiles};
+use super::{Change, MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_VALUE_BYTES, Rows};
+
+const TABLE: u8 = 1;
+const ROW: u8 = 2;
+const LISTING: u8 = 3;
+const DELETION: u8 = 4;
+
+const MAX_LISTING_BYTES: usize = 16 << 20;
+
+/// A chunk of plain rows ends with the row that brings it to this size.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// The bytes of rows, in pieces.
+pub type Chunks<'a> = Box<dyn Iterator<Item = Result<Vec<u8>, StoreError>> + 'a>;
+
+#[derive(Serialize, Deserialize)]
+struct Listing {
+    tables: Vec<(String, Table)>,
+    next_id: u64,
+    manifest: Vec<u8>,
+}
+
+/// Gives plain rows in chunks. It checks each table against its sums, and ends after an error.
+#[derive(Debug)]
+pub struct PlainRows {
+    /// The tables that are not done.
+    rows: Rows,
+    /// The next key of the first, and what its rows so far add up to.
+    progress: Option<(Bytes, Table)>,
+}
+
+impl Rows {
+    pub fn plain(&self) -> PlainRows {
+        PlainRows {
+            rows: self.clone(),
+            progress: None,
+        }
+    }
+
+    /// The form that is soonest written, and the files that it needs: linked if there are any, and else plain.
+    pub fn linked(&self) -> Result<(Chunks<'_>, Option<TreeFiles>), StoreError> {
+        let files = self.tree.as_ref().map(|tree| tree.files()).transpose()?;
+        let Some(files) = files.filter(|it| !it.files.is_empty()) else {
+            return Ok((Box::new(self.plain()), None));
+        };
+        let tables = self
+            .tables
+            .iter()
+            .map(|(name, it)| (name.clone(), it.clone()));
+        let listing = postcard::to_stdvec(&Listing {
+            tables: tables.collect(),
+            next_id: self.next_id,
+            manifest: files.manifest.clone(),
+        });
+        let listing = record(
+            LISTING,
+            &listing.expect("invariant: plain data encodes"),
+            None,
+        );
+        let live = self.live();
+        let changes = self.recent.iter().filter(move |(place, _)| live.has(place));
+        let changes = changes.map(|(place, change)| match &change.row {
+            Some(row) => record(ROW, place, Some(row)),
+            None => record(DELETION, place, None),
+        });
+        Ok((
+            Box::new([listing].into_iter().chain(changes).map(Ok)),
+            Some(files),
+        ))
+    }
+
+    /// Reads plain rows of at most `limit` bytes. Users bring them too, so nothing is believed.
+    pub fn read_plain(
+        store: Option<Arc<dyn Store>>,
+        input: &mut dyn Read,
+        limit: u64,
+    ) -> Result<Self, RowsError> {
+        let (mut rows, mut input) = (Self::new(store), Input(input));
+        let (mut name, mut last) = (String::new(), None);
+        while let Some(tag) = input.tag()? {
+            match tag {
+                TABLE => {
+                    let next = String::from_utf8(input.bytes(MAX_NAME_BYTES)?);
+                    let next = next.map_err(|_| RowsError::Name)?;
+                    if next <= name {
+                        return Err(RowsError::Malformed("its tables are out of order"));
+                    }
+                    (name, last) = (next, None);
+                }
+                ROW => {
+                    let table = rows.table_for(&name)?;
+                    let place = table.place(&input.bytes(MAX_KEY_BYTES)?);
+                    if last
+                        .replace(place.clone())
+                        .is_some_and(|last| last >= place)
+                    {
+                        return Err(RowsError::Malformed("its keys are out of order"));
+                    }
+                    let old = Change {
+                        row: None,
+                        is_new: true,
+                    };
+                    rows.replace((&name, table), place, old, input.row()?, limit)?;
+                    rows.accesses += u64::from(rows.tree.is_some());
+                }
+                _ => return Err(RowsError::Malformed("they are not plain rows")),
+            }
+        }
+        Ok(rows)
+    }
+
+    /// Reads what [`linked`](Self::linked) gave with these files.
+    pub fn read_linked(
+        store: Arc<dyn Store>,
+        input: &mut dyn Read,
+        files: &[TreeFile],
+    ) -> Result<Self, RowsError> {
+        let mut input = Input(input);
+        let listing = match input.tag()? {
+            Some(LISTING) => postcard::from_bytes(&input.bytes(MAX_LISTING_BYTES)?).ok(),
+            _ => None,
+        };
+        let listing: Listing = listing.ok_or(RowsError::Malformed("they have no listing"))?;
+        let mut rows = Self {
+            bytes: listing
+                .tables
+                .iter()
+                .map(|it| it.1.bytes)
+                .fold(0, u64::saturating_add),
+            tables: listing.tables.into_iter().collect(),
+            next_id: listing.next_id,
+            tree: Some(store.open(&listing.manifest, files)?),
+            ..Self::new(Some(store))
+        };
+        while let Some(tag) = input.tag()? {
+            let place = input.bytes(ID_BYTES + MAX_KEY_BYTES)?.into();
+            let row = match tag {
+                ROW => Some(input.row()?),
+                DELETION => None,
+                _ => return Err(RowsError::Malformed("a record is of an unknown kind")),
+            };
+            rows.set_change(place, Change { row, is_new: false });
+        }
+        Ok(rows)
+    }
+}
+
+impl PlainRows {
+    fn chunk(&mut self, name: &str, table: &Table) -> Result<Vec<u8>, StoreError> {
+        let (mut chunk, (start, mut seen)) = match self.progress.take() {
+            Some(progress) => (Vec::new(), progress),
+            None => (
+                record(TABLE, name.as_bytes(), None),
+                (Bytes::new(), Table::new(table.id)),
+            ),
+        };
+        let (range, mut next, mut is_sound) = (
+            Range {
+                start: &start,
+                ..Range::default()
+            },
+            None,
+            true,
+        );
+        self.rows.scan(name, range, &mut |key, row| {
+            if chunk.len() >= CHUNK_BYTES {
+                next = Some(Bytes::copy_from_slice(key));
+                return false;
+            }
+            chunk.extend(record(ROW, key, Some(row)));
+            is_sound = seen.add(name, key, row).is_ok();
+            is_sound
+        })?;
+        match next {
+            Some(next) => self.progress = Some((next, seen)),
+            None if is_sound && seen == *table => self.rows.clear(name),
+            None => return Err(miscounted(name)),
+        }
+        Ok(chunk)
+    }
+}
+
+impl Iterator for PlainRows {
+    type Item = Result<Vec<u8>, StoreError>;
+
+    /// No chunk is empty.
+    fn next(&mut self) -> Option<Self::Item> {
+        let (name, table) = self.rows.tables.first()?;
+        let chunk = self.chunk(&name.clone(), &table.clone());
+        Some(chunk.inspect_err(|_| self.rows = Rows::default()))
+    }
+}
+
+fn record(tag: u8, first: &[u8], row: Option<&Row>) -> Vec<u8> {
+    let len = |bytes: &[u8]| (bytes.len() as u32).to_le_bytes();
+    match row {
+        Some(row) => [
+            &[tag][..],
+            &len(first),
+            first,
+            &row.version().to_le_bytes(),
+            &len(row.value()),
+            row.value(),
+        ]
+        .concat(),
+        None => [&[tag][..], &len(first), first].concat(),
+    }
+}
+
+struct Input<'a>(&'a mut dyn Read);
+
+impl Input<'_> {
+    /// None at the end.
+    fn tag(&mut self) -> Result<Option<u8>, StoreError> {
+        let mut tag = [0];
+        Ok((self.0.read(&mut tag)? == 1).then_some(tag[0]))
+    }
+
+    fn fill(&mut self, bytes: &mut [u8]) -> Result<(), RowsError> {
+        self.0
+            .read_exact(bytes)
+            .map_err(|error| match error.kind() {
+                std::io::ErrorKind::UnexpectedEof => {
+                    RowsError::Malformed("the last one is cut off")
+                }
+                _ => StoreError::Io(error).into(),
+            })
+    }
+
+    fn number(&mut self) -> Result<u32, RowsError> {
+        let mut bytes = [0; 4];
+        self.fill(&mut bytes).map(|()| u32::from_le_bytes(bytes))
+    }
+
+    fn bytes(&mut self, most: usize) -> Result<Vec<u8>, RowsError> {
+        let len = Some(self.number()? as usize).filter(|len| *len <= most);
+        let mut bytes =
+            vec![0; len.ok_or(RowsError::Malformed("a name, key or value is too long"))?];
+        self.fill(&mut bytes).map(|()| bytes)
+    }
+
+    fn row(&mut self) -> Result<Row, RowsError> {
+        Ok(Row::new(self.number()?, &self.bytes(MAX_VALUE_BYTES)?))
+    }
+}

@@ -1,0 +1,94 @@
+//! Ranges of places in which a scan has found only deleted rows.
+//!
+//! Those stay in the files until a merge, and cost no fuel. Without gaps, each scan of a queue would step over all jobs that
+//! are done.
+
+use std::ops::Bound::{Included, Unbounded};
+
+use bytes::Bytes;
+use rpds::RedBlackTreeMapSync as Map;
+
+/// Beyond so many, the half that saves least is forgotten.
+const MAX_GAPS: usize = 1024;
+
+/// The memory of a gap between usual keys.
+const GAP_BYTES: u64 = 256;
+
+/// By their starts. No two touch.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Gaps(Map<Bytes, Gap>);
+
+/// No row is from `start` to below `end`.
+#[derive(Debug, Clone)]
+pub(super) struct Gap {
+    pub(super) start: Bytes,
+    pub(super) end: Bytes,
+    /// About how many deleted rows are in it.
+    pub(super) deleted: u64,
+}
+
+impl Gaps {
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.0.size() as u64 * GAP_BYTES
+    }
+
+    pub(super) fn around(&self, place: &[u8]) -> Option<&Gap> {
+        self.last_from(place).filter(|gap| place < &gap.end[..])
+    }
+
+    pub(super) fn add(&mut self, mut gap: Gap) {
+        while let Some(met) = self
+            .last_from(&gap.end)
+            .filter(|it| it.end >= gap.start)
+            .cloned()
+        {
+            self.0.remove_mut(&met.start);
+            gap = Gap {
+                start: gap.start.min(met.start),
+                end: gap.end.max(met.end),
+                deleted: gap.deleted.max(met.deleted),
+            };
+        }
+        self.insert(gap);
+    }
+
+    /// A row is at this place now.
+    pub(super) fn fill(&mut self, place: &Bytes) {
+        let Some(gap) = self.around(place).cloned() else {
+            return;
+        };
+        self.0.remove_mut(&gap.start);
+        let deleted = gap.deleted / 2;
+        for (start, end) in [(gap.start, place.clone()), (after(place), gap.end)] {
+            if start < end && deleted > 0 {
+                self.insert(Gap {
+                    start,
+                    end,
+                    deleted,
+                });
+            }
+        }
+    }
+
+    fn insert(&mut self, gap: Gap) {
+        if self.0.size() >= MAX_GAPS {
+            let mut all = Vec::from_iter(self.0.values().cloned());
+            all.sort_by_key(|it| it.deleted);
+            for gap in &all[..MAX_GAPS / 2] {
+                self.0.remove_mut(&gap.start);
+            }
+        }
+        self.0.insert_mut(gap.start.clone(), gap);
+    }
+
+    /// The last one that starts here or before.
+    fn last_from(&self, place: &[u8]) -> Option<&Gap> {
+        let mut before = self.0.range::<[u8], _>((Unbounded, Included(place)));
+        before.next_back().map(|(_, gap)| gap)
+    }
+}
+
+/// The next place in the order of bytes.
+pub(super) fn after(place: &[u8]) -> Bytes {
+    [place, &[0]].concat().into()
+}

@@ -1,0 +1,85 @@
+//! Sees each row of a merge: drops those of cleared tables, and ends a merge that has no room or no use.
+
+use std::io;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Mutex, Weak};
+
+use coracle_contract::rows::Live;
+use lsm_tree::compaction::filter::Context;
+use lsm_tree::compaction::{CompactionFilter, Factory, ItemAccessor, Verdict};
+
+use crate::tree::Slot;
+use crate::{Room, locked};
+
+/// Bytes that are written for each question whether there is room.
+const STEP_BYTES: u64 = 1 << 20;
+
+/// The newest tree of a folder, unless that is dropped.
+pub(crate) type Newest = Arc<Mutex<Weak<Slot>>>;
+
+/// Asks for room in steps.
+pub(crate) struct Allowance {
+    room: Room,
+    left: u64,
+}
+
+pub(crate) struct Filters {
+    pub(crate) newest: Newest,
+    pub(crate) room: AssertUnwindSafe<Room>,
+}
+
+struct Filter {
+    newest: Newest,
+    live: Arc<Live>,
+    allowance: Allowance,
+}
+
+impl Allowance {
+    pub(crate) fn new(room: &Room) -> Self {
+        Self {
+            room: Arc::clone(room),
+            left: 0,
+        }
+    }
+
+    pub(crate) fn take(&mut self, bytes: usize) -> io::Result<()> {
+        let bytes = bytes as u64;
+        if self.left < bytes {
+            self.left = bytes.max(STEP_BYTES);
+            (self.room)(self.left)?;
+        }
+        self.left -= bytes;
+        Ok(())
+    }
+}
+
+impl Factory for Filters {
+    fn name(&self) -> &str {
+        "cleared tables"
+    }
+
+    fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
+        let slot = locked(&self.newest).upgrade();
+        Box::new(Filter {
+            newest: Arc::clone(&self.newest),
+            live: slot
+                .map(|it| Arc::clone(&locked(&it).live))
+                .unwrap_or_default(),
+            allowance: Allowance::new(&self.room),
+        })
+    }
+}
+
+impl CompactionFilter for Filter {
+    fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
+        if locked(&self.newest).strong_count() == 0 {
+            return Err(io::Error::from(io::ErrorKind::Interrupted).into());
+        }
+        if !self.live.has(item.key()) {
+            return Ok(Verdict::Destroy);
+        }
+        self.allowance
+            .take(item.key().len() + item.value()?.len())?;
+        Ok(Verdict::Keep)
+    }
+}

@@ -1,0 +1,268 @@
+//! One folder of the library: a line of trees, of which each comes from the one before by a flush.
+
+use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+
+use coracle_contract::rows::{Changes, Live, StoreError, TreeFile};
+use lsm_tree::compaction::Leveled;
+use lsm_tree::config::PinningPolicy;
+use lsm_tree::file::TABLES_FOLDER;
+use lsm_tree::{AbstractTree as _, AnyTree, Config, SeqNo, SequenceNumberCounter, Table};
+use tempfile::TempDir;
+
+use crate::filter::{Allowance, Filters, Newest};
+use crate::tree::{DiskTree, Slot};
+use crate::version::{Version, lay_out};
+use crate::{Shared, failed, locked};
+
+/// With so many flushes that are not merged, the next one merges first: each slows every read.
+const MAX_UNMERGED: usize = 20;
+
+/// The same while merges have no room. The flushes in between may bring the deletions that make some.
+const MAX_UNMERGED_WITHOUT_ROOM: usize = 128;
+
+/// The files of a merge have the size of so many flushes.
+const FILE_FLUSHES: u64 = 2;
+
+/// What a deleted row takes in a file, about.
+const DELETION_BYTES: u64 = 64;
+
+pub(crate) struct Folder {
+    pub(crate) shared: Arc<Shared>,
+    lsm: AnyTree,
+    newest: Newest,
+    /// Held during a merge, and taken before `writing`.
+    merging: Mutex<()>,
+    /// Held during a flush and while a version is taken. It has the versions that may be in use.
+    writing: Mutex<Vec<Weak<Version>>>,
+    /// No merge of all files was tried since the last flush.
+    may_merge_all: AtomicBool,
+    damage: OnceLock<String>,
+    path: TempDir,
+}
+
+impl Folder {
+    /// The tree of a new folder, which is empty or has links to the files of a manifest.
+    pub(crate) fn open(
+        shared: &Arc<Shared>,
+        saved: Option<(&[u8], &[TreeFile])>,
+    ) -> Result<DiskTree, StoreError> {
+        let path = tempfile::Builder::new()
+            .prefix("rows-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in(&shared.options.folder)?;
+        let live = saved.map(|(manifest, files)| lay_out(path.path(), manifest, files));
+        let live = live.transpose()?.unwrap_or_default();
+        let (counter, newest) = (SequenceNumberCounter::default(), Newest::default());
+        let filters = Filters {
+            newest: Arc::clone(&newest),
+            room: AssertUnwindSafe(Arc::clone(&shared.options.room)),
+        };
+        // Filters and indexes go through the cache in parts, or memory would grow with the rows.
+        let lsm = Config::new(&path, counter.clone(), SequenceNumberCounter::default())
+            .use_cache(Arc::clone(&shared.cache))
+            .use_descriptor_table(Some(Arc::clone(&shared.descriptors)))
+            .filter_block_partitioning_policy(PinningPolicy::all(true))
+            .index_block_partitioning_policy(PinningPolicy::all(true))
+            .filter_block_pinning_policy(PinningPolicy::all(false))
+            .index_block_pinning_policy(PinningPolicy::all(false))
+            .with_compaction_filter_factory(Some(Arc::new(filters)))
+            .open()
+            .map_err(failed)?;
+        counter.set(lsm.get_highest_seqno().unwrap_or(0).saturating_add(1));
+        let folder = Arc::new(Self {
+            shared: Arc::clone(shared),
+            lsm,
+            newest,
+            merging: Mutex::default(),
+            writing: Mutex::default(),
+            may_merge_all: AtomicBool::new(true),
+            damage: OnceLock::new(),
+            path,
+        });
+        folder.begin_tree(&mut locked(&folder.writing), live)
+    }
+
+    /// The tree that has these changes above the one in `slot`. None, and no change is taken, unless that is the newest.
+    pub(crate) fn flush(
+        self: &Arc<Self>,
+        slot: &Arc<Slot>,
+        changes: Changes<'_, '_>,
+        live: &Live,
+    ) -> Result<Option<DiskTree>, StoreError> {
+        let is_newest = || locked(&self.newest).as_ptr() == Arc::as_ptr(slot);
+        if is_newest() {
+            self.merge_while(|| self.lsm.l0_run_count() >= MAX_UNMERGED)?;
+        }
+        let mut versions = locked(&self.writing);
+        if !is_newest() {
+            return Ok(None);
+        }
+        if let Err(error) = self.ingest(changes) {
+            drop(versions);
+            let _merging = locked(&self.merging);
+            self.remove_unfinished();
+            return Err(self.failed(error));
+        }
+        let tree = self.begin_tree(&mut versions, live.clone());
+        // The files have the changes now, so the old tree must not get what is merged of them.
+        let tree = tree.inspect_err(|_| *locked(&self.newest) = Weak::new())?;
+        drop(versions);
+        self.may_merge_all.store(true, Ordering::Relaxed);
+        match self.shared.options.merges_in_background {
+            true => self.shared.merger.add(self),
+            false => self.merge_while(|| true)?,
+        }
+        Ok(Some(tree))
+    }
+
+    /// Writes a file directly, so that the rows are never in the library's memory.
+    fn ingest(&self, changes: Changes<'_, '_>) -> lsm_tree::Result<()> {
+        let mut changes = changes.peekable();
+        if changes.peek().is_none() {
+            return Ok(());
+        }
+        let (mut file, mut allowance) = (
+            self.lsm.ingestion()?,
+            Allowance::new(&self.shared.options.room),
+        );
+        for (place, bytes) in changes {
+            allowance.take(place.len() + bytes.map_or(0, <[u8]>::len))?;
+            match bytes {
+                Some(bytes) => file.write(place, bytes)?,
+                None => file.write_tombstone(place)?,
+            }
+        }
+        file.finish()
+    }
+
+    fn begin_tree(
+        self: &Arc<Self>,
+        versions: &mut Vec<Weak<Version>>,
+        live: Live,
+    ) -> Result<DiskTree, StoreError> {
+        let slot = Arc::new(Mutex::new(self.version(versions, Arc::new(live))?));
+        *locked(&self.newest) = Arc::downgrade(&slot);
+        let folder = Arc::clone(self);
+        Ok(DiskTree { slot, folder })
+    }
+
+    fn version(
+        &self,
+        versions: &mut Vec<Weak<Version>>,
+        live: Arc<Live>,
+    ) -> Result<Arc<Version>, StoreError> {
+        let version = Arc::new(Version::of(&self.lsm, live).map_err(failed)?);
+        versions.retain(|it| it.strong_count() > 0);
+        versions.push(Arc::downgrade(&version));
+        Ok(version)
+    }
+
+    fn merge_while(&self, is_needed: impl Fn() -> bool) -> Result<(), StoreError> {
+        while is_needed() {
+            match self.merge() {
+                Ok(true) => {}
+                Ok(false) => break,
+                Err(error)
+                    if error.is_lack() && self.lsm.l0_run_count() < MAX_UNMERGED_WITHOUT_ROOM =>
+                {
+                    break;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Does one merge, and answers whether any was due.
+    pub(crate) fn merge(&self) -> Result<bool, StoreError> {
+        let _merging = locked(&self.merging);
+        let newest = || locked(&self.newest).upgrade();
+        let Some(live) = newest().map(|slot| Arc::clone(&locked(&slot).live)) else {
+            return Ok(false);
+        };
+        let before = self.lsm.current_version().id();
+        let merged = self.compact(&live);
+        let mut versions = locked(&self.writing);
+        let Some(slot) = newest() else {
+            return Ok(false);
+        };
+        merged.map_err(|error| self.failed(error))?;
+        let live = Arc::clone(&locked(&slot).live);
+        let version = self.version(&mut versions, live)?;
+        // Files are removed with it, which no reader should wait for.
+        let _older = std::mem::replace(&mut *locked(&slot), version);
+        Ok(self.lsm.current_version().id() != before)
+    }
+
+    /// Older trees read their own files, so the library need keep no old row for them.
+    fn compact(&self, live: &Live) -> lsm_tree::Result<()> {
+        let file_bytes = FILE_FLUSHES * self.shared.options.flush_bytes;
+        let is_wasteful = self.lsm.disk_space()
+            > (live.bytes / 4)
+                .saturating_mul(7)
+                .saturating_add(file_bytes)
+            || self.lsm.tombstone_count() > live.rows.saturating_add(file_bytes / DELETION_BYTES);
+        if is_wasteful
+            && self.may_merge_all.swap(false, Ordering::Relaxed)
+            && (self.shared.options.room)(live.bytes).is_ok()
+        {
+            self.lsm.major_compact(file_bytes, SeqNo::MAX)
+        } else {
+            let strategy = Leveled::default().with_table_target_size(file_bytes);
+            self.lsm.compact(Arc::new(strategy), SeqNo::MAX)
+        }
+        .inspect_err(|_| self.remove_unfinished())
+    }
+
+    /// Removes what a failed flush or merge has left, which may be what fills the disk. The caller holds `merging`.
+    fn remove_unfinished(&self) {
+        let (versions, current) = (locked(&self.writing), self.lsm.current_version());
+        let used = Vec::from_iter(versions.iter().filter_map(Weak::upgrade));
+        let used = used
+            .iter()
+            .flat_map(|it| it.tables())
+            .chain(current.iter_tables());
+        let used: BTreeSet<_> = used.map(Table::id).collect();
+        let files = fs::read_dir(self.path.path().join(TABLES_FOLDER));
+        for file in files.into_iter().flatten().flatten() {
+            let id = file.file_name().to_str().and_then(|it| it.parse().ok());
+            if id.is_some_and(|id| !used.contains(&id)) {
+                // What cannot be removed now goes with the folder.
+                let _kept = fs::remove_file(file.path());
+            }
+        }
+    }
+
+    /// Remembers a failure that will not pass, so that the replica hears of what a query or a merge has found.
+    pub(crate) fn failed(&self, error: lsm_tree::Error) -> StoreError {
+        let error = failed(error);
+        match &error {
+            StoreError::Damaged(reason) => drop(self.damage.set(reason.clone())),
+            StoreError::Io(cause) if !error.is_lack() => drop(self.damage.set(cause.to_string())),
+            StoreError::Io(_) => {}
+        }
+        error
+    }
+
+    pub(crate) fn check(&self) -> Result<(), StoreError> {
+        self.damage
+            .get()
+            .map_or(Ok(()), |reason| Err(StoreError::Damaged(reason.clone())))
+    }
+}
+
+impl Drop for Folder {
+    /// A file that stayed open would keep its room on the disk.
+    fn drop(&mut self) {
+        for table in self.lsm.current_version().iter_tables() {
+            self.shared
+                .descriptors
+                .remove_for_table(&(self.lsm.id(), table.id()).into());
+        }
+    }
+}

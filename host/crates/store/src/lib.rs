@@ -1,0 +1,123 @@
+//! The rows of tables on disk, in trees of `lsm-tree` (docs/design-tables.md).
+//!
+//! All its folders are scratch, so nothing is ever opened that a crash has left. Snapshots keep links to the files.
+
+mod filter;
+mod folder;
+mod merger;
+mod tree;
+mod version;
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fmt, io};
+
+use coracle_contract::rows::{Store, StoreError, Tree, TreeFile};
+use lsm_tree::{Cache, DescriptorTable};
+
+use crate::folder::Folder;
+use crate::merger::Merger;
+
+/// Files that all trees together keep open.
+const OPEN_FILES: usize = 256;
+
+/// Is asked before so many bytes are written. An error ends that flush or merge.
+pub type Room = Arc<dyn Fn(u64) -> io::Result<()> + Send + Sync>;
+
+/// How to make a [`DiskStore`]. The default suits a command that runs without a node.
+#[derive(Clone)]
+pub struct StoreOptions {
+    /// An existing folder, in which each tree gets one of its own. Snapshots should be on the same file system.
+    pub folder: PathBuf,
+    /// Of the one cache of all trees.
+    pub cache_bytes: u64,
+    /// See [`Store::flush_bytes`]. The sizes of files follow from it.
+    pub flush_bytes: u64,
+    pub room: Room,
+    /// Off: whoever flushes also merges, so that a test can be repeated.
+    pub merges_in_background: bool,
+}
+
+/// Makes trees. It has no file and no thread until there is one.
+#[derive(Debug, Clone)]
+pub struct DiskStore(Arc<Shared>);
+
+/// What all trees have in common.
+struct Shared {
+    options: StoreOptions,
+    cache: Arc<Cache>,
+    descriptors: Arc<DescriptorTable>,
+    merger: Arc<Merger>,
+}
+
+impl Default for StoreOptions {
+    fn default() -> Self {
+        Self {
+            folder: std::env::temp_dir(),
+            cache_bytes: 32 << 20,
+            flush_bytes: 8 << 20,
+            room: Arc::new(|_| Ok(())),
+            merges_in_background: false,
+        }
+    }
+}
+
+impl DiskStore {
+    pub fn new(options: StoreOptions) -> Self {
+        Self(Arc::new(Shared {
+            cache: Arc::new(Cache::with_capacity_bytes(options.cache_bytes)),
+            descriptors: Arc::new(DescriptorTable::new(OPEN_FILES)),
+            merger: Arc::default(),
+            options,
+        }))
+    }
+
+    /// What the cache holds now.
+    pub fn cached_bytes(&self) -> u64 {
+        self.0.cache.size()
+    }
+}
+
+impl Store for DiskStore {
+    fn flush_bytes(&self) -> u64 {
+        self.0.options.flush_bytes
+    }
+
+    fn create(&self) -> Result<Arc<dyn Tree>, StoreError> {
+        Ok(Arc::new(Folder::open(&self.0, None)?))
+    }
+
+    fn open(&self, manifest: &[u8], files: &[TreeFile]) -> Result<Arc<dyn Tree>, StoreError> {
+        Ok(Arc::new(Folder::open(&self.0, Some((manifest, files)))?))
+    }
+}
+
+impl fmt::Debug for StoreOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StoreOptions")
+            .field("folder", &self.folder)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Shared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.options.fmt(f)
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn failed(error: lsm_tree::Error) -> StoreError {
+    use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
+    match error {
+        lsm_tree::Error::Io(error)
+            if !matches!(error.kind(), InvalidData | NotFound | UnexpectedEof) =>
+        {
+            error.into()
+        }
+        error => StoreError::Damaged(error.to_string()),
+    }
+}

@@ -1,0 +1,54 @@
+//! The thread that merges. Folders take turns, one merge each.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, Weak};
+use std::thread;
+
+use tracing::warn;
+
+use crate::folder::Folder;
+use crate::locked;
+
+#[derive(Default)]
+pub(crate) struct Merger(Mutex<Queue>);
+
+#[derive(Default)]
+struct Queue {
+    /// Each open folder once at most.
+    waiting: VecDeque<Weak<Folder>>,
+    has_thread: bool,
+}
+
+impl Merger {
+    pub(crate) fn add(self: &Arc<Self>, folder: &Arc<Folder>) {
+        let (mut queue, folder) = (locked(&self.0), Arc::downgrade(folder));
+        queue.waiting.retain(|it| it.strong_count() > 0);
+        if !queue.waiting.iter().any(|it| it.ptr_eq(&folder)) {
+            queue.waiting.push_back(folder);
+        }
+        if !queue.has_thread {
+            let (merger, thread) = (
+                Arc::clone(self),
+                thread::Builder::new().name("merger".into()),
+            );
+            // Without it, those who flush merge for themselves.
+            queue.has_thread = thread.spawn(move || merger.run()).is_ok();
+        }
+    }
+
+    fn next(&self) -> Option<Weak<Folder>> {
+        let mut queue = locked(&self.0);
+        queue.has_thread = !queue.waiting.is_empty();
+        queue.waiting.pop_front()
+    }
+
+    fn run(self: Arc<Self>) {
+        for folder in std::iter::from_fn(|| self.next()).filter_map(|it| it.upgrade()) {
+            match folder.merge() {
+                Ok(true) => self.add(&folder),
+                Ok(false) => {}
+                Err(error) => warn!(%error, "the files of an fsm were not merged"),
+            }
+        }
+    }
+}

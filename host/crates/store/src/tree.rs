@@ -1,0 +1,77 @@
+//! A tree as rows see it: one whose contents never change.
+
+use std::sync::{Arc, Mutex};
+use std::{fmt, iter};
+
+use bytes::Bytes;
+use coracle_contract::rows::{Changes, Entries, Live, StoreError, Tree, TreeFiles};
+
+use crate::folder::Folder;
+use crate::locked;
+use crate::version::Version;
+
+/// The files of a tree. While it is the newest of its folder, merges put others with the same rows in their place.
+pub(crate) type Slot = Mutex<Arc<Version>>;
+
+pub(crate) struct DiskTree {
+    pub(crate) slot: Arc<Slot>,
+    pub(crate) folder: Arc<Folder>,
+}
+
+impl DiskTree {
+    fn version(&self) -> Arc<Version> {
+        Arc::clone(&locked(&self.slot))
+    }
+}
+
+impl Tree for DiskTree {
+    fn get(&self, place: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.version()
+            .get(place)
+            .map_err(|error| self.folder.failed(error))
+    }
+
+    fn range(&self, start: &[u8], end: &[u8], is_reverse: bool) -> Entries {
+        let pin = (self.version(), Arc::clone(&self.folder));
+        let mut entries = pin.0.range(start, end);
+        Box::new(iter::from_fn(move || {
+            let (_version, folder) = &pin;
+            let next = if is_reverse {
+                entries.next_back()
+            } else {
+                entries.next()
+            };
+            Some(next?.map_err(|error| folder.failed(error)))
+        }))
+    }
+
+    fn with(&self, changes: Changes<'_, '_>, live: &Live) -> Result<Arc<dyn Tree>, StoreError> {
+        self.check()?;
+        if let Some(tree) = self.folder.flush(&self.slot, changes, live)? {
+            return Ok(Arc::new(tree));
+        }
+        // The folder has gone on with the changes of another copy.
+        let own = self.files()?;
+        Folder::open(&self.folder.shared, Some((&own.manifest, &own.files)))?.with(changes, live)
+    }
+
+    fn files(&self) -> Result<TreeFiles, StoreError> {
+        self.check()?;
+        let version = self.version();
+        Ok(TreeFiles {
+            manifest: version.manifest(),
+            files: version.files()?,
+            pin: Arc::new((version, Arc::clone(&self.folder))),
+        })
+    }
+
+    fn check(&self) -> Result<(), StoreError> {
+        self.folder.check()
+    }
+}
+
+impl fmt::Debug for DiskTree {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DiskTree").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,146 @@
+//! The files of a tree at one moment.
+//!
+//! The library's own views keep every later file too. So reads go to these files directly, by parts of the library that it
+//! hides from its documentation. That is why its version is pinned.
+
+use std::fs;
+use std::ops::Bound::{Excluded, Included};
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coracle_contract::rows::{Live, StoreError, TreeFile};
+use lsm_tree::file::{CURRENT_VERSION_FILE, TABLES_FOLDER};
+use lsm_tree::merge::Merger;
+use lsm_tree::mvcc_stream::MvccStream;
+use lsm_tree::table::filter::standard_bloom::Builder;
+use lsm_tree::{AbstractTree as _, AnyTree, InternalValue, SeqNo, Slice, Table};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
+
+/// The first byte of a manifest: the files are those of `lsm-tree` 3.
+const FORMAT: u8 = 1;
+
+pub(crate) struct Version {
+    /// The newest first. The files of a run are in order, and do not overlap.
+    runs: Vec<Arc<[Table]>>,
+    id: u64,
+    /// The library's list of these files.
+    listing: Vec<u8>,
+    pub(crate) live: Arc<Live>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Manifest {
+    id: u64,
+    listing: Vec<u8>,
+    /// The names of the files, in their order.
+    files: Vec<u64>,
+    live: Live,
+}
+
+impl Version {
+    /// What the library has now. It forgets all that it had before.
+    pub(crate) fn of(lsm: &AnyTree, live: Arc<Live>) -> lsm_tree::Result<Self> {
+        let (folder, version) = (&lsm.tree_config().path, lsm.current_version());
+        let listing = match fs::read(folder.join(format!("v{}", version.id()))) {
+            // A merge has just ended. The next one waits for our caller.
+            Err(_) if lsm.current_version().id() != version.id() => return Self::of(lsm, live),
+            listing => listing?,
+        };
+        lsm.get_version_history_lock()
+            .maintenance(folder, SeqNo::MAX)?;
+        let runs = version.iter_levels().flat_map(|level| level.iter());
+        Ok(Self {
+            runs: runs.map(|run| run.iter().cloned().collect()).collect(),
+            id: version.id(),
+            listing,
+            live,
+        })
+    }
+
+    pub(crate) fn tables(&self) -> impl Iterator<Item = &Table> {
+        self.runs.iter().flat_map(|run| run.iter())
+    }
+
+    pub(crate) fn get(&self, place: &[u8]) -> lsm_tree::Result<Option<Bytes>> {
+        let hash = Builder::get_hash(place);
+        for run in &self.runs {
+            let table = run.get(run.partition_point(|it| &**it.metadata.key_range.max() < place));
+            if let Some(table) = table.filter(|it| &**it.metadata.key_range.min() <= place)
+                && let Some(found) = table.get(place, SeqNo::MAX, hash)?
+            {
+                return Ok(bytes_of(&found));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(crate) fn range(
+        &self,
+        start: &[u8],
+        end: &[u8],
+    ) -> impl DoubleEndedIterator<Item = lsm_tree::Result<(Bytes, Option<Bytes>)>> + use<> {
+        let bounds = (Included(Slice::from(start)), Excluded(Slice::from(end)));
+        let runs = self.runs.iter().map(|run| {
+            let first = run.partition_point(|it| &**it.metadata.key_range.max() < start);
+            let behind = run.partition_point(|it| &**it.metadata.key_range.min() < end);
+            let (run, bounds) = (Arc::clone(run), bounds.clone());
+            (first..behind).flat_map(move |at| run[at].range(bounds.clone()))
+        });
+        let newest = MvccStream::new(Merger::new(runs.collect()));
+        newest
+            .map(|found| found.map(|it| (Bytes::copy_from_slice(&it.key.user_key), bytes_of(&it))))
+    }
+
+    pub(crate) fn manifest(&self) -> Vec<u8> {
+        let manifest = Manifest {
+            id: self.id,
+            listing: self.listing.clone(),
+            files: self.tables().map(Table::id).collect(),
+            live: Live::clone(&self.live),
+        };
+        postcard::to_extend(&manifest, vec![FORMAT]).expect("invariant: plain data encodes")
+    }
+
+    pub(crate) fn files(&self) -> Result<Vec<TreeFile>, StoreError> {
+        let files = self.tables().map(|table| {
+            Ok(TreeFile {
+                path: table.path.to_path_buf(),
+                // The size that the library knows leaves out the end of the file.
+                bytes: fs::metadata(&*table.path)?.len(),
+                checksum: table.checksum().into_u128(),
+            })
+        });
+        files.collect()
+    }
+}
+
+/// Makes an empty folder one that the library can open.
+pub(crate) fn lay_out(
+    folder: &Path,
+    manifest: &[u8],
+    files: &[TreeFile],
+) -> Result<Live, StoreError> {
+    let manifest = manifest
+        .strip_prefix(&[FORMAT])
+        .and_then(|it| postcard::from_bytes::<Manifest>(it).ok());
+    let manifest = manifest.filter(|it| it.files.len() == files.len());
+    let manifest =
+        manifest.ok_or_else(|| StoreError::Damaged("their manifest is malformed".into()))?;
+    let tables = folder.join(TABLES_FOLDER);
+    fs::create_dir(&tables)?;
+    for (id, file) in manifest.files.iter().zip(files) {
+        file.link(&tables.join(id.to_string()))?;
+    }
+    fs::write(folder.join(format!("v{}", manifest.id)), &manifest.listing)?;
+    let checksum = xxh3_128(&manifest.listing).to_le_bytes();
+    let current = [&manifest.id.to_le_bytes()[..], &checksum, &[0]].concat();
+    fs::write(folder.join(CURRENT_VERSION_FILE), current)?;
+    Ok(manifest.live)
+}
+
+/// A copy, for a part of a block would keep all of that in memory.
+fn bytes_of(found: &InternalValue) -> Option<Bytes> {
+    (!found.is_tombstone()).then(|| Bytes::copy_from_slice(&found.value))
+}
