@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use coracle_contract::rows::Store;
 use rustix::process::{Resource, getrlimit};
 
 use crate::image::Arena;
@@ -21,6 +22,8 @@ pub(crate) struct Budgets {
     pub(crate) addresses: Arc<Budget>,
     /// Where the pages of their images are. The process that compiles has none.
     pub(crate) arena: Option<Arc<Arena>>,
+    /// Where their rows are; none: in memory.
+    pub(crate) store: Option<Arc<dyn Store>>,
 }
 
 /// Half of the addresses that a process has on most machines.
@@ -65,6 +68,7 @@ impl Budgets {
             memory: Budget::new("memory (limits.guest_memory_bytes)", memory_bytes),
             addresses: Budget::new("address space", addresses),
             arena: arena.map(Arc::new),
+            store: None,
         }
     }
 }

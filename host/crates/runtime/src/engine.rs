@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use coracle_contract::rows::Store;
 use coracle_contract::{Digest, Fault, MachineSpec};
 use sha2::{Digest as _, Sha256};
 use wasmparser::WasmFeatures;
@@ -179,6 +180,17 @@ impl Engine {
             optimiser: options.optimiser,
             depth_counter: options.depth_counter,
         })
+    }
+
+    /// The same, whose guests keep their rows in this store instead of in memory.
+    #[must_use]
+    pub fn with_store(mut self, store: Arc<dyn Store>) -> Self {
+        self.budgets.store = Some(store);
+        self
+    }
+
+    pub fn store(&self) -> Option<Arc<dyn Store>> {
+        self.budgets.store.clone()
     }
 
     /// A share of the memory for guests, for what the node keeps because of one.

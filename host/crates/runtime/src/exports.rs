@@ -16,7 +16,7 @@ use crate::epoch::Epoch;
 use crate::fault::classify;
 use crate::image::{Body, Memory, Obstacle, with_memories};
 use crate::imports::{SinkHandle, SourceHandle, linker};
-use crate::inspect::{CALLER, MACHINE, METHODS};
+use crate::inspect::{CALLER, MACHINE, METHODS, STORE};
 use crate::libraries::Loaded;
 use crate::lines::Lines;
 use crate::stage::StageError;
@@ -125,6 +125,8 @@ pub(crate) struct Guest {
     pub(crate) asks_caller: bool,
     /// Whether it imports what only nodes with the feature `methods` have.
     pub(crate) imports_methods: bool,
+    /// The same for the feature `store`.
+    pub(crate) imports_store: bool,
     /// Its methods, if it has declared any.
     pub(crate) schema: Option<Arc<Schema>>,
     /// How many globals its images have, or why it has none.
@@ -175,6 +177,7 @@ impl Guest {
             epoch,
             asks_caller: imports(CALLER),
             imports_methods: imports(METHODS),
+            imports_store: imports(STORE),
             schema: None,
             pre: linked.map_err(|error| StageError::Contract(format!("{error:#}")))?,
             globals,

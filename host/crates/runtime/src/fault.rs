@@ -2,6 +2,7 @@
 
 use std::io;
 
+use coracle_contract::rows::{RowsError, StoreError};
 use coracle_contract::{Explanation, FailureClass, Fault, HitLimit, printable};
 use rustc_demangle::demangle;
 use rustix::io::Errno;
@@ -45,6 +46,14 @@ impl GuestError {
 /// So what is known is the opposite, what is this node's own affair. All else came from the guest.
 pub(crate) fn classify(error: &wasmtime::Error, data: &mut Data) -> Fault {
     data.end_call();
+    if let Some(error) = error.downcast_ref::<StoreError>() {
+        return error.into();
+    }
+    if let Some(&RowsError::Full { needed, .. }) = error.downcast_ref() {
+        let limit = Some(HitLimit::new(&data.limits, "store_bytes", Some(needed)));
+        let lines = vec!["the tables have no room for this row; deleting rows still works".into()];
+        return failed(FailureClass::Memory, Explanation { lines, limit });
+    }
     if lacks_memory(error) {
         return Fault::NoRoom(error.root_cause().to_string());
     }

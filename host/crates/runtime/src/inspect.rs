@@ -28,10 +28,14 @@ pub(crate) const CALLER: &str = "coracle:fsm/caller";
 /// The interface of machines with methods. Nodes without the feature `methods` refuse a plugin that imports it.
 pub(crate) const METHODS: &str = "coracle:fsm/methods";
 
+/// The interface of machines with tables, which needs the feature `store`.
+pub(crate) const STORE: &str = "coracle:fsm/store";
+
 /// Interfaces of the contract that a plugin may import, of any patch version.
 const CONTRACT_IMPORTS: &[&str] = &[
     CALLER,
     METHODS,
+    STORE,
     "coracle:fsm/environment",
     "coracle:fsm/log",
     "coracle:fsm/state",

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coracle_contract::rows::{MAX_VALUE_BYTES, Rows};
 use coracle_contract::{
     Draws, Environment, Explanation, FailureClass, Fault, FrameError, HitLimit, Image, Limits,
     Machine, MachineSpec, OUTCOME_HEADER, Origin, Reply, Returned, Schema, Sink, Source,
@@ -22,6 +23,7 @@ use crate::imports::{SinkHandle, SourceHandle};
 use crate::random::{CONSTANT, Call, Random};
 use crate::stage::Plugin;
 use crate::store::{Data, StateFuel};
+use crate::tables::Tables;
 use crate::timer_log;
 
 /// A snapshot may have so many times the bytes of the instance's memory, and one MiB more, so that
@@ -77,14 +79,18 @@ impl Plugin {
         source: Option<&mut dyn Source>,
         manner: (bool, bool),
     ) -> Result<Instance, Fault> {
+        let rows = source.as_ref().and_then(|it| it.rows());
+        let tables = Tables::of(&self.guest, rows, false)?;
         match source {
             None => {
                 let mut instance = self.instantiate(spec, manner, Vec::new())?;
+                instance.store.data_mut().tables = tables;
                 instance.init(environment)?;
                 Ok(instance)
             }
             Some(source) => with_source(source, |port| {
                 let mut instance = self.instantiate(spec, manner, Vec::new())?;
+                instance.store.data_mut().tables = tables;
                 instance.store.data_mut().source = Some(port);
                 let restored = instance.restore(environment);
                 instance.store.data_mut().source = None;
@@ -104,6 +110,7 @@ impl Plugin {
         slack: bool,
     ) -> Result<Instance, Fault> {
         let image = Frozen::of(image)?;
+        let tables = Tables::of(&self.guest, image.rows(), slack)?;
         let (left, legacy) = match slack {
             true => Default::default(),
             false => image.inherit(),
@@ -114,6 +121,7 @@ impl Plugin {
         if slack {
             body.begin_to_mark(image, &self.guest.budgets);
         }
+        instance.store.data_mut().tables = tables;
         instance.last = image.last;
         instance.set_silent(false);
         Ok(instance)
@@ -197,6 +205,7 @@ impl Instance {
             ("start_fuel", fuel),
             self.limits().reply_bytes,
         )?;
+        self.allow_writes();
         let init = self.functions.init;
         let (result,) = self.finish(|store| init.typed::<(), Started>(&*store)?.call(store, ()))?;
         result.map_err(Fault::Refused)
@@ -210,6 +219,7 @@ impl Instance {
             ("state_fuel_per_mib", self.state_fuel()),
             self.limits().reply_bytes,
         )?;
+        self.allow_writes();
         let restore = self.functions.restore.ok_or_else(|| lacks("restore"))?;
         let (result,) = self.finish_with_state(|store| {
             let source = store.data_mut().handles.give::<SourceHandle>(Kind::Source);
@@ -245,6 +255,7 @@ impl Instance {
         if let Some(origin) = origin {
             self.store.data_mut().origin = origin;
         }
+        self.allow_writes();
         let apply = self.functions.apply;
         let called = self.finish(|store| {
             apply
@@ -292,6 +303,7 @@ impl Instance {
                     (self.guest).instantiate(&data.limits, settings, false, Vec::new(), voice)?;
                 let mut fresh = fresh.ok_or_else(not_imaged)?;
                 let is_undone = fresh.take_over(&mut store, body)?;
+                store.data_mut().tables = self.store.data_mut().tables.take();
                 (self.store, self.functions) = (store, functions);
                 (self.body, self.query) = (Some(fresh), None);
                 self.set_silent(false);
@@ -357,6 +369,15 @@ impl Instance {
         self.store.set_fuel(fuel).map_err(host)
     }
 
+    /// The call that has just begun may change rows, and hand over the largest one whatever its replies may have.
+    fn allow_writes(&mut self) {
+        if let Some(tables) = &mut self.store.data_mut().tables {
+            tables.is_writable = true;
+            let copied = self.store.hostcall_fuel().max(2 * MAX_VALUE_BYTES);
+            self.store.set_hostcall_fuel(copied);
+        }
+    }
+
     /// [`finish`](Self::finish) for `snapshot` and `restore`, which notes the fuel that they need.
     fn finish_with_state<T>(
         &mut self,
@@ -414,6 +435,10 @@ impl Machine for Instance {
             self.guest.timer_log.tell(group, call, &returned);
         }
         returned
+    }
+
+    fn rows(&self) -> Option<&Rows> {
+        self.store.data().tables.as_ref().map(|it| &it.rows)
     }
 
     fn abandon(&mut self) {

@@ -39,6 +39,7 @@ mod sole;
 mod stage;
 mod store;
 mod structure;
+mod tables;
 mod timer_log;
 mod urgency;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use coracle_contract::rows::Store;
 use coracle_contract::{
     Digest, Environment, Fault, Image, Machine, MachineSpec, Machines, Pages, Schema, Source,
 };
@@ -50,6 +51,10 @@ impl SolePlugin {
 impl Machines for SolePlugin {
     fn has(&self, _: &Digest) -> bool {
         true
+    }
+
+    fn store(&self) -> Option<Arc<dyn Store>> {
+        self.engine.store()
     }
 
     fn schema(&self, spec: &MachineSpec) -> Result<Option<Arc<Schema>>, Fault> {

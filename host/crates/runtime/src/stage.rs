@@ -269,6 +269,11 @@ impl Plugin {
         self.guest.imports_methods
     }
 
+    /// Whether it runs only on nodes with the feature `store`.
+    pub fn imports_store(&self) -> bool {
+        self.guest.imports_store
+    }
+
     /// The version it gives itself.
     pub fn version(&self) -> &str {
         &self.version

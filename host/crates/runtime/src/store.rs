@@ -6,7 +6,7 @@ use std::sync::Arc;
 use coracle_contract::{Environment, Limits, Origin};
 use wasmtime::{Result, StoreContextMut, Trap};
 
-use crate::budget::Share;
+use crate::budget::{NoMemory, Share};
 use crate::chatter::Voice;
 use crate::epoch::Epoch;
 use crate::exchange::{SinkPort, SourcePort};
@@ -15,6 +15,7 @@ use crate::limiter::Limiter;
 use crate::lines::Lines;
 use crate::output::Output;
 use crate::random::{CONSTANT, Call, Random};
+use crate::tables::Tables;
 
 /// The settings of an fsm.
 pub(crate) type Settings = Arc<BTreeMap<Vec<u8>, Vec<u8>>>;
@@ -44,6 +45,8 @@ pub(crate) struct Data {
     pub(crate) sink: Option<SinkPort>,
     /// Only during `restore`.
     pub(crate) source: Option<SourcePort>,
+    /// None unless it can have tables, and while it is instantiated.
+    pub(crate) tables: Option<Box<Tables>>,
     pub(crate) epoch: Epoch,
     pub(crate) handles: Handles,
     /// Addresses for its memories, and what the engine keeps for it.
@@ -76,6 +79,7 @@ impl Data {
             state_fuel: StateFuel::default(),
             sink: None,
             source: None,
+            tables: None,
             epoch,
             handles: Handles::default(),
             _taken: taken,
@@ -85,6 +89,11 @@ impl Data {
     pub(crate) fn set_limits(&mut self, limits: &Limits) {
         self.limits = *limits;
         self.limiter.set_limits(limits);
+    }
+
+    /// Its rows have changed.
+    pub(crate) fn count_rows(&mut self) -> Result<(), NoMemory> {
+        self.tables.as_mut().map_or(Ok(()), |it| it.count())
     }
 
     /// Sets what the guest can see during a call.
@@ -107,6 +116,9 @@ impl Data {
 
     /// Ends a call: a line that the guest has not ended goes into the log as it is.
     pub(crate) fn end_call(&mut self) {
+        if let Some(tables) = &mut self.tables {
+            tables.is_writable = false;
+        }
         if let Some(output) = &mut self.output {
             output.flush();
         }

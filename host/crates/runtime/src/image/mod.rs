@@ -17,6 +17,7 @@ use std::any::Any;
 use std::io;
 use std::sync::Arc;
 
+use coracle_contract::rows::Rows;
 use coracle_contract::{
     Explanation, FailureClass, Fault, Generation, HitLimit, Image, MachineSpec, PAGE_BYTES, Page,
     Pages,
@@ -48,6 +49,7 @@ const MAX_REPEATS: u64 = 4;
 pub(crate) struct Frozen {
     outline: Outline,
     pages: Arc<Version>,
+    rows: Option<Box<Rows>>,
     /// The entry of its last call and how many calls that has had, for one that is frozen in the middle of an entry.
     pub(crate) last: (u64, u32),
 }
@@ -89,7 +91,10 @@ impl Plugin {
         outline: &[u8],
         pages: &mut dyn Pages,
     ) -> Result<Arc<dyn Image>, Fault> {
-        let outline = Outline::decode(outline)?;
+        let (outline, rows) = (
+            Outline::decode(outline)?,
+            pages.rows().cloned().map(Box::new),
+        );
         let bytes = (outline.pages().sum::<usize>() * PAGE_BYTES) as u64;
         if bytes > spec.limits.memory_bytes {
             let lines = vec!["the image has more memory than the fsm may have".into()];
@@ -115,6 +120,7 @@ impl Plugin {
         Ok(Arc::new(Frozen {
             outline,
             pages,
+            rows,
             last: (0, 0),
         }))
     }
@@ -149,6 +155,8 @@ impl Body {
         budgets: &Budgets,
         last: (u64, u32),
     ) -> Result<Frozen, Fault> {
+        let tables = store.data_mut().tables.as_mut();
+        let rows = tables.map(|it| it.freeze().map(Box::new)).transpose()?;
         let outline = self.outline(store)?;
         let lineage = match &self.lineage {
             Some(lineage) => lineage,
@@ -159,6 +167,7 @@ impl Body {
         Ok(Frozen {
             outline,
             pages,
+            rows,
             last,
         })
     }
@@ -269,6 +278,7 @@ impl Body {
         let image = Frozen {
             outline,
             pages,
+            rows: None,
             last: (0, 0),
         };
         self.take_on(store, &image, Legacy::default())?;
@@ -299,6 +309,10 @@ impl Frozen {
 impl Image for Frozen {
     fn outline(&self) -> Vec<u8> {
         self.outline.encode()
+    }
+
+    fn rows(&self) -> Option<&Rows> {
+        self.rows.as_deref()
     }
 
     fn generation(&self) -> Generation {

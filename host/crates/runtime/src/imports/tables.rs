@@ -1,0 +1,155 @@
+//! `coracle:fsm/store@0.1.0`. Its fuel follows from the arguments and the answer alone.
+
+use coracle_contract::rows::{MAX_NAME_BYTES, Range, Row, Rows, RowsError};
+use wasmtime::Result;
+use wasmtime::component::{Linker, WasmList};
+
+use crate::fault::GuestError;
+use crate::store::{Context, Data, charge};
+
+/// Fuel of a call. Part of the semantics, like the next three.
+const CALL_FUEL: u64 = 20_000;
+const SCANNED_ROW_FUEL: u64 = 500;
+const WRITTEN_BYTE_FUEL: u64 = 16;
+
+/// The answer to a scan ends with the row that brings it to this size.
+const SCAN_BYTES: usize = 1 << 20;
+
+type List = WasmList<u8>;
+
+pub(super) fn define(linker: &mut Linker<Data>) -> Result<()> {
+    let mut instance = linker.instance("coracle:fsm/store@0.1.0")?;
+    instance.func_wrap("get", get)?;
+    instance.func_wrap("put", put)?;
+    instance.func_wrap("remove", remove)?;
+    instance.func_wrap("scan", scan)?;
+    instance.func_wrap("count", count)?;
+    instance.func_wrap("clear", clear)?;
+    instance.func_wrap("tables", tables)
+}
+
+fn get(mut store: Context<'_>, (table, key): (List, List)) -> Result<(Vec<u8>,)> {
+    let table = begin(&mut store, &table, key.len() as u64)?;
+    let key = key.as_le_slice(&store).to_vec();
+    let row = to_read(store.data_mut())?.get(&table, &key)?;
+    answer(
+        &mut store,
+        row.map_or_else(Vec::new, |it| it.as_bytes().to_vec()),
+        0,
+    )
+}
+
+fn put(
+    mut store: Context<'_>,
+    (table, key, version, value): (List, List, u32, List),
+) -> Result<()> {
+    let bytes = key.len() as u64 + value.len() as u64;
+    let table = begin(&mut store, &table, WRITTEN_BYTE_FUEL * bytes)?;
+    let key = key.as_le_slice(&store).to_vec();
+    let row = Row::new(version, value.as_le_slice(&store));
+    let limit = store.data().limits.store_bytes;
+    match to_write(store.data_mut())?.put(&table, &key, row, limit) {
+        Ok(()) => Ok(store.data_mut().count_rows()?),
+        Err(RowsError::Store(error)) => Err(error.into()),
+        Err(error @ RowsError::Full { .. }) => Err(error.into()),
+        Err(error) => Err(GuestError::trap(error.to_string()).into()),
+    }
+}
+
+fn remove(mut store: Context<'_>, (table, key): (List, List)) -> Result<(bool,)> {
+    let table = begin(&mut store, &table, WRITTEN_BYTE_FUEL * key.len() as u64)?;
+    let key = key.as_le_slice(&store).to_vec();
+    let was_there = to_write(store.data_mut())?.remove(&table, &key)?;
+    store.data_mut().count_rows()?;
+    Ok((was_there,))
+}
+
+fn scan(
+    mut store: Context<'_>,
+    (table, start, end, is_reverse, most): (List, List, List, bool, u32),
+) -> Result<(Vec<u8>,)> {
+    let table = begin(&mut store, &table, start.len() as u64 + end.len() as u64)?;
+    let [start, end] = [start, end].map(|it| it.as_le_slice(&store).to_vec());
+    let range = Range {
+        start: &start,
+        end: Some(&end[..]).filter(|it| !it.is_empty()),
+        is_reverse,
+    };
+    let (rows, mut bytes, mut count) = (to_read(store.data_mut())?, Vec::new(), 0);
+    if most > 0 {
+        rows.scan(&table, range, &mut |key, row| {
+            append(&mut bytes, key);
+            bytes.extend(row.version().to_le_bytes());
+            append(&mut bytes, row.value());
+            count += 1;
+            count < most && bytes.len() < SCAN_BYTES
+        })?;
+    }
+    answer(&mut store, bytes, count.into())
+}
+
+fn count(mut store: Context<'_>, (table,): (List,)) -> Result<(u64,)> {
+    let table = begin(&mut store, &table, 0)?;
+    Ok((to_read(store.data_mut())?.count(&table),))
+}
+
+fn clear(mut store: Context<'_>, (table,): (List,)) -> Result<()> {
+    let table = begin(&mut store, &table, 0)?;
+    to_write(store.data_mut())?.clear(&table);
+    Ok(())
+}
+
+fn tables(mut store: Context<'_>, (): ()) -> Result<(Vec<u8>,)> {
+    charge(&mut store, CALL_FUEL)?;
+    let (summary, mut bytes) = (
+        to_read(store.data_mut())?.summary().unwrap_or_default(),
+        Vec::new(),
+    );
+    for table in &summary.tables {
+        append(&mut bytes, table.name.as_bytes());
+        bytes.extend((table.versions.len() as u32).to_le_bytes());
+        for (version, rows) in &table.versions {
+            bytes.extend(version.to_le_bytes());
+            bytes.extend(rows.to_le_bytes());
+        }
+    }
+    answer(&mut store, bytes, summary.tables.len() as u64)
+}
+
+/// Charges for a call, and gives the name of its table. One that cannot be a name becomes empty, which no table has.
+fn begin(store: &mut Context<'_>, table: &List, fuel: u64) -> Result<String> {
+    charge(store, CALL_FUEL + fuel)?;
+    let name = Some(table.as_le_slice(&*store)).filter(|it| it.len() <= MAX_NAME_BYTES);
+    Ok(name
+        .and_then(|it| str::from_utf8(it).ok())
+        .unwrap_or_default()
+        .to_owned())
+}
+
+fn answer(store: &mut Context<'_>, bytes: Vec<u8>, rows: u64) -> Result<(Vec<u8>,)> {
+    charge(store, bytes.len() as u64 + rows * SCANNED_ROW_FUEL)?;
+    Ok((bytes,))
+}
+
+fn append(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.extend((bytes.len() as u32).to_le_bytes());
+    out.extend(bytes);
+}
+
+fn to_read(data: &mut Data) -> Result<&mut Rows, GuestError> {
+    let tables = data.tables.as_mut().map(|it| &mut it.rows);
+    tables.ok_or_else(|| {
+        GuestError::trap(
+            "only a machine with methods has tables, and not before `init` or `restore`",
+        )
+    })
+}
+
+fn to_write(data: &mut Data) -> Result<&mut Rows, GuestError> {
+    match data.tables.as_ref().is_some_and(|it| !it.is_writable) {
+        true => Err(GuestError::trap(
+            "a query or a snapshot cannot change a table: use a command",
+        )),
+        false => to_read(data),
+    }
+}

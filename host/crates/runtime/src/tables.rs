@@ -1,0 +1,72 @@
+//! The rows of one instance, and the memory that they take.
+
+use coracle_contract::Fault;
+use coracle_contract::rows::Rows;
+
+use crate::budget::{NoMemory, Share};
+use crate::exports::Guest;
+
+#[derive(Debug)]
+pub(crate) struct Tables {
+    pub(crate) rows: Rows,
+    /// Whether the present call may change them.
+    pub(crate) is_writable: bool,
+    share: Share,
+    /// The memory that `share` has, and that which another instance answers for.
+    counted: u64,
+    shared: u64,
+}
+
+impl Tables {
+    /// Those of a new instance, which takes these rows over; none if its plugin can have none. A twin pays only for what it
+    /// writes itself.
+    pub(crate) fn of(
+        guest: &Guest,
+        rows: Option<&Rows>,
+        is_twin: bool,
+    ) -> Result<Option<Box<Self>>, Fault> {
+        if !guest.imports_store || guest.schema.is_none() {
+            let summary = rows.and_then(Rows::summary).unwrap_or_default();
+            return summary.visible().next().map_or(Ok(None), |table| {
+                let (name, rows) = (&table.name, table.rows());
+                let words = format!("it has no tables, and `{name}` has {rows} rows: have the machine clear its tables first");
+                Err(Fault::Refused(words.into_bytes()))
+            });
+        }
+        let rows = rows
+            .cloned()
+            .unwrap_or_else(|| Rows::new(guest.budgets.store.clone()));
+        let mut tables = Box::new(Self {
+            shared: if is_twin { rows.memory_bytes() } else { 0 },
+            rows,
+            is_writable: false,
+            share: guest.budgets.memory.share(),
+            counted: 0,
+        });
+        tables
+            .count()
+            .map_err(|none| Fault::NoRoom(none.to_string()))?;
+        Ok(Some(tables))
+    }
+
+    /// Brings its share of the node's memory up to date.
+    pub(crate) fn count(&mut self) -> Result<(), NoMemory> {
+        let bytes = self.rows.memory_bytes().saturating_sub(self.shared);
+        match bytes > self.counted {
+            true => self.share.grow(bytes - self.counted)?,
+            false => self.share.set(bytes),
+        }
+        self.counted = bytes;
+        Ok(())
+    }
+
+    /// The rows for an image. A flush comes first, so that every fork of the image goes on from the newest tree.
+    pub(crate) fn freeze(&mut self) -> Result<Rows, Fault> {
+        if self.rows.is_flush_due() {
+            self.rows.flush().map_err(|error| Fault::from(&error))?;
+            self.count()
+                .map_err(|none| Fault::NoRoom(none.to_string()))?;
+        }
+        Ok(self.rows.clone())
+    }
+}
