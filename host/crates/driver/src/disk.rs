@@ -23,6 +23,11 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>>;
     /// Bytes that are free, where that is known.
     fn free_bytes(&self) -> io::Result<Option<u64>>;
+    /// Where a path is for the operating system, if it is there. Only then can snapshots link the files of tables.
+    fn real_path(&self, path: &Path) -> Option<PathBuf> {
+        let _ = path;
+        None
+    }
 }
 
 /// An open file of a [`Disk`].

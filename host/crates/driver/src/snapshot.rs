@@ -3,6 +3,7 @@
 use std::fmt;
 
 use coracle_contract::Digest;
+use coracle_contract::rows::TreeFile;
 use coracle_proto::{GroupId, Index, LogId};
 
 use crate::SnapshotRef;
@@ -17,6 +18,18 @@ pub enum Section {
     State = 2,
     /// The pages of an image. They are read from all layers, the lowest first.
     Pages = 3,
+    /// The rows of its tables: linked if the snapshot has [files](SnapshotReader::files), and else plain.
+    Rows = 4,
+}
+
+impl Section {
+    /// All of them, in the order of a file. The rows come early, because no instance can be made without them.
+    pub const ALL: [Self; 4] = [Self::Sessions, Self::Rows, Self::State, Self::Pages];
+
+    pub fn is_before(self, other: Self) -> bool {
+        let place = |section| Self::ALL.iter().position(|it| *it == section);
+        place(self) < place(other)
+    }
 }
 
 /// Layers of one snapshot, at most.
@@ -42,6 +55,24 @@ pub trait SnapshotStore: Send + Sync + fmt::Debug {
         header: &[u8],
         below: &SnapshotRef,
     ) -> Result<Box<dyn SnapshotWriter>, SnapshotError>;
+
+    /// As `create` or `create_above`, for a snapshot that keeps links to these files of a tree. Whoever sends it sends them.
+    fn create_linked(
+        &self,
+        (group, last): (GroupId, LogId),
+        header: &[u8],
+        below: Option<&SnapshotRef>,
+        files: &[TreeFile],
+    ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
+        match (below, files) {
+            (None, []) => self.create(group, last, header),
+            (Some(below), []) => self.create_above(group, last, header, below),
+            _ => Err(SnapshotError::Io {
+                context: "linking the files of tables".into(),
+                source: std::io::ErrorKind::Unsupported.into(),
+            }),
+        }
+    }
 
     /// Opens the file this reference names, and checks its header and trailer.
     fn open(
@@ -102,7 +133,7 @@ pub trait SnapshotStore: Send + Sync + fmt::Debug {
     fn discard(&self, group: GroupId, snapshot: &SnapshotRef) -> Result<(), SnapshotError>;
 }
 
-/// A file being written: header, then sessions, then state, then pages, then the trailer.
+/// A file being written: header, then its [sections](Section::ALL), then the trailer.
 pub trait SnapshotWriter: Send + fmt::Debug {
     /// Appends bytes to a section; sections in ascending order.
     fn write(&mut self, section: Section, bytes: &[u8]) -> Result<(), SnapshotError>;
@@ -117,6 +148,10 @@ pub trait SnapshotReader: Send + fmt::Debug {
     /// The next bytes of a section, at most `max`; empty at its end. Sections in ascending order;
     /// asking for a later one skips the rest of the earlier.
     fn read(&mut self, section: Section, max: usize) -> Result<Vec<u8>, SnapshotError>;
+    /// The files of a tree that it links. They stay while this does, and come first among its raw bytes.
+    fn files(&self) -> &[TreeFile] {
+        &[]
+    }
     /// Length of the whole file.
     fn file_len(&self) -> u64;
     /// Raw bytes of the file, to send it.

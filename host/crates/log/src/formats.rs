@@ -14,7 +14,7 @@ use coracle_driver::{Disk, File};
 use crate::anchor;
 use crate::identity::Identity;
 use crate::overlay::Overlay;
-use crate::snapshot_format::{HEADER_START_BYTES, Head, LAYER_FORMAT, MAGIC};
+use crate::snapshot_format::{HEADER_START_BYTES, Head, LINKED_FORMAT, MAGIC};
 use crate::store::{ANCHOR, LOG};
 use crate::table::Table;
 
@@ -22,9 +22,6 @@ use crate::table::Table;
 ///
 /// Number 2 is taken, by the release 461fb13, which came before this format. The next one is 3.
 pub const LOG_FORMAT: u32 = 1;
-
-/// Bytes between the start of a layer's head and its header: the log id and the digest of the layer below.
-const BELOW_BYTES: u64 = 16 + 32;
 
 /// Another format of the log, which differs only in the records of a replica's state.
 #[derive(Debug, Clone, Copy)]
@@ -81,20 +78,16 @@ impl NewerSnapshot {
         let mut start = [0; HEADER_START_BYTES];
         file.read_at(0, &mut start).ok()?;
         let format = u32::from_le_bytes(*start.strip_prefix(&MAGIC)?.first_chunk()?);
-        if format > LAYER_FORMAT {
-            let has_rotted = (1..=LAYER_FORMAT).any(|known| is_sound_as(file, start, known));
+        if format > LINKED_FORMAT {
+            let has_rotted = (1..=LINKED_FORMAT).any(|known| head_as(file, start, known).is_some());
             return (!has_rotted).then_some(Self {
                 part: "head",
                 found: format,
-                newest: LAYER_FORMAT,
+                newest: LINKED_FORMAT,
             });
         }
-        let below = BELOW_BYTES * u64::from(format == LAYER_FORMAT);
-        let mut header = [0; 4];
-        file.read_at(HEADER_START_BYTES as u64 + below, &mut header)
-            .ok()?;
-        let found = u32::from_le_bytes(header);
-        (found > SNAPSHOT_FORMAT && is_sound_as(file, start, format)).then_some(Self {
+        let found = u32::from_le_bytes(*head_as(file, start, format)?.header.first_chunk()?);
+        (found > SNAPSHOT_FORMAT).then_some(Self {
             part: "header",
             found,
             newest: SNAPSHOT_FORMAT,
@@ -116,17 +109,15 @@ impl fmt::Display for NewerSnapshot {
     }
 }
 
-/// Whether the head matches its checksum if it is taken to be of this format.
-fn is_sound_as(file: &dyn File, mut start: [u8; HEADER_START_BYTES], format: u32) -> bool {
+/// The head, if it matches its checksum when it is taken to be of this format.
+fn head_as(file: &dyn File, mut start: [u8; HEADER_START_BYTES], format: u32) -> Option<Head> {
     start[MAGIC.len()..][..4].copy_from_slice(&format.to_le_bytes());
-    let Ok(len) = Head::encoded_len(&start) else {
-        return false;
-    };
+    let len = Head::encoded_len(&start).ok()?;
     if !file.len().is_ok_and(|whole| whole >= len as u64) {
-        return false;
+        return None;
     }
     let mut head = start.to_vec();
     head.resize(len, 0);
     let rest = file.read_at(HEADER_START_BYTES as u64, &mut head[HEADER_START_BYTES..]);
-    rest.is_ok() && Head::decode(&head).is_ok()
+    rest.ok().and_then(|()| Head::decode(&head).ok())
 }

@@ -191,6 +191,7 @@ fn the_parts_of_a_snapshot_file_have_their_golden_bytes() {
         group: GroupId(9),
         last: LogId { term: 2, index: 90 },
         below: None,
+        links: Vec::new(),
         header: b"the header of the fsm".to_vec(),
     };
     check(

@@ -159,6 +159,7 @@ impl SnapshotFiles {
                 .and_then(|(group, _)| group.parse().ok());
             if group.is_some_and(|group| !hosted(GroupId(group))) {
                 self.0.disk.remove(&file).map_err(failed())?;
+                self.0.links.remove(&file);
             }
         }
         Ok(())
@@ -177,7 +178,9 @@ impl SnapshotFiles {
         last: LogId,
         header: &[u8],
     ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
-        Ok(Box::new(self.begin(group, last, header, None)?.of_image()))
+        Ok(Box::new(
+            self.begin(group, last, header, None, &[])?.of_image(),
+        ))
     }
 
     /// Adds bytes to an image that is being received, at `offset`. Answers how many are here then; if there

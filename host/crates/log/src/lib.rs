@@ -35,6 +35,7 @@ mod row;
 mod snapshot_files;
 mod snapshot_format;
 mod snapshot_layers;
+mod snapshot_links;
 mod snapshot_reader;
 mod snapshot_receiver;
 mod snapshot_stream;

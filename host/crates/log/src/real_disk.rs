@@ -65,6 +65,10 @@ impl RealDisk {
 }
 
 impl Disk for RealDisk {
+    fn real_path(&self, path: &Path) -> Option<PathBuf> {
+        Some(self.at(path))
+    }
+
     fn open(&self, path: &Path, create: bool) -> io::Result<Box<dyn File>> {
         let file = fs::OpenOptions::new()
             .read(true)

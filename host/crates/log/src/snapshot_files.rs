@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coracle_contract::Digest;
+use coracle_contract::rows::TreeFile;
 use coracle_driver::{
     Disk, SnapshotError, SnapshotReader, SnapshotReceiver, SnapshotRef, SnapshotStore,
     SnapshotWriter,
@@ -15,8 +16,9 @@ use coracle_proto::{GroupId, Index, LogId};
 
 use crate::snapshot_format::{Head, MAX_HEADER_BYTES, io_error};
 use crate::snapshot_layers::FileReader;
+use crate::snapshot_links::Links;
 use crate::snapshot_receiver::FileReceiver;
-use crate::snapshot_writer::FileWriter;
+use crate::snapshot_writer::{FileWriter, Temporary};
 
 const EXTENSION: &str = "snapshot";
 pub(crate) const TEMPORARY_EXTENSION: &str = "tmp";
@@ -44,6 +46,7 @@ pub(crate) struct Folder {
     pub(crate) partial: Mutex<BTreeSet<PathBuf>>,
     /// Held while files are removed, and while a layer gets its name: what is below that must not go meanwhile.
     layers: Mutex<()>,
+    pub(crate) links: Arc<Links>,
 }
 
 impl SnapshotFiles {
@@ -61,6 +64,7 @@ impl SnapshotFiles {
             }
         }
         Ok(Self(Arc::new(Folder {
+            links: Links::open(disk.real_path(folder)).map_err(failed())?,
             disk,
             path: folder.to_owned(),
             next: AtomicU64::new(0),
@@ -81,7 +85,7 @@ impl SnapshotFiles {
         self.named(group, last, digest)?.verify()
     }
 
-    /// Where a file is on the disk. One without layers is a snapshot of any folder in which it has this name.
+    /// Where a file is on the disk. One without layers and links is a snapshot of any folder in which it has this name.
     pub fn path(&self, group: GroupId, last: LogId, digest: &Digest) -> PathBuf {
         self.0.named(group, last, digest)
     }
@@ -96,12 +100,31 @@ impl SnapshotFiles {
         Ok(self.named(group, last, digest)?.into_layers())
     }
 
+    /// Copies a snapshot of another folder, with its layers. The files of its rows are only linked.
+    pub fn copy_from(
+        &self,
+        other: &Self,
+        group: GroupId,
+        last: LogId,
+        digest: &Digest,
+    ) -> Result<(), SnapshotError> {
+        let mut reader = other.named(group, last, digest)?;
+        let mut copy = Temporary::create(self.0.clone(), self.0.temporary(group))?;
+        copy.link(reader.files())?;
+        let start: u64 = reader.files().iter().map(|it| it.bytes).sum();
+        copy.copy(reader.file_len() - start, |at, piece| {
+            reader.read_raw(start + at, piece)
+        })?;
+        copy.publish(&reader.into_head(), digest)
+    }
+
     pub(crate) fn begin(
         &self,
         group: GroupId,
         last: LogId,
         header: &[u8],
         below: Option<(LogId, Digest)>,
+        files: &[TreeFile],
     ) -> Result<FileWriter, SnapshotError> {
         let temporary = self.0.temporary(group);
         if header.len() > MAX_HEADER_BYTES {
@@ -117,9 +140,10 @@ impl SnapshotFiles {
             group,
             last,
             below,
+            links: files.iter().map(|it| (it.bytes, it.checksum)).collect(),
             header: header.to_vec(),
         };
-        FileWriter::create(self.0.clone(), temporary, head)
+        FileWriter::create(self.0.clone(), temporary, head, files)
     }
 
     /// Opens the file of this name, which must hold what its name says.
@@ -151,6 +175,7 @@ impl SnapshotStore for SnapshotFiles {
         let name = path.display().to_string();
         let failed = || io_error("removing", &name);
         self.0.disk.remove(&path).map_err(failed())?;
+        self.0.links.remove(&path);
         self.0.disk.sync_dir(&self.0.path).map_err(failed())
     }
 
@@ -172,7 +197,7 @@ impl SnapshotStore for SnapshotFiles {
         last: LogId,
         header: &[u8],
     ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
-        Ok(Box::new(self.begin(group, last, header, None)?))
+        self.create_linked((group, last), header, None, &[])
     }
 
     fn create_above(
@@ -182,8 +207,18 @@ impl SnapshotStore for SnapshotFiles {
         header: &[u8],
         below: &SnapshotRef,
     ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
-        let below = Some((below.last, below.digest));
-        Ok(Box::new(self.begin(group, last, header, below)?))
+        self.create_linked((group, last), header, Some(below), &[])
+    }
+
+    fn create_linked(
+        &self,
+        (group, last): (GroupId, LogId),
+        header: &[u8],
+        below: Option<&SnapshotRef>,
+        files: &[TreeFile],
+    ) -> Result<Box<dyn SnapshotWriter>, SnapshotError> {
+        let below = below.map(|it| (it.last, it.digest));
+        Ok(Box::new(self.begin(group, last, header, below, files)?))
     }
 
     fn open(
@@ -266,6 +301,8 @@ impl SnapshotStore for SnapshotFiles {
         let mut files = all.clone();
         files.retain(|file| superseded(file) && !keep.contains(file));
         files.truncate(files.len().saturating_sub(older));
+        // Also of those that stay as layers: only their pages are needed.
+        files.iter().for_each(|it| self.0.links.remove(it));
         for file in all.iter().rev() {
             if files.is_empty() || files.contains(file) {
                 continue;
@@ -306,7 +343,7 @@ impl Folder {
         Ok(files)
     }
 
-    fn temporary(&self, group: GroupId) -> PathBuf {
+    pub(crate) fn temporary(&self, group: GroupId) -> PathBuf {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         self.path
             .join(format!("{group}-{number}.{TEMPORARY_EXTENSION}"))

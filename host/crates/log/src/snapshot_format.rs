@@ -2,13 +2,15 @@
 //!
 //! ```text
 //! head      "coracles" | u32 format | u64 group | u64 term | u64 index
-//!           | u32 length | in format 2: below | header of the fsm | u32 CRC-32C of all that
+//!           | u32 length | in format 2: below | in format 3: links | header of the fsm | u32 CRC-32C of all that
 //! chunk     u8 section | u32 length | u32 CRC-32C of section, length and bytes | bytes
 //! trailer   u8 0 | u64 length of the file | SHA-256 of all before the trailer | u32 CRC-32C of the trailer
 //! below     u64 term | u64 index | SHA-256 in its trailer
+//! links     u8 0, or 1 and below | u32 n | n x (u64 length | u128 XXH3)
 //! ```
 //!
-//! A file of format 2 is a *layer* on the one that it names, see [`crate::snapshot_layers`].
+//! A file of format 2 is a *layer* on the one that it names, see [`crate::snapshot_layers`]. One of format 3 has links to
+//! the files of tables, see [`crate::snapshot_links`].
 //!
 //! Numbers are little-endian. `header` is what the driver says of the state (`SnapshotHeader`).
 
@@ -20,7 +22,8 @@ use crate::fields::{Fields, Malformed, put_log_id};
 
 pub(crate) const MAGIC: [u8; 8] = *b"coracles";
 const FORMAT: u32 = 1;
-pub(crate) const LAYER_FORMAT: u32 = 2;
+const LAYER_FORMAT: u32 = 2;
+pub(crate) const LINKED_FORMAT: u32 = 3;
 
 /// Bytes before the caller's header.
 pub(crate) const HEADER_START_BYTES: usize = 8 + 4 + 8 + 16 + 4;
@@ -45,6 +48,8 @@ pub(crate) struct Head {
     pub(crate) last: LogId,
     /// The last entry and the digest of the file on which this one is a layer.
     pub(crate) below: Option<(LogId, Digest)>,
+    /// The length and the checksum of each file that it links.
+    pub(crate) links: Vec<(u64, u128)>,
     pub(crate) header: Vec<u8>,
 }
 
@@ -65,6 +70,15 @@ impl Head {
             put_log_id(&mut below, last);
             below.extend(digest.0);
         }
+        if !self.links.is_empty() {
+            format = LINKED_FORMAT;
+            below.insert(0, self.below.is_some().into());
+            below.extend((self.links.len() as u32).to_le_bytes());
+            for (bytes, checksum) in &self.links {
+                below.extend(bytes.to_le_bytes());
+                below.extend(checksum.to_le_bytes());
+            }
+        }
         out.extend_from_slice(&format.to_le_bytes());
         out.extend_from_slice(&self.group.0.to_le_bytes());
         put_log_id(&mut out, self.last);
@@ -75,13 +89,21 @@ impl Head {
         out
     }
 
+    /// The bytes of all files that it links.
+    pub(crate) fn linked_bytes(&self) -> u64 {
+        self.links
+            .iter()
+            .map(|it| it.0)
+            .fold(0, u64::saturating_add)
+    }
+
     /// From the first [`HEADER_START_BYTES`]: how long the whole header is, checksum included.
     pub(crate) fn encoded_len(start: &[u8; HEADER_START_BYTES]) -> Result<usize, Malformed> {
         let mut fields = Fields(start);
         if fields.array()? != MAGIC {
             return Err(Malformed("it is no snapshot file"));
         }
-        if ![FORMAT, LAYER_FORMAT].contains(&fields.u32()?) {
+        if !(FORMAT..=LINKED_FORMAT).contains(&fields.u32()?) {
             return Err(Malformed("its format is not known to this version"));
         }
         fields.bytes(8 + 16)?;
@@ -104,14 +126,19 @@ impl Head {
         let group = GroupId(fields.u64()?);
         let last = fields.log_id()?;
         fields.u32()?;
-        let below = match format {
-            LAYER_FORMAT => Some((fields.log_id()?, Digest(fields.array()?))),
-            _ => None,
+        let is_linked = format == LINKED_FORMAT;
+        let below = match format == LAYER_FORMAT || (is_linked && fields.u8()? == 1) {
+            true => Some((fields.log_id()?, Digest(fields.array()?))),
+            false => None,
         };
+        let count = if is_linked { fields.u32()? } else { 0 };
+        let links = (0..count).map(|_| Ok((fields.u64()?, u128::from_le_bytes(fields.array()?))));
+        let links = links.collect::<Result<_, Malformed>>()?;
         Ok(Self {
             group,
             last,
             below,
+            links,
             header: fields.0.to_vec(),
         })
     }
@@ -140,6 +167,7 @@ impl ChunkHead {
             1 => Section::Sessions,
             2 => Section::State,
             3 => Section::Pages,
+            4 => Section::Rows,
             _ => return Err(Malformed("a chunk is of an unknown section")),
         };
         let len = fields.u32()? as usize;

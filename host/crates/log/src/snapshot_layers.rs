@@ -14,11 +14,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use coracle_contract::Digest;
+use coracle_contract::rows::TreeFile;
 use coracle_driver::{Disk, File, MAX_LAYERS, Section, SnapshotError, SnapshotReader};
 use coracle_proto::{GroupId, LogId};
 
 use crate::snapshot_files::Folder;
 use crate::snapshot_format::{Head, io_error};
+use crate::snapshot_links::{Linked, read_at};
 use crate::snapshot_reader::Layer;
 
 /// A snapshot whose layers are all there, with sound heads and trailers.
@@ -31,25 +33,45 @@ pub(crate) struct FileReader {
     read: usize,
     /// The other files that it needs.
     pub(crate) needs: Vec<PathBuf>,
+    /// Only the links of the top layer count.
+    linked: Option<Linked>,
 }
 
 impl FileReader {
     /// Opens a file that needs no other one; also returns the digest in its last trailer.
     pub(crate) fn open(disk: &dyn Disk, path: &Path) -> Result<(Self, Digest), SnapshotError> {
-        Self::above(top(disk, path)?, None)
+        Self::whole(top(disk, path)?)
     }
 
     /// The same for a file that is open.
     pub(crate) fn new(file: Box<dyn File>, name: String) -> Result<(Self, Digest), SnapshotError> {
-        Self::above(last_layer(file, name)?, None)
+        Self::whole(last_layer(file, name)?)
     }
 
     /// The same for a file that may need others of its folder.
     pub(crate) fn within(folder: &Folder, path: &Path) -> Result<(Self, Digest), SnapshotError> {
-        Self::above(top(&*folder.disk, path)?, Some(folder))
+        let (mut reader, digest) = Self::above(top(&*folder.disk, path)?, Some(folder))?;
+        if !reader.top.head.links.is_empty() {
+            reader.linked = Some(folder.links.read(path, &reader.top.head)?);
+        }
+        Ok((reader, digest))
     }
 
-    fn above(top: Layer, folder: Option<&Folder>) -> Result<(Self, Digest), SnapshotError> {
+    /// Users bring such files, and no node parses the files of a tree that a user has made.
+    fn whole(top: Layer) -> Result<(Self, Digest), SnapshotError> {
+        match top.head.links.is_empty() {
+            true => Self::above(top, None),
+            false => Err(top.damaged(
+                "its rows are in other files of a node; `coracle snapshot save` gives a whole one",
+            )),
+        }
+    }
+
+    /// A layer with those below it, and without the files that it links.
+    pub(crate) fn above(
+        top: Layer,
+        folder: Option<&Folder>,
+    ) -> Result<(Self, Digest), SnapshotError> {
         let (mut below, mut needs) = (Vec::new(), Vec::new());
         while let upper = below.last().unwrap_or(&top)
             && let Some((last, digest)) = upper.head.below
@@ -77,6 +99,7 @@ impl FileReader {
             below,
             read: 0,
             needs,
+            linked: None,
         };
         Ok((reader, digest))
     }
@@ -91,7 +114,7 @@ impl FileReader {
 
     /// A reader for each layer alone, the lowest first. Each checks its digest at its end.
     pub(crate) fn into_layers(self) -> Vec<Box<dyn SnapshotReader>> {
-        let alone = |mut top: Layer| -> Box<dyn SnapshotReader> {
+        let alone = |(mut top, linked): (Layer, _)| -> Box<dyn SnapshotReader> {
             top.check_digest();
             let (below, needs) = (Vec::new(), Vec::new());
             Box::new(Self {
@@ -99,11 +122,13 @@ impl FileReader {
                 below,
                 read: 0,
                 needs,
+                linked,
             })
         };
         self.below
             .into_iter()
-            .chain([self.top])
+            .map(|layer| (layer, None))
+            .chain([(self.top, self.linked)])
             .map(alone)
             .collect()
     }
@@ -115,6 +140,7 @@ impl FileReader {
     /// Reads all of it: every checksum, and the digest of each layer, which the layer above names.
     pub(crate) fn verify(&mut self) -> Result<(), SnapshotError> {
         self.below.iter_mut().try_for_each(Layer::verify)?;
+        self.linked.iter().try_for_each(Linked::verify)?;
         self.top.verify()
     }
 
@@ -140,19 +166,37 @@ impl SnapshotReader for FileReader {
         self.top.read(section, max)
     }
 
+    fn files(&self) -> &[TreeFile] {
+        self.linked.as_ref().map_or(&[], |it| &it.files)
+    }
+
     fn file_len(&self) -> u64 {
-        self.layers().map(|it| it.bytes.end - it.bytes.start).sum()
+        let layers = self.layers().map(|it| it.bytes.end - it.bytes.start);
+        layers.chain(self.files().iter().map(|it| it.bytes)).sum()
     }
 
     fn read_raw(&mut self, mut offset: u64, mut buffer: &mut [u8]) -> Result<(), SnapshotError> {
-        for layer in self.layers() {
-            let len = layer.bytes.end - layer.bytes.start;
-            let here = len.saturating_sub(offset).min(buffer.len() as u64) as usize;
-            let (now, later) = buffer.split_at_mut(here);
-            if here > 0 {
-                layer.fill(layer.bytes.start + offset, now)?;
+        // The part of the buffer that the next so many bytes fill, and where in them it begins.
+        let mut share = |len: u64| {
+            let (at, here) = (
+                offset,
+                len.saturating_sub(offset).min(buffer.len() as u64) as usize,
+            );
+            offset = offset.saturating_sub(len);
+            buffer
+                .split_off_mut(..here)
+                .filter(|_| here > 0)
+                .map(|part| (at, part))
+        };
+        for file in self.files() {
+            if let Some((at, part)) = share(file.bytes) {
+                read_at(file, at, part)?;
             }
-            (offset, buffer) = (offset.saturating_sub(len), later);
+        }
+        for layer in self.layers() {
+            if let Some((at, part)) = share(layer.bytes.end - layer.bytes.start) {
+                layer.fill(layer.bytes.start + at, part)?;
+            }
         }
         match buffer {
             [] => Ok(()),
@@ -161,7 +205,7 @@ impl SnapshotReader for FileReader {
     }
 }
 
-fn top(disk: &dyn Disk, path: &Path) -> Result<Layer, SnapshotError> {
+pub(crate) fn top(disk: &dyn Disk, path: &Path) -> Result<Layer, SnapshotError> {
     let name = path.display().to_string();
     match disk.open(path, false) {
         Ok(file) => last_layer(file, name),

@@ -49,6 +49,7 @@ impl Layer {
                 group: GroupId(0),
                 last: LogId::default(),
                 below: None,
+                links: Vec::new(),
                 header: Vec::new(),
             },
             digest: Digest([0; 32]),
@@ -67,7 +68,8 @@ impl Layer {
         (layer.bytes.start, layer.digest) = (start, digest);
         layer.read_head()?;
         match layer.head.below {
-            None if start > 0 => Err(layer.misfit()),
+            // While it is received, the files that it links stand before it.
+            None if start > 0 && start != layer.head.linked_bytes() => Err(layer.misfit()),
             _ => Ok(layer),
         }
     }
@@ -102,7 +104,7 @@ impl Layer {
         self.check_digest();
         let mut section = Section::Sessions;
         while let Some(chunk) = self.next_chunk()? {
-            if (chunk.section as u8) < section as u8 {
+            if chunk.section.is_before(section) {
                 return Err(self.damaged("its sections are out of order"));
             }
             section = chunk.section;
@@ -162,8 +164,7 @@ impl Layer {
     /// See [`SnapshotReader::read`](coracle_driver::SnapshotReader::read).
     pub(crate) fn read(&mut self, section: Section, max: usize) -> Result<Vec<u8>, SnapshotError> {
         loop {
-            let here = self.section as u8;
-            if here > section as u8 {
+            if section.is_before(self.section) {
                 return Ok(Vec::new());
             }
             if self.section == section && self.taken < self.chunk.len() {

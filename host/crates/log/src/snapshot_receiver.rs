@@ -9,7 +9,7 @@ use coracle_proto::{GroupId, LogId};
 
 use crate::snapshot_files::Folder;
 use crate::snapshot_format::io_error;
-use crate::snapshot_layers::FileReader;
+use crate::snapshot_layers::{FileReader, top};
 use crate::snapshot_writer::Temporary;
 
 /// A file on its way in, under a temporary name.
@@ -53,6 +53,30 @@ impl FileReceiver {
         };
         Ok((receiver, len))
     }
+
+    /// Gives the files that the snapshot links a place of their own, and goes on with the rest.
+    fn extract_links(&mut self) -> Result<(), SnapshotError> {
+        let folder = &self.temporary.folder;
+        let top = top(&*folder.disk, &self.temporary.path)?;
+        let start = top.head.linked_bytes();
+        if top.head.links.is_empty() {
+            return Ok(());
+        }
+        if start > top.bytes.start {
+            return Err(top.damaged("the files of its rows have not come with it"));
+        }
+        let mut rest = Temporary::create(Arc::clone(folder), folder.temporary(self.group))?;
+        rest.copy(top.bytes.end - start, |at, piece| {
+            top.fill(start + at, piece)
+        })?;
+        let draft = folder
+            .links
+            .draft(&rest.path)
+            .map_err(io_error("linking the rows of", &rest.name))?;
+        rest.draft = Some(draft.extract(&*self.temporary.file, &top.head)?);
+        self.temporary = rest;
+        Ok(())
+    }
 }
 
 impl SnapshotReceiver for FileReceiver {
@@ -68,8 +92,9 @@ impl SnapshotReceiver for FileReceiver {
     ) -> Result<(Digest, Vec<u8>), SnapshotError> {
         // Either it is what it should be, or to go on with it would lead to the same end.
         self.temporary.discard();
+        self.extract_links()?;
         let disk = &*self.temporary.folder.disk;
-        let (mut reader, digest) = FileReader::open(disk, &self.temporary.path)?;
+        let (mut reader, digest) = FileReader::above(top(disk, &self.temporary.path)?, None)?;
         reader.verify()?;
         let head = reader.into_head();
         if head.group != self.group {

@@ -24,6 +24,7 @@ impl SnapshotStream {
                 group,
                 last,
                 below,
+                links: Vec::new(),
                 header,
             }
             .encode(),

@@ -4,13 +4,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use coracle_contract::Digest;
+use coracle_contract::rows::TreeFile;
 use coracle_driver::{File, Hasher, Section, SnapshotError, SnapshotWriter};
 
 use crate::snapshot_files::{Folder, IMAGE_EXTENSION};
 use crate::snapshot_format::{
     ChunkHead, Head, MAX_CHUNK_BYTES, TRAILER_BYTES, encode_trailer, io_error,
 };
-use crate::snapshot_layers::FileReader;
+use crate::snapshot_layers::{FileReader, top};
+use crate::snapshot_links::{Draft, pieces};
 
 /// Bytes after which a file is synced while it is written. The log's own syncs would wait behind one large sync.
 const SYNC_BYTES: u64 = 4 << 20;
@@ -37,6 +39,8 @@ pub(crate) struct Temporary {
     pub(crate) name: String,
     fate: Fate,
     is_image: bool,
+    /// The files that it is to link.
+    pub(crate) draft: Option<Draft>,
 }
 
 /// What happens to a temporary file when it is dropped.
@@ -62,6 +66,7 @@ impl Temporary {
             name,
             fate: Fate::Removed,
             is_image: false,
+            draft: None,
         })
     }
 
@@ -84,20 +89,48 @@ impl Temporary {
             .map_err(io_error("writing", &self.name))
     }
 
+    /// Fills it with so many bytes, which `read` gives by their offsets.
+    pub(crate) fn copy(
+        &self,
+        bytes: u64,
+        mut read: impl FnMut(u64, &mut [u8]) -> Result<(), SnapshotError>,
+    ) -> Result<(), SnapshotError> {
+        pieces(bytes).try_for_each(|(at, mut piece)| {
+            read(at, &mut piece).and_then(|()| self.write(at, &piece))
+        })
+    }
+
+    pub(crate) fn link(&mut self, files: &[TreeFile]) -> Result<(), SnapshotError> {
+        if !files.is_empty() {
+            let draft = self
+                .folder
+                .links
+                .draft(&self.path)
+                .and_then(|it| it.link(files));
+            self.draft = Some(draft.map_err(io_error("linking the rows of", &self.name))?);
+        }
+        Ok(())
+    }
+
     fn sync(&self) -> Result<(), SnapshotError> {
         self.file.sync().map_err(io_error("syncing", &self.name))
     }
 
     pub(crate) fn publish(mut self, head: &Head, digest: &Digest) -> Result<(), SnapshotError> {
         self.sync()?;
-        let _nothing_goes = head.below.map(|_| self.folder.layers());
+        let _nothing_goes =
+            (head.below.is_some() || self.draft.is_some()).then(|| self.folder.layers());
         if head.below.is_some() {
-            FileReader::within(&self.folder, &self.path)?;
+            FileReader::above(top(&*self.folder.disk, &self.path)?, Some(&self.folder))?;
         }
         let path = match self.is_image {
             true => self.folder.image(digest, IMAGE_EXTENSION),
             false => self.folder.named(head.group, head.last, digest),
         };
+        if let Some(draft) = &self.draft {
+            let published = self.folder.links.publish(draft, &path);
+            published.map_err(io_error("linking the rows of", &self.name))?;
+        }
         self.folder.publish(&self.path, &path)?;
         self.fate = Fate::Published;
         Ok(())
@@ -120,6 +153,7 @@ impl FileWriter {
         folder: Arc<Folder>,
         path: PathBuf,
         head: Head,
+        files: &[TreeFile],
     ) -> Result<Self, SnapshotError> {
         let mut writer = Self {
             temporary: Temporary::create(folder, path)?,
@@ -129,6 +163,7 @@ impl FileWriter {
             chunk: Vec::with_capacity(MAX_CHUNK_BYTES),
             head,
         };
+        writer.temporary.link(files)?;
         let head = writer.head.encode();
         writer.put(&head)?;
         Ok(writer)
@@ -163,7 +198,7 @@ impl FileWriter {
 
 impl SnapshotWriter for FileWriter {
     fn write(&mut self, section: Section, mut bytes: &[u8]) -> Result<(), SnapshotError> {
-        if (section as u8) < self.section as u8 {
+        if section.is_before(self.section) {
             return Err(SnapshotError::Damaged {
                 file: self.temporary.name.clone(),
                 reason: format!("{section:?} was written after {:?}", self.section),

@@ -174,6 +174,7 @@ fn worker(group: GroupId, state: WorkerState) -> WorkerStatus {
         asks_caller: None,
         schema: None,
         tables: None,
+        rows: None,
         mode: Default::default(),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use coracle_contract::rows::Store;
 use coracle_contract::{
     Digest, Environment, Fault, Image, Machine, MachineSpec, Machines, Pages, Schema, Source,
 };
@@ -25,6 +26,10 @@ impl NativeMachines {
 impl Machines for NativeMachines {
     fn has(&self, plugin: &Digest) -> bool {
         *plugin == MachineSpec::NATIVE || self.others.has(plugin)
+    }
+
+    fn store(&self) -> Option<Arc<dyn Store>> {
+        self.others.store()
     }
 
     fn schema(&self, spec: &MachineSpec) -> Result<Option<Arc<Schema>>, Fault> {

@@ -3,6 +3,7 @@
 //! Nothing that is replicated changes before an entry is done with, though the live instance may be gone: an entry that
 //! stops half way is simply applied again.
 
+use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, Environment, MachineSpec};
 use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId, NodeId};
 
@@ -227,6 +228,7 @@ impl Applier {
             mode: guest.mode(),
             schema: guest.schema(),
             tables: replicated.tables().map(Tables::status),
+            rows: guest.rows_summary(),
         }
     }
 
@@ -320,6 +322,7 @@ impl Applier {
 
     fn ensure_live(&mut self) -> Result<(), Stop> {
         self.unshelve()?;
+        self.guest.rows().map_or(Ok(()), Rows::check)?;
         let revived = self.revive();
         revived.map_err(|trouble| trouble.unexpected(self.applied()))
     }
@@ -375,6 +378,7 @@ impl Applier {
         self.unpublished.heads.extend(head);
         let fuel = self.guest.settle(index, time, bytes, applied.fuel);
         self.snapshots.count_entry(bytes, fuel);
+        self.snapshots.count_fuel(self.guest.take_access_fuel());
         self.totals.count(&result.verdicts);
         self.totals.fuel += fuel;
         self.totals.time = time;
@@ -568,8 +572,9 @@ impl Applier {
         // A restart goes through these calls again.
         self.snapshots.count_fuel(wasted);
         self.changes = std::mem::take(&mut effects.changes);
+        let link = self.replicated.record_changes(environment, &self.changes);
         Applied {
-            link: Some(self.replicated.record_changes(environment, &self.changes)),
+            link: Some(link.with_rows(self.guest.rows().map_or(0, Rows::sum))),
             fuel: effects.spent.map(|it| it.kept),
             ..Applied::default()
         }

@@ -8,6 +8,7 @@ use super::header::SnapshotHeader;
 use super::image_file::load;
 use super::instance::{Frozen, Instance};
 use super::options::WorkerContext;
+use super::rows_file::read_rows;
 use super::state_file::StateSource;
 use super::stop::{Stop, Trouble};
 use crate::SnapshotRef;
@@ -102,7 +103,9 @@ impl Base {
         }
         let mut source = match &self.snapshot {
             Some(snapshot) if self.is_image => return self.load(context, group, snapshot, slack),
-            Some(snapshot) => Some(StateSource::open(context, group, snapshot)?),
+            Some(snapshot) => {
+                Some(StateSource::open(context, group, snapshot)?.with_rows(machines)?)
+            }
             None => None,
         };
         let state = source.as_mut().map(|source| source as _);
@@ -133,8 +136,14 @@ impl Base {
         let header = SnapshotHeader::decode(reader.header()).ok();
         let no_image = || Stop::Gone(format!("snapshot {} has no image", snapshot.last));
         let summary = header.and_then(|it| it.image).ok_or_else(no_image)?;
+        let rows = read_rows(machines.store(), reader.as_mut())?;
         let frozen = Frozen {
-            image: load(machines, &self.spec, &summary.outline, reader.as_mut())??,
+            image: load(
+                machines,
+                &self.spec,
+                (&summary.outline, rows),
+                reader.as_mut(),
+            )??,
             at: self.from,
             time: self.time,
         };

@@ -44,11 +44,20 @@ pub(super) enum Link {
     Image,
     /// Nothing, and a failure is hashed as engine epoch 1 has it.
     FirstEpoch,
-    /// The digest of what it has done to timers and events.
+    /// The digest of what it has done to timers and events, and of the rows behind it.
     Effects(u64),
 }
 
 impl Link {
+    /// The same for an entry behind which the rows have this sum.
+    pub(super) fn with_rows(self, sum: u64) -> Self {
+        match self {
+            Self::Plain if sum != 0 => Self::Effects(sum),
+            Self::Effects(digest) => Self::Effects(digest ^ sum),
+            other => other,
+        }
+    }
+
     pub(super) fn is_checkpoint(self) -> bool {
         matches!(self, Self::State(_) | Self::Image)
     }

@@ -267,15 +267,17 @@ impl Checkpoint<'_> {
         next.replace_tables(self.position.index, tables);
         next.begin(self.environment, self.guest.schema().as_deref());
         let is_imaged = self.guest.mode() != Mode::Logical;
-        if let Some(image) = upload.only_image(&*self.context.machines, spec, is_imaged)? {
+        let machines = &*self.context.machines;
+        let rows = upload.rows(machines, spec)?;
+        if let Some(image) = upload.only_image(machines, spec, is_imaged, rows.as_ref())? {
             let frozen = Frozen::behind(self.environment, image);
             let save = self.save_of(spec, frozen, next, Ancestry::default());
             return self.begin_from_image(save);
         }
         let (header, limit) = (self.header(&next, spec), spec.limits.snapshot_bytes);
-        let snapshot = self
-            .snapshots
-            .write(&header, &next, |file| upload.copy_state(limit, file))?;
+        let snapshot = self.snapshots.write(&header, (&next, rows), |file| {
+            upload.copy_state(limit, file)
+        })?;
         self.begin_from_logical(&header, snapshot, next)
     }
 
@@ -306,7 +308,8 @@ impl Checkpoint<'_> {
             }
             StateAfter::Present { dropped, .. } => {
                 back.activate(entry, &spec);
-                self.snapshots.write(&header, &back, |file| {
+                let rows = self.guest.rows().cloned();
+                self.snapshots.write(&header, (&back, rows), |file| {
                     let mut state = Dropping::new(dropped, file);
                     self.guest.write_state(entry, &spec, &mut state)?;
                     Ok(state.end()?)
@@ -317,9 +320,10 @@ impl Checkpoint<'_> {
                 back.replace_tables(index, upload.remembered(schema.is_some())?.1);
                 // The timers of its hooks have gone with the others.
                 back.begin(entry, schema);
+                let rows = upload.rows(&*self.context.machines, &spec)?;
                 let most = spec.limits.snapshot_bytes;
                 self.snapshots
-                    .write(&header, &back, |file| upload.copy_state(most, file))?
+                    .write(&header, (&back, rows), |file| upload.copy_state(most, file))?
             }
         };
         self.begin_from_logical(&header, file, back)
@@ -335,7 +339,8 @@ impl Checkpoint<'_> {
         // Whether images are written yet is this replica's own affair, and must decide nothing.
         self.save_until(0)?;
         let header = self.header(&next, spec);
-        let snapshot = self.snapshots.write(&header, &next, |file| {
+        let rows = self.guest.rows().cloned();
+        let snapshot = self.snapshots.write(&header, (&next, rows), |file| {
             self.guest.write_state(self.environment, spec, file)
         })?;
         self.begin_from_logical(&header, snapshot, next)

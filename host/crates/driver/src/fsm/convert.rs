@@ -8,6 +8,7 @@ use super::header::SnapshotHeader;
 use super::image_file::load;
 use super::instance::Frozen;
 use super::options::CHUNK_BYTES;
+use super::rows_file::read_rows;
 use super::stop::{Stop, Trouble};
 use crate::task::Step;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotWriter};
@@ -32,7 +33,7 @@ pub enum ConvertError {
     Host(String),
 }
 
-/// Copies the remembered commands of a file, and writes its state in the logical form. Answers the digest of the new file.
+/// Copies the remembered commands and the rows of a file, and writes its state in the logical form. Answers the digest of the new file.
 ///
 /// `header` is that of the file, with the limits and the epoch under which its plugin is to run. `create` is given the
 /// header of the new one. The call needs the stack that machines need.
@@ -55,8 +56,12 @@ pub fn convert(
             chunk => writer.write(Section::Sessions, &chunk)?,
         }
     }
+    let rows = read_rows(machines.store(), reader)?;
+    for chunk in rows.iter().flat_map(|it| it.plain()) {
+        writer.write(Section::Rows, &chunk.map_err(SnapshotError::from)?)?;
+    }
     let (spec, environment) = (&header.spec, &header.environment);
-    let image = load(machines, spec, &summary.outline, reader)??;
+    let image = load(machines, spec, (&summary.outline, rows), reader)??;
     let instance = Frozen::behind(environment, image).fork(machines, spec, false)?;
     instance.write_state(environment, &spec.limits, writer.as_mut())?;
     Ok(writer.finish()?)

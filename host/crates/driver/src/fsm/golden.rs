@@ -44,6 +44,7 @@ fn the_header_of_a_snapshot_has_its_golden_bytes() {
         chain,
         skipped: 290,
         image: None,
+        rows: None,
     };
     check(
         "golden/snapshot-header.v1.hex",

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use coracle_contract::rows::{Rows, RowsSummary};
 use coracle_contract::{Digest, Environment, Image, MachineSpec, Returned, Schema, read_commands};
 use coracle_proto::{GroupId, Index};
 
@@ -16,6 +17,7 @@ use super::effects::{Failure, Output};
 use super::heard::Heard;
 use super::instance::{Frozen, Instance};
 use super::options::{Backlog, MAX_CALM_FREEZES, SMALL_BYTES, WorkerContext, WorkerOptions};
+use super::row_meter::RowMeter;
 use super::shared::Published;
 use super::state_file::StateSource;
 use super::status::{Mode, WorkerState};
@@ -49,6 +51,7 @@ pub(super) struct Guest {
     /// How many histories it has begun itself.
     beginnings: u64,
     heard: Heard,
+    meter: RowMeter,
     published: Published,
 }
 
@@ -69,6 +72,7 @@ impl Guest {
             schema: None,
             beginnings: 0,
             heard: Heard::default(),
+            meter: RowMeter::default(),
             published: Published::default(),
         }
     }
@@ -107,6 +111,21 @@ impl Guest {
 
     pub(super) fn live(&self) -> Option<&Instance> {
         self.live.as_ref()
+    }
+
+    /// The rows of the live instance, if that can have any.
+    pub(super) fn rows(&self) -> Option<&Rows> {
+        self.live().and_then(Instance::rows)
+    }
+
+    /// What the rows of its last instance add up to.
+    pub(super) fn rows_summary(&self) -> Option<Arc<RowsSummary>> {
+        self.base.as_ref().and(self.meter.summary())
+    }
+
+    /// See [`RowMeter::take_fuel`].
+    pub(super) fn take_access_fuel(&mut self) -> u64 {
+        self.meter.take_fuel()
     }
 
     pub(super) fn mode(&self) -> Mode {
@@ -226,6 +245,7 @@ impl Guest {
         };
         self.asks_caller = Some(instance.asks_caller());
         self.schema = instance.schema().cloned();
+        self.meter.note(instance.rows());
         self.live = Some(instance);
     }
 
@@ -402,6 +422,7 @@ impl Guest {
     ) -> u64 {
         let fuel = self.live.as_mut().map_or(0, |live| {
             live.reach(index, time);
+            self.meter.note(live.rows());
             live.take_fuel()
         });
         let fuel = kept.unwrap_or(fuel);
@@ -457,6 +478,7 @@ impl Guest {
         let options = options.after_calm(self.calm_freezes);
         if self.frozen.is_none()
             || options.freezes_after(&self.unfrozen)
+            || live.rows().is_some_and(Rows::is_flush_due)
             || live.touched_pages() > options.freeze_pages
         {
             self.freeze()?;

@@ -1,5 +1,6 @@
 //! The header of a snapshot file: everything a replica must know of a group beside its state.
 
+use coracle_contract::rows::RowsSummary;
 use coracle_contract::{Digest, Environment, MachineSpec};
 use coracle_proto::{Configuration, GroupId, Index, LogId};
 use serde::{Deserialize, Serialize};
@@ -7,10 +8,13 @@ use serde::{Deserialize, Serialize};
 use super::chain::{Chain, ChainHead};
 use crate::SnapshotRef;
 
-/// The newest format: that of a snapshot with an image.
-pub const SNAPSHOT_FORMAT: u32 = 2;
+/// The newest format: that of a snapshot with rows.
+pub const SNAPSHOT_FORMAT: u32 = 3;
 
-/// That of a snapshot without one, which nodes of older releases can read too.
+/// That of one with an image and no rows.
+const IMAGE_FORMAT: u32 = 2;
+
+/// That of a snapshot with neither, which nodes of older releases can read too.
 const LOGICAL_FORMAT: u32 = 1;
 
 /// What a snapshot file says of itself.
@@ -36,6 +40,9 @@ pub struct SnapshotHeader {
     /// Its image, if it has one. It stands behind the rest.
     #[serde(skip)]
     pub image: Option<ImageSummary>,
+    /// What its rows add up to, if it has any. That stands last.
+    #[serde(skip)]
+    pub rows: Option<RowsSummary>,
 }
 
 /// What there is to know of an image beside its pages.
@@ -80,11 +87,13 @@ pub enum HeaderError {
 impl SnapshotHeader {
     /// Its bytes: the format, then the rest in postcard.
     pub fn encode(&self) -> Vec<u8> {
-        let encoded = match &self.image {
-            Some(image) => {
-                postcard::to_extend(&(self, image), SNAPSHOT_FORMAT.to_le_bytes().to_vec())
+        let begin = |format: u32| format.to_le_bytes().to_vec();
+        let encoded = match (&self.image, &self.rows) {
+            (image, Some(rows)) => {
+                postcard::to_extend(&(self, image, rows), begin(SNAPSHOT_FORMAT))
             }
-            None => postcard::to_extend(self, LOGICAL_FORMAT.to_le_bytes().to_vec()),
+            (Some(image), None) => postcard::to_extend(&(self, image), begin(IMAGE_FORMAT)),
+            (None, None) => postcard::to_extend(self, begin(LOGICAL_FORMAT)),
         };
         encoded.expect("invariant: plain data encodes")
     }
@@ -120,7 +129,20 @@ impl SnapshotHeader {
         let format = u32::from_le_bytes(*format);
         let taken = match format {
             LOGICAL_FORMAT => postcard::take_from_bytes(rest),
-            SNAPSHOT_FORMAT => postcard::take_from_bytes(rest).map(|((header, image), extra)| {
+            SNAPSHOT_FORMAT => {
+                postcard::take_from_bytes(rest).map(|((header, image, rows), extra)| {
+                    let rows = Some(rows);
+                    (
+                        Self {
+                            image,
+                            rows,
+                            ..header
+                        },
+                        extra,
+                    )
+                })
+            }
+            IMAGE_FORMAT => postcard::take_from_bytes(rest).map(|((header, image), extra)| {
                 let image = Some(image);
                 (Self { image, ..header }, extra)
             }),

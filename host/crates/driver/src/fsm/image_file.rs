@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coracle_contract::rows::Rows;
 use coracle_contract::{
     Digest, FailureClass, Fault, Generation, Image, MachineSpec, Machines, PAGE_BYTES, Page, Pages,
 };
@@ -117,14 +118,17 @@ fn read(image: &dyn Image, number: u32, into: &mut Page) -> Result<(), Stop> {
     read.map_err(|fault| Trouble::of(Step::Snapshot, fault).unexpected(0))
 }
 
-/// Loads the image of a file that is open. The outer error is that of the file.
+/// Loads the image of a file whose rows were just read. The outer error is that of the file.
 pub(super) fn load(
     machines: &dyn Machines,
     spec: &MachineSpec,
-    outline: &[u8],
+    (outline, rows): (&[u8], Option<Rows>),
     reader: &mut dyn SnapshotReader,
 ) -> Result<Result<Arc<dyn Image>, Trouble>, SnapshotError> {
-    let mut pages = PageSource::new(reader);
+    let mut pages = PageSource {
+        rows,
+        ..PageSource::new(reader)
+    };
     let image = machines.load(spec, outline, &mut pages);
     let image = image.map_err(|fault| Trouble::of(Step::Restore, fault));
     pages.failed.map_or(Ok(image), Err)
@@ -137,6 +141,7 @@ pub(super) struct PageSource<'a> {
     numbers: Vec<u32>,
     pages: Vec<Page>,
     given: usize,
+    rows: Option<Rows>,
     /// What went wrong with the file, if it did.
     failed: Option<SnapshotError>,
 }
@@ -148,6 +153,7 @@ impl<'a> PageSource<'a> {
             numbers: Vec::new(),
             pages: Vec::new(),
             given: 0,
+            rows: None,
             failed: None,
         }
     }
@@ -197,6 +203,10 @@ impl<'a> PageSource<'a> {
 }
 
 impl Pages for PageSource<'_> {
+    fn rows(&self) -> Option<&Rows> {
+        self.rows.as_ref()
+    }
+
     fn next(&mut self) -> Result<Option<(u32, &Page)>, Fault> {
         if self.given == self.numbers.len() && !self.decode()? {
             return Ok(None);

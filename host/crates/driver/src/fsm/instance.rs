@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use coracle_contract::rows::Rows;
 use coracle_contract::{
     Draws, Ending, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Reply,
     Returned, Schema, Sink, Source, read_commands,
@@ -138,6 +139,10 @@ impl Instance {
     /// Its methods, if it has any.
     pub(super) fn schema(&self) -> Option<&Arc<Schema>> {
         self.schema.as_ref()
+    }
+
+    pub(super) fn rows(&self) -> Option<&Rows> {
+        self.machine.rows()
     }
 
     pub(super) fn asks_caller(&self) -> bool {

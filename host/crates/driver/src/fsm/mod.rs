@@ -56,6 +56,8 @@ mod replicated;
 mod rerun;
 mod retrace;
 mod round_trip;
+mod row_meter;
+mod rows_file;
 mod runs;
 mod saver;
 mod seed;
@@ -96,6 +98,7 @@ pub use round_trip::{
     Allowance, FailedCall, Finding, Handover, Objection, Relay, RoundTrip, Unverified,
     compare_states,
 };
+pub use rows_file::read_rows;
 pub use saver::Saver;
 pub use seed::{Seed, restore_and_compare};
 pub use shared::Published;

@@ -136,6 +136,7 @@ impl Replicated {
             chain: self.chain.clone(),
             skipped,
             image: None,
+            rows: None,
         }
     }
 

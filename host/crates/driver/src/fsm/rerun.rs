@@ -306,8 +306,9 @@ fn copy_for(
     let header = SnapshotHeader::decode(reader.header());
     let mut header = header.map_err(|error| Stop::Host(error.to_string()))?;
     header.spec.plugin = plugin;
-    let mut writer = store.create(group, file.last, &header.encode())?;
-    for section in [Section::Sessions, Section::State] {
+    let mut writer =
+        store.create_linked((group, file.last), &header.encode(), None, reader.files())?;
+    for section in [Section::Sessions, Section::Rows, Section::State] {
         loop {
             match reader.read(section, CHUNK_BYTES)? {
                 chunk if chunk.is_empty() => break,

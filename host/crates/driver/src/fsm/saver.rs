@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, PAGE_BYTES};
 use coracle_proto::{GroupId, LogId};
 
@@ -18,6 +19,7 @@ use super::label::Label;
 use super::lock::locked;
 use super::options::WorkerContext;
 use super::replicated::Replicated;
+use super::rows_file;
 use super::stop::{Stop, Trouble};
 use crate::task::Step;
 use crate::{MAX_LAYERS, SnapshotRef, SnapshotStore, SnapshotWriter};
@@ -209,11 +211,12 @@ impl Save {
             .snapshots
             .open(self.group(), *last, digest)
             .ok()?;
-        // Each layer has the remembered commands too, which may be far more than its pages.
+        let linked: u64 = file.files().iter().map(|it| it.bytes).sum();
+        // Each layer has the remembered commands and recent rows too, which may be far more than its pages.
         let is_worth = all >= self.context.options.layered_pages
             && (below.layers as usize) < MAX_LAYERS
             && below.pages + 2 * changed.len() as u64 <= 2 * all
-            && file.file_len() <= 2 * all * PAGE_BYTES as u64;
+            && file.file_len().saturating_sub(linked) <= 2 * all * PAGE_BYTES as u64;
         is_worth.then_some(changed)
     }
 
@@ -244,14 +247,14 @@ impl Save {
             layers: below.map_or(0, |it| it.layers) + 1,
             pages: below.map_or(0, |it| it.pages) + pages.len() as u64,
         });
-        let (store, bytes) = (&self.context.snapshots, header.encode());
-        let created = match below {
-            Some(below) => store.create_above(self.group(), header.last, &bytes, &below.snapshot),
-            None => store.create(self.group(), header.last, &bytes),
-        };
-        let mut writer = created?;
-        let label = Label::of(&self.context.directory, &header);
-        self.replicated.write_tables(writer.as_mut(), label)?;
+        let (store, rows) = (&*self.context.snapshots, self.frozen.image.rows());
+        header.rows = rows.and_then(Rows::summary);
+        let (label, below) = (
+            Label::of(&self.context.directory, &header),
+            below.map(|it| &it.snapshot),
+        );
+        let sessions = |file: &mut dyn SnapshotWriter| self.replicated.write_tables(file, label);
+        let mut writer = rows_file::create(store, (&header, below), sessions, rows)?;
         if has_state {
             self.write_state(writer.as_mut())?;
         }

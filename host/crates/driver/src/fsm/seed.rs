@@ -10,6 +10,7 @@ use super::instance::Frozen;
 use super::label::Label;
 use super::options::CHUNK_BYTES;
 use super::round_trip::{Objection, RoundTrip, Unverified};
+use super::rows_file::read_rows;
 use super::sessions::Sessions;
 use super::solo::SoloError;
 use super::state_file::{Remembered, read_sessions, write_sessions};
@@ -56,7 +57,7 @@ impl Seed {
         let mut sessions = Sessions::default();
         sessions.keys = remembered.keys;
         let mut header = self.header(old.spec);
-        header.image = old.image;
+        (header.image, header.rows) = (old.image, old.rows);
         header.sessions.commands = sessions.keys.len() as u64;
         header.environment.time = header.environment.time.max(old.environment.time);
         if let Some(tables) = &mut tables {
@@ -64,13 +65,18 @@ impl Seed {
             tables.configure(&self.configuration, header.environment.time);
         }
         let mut write = || -> Result<_, Stop> {
-            let mut file = files.create(self.group, header.last, &header.encode())?;
+            let mut file = files.create_linked(
+                (self.group, header.last),
+                &header.encode(),
+                None,
+                saved.files(),
+            )?;
             write_sessions(
                 file.as_mut(),
                 (&sessions, tables.as_ref()),
                 Some(label.clone()),
             )?;
-            for section in [Section::State, Section::Pages] {
+            for section in [Section::Rows, Section::State, Section::Pages] {
                 while let bytes = saved.read(section, CHUNK_BYTES)?
                     && !bytes.is_empty()
                 {
@@ -94,6 +100,7 @@ impl Seed {
             chain: Chain::new(),
             skipped: 0,
             image: None,
+            rows: None,
         }
     }
 }
@@ -113,7 +120,9 @@ pub fn restore_and_compare(
             Err(objection) => Err(SoloError::Guest(objection.to_string())),
         };
     };
-    let image = load(machines, &header.spec, &summary.outline, saved).map_err(Stop::from)??;
+    let rows = read_rows(machines.store(), saved).map_err(Stop::from)?;
+    let image =
+        load(machines, &header.spec, (&summary.outline, rows), saved).map_err(Stop::from)??;
     let mut tree = PageTree::default();
     tree.follow(&*image, &mut || {})?;
     let (found, wanted) = (tree.digest(&*image, &mut || {}), summary.digest);

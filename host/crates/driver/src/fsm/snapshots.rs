@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use coracle_contract::rows::Rows;
 use coracle_proto::{GroupId, Index, LogId};
 
 use super::base::Base;
@@ -15,6 +16,7 @@ use super::label::Label;
 use super::options::{Backlog, WorkerContext, WorkerOptions};
 use super::outbox::Outbox;
 use super::replicated::Replicated;
+use super::rows_file;
 use super::saver::{Save, Saved, Saver};
 use super::stop::{Stop, Trouble};
 use super::verdict::Verdict;
@@ -146,12 +148,21 @@ impl Snapshots {
     pub(super) fn write(
         &self,
         header: &SnapshotHeader,
-        replicated: &Replicated,
+        (replicated, rows): (&Replicated, Option<Rows>),
         state: impl FnOnce(&mut dyn SnapshotWriter) -> Result<(), Trouble>,
     ) -> Result<SnapshotRef, Trouble> {
-        let files = &self.context.snapshots;
-        let mut writer = files.create(self.group, header.last, &header.encode())?;
-        replicated.write_tables(writer.as_mut(), Label::of(&self.context.directory, header))?;
+        let header = &SnapshotHeader {
+            rows: rows.as_ref().and_then(Rows::summary),
+            ..header.clone()
+        };
+        let label = Label::of(&self.context.directory, header);
+        let sessions = |file: &mut dyn SnapshotWriter| replicated.write_tables(file, label);
+        let mut writer = rows_file::create(
+            &*self.context.snapshots,
+            (header, None),
+            sessions,
+            rows.as_ref(),
+        )?;
         state(writer.as_mut())?;
         Ok(header.reference(writer.finish()?))
     }

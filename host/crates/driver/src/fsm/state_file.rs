@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use coracle_contract::{Digest, Schema, Sink, Source, method_of};
+use coracle_contract::rows::Rows;
+use coracle_contract::{Digest, Machines, Schema, Sink, Source, method_of};
 use coracle_proto::GroupId;
 
 use super::header::{HeaderError, SnapshotHeader};
 use super::label::Label;
 use super::options::{CHUNK_BYTES, MAX_SESSION_RECORD_BYTES, WorkerContext};
+use super::rows_file::read_rows;
 use super::sessions::Sessions;
 use super::stop::{GuestFailure, Stop, Trouble};
 use super::tables::Tables;
@@ -81,6 +83,7 @@ impl Sink for StateSink<'_> {
 /// Gives a file's state to a guest, and digests it.
 pub(super) struct StateSource {
     reader: Box<dyn SnapshotReader>,
+    rows: Option<Rows>,
     hasher: Hasher,
     /// What went wrong with the file, if it did.
     pub(super) failed: Option<SnapshotError>,
@@ -97,9 +100,16 @@ impl StateSource {
             .open(group, snapshot.last, &snapshot.digest)?;
         Ok(Self {
             reader,
+            rows: None,
             hasher: Hasher::default(),
             failed: None,
         })
+    }
+
+    /// The same, which also gives the rows of the file.
+    pub(super) fn with_rows(mut self, machines: &dyn Machines) -> Result<Self, Stop> {
+        self.rows = read_rows(machines.store(), self.reader.as_mut())?;
+        Ok(self)
     }
 
     /// Digest of the whole state, of what the guest did not read as well.
@@ -117,6 +127,10 @@ impl StateSource {
 }
 
 impl Source for StateSource {
+    fn rows(&self) -> Option<&Rows> {
+        self.rows.as_ref()
+    }
+
     fn read(&mut self, max: usize) -> Result<Vec<u8>, String> {
         let bytes = self.reader.read(Section::State, max).map_err(|error| {
             let reason = error.to_string();

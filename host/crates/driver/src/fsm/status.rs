@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use coracle_contract::rows::RowsSummary;
 use coracle_contract::{Digest, MachineSpec, Schema};
 use coracle_proto::{Configuration, GroupId, Index};
 
@@ -106,6 +107,8 @@ pub struct WorkerStatus {
     pub schema: Option<Arc<Schema>>,
     /// Its timers and events, if it has methods.
     pub tables: Option<TableStatus>,
+    /// What its rows add up to, if it has any and has run.
+    pub rows: Option<Arc<RowsSummary>>,
 }
 
 impl WorkerStatus {

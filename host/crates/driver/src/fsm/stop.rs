@@ -3,6 +3,7 @@
 
 use std::io;
 
+use coracle_contract::rows::StoreError;
 use coracle_contract::{Digest, Explanation, FailureClass, Fault, printable};
 use coracle_proto::Index;
 
@@ -143,6 +144,15 @@ impl From<GuestFailure> for Trouble {
 impl From<SnapshotError> for Trouble {
     fn from(error: SnapshotError) -> Self {
         Self::Stop(error.into())
+    }
+}
+
+impl From<StoreError> for Stop {
+    fn from(error: StoreError) -> Self {
+        match error.is_lack() {
+            true => Self::NoRoom(error.to_string()),
+            false => Self::Host(error.to_string()),
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use coracle_contract::{
-    Effect, Environment, Limits, MethodKind, ON_MEMBERS, ON_START, Schema, method_of,
+    Effect, Environment, FILL_INDEXES, Limits, MethodKind, ON_MEMBERS, ON_START, Schema, method_of,
 };
 use coracle_proto::{Configuration, Index, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ use super::timers::{Place, TimerLog, TimerStatus, Timers};
 use crate::events::{Event, Events, Marks, mixed};
 
 /// The methods for which the host sets timers.
-const HOOKS: [&str; 2] = [ON_START, ON_MEMBERS];
+const HOOKS: [&str; 3] = [ON_START, ON_MEMBERS, FILL_INDEXES];
 
 /// The tables of one fsm.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -3,19 +3,24 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use coracle_contract::{Digest, Image, MachineSpec, Machines, is_first_epoch};
+use coracle_contract::rows::{Rows, RowsError};
+use coracle_contract::{
+    Digest, Explanation, FailureClass, Fault, HitLimit, Image, MachineSpec, Machines,
+    is_first_epoch,
+};
 
 use super::header::SnapshotHeader;
 use super::image_file::load;
 use super::keys::Keys;
 use super::options::CHUNK_BYTES;
+use super::rows_file::read_within;
 use super::state_file::read_sessions;
 use super::stop::{GuestFailure, Stop, Trouble};
 use super::tables::Tables;
 use crate::task::Step;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
 
-/// An upload that is open. Its keys are read first, and then its image or its logical form.
+/// An upload that is open. Its keys are read first, then its rows, and then its image or its logical form.
 #[derive(Debug)]
 pub(super) struct Upload {
     digest: Digest,
@@ -62,12 +67,43 @@ impl Upload {
         }
     }
 
+    /// Its rows, which are counted anew.
+    pub(super) fn rows(
+        &mut self,
+        machines: &dyn Machines,
+        spec: &MachineSpec,
+    ) -> Result<Option<Rows>, Trouble> {
+        let read = read_within(
+            machines.store(),
+            self.reader.as_mut(),
+            spec.limits.store_bytes,
+        );
+        match read.map_err(|error| missing(self.digest, error))? {
+            Ok(Some(mut rows)) if rows.is_flush_due() => {
+                rows.flush().map_err(Stop::from)?;
+                Ok(Some(rows))
+            }
+            Ok(rows) => Ok(rows),
+            Err(RowsError::Store(error)) => Err(Stop::from(error).into()),
+            Err(RowsError::Full { needed, .. }) => {
+                let detail = Explanation {
+                    limit: Some(HitLimit::new(&spec.limits, "store_bytes", Some(needed))),
+                    .."the file has more rows than the fsm may have".into()
+                };
+                let class = FailureClass::Memory;
+                Err(Trouble::of(Step::Restore, Fault::Failed { class, detail }))
+            }
+            Err(error) => Err(unreadable(error)),
+        }
+    }
+
     /// Its image, if it has no logical form. `is_imaged`: whether the fsm with this spec is.
     pub(super) fn only_image(
         &mut self,
         machines: &dyn Machines,
         spec: &MachineSpec,
         is_imaged: bool,
+        rows: Option<&Rows>,
     ) -> Result<Option<Arc<dyn Image>>, Trouble> {
         let Some(summary) = self.header.image.as_ref().filter(|it| !it.has_state) else {
             return Ok(None);
@@ -79,7 +115,12 @@ impl Upload {
                  release converts it first"
             )));
         }
-        let loaded = load(machines, spec, &summary.outline, self.reader.as_mut());
+        let loaded = load(
+            machines,
+            spec,
+            (&summary.outline, rows.cloned()),
+            self.reader.as_mut(),
+        );
         loaded.map_err(|it| missing(self.digest, it))?.map(Some)
     }
 

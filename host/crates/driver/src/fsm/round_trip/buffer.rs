@@ -1,5 +1,6 @@
 //! States in memory, on their way out of a guest and into one.
 
+use coracle_contract::rows::Rows;
 use coracle_contract::{Sink, Source};
 
 use super::super::options::CHUNK_BYTES;
@@ -30,10 +31,14 @@ impl Sink for Buffer<'_> {
     }
 }
 
-/// A state that is being read: these pieces, one after the other.
-pub(super) struct Pieces<'a>(pub(super) Vec<&'a [u8]>);
+/// A state that is being read: these pieces, one after the other, and its rows.
+pub(super) struct Pieces<'a>(pub(super) Vec<&'a [u8]>, pub(super) Option<&'a Rows>);
 
 impl Source for Pieces<'_> {
+    fn rows(&self) -> Option<&Rows> {
+        self.1
+    }
+
     fn read(&mut self, max: usize) -> Result<Vec<u8>, String> {
         let Some(piece) = self.0.iter_mut().find(|piece| !piece.is_empty()) else {
             return Ok(Vec::new());

@@ -89,6 +89,7 @@ impl<'a> Relay<'a> {
         let base = target.base.clone().ok_or(Unverified::NotRunning)?;
         let forked = fork(context, group, &base, &mut target);
         let fork = forked.map_err(|trouble| trouble.unexpected(target.applied))?;
+        trip.rows = fork.rows().cloned();
         let mut environment = fork.environment(now);
         environment.index += 1;
         Ok(Self {
@@ -107,7 +108,9 @@ impl<'a> Relay<'a> {
         self.setting.spec.plugin = plugin;
         let restored = self.trip.restore(vec![&self.state], &self.setting)?;
         let memory_bytes = [self.memory_bytes, restored.memory_bytes()];
+        let rows = restored.rows().cloned();
         let written = self.trip.write(restored, &self.setting.environment)?;
+        self.trip.rows = rows;
         let mut handover = Handover {
             state_bytes: [self.state.len() as u64, written.len() as u64],
             memory_bytes,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, Environment, Limits, MachineSpec, Machines, Sink as _};
 use coracle_proto::GroupId;
 
@@ -11,6 +12,7 @@ use super::super::header::SnapshotHeader;
 use super::super::instance::Instance;
 use super::super::needs::Needs;
 use super::super::options::{CHUNK_BYTES, WorkerContext};
+use super::super::rows_file::read_rows;
 use super::super::shared::{Published, Target};
 use super::super::status::WorkerState;
 use super::super::stop::{Stop, Trouble};
@@ -41,6 +43,8 @@ pub struct RoundTrip<'a> {
     limits: Option<Limits>,
     /// Of the calls that have succeeded.
     needs: Needs,
+    /// Those that belong to the state which is restored next. They are never scanned.
+    pub(super) rows: Option<Rows>,
 }
 
 /// What restores a state, and what that sees.
@@ -66,6 +70,7 @@ impl<'a> RoundTrip<'a> {
             held: 0,
             limits: None,
             needs: Needs::default(),
+            rows: None,
         }
     }
 
@@ -93,15 +98,16 @@ impl<'a> RoundTrip<'a> {
         // written it, and the fsm's state is what this one has made of it.
         if self.successor.is_none() && header.image.is_none() && restored.is_imaged() {
             drop(state);
-            self.held = 0;
+            (self.held, self.rows) = (0, restored.rows().cloned());
             let own = self.write_again(restored, &setting)?;
             return self.verify(&own, &setting);
         }
         self.judge(&state, restored, &setting)
     }
 
-    /// The logical form in a file.
+    /// The logical form in a file, whose rows it takes.
     pub(super) fn read(&mut self, reader: &mut dyn SnapshotReader) -> Result<Vec<u8>, Objection> {
+        self.rows = read_rows(self.machines.store(), reader).map_err(Stop::from)?;
         self.keep(|buffer| {
             loop {
                 let chunk = reader.read(Section::State, CHUNK_BYTES);
@@ -153,6 +159,7 @@ impl<'a> RoundTrip<'a> {
         if let Some(limits) = &self.limits {
             fork.set_limits(limits);
         }
+        self.rows = fork.rows().cloned();
         let mut environment = fork.environment(now);
         environment.index += 1;
         let setting = self.setting(&base.spec, environment);
@@ -277,7 +284,7 @@ impl<'a> RoundTrip<'a> {
     ) -> Result<Instance, Objection> {
         (self.allowance)(self.held).map_err(Unverified::Host)?;
         let (spec, environment) = (&setting.spec, &setting.environment);
-        let mut source = Pieces(pieces);
+        let mut source = Pieces(pieces, self.rows.as_ref());
         let restored = Instance::start(self.machines, spec, environment, Some(&mut source), false)?;
         self.needs.include(restored.needs());
         Ok(restored)

@@ -146,6 +146,7 @@ impl Rig {
             asks_caller: None,
             schema: None,
             tables: None,
+            rows: None,
             mode: Default::default(),
         };
         self.view.workers.insert(group, status);

@@ -179,6 +179,7 @@ mod tests {
             mode: Mode::Imaged,
             schema: None,
             tables: None,
+            rows: None,
         }
     }
 

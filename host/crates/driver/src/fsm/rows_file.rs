@@ -1,0 +1,122 @@
+//! The rows of an fsm on their way into a snapshot file and out of it.
+
+use std::io::{self, BufReader, Read};
+use std::sync::Arc;
+
+use coracle_contract::rows::{Rows, RowsError, Store, StoreError};
+
+use super::header::SnapshotHeader;
+use super::options::CHUNK_BYTES;
+use super::stop::Stop;
+use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotStore, SnapshotWriter};
+
+/// Begins a file, and writes it through its rows. `sessions` writes the section before them.
+pub(super) fn create(
+    store: &dyn SnapshotStore,
+    (header, below): (&SnapshotHeader, Option<&SnapshotRef>),
+    sessions: impl FnOnce(&mut dyn SnapshotWriter) -> Result<(), Stop>,
+    rows: Option<&Rows>,
+) -> Result<Box<dyn SnapshotWriter>, Stop> {
+    debug_assert_eq!(header.rows, rows.and_then(Rows::summary));
+    let (chunks, linked) = rows.map(Rows::linked).transpose()?.unzip();
+    let files = linked
+        .iter()
+        .flatten()
+        .next()
+        .map_or(&[][..], |it| &it.files);
+    let mut writer =
+        store.create_linked((header.group, header.last), &header.encode(), below, files)?;
+    sessions(writer.as_mut())?;
+    for chunk in chunks.into_iter().flatten() {
+        writer.write(Section::Rows, &chunk?)?;
+    }
+    Ok(writer)
+}
+
+/// The rows of a file, of which nothing behind the sessions has been read; none if it has none. Linked ones are only
+/// opened. Plain ones are read whole, into the store if they are many.
+///
+/// # Errors
+/// Also if they are not those that the header names.
+pub fn read_rows(
+    store: Option<Arc<dyn Store>>,
+    reader: &mut dyn SnapshotReader,
+) -> Result<Option<Rows>, SnapshotError> {
+    read_within(store, reader, u64::MAX)?.map_err(|error| match error {
+        RowsError::Store(error) => error.into(),
+        error => damaged(&error),
+    })
+}
+
+/// The same for plain rows of at most `limit` bytes. The outer error is that of the file.
+pub(super) fn read_within(
+    store: Option<Arc<dyn Store>>,
+    reader: &mut dyn SnapshotReader,
+    limit: u64,
+) -> Result<Result<Option<Rows>, RowsError>, SnapshotError> {
+    // Whoever needs more of the header says what is wrong with it.
+    let Some(summary) = SnapshotHeader::decode(reader.header())
+        .ok()
+        .and_then(|it| it.rows)
+    else {
+        return Ok(Ok(None));
+    };
+    let (needed, files) = (summary.bytes(), reader.files().to_vec());
+    if needed > limit {
+        return Ok(Err(RowsError::Full { needed, limit }));
+    }
+    let mut input = BufReader::with_capacity(
+        CHUNK_BYTES,
+        Input {
+            reader,
+            failed: None,
+        },
+    );
+    let read = match store {
+        Some(store) if !files.is_empty() => Rows::read_linked(store, &mut input, &files),
+        store => Rows::read_plain(store, &mut input, needed),
+    };
+    let read = match read {
+        Ok(rows) if rows.summary() == Some(summary) => Ok(Some(rows)),
+        Ok(_) | Err(RowsError::Full { .. }) => Err(RowsError::Malformed(
+            "they do not add up to the sums in its header",
+        )),
+        Err(error) => Err(error),
+    };
+    input.into_inner().failed.map_or(Ok(read), Err)
+}
+
+struct Input<'a> {
+    reader: &'a mut dyn SnapshotReader,
+    /// What went wrong with the file, if it did.
+    failed: Option<SnapshotError>,
+}
+
+impl Read for Input<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let bytes = self.reader.read(Section::Rows, buffer.len());
+        let bytes =
+            bytes.map_err(|error| io::Error::other(self.failed.insert(error).to_string()))?;
+        buffer[..bytes.len()].copy_from_slice(&bytes);
+        Ok(bytes.len())
+    }
+}
+
+impl From<StoreError> for SnapshotError {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::Io(source) if source.kind() != io::ErrorKind::NotFound => Self::Io {
+                context: "using the files of its tables".into(),
+                source,
+            },
+            error => damaged(&error),
+        }
+    }
+}
+
+fn damaged(reason: &dyn std::fmt::Display) -> SnapshotError {
+    SnapshotError::Damaged {
+        file: "with tables".into(),
+        reason: reason.to_string(),
+    }
+}

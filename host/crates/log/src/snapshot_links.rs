@@ -1,0 +1,254 @@
+//! The files of tables that a snapshot links.
+//!
+//! They lie in a folder that is named like the snapshot, under their numbers. It is complete before the snapshot has its
+//! name, and goes after it. Snapshots share a file by hard links, so nobody counts who needs it.
+//!
+//! ```text
+//! snapshots/g7-...-3f2a.snapshot
+//! snapshots/rows/g7-...-3f2a.snapshot/0, 1, 2, ...
+//! ```
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use coracle_contract::rows::TreeFile;
+use coracle_driver::{File, SnapshotError};
+use xxhash_rust::xxh3::Xxh3;
+
+use crate::fields::Malformed;
+use crate::snapshot_format::{Head, damaged, io_error};
+
+const FOLDER: &str = "rows";
+
+/// Bytes that are copied or checked at once.
+const PIECE_BYTES: u64 = 1 << 20;
+
+/// The links of all snapshots of one folder.
+#[derive(Debug)]
+pub(crate) struct Links {
+    /// Of the snapshots, for the operating system. None on a disk that has no links.
+    parent: Option<PathBuf>,
+    /// By the folder that is being read.
+    readers: Mutex<BTreeMap<PathBuf, Readers>>,
+}
+
+#[derive(Debug, Default)]
+struct Readers {
+    count: usize,
+    /// The last of them removes the folder.
+    is_unwanted: bool,
+}
+
+/// The files of one snapshot, which stay while this does: a transfer may outlast many checkpoints.
+#[derive(Debug)]
+pub(crate) struct Linked {
+    links: Arc<Links>,
+    folder: PathBuf,
+    pub(crate) files: Vec<TreeFile>,
+}
+
+/// Files for a snapshot that has no name yet. They are removed when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Draft(PathBuf);
+
+impl Links {
+    /// Removes what a crash has left: folders without a snapshot.
+    pub(crate) fn open(parent: Option<PathBuf>) -> io::Result<Arc<Self>> {
+        if let Some(parent) = parent.as_ref().filter(|it| it.join(FOLDER).exists()) {
+            for folder in fs::read_dir(parent.join(FOLDER))? {
+                let folder = folder?;
+                if folder.file_type()?.is_dir() && !parent.join(folder.file_name()).try_exists()? {
+                    fs::remove_dir_all(folder.path())?;
+                }
+            }
+        }
+        let readers = Mutex::default();
+        Ok(Arc::new(Self { parent, readers }))
+    }
+
+    /// An empty folder for the snapshot with this temporary name.
+    pub(crate) fn draft(&self, temporary: &Path) -> io::Result<Draft> {
+        let folder = self.folder_of(temporary)?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&folder)?;
+        Ok(Draft(folder))
+    }
+
+    /// Gives the files of a draft to a snapshot, durably. If it has some already, they may be the damaged ones.
+    pub(crate) fn publish(&self, draft: &Draft, snapshot: &Path) -> io::Result<()> {
+        let (folder, mut readers) = (self.folder_of(snapshot)?, self.readers());
+        readers
+            .entry(folder.clone())
+            .and_modify(|it| it.is_unwanted = false);
+        drop(readers);
+        if folder.try_exists()? {
+            for file in fs::read_dir(&draft.0)?.collect::<io::Result<Vec<_>>>()? {
+                fs::rename(file.path(), folder.join(file.file_name()))?;
+            }
+        } else {
+            fs::rename(&draft.0, &folder)?;
+        }
+        let mut changed = folder.ancestors().take(3);
+        changed.try_for_each(|it| fs::File::open(it)?.sync_all())
+    }
+
+    /// Those of the snapshot with this head.
+    pub(crate) fn read(
+        self: &Arc<Self>,
+        snapshot: &Path,
+        head: &Head,
+    ) -> Result<Linked, SnapshotError> {
+        let name = snapshot.display().to_string();
+        let folder = self
+            .folder_of(snapshot)
+            .map_err(io_error("opening the rows of", &name))?;
+        let mut readers = self.readers();
+        fs::metadata(&folder).map_err(|error| unreadable(&folder, error))?;
+        readers.entry(folder.clone()).or_default().count += 1;
+        let files = head
+            .links
+            .iter()
+            .enumerate()
+            .map(|(at, &(bytes, checksum))| TreeFile {
+                path: folder.join(at.to_string()),
+                bytes,
+                checksum,
+            });
+        Ok(Linked {
+            links: Arc::clone(self),
+            files: files.collect(),
+            folder,
+        })
+    }
+
+    /// Removes those of a snapshot, if it has any, as soon as nobody reads them.
+    pub(crate) fn remove(&self, snapshot: &Path) {
+        let Ok(folder) = self.folder_of(snapshot) else {
+            return;
+        };
+        match self.readers().get_mut(&folder) {
+            Some(readers) => readers.is_unwanted = true,
+            None => drop(Draft(folder)),
+        }
+    }
+
+    fn folder_of(&self, snapshot: &Path) -> io::Result<PathBuf> {
+        let (parent, name) = self
+            .parent
+            .as_ref()
+            .zip(snapshot.file_name())
+            .ok_or(io::ErrorKind::Unsupported)?;
+        Ok(parent.join(FOLDER).join(name))
+    }
+
+    fn readers(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Readers>> {
+        self.readers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Linked {
+    /// Reads every byte.
+    pub(crate) fn verify(&self) -> Result<(), SnapshotError> {
+        self.files.iter().try_for_each(|file| {
+            let mut hasher = Xxh3::new();
+            for (at, mut piece) in pieces(file.bytes) {
+                read_at(file, at, &mut piece)?;
+                hasher.update(&piece);
+            }
+            check(&hasher, file.checksum, &file.path)
+        })
+    }
+}
+
+impl Drop for Linked {
+    fn drop(&mut self) {
+        let mut all = self.links.readers();
+        let mut readers = all
+            .remove(&self.folder)
+            .expect("invariant: it is among the readers");
+        readers.count -= 1;
+        if readers.count > 0 {
+            all.insert(self.folder.clone(), readers);
+        } else if readers.is_unwanted {
+            drop(Draft(self.folder.clone()));
+        }
+    }
+}
+
+impl Draft {
+    pub(crate) fn link(self, files: &[TreeFile]) -> io::Result<Self> {
+        for (at, file) in files.iter().enumerate() {
+            file.link(&self.0.join(at.to_string()))?;
+        }
+        Ok(self)
+    }
+
+    /// Takes the files that a head names from the beginning of a transfer, and checks them. That is cut short meanwhile, so
+    /// the disk needs room for them only once.
+    pub(crate) fn extract(self, transfer: &dyn File, head: &Head) -> Result<Self, SnapshotError> {
+        let mut start = head.linked_bytes();
+        for (at, &(bytes, checksum)) in head.links.iter().enumerate().rev() {
+            let (path, mut hasher) = (self.0.join(at.to_string()), Xxh3::new());
+            start = start.saturating_sub(bytes);
+            let copied = fs::File::create_new(&path).and_then(|mut file| {
+                for (at, mut piece) in pieces(bytes) {
+                    transfer.read_at(start + at, &mut piece)?;
+                    hasher.update(&piece);
+                    file.write_all(&piece)?;
+                }
+                file.sync_all()?;
+                transfer.set_len(start)
+            });
+            copied.map_err(io_error("writing", &path.display().to_string()))?;
+            check(&hasher, checksum, &path)?;
+        }
+        Ok(self)
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        // What cannot be removed now is removed at the next start.
+        let _kept = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// Opens the file for this one read, because a snapshot may link thousands.
+pub(crate) fn read_at(
+    file: &TreeFile,
+    offset: u64,
+    buffer: &mut [u8],
+) -> Result<(), SnapshotError> {
+    let read = fs::File::open(&file.path).and_then(|it| it.read_exact_at(buffer, offset));
+    read.map_err(|error| unreadable(&file.path, error))
+}
+
+/// Offsets and buffers that cover so many bytes.
+pub(crate) fn pieces(bytes: u64) -> impl Iterator<Item = (u64, Vec<u8>)> {
+    let offsets = (0..bytes).step_by(PIECE_BYTES as usize);
+    offsets.map(move |at| (at, vec![0; PIECE_BYTES.min(bytes - at) as usize]))
+}
+
+fn check(hasher: &Xxh3, checksum: u128, path: &Path) -> Result<(), SnapshotError> {
+    match hasher.digest128() == checksum {
+        true => Ok(()),
+        false => Err(damaged(&path.display().to_string())(Malformed(
+            "its checksum does not match",
+        ))),
+    }
+}
+
+fn unreadable(path: &Path, error: io::Error) -> SnapshotError {
+    let file = path.display().to_string();
+    match error.kind() {
+        io::ErrorKind::NotFound => SnapshotError::Missing { file },
+        io::ErrorKind::UnexpectedEof => damaged(&file)(Malformed("it ends too early")),
+        _ => io_error("reading", &file)(error),
+    }
+}
