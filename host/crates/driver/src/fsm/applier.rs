@@ -20,14 +20,14 @@ use super::instance::Instance;
 use super::lockstep::Lockstep;
 use super::lookahead::{Lookahead, can_be_skipped, skipped_by};
 use super::methods;
-use super::options::{UNSHELVED_BYTES, WorkerContext, WorkerOptions};
+use super::options::{WorkerContext, WorkerOptions};
 use super::outbox::Outbox;
 use super::replicated::{Phase, Replicated};
 use super::retrace;
 use super::runs::EntryResult;
 use super::saver::Saver;
+use super::shelving;
 use super::snapshots::Snapshots;
-use super::state_file::read_header;
 use super::status::{Mode, WorkerState, WorkerStatus};
 use super::stop::{GuestFailure, Stop, Trouble};
 use super::tables::Tables;
@@ -308,20 +308,11 @@ impl Applier {
         Ok(())
     }
 
-    /// Brings the events back that a sleep has left on the disk.
-    fn unshelve(&mut self) -> Result<(), Stop> {
-        let is_awake = self.guest.mode() != Mode::Asleep;
-        let events = self.replicated.events_mut();
-        let events = events.filter(|it| is_awake && it.are_shelved());
-        if let (Some(events), Some(snapshot)) = (events, self.snapshots.newest()) {
-            let (_, (_, tables)) = read_header(&self.context, self.group, snapshot)?;
-            events.unshelve(std::mem::take(tables.unwrap_or_default().events_mut()));
-        }
-        Ok(())
-    }
-
     fn ensure_live(&mut self) -> Result<(), Stop> {
-        self.unshelve()?;
+        if self.guest.mode() != Mode::Asleep {
+            let fsm = (&self.context, self.group);
+            shelving::unshelve(fsm, &mut self.replicated, &self.snapshots)?;
+        }
         self.guest.rows().map_or(Ok(()), Rows::check)?;
         let revived = self.revive();
         revived.map_err(|trouble| trouble.unexpected(self.applied()))
@@ -693,14 +684,8 @@ impl Applier {
         }
         self.changes = Vec::new();
         self.totals.note_sleep(self.guest.live());
-        let events = self.replicated.events_mut();
-        let large = events.filter(|it| it.bytes() > UNSHELVED_BYTES);
-        let index = self.snapshots.index();
-        let is_saved = large.as_ref().is_none_or(|it| it.are_saved_at(index));
-        if !is_saved || !self.guest.sleep(self.snapshots.backlog()) {
+        if !shelving::sleep(&mut self.replicated, &mut self.guest, &self.snapshots) {
             outbox.progress(Progress::CheckpointDue { urgent: false });
-        } else if let Some(events) = large {
-            events.shelve();
         }
     }
 

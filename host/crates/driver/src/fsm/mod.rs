@@ -63,6 +63,7 @@ mod saver;
 mod seed;
 mod sessions;
 mod shared;
+mod shelving;
 mod snapshots;
 mod solo;
 mod state_file;

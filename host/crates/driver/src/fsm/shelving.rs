@@ -1,0 +1,39 @@
+//! An fsm that sleeps leaves its events in its newest snapshot, unless they are few.
+
+use coracle_proto::GroupId;
+
+use super::guest::Guest;
+use super::options::{UNSHELVED_BYTES, WorkerContext};
+use super::replicated::Replicated;
+use super::snapshots::Snapshots;
+use super::state_file::read_header;
+use super::stop::Stop;
+
+/// Has the guest and the events give up their memory. Answers false if that takes a checkpoint first.
+pub(super) fn sleep(replicated: &mut Replicated, guest: &mut Guest, snapshots: &Snapshots) -> bool {
+    let large = replicated
+        .events_mut()
+        .filter(|it| it.bytes() > UNSHELVED_BYTES);
+    let is_saved = large
+        .as_ref()
+        .is_none_or(|it| it.are_saved_at(snapshots.index()));
+    let sleeps = is_saved && guest.sleep(snapshots.backlog());
+    if let Some(events) = large.filter(|_| sleeps) {
+        events.shelve();
+    }
+    sleeps
+}
+
+/// Brings the events back that a sleep has left on the disk.
+pub(super) fn unshelve(
+    (context, group): (&WorkerContext, GroupId),
+    replicated: &mut Replicated,
+    snapshots: &Snapshots,
+) -> Result<(), Stop> {
+    let events = replicated.events_mut().filter(|it| it.are_shelved());
+    if let (Some(events), Some(snapshot)) = (events, snapshots.newest()) {
+        let (_, (_, tables)) = read_header(context, group, snapshot)?;
+        events.unshelve(std::mem::take(tables.unwrap_or_default().events_mut()));
+    }
+    Ok(())
+}
