@@ -65,6 +65,8 @@ features! {
     Placement = "placement",
     /// One request to the leader of group 0 may create many fsms.
     CreateMany = "create-many",
+    /// Plugins that import the interface `store`, and with them snapshots that have rows; the limit and the quota `store_bytes`.
+    Store = "store",
 }
 
 impl Feature {

@@ -69,6 +69,9 @@ pub struct Config {
     /// The log on disk.
     #[serde(default)]
     pub storage: Storage,
+    /// The rows of tables on disk.
+    #[serde(default)]
+    pub store: Store,
     /// When checkpoints are due, and what is kept below them.
     #[serde(default)]
     pub snapshot: Snapshot,
@@ -218,6 +221,16 @@ pub struct Storage {
     pub low_water_bytes: u64,
 }
 
+/// The rows of tables on disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Store {
+    /// Memory for the rows that were read last, of all fsms together.
+    pub cache_bytes: u64,
+    /// Memory of an fsm's recent writes at which they go to the disk.
+    pub flush_bytes: u64,
+}
+
 /// When checkpoints are due, and what is kept below them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
@@ -329,6 +342,15 @@ impl Default for Storage {
             two_phase: false,
             ballast_bytes: 16 << 20,
             low_water_bytes: 128 << 20,
+        }
+    }
+}
+
+impl Default for Store {
+    fn default() -> Self {
+        Self {
+            cache_bytes: 32 << 20,
+            flush_bytes: 8 << 20,
         }
     }
 }

@@ -26,6 +26,7 @@ const CEILINGS: Limits = Limits {
     log_bytes: 16 << 20,
     timer_bytes: 1 << 30,
     event_bytes: 256 << 20,
+    store_bytes: 256 << 30,
 };
 
 /// What an operator may raise them to.

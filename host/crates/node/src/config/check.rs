@@ -33,6 +33,9 @@ const MAX_BALLAST_BYTES: u64 = 1 << 40;
 /// With much less, a history point by itself would be too much to repeat, and no fsm would ever sleep.
 const MIN_FREEZE_BYTES: u64 = 64 << 10;
 
+/// Each flush makes a file, and its fsm waits for that.
+const FLUSH_BYTES: RangeInclusive<u64> = 16 << 10..=1 << 30;
+
 /// One key and what is wrong with its value.
 #[derive(Debug)]
 pub(super) struct Wrong {
@@ -235,6 +238,7 @@ fn limits(config: &Config) -> Result<(), Wrong> {
         ("snapshot.entries", s.entries, u64::MAX),
         ("snapshot.bytes", s.bytes, u64::MAX),
         ("storage.cache_bytes", config.storage.cache_bytes, 1 << 40),
+        ("store.cache_bytes", config.store.cache_bytes, 1 << 40),
     ];
     for (key, value, max) in ranges {
         if value == 0 || value > max {
@@ -249,6 +253,12 @@ fn limits(config: &Config) -> Result<(), Wrong> {
     if s.freeze_bytes < MIN_FREEZE_BYTES {
         let reason = format!("{} is less than {MIN_FREEZE_BYTES}", s.freeze_bytes);
         return wrong("snapshot.freeze_bytes", reason);
+    }
+    let flush = config.store.flush_bytes;
+    if !FLUSH_BYTES.contains(&flush) {
+        let (least, most) = FLUSH_BYTES.into_inner();
+        let reason = format!("{flush} is not between {least} and {most}");
+        return wrong("store.flush_bytes", reason);
     }
     if config.storage.ballast_bytes > MAX_BALLAST_BYTES {
         let ballast = config.storage.ballast_bytes;

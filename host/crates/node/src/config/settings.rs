@@ -218,7 +218,10 @@ heartbeat_ms = 50
             .collect();
         for (key, value) in config().settings() {
             let section = key.split_once('.').map_or("", |(section, _)| section);
-            if !["raft", "storage", "snapshot", "limits", "log", "metrics"].contains(&section) {
+            let listed = [
+                "raft", "storage", "store", "snapshot", "limits", "log", "metrics",
+            ];
+            if !listed.contains(&section) {
                 continue;
             }
             let (default, hot) = rows.get(key.as_str()).unwrap_or_else(|| panic!("{key}"));

@@ -45,9 +45,10 @@ use crate::server::owners::Owners;
 use crate::server::parts::Parts;
 use crate::server::peers::Peers;
 use crate::server::replicas::Replicas;
-use crate::server::reserve::ReservingDisk;
+use crate::server::reserve::{ReservingDisk, room_for_rows};
 use crate::server::responder::Responder;
 use crate::server::router::Router;
+use crate::server::row_store::{ROWS, RowStore};
 use crate::server::security::admin_request::AdminRequests;
 use crate::server::settings::file::SettingsFile;
 use crate::server::settings::required::RequiredFeatures;
@@ -94,7 +95,7 @@ pub(super) fn assemble(
         files,
     } = storage;
     let outside = ReservingDisk::over(Arc::clone(&disk), config.storage.low_water_bytes);
-    let engine = engine(&config, &*disk)?;
+    let engine = engine(&config, &disk)?;
     let directory = DirectoryHandle::default();
     let plugins = Plugins::open(
         engine,
@@ -338,7 +339,7 @@ fn consensus(
 }
 
 /// One engine per process: the engines of several nodes must not meet in one store.
-fn engine(config: &Config, disk: &dyn Disk) -> anyhow::Result<Arc<Engine>> {
+fn engine(config: &Config, disk: &Arc<dyn Disk>) -> anyhow::Result<Arc<Engine>> {
     static ENGINE: Mutex<Option<Arc<Engine>>> = Mutex::new(None);
     let mut engine = ENGINE.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(engine) = engine.as_ref() {
@@ -355,9 +356,15 @@ fn engine(config: &Config, disk: &dyn Disk) -> anyhow::Result<Arc<Engine>> {
         compiler: (!config.for_author).then_some(program),
         ..super::compiled::node_options(config)?
     };
-    let new = Arc::new(Engine::new(options).context("cannot start the WebAssembly engine")?);
+    let new = Engine::new(options).context("cannot start the WebAssembly engine")?;
+    let folder = config.data_dir.join(ROWS);
+    let room = room_for_rows(disk, config.storage.low_water_bytes);
+    let rows = RowStore::emptied(folder.clone(), config.store, room)
+        .with_context(|| format!("cannot empty the scratch folder {}", folder.display()))?;
+    tokio::spawn(Arc::clone(&rows).count_cache(new.share()));
+    let new = Arc::new(new.with_store(rows));
     surroundings::report(&new);
-    new.retain(&plugins::stored(disk)?)?;
+    new.retain(&plugins::stored(&**disk)?)?;
     *engine = Some(Arc::clone(&new));
     Ok(new)
 }

@@ -60,6 +60,7 @@ mod replicas;
 mod reserve;
 mod responder;
 mod router;
+pub(crate) mod row_store;
 mod rpc;
 mod security;
 mod service;

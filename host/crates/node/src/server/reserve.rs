@@ -11,6 +11,7 @@ use std::thread;
 use std::time::Instant;
 
 use coracle_driver::{Disk, File};
+use coracle_store::Room;
 
 /// Free bytes that snapshots, images and plugins leave to the log, as a part of
 /// `storage.low_water_bytes`: checkpoints go on below that mark, because they let the log shrink.
@@ -36,6 +37,25 @@ impl ReservingDisk {
         let reserve = low_water_bytes / SHARE;
         Arc::new(Self { disk, reserve })
     }
+}
+
+/// Keeps the same reserve from flushes and merges, which write their files without a [`Disk`].
+pub(super) fn room_for_rows(disk: &Arc<dyn Disk>, low_water_bytes: u64) -> Room {
+    // The engine outlives its node, and must not keep the data folder locked.
+    let (disk, reserve) = (Arc::downgrade(disk), low_water_bytes / SHARE);
+    Arc::new(move |bytes| {
+        disk.upgrade()
+            .map_or(Ok(()), |disk| check_room(&*disk, bytes, reserve))
+    })
+}
+
+fn check_room(disk: &dyn Disk, bytes: u64, reserve: u64) -> io::Result<()> {
+    let free = disk.free_bytes()?;
+    if free.is_some_and(|free| free < reserve.saturating_add(bytes)) {
+        let reason = format!("the last {reserve} bytes of the disk are kept for the log");
+        return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
+    }
+    Ok(())
 }
 
 impl Disk for ReservingDisk {
@@ -69,6 +89,10 @@ impl Disk for ReservingDisk {
         self.disk.list(path)
     }
 
+    fn real_path(&self, path: &Path) -> Option<PathBuf> {
+        self.disk.real_path(path)
+    }
+
     fn free_bytes(&self) -> io::Result<Option<u64>> {
         self.disk.free_bytes()
     }
@@ -92,11 +116,7 @@ impl File for ReservingFile {
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let reserve = self.reserve.min(offset.saturating_add(LEAST_BYTES));
-        let free = self.disk.free_bytes()?;
-        if free.is_some_and(|free| free < reserve.saturating_add(data.len() as u64)) {
-            let reason = format!("the last {reserve} bytes of the disk are kept for the log");
-            return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
-        }
+        check_room(&*self.disk, data.len() as u64, reserve)?;
         let (mut at, mut left) = (offset, data);
         while !left.is_empty() {
             let step = STEP_BYTES - at % STEP_BYTES;
@@ -126,6 +146,16 @@ mod tests {
     use coracle_doubles::disk::MemoryDisk;
 
     use super::*;
+
+    #[test]
+    fn rows_leave_the_reserve_to_the_log() {
+        let memory = MemoryDisk::new();
+        memory.set_capacity(Some(1000));
+        let disk: Arc<dyn Disk> = Arc::new(memory);
+        let room = room_for_rows(&disk, 600);
+        room(700).unwrap();
+        assert_eq!(room(701).unwrap_err().kind(), io::ErrorKind::StorageFull);
+    }
 
     #[test]
     fn a_small_file_finds_room_far_below_the_mark_and_a_large_one_leaves_half() {

@@ -49,6 +49,10 @@ impl<D: Disk> Disk for MeteredDisk<D> {
         self.disk.list(path)
     }
 
+    fn real_path(&self, path: &Path) -> Option<PathBuf> {
+        self.disk.real_path(path)
+    }
+
     fn free_bytes(&self) -> io::Result<Option<u64>> {
         self.disk.free_bytes()
     }

@@ -87,6 +87,11 @@ impl Catalog {
                 .use_feature_soon(Feature::Methods, deadline)
                 .await?;
         }
+        if added.imports_store() {
+            self.features
+                .use_feature_soon(Feature::Store, deadline)
+                .await?;
+        }
         let plugin = Plugin {
             name: added.name().to_owned(),
             version: added.version().to_owned(),

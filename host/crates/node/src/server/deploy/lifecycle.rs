@@ -225,6 +225,7 @@ impl Lifecycle {
     ) -> Result<Created, Failure> {
         let (base, for_restore) = (request.base, request.for_restore);
         let features = [
+            request.fsm.limits.need_store().then_some(Feature::Store),
             (!request.fsm.limits.suit_older_nodes()).then_some(Feature::Methods),
             (base > 0).then_some(Feature::IndexAbove),
             for_restore.then_some(Feature::Restores),

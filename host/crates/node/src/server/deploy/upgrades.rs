@@ -252,6 +252,9 @@ impl Upgrades {
         let limits = had.with(changes).map_err(|error| bad(error.to_string()))?;
         let allowed = self.settings.file.check_limits(&limits, Some(&had));
         allowed.map_err(bad)?;
+        if limits.need_store() {
+            self.features.use_feature(Feature::Store, deadline).await?;
+        }
         if !limits.suit_older_nodes() {
             self.features
                 .use_feature(Feature::Methods, deadline)
@@ -261,6 +264,7 @@ impl Upgrades {
         let either = Limits {
             memory_bytes: limits.memory_bytes.max(had.memory_bytes),
             snapshot_bytes: limits.snapshot_bytes.max(had.snapshot_bytes),
+            store_bytes: limits.store_bytes.max(had.store_bytes),
             ..limits
         };
         let note = |limits| {

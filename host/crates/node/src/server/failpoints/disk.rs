@@ -78,6 +78,10 @@ impl<D: Disk> Disk for FailingDisk<D> {
         self.0.list(path)
     }
 
+    fn real_path(&self, path: &Path) -> Option<PathBuf> {
+        self.0.real_path(path)
+    }
+
     fn free_bytes(&self) -> io::Result<Option<u64>> {
         self.0.free_bytes()
     }

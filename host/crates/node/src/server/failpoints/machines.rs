@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use coracle_contract::rows::{Rows, Store};
 use coracle_contract::{
     Digest, Draws, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Origin,
     Pages, Reply, Returned, Schema, Sink, Source,
@@ -34,6 +35,10 @@ fn check(place: Place) -> Result<(), Fault> {
 impl Machines for FailingMachines {
     fn has(&self, plugin: &Digest) -> bool {
         self.0.has(plugin)
+    }
+
+    fn store(&self) -> Option<Arc<dyn Store>> {
+        self.0.store()
     }
 
     fn schema(&self, spec: &MachineSpec) -> Result<Option<Arc<Schema>>, Fault> {
@@ -140,6 +145,10 @@ impl Machine for FailingMachine {
         check(Place::BeforeApply)?;
         let returned = self.machine.call(environment, frame, origin)?;
         check(Place::AfterApply).map(|()| returned)
+    }
+
+    fn rows(&self) -> Option<&Rows> {
+        self.machine.rows()
     }
 
     fn abandon(&mut self) {

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use coracle_contract::rows::{Rows, Store};
 use coracle_contract::{
     Digest, Draws, Environment, Fault, Image, Limits, Machine, MachineSpec, Machines, Origin,
     Pages, Reply, Returned, Schema, Sink, Source,
@@ -124,6 +125,10 @@ impl Machines for Sandboxes {
         self.plugins.has(plugin)
     }
 
+    fn store(&self) -> Option<Arc<dyn Store>> {
+        self.plugins.engine.store()
+    }
+
     fn schema(&self, spec: &MachineSpec) -> Result<Option<Arc<Schema>>, Fault> {
         Ok(self.plugins.running(spec)?.schema().cloned())
     }
@@ -208,6 +213,10 @@ impl Machine for Measured {
         #[cfg(feature = "failpoints")]
         let frame = &*crate::server::failpoints::misread(frame);
         self.instance.call(environment, frame, origin)
+    }
+
+    fn rows(&self) -> Option<&Rows> {
+        self.instance.rows()
     }
 
     fn abandon(&mut self) {

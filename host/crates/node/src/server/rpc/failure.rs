@@ -631,7 +631,7 @@ fn how(class: FailureClass) -> &'static str {
         FailureClass::Trap => "it trapped",
         FailureClass::Fuel => "it ran out of fuel",
         FailureClass::Memory => {
-            "it asked for more memory than its limit (`memory_bytes`, `table_elements`, `timer_bytes`)"
+            "it asked for more memory than its limit (`memory_bytes`, `table_elements`, `timer_bytes`, `store_bytes`)"
         }
         FailureClass::Stack => "it recursed too deep",
         FailureClass::BadResult => {

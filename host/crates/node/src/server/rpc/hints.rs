@@ -43,7 +43,7 @@ impl Hints {
         let (name, most) = (hit.name.as_str(), self.most(&hit.name));
         match (name, hit.needed) {
             // Of the others it is only what the call had asked for so far.
-            ("command_bytes" | "timer_bytes", Some(needed)) => {
+            ("command_bytes" | "timer_bytes" | "store_bytes", Some(needed)) => {
                 let default = HitLimit::new(&Limits::default(), name, None).value;
                 self.for_needs(fsm, [(name, needed.max(default / 2), hit.value)])
             }
@@ -159,6 +159,7 @@ mod tests {
     #[test]
     fn no_hint_names_a_value_that_would_be_refused() {
         assert!(hint("command_fuel", 700, None).contains("raise `ceilings.command_fuel`"));
+        assert!(hint("store_bytes", 10, Some(11)).contains(" kv store_bytes="));
         assert!(hint("timer_bytes", 10, Some(30 << 20)).ends_with(" kv timer_bytes=33554432`"));
         assert!(hint("timer_bytes", 10, Some(40 << 20)).contains("raise `ceilings.timer_bytes`"));
     }

@@ -1,0 +1,98 @@
+//! Where this node keeps the rows of tables. It has no folder and no timer until an fsm has rows on disk.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+
+use coracle_contract::rows::{Store, StoreError, Tree, TreeFile};
+use coracle_runtime::Share;
+use coracle_store::{DiskStore, Room, StoreOptions};
+use tokio::sync::Notify;
+
+use crate::config;
+use crate::files::create_private_folder;
+
+/// The scratch folder of the trees, in the data folder.
+pub(crate) const ROWS: &str = "rows";
+
+/// So often the memory for guests learns what the cache holds.
+const COUNT_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct RowStore {
+    trees: DiskStore,
+    folder: PathBuf,
+    used: Notify,
+}
+
+impl RowStore {
+    /// Removes what the last run has left in the folder. Snapshots have links of their own to what they need.
+    pub(super) fn emptied(
+        folder: PathBuf,
+        settings: config::Store,
+        room: Room,
+    ) -> io::Result<Arc<Self>> {
+        if folder.try_exists()? {
+            fs::remove_dir_all(&folder)?;
+        }
+        let trees = DiskStore::new(StoreOptions {
+            folder: folder.clone(),
+            cache_bytes: settings.cache_bytes,
+            flush_bytes: settings.flush_bytes,
+            room,
+            merges_in_background: true,
+        });
+        Ok(Arc::new(Self {
+            trees,
+            folder,
+            used: Notify::new(),
+        }))
+    }
+
+    /// Keeps this share as large as what the cache holds.
+    pub(super) async fn count_cache(self: Arc<Self>, mut share: Share) {
+        self.used.notified().await;
+        loop {
+            share.set(self.trees.cached_bytes());
+            tokio::time::sleep(COUNT_INTERVAL).await;
+        }
+    }
+
+    fn prepared(&self) -> io::Result<&DiskStore> {
+        create_private_folder(&self.folder)?;
+        self.used.notify_one();
+        Ok(&self.trees)
+    }
+}
+
+impl Store for RowStore {
+    fn flush_bytes(&self) -> u64 {
+        self.trees.flush_bytes()
+    }
+
+    fn create(&self) -> Result<Arc<dyn Tree>, StoreError> {
+        self.prepared()?.create()
+    }
+
+    fn open(&self, manifest: &[u8], files: &[TreeFile]) -> Result<Arc<dyn Tree>, StoreError> {
+        self.prepared()?.open(manifest, files)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_folder_goes_at_the_start_and_comes_with_the_first_tree() {
+        let data = tempfile::tempdir().unwrap();
+        let folder = data.path().join(ROWS);
+        fs::create_dir_all(folder.join("left")).unwrap();
+        let room = StoreOptions::default().room;
+        let store = RowStore::emptied(folder.clone(), config::Store::default(), room).unwrap();
+        assert!(!folder.exists());
+        let _tree = store.create().unwrap();
+        assert_eq!(fs::read_dir(folder).unwrap().count(), 1);
+    }
+}
