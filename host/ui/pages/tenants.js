@@ -15,6 +15,7 @@ const QUOTAS = {
   plugins: "Plugins",
   memory_bytes: "Memory",
   snapshot_bytes: "Snapshots",
+  store_bytes: "Tables",
   commands_per_second: "Commands/s",
   fuel_per_second: "Fuel/s",
   connections: "Connections",
@@ -30,7 +31,7 @@ export function tenantsPage(signal) {
   return [
     heading(
       "Tenants",
-      "Memory and snapshots count the limits of fsms. Rates and connections are this node's.",
+      "Memory, snapshots and tables count the limits of fsms. Rates and connections are this node's.",
       admin && button("New tenant", () => edit(), "primary"),
     ),
     liveTable(signal, load, {

@@ -49,6 +49,7 @@ The fsms of the tenant `shop` are called shop/NAME. What names no tenant belongs
   plugins              plugins that its own tokens have uploaded
   memory_bytes         the limits memory_bytes of its fsms together
   snapshot_bytes       the limits snapshot_bytes of its fsms together
+  store_bytes          the limits store_bytes of its fsms together
   commands_per_second  commands and queries, on each node
   fuel_per_second      what they cost, on each node
   weight               its part of a busy node: with 2 it gets twice as much as others
@@ -150,6 +151,7 @@ fn too_small(quotas: &BTreeMap<String, u64>) -> impl Iterator<Item = String> {
     let each = [
         ("memory_bytes", usual.memory_bytes),
         ("snapshot_bytes", usual.snapshot_bytes),
+        ("store_bytes", usual.store_bytes),
     ];
     each.into_iter().filter_map(|(quota, each)| {
         let (fsms, room) = (*quotas.get("fsms")?, quotas.get(quota)? / each);

@@ -40,10 +40,12 @@ pub enum Quota {
     Weight,
     /// Open connections with its tokens, on each node.
     Connections,
+    /// The limits `store_bytes` of its fsms together, since any may get tables by an upgrade. Only with the feature `store`.
+    StoreBytes,
 }
 
 impl Quota {
-    /// Every one there is.
+    /// Those that every release knows. Its length is part of its type, so [`all`](Self::all) has the later ones.
     pub const ALL: [Self; 8] = [
         Self::Fsms,
         Self::Plugins,
@@ -54,6 +56,11 @@ impl Quota {
         Self::Weight,
         Self::Connections,
     ];
+
+    /// Every one there is.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain([Self::StoreBytes])
+    }
 
     /// Its word, in JSON and on the command line.
     pub fn word(self) -> &'static str {
@@ -66,11 +73,12 @@ impl Quota {
             Self::FuelPerSecond => "fuel_per_second",
             Self::Weight => "weight",
             Self::Connections => "connections",
+            Self::StoreBytes => "store_bytes",
         }
     }
 
     pub fn from_word(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|quota| quota.word() == word)
+        Self::all().find(|quota| quota.word() == word)
     }
 }
 
@@ -90,7 +98,7 @@ pub fn tenant_of(fsm: &str) -> &str {
 }
 
 /// What of its quotas an fsm takes.
-fn needs(limits: &Limits) -> [(Quota, u64); 3] {
+fn needs(limits: &Limits) -> [(Quota, u64); 4] {
     // Every fsm has the default ones, also one that is older than they are, and whose quota must go on fitting.
     let usual = Limits::default();
     let timers = limits.timer_bytes.saturating_sub(usual.timer_bytes);
@@ -103,12 +111,13 @@ fn needs(limits: &Limits) -> [(Quota, u64); 3] {
         (Quota::Fsms, 1),
         (Quota::MemoryBytes, memory),
         (Quota::SnapshotBytes, limits.snapshot_bytes),
+        (Quota::StoreBytes, limits.store_bytes),
     ]
 }
 
 /// The sums of [`needs`] for some fsms. They never saturate, so they do not depend on the order of changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Needs([u128; 3]);
+pub(super) struct Needs([u128; 4]);
 
 impl Needs {
     pub(super) fn take(&mut self, limits: &Limits) {
@@ -233,7 +242,7 @@ impl DirectoryState {
     }
 
     /// Whether a tenant may have so much more.
-    fn check_quotas(&self, tenant: &str, more: [(Quota, u64); 3]) -> Result<(), Refusal> {
+    fn check_quotas(&self, tenant: &str, more: [(Quota, u64); 4]) -> Result<(), Refusal> {
         let Some(quotas) = self.tenants.get(tenant).filter(|it| !it.is_empty()) else {
             return Ok(());
         };
@@ -326,7 +335,12 @@ mod tests {
     #[test]
     fn a_tenant_has_no_more_than_its_quotas_and_hinders_no_other() {
         let memory = Limits::default().memory_bytes;
-        for (quota, most) in [(Quota::Fsms, 2), (Quota::MemoryBytes, 3 * memory - 1)] {
+        let rows = Limits::default().store_bytes;
+        for (quota, most) in [
+            (Quota::Fsms, 2),
+            (Quota::MemoryBytes, 3 * memory - 1),
+            (Quota::StoreBytes, 3 * rows - 1),
+        ] {
             let mut state = after([
                 register(PLUGIN),
                 tenant("shop", &[(quota, most)]),

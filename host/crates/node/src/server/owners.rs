@@ -151,7 +151,7 @@ impl Owners {
             waits: Waits::new(&parts, &feeds),
             rotation: Rotation::new(&parts, &certificates, &tokenless),
             tokens: Tokens::new(&parts, &features, &certificates, &tokenless),
-            tenants: Tenants::new(&parts, &tokenless),
+            tenants: Tenants::new(&parts, &features, &tokenless),
             audit: Audit::new(&parts, &tokenless),
             roster: Roster::new(&parts),
             members: Members::new(&parts, &features),

@@ -7,10 +7,12 @@ use coracle_client::{Code, SetSigners, SetTenant, TenantInfo, TenantList, Tenant
 use coracle_driver::directory::{
     DEFAULT_TENANT, DirectoryCommand, DirectoryState, Quota, Quotas, Role, Scope, Signer,
 };
+use coracle_driver::features::Feature;
 use data_encoding::HEXLOWER;
 use tokio::time::Instant;
 
 use crate::api::{ApiError, Caller};
+use crate::server::features::Features;
 use crate::server::known::Known;
 use crate::server::parts::Parts;
 use crate::server::router::Router;
@@ -21,14 +23,20 @@ use crate::server::security::tokenless::Tokenless;
 pub(crate) struct Tenants {
     known: Arc<Known>,
     router: Arc<Router>,
+    features: Arc<Features>,
     tokenless: Arc<Tokenless>,
 }
 
 impl Tenants {
-    pub(crate) fn new(parts: &Parts, tokenless: &Arc<Tokenless>) -> Arc<Self> {
+    pub(crate) fn new(
+        parts: &Parts,
+        features: &Arc<Features>,
+        tokenless: &Arc<Tokenless>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
             router: Arc::clone(&parts.router),
+            features: Arc::clone(features),
             tokenless: Arc::clone(tokenless),
         })
     }
@@ -40,6 +48,11 @@ impl Tenants {
         deadline: Instant,
     ) -> Result<TenantInfo, ApiError> {
         let quotas = read(&tenant.quotas)?;
+        if quotas.contains_key(&Quota::StoreBytes) {
+            self.features
+                .use_feature_soon(Feature::Store, deadline)
+                .await?;
+        }
         let command = DirectoryCommand::SetTenant {
             name: name.clone(),
             quotas,
@@ -162,7 +175,7 @@ fn words(quotas: &Quotas) -> BTreeMap<String, u64> {
 fn read(words: &BTreeMap<String, u64>) -> Result<Quotas, ApiError> {
     let quotas = words.iter().map(|(word, most)| {
         let quota = Quota::from_word(word).ok_or_else(|| {
-            let known = Quota::ALL.map(Quota::word).join(", ");
+            let known = Vec::from_iter(Quota::all().map(Quota::word)).join(", ");
             let detail = format!("{word:?} is no quota: want {known}");
             ApiError::new(Code::BadRequest, detail)
         })?;
@@ -185,6 +198,6 @@ mod tests {
             .flatten()
             .filter_map(|it| it.as_str())
             .collect();
-        assert_eq!(words, Quota::ALL.map(Quota::word));
+        assert_eq!(words, Vec::from_iter(Quota::all().map(Quota::word)));
     }
 }
