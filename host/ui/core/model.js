@@ -61,7 +61,7 @@
 
 /** @typedef {{nodes: {node: number, version?: string}[]}} Releases */
 
-/** @typedef {{total_bytes: number, free_bytes: number, log_bytes: number, snapshot_bytes: number, plugin_bytes: number}} Disk */
+/** @typedef {{total_bytes: number, free_bytes: number, log_bytes: number, snapshot_bytes: number, row_bytes: number, plugin_bytes: number}} Disk */
 
 /**
  * @typedef {object} Resources
@@ -112,6 +112,7 @@
  * @property {number} applied_index
  * @property {(Calls & {method: string, kind: string})[]} [methods]
  * @property {ReplicaRow[]} [replicas]
+ * @property {{name: string, rows: number, bytes: number}[]} [tables]
  */
 
 /**

@@ -1,9 +1,9 @@
-// An fsm's calls by method, its limits and config, and its removal.
+// An fsm's tables, its calls by method, its limits and config, and its removal.
 
 /** @import { Fsm, Stats } from "../core/model.js" */
 import { LONG, get, path, send } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { NONE, amount, duration, whole } from "../core/format.js";
+import { NONE, amount, bytes, duration, whole } from "../core/format.js";
 import { quantile } from "../core/series.js";
 import { may } from "../core/session.js";
 import { card, empty, facts } from "../parts/blocks.js";
@@ -17,13 +17,32 @@ const RENAMED = { group_reply_bytes: "batch_reply_bytes" };
 /** @param {AbortSignal} signal @param {string} name */
 export function detailsTab(signal, name) {
   return [
-    live(signal, () => get(path`/v1/stats?fsm=${name}`, signal), calls),
+    live(
+      signal,
+      () => get(path`/v1/stats?fsm=${name}`, signal),
+      (stats) => [tables(stats), calls(stats)],
+    ),
     live(
       signal,
       () => get(path`/v1/fsms/${name}`, signal),
       (fsm) => settings(name, fsm),
     ),
   ];
+}
+
+/** @param {Stats} stats */
+function tables({ fsms }) {
+  const all = fsms[0]?.tables ?? [];
+  const list = table(
+    all,
+    [
+      ["Name", (it) => h("code", "", it.name)],
+      ["Rows", (it) => whole(it.rows), "number"],
+      ["Size", (it) => bytes(it.bytes), "number"],
+    ],
+    "",
+  );
+  return all.length > 0 && card("Tables", list);
 }
 
 /** @param {Stats} stats */

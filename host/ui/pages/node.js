@@ -57,6 +57,7 @@ function disk(disk) {
   return gauge("Disk", `${bytes(free)} free`, `of ${bytes(total)}`, 1 - free / total, {
     Log: bytes(disk.log_bytes),
     Snapshots: bytes(disk.snapshot_bytes),
+    Tables: bytes(disk.row_bytes),
     Plugins: bytes(disk.plugin_bytes),
   });
 }

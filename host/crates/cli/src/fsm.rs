@@ -643,10 +643,17 @@ async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failur
     let found = methods::of(client, name).await;
     // An older node cannot say.
     let replicas = client.replicas(name).await.ok();
+    let tables = match found {
+        Some(_) => client.fsm(name).tables().await.ok(),
+        None => None,
+    };
     if global.json() {
         let mut shown = serde_json::json!(info);
         if let Some(replicas) = replicas {
             shown["placement"] = serde_json::json!(replicas);
+        }
+        if let Some(tables) = tables {
+            shown["tables"] = serde_json::json!(tables);
         }
         if let Some((schema, timers)) = found {
             (shown["schema"], shown["timers"]) =
@@ -664,6 +671,7 @@ async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failur
         return Ok(());
     };
     let mut lines = methods::lines(&schema);
+    lines.extend(tables.iter().flatten().map(methods::table_line));
     lines.push(methods::summary(&timers));
     lines.extend(methods::warning(&timers).map(|it| format!("warning: {it}")));
     console::data(&format!("\n{}", lines.join("\n")))

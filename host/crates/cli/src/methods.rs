@@ -1,9 +1,9 @@
-//! Methods and timers of an fsm, for people.
+//! Methods, timers and tables of an fsm, for people.
 
 use std::time::Duration;
 
-use coracle_client::{Client, FsmTimers};
-use coracle_contract::{Method, MethodKind, ON_MEMBERS, ON_START, Schema, printable};
+use coracle_client::{Client, FsmTable, FsmTimers};
+use coracle_contract::{FILL_INDEXES, Method, MethodKind, ON_MEMBERS, ON_START, Schema, printable};
 
 use super::call;
 use super::times::moment;
@@ -17,6 +17,9 @@ const REASON_LINES: usize = 3;
 /// A record that is longer gets a line for each field.
 const WIDTH: usize = 100;
 
+/// Timer methods that the host calls, and for which nobody sets a timer.
+const HOOKS: [&str; 3] = [ON_START, ON_MEMBERS, FILL_INDEXES];
+
 /// The schema and the timers of an fsm; none if it has no methods, or nobody can say now.
 pub(super) async fn of(client: &Client, name: &str) -> Option<(Schema, FsmTimers)> {
     let fsm = client.fsm(name);
@@ -28,6 +31,7 @@ pub(super) async fn of(client: &Client, name: &str) -> Option<(Schema, FsmTimers
 pub(super) fn lines(schema: &Schema) -> Vec<String> {
     let outline = schema.outline();
     let methods = schema.methods.iter().zip(outline.methods);
+    let methods = methods.filter(|(method, _)| method.name != FILL_INDEXES);
     let methods = methods.map(|(method, signature)| {
         let doc = method.doc.lines().next();
         let doc = doc.map(|it| format!("  # {}", printable(it)));
@@ -45,6 +49,14 @@ pub(super) fn lines(schema: &Schema) -> Vec<String> {
         format!("type     {name} = {{\n{fields}         }}")
     });
     methods.chain(topics).chain(types).collect()
+}
+
+pub(super) fn table_line(table: &FsmTable) -> String {
+    let name = printable(&table.name);
+    format!(
+        "table    {name}: {} rows, {} bytes",
+        table.rows, table.bytes
+    )
 }
 
 /// How many timers there are.
@@ -89,7 +101,7 @@ pub(super) fn stranded<'a>(old: &'a Schema, new: &Schema) -> impl Iterator<Item 
     let own = old
         .methods
         .iter()
-        .filter(|it| it.kind == MethodKind::Timer && ![ON_START, ON_MEMBERS].contains(&&*it.name));
+        .filter(|it| it.kind == MethodKind::Timer && !HOOKS.contains(&&*it.name));
     let stranded = own.filter(|old| {
         let new = new.method(old.name.as_bytes());
         !new.is_some_and(|new| takes_calls_of(new, old))
@@ -118,6 +130,13 @@ mod tests {
         let text =
             format!(r#"{{"methods":[{{"name":"{name}","kind":"timer","params":[{params}]}}]}}"#);
         Schema::decode(text.as_bytes()).expect("a schema")
+    }
+
+    #[test]
+    fn the_method_that_fills_indexes_is_neither_listed_nor_missed() {
+        let (old, new) = (schema(FILL_INDEXES, ""), schema("expire", ""));
+        assert_eq!((lines(&old).len(), lines(&new).len()), (0, 1));
+        assert_eq!(stranded(&old, &new).next(), None);
     }
 
     #[test]

@@ -111,7 +111,7 @@ pub use members::{
     MemberInfo, MemberList, MemberRole, PlaceFsm, Placed, TicketCreated, TicketInfo, TicketList,
     TicketRevoked, node_id,
 };
-pub use methods::{FailedTimer, FsmEvent, FsmTimers, Woken, exact_code};
+pub use methods::{FailedTimer, FsmEvent, FsmTable, FsmTimers, Woken, exact_code};
 pub use model::{
     ChainHead, Check, CreateFsm, DigestHex, FSM_NAME_PATTERN, FsmInfo, FsmList, FsmState,
     FsmStatus, InvalidDigest, InvalidName, LimitsSet, NAME_PATTERN, NodeStaging, PluginInfo,

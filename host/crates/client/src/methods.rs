@@ -71,6 +71,18 @@ pub struct FsmTimers {
     pub failures: Vec<FailedTimer>,
 }
 
+/// A table or an index of an fsm.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct FsmTable {
+    /// Its name.
+    pub name: String,
+    /// How many rows it has.
+    pub rows: u64,
+    /// What they count toward the limit `store_bytes`.
+    pub bytes: u64,
+}
+
 /// A timer that has fired without success.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]

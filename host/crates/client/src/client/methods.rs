@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Method;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::send::Call;
 use super::waiter::Waiter;
 use super::{Client, Consistency, QueryOptions, fsm_path};
-use crate::{ClientError, FsmTimers, exact_code, header};
+use crate::{ClientError, FsmTable, FsmTimers, exact_code, header};
 
 /// An fsm with methods, as [`Client::fsm`] gives it. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -156,6 +156,25 @@ impl Fsm {
     /// [`exact_code::NO_METHODS`] if it has no methods.
     pub async fn timers(&self) -> Result<FsmTimers, ClientError> {
         self.client.get(fsm_path(&self.name, "/timers")?).await
+    }
+
+    /// Its tables and indexes that have rows, on the most current replica that answers. It needs no leader.
+    ///
+    /// # Errors
+    /// If there is no such fsm, or no node answers.
+    pub async fn tables(&self) -> Result<Vec<FsmTable>, ClientError> {
+        #[derive(Deserialize)]
+        struct Stats {
+            fsms: Vec<FsmStats>,
+        }
+        #[derive(Deserialize)]
+        struct FsmStats {
+            #[serde(default)]
+            tables: Vec<FsmTable>,
+        }
+        let path = format!("/v1/stats?fsm={}", escaped(&self.name));
+        let stats: Stats = self.client.get(path).await?;
+        Ok(stats.fsms.into_iter().flat_map(|it| it.tables).collect())
     }
 
     fn call_of(

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coracle_client::{FsmState, SlowCommands, UnfitReason};
+use coracle_client::{FsmState, FsmTable, SlowCommands, UnfitReason};
 use coracle_driver::directory::Scope;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -146,6 +146,8 @@ pub(crate) struct FsmStats {
     pub(crate) methods: ByMethod,
     /// By node. Empty unless only this fsm was asked for.
     pub(crate) replicas: Vec<ReplicaRow>,
+    /// Those with rows, on the replica that has applied most. Empty unless only this fsm was asked for.
+    pub(crate) tables: Vec<FsmTable>,
 }
 
 /// A node that has a replica of an fsm, or is to have one.
@@ -259,6 +261,9 @@ pub(crate) struct DiskUse {
     pub(crate) free_bytes: u64,
     pub(crate) log_bytes: u64,
     pub(crate) snapshot_bytes: u64,
+    /// The files that tables use now, also if snapshots share them.
+    #[serde(default)]
+    pub(crate) row_bytes: u64,
     pub(crate) plugin_bytes: u64,
 }
 

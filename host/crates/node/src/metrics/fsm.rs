@@ -22,6 +22,9 @@ pub(crate) struct Fsms {
     fuel: Family<Fsm, Counter>,
     memory: Family<Fsm, Gauge>,
     all_memory: Family<Part, Gauge>,
+    rows: Family<Fsm, Gauge>,
+    store: Family<Fsm, Gauge>,
+    store_used: Family<Fsm, Fraction>,
     keys: Family<Fsm, Gauge>,
     forgotten: Family<Fsm, Counter>,
     failures: Family<Fsm, Gauge>,
@@ -71,6 +74,9 @@ impl Fsms {
                 "guest_memory_bytes",
                 "Memory for all fsms: what is used, and the limit",
             ),
+            rows: c.gauges("fsm_rows", "Rows of all tables and indexes"),
+            store: c.gauges("fsm_store_bytes", "What they count toward the limit store_bytes"),
+            store_used: c.fractions("fsm_store_used_ratio", "The share of that limit"),
             keys: c.gauges("fsm_keys", "Remembered commands with a key"),
             forgotten: c.counters(
                 "fsm_keys_forgotten",
@@ -143,6 +149,8 @@ impl Fsms {
     pub(super) fn show(&self, scene: &Scene) {
         for family in [
             &self.memory,
+            &self.rows,
+            &self.store,
             &self.keys,
             &self.failures,
             &self.snapshot_index,
@@ -171,6 +179,7 @@ impl Fsms {
         self.forgotten.clear();
         self.rollback.clear();
         self.upgrade_needs.clear();
+        self.store_used.clear();
         self.at_limit.clear();
         self.state.clear();
         self.plugin.clear();
@@ -212,6 +221,17 @@ impl Fsms {
         }
     }
 
+    fn show_rows(&self, fsm: &Fsm, worker: &WorkerStatus) {
+        let tables = worker.rows.iter().flat_map(|it| it.visible());
+        set(&self.rows, fsm, tables.map(|it| it.rows()).sum());
+        let bytes = worker.rows.as_ref().map_or(0, |it| it.bytes());
+        set(&self.store, fsm, bytes);
+        let limit = worker.spec.as_ref().map_or(0, |it| it.limits.store_bytes);
+        self.store_used
+            .get_or_create(fsm)
+            .set(bytes as f64 / limit.max(1) as f64);
+    }
+
     fn show_one(&self, group: &GroupScene, worker: &WorkerStatus) {
         let fsm = Fsm {
             fsm: group.fsm.clone(),
@@ -238,6 +258,7 @@ impl Fsms {
         set(&self.snapshot_index, &fsm, worker.snapshot_index);
         set(&self.unexportable, &fsm, group.is_unexportable.into());
         self.show_limits(group, worker);
+        self.show_rows(&fsm, worker);
         let dormant = worker.tables.as_ref().map_or(0, |it| it.timers.dormant);
         set(&self.dormant, &fsm, dormant);
         for (result, rollback) in [

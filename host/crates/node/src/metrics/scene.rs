@@ -1,5 +1,7 @@
 //! What is read when somebody asks for the metrics.
 
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use coracle_driver::GroupStatus;
@@ -8,6 +10,8 @@ use coracle_driver::rollback::probations::AutomaticRollback;
 use coracle_driver::shares::Totals;
 use coracle_proto::GroupId;
 use coracle_transport::{PeerStats, Stats};
+
+use crate::server::row_store::ROWS;
 
 /// The state of a node at one moment.
 #[derive(Debug, Default)]
@@ -75,6 +79,8 @@ pub(crate) struct PeerScene {
 pub(crate) struct StoreScene {
     /// Bytes of the log's file.
     pub(crate) log: u64,
+    /// Bytes of the files that tables use now.
+    pub(crate) rows: u64,
     /// Bytes of snapshot files.
     pub(crate) snapshots: u64,
     /// Bytes of plugins.
@@ -90,10 +96,13 @@ impl StoreScene {
     pub(crate) fn measure(folder: &Path) -> Self {
         let space = rustix::fs::statvfs(folder).ok();
         let blocks = |count: u64, size: u64| count.saturating_mul(size);
+        let mut counted = BTreeSet::new();
+        let mut bytes = |name| folder_bytes(&folder.join(name), &mut counted);
         Self {
-            log: folder_bytes(&folder.join("log")),
-            snapshots: folder_bytes(&folder.join("snapshots")),
-            plugins: folder_bytes(&folder.join("plugins")),
+            log: bytes("log"),
+            rows: bytes(ROWS),
+            snapshots: bytes("snapshots"),
+            plugins: bytes("plugins"),
             free: space
                 .as_ref()
                 .map_or(0, |space| blocks(space.f_bavail, space.f_frsize)),
@@ -105,15 +114,36 @@ impl StoreScene {
 }
 
 /// Bytes of the files in a folder and in those below it. Files that go away meanwhile count as
-/// nothing.
-fn folder_bytes(folder: &Path) -> u64 {
+/// nothing, and so do further links to those that are `counted`.
+fn folder_bytes(folder: &Path, counted: &mut BTreeSet<(u64, u64)>) -> u64 {
     let Ok(entries) = std::fs::read_dir(folder) else {
         return 0;
     };
     let sizes = entries.flatten().map(|entry| match entry.metadata() {
-        Ok(data) if data.is_dir() => folder_bytes(&entry.path()),
+        Ok(data) if data.is_dir() => folder_bytes(&entry.path(), counted),
+        Ok(data) if data.nlink() > 1 && !counted.insert((data.dev(), data.ino())) => 0,
         Ok(data) => data.len(),
         Err(_) => 0,
     });
     sizes.sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn a_file_that_a_snapshot_links_counts_once() {
+        let data = tempfile::tempdir().unwrap();
+        let at = |name| data.path().join(name);
+        fs::create_dir(at("rows")).unwrap();
+        fs::create_dir(at("snapshots")).unwrap();
+        fs::write(at("rows/0"), [0; 100]).unwrap();
+        fs::write(at("snapshots/own"), [0; 7]).unwrap();
+        fs::hard_link(at("rows/0"), at("snapshots/0")).unwrap();
+        let sizes = StoreScene::measure(data.path());
+        assert_eq!((sizes.rows, sizes.snapshots), (100, 7));
+    }
 }

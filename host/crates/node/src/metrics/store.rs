@@ -71,6 +71,7 @@ impl Store {
         let store = &scene.store;
         for (part, bytes) in [
             ("log", store.log),
+            ("rows", store.rows),
             ("snapshots", store.snapshots),
             ("plugins", store.plugins),
         ] {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_client::MethodChange;
-use coracle_contract::Schema;
+use coracle_contract::{FILL_INDEXES, Schema};
 
 /// Those of one kind, by their names.
 type Declarations = BTreeMap<String, Declaration>;
@@ -29,6 +29,7 @@ fn declarations(schema: &Schema) -> [Declarations; 3] {
         let (shown, compared) = (format!("{kind} {signature}"), format!("{kind} {method}"));
         methods.insert(method.name.clone(), Declaration { shown, compared });
     }
+    methods.remove(FILL_INDEXES);
     for (event, shown) in schema.events.iter().zip(outline.events) {
         let compared = event.shape.to_string();
         events.insert(event.topic.clone(), Declaration { shown, compared });

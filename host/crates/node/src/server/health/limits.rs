@@ -17,17 +17,22 @@ use crate::server::rpc::hints::{near, percent};
 /// Fsms of each kind that a node names. Each has values of its own, and so a finding.
 const MAX_NAMED: usize = 8;
 
+/// Tables are nearly full at so much of `store_bytes`.
+const FULL_PERCENT: u64 = 80;
+
 /// What one node has found, by the names of the fsms.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct AtLimits {
     commands: BTreeMap<String, Finding>,
     states: BTreeMap<String, Finding>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    rows: BTreeMap<String, Finding>,
 }
 
 impl AtLimits {
     pub(super) fn is_empty(&self) -> bool {
-        self.commands.is_empty() && self.states.is_empty()
+        self.commands.is_empty() && self.states.is_empty() && self.rows.is_empty()
     }
 
     /// What the replicas here show of these fsms.
@@ -51,7 +56,13 @@ impl AtLimits {
             let state = fsms
                 .needs(fsm.group)
                 .map(|it| of_state(name, it, &spec.limits, hints));
-            for (all, finding) in [(&mut found.commands, commands), (&mut found.states, state)] {
+            let rows = status.rows.as_ref().filter(|_| leads);
+            let rows = rows.map(|it| of_rows(name, it.bytes(), &spec.limits, hints));
+            for (all, finding) in [
+                (&mut found.commands, commands),
+                (&mut found.states, state),
+                (&mut found.rows, rows),
+            ] {
                 if let Some(finding) = finding.flatten().filter(|_| all.len() < MAX_NAMED) {
                     all.insert(name.to_owned(), finding.with_lasting(true));
                 }
@@ -67,8 +78,9 @@ pub(super) fn add(health: &mut Health, survey: &Survey) {
     for report in survey.values() {
         all.commands.extend(report.at_limits.commands.clone());
         all.states.extend(report.at_limits.states.clone());
+        all.rows.extend(report.at_limits.rows.clone());
     }
-    for finding in all.commands.into_values().chain(all.states.into_values()) {
+    for (_, finding) in [all.commands, all.states, all.rows].into_iter().flatten() {
         health.condition = health.condition.max(finding.condition);
         health.findings.push(finding);
     }
@@ -115,4 +127,30 @@ fn of_state(fsm: &str, needs: Needs, limits: &Limits, hints: &Hints) -> Option<F
             hints.for_needs(fsm, near(needs, limits)),
         )
     })
+}
+
+fn of_rows(fsm: &str, bytes: u64, limits: &Limits, hints: &Hints) -> Option<Finding> {
+    let share = percent(bytes, limits.store_bytes);
+    (share >= FULL_PERCENT).then(|| {
+        let problem = format!("{fsm}: its tables take {share} % of `store_bytes`");
+        let more = hints.for_needs(fsm, [("store_bytes", bytes, limits.store_bytes)]);
+        Finding::new(Condition::Degraded, problem, more)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tables_are_named_from_four_fifths_of_their_limit() {
+        let ceilings = Limits::default();
+        let limits = Limits {
+            store_bytes: 1000,
+            ..ceilings
+        };
+        let found = |bytes| of_rows("shop", bytes, &limits, &Hints { ceilings });
+        assert!(found(790).is_none());
+        assert!(found(800).unwrap().remedy.contains("shop store_bytes="));
+    }
 }

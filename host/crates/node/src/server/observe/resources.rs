@@ -119,6 +119,7 @@ fn measure(folder: &Path) -> DiskUse {
         free_bytes: sizes.free,
         log_bytes: sizes.log,
         snapshot_bytes: sizes.snapshots,
+        row_bytes: sizes.rows,
         plugin_bytes: sizes.plugins,
     }
 }

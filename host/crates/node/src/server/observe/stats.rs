@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coracle_client::FsmState;
+use coracle_client::{FsmState, FsmTable};
 use coracle_driver::directory::{DirectoryState, Fsm, Scope};
 use coracle_driver::fsm::WorkerStatus;
 use coracle_proto::{GroupId, NodeId};
@@ -44,6 +44,9 @@ struct Row {
     /// Only if one fsm is asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     chain: Option<String>,
+    /// Likewise.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    tables: Vec<FsmTable>,
 }
 
 impl Statistics {
@@ -88,6 +91,7 @@ impl Statistics {
             (Scope::Fsm(_), Some((_, fsm))) => replicas(&directory, fsm, &answers),
             _ => Vec::new(),
         };
+        let mut tables = newest_tables(&answers);
         let counted = self.sum(answers);
         let fsms = page
             .into_iter()
@@ -100,6 +104,7 @@ impl Statistics {
                 traffic: row.traffic,
                 methods: row.methods,
                 replicas: std::mem::take(&mut replicas),
+                tables: std::mem::take(&mut tables),
             });
         Ok(Stats {
             node: self.known.node.0,
@@ -164,6 +169,8 @@ impl Statistics {
             };
             self.add_traffic(&mut row.traffic, group);
             if matches!(wanted.scope, Scope::Fsm(_)) {
+                row.tables
+                    .extend(hosted.iter().flat_map(|(_, status)| tables_of(status)));
                 row.chain = hosted.map(|(_, status)| status.chain.to_string());
                 row.methods = self
                     .metrics
@@ -256,6 +263,24 @@ fn replicas(
         chain: row(&node).and_then(|it| it.chain.clone()),
     });
     rows.collect()
+}
+
+fn tables_of(status: &WorkerStatus) -> impl Iterator<Item = FsmTable> {
+    status.rows.iter().flat_map(|it| it.visible()).map(|it| {
+        let mut table = FsmTable::default();
+        (table.name, table.rows, table.bytes) = (it.name.clone(), it.rows(), it.bytes);
+        table
+    })
+}
+
+/// The tables of the first fsm in the answers. A replica that has not opened its snapshot yet knows of none.
+fn newest_tables(answers: &BTreeMap<NodeId, Counted>) -> Vec<FsmTable> {
+    let rows = answers.values().filter_map(|it| it.page.first());
+    let newest = rows.max_by_key(|row| {
+        let applied = row.replica.as_ref().map(|it| it.applied_index);
+        (applied, row.tables.len())
+    });
+    newest.map(|it| it.tables.clone()).unwrap_or_default()
 }
 
 fn add_work(sum: &mut Work, status: Option<&WorkerStatus>) {
