@@ -35,7 +35,7 @@ pub struct NodeReport {
     pub is_drained: bool,
     /// It stops, or lacks what a further replica needs.
     pub is_unfit: bool,
-    /// The memory of its replicas, in bytes. Those below [`LOAD_BYTES`] may be left out.
+    /// The memory of its replicas and a part of their rows, in bytes. Those below [`LOAD_BYTES`] may be left out.
     pub sizes: Vec<(GroupId, u64)>,
     /// Its replicas that stand still.
     pub stuck: BTreeSet<GroupId>,

@@ -377,4 +377,6 @@ pub enum Progress {
     IgnoresCallers(Index),
     /// A timer has set an overdue one, which has kept its place.
     TimersChained,
+    /// Its rows have so many bytes, which a follower must copy once the log that it lacks is gone.
+    RowBytes(u64),
 }

@@ -286,6 +286,7 @@ impl Groups<'_> {
             Progress::NotCreated => replica.not_created(),
             Progress::NoRoom => replica.no_room(turn),
             Progress::Starved(reason) => replica.starved(turn, reason),
+            Progress::RowBytes(bytes) => replica.set_row_bytes(bytes),
             Progress::Halted(reason) => replica.halt(turn, reason),
             Progress::Quarantined(quarantine) => replica.quarantine(turn, quarantine.to_string()),
         });

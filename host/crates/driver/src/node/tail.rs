@@ -4,6 +4,11 @@ use std::collections::VecDeque;
 
 use coracle_proto::Index;
 
+use crate::NodeConfig;
+
+/// Rows of up to so many bytes are copied quickly. The default tail is a tenth of that.
+const ROW_BYTES_PER_TAIL: u64 = 160 << 20;
+
 /// Bytes between two samples.
 const SAMPLE_BYTES: u64 = 64 << 10;
 
@@ -61,9 +66,30 @@ impl Tail {
     }
 }
 
+/// The entries and the bytes that stay below a snapshot. They grow with the rows, or a follower's restart would cost a copy
+/// of those.
+pub(super) fn retained(config: &NodeConfig, row_bytes: u64) -> (u64, u64) {
+    let times = row_bytes / ROW_BYTES_PER_TAIL;
+    let grown = |usual: u64, most| usual.saturating_mul(times).min(most).max(usual);
+    (
+        grown(config.retained_entries, config.max_catch_up_entries),
+        grown(config.retained_bytes, config.max_catch_up_bytes),
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_tail_grows_with_the_rows_up_to_what_a_catch_up_may_hold() {
+        let mut config = NodeConfig::new(coracle_proto::NodeId(1));
+        (config.retained_entries, config.retained_bytes) = (10, 100);
+        (config.max_catch_up_entries, config.max_catch_up_bytes) = (1000, 5000);
+        assert_eq!(retained(&config, 0), (10, 100));
+        assert_eq!(retained(&config, 5 << 30), (320, 3200));
+        assert_eq!(retained(&config, u64::MAX), (1000, 5000));
+    }
 
     #[test]
     fn the_tail_is_bounded_by_entries() {

@@ -255,6 +255,7 @@ fn owners(
             metrics: Arc::clone(&metrics),
             older: size(config.snapshot.keep.saturating_sub(1)),
             offers: Mutex::new(BTreeMap::new()),
+            healings: Mutex::default(),
         }),
         backlog: Arc::new(Backlog::new()),
         fitness: Arc::new(Fitness::new(inbox.clone())),

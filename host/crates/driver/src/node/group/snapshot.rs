@@ -10,6 +10,7 @@ use crate::task::Task;
 use crate::{Floor, SnapshotRef, WriteKind};
 
 use super::super::SendSnapshot;
+use super::super::tail::retained;
 use super::super::turn::is_own;
 use super::availability::Availability;
 use super::catch_up::CatchUps;
@@ -27,6 +28,7 @@ pub(super) struct Snapshotting {
     /// The first entry that is kept for a rollback.
     kept: Option<Index>,
     catch_ups: CatchUps,
+    row_bytes: u64,
     /// The floor is lower than it would be without them.
     is_held: bool,
     /// Received, and not yet wanted by the core.
@@ -263,6 +265,10 @@ impl Group {
         }
     }
 
+    pub(in super::super) fn set_row_bytes(&mut self, bytes: u64) {
+        self.snapshots.row_bytes = bytes;
+    }
+
     /// Keeps the entries from this one on. Those that were kept below it go at once: an idle fsm has no next checkpoint.
     pub(in super::super) fn keep(&mut self, turn: &mut Turn<'_>, from: Option<Index>) {
         self.snapshots.kept = from;
@@ -334,7 +340,7 @@ impl Group {
         let is_short = turn.shared.fitness.has(crate::Unfit::Disk);
         let (entries, bytes) = match is_short {
             true => (0, 0),
-            false => (turn.config.retained_entries, turn.config.retained_bytes),
+            false => retained(turn.config, self.snapshots.row_bytes),
         };
         let usual = self.tail.floor(covered, entries, bytes);
         let config = &turn.config;

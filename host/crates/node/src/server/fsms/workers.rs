@@ -225,13 +225,30 @@ impl WorkerActor {
                     Progress::CheckpointFailed { tail } => {
                         warn!(%group, tail, "an fsm could not be saved: `coracle snapshot take` says why");
                     }
-                    Progress::Checkpointed(snapshot) => self.tell(Happening::SnapshotTaken {
-                        index: snapshot.last.index,
-                    }),
+                    Progress::Checkpointed(snapshot) => {
+                        self.tell(Happening::SnapshotTaken {
+                            index: snapshot.last.index,
+                        });
+                        self.report_row_bytes();
+                    }
                     _ => {}
                 }
                 self.reports.inbox.push(Event::Worker { group, progress });
             }
+        }
+    }
+
+    /// How much log stays below a new snapshot depends on them.
+    fn report_row_bytes(&self) {
+        let group = self.group;
+        if let Some(status) = self
+            .reports
+            .known
+            .worker(group)
+            .filter(|it| it.tables.is_some())
+        {
+            let progress = Progress::RowBytes(status.rows.as_ref().map_or(0, |it| it.bytes()));
+            self.reports.inbox.push(Event::Worker { group, progress });
         }
     }
 

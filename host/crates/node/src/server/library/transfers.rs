@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use coracle_client::Happening;
 use coracle_contract::Digest;
-use coracle_driver::fsm::SnapshotHeader;
+use coracle_driver::fsm::{SnapshotHeader, WorkerState};
+use coracle_driver::payload::Body;
 use coracle_driver::{Event, SendSnapshot};
 use coracle_driver::{
     SnapshotError, SnapshotReader, SnapshotReceiver, SnapshotRef, SnapshotStore as _,
@@ -28,6 +29,9 @@ use crate::server::rpc::bulk::{Bulk, Given, SnapshotOffer};
 
 /// How long the node may take to say whether it wants a snapshot.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Between two checkpoints that are taken for a halted peer, which keeps asking while one is written.
+const HEALING_PAUSE: Duration = Duration::from_secs(10);
 
 /// What the node wants done with snapshot files.
 #[derive(Debug)]
@@ -55,6 +59,8 @@ pub(crate) struct Transfers {
     pub(crate) older: usize,
     /// Offers of peers that wait for the node's word.
     pub(crate) offers: Mutex<BTreeMap<u64, oneshot::Sender<bool>>>,
+    /// When a checkpoint was proposed for a halted peer, within the last [`HEALING_PAUSE`].
+    pub(crate) healings: Mutex<BTreeMap<GroupId, Instant>>,
 }
 
 impl Transfers {
@@ -268,6 +274,9 @@ impl Transfers {
             .known
             .worker(group)
             .map_or(0, |it| it.gives_snapshots_through());
+        if reached < at_least {
+            self.checkpoint_for_peer(group, at_least);
+        }
         let (last, digest) = blocking(move || files.newest(group, reached))
             .await?
             .ok_or_else(|| format!("there is no snapshot of {group} here"))?;
@@ -282,6 +291,23 @@ impl Transfers {
         tokio::spawn(async move { transfers.finds_damage(group, (last, digest)).await });
         let reader = blocking(move || files.open(group, last, &digest)).await?;
         Ok(Box::new(SnapshotSource::new(reader, last, digest)))
+    }
+
+    /// A replica with damaged rows needs a snapshot behind its last entry, and an idle fsm would never take one.
+    fn checkpoint_for_peer(&self, group: GroupId, at_least: Index) {
+        let can_help = self.known.worker(group).is_some_and(|it| {
+            it.rows.is_some() && it.state == WorkerState::Running && at_least <= it.applied + 1
+        });
+        let mut healings = self.healings.lock().unwrap_or_else(PoisonError::into_inner);
+        healings.retain(|_, at| at.elapsed() < HEALING_PAUSE);
+        if can_help && self.known.leads(group) && !healings.contains_key(&group) {
+            healings.insert(group, Instant::now());
+            self.inbox.push(Event::ProposeHost {
+                group,
+                entry: Body::Checkpoint,
+                waiter: None,
+            });
+        }
     }
 
     /// Fetches the newest snapshot file that a peer has of a group, at this index or later. The file
@@ -317,7 +343,7 @@ pub(crate) struct SnapshotSource {
     reader: Box<dyn SnapshotReader>,
     given: Given,
     offset: u64,
-    /// Set when all of it has been read.
+    /// Set when all of it has been read that can be. A linked file that is gone shows only on the way.
     whole: Arc<AtomicBool>,
 }
 
@@ -360,6 +386,7 @@ impl BulkSource for SnapshotSource {
             .min(usize::try_from(left).unwrap_or(usize::MAX));
         self.reader
             .read_raw(self.offset, &mut buffer[..count])
+            .inspect_err(|_| self.whole.store(true, Ordering::Relaxed))
             .map_err(|error| std::io::Error::other(error.to_string()))?;
         self.offset += count as u64;
         if self.offset >= self.reader.file_len() {

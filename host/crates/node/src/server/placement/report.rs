@@ -13,6 +13,9 @@ use crate::server::known::Known;
 use crate::server::known::workers::Subscriber;
 use crate::server::parts::Parts;
 
+/// So many bytes of rows are as much load as one of memory, because a node has more disk.
+const ROW_BYTES_PER_MEMORY: u64 = 8;
+
 #[derive(Debug)]
 pub(crate) struct LoadReporter {
     known: Arc<Known>,
@@ -20,7 +23,7 @@ pub(crate) struct LoadReporter {
     zone: Option<String>,
     /// By an operator. A node that stops drains too, and keeps its replicas.
     is_drained: AtomicBool,
-    /// The memory of the replicas that count for more than one, in bytes.
+    /// The sizes of the replicas that count for more than one, in bytes of memory.
     sizes: Mutex<BTreeMap<GroupId, u64>>,
 }
 
@@ -61,13 +64,13 @@ impl LoadReporter {
     pub(super) fn measure(&self) {
         let mut sizes = self.sizes();
         for group in self.known.take_news(Subscriber::Load) {
-            let bytes = self
-                .known
-                .worker(group)
-                .map_or(0, |it| match it.memory_bytes {
+            let bytes = self.known.worker(group).map_or(0, |it| {
+                let memory = match it.memory_bytes {
                     0 => it.totals.slept_bytes,
                     awake => awake,
-                });
+                };
+                memory + it.rows.as_ref().map_or(0, |it| it.bytes()) / ROW_BYTES_PER_MEMORY
+            });
             match bytes >= LOAD_BYTES {
                 true => sizes.insert(group, bytes),
                 false => sizes.remove(&group),
