@@ -19,7 +19,16 @@ const ENTRY = `
   export const machine = start(Machine, name, version);
 `;
 
-const entryWithMethods = (docs) => `
+const TABLES = `
+  import { clear, count, get, put, remove, scan, tables as list } from "coracle:fsm/store@0.1.0";
+  import { Tables } from "./coracle/tables/tables.js";
+  const tables = new Tables({ clear, count, get, put, remove, scan, tables: list });
+`;
+
+/** A bundle has the words of coracle/table.js only if the machine uses that. To drop its last table, it needs the store too. */
+const HAS_TABLES = /a Table must be the first value|\bstatic droppedTables\b/;
+
+const entryWithMethods = (docs, hasTables) => `
   import "./coracle/web.js";
   import { index, time } from "coracle:fsm/environment@0.1.0";
   import { client, declare, due } from "coracle:fsm/methods@0.1.0";
@@ -27,8 +36,9 @@ const entryWithMethods = (docs) => `
   import { dispatcher } from "./coracle/dispatch.js";
   import Machine from "./main";
   import { name, version } from "./package.json";
+  ${hasTables ? TABLES : "const tables = undefined;"}
   const host = { client, declare, due, index, time };
-  export const machine = start(Machine, name, version, (...it) => dispatcher(...it, host, ${JSON.stringify(docs)}));
+  export const machine = start(Machine, name, version, (...it) => dispatcher(...it, host, ${JSON.stringify(docs)}, tables));
 `;
 
 /** Files that are not the author's. */
@@ -61,12 +71,12 @@ async function plugin() {
 }
 
 /** All code of the machine in one text. */
-async function bundle(hasMethods, source) {
+async function bundle(hasMethods, source, hasTables = false) {
   const { outputFiles } = await build({
-    stdin: { contents: hasMethods ? entryWithMethods(docsOf(source)) : ENTRY, resolveDir: "." },
+    stdin: { contents: hasMethods ? entryWithMethods(docsOf(source), hasTables) : ENTRY, resolveDir: "." },
     bundle: true,
     format: "esm",
-    logLevel: "warning",
+    logLevel: hasTables ? "error" : "warning",
     outfile: "machine.js",
     plugins: [
       ...(hasMethods ? [] : [{ name: "caller", setup: askTheHost }]),
@@ -80,6 +90,7 @@ async function bundle(hasMethods, source) {
     write: false,
   });
   const [map, code] = outputFiles.map((file) => file.text);
+  if (hasMethods && !hasTables && HAS_TABLES.test(code)) return bundle(hasMethods, source, true);
   places = placesOf(code, new SourceMap(JSON.parse(map)));
   const lines = new Set(places.map(([line]) => line));
   const rewritten = withoutAsyncCycles(revealed(code, (line) => lines.has(line)));
@@ -130,6 +141,7 @@ async function component(code, hasMethods) {
   if (!code.includes("coracle:fsm/caller")) wit = wit.replace("import caller;", "");
   // Who imports this runs only on newer nodes.
   if (!hasMethods) wit = wit.replace("import methods;", "");
+  if (!code.includes("coracle:fsm/store")) wit = wit.replace("import store;", "");
   // A bug ends a call by `exit`. An exception would do so too, but not without many words about the inside of QuickJS.
   wit = wit.replace("world plugin {", "world plugin {\n  import wasi:cli/exit@0.2.12;");
   wit += "package wasi:cli@0.2.12 { interface exit { exit: func(status: result); } }";

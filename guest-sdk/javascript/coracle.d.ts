@@ -37,6 +37,7 @@
 // - `stateClasses = { Name: Class, Decimal: { class: Decimal, save, load } }`: classes that the build does not find, former
 //   names of classes, and hooks for somebody else's.
 // - `unsavedFields = ["cache"]`: fields of the machine that its constructor makes anew.
+// - `droppedTables = ["carts"]`: tables of an older build whose rows an upgrade deletes.
 // - `commandFuel = 2e10`: the fsm's limit `command_fuel` if that is not the default, for the collection of cycles.
 //
 // `Date.now()` is the time of the command, the same on all replicas, and so are random numbers. `console` writes into
@@ -113,6 +114,58 @@ export function oneOf<const T extends (string | number)[]>(...values: T): Collec
 export interface Collection<Value> {
   readonly "~wanted": Value;
 }
+
+/** A part of a table or an index. A bound may be only the first parts of a tuple. */
+export interface Range<Bound> {
+  /** The lowest that is in it. */
+  start?: Bound | null;
+  /** The lowest that is above it. */
+  end?: Bound | null;
+  /** Begins behind this, in the direction of the scan. */
+  after?: Bound | null;
+  /** Only the tuples that begin with these parts. */
+  prefix?: Bound | null;
+  reverse?: boolean;
+  limit?: number | null;
+}
+
+/** Rows in order. They are fetched while a loop runs, and the loop may change the table. */
+export interface Rows<Key, Row, Bound> extends Iterable<[Key, Row]> {
+  scan(range?: Range<Bound>): IterableIterator<[Key, Row]>;
+  keys(range?: Range<Bound>): IterableIterator<Key>;
+  values(range?: Range<Bound>): IterableIterator<Row>;
+}
+
+/** The field of an index, or its fields. */
+export type Indexed<Row> = (keyof Row & string) | readonly (keyof Row & string)[];
+
+export interface TableOptions<Row> {
+  indexes?: readonly Indexed<Row>[];
+  /** More indexes. A command that leaves two rows with the same value in one is refused. */
+  unique?: readonly Indexed<Row>[];
+  /** Of the rows that this build writes. The default is 1. */
+  version?: number;
+  /** Converts a row of an earlier version whenever it is read, so it must depend on nothing else. */
+  migrate?: (row: any, version: number) => Row;
+}
+
+/** An ordered map on disk. Changing a row changes the table until the command ends; then the row is frozen. */
+export interface Table<Key, Row> extends Rows<Key, Row, Key extends unknown[] ? Partial<Key> | Key[0] : Key> {
+  readonly size: number;
+  get(key: Key): Row | undefined;
+  has(key: Key): boolean;
+  set(key: Key, row: Row): this;
+  delete(key: Key): boolean;
+  clear(): void;
+  /** The rows whose first indexed fields have these values. A bound is a list of the other fields, and then the key. */
+  by(index: Indexed<Row>, ...values: unknown[]): Rows<Key, Row, unknown>;
+}
+
+/**
+ * Declares a table, as the first value of a public field of a machine with methods. A key is String, Integer, BigInt,
+ * Boolean, Uint8Array, or a `tuple` of these. A row has any type but a Standard Schema.
+ */
+export const Table: new <K, R>(key: K, row: R, options?: NoInfer<TableOptions<Wanted<R>>>) => Table<Wanted<K>, Wanted<R>>;
 
 /** A value in a state from another language that JavaScript has no type for, such as a UUID. It is saved as it was read. */
 export class Foreign {

@@ -7,6 +7,7 @@ import { client } from "./coracle/caller.js";
 export { Foreign } from "./coracle/bare.js";
 export { after, at, cancel, due, emit } from "./coracle/effects.js";
 export { Refusal, Wait } from "./coracle/endings.js";
+export { Table } from "./coracle/table.js";
 export { config, index } from "./coracle/world.js";
 export { Integer, MapOf, SetOf, nullable, oneOf, tuple } from "./coracle/types.js";
 

@@ -13,6 +13,7 @@ import { drain, isAsync, settled } from "./promise.js";
 /** @import { Host } from "./effects.js" */
 /** @import { MachineClass } from "./kind.js" */
 /** @import { Method } from "./methods.js" */
+/** @import { Tables } from "./tables/tables.js" */
 
 const [REFUSED, NOT_YET, BAD_CALL] = [1, 2, 3];
 
@@ -30,9 +31,10 @@ const MAX_SHOWN = 300;
  * @param {Classes} classes
  * @param {Host} host
  * @param {Record<string, string>} docs
+ * @param {Tables} [tables]
  */
-export function dispatcher(Machine, classes, host, docs) {
-  const { methods, schema } = declared(Machine, classes, docs);
+export function dispatcher(Machine, classes, host, docs, tables) {
+  const { methods, schema } = declared(Machine, classes, docs, tables?.filler);
   /** @type {(...kinds: string[]) => Map<string, Method>} */
   const only = (...kinds) => new Map([...methods].filter(([, it]) => kinds.includes(it.kind)));
   const [commands, queries, ofTimers] = [only("command"), only("query"), only("command", "timer")];
@@ -40,6 +42,8 @@ export function dispatcher(Machine, classes, host, docs) {
   Object.assign(running, { host, toJson, method: (/** @type {string} */ name) => methods.get(wireName(name)) });
 
   return {
+    tables,
+
     declare: () => host.declare(toBytes(schema)),
 
     /** @type {(machine: object, frame: Uint8Array, collector: Pick<Collector, "after">) => Uint8Array} */
@@ -70,15 +74,19 @@ export function dispatcher(Machine, classes, host, docs) {
           method = reachable.get(space < 0 ? text : text.slice(0, space)) ?? unknown(text, reachable, "command");
           const args = method.read(space < 0 ? "{}" : text.slice(space + 1));
           isCalled = true;
+          tables?.begin(true);
           const outcome = method.code.call(machine, args);
           const json = toJson(isAsync ? settled(outcome) : outcome);
+          tables?.commit();
+          tables?.end(true);
           reply[slot + 1] = SHORT[json.length] ?? number(json.length);
           reply[slot + 2] = json;
           reply[slot + 3] = SHORT[running.effects] ?? number(running.effects);
         } catch (error) {
           const [status, words] = endingOf(error, method);
           drain();
-          isUndone = status !== BAD_CALL && !(isCalled && method?.checksFirst);
+          isUndone = tables?.mustUndo(error) || (status !== BAD_CALL && !(isCalled && method?.checksFirst));
+          tables?.end(!isUndone);
           reply.length = slot;
           reply.push(String.fromCharCode(isUndone ? status + UNDO : status), number(words.length), words);
           if (isUndone) break;
@@ -99,8 +107,13 @@ export function dispatcher(Machine, classes, host, docs) {
         const space = text.indexOf(" ");
         method = queries.get(space < 0 ? text : text.slice(0, space)) ?? unknown(text, queries, "query");
         const args = method.read(space < 0 ? "{}" : text.slice(space + 1));
-        return toBytes(toJson(settled(method.code.call(machine, args))));
+        tables?.begin(false);
+        const json = toJson(settled(method.code.call(machine, args)));
+        tables?.commit();
+        tables?.end(false);
+        return toBytes(json);
       } catch (error) {
+        tables?.end(false);
         if (error instanceof Wait) throw new Refusal(QUERY_WAITS + error.topic);
         throw error instanceof Misfit ? new Refusal(BAD_QUERY + endingOf(error, method)[1]) : error;
       }

@@ -7,7 +7,7 @@ import { keysOf, parse } from "./parse.js";
 import { Faults, StateError } from "./places.js";
 import { MAP, SET, bareKey, valueOf } from "./types.js";
 
-/** @import { Layout, Root } from "./classes.js" */
+/** @import { Classes, Layout, Root } from "./classes.js" */
 /** @import { Place } from "./places.js" */
 /** @import { Type } from "./types.js" */
 
@@ -35,6 +35,16 @@ export function load(root, text) {
   if (mark && mark["~#state"] !== 1) throw new StateError(`the state has the form ${mark["~#state"]}, and this SDK reads 1`);
   if (!isPlain(state)) throw new StateError("the snapshot is another one: it has no fields");
   new Reader(root, mark, isExact).machine(state);
+}
+
+/**
+ * A row of a table. Its tags count even without a mark, which another SDK may leave out. Throws a StateError.
+ * @type {(text: string, type: Type | undefined, table: string, classes: Classes) => unknown}
+ */
+export function loadRow(text, type, table, classes) {
+  const { state, mark, isExact } = parse([text]);
+  if (mark && mark["~#state"] !== 1) throw new StateError(`it has the form ${mark["~#state"]}, and this SDK reads 1`);
+  return new Reader(/** @type {Root} */ ({ classes }), mark ?? {}, isExact).row(state, type, { key: table });
 }
 
 /** @type {(bare: unknown) => [string, any]} */
@@ -97,6 +107,14 @@ class Reader {
     this.#fields(root.machine, state, root, root.layout, {}, () => saved.map(([name]) => name));
     this.#settle(0, 0);
     this.faults.throwIfAny("the state does not fit this build:");
+  }
+
+  /** @type {(raw: unknown, type: Type | undefined, place: Place) => unknown} */
+  row(raw, type, place) {
+    const row = this.#at(raw, type, place);
+    this.#settle(0, 0);
+    this.faults.throwIfAny("within");
+    return row;
   }
 
   /** Does all that was put off since the two lists had these lengths. @param {number} fills @param {number} finishes */

@@ -60,11 +60,14 @@ export function start(Machine, name, version, dispatcher) {
   /** @type {Root} */
   let root;
 
-  const begin = () => {
+  /** @param {() => void} [restore] */
+  const begin = (restore) => {
     wake();
     machine = new Machine();
     settled(undefined);
     root = new Root(machine, classes);
+    if (methods?.tables) methods.tables.start(root, restore);
+    else restore?.();
   };
 
   const plain = {
@@ -116,9 +119,7 @@ export function start(Machine, name, version, dispatcher) {
     }),
 
     restore: guarded((source) => {
-      begin();
-      if (machine.restore) settled(machine.restore(chunks(source)));
-      else load(root, texts(source));
+      begin(() => (machine.restore ? settled(machine.restore(chunks(source))) : load(root, texts(source))));
       collector.look();
     }),
   };

@@ -7,7 +7,7 @@ import { Runs } from "./runs.js";
 import { Survey, hasOnlyData, isIrregularArray, isIrregularView, isJsonNumber } from "./survey.js";
 import { Integer, isClass } from "./types.js";
 
-/** @import { Layout, Root } from "./classes.js" */
+/** @import { Classes, Layout, Root } from "./classes.js" */
 /** @import { Place } from "./places.js" */
 /** @import { Type } from "./types.js" */
 
@@ -64,6 +64,24 @@ export function save(root) {
       return [...writer.runs.expanded(shared === "[]" ? '{"~#state":1}\n{' : `{"~#state":1,"shared":${shared}}\n{`), ...parts, "}"];
     }
   }
+}
+
+/**
+ * A row of a table, in the form of a whole state. Throws a StateError.
+ * @type {(row: unknown, type: Type | undefined, table: string, classes: Classes) => string}
+ */
+export function saveRow(row, type, table, classes) {
+  const [root, faults] = [/** @type {Root} */ ({ classes }), new Faults()];
+  const survey = new Survey(root);
+  survey.add(table, row, false);
+  survey.finish();
+  const writer = new Writer(root, survey, faults, true);
+  writer.keepsLocks = false;
+  const text = writer.value(row, type, undefined, table, 0);
+  const shared = writer.shared();
+  faults.throwIfAny("within");
+  const mark = writer.isMarked || writer.hasOddKey ? `{"~#state":1${shared === "[]" ? "" : `,"shared":${shared}`}}\n` : "";
+  return writer.runs.expanded(mark + text).join("");
 }
 
 /** @param {Root} root @param {Faults} faults */
@@ -142,6 +160,8 @@ function plainText(value, runs, depth) {
 
 class Writer {
   isMarked = false;
+  /** A part of a row may be frozen only because an earlier call has stored it. */
+  keepsLocks = true;
   /** A key looks like a tag. */
   hasOddKey = false;
   runs = new Runs();
@@ -271,7 +291,7 @@ class Writer {
     if (constant !== undefined && Object.isFrozen(object)) return this.as("constant", quoted(constant));
     const text = this.#object(object, constant === undefined && !type?.isTagged ? type : undefined, place, depth);
     if (constant !== undefined) return this.as("static", `[${quoted(constant)},${text}]`);
-    if (Object.isExtensible(object) || this.survey.saved.has(object)) return text;
+    if (Object.isExtensible(object) || !this.keepsLocks || this.survey.saved.has(object)) return text;
     return this.as(LOCKS.find(([, is]) => is(object))?.[0] ?? "", text);
   }
 
@@ -309,6 +329,7 @@ class Writer {
     const isView = VIEWS.get(name)?.prototype === prototype;
     if (!narrow && !isView && prototype !== Map.prototype && prototype !== Set.prototype) {
       if (prototype.constructor?.prototype !== prototype) return this.refuse(place, "its prototype belongs to no class");
+      if (prototype.constructor.coracleObstacle) return this.refuse(place, prototype.constructor.coracleObstacle);
       const own = `If it is yours, declare it at the top level, or add \`static stateClasses = { ${name} }\``;
       return this.refuse(place, `a ${name} cannot be saved. ${HOOK}. ${isClass(prototype.constructor) ? own : UNSAVED}`);
     }

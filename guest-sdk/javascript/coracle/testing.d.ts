@@ -17,6 +17,11 @@ export interface Options {
   config?: Record<string, string>;
   /** When the machine begins: a Date, or milliseconds as from `Date.now()`. */
   now?: Date | number;
+  /**
+   * Upgrades: takes over a copy of this one's state, tables, timers, settings and time, or throws why it cannot. New
+   * indexes fill in `advance`. Classes in the state must be named in `fieldTypes` or `stateClasses`.
+   */
+  from?: Controls<object>;
 }
 
 export interface Event {

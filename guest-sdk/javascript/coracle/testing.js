@@ -1,10 +1,15 @@
 // Unit tests without WebAssembly: a `Harness` runs a machine in Node.js, as a node would. testing.d.ts describes it.
 
 import { Misfit, parseExact } from "./bare.js";
+import { Root } from "./classes.js";
 import { Refusal, Wait } from "./endings.js";
+import { load } from "./load.js";
 import { wireName } from "./methods.js";
-import { definitionOf } from "./testing/definition.js";
+import { save } from "./save.js";
+import { Tables } from "./tables/tables.js";
+import { definitionOf, withPrintedSources } from "./testing/definition.js";
 import { effectsOf, hosted } from "./testing/host.js";
+import { MemoryStore } from "./testing/store.js";
 import { inTurn } from "./testing/turns.js";
 import { Timers } from "./testing/timers.js";
 import { checkpoint } from "./testing/undo.js";
@@ -37,7 +42,14 @@ export class Harness {
   state = {};
 
   #definition;
+  #root;
+  /** @type {MemoryStore} */
+  #store;
+  /** @type {Tables} */
+  #tables;
+  /** @type {Map<string, string>} */
   #config;
+  /** @type {bigint} */
   #time;
   #index = 0;
   #timers = new Timers();
@@ -46,16 +58,21 @@ export class Harness {
 
   /**
    * @param {MachineClass & (new () => object)} Machine
-   * @param {{ config?: Record<string, string>, now?: Date | number }} [options]
+   * @param {{ config?: Record<string, string>, now?: Date | number, from?: Harness }} [options]
    */
-  constructor(Machine, { config = {}, now = BEGIN } = {}) {
+  constructor(Machine, { from, config = from ? Object.fromEntries(from.#config) : {}, now = from?.now ?? BEGIN } = {}) {
     if (!(Number(now) >= 1 && Number(now) < Infinity)) throw new RangeError(`a machine cannot begin at ${now}: want a time after 1970`);
     this.#definition = definitionOf(Machine);
     this.#config = new Map(Object.entries(config).map(([name, value]) => [name, String(value)]));
     this.#time = BigInt(Math.floor(Number(now))) * MILLISECOND;
+    this.#store = from ? from.#store.copy() : new MemoryStore();
+    this.#tables = new Tables(this.#store);
     const leave = this.#enter(undefined, undefined, false);
     try {
       this.state = new Machine();
+      this.#root = new Root(this.state, this.#definition.classes);
+      const restore = from && (() => this.#takeOver(from));
+      withPrintedSources(() => (this.#definition.hasMethods ? this.#tables.start(this.#root, restore) : restore?.()));
     } finally {
       leave();
     }
@@ -64,7 +81,23 @@ export class Harness {
       const value = (/** @type {unknown} */ args) => (kind === "timer" ? this.fire(name, args) : this.call(name, args));
       Object.defineProperty(this, name, { value });
     }
+    const { filler } = this.#tables;
+    this.#timers.cancel(filler.name);
+    if (this.#tables.filling()) {
+      this.#definition.callables.set(filler.name, { ...filler, read: () => ({}), spell: () => "{}", answer: () => null });
+      this.#timers.set(filler.name, this.#time, this.#time);
+    }
     inTurn(this.#begin());
+  }
+
+  /** Restores a snapshot of another machine, as an upgrade does. @param {Harness} from */
+  #takeOver(from) {
+    const { machine } = this.#root;
+    const pieces = Array.from(from.#root.machine.snapshot?.() ?? save(from.#root), (piece) => new Uint8Array(Buffer.from(piece)));
+    if (machine.restore) machine.restore(pieces.values());
+    else load(this.#root, Buffer.concat(pieces).toString());
+    this.#index = from.#index;
+    for (const { command, due } of from.#timers.all()) this.#timers.set(command, due, this.#time);
   }
 
   /** @param {string} method @param {unknown} [args] */
@@ -146,11 +179,13 @@ export class Harness {
   *#run({ name, kind, checksFirst, read, code, answer }, given, caller, timer) {
     const hasEffects = kind !== "query" && this.#definition.hasMethods;
     if (kind !== "query") this.#index++;
-    const undo = checkpoint(this.state);
+    const undos = [checkpoint(this.state), this.#store.checkpoint()];
     const leave = this.#enter(caller, timer, hasEffects);
     let isKept = false;
+    this.#tables.begin(kind !== "query");
     try {
       const result = answer(yield code.call(this.state, read(given)));
+      this.#tables.commit();
       for (const effect of effectsOf()) {
         if ("topic" in effect) this.#events.push({ topic: effect.topic, data: parseExact(effect.json) });
         else if (effect.due === undefined) this.#timers.cancel(effect.command);
@@ -162,13 +197,14 @@ export class Harness {
       if (error instanceof Misfit) throw new BadCall(`${name}: ${error.reason}`);
       if (error instanceof Wait && this.#definition.hasMethods) error.message = `not yet: waiting for ${error.topic}`;
       else if (!(error instanceof Refusal)) throw new Trap(`${name} has a bug: ${error}`, { cause: error });
-      isKept = checksFirst;
+      isKept = checksFirst && !this.#tables.mustUndo(error);
       // The SDK spares a refusal its stack, which tells a test where it has failed.
       Error.captureStackTrace(error);
       throw error;
     } finally {
       leave();
-      if (!isKept || kind === "query") undo();
+      this.#tables.end(isKept);
+      if (!isKept || kind === "query") undos.forEach((undo) => undo());
     }
   }
 
@@ -182,5 +218,5 @@ export class Harness {
 /** @param {string} command Of a timer. */
 function partsOf(command) {
   const space = command.indexOf(" ");
-  return [command.slice(0, space), command.slice(space + 1)];
+  return space < 0 ? [command, "{}"] : [command.slice(0, space), command.slice(space + 1)];
 }

@@ -96,6 +96,8 @@ const VALUES = [
 const BUILT_IN = new Map().set(Set, SET).set(Map, MAP);
 for (const [declared, want, holds, convert] of VALUES) BUILT_IN.set(declared, { kind: "value", declared, want, holds, convert });
 
+const DATE = BUILT_IN.get(Date);
+
 /** @type {(value: unknown) => boolean} */
 export const isClass = (value) => typeof value === "function" && /^class\b/.test(Function.prototype.toString.call(value));
 
@@ -128,6 +130,8 @@ export function typeOf(declared, where, context, outer = []) {
   /** @type {(part: unknown, step: string) => Type | undefined} */
   const inner = (part, step) => typeOf(part, where + step, context, [...outer, declared]);
   if (BUILT_IN.has(declared)) return BUILT_IN.get(declared);
+  // Within a Harness, a constructor that declares a table sees a stand-in for Date.
+  if (declared?.prototype === Date.prototype) return DATE;
   if (outer.includes(declared)) return fault("contains itself: use a class, or a schema");
 
   const isSchema = typeof declared?.["~standard"]?.validate === "function";

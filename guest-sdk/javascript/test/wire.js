@@ -1,6 +1,6 @@
 // Calls a machine with methods as the host does, in Node.js.
 
-import { Classes } from "../coracle/classes.js";
+import { Classes, Root } from "../coracle/classes.js";
 import { dispatcher } from "../coracle/dispatch.js";
 import { world } from "../coracle/world.js";
 import "./native.js";
@@ -26,7 +26,7 @@ function outcomes(reply) {
 }
 
 /** Each outcome is its status, its text and its effects. Nothing is undone here. */
-export function hosted(Machine, docs = {}) {
+export function hosted(Machine, docs = {}, tables = undefined) {
   const [faults, machine] = [[], new Machine()];
   let [due, schema] = [0n];
   const host = {
@@ -36,7 +36,9 @@ export function hosted(Machine, docs = {}) {
     time: () => NOW,
     index: () => 1n,
   };
-  const methods = dispatcher(Machine, new Classes(Machine, faults), host, docs);
+  const classes = new Classes(Machine, faults);
+  const methods = dispatcher(Machine, classes, host, docs, tables);
+  tables?.start(new Root(machine, classes));
   methods.declare();
   const call = (time, commands) => {
     due = time;

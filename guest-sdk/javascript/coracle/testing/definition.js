@@ -32,7 +32,7 @@ import { declared, wireName } from "../methods.js";
  * @property {(value: unknown) => string} toJson
  */
 
-/** @type {(Machine: MachineClass) => Definition} */
+/** @type {(Machine: MachineClass) => Definition & { classes: Classes }} */
 export function definitionOf(Machine) {
   if (typeof Machine !== "function") throw new TypeError("a Harness wants the class of a machine, without `new`");
   /** @type {string[]} */
@@ -40,7 +40,7 @@ export function definitionOf(Machine) {
   const definition = withPrintedSources(() => {
     const classes = new Classes(Machine, faults);
     const toJson = jsonWriter(answerWriter(classes));
-    return hasMethods(Machine) ? withMethods(Machine, classes, toJson) : withApply(Machine, classes, toJson);
+    return { ...(hasMethods(Machine) ? withMethods : withApply)(Machine, classes, toJson), classes };
   });
   if (faults.length > 0) throw new TypeError(["these declarations cannot be used:", ...faults].join("\n  "));
   return definition;
@@ -99,7 +99,7 @@ function textOf(given) {
  * @template T
  * @param {() => T} read
  */
-function withPrintedSources(read) {
+export function withPrintedSources(read) {
   const { toString } = Function.prototype;
   Function.prototype.toString = function () {
     const source = toString.call(this).replaceAll("\r\n", "\n");

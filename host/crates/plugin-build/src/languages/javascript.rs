@@ -45,7 +45,7 @@ const PACKAGES: [&str; 2] = [QUICKJS, "esbuild"];
 pub(crate) const JAVASCRIPT: Language = Language {
     name: "javascript",
     main: "main.js",
-    templates: templates!("javascript" "js" "counter" "kv" "lock" "queue" "config" "ledger"),
+    templates: templates!("javascript" "js" "counter" "kv" "lock" "queue" "config" "ledger" "shop"),
     files: files!(
         ".gitignore" = "gitignore" "package.json" = "javascript/package.json"
         "tsconfig.json" = "javascript/tsconfig.json" "build.js" = "javascript/build.js"
@@ -75,12 +75,26 @@ pub(crate) const JAVASCRIPT: Language = Language {
         "coracle/schema.js" = "javascript/coracle/schema.js"
         "coracle/standard.js" = "javascript/coracle/standard.js"
         "coracle/survey.js" = "javascript/coracle/survey.js"
+        "coracle/table.js" = "javascript/coracle/table.js"
+        "coracle/tables/catalog.js" = "javascript/coracle/tables/catalog.js"
+        "coracle/tables/declared.js" = "javascript/coracle/tables/declared.js"
+        "coracle/tables/fill.js" = "javascript/coracle/tables/fill.js"
+        "coracle/tables/forms.js" = "javascript/coracle/tables/forms.js"
+        "coracle/tables/indexes.js" = "javascript/coracle/tables/indexes.js"
+        "coracle/tables/keys.js" = "javascript/coracle/tables/keys.js"
+        "coracle/tables/ranges.js" = "javascript/coracle/tables/ranges.js"
+        "coracle/tables/rows.js" = "javascript/coracle/tables/rows.js"
+        "coracle/tables/store.js" = "javascript/coracle/tables/store.js"
+        "coracle/tables/tables.js" = "javascript/coracle/tables/tables.js"
+        "coracle/tables/values.js" = "javascript/coracle/tables/values.js"
+        "coracle/tables/watches.js" = "javascript/coracle/tables/watches.js"
         "coracle/testing.js" = "javascript/coracle/testing.js"
         "coracle/testing.d.ts" = "javascript/coracle/testing.d.ts"
         "coracle/testing/definition.js" = "javascript/coracle/testing/definition.js"
         "coracle/testing/engine.js" = "javascript/coracle/testing/engine.js"
         "coracle/testing/host.js" = "javascript/coracle/testing/host.js"
         "coracle/testing/privates.js" = "javascript/coracle/testing/privates.js"
+        "coracle/testing/store.js" = "javascript/coracle/testing/store.js"
         "coracle/testing/timers.js" = "javascript/coracle/testing/timers.js"
         "coracle/testing/turns.js" = "javascript/coracle/testing/turns.js"
         "coracle/testing/undo.js" = "javascript/coracle/testing/undo.js"
@@ -105,7 +119,7 @@ pub(crate) const JAVASCRIPT: Language = Language {
 pub(crate) const TYPESCRIPT: Language = Language {
     name: "typescript",
     main: "main.ts",
-    templates: templates!("javascript" "ts" "counter" "kv" "lock" "queue" "config" "ledger"),
+    templates: templates!("javascript" "ts" "counter" "kv" "lock" "queue" "config" "ledger" "shop"),
     ..JAVASCRIPT
 };
 
@@ -124,7 +138,11 @@ fn build(folder: &Path, quick: bool) -> Result<Vec<u8>, BuildError> {
     let script = std::fs::read_to_string(folder.join("build.js")).unwrap_or_default();
     write(
         &contract,
-        component::contract(true, script.contains("methods"), false),
+        component::contract(
+            true,
+            script.contains("methods"),
+            script.contains("import store;"),
+        ),
     )?;
     let mut node = NODE.command(folder)?;
     run(NODE.name, node.arg("build.js").arg(contract).arg(&output))?;

@@ -1,0 +1,99 @@
+// What an author sees of a table. It imports no code, so a machine without tables gets none of `tables/`.
+
+/** @import { Rows } from "./tables/rows.js" */
+/** @import { Range } from "./tables/ranges.js" */
+
+/**
+ * @typedef {object} Options
+ * @property {(string | string[])[]} [indexes]
+ * @property {(string | string[])[]} [unique]
+ * @property {number} [version]
+ * @property {(row: unknown, version: number) => unknown} [migrate]
+ */
+
+/** @typedef {{ key: unknown, row: unknown, options: Options, rows?: Rows }} Declaration It gets `rows` with its name. */
+
+/** @type {WeakMap<object, Declaration>} */
+export const declarations = new WeakMap();
+
+/** build.js knows by this text that a bundle has tables. */
+const MISPLACED = "a Table must be the first value of a public field of a machine with methods";
+
+/** @param {Table} table */
+function rowsOf(table) {
+  const rows = declarations.get(table)?.rows;
+  if (rows) return rows;
+  throw new TypeError(`${MISPLACED}. A constructor cannot use it yet, but onStart() can. A test needs a Harness`);
+}
+
+class Selection {
+  /** @param {(range?: Range) => Generator<[unknown, unknown]>} scan */
+  constructor(scan) {
+    this.scan = scan;
+  }
+
+  /** @param {Range} [range] */
+  *keys(range) {
+    for (const entry of this.scan(range)) yield entry[0];
+  }
+
+  /** @param {Range} [range] */
+  *values(range) {
+    for (const entry of this.scan(range)) yield entry[1];
+  }
+
+  [Symbol.iterator]() {
+    return this.scan();
+  }
+
+  toJSON() {
+    throw new TypeError("a table cannot be sent: send some rows, such as [...table.values({ limit: 100 })]");
+  }
+}
+
+export class Table extends Selection {
+  /** What save.js says of one that it meets. */
+  static coracleObstacle = MISPLACED;
+
+  /** @param {unknown} key @param {unknown} row @param {Options} options */
+  constructor(key, row, options = {}) {
+    super((range = {}) => rowsOf(this).scan(range));
+    declarations.set(this, { key, row, options });
+    // Otherwise `table[key] = row` would seem to work.
+    Object.freeze(this);
+  }
+
+  get size() {
+    return rowsOf(this).count();
+  }
+
+  /** @param {unknown} key */
+  get(key) {
+    return rowsOf(this).get(key);
+  }
+
+  /** @param {unknown} key */
+  has(key) {
+    return rowsOf(this).has(key);
+  }
+
+  /** @param {unknown} key @param {unknown} row */
+  set(key, row) {
+    rowsOf(this).set(key, row);
+    return this;
+  }
+
+  /** @param {unknown} key */
+  delete(key) {
+    return rowsOf(this).delete(key);
+  }
+
+  clear() {
+    rowsOf(this).clear();
+  }
+
+  /** @param {string | string[]} fields @param {unknown[]} values */
+  by(fields, ...values) {
+    return new Selection((range = {}) => rowsOf(this).scanIndex(String(fields), values, range));
+  }
+}

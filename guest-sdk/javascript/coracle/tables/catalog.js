@@ -1,0 +1,111 @@
+// Compares the declared tables with those that the host has, and keeps the catalog (docs/contract-tables.md).
+
+import { fromUtf8, toBytes, toLetters, toText } from "../bytes.js";
+import { StateError } from "../places.js";
+import { canonical, lossOf } from "./forms.js";
+import { messageOf } from "./rows.js";
+import { HostTable, MAX_LAYOUTS } from "./store.js";
+
+/** @import { Status } from "./indexes.js" */
+/** @import { Rows } from "./rows.js" */
+/** @import { Store } from "./store.js" */
+/** @typedef {{ key: string[], layouts: Rows["layouts"], indexes?: Record<string, Status> }} Entry */
+
+const CATALOG = ".catalog";
+
+/** So many rows are tried at each end of a table. */
+const SAMPLE = 100;
+
+/**
+ * Takes over the host's tables, or throws a StateError.
+ * @type {(store: Store, declared: Rows[], dropped: string[]) => void}
+ */
+export function open(store, declared, dropped) {
+  const present = store.tables();
+  const kept = new Set(declared.flatMap((rows) => [rows.name, ...rows.indexes.map((it) => it.fullName)]));
+  for (const name of present.keys()) {
+    if (name.startsWith(".") || kept.has(name)) continue;
+    if (name.includes(".") || dropped.includes(name)) new HostTable(store, name).clear();
+    else throw new StateError(`the table ${name} has rows, and this build lacks it. To delete them, add \`static droppedTables = ["${name}"]\``);
+  }
+  const catalog = new HostTable(store, CATALOG);
+  /** @type {Map<string, Entry>} */
+  const entries = new Map();
+  for (const { key, value } of catalog.scan({})) {
+    if (kept.has(fromUtf8(key))) entries.set(fromUtf8(key), JSON.parse(toText(value)));
+    else catalog.remove(key);
+  }
+  for (const rows of declared) {
+    const [entry, used] = [entries.get(rows.name) ?? { key: [], layouts: {} }, present.get(rows.name) ?? []];
+    const obstacle = used.map((number) => obstacleOf(rows, entry, number)).find(Boolean);
+    if (obstacle) throw new StateError(`the table ${rows.name} ${obstacle}`);
+    adopt(rows, entry, used);
+  }
+}
+
+/** @type {(rows: Rows, entry: Entry, number: number) => string | undefined} Why the rows of a layout cannot be read. */
+function obstacleOf(rows, { key, layouts }, number) {
+  if (!layouts[number]) return `has rows of the layout ${number}, which the catalog lacks. Give the new table another name`;
+  if (key.join() !== rows.keys.kinds.join()) return `has keys of (${key}), not (${rows.keys.kinds}). Copy its rows into a table of another name`;
+  const { version, type } = layouts[number];
+  if (version > rows.version) return `has rows of version ${version}, and this build has ${rows.version}. Use a build that knows them`;
+  if (version < rows.version) return rows.migrate ? undefined : `has rows of version ${version}. Add \`migrate\` to its options`;
+  const loss = lossOf(type, rows.values.form, "row");
+  return loss && `has rows of another type: ${loss}. Add \`version: ${version + 1}\` and \`migrate\` to its options`;
+}
+
+/** @type {(rows: Rows, entry: Entry, used: number[]) => void} */
+function adopt(rows, { key, layouts, indexes = {} }, used) {
+  const own = { version: rows.version, type: rows.values.form };
+  const numbers = Object.keys(layouts).map(Number);
+  const equal = numbers.find((number) => canonical(layouts[number]) === canonical(own));
+  rows.layout = equal ?? Math.max(0, ...numbers) + 1;
+  rows.layouts = Object.fromEntries([...used, rows.layout].map((number) => [number, layouts[number] ?? own]));
+  if (Object.keys(rows.layouts).length > MAX_LAYOUTS) {
+    throw new StateError(`the table ${rows.name} has rows of ${MAX_LAYOUTS} layouts, which is the limit. First store the oldest again with set()`);
+  }
+
+  /** @type {(field: string) => boolean} Entries may hold another default, or a time as another SDK spells it. */
+  const mayDiffer = (field) => used.some((number) => {
+    const { properties = {} } = layouts[number].type;
+    if (!Object.hasOwn(properties, field)) return true;
+    const [was, is] = [canonical(properties[field]), canonical(own.type.properties?.[field])];
+    return was !== is && (properties[field]["x-optional"] || is.includes('"date-time"'));
+  });
+  let hasChanged = equal === undefined || key.join() !== rows.keys.kinds.join() || Object.keys(indexes).length !== rows.indexes.length;
+  for (const index of rows.indexes) {
+    const old = indexes[index.name];
+    const isAlike = old?.unique === index.status.unique && old.version === rows.version && old.state !== "failed";
+    if (isAlike && (equal !== undefined || !index.fields.some(mayDiffer))) index.status = old;
+    else {
+      index.host.clear();
+      if (used.length > 0) index.status.state = "filling";
+      hasChanged = true;
+    }
+  }
+  if (hasChanged) record(rows);
+}
+
+/** Writes the catalog's row for a table. @param {Rows} rows */
+export function record(rows) {
+  const indexes = Object.fromEntries(rows.indexes.map((it) => [it.name, it.status]));
+  const entry = { key: rows.keys.kinds, layouts: rows.layouts, indexes };
+  new HostTable(rows.store, CATALOG).put(toLetters(rows.name), 0, toBytes(JSON.stringify(entry)));
+}
+
+/** Throws a StateError unless the first and last rows can be read. @param {Rows} rows */
+export function sample(rows) {
+  const count = rows.count();
+  for (const reverse of [false, true]) {
+    let left = Math.min(SAMPLE, reverse ? count - SAMPLE : count);
+    if (left <= 0) return;
+    for (const stored of rows.host.scan({ reverse })) {
+      try {
+        rows.keys.decode(rows.read(stored).key);
+      } catch (error) {
+        throw new StateError(`${messageOf(error)}. Correct the table's types or its \`migrate\``);
+      }
+      if (--left === 0) break;
+    }
+  }
+}

@@ -1,0 +1,66 @@
+// Finds the tables of a new machine, and checks what its author has declared.
+
+import { StateError } from "../places.js";
+import { declarations } from "../table.js";
+import { Rows } from "./rows.js";
+import { MAX_NAME_BYTES, MAX_TABLES } from "./store.js";
+
+/** @import { Root } from "../classes.js" */
+/** @import { Options } from "../table.js" */
+/** @import { Store } from "./store.js" */
+
+/** The name of an index has dots and commas between such names. Private fields are out of its reach. */
+const NAME = /^(?!#)[ -+\-/-~\xa0-\uffff]+$/;
+
+/** @type {(value: unknown) => boolean} */
+const isName = (value) => typeof value === "string" && NAME.test(value);
+
+/** @type {(list: unknown) => boolean} */
+const areIndexes = (list) => Array.isArray(list) && list.every((it) => isName(it) || (Array.isArray(it) && it.length > 0 && it.every(isName)));
+
+/**
+ * Throws a StateError with all that is wrong.
+ * @type {(root: Root, store: Store) => { all: Rows[], dropped: string[] }}
+ */
+export function declaredTables(root, store) {
+  const { faults } = root.classes;
+  const dropped = root.layout.chain.flatMap((Part) => Part.droppedTables ?? []);
+  const all = [];
+  for (const name of root.first.keys()) {
+    const declaration = declarations.get(root.describe(name)?.value);
+    if (!declaration) continue;
+    const fault = declaration.rows ? "is also in another field: give each a `new Table`" : faultOf(name, declaration.options, dropped);
+    if (fault) faults.push(`the table ${name} ${fault}`);
+    else all.push((declaration.rows = new Rows(name, declaration, store, root.classes)));
+  }
+  faults.push(...all.flatMap((rows) => [...faultsOfIndexes(rows)]));
+  // The catalog is one, too.
+  if (all.flatMap((rows) => [rows, ...rows.indexes]).length >= MAX_TABLES) faults.push(`want fewer than ${MAX_TABLES} tables and indexes`);
+  if (faults.length > 0) throw new StateError(`these declarations cannot be used: ${faults.join(" | ")}`);
+  return { all, dropped };
+}
+
+/** @type {(name: string, options: Options, dropped: string[]) => string | undefined} */
+function faultOf(name, { indexes = [], unique = [], version = 1, migrate, ...others }, dropped) {
+  if (!isName(name)) return "must be a public field, without a dot or comma in its name";
+  if (dropped.includes(name)) return "is also in `droppedTables`: take one out";
+  if (Object.keys(others).length > 0) return `has \`${Object.keys(others)[0]}\`: want only indexes, unique, version, migrate`;
+  if (!areIndexes(indexes) || !areIndexes(unique)) return 'wants its indexes as public fields, such as ["owner", ["owner", "day"]]';
+  if (version >>> 0 !== version || version < 1) return `has the version ${version}: want a whole number from 1`;
+  if (migrate !== undefined && typeof migrate !== "function") return "has a `migrate` that is no function";
+}
+
+/** @param {Rows} rows */
+function* faultsOfIndexes({ name, host, indexes, indexed, values }) {
+  const isLong = [host, ...indexes.map((it) => it.host)].some((it) => it.name.length > MAX_NAME_BYTES);
+  if (isLong) yield `the name of the table ${name} may have ${MAX_NAME_BYTES} bytes, with the fields of an index`;
+  if (new Set(indexes.map((it) => it.name)).size < indexes.length) yield `the table ${name} has an index twice: \`unique\` alone makes one`;
+  for (const field of indexed) {
+    const found = values.fieldsOf(values.type)?.get(field);
+    const type = found?.type?.kind === "nullable" ? found.type.parts?.[0] : found?.type;
+    if (!found) yield `the table ${name} has an index by ${field}, which the type of its rows lacks`;
+    else if (type && (type.declared === Number || !["value", "check"].includes(type.kind))) {
+      yield `the table ${name} cannot have an index by ${field}: want String, Integer, BigInt, Boolean, Date or oneOf()`;
+    }
+  }
+}

@@ -1,0 +1,82 @@
+// The entries of one index.
+
+import { Foreign, toBase64 } from "../bare.js";
+import { ABOVE, MAX_KEY_BYTES, TableRefusal, encodedParts, endOfPart, shownKey } from "./keys.js";
+import { HostTable } from "./store.js";
+
+/** @import { Rows } from "./rows.js" */
+/** @typedef {{ unique: boolean, version: number, state: string, after?: string, reason?: string }} Status As in the catalog. */
+
+const EMPTY = new Uint8Array(0);
+
+/** @type {(value: unknown) => unknown} A field as it stands in a row's JSON. */
+export function partOf(value) {
+  if (typeof value !== "object" || value === null) return value ?? null;
+  if (value instanceof Date || value instanceof Foreign) return value.toJSON();
+  return value instanceof Uint8Array ? toBase64(value) : value;
+}
+
+export class Index {
+  /** @type {Set<string>} The values that rows have got in this command, if it is unique. */
+  claimed = new Set();
+
+  /** @param {Rows} rows @param {string[]} fields @param {boolean} unique */
+  constructor(rows, fields, unique) {
+    this.rows = rows;
+    this.fields = fields;
+    this.name = fields.join();
+    this.fullName = `${rows.name}.${this.name}`;
+    this.host = new HostTable(rows.store, this.fullName);
+    /** Where its fields are among all that the table's indexes have. */
+    this.positions = fields.map((name) => rows.indexed.indexOf(name));
+    /** @type {Status} */
+    this.status = { unique, version: rows.version, state: "ready" };
+  }
+
+  /** @param {string} key Of a row. @param {unknown[]} parts Its indexed fields. */
+  entry(key, parts) {
+    const entry = encodedParts(this.positions.map((at) => parts[at])) + key;
+    if (entry.length <= MAX_KEY_BYTES) return entry;
+    throw new TableRefusal(`a key of the index ${this.fullName} would have ${entry.length} bytes: want at most ${MAX_KEY_BYTES}`);
+  }
+
+  /** @param {string} entry */
+  rowKey(entry) {
+    return entry.slice(this.fields.reduce((at) => endOfPart(entry, at), 0));
+  }
+
+  /** @param {string} key @param {unknown[]} parts */
+  add(key, parts) {
+    const entry = this.entry(key, parts);
+    this.host.put(entry, 0, EMPTY);
+    if (this.status.unique && this.positions.every((at) => parts[at] !== null)) this.claimed.add(entry.slice(0, -key.length));
+  }
+
+  /** @param {string} key @param {unknown[]} parts */
+  remove(key, parts) {
+    let entry;
+    try {
+      entry = this.entry(key, parts);
+    } catch {
+      // A row that is older than the index may not fit into it, and must be allowed to change.
+      return;
+    }
+    this.host.remove(entry);
+  }
+
+  /** It waits for the end of a command, so that two rows can swap their values. */
+  checkUnique() {
+    for (const start of this.claimed) {
+      const entries = Array.from(this.host.scan({ start, end: start + ABOVE }), (it) => it.key);
+      if (entries.length < 2 || entries.filter((entry) => this.rows.behind(this, entry)).length < 2) continue;
+      throw new TableRefusal(`${this.fullName} must be unique, and two rows have ${shownKey(start)}`);
+    }
+    this.claimed.clear();
+  }
+
+  checkReady() {
+    const { state, reason } = this.status;
+    if (state === "filling") throw new TableRefusal(`the index ${this.fullName} is still filling: try again later`);
+    if (state === "failed") throw new TableRefusal(`the index ${this.fullName} has failed: ${reason}. Change the rows, and upgrade again`);
+  }
+}

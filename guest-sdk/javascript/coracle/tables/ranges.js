@@ -1,0 +1,33 @@
+// Makes the bounds of a scan out of an author's range.
+
+import { isPlain } from "../bare.js";
+import { ABOVE, TableRefusal, shown } from "./keys.js";
+
+/** @typedef {{ start?: unknown, end?: unknown, after?: unknown, prefix?: unknown, reverse?: boolean, limit?: number }} Range */
+/** @typedef {{ start: string, end: string, reverse: boolean, limit: number }} Span */
+
+const KEYS = ["start", "end", "after", "prefix", "reverse", "limit"];
+
+/**
+ * @param {Range} range
+ * @param {string} base What all keys begin with.
+ * @param {(bound: unknown) => string} encode
+ * @returns {Span}
+ */
+export function spanOf(range, base, encode) {
+  const unknown = isPlain(range) ? Object.keys(range).find((key) => !KEYS.includes(key)) : shown(range);
+  if (unknown) throw new TypeError(`a range is an object with some of ${KEYS.join(", ")}, and not ${unknown}`);
+  const [limit, reverse] = [range.limit ?? Infinity, Boolean(range.reverse)];
+  // It mostly comes from a client.
+  if (limit < 0 || Math.floor(limit) !== limit) throw new TableRefusal(`a limit must be a whole number from 0, not ${shown(limit)}`);
+  const [from, to, after, prefix] = [range.start, range.end, range.after, range.prefix].map((bound) => {
+    return bound === undefined || bound === null ? undefined : base + encode(bound);
+  });
+  let start = prefix ?? base;
+  let end = start + ABOVE;
+  if (from !== undefined && from > start) start = from;
+  if (to !== undefined && to < end) end = to;
+  if (after !== undefined && reverse && after < end) end = after;
+  if (after !== undefined && !reverse && after + ABOVE > start) start = after + ABOVE;
+  return { start, end, reverse, limit: start < end ? limit : 0 };
+}

@@ -1,0 +1,270 @@
+// One table while a call runs: the rows that it has handed out, and their way back to the host.
+//
+// `set` and `delete` reach the host at once, so that it always knows which keys there are. Changes within a row follow
+// when the command succeeds, or when an index is read.
+
+import { toBytes, toText } from "../bytes.js";
+import { Index, partOf } from "./indexes.js";
+import { KeyType, MAX_KEY_BYTES, TableRefusal, encodedParts, shownKey } from "./keys.js";
+import { spanOf } from "./ranges.js";
+import { HostTable, MAX_VALUE_BYTES } from "./store.js";
+import { RowType, typed } from "./values.js";
+import { unwatch, unwatchAll, watch } from "./watches.js";
+
+/** @import { Classes } from "../classes.js" */
+/** @import { Declaration } from "../table.js" */
+/** @import { Form } from "./forms.js" */
+/** @import { Range, Span } from "./ranges.js" */
+/** @import { Store, Stored } from "./store.js" */
+
+/**
+ * @typedef {object} Held A row that the call has fetched or inserted.
+ * @property {string} key
+ * @property {any} row
+ * @property {string} text What it is encoded as while it equals the host's.
+ * @property {unknown[]} parts Its indexed fields, as the indexes have them.
+ */
+
+/** So many rows are cheaper to compare at each read of an index than to watch. */
+const MAX_UNWATCHED = 16;
+
+/** @type {(error: unknown) => string} */
+export const messageOf = (error) => (error instanceof Error ? error.message : String(error));
+
+export class Rows {
+  /** The number under which this build writes. */
+  layout = 0;
+  /** @type {Record<string, { version: number, type: Form }>} */
+  layouts = {};
+  /** @type {Map<string, Held | null>} Null if there is no such row, whatever an earlier page says. */
+  #held = new Map();
+  /** @type {Set<Held>} Those whose indexed fields may have changed. */
+  #unwatched = new Set();
+
+  /** @param {string} name @param {Declaration} declaration @param {Store} store @param {Classes} classes */
+  constructor(name, { key, row, options }, store, classes) {
+    const { indexes = [], unique = [], version = 1, migrate } = options;
+    this.name = name;
+    this.store = store;
+    this.host = new HostTable(store, name);
+    this.keys = new KeyType(name, typed(key, `the key of ${name}`, classes), classes.faults);
+    this.values = new RowType(name, row, classes);
+    this.version = version;
+    this.migrate = migrate;
+    /** @type {string[]} */
+    this.indexed = [...new Set([...indexes, ...unique].flat())];
+    /** @type {Index[]} */
+    this.indexes = [...indexes, ...unique].map((fields, at) => new Index(this, [fields].flat(), at >= indexes.length));
+  }
+
+  count() {
+    return this.host.count();
+  }
+
+  /** @param {unknown} given */
+  get(given) {
+    const key = this.#possible(given);
+    return key === undefined ? undefined : this.#fetch(key)?.row;
+  }
+
+  /** @param {unknown} given */
+  has(given) {
+    const key = this.#possible(given);
+    return key !== undefined && Boolean(this.#held.has(key) ? this.#held.get(key) : this.host.get(key));
+  }
+
+  /** @param {unknown} given @param {unknown} row */
+  set(given, row) {
+    this.#checkWrite();
+    const key = this.keys.encode(given);
+    if (key.length > MAX_KEY_BYTES) throw new TableRefusal(`a key of the table ${this.name} has ${key.length} bytes: want at most ${MAX_KEY_BYTES}`);
+    const text = this.#encode(key, row);
+    // A row of an earlier call is frozen, but what `get` gives must take changes.
+    if (typeof row === "object" && Object.isFrozen(row)) row = this.values.decode(text).row;
+    const old = this.indexes.length > 0 ? this.#fetch(key) : null;
+    this.#hold({ key, row, text, parts: this.#put(key, row, text, old?.parts) });
+  }
+
+  /** @param {unknown} given */
+  delete(given) {
+    this.#checkWrite();
+    const key = this.#possible(given);
+    if (key === undefined) return false;
+    const old = this.indexes.length > 0 ? this.#fetch(key) : null;
+    if (old) for (const index of this.indexes) index.remove(key, old.parts);
+    this.#held.set(key, null);
+    return this.host.remove(key);
+  }
+
+  clear() {
+    this.#checkWrite();
+    this.#held.clear();
+    this.host.clear();
+    for (const index of this.indexes) index.host.clear();
+  }
+
+  /** @param {Range} range */
+  scan(range) {
+    return this.#scan(spanOf(range, "", (bound) => this.keys.bound(bound)), this.store.call);
+  }
+
+  /** @param {string} name @param {unknown[]} values @param {Range} range */
+  scanIndex(name, values, range) {
+    const index = this.indexes.find((it) => it.name === name);
+    if (!index) throw new TypeError(`the table ${this.name} has no index by ${name}: add it to \`indexes\``);
+    const left = index.fields.length - values.length;
+    if (left < 0) throw new TypeError(`the index ${index.fullName} has fewer fields than ${values.length}`);
+    index.checkReady();
+    const span = spanOf(range, encodedParts(values.map(partOf)), (bound) => {
+      const parts = [bound].flat(2);
+      return encodedParts(parts.slice(0, left).map(partOf)) + this.keys.bound(parts.slice(left));
+    });
+    return this.#scan(span, this.store.call, index);
+  }
+
+  /** @param {Span} span @param {Store["call"]} call @param {Index} [index] @returns {Generator<[unknown, unknown]>} */
+  *#scan(span, call, index) {
+    this.#checkCall(call);
+    let left = span.limit;
+    if (left === 0) return;
+    if (index && call?.canWrite) this.#updateIndexes();
+    // A row that the loop moves ahead in the index would come again, and so for ever.
+    const given = index && new Set();
+    for (const stored of (index ?? this).host.scan(span, left)) {
+      const held = index ? this.behind(index, stored.key) : this.#fetch(stored.key, stored);
+      if (!held || given?.has(held.key)) continue;
+      given?.add(held.key);
+      yield [this.keys.decode(held.key), held.row];
+      if (--left === 0) return;
+      this.#checkCall(call);
+    }
+  }
+
+  /** The row of an entry, unless it has moved or gone since that was read. @param {Index} index @param {string} entry */
+  behind(index, entry) {
+    const key = index.rowKey(entry);
+    const earlier = this.#held.get(key);
+    if (earlier) this.#updateEntries(earlier);
+    const held = this.#fetch(key);
+    return held && index.entry(key, held.parts) === entry ? held : null;
+  }
+
+  /** Decodes a row, and keeps nothing. @param {Stored} stored @returns {Held} */
+  read({ key, layout, value }) {
+    try {
+      const [json, { version }] = [toText(value), this.layouts[layout]];
+      const isOld = version !== this.version;
+      const { row, text } = isOld ? this.values.migrated(json, (old) => this.migrate?.call(undefined, old, version)) : this.values.decode(json);
+      return { key, row, text, parts: this.indexed.map((name) => partOf(Object(row)[name])) };
+    } catch (cause) {
+      throw new TypeError(`the row ${shownKey(key)} of the table ${this.name} cannot be read: ${messageOf(cause)}`, { cause });
+    }
+  }
+
+  /** Writes the rows that have changed. Throws a Refusal if they break a rule. */
+  commit() {
+    if (this.#held.size === 0) return;
+    for (const held of this.#held.values()) if (held) this.#writeBack(held);
+    for (const index of this.indexes) index.checkUnique();
+  }
+
+  /** Forgets all rows. From now on a change to one would not count, so they are frozen. @param {boolean} mayBeKept */
+  release(mayBeKept) {
+    if (this.#held.size === 0 && !this.store.hasWritten) return;
+    if (mayBeKept) for (const held of this.#held.values()) this.values.freeze(held?.row);
+    this.#held.clear();
+    this.#unwatched.clear();
+    for (const index of this.indexes) index.claimed.clear();
+  }
+
+  #checkWrite() {
+    if (!this.store.call?.canWrite) throw new TypeError(`only a command can change the table ${this.name} or its rows. A query may change a copy`);
+  }
+
+  /** @param {Store["call"]} call */
+  #checkCall(call) {
+    if (call !== this.store.call) throw new TypeError(`a scan of the table ${this.name} ends with its call: keep the last key, and use \`after\``);
+  }
+
+  /** A key, unless no row can have it. @param {unknown} given */
+  #possible(given) {
+    try {
+      const key = this.keys.encode(given);
+      return key.length > MAX_KEY_BYTES ? undefined : key;
+    } catch (error) {
+      if (error instanceof TableRefusal) return undefined;
+      throw error;
+    }
+  }
+
+  /** @param {string} key @param {Stored} [stored] From a page. @returns {Held | null} */
+  #fetch(key, stored) {
+    const known = this.#held.get(key);
+    if (known !== undefined) return known;
+    stored ??= this.host.get(key);
+    if (!stored) return null;
+    const held = this.read(stored);
+    if (this.store.call) this.#hold(held);
+    else this.values.freeze(held.row);
+    return held;
+  }
+
+  /** @param {Held} held */
+  #hold(held) {
+    this.#held.set(held.key, held);
+    if (this.indexes.length > 0) this.#unwatched.add(held);
+  }
+
+  /** @param {string} key @param {unknown} row @returns {string} */
+  #encode(key, row) {
+    unwatch(row);
+    try {
+      return this.values.encode(row);
+    } catch (cause) {
+      // It may contain another row, whose accessors cannot be saved.
+      if (unwatchAll()) return this.#encode(key, row);
+      throw new TypeError(`the row ${shownKey(key)} of the table ${this.name} cannot be stored: ${messageOf(cause)}`, { cause });
+    }
+  }
+
+  /** @param {Held} held */
+  #writeBack(held) {
+    const text = this.#encode(held.key, held.row);
+    if (text === held.text) return;
+    this.#checkWrite();
+    held.parts = this.#put(held.key, held.row, text, held.parts);
+    held.text = text;
+  }
+
+  /** @type {(key: string, row: any, text: string, before: unknown[] | undefined) => unknown[]} Answers its indexed fields. */
+  #put(key, row, text, before) {
+    const value = toBytes(text);
+    if (value.length > MAX_VALUE_BYTES) {
+      throw new TableRefusal(`the row ${shownKey(key)} of the table ${this.name} has ${value.length} bytes: want at most ${MAX_VALUE_BYTES}`);
+    }
+    const parts = this.indexed.map((name) => partOf(row[name]));
+    const moved = this.indexes.filter((it) => it.status.state !== "failed" && it.positions.some((at) => before?.[at] !== parts[at]));
+    // The author may catch a refusal, so all come before the first write.
+    for (const index of moved) index.entry(key, parts);
+    this.host.put(key, this.layout, value);
+    for (const index of moved) {
+      if (before) index.remove(key, before);
+      index.add(key, parts);
+    }
+    return parts;
+  }
+
+  /** @param {Held} held */
+  #updateEntries(held) {
+    if (this.indexed.some((name, at) => partOf(held.row[name]) !== held.parts[at])) this.#writeBack(held);
+  }
+
+  #updateIndexes() {
+    const areMany = this.#unwatched.size > MAX_UNWATCHED;
+    for (const held of [...this.#unwatched]) {
+      const isCurrent = this.#held.get(held.key) === held;
+      if (isCurrent) this.#updateEntries(held);
+      if (!isCurrent || (areMany && watch(held.row, this.indexed, () => this.#unwatched.add(held)))) this.#unwatched.delete(held);
+    }
+  }
+}

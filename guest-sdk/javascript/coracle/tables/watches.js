@@ -1,0 +1,58 @@
+// Tells when an indexed field of a row is assigned, so that a loop of lookups need not compare all rows each time.
+//
+// A proxy would be another object than the one that the author has inserted. So the fields become accessors for a while.
+
+import { define } from "../bare.js";
+
+/** @type {Map<unknown, () => void>} What ends the watch of each row. It is empty between calls. */
+const watched = new Map();
+
+/**
+ * Answers whether the row can be watched.
+ * @param {object} row
+ * @param {string[]} fields
+ * @param {() => void} tell It is called once, when the watch ends.
+ */
+export function watch(row, fields, tell) {
+  const found = fields.map((name) => Object.getOwnPropertyDescriptor(row, name));
+  if (watched.has(row) || !Object.isExtensible(row)) return false;
+  if (!found.every((it, at) => (it ? it.writable && it.configurable : !(fields[at] in row)))) return false;
+  const getters = fields.map((name, at) => {
+    const value = found[at]?.value;
+    const get = () => {
+      // A Date changes without an assignment.
+      if (value instanceof Date) unwatch(row);
+      return value;
+    };
+    const set = (/** @type {unknown} */ next) => {
+      unwatch(row);
+      define(row, name, next);
+    };
+    Object.defineProperty(row, name, { get, set, enumerable: Boolean(found[at]), configurable: true });
+    return get;
+  });
+  watched.set(row, () => {
+    fields.forEach((name, at) => {
+      if (Object.getOwnPropertyDescriptor(row, name)?.get !== getters[at]) return;
+      if (found[at]) Reflect.defineProperty(row, name, found[at]);
+      else Reflect.deleteProperty(row, name);
+    });
+    tell();
+  });
+  return true;
+}
+
+/** @param {unknown} row */
+export function unwatch(row) {
+  const end = watched.get(row);
+  watched.delete(row);
+  end?.();
+}
+
+/** Answers whether any row was watched. */
+export function unwatchAll() {
+  if (watched.size === 0) return false;
+  for (const end of watched.values()) end();
+  watched.clear();
+  return true;
+}

@@ -1,0 +1,123 @@
+// Stands in for the host's interface `store`, with its limits and its undo.
+
+import { fromLetters, number, toLetters } from "../bytes.js";
+import { MAX_KEY_BYTES } from "../tables/keys.js";
+import { MAX_NAME_BYTES, MAX_TABLES, MAX_VALUE_BYTES } from "../tables/store.js";
+
+/** @typedef {{ key: string, version: number, value: string }} Row */
+
+/** A scan ends once it has so many bytes. */
+const SCAN_BYTES = 1 << 20;
+
+/** @type {(letters: string) => string} */
+const sized = (letters) => number(letters.length) + letters;
+
+/** @type {(rows: Row[], key: string) => number} How many rows lie below a key. */
+function below(rows, key) {
+  let [low, high] = [0, rows.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if (rows[middle].key < key) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+export class MemoryStore {
+  /** @type {Map<string, Row[]>} In the order of their keys. */
+  #tables = new Map();
+  /** @type {(() => void)[]} */
+  #undos = [];
+
+  copy() {
+    const copy = new MemoryStore();
+    for (const [name, rows] of this.#tables) copy.#tables.set(name, [...rows]);
+    return copy;
+  }
+
+  /** Returns the function that undoes all writes from now until the next checkpoint. */
+  checkpoint() {
+    this.#undos = [];
+    return () => this.#undos.splice(0).reverse().forEach((undo) => undo());
+  }
+
+  /** @param {Uint8Array} table @param {Uint8Array} key */
+  get(table, key) {
+    const { row } = this.#find(table, key);
+    return fromLetters(row ? number(row.version) + row.value : "");
+  }
+
+  /** @param {Uint8Array} table @param {Uint8Array} key @param {number} version @param {Uint8Array} value */
+  put(table, key, version, value) {
+    const { rows, at, row } = this.#find(table, key);
+    const isFull = rows.length === 0 && this.#filled().length >= MAX_TABLES;
+    if (isFull || table.length > MAX_NAME_BYTES || key.length > MAX_KEY_BYTES || value.length > MAX_VALUE_BYTES) {
+      throw new RangeError(`a write to ${toLetters(table)} is beyond the limits of the store`);
+    }
+    const old = rows.splice(at, row ? 1 : 0, { key: toLetters(key), version, value: toLetters(value) });
+    this.#undos.push(() => rows.splice(at, 1, ...old));
+  }
+
+  /** @param {Uint8Array} table @param {Uint8Array} key */
+  remove(table, key) {
+    const { rows, at, row } = this.#find(table, key);
+    if (!row) return false;
+    rows.splice(at, 1);
+    this.#undos.push(() => rows.splice(at, 0, row));
+    return true;
+  }
+
+  /** @type {(table: Uint8Array, start: Uint8Array, end: Uint8Array, reverse: boolean, most: number) => Uint8Array} */
+  scan(table, start, end, reverse, most) {
+    const rows = this.#rows(table);
+    let [from, to] = [below(rows, toLetters(start)), end.length > 0 ? below(rows, toLetters(end)) : rows.length];
+    let answer = "";
+    for (let left = most; left > 0 && from < to && answer.length < SCAN_BYTES; left--) {
+      const { key, version, value } = rows[reverse ? --to : from++];
+      answer += sized(key) + number(version) + sized(value);
+    }
+    return fromLetters(answer);
+  }
+
+  /** @param {Uint8Array} table */
+  count(table) {
+    return BigInt(this.#rows(table).length);
+  }
+
+  /** @param {Uint8Array} table */
+  clear(table) {
+    const [name, rows] = [toLetters(table), this.#rows(table)];
+    this.#tables.delete(name);
+    this.#undos.push(() => this.#tables.set(name, rows));
+  }
+
+  tables() {
+    let answer = "";
+    for (const [name, rows] of this.#filled()) {
+      const counts = new Map();
+      for (const { version } of rows) counts.set(version, (counts.get(version) ?? 0) + 1);
+      answer += sized(name) + number(counts.size);
+      for (const [version, count] of [...counts].sort(([a], [b]) => a - b)) answer += number(version) + number(count) + number(0);
+    }
+    return fromLetters(answer);
+  }
+
+  #filled() {
+    return [...this.#tables].filter(([, rows]) => rows.length > 0).sort(([a], [b]) => (a < b ? -1 : 1));
+  }
+
+  /** @param {Uint8Array} table */
+  #rows(table) {
+    const name = toLetters(table);
+    const rows = this.#tables.get(name) ?? [];
+    this.#tables.set(name, rows);
+    return rows;
+  }
+
+  /** @param {Uint8Array} table @param {Uint8Array} bytes */
+  #find(table, bytes) {
+    const [rows, key] = [this.#rows(table), toLetters(bytes)];
+    const at = below(rows, key);
+    return { rows, at, row: rows[at]?.key === key ? rows[at] : undefined };
+  }
+}

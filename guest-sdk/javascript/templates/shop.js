@@ -1,0 +1,110 @@
+import { after, cancel, emit, Integer, Refusal, Table } from "./coracle.js";
+
+/** @import { Wanted } from "./coracle.js" */
+
+const Stock = { count: Integer };
+const Order = { id: Integer, customer: String, item: String, count: Integer, paid: Boolean };
+
+/** Most orders in one answer. */
+const MAX_PAGE = 100;
+
+/** A shop with its stock and its orders in tables. An order that is not paid in time gives its stock back. */
+export default class Shop {
+  static commands = {
+    restock: { takes: { item: String, count: Integer }, gives: Integer, checksFirst: true },
+    reserve: { takes: { customer: String, item: String, count: Integer, "seconds?": Number }, gives: Integer, checksFirst: true },
+    pay: { takes: { id: Integer }, checksFirst: true },
+  };
+  static queries = {
+    available: { takes: { item: String }, gives: Integer },
+    orders_of: { takes: { customer: String, "after?": Integer, "limit?": Integer }, gives: [Order] },
+    latest: { takes: { "limit?": Integer }, gives: [Order] },
+    stats: { gives: { items: Integer, orders: Integer } },
+  };
+  static timers = { expire: { takes: { id: Integer } } };
+  static events = { paid: Integer, expired: Integer };
+
+  stock = new Table(String, Stock);
+  orders = new Table(Integer, Order, { indexes: ["customer"] });
+  last = 0;
+
+  /**
+   * Adds to the stock of an item, and answers how many there are.
+   * @param {{ item: string, count: number }} args
+   */
+  restock({ item, count }) {
+    if (count <= 0) throw new Refusal("count must be positive");
+    const total = this.available({ item }) + count;
+    this.stock.set(item, { count: total });
+    return total;
+  }
+
+  /**
+   * Sets items aside for so many seconds. Answers the id of the order.
+   * @param {Wanted<typeof Shop.commands.reserve.takes>} args
+   */
+  reserve({ customer, item, count, seconds = 900 }) {
+    if (count <= 0) throw new Refusal("count must be positive");
+    const stock = this.stock.get(item);
+    if (!stock || stock.count < count) throw new Refusal("not enough in stock");
+    stock.count -= count;
+    const id = ++this.last;
+    this.orders.set(id, { id, customer, item, count, paid: false });
+    after(seconds, "expire", { id });
+    return id;
+  }
+
+  /**
+   * Makes an order final.
+   * @param {{ id: number }} args
+   */
+  pay({ id }) {
+    const order = this.orders.get(id);
+    if (!order) throw new Refusal("no such order");
+    if (order.paid) throw new Refusal("already paid");
+    order.paid = true;
+    cancel("expire", { id });
+    emit("paid", id);
+  }
+
+  /**
+   * Deletes an unpaid order, and gives its items back.
+   * @param {{ id: number }} args
+   */
+  expire({ id }) {
+    const order = this.orders.get(id);
+    if (!order || order.paid) return;
+    this.orders.delete(id);
+    this.restock(order);
+    emit("expired", id);
+  }
+
+  /**
+   * How many of an item can be reserved.
+   * @param {{ item: string }} args
+   */
+  available({ item }) {
+    return this.stock.get(item)?.count ?? 0;
+  }
+
+  /**
+   * A customer's orders, the oldest first. For the next page, give the last id as `after`.
+   * @param {Wanted<typeof Shop.queries.orders_of.takes>} args
+   */
+  orders_of({ customer, after, limit = 20 }) {
+    return [...this.orders.by("customer", customer).values({ after, limit: Math.min(limit, MAX_PAGE) })];
+  }
+
+  /**
+   * The newest orders.
+   * @param {{ limit?: number }} args
+   */
+  latest({ limit = 20 }) {
+    return [...this.orders.values({ reverse: true, limit: Math.min(limit, MAX_PAGE) })];
+  }
+
+  /** How many items and orders there are. */
+  stats() {
+    return { items: this.stock.size, orders: this.orders.size };
+  }
+}
