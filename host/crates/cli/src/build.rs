@@ -1,12 +1,14 @@
 //! `coracle new`, `coracle build` and `coracle doctor`: a plugin's project, and the tools that it needs.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fs, io};
 
 use clap::Args;
 use coracle_node::server::author_options;
 use coracle_plugin_build::{BuildError, LANGUAGES, Language, Project};
-use coracle_runtime::Engine;
+use coracle_runtime::{Engine, StageError};
+use coracle_store::{DiskStore, StoreOptions};
 use serde_json::json;
 
 use super::{Failure, Global, console, progress};
@@ -120,8 +122,14 @@ fn finish(file: &Path) -> Result<PathBuf, Failure> {
     Ok(file.to_owned())
 }
 
+/// What runs plugins outside a node. Rows that outgrow its memory go to the temporary folder.
+pub(super) fn engine() -> Result<Engine, StageError> {
+    let store = Arc::new(DiskStore::new(StoreOptions::default()));
+    Ok(Engine::new(author_options())?.with_store(store))
+}
+
 fn check(component: &[u8]) -> Result<(), Failure> {
-    let engine = Engine::new(author_options());
+    let engine = engine();
     let stage = || engine.and_then(|engine| engine.stage(component).map(drop));
     let staged = progress::spinning("compiling it, to see that a node can run it", stage);
     staged.map_err(|error| Failure::other(format!("it cannot be used: {error}")))

@@ -7,11 +7,10 @@ use std::thread;
 
 use clap::{Args, ValueEnum};
 use coracle_contract::{MAX_SCHEMA_BYTES, Schema};
-use coracle_node::server::author_options;
-use coracle_runtime::{Engine, STACK_BYTES};
+use coracle_runtime::STACK_BYTES;
 use serde_json::json;
 
-use super::{Failure, Global, call, console, plugin};
+use super::{Failure, Global, build, call, console, plugin};
 
 /// How every WebAssembly file begins.
 const MAGIC: &[u8] = b"\0asm";
@@ -102,7 +101,7 @@ fn read(file: &Path) -> Result<Schema, Failure> {
 fn of_plugin(file: &Path) -> Result<Schema, Failure> {
     let (name, bytes) = (file.display(), plugin::read(file)?);
     let stage = move || {
-        let engine = Engine::new(author_options()).map_err(|it| it.to_string())?;
+        let engine = build::engine().map_err(|it| it.to_string())?;
         let plugin = engine.stage(&bytes).map_err(|it| it.to_string())?;
         Ok::<_, String>(plugin.schema().map(|it| Schema::clone(it)))
     };

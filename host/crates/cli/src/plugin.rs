@@ -15,13 +15,11 @@ use clap::Subcommand;
 use coracle_client::{Client, DigestHex, PluginInfo, SignPlugin, Stage, Staging};
 use coracle_contract::Digest;
 use coracle_driver::directory::Signer;
-use coracle_node::server::author_options;
 use coracle_proto::NodeId;
-use coracle_runtime::Engine;
 use sha2::{Digest as _, Sha256};
 
 use super::progress::{Progress, Unit};
-use super::{Failure, Global, console};
+use super::{Failure, Global, build, console};
 use coracle_node::signature::{self, Signature, SignatureError};
 
 /// Largest file that is read. Nodes have a smaller limit of their own, `limits.plugin_bytes`.
@@ -122,7 +120,7 @@ impl Plugin {
 }
 
 fn show(global: &Global, bytes: &[u8]) -> Result<(), Failure> {
-    let staged = Engine::new(author_options()).and_then(|engine| engine.stage(bytes));
+    let staged = build::engine().and_then(|engine| engine.stage(bytes));
     let plugin = staged.map_err(|error| Failure::other(format!("the plugin: {error}")))?;
     let (name, version, digest) = (plugin.name(), plugin.version(), digest(bytes).to_string());
     let obstacle = plugin.obstacle().map(|it| it.to_string());

@@ -7,10 +7,9 @@ use std::thread;
 use bytes::Bytes;
 use clap::Args;
 use coracle_contract::{Digest, Limits, MachineSpec};
-use coracle_node::server::author_options;
 use coracle_plugin_build::Project;
 use coracle_plugin_test::{Check, Finding, Flaw, Lab, Script, examine};
-use coracle_runtime::{CONTRACTS, Engine, STACK_BYTES};
+use coracle_runtime::{CONTRACTS, STACK_BYTES};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
@@ -184,7 +183,7 @@ fn parse(name: &str, text: &str) -> Result<Script, Failure> {
 
 impl Subject {
     fn examine(self, checks: &mpsc::UnboundedSender<Check>) -> Result<(), Failure> {
-        let engine = Engine::new(author_options());
+        let engine = build::engine();
         let engine = engine.map_err(|error| Failure::other(error.to_string()))?;
         let lab = |bytes: &[u8]| {
             let plugin = engine.stage(bytes);

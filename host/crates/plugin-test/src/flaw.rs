@@ -3,7 +3,8 @@
 use std::fmt;
 
 use crate::history::{Call, apart};
-use crate::states;
+use crate::rows;
+use crate::states::{self, State};
 
 /// Something that a plugin does and should not do.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,8 +42,13 @@ impl Flaw {
 
 impl Values {
     /// Two states, at the first value that differs, or else where their bytes begin to.
-    pub(crate) fn of_states(one: &[u8], other: &[u8], names: (&'static str, &'static str)) -> Self {
-        let mut differences = states::differences(one, other).into_iter();
+    pub(crate) fn of_states(
+        one: &State,
+        other: &State,
+        names: (&'static str, &'static str),
+    ) -> Self {
+        // Rows that cannot be read still have their sums.
+        let mut differences = states::differences(one, other).into_iter().flatten();
         // Only the beginning of a long value is known.
         let (first, second) = match differences.find(|it| it.was != it.would_be) {
             Some(it) => {
@@ -51,7 +57,8 @@ impl Values {
                 };
                 (shown(it.was), shown(it.would_be))
             }
-            None => apart(('=', one), ('=', other)),
+            None if one.bytes == other.bytes => (odd_table(one, other), odd_table(other, one)),
+            None => apart(('=', &one.bytes), ('=', &other.bytes)),
         };
         Self {
             first: (names.0, first),
@@ -60,8 +67,17 @@ impl Values {
     }
 
     /// The states around a call.
-    pub(crate) fn of_change(before: &[u8], after: &[u8]) -> Self {
+    pub(crate) fn of_change(before: &State, after: &State) -> Self {
         Self::of_states(before, after, ("state before", "state after"))
+    }
+}
+
+/// The first table of a state that is not the same in the other.
+fn odd_table(state: &State, other: &State) -> String {
+    let [own, others] = [state, other].map(|it| rows::tables(&it.rows()));
+    match own.iter().find(|it| !others.contains(it)) {
+        Some(it) => format!("the rows of `{}` have the hash {:016x}", it.name, it.sum),
+        None => "no such table".to_owned(),
     }
 }
 

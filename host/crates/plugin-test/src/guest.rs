@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
+use coracle_contract::rows::Rows;
 use coracle_contract::{
     Environment, Fault, Image, Machine as _, MachineSpec, Origin, Reply, Returned, Sink, Source,
 };
 use coracle_runtime::{Instance, Plugin};
+
+use crate::states::State;
 
 /// So many calls are kept before an image takes their place.
 const MAX_TAIL: usize = 256;
@@ -33,7 +36,7 @@ pub(crate) struct Guest {
 #[derive(Debug)]
 enum Base {
     /// `restore` with a state, or else `init`.
-    Start(Environment, Option<Vec<u8>>),
+    Start(Environment, Option<Box<State>>),
     Image(Arc<dyn Image>),
 }
 
@@ -41,7 +44,10 @@ impl Base {
     fn instance(&self, plugin: &Plugin, spec: &MachineSpec) -> Result<Instance, Fault> {
         match self {
             Self::Start(at, None) => plugin.start(spec, at, None, false),
-            Self::Start(at, Some(state)) => plugin.start(spec, at, Some(&mut Bytes(state)), false),
+            Self::Start(at, Some(state)) => {
+                let mut source = Saved(&state.bytes, state.rows.as_ref());
+                plugin.start(spec, at, Some(&mut source), false)
+            }
             Self::Image(image) => plugin.fork(spec, &**image, false),
         }
     }
@@ -52,9 +58,9 @@ impl Guest {
         plugin: &Plugin,
         spec: &MachineSpec,
         at: &Environment,
-        state: Option<&[u8]>,
+        state: Option<&State>,
     ) -> Result<Self, Fault> {
-        let base = Base::Start(*at, state.map(<[u8]>::to_vec));
+        let base = Base::Start(*at, state.cloned().map(Box::new));
         Ok(Self {
             instance: base.instance(plugin, spec)?,
             plugin: plugin.clone(),
@@ -111,8 +117,9 @@ impl Guest {
     fn shorten_tail(&mut self, at: &Environment) -> Result<(), Fault> {
         match (self.instance.is_imaged(), self.tail.len()) {
             (true, MAX_TAIL..) => self.freeze(),
+            (true, _) if self.instance.rows().is_some_and(Rows::is_flush_due) => self.freeze(),
             (false, MAX_LOGICAL_TAIL..) => {
-                self.base = Base::Start(*at, Some(self.snapshot(at)?));
+                self.base = Base::Start(*at, Some(Box::new(self.snapshot(at)?)));
                 self.tail.clear();
                 self.instance = self.base.instance(&self.plugin, &self.spec)?;
                 Ok(())
@@ -125,10 +132,13 @@ impl Guest {
         self.metered(|instance| instance.query(at, query))
     }
 
-    pub(crate) fn snapshot(&mut self, at: &Environment) -> Result<Vec<u8>, Fault> {
+    pub(crate) fn snapshot(&mut self, at: &Environment) -> Result<State, Fault> {
         let mut state = Memory(Vec::new());
         self.instance.snapshot(at, &mut state)?;
-        Ok(state.0)
+        Ok(State {
+            bytes: state.0,
+            rows: self.instance.rows().cloned(),
+        })
     }
 
     fn metered<T>(&mut self, call: impl FnOnce(&mut Instance) -> T) -> T {
@@ -160,9 +170,14 @@ impl Sink for Memory {
     }
 }
 
-struct Bytes<'a>(&'a [u8]);
+/// The bytes of a state that are not read yet, and its rows.
+struct Saved<'a>(&'a [u8], Option<&'a Rows>);
 
-impl Source for Bytes<'_> {
+impl Source for Saved<'_> {
+    fn rows(&self) -> Option<&Rows> {
+        self.1
+    }
+
     fn read(&mut self, max: usize) -> Result<Vec<u8>, String> {
         let (read, rest) = self.0.split_at(max.min(self.0.len()));
         self.0 = rest;

@@ -6,6 +6,7 @@ use crate::answer::Answer;
 use crate::escape::escape;
 use crate::kept::Kept;
 use crate::request::{Fill, Request};
+use crate::states::State;
 use crate::subject::{Lab, Subject, environment};
 
 /// A step of a script that calls the machine.
@@ -30,7 +31,7 @@ pub enum Kind {
     Query,
     /// Lets time pass, so that timers fire.
     Wait,
-    /// Calls `on_start` and `on_members`.
+    /// Calls `on_start` and `on_members`, and has indexes filled.
     Start,
 }
 
@@ -132,7 +133,7 @@ impl History {
     }
 
     /// The state after all calls; none if it cannot be saved.
-    pub(crate) fn last_state(&self, lab: &Lab) -> Result<Option<Vec<u8>>, Fault> {
+    pub(crate) fn last_state(&self, lab: &Lab) -> Result<Option<State>, Fault> {
         let count = self.events.len();
         Ok(self
             .replay(lab, count, 0)?

@@ -13,6 +13,7 @@ mod history;
 mod invocation;
 mod kept;
 mod request;
+mod rows;
 mod script;
 mod states;
 mod subject;

@@ -2,16 +2,67 @@
 
 use std::collections::BTreeSet;
 
+use coracle_contract::Fault;
+use coracle_contract::rows::Rows;
 use coracle_driver::fsm::{Contrast, compare_states};
 
+use crate::rows;
+
 /// Most differences between two states that are looked at.
-const MAX_DIFFERENCES: usize = 100_000;
+pub(crate) const MAX_DIFFERENCES: usize = 100_000;
 
 /// A path, such as `/users/ann/name`, and the beginning of what each state has there.
 pub(crate) type Difference = Contrast<String, String>;
 
+/// What a machine is restored from.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct State {
+    /// Its portable snapshot.
+    pub(crate) bytes: Vec<u8>,
+    /// None if its plugin can have no tables.
+    pub(crate) rows: Option<Rows>,
+}
+
+impl State {
+    pub(crate) fn rows(&self) -> Rows {
+        self.rows.clone().unwrap_or_default()
+    }
+}
+
+/// Tables are compared by their sums, so no row is read.
+impl PartialEq for State {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes == other.bytes && rows::tables(&self.rows()) == rows::tables(&other.rows())
+    }
+}
+
+/// Those of the snapshots, and then those of the rows. A map that has become a table makes none.
+pub(crate) fn differences(first: &State, second: &State) -> Result<Vec<Difference>, Fault> {
+    differences_since(first, second, &State::default())
+}
+
+/// The same without the values of the rows that `second` still has from `older`. Those are migrated only when they are read.
+pub(crate) fn differences_since(
+    first: &State,
+    second: &State,
+    older: &State,
+) -> Result<Vec<Difference>, Fault> {
+    let (mut all, later) = (Vec::new(), second.rows());
+    let of_rows = rows::differences(&first.rows(), &later, &older.rows());
+    let mut of_rows = of_rows.map_err(|error| Fault::from(&error))?;
+    for it in json_differences(&first.bytes, &second.bytes) {
+        let is_table = rows::is_declared(&later, it.at.trim_start_matches('/'));
+        match is_table.map_err(|error| Fault::from(&error))? {
+            true => of_rows.retain(|table| table.at != it.at),
+            false => all.push(it),
+        }
+    }
+    all.append(&mut of_rows);
+    Ok(all)
+}
+
 /// None unless both are JSON. The order of items makes none.
-pub(crate) fn differences(first: &[u8], second: &[u8]) -> Vec<Difference> {
+pub(crate) fn json_differences(first: &[u8], second: &[u8]) -> Vec<Difference> {
     let mut all = Vec::new();
     compare_states(first, second, &mut |it| {
         all.extend((all.len() < MAX_DIFFERENCES).then_some(it));
@@ -44,13 +95,14 @@ pub(crate) fn spoilt<'a>(
 }
 
 /// Whether two states are the same in all values that `known` has a place for.
-pub(crate) fn agree(known: &[u8], one: &[u8], other: &[u8]) -> bool {
-    let grown = [one, other].map(|it| differences(known, it));
+pub(crate) fn agree(known: &State, one: &State, other: &State) -> Result<bool, Fault> {
+    let grown = [differences(known, one)?, differences(known, other)?];
     let new: BTreeSet<_> = grown.iter().flat_map(|it| added(it)).collect();
-    differences(one, other).iter().all(|Difference { at, .. }| {
+    let between = differences(one, other)?;
+    Ok(between.iter().all(|Difference { at, .. }| {
         let mut above = at.match_indices('/').map(|(end, _)| &at[..end]);
         new.contains(at.as_str()) || above.any(|it| new.contains(it))
-    })
+    }))
 }
 
 #[cfg(test)]
@@ -58,7 +110,7 @@ mod tests {
     use super::*;
 
     fn between(first: &str, second: &str) -> Vec<Difference> {
-        differences(first.as_bytes(), second.as_bytes())
+        json_differences(first.as_bytes(), second.as_bytes())
     }
 
     #[test]
@@ -101,11 +153,17 @@ mod tests {
 
     #[test]
     fn states_may_differ_in_fields_that_are_new() {
-        let state = |price: u8, sold: u8| {
-            format!(r#"{{"goods":[{{"price":{price},"sold":{{"ann":{sold}}}}}]}}"#).into_bytes()
+        let of = |json: &str| State {
+            bytes: json.into(),
+            rows: None,
         };
-        let old = br#"{"goods":[{"price":1}]}"#;
-        assert!(agree(old, &state(2, 0), &state(2, 5)));
-        assert!(!agree(old, &state(2, 5), &state(200, 5)));
+        let state = |price: u8, sold: u8| {
+            of(&format!(
+                r#"{{"goods":[{{"price":{price},"sold":{{"ann":{sold}}}}}]}}"#
+            ))
+        };
+        let old = &of(r#"{"goods":[{"price":1}]}"#);
+        assert!(agree(old, &state(2, 0), &state(2, 5)).unwrap());
+        assert!(!agree(old, &state(2, 5), &state(200, 5)).unwrap());
     }
 }

@@ -4,8 +4,8 @@ use std::iter::repeat_n;
 use std::sync::Arc;
 
 use coracle_contract::{
-    Ending, Environment, Explanation, FailureClass, Fault, HitLimit, Limits, MachineSpec,
-    ON_MEMBERS, ON_START, Origin, Returned, Schema, write_commands,
+    Ending, Environment, Explanation, FILL_INDEXES, FailureClass, Fault, HitLimit, Limits,
+    MachineSpec, ON_MEMBERS, ON_START, Origin, Returned, Schema, write_commands,
 };
 use coracle_runtime::Plugin;
 
@@ -13,6 +13,7 @@ use crate::answer::{Answer, Change};
 use crate::flaw::{Flaw, Rule, Values};
 use crate::guest::{CALLER, Guest};
 use crate::history::brief;
+use crate::states::State;
 use crate::timers::{Timer, Timers};
 
 /// When the first command is given: seconds since 1970.
@@ -91,7 +92,7 @@ impl Lab {
     /// As a replica that goes on from a snapshot, which has the timers beside the state.
     pub(crate) fn restore(
         &self,
-        state: &[u8],
+        state: &State,
         timers: &Timers,
         at: &Environment,
     ) -> Result<Subject, Fault> {
@@ -101,7 +102,7 @@ impl Lab {
     fn subject(
         &self,
         at: &Environment,
-        state: Option<&[u8]>,
+        state: Option<&State>,
         timers: Timers,
     ) -> Result<Subject, Fault> {
         Ok(Subject {
@@ -121,6 +122,7 @@ fn hooks(schema: &Schema) -> Vec<String> {
     let all = [
         (ON_START, ON_START.to_owned()),
         (ON_MEMBERS, format!("{ON_MEMBERS} {MEMBERS}")),
+        (FILL_INDEXES, FILL_INDEXES.to_owned()),
     ];
     let known = |(name, call): (&str, String)| schema.method(name.as_bytes()).map(|_| call);
     all.into_iter().filter_map(known).collect()
@@ -269,6 +271,10 @@ impl Subject {
             let time = ready.max(self.now);
             let (fired, flaw) = self.call_timer(&Environment { time, ..*until }, &timer)?;
             let is_ok = fired.as_ref().is_some_and(Answer::is_ok);
+            // An upgrade takes more slices than a creation, which is no difference between the builds.
+            if is_ok && timer.fills_indexes() {
+                continue;
+            }
             let command = timer.command;
             answer.add([Change::Fired { command, is_ok }]);
             answer.add(fired.iter().flat_map(Answer::changes).cloned());
@@ -283,7 +289,9 @@ impl Subject {
         at: &Environment,
         timer: &Timer,
     ) -> Result<(Option<Answer>, Option<Flaw>), Fault> {
-        let origin = Origin::of_timer(self.enter(at, 1), timer.due);
+        // The random numbers of other timers must not depend on how many slices an index takes.
+        let calls = usize::from(!timer.fills_indexes());
+        let origin = Origin::of_timer(self.enter(at, calls), timer.due);
         let command = &timer.command;
         let returned = match self.guest.call(at, frame(&[command]), origin) {
             Ok(returned) => only(returned)?,
@@ -334,7 +342,7 @@ impl Subject {
         Ok(answer)
     }
 
-    pub(crate) fn snapshot(&mut self, at: &Environment) -> Result<Vec<u8>, Fault> {
+    pub(crate) fn snapshot(&mut self, at: &Environment) -> Result<State, Fault> {
         self.guest.snapshot(at)
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use coracle_contract::{Effect, MethodKind, Schema, method_of};
+use coracle_contract::{Effect, FILL_INDEXES, MethodKind, Schema, method_of};
 use serde_json::Map;
 
 use crate::subject::SECOND;
@@ -21,6 +21,12 @@ pub(crate) struct Timer {
     pub(crate) due: u64,
     /// How many timers have set each other for at once, up to this one.
     links: u32,
+}
+
+impl Timer {
+    pub(crate) fn fills_indexes(&self) -> bool {
+        method_of(&self.command) == FILL_INDEXES.as_bytes()
+    }
 }
 
 /// When a timer fires, and how many were set before it.
@@ -48,7 +54,9 @@ impl Timers {
     pub(crate) fn take(&mut self, effect: &Effect, now: u64, by: Option<&Timer>) {
         match effect {
             Effect::Set { due, command } => {
-                let links = by.filter(|_| *due <= now).map_or(0, |by| by.links + 1);
+                // An index is ready before the next step, however many rows it has.
+                let by = by.filter(|by| *due <= now && !by.fills_indexes());
+                let links = by.map_or(0, |by| by.links + 1);
                 match links {
                     MAX_LINKS => self.insert(command, *due, now.saturating_add(SECOND), 0),
                     _ => self.insert(command, *due, now.max(*due), links),
@@ -159,6 +167,17 @@ mod tests {
             count += 1;
         }
         assert_eq!(count, 3 * MAX_LINKS);
+    }
+
+    #[test]
+    fn no_time_passes_while_an_index_fills() {
+        let mut timers = Timers::default();
+        timers.set(FILL_INDEXES.as_bytes(), 1);
+        for _ in 0..2 * MAX_LINKS {
+            let (now, timer) = timers.pop(1).expect("the next slice is due");
+            timers.take(&set(FILL_INDEXES, now), now, Some(&timer));
+        }
+        assert_eq!(timers.next(), Some(1));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The checks, in the order in which they are made.
 
+mod disk;
 mod groups;
 mod input;
 mod lockstep;
@@ -86,6 +87,9 @@ pub fn examine(
     done("restores", restores);
     done("queries and refusals", writes);
     done("groups", groups::check(lab, &history)?);
+    if lab.plugin.imports_store() {
+        done("tables", disk::check(lab, &history)?);
+    }
     done("odd input", input::check(lab, &history)?);
     done("ten times the state", size::check(lab, script, &history)?);
     if let Some(older) = older {

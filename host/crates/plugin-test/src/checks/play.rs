@@ -10,6 +10,7 @@ use crate::invocation::CallError;
 use crate::kept::Kept;
 use crate::request::{Fill, Request, Verb};
 use crate::script::{Action, Expected, Script, Step};
+use crate::states::State;
 use crate::subject::{Lab, Subject};
 use crate::typed;
 
@@ -225,11 +226,11 @@ impl Player<'_> {
         });
     }
 
-    fn snapshot(&mut self, step: &Step) -> Result<Option<Vec<u8>>, Fault> {
+    fn snapshot(&mut self, step: &Step) -> Result<Option<State>, Fault> {
         let at = self.history.after(self.history.events.len());
         match self.subject.snapshot(&at) {
             Ok(state) => {
-                let answer = Ending::Ok(state.clone().into()).into();
+                let answer = Ending::Ok(state.bytes.clone().into()).into();
                 self.expect(step, &answer, saving(step.line));
                 Ok(Some(state))
             }

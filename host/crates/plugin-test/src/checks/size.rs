@@ -9,6 +9,7 @@ use crate::flaw::{Flaw, Rule};
 use crate::history::{History, Kind};
 use crate::request::Fill;
 use crate::script::Action;
+use crate::states::State;
 use crate::subject::{Lab, Subject, environment};
 use crate::{Call, Script};
 
@@ -87,11 +88,15 @@ pub(super) fn check(lab: &Lab, script: &Script, history: &History) -> Result<Fin
             flaws.push(flaw);
             Finding::Flawed(flaws)
         }
-        Ok(bytes) => Finding::of(flaws, || {
+        Ok(state) => Finding::of(flaws, || {
             let memory = grown.subject.memory_bytes() >> 20;
+            let rows = state
+                .rows
+                .map(|it| format!(" and {} KiB of rows", it.bytes() >> 10));
             format!(
-                "{commands} commands make {} KiB of state in {memory} MiB of memory, within all limits",
-                bytes >> 10
+                "{commands} commands make {} KiB of state in {memory} MiB of memory{}, within all limits",
+                state.bytes.len() >> 10,
+                rows.unwrap_or_default()
             )
         }),
     })
@@ -158,8 +163,8 @@ impl Grown<'_> {
         })
     }
 
-    /// The bytes of the state, after it was saved and restored within the limits.
-    fn save(&mut self) -> Result<Result<u64, Flaw>, Fault> {
+    /// The state, after it was saved and restored within the limits.
+    fn save(&mut self) -> Result<Result<State, Flaw>, Fault> {
         let at = environment(self.index, self.seconds, 0);
         let state = match self.subject.snapshot(&at) {
             Ok(state) => state,
@@ -168,10 +173,10 @@ impl Grown<'_> {
         if let Err(fault) = self.lab.restore(&state, self.subject.timers(), &at) {
             return Ok(Err(self.unsaved(fault, Some(&state))?));
         }
-        Ok(Ok(state.len() as u64))
+        Ok(Ok(state))
     }
 
-    fn unsaved(&self, fault: Fault, state: Option<&[u8]>) -> Result<Flaw, Fault> {
+    fn unsaved(&self, fault: Fault, state: Option<&State>) -> Result<Flaw, Fault> {
         let call = if state.is_some() {
             "restore"
         } else {
@@ -194,7 +199,7 @@ impl Grown<'_> {
     }
 
     /// A limit with which the state can be restored.
-    fn needed(&self, state: &[u8]) -> Option<u64> {
+    fn needed(&self, state: &State) -> Option<u64> {
         let at = environment(self.index, self.seconds, 0);
         let limits = self.lab.spec.limits;
         (1..=8).find_map(|doublings| {
@@ -252,7 +257,8 @@ fn leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
                 return Ok(None);
             }
         }
-        let Ok(saved) = subject.snapshot(&at) else {
+        // Rows explain no memory, since the host keeps them.
+        let Ok(State { bytes: saved, .. }) = subject.snapshot(&at) else {
             return Ok(None);
         };
         let explained = 8 * (saved.len() as u64).saturating_sub(state);

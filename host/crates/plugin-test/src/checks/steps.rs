@@ -7,7 +7,7 @@ use super::play::{unread, unsaved};
 use super::{Finding, MAX_FLAWS, places};
 use crate::flaw::{Flaw, Rule, Values};
 use crate::history::{Difference, History};
-use crate::states;
+use crate::states::{self, State};
 use crate::subject::Lab;
 use crate::timers::Timers;
 
@@ -80,7 +80,7 @@ const NO_STATE: &str = "there is no snapshot to compare";
 struct Walk<'a> {
     lab: &'a Lab,
     history: &'a History,
-    last_state: Option<Vec<u8>>,
+    last_state: Option<State>,
     calls: usize,
     /// Equal states have equal bytes, as far as is known.
     ordered: bool,
@@ -89,7 +89,7 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    fn restore(&mut self, place: usize, state: &[u8], timers: &Timers) -> Result<(), Fault> {
+    fn restore(&mut self, place: usize, state: &State, timers: &Timers) -> Result<(), Fault> {
         let at = self.history.after(place);
         let mut twin = match self.lab.restore(state, timers, &at) {
             Ok(twin) => twin,
@@ -101,10 +101,10 @@ impl Walk<'_> {
             }
         };
         let again = twin.snapshot(&at)?;
-        if again != state && self.ordered {
+        if again != *state && self.ordered {
             self.ordered = false;
             self.restores.push(Flaw {
-                rule: match is_state_reordered(state, &again) {
+                rule: match is_state_reordered(state, &again)? {
                     true => Rule::SnapshotOrder,
                     false => Rule::Unread,
                 },
@@ -144,7 +144,7 @@ impl Walk<'_> {
     }
 
     /// The first call after which a machine that was restored at this place has another state.
-    fn drifted(&self, place: usize, state: &[u8]) -> Result<Option<Flaw>, Fault> {
+    fn drifted(&self, place: usize, state: &State) -> Result<Option<Flaw>, Fault> {
         let mut subject = self.history.replay(self.lab, place, 0)?;
         let mut twin = self
             .lab
@@ -160,7 +160,7 @@ impl Walk<'_> {
             };
             if expected != found {
                 return Ok(Some(Flaw {
-                    rule: match is_state_reordered(&expected, &found) {
+                    rule: match is_state_reordered(&expected, &found)? {
                         true => Rule::SnapshotOrder,
                         false => Rule::Drift,
                     },
@@ -205,7 +205,7 @@ impl Walk<'_> {
 }
 
 /// The flaw of a call that should have left the state as it was.
-pub(super) fn wrote(rule: Rule, call: crate::Call, before: &[u8], after: &[u8]) -> Flaw {
+pub(super) fn wrote(rule: Rule, call: crate::Call, before: &State, after: &State) -> Flaw {
     Flaw {
         rule,
         call: Some(call),
@@ -215,8 +215,11 @@ pub(super) fn wrote(rule: Rule, call: crate::Call, before: &[u8], after: &[u8]) 
 }
 
 /// Two values that have changed places leave a state with the same bytes, too.
-fn is_state_reordered(one: &[u8], other: &[u8]) -> bool {
-    is_reordered(one, other) && states::differences(one, other).is_empty()
+fn is_state_reordered(one: &State, other: &State) -> Result<bool, Fault> {
+    let is_alike = one.bytes == other.bytes || is_reordered(&one.bytes, &other.bytes);
+    Ok(is_alike
+        && one.rows().bytes() == other.rows().bytes()
+        && states::differences(one, other)?.is_empty())
 }
 
 /// Whether both have the same bytes in another order.

@@ -6,7 +6,7 @@ use super::play::{of_guest, of_timer};
 use super::{Finding, places};
 use crate::flaw::{Flaw, Rule, Values};
 use crate::history::{Difference, History, Kind};
-use crate::states;
+use crate::states::{self, State};
 use crate::subject::{Lab, mishap};
 use crate::timers::Timers;
 
@@ -45,7 +45,7 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
                     .map(|_| Finding::Skipped("the older build cannot save its state"));
             }
         };
-        let old = (&state[..], subject.timers());
+        let old = (&state, subject.timers());
         // What the host calls after an upgrade may change the state, so the new build is compared with itself after the same.
         let started = lab.has_hooks().then(|| history.started_at(lab, place));
         let taken = match started.transpose()?.flatten() {
@@ -94,15 +94,15 @@ fn take_over(
     lab: &Lab,
     history: &History,
     place: usize,
-    (state, timers): (&[u8], &Timers),
-    wanted: &[u8],
+    (state, timers): (&State, &Timers),
+    wanted: &State,
 ) -> Result<Taken, Fault> {
     let (at, count) = (history.after(place), history.events.len());
     if let Some(flaw) = stranded(lab, timers) {
         return Ok(Taken::Badly(flaw));
     }
     let mut upgraded = lab.restore(state, timers, &at)?;
-    let changes = states::differences(state, &upgraded.snapshot(&at)?);
+    let changes = states::differences(state, &upgraded.snapshot(&at)?)?;
     let difference = history.compare(&mut upgraded, place..count)?;
     if let Some(Difference { place, found }) = &difference
         && let Some(flaw) = of_timer(found, history.events[*place].call.clone())
@@ -113,7 +113,8 @@ fn take_over(
         event.run(&mut upgraded, 0)?;
     }
     let end = upgraded.snapshot(&history.after(count))?;
-    let (gone, at_end) = (states::gone(&changes), states::differences(wanted, &end));
+    let gone = states::gone(&changes);
+    let at_end = states::differences_since(wanted, &end, state)?;
     // A build that converts a field, or has no use for it, ends as if it had always run.
     let lost = gone.filter(|_| !at_end.is_empty());
     let lost = lost.map(|field| format!("The state has lost `{field}`."));
@@ -128,12 +129,17 @@ fn take_over(
             None => gone.map_or(Taken::Well, |field| Taken::Without(field.to_owned())),
         });
     };
-    if !at_end.is_empty()
-        && gone.is_none()
-        && states::agree(state, &end, wanted)
-        && let Some(field) = states::added(&changes).next()
+    if gone.is_none()
+        && !states::differences(wanted, &end)?.is_empty()
+        && states::agree(state, &end, wanted)?
     {
-        return Ok(Taken::ButFor(field.to_owned()));
+        let field = match states::added(&changes).next() {
+            Some(field) => Some(field.to_owned()),
+            None => new_in_rows(lab, history, place, state)?,
+        };
+        if let Some(field) = field {
+            return Ok(Taken::ButFor(field));
+        }
     }
     let (first, second) = history.answers[difference.place].beside(&difference.found);
     Ok(Taken::Badly(Flaw {
@@ -144,6 +150,27 @@ fn take_over(
         }),
         ..flaw(lost)
     }))
+}
+
+/// A table or a field of a row that the new build would have at this place, and the older one lacks. No restore adds those.
+fn new_in_rows(
+    lab: &Lab,
+    history: &History,
+    place: usize,
+    older: &State,
+) -> Result<Option<String>, Fault> {
+    if !lab.plugin.imports_store() {
+        return Ok(None);
+    }
+    let own = history
+        .replay(lab, place, 0)?
+        .snapshot(&history.after(place))?;
+    let found = states::differences(older, &own)?;
+    // Beside one that is gone, it is the work of a migration, which has to get it right.
+    let field = states::added(&found)
+        .next()
+        .filter(|_| states::gone(&found).is_none());
+    Ok(field.map(str::to_owned))
 }
 
 /// The flaw of a build that cannot take the timers of the older one.

@@ -1,0 +1,65 @@
+//! Two instances get the same calls, and the rows of one go to the disk after each step. Neither may notice.
+
+use coracle_contract::{Environment, Fault};
+
+use super::play::of_guest;
+use super::{Finding, lockstep, places};
+use crate::flaw::{Flaw, Rule, Values};
+use crate::history::History;
+use crate::subject::{Lab, Subject};
+
+/// Most points at which the rows are flushed. Each waits for the disk.
+const MAX_FLUSHES: usize = 100;
+
+const NAMES: (&str, &str) = ("rows in memory", "rows on disk");
+
+pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
+    // The check of restores names such a flaw.
+    let skipped = |_| Finding::Skipped("the machine does not go on from its snapshot");
+    compare(lab, history).or_else(|fault| of_guest(fault).map(skipped))
+}
+
+fn compare(lab: &Lab, history: &History) -> Result<Finding, Fault> {
+    let mut pair = [lab.begin()?, lab.begin()?];
+    let (mut done, mut flushes) = (0, 0);
+    for place in places(history, MAX_FLUSHES) {
+        let flaw = match lockstep::run(&mut pair, &history.events[done..place], NAMES)? {
+            None => flush(lab, &mut pair, &history.after(place))?,
+            flaw => flaw,
+        };
+        if let Some(flaw) = flaw {
+            return Ok(Finding::Flawed(vec![flaw]));
+        }
+        (done, flushes) = (place, flushes + 1);
+    }
+    // An export reads every row, and checks it against the sum of its table.
+    for chunk in pair[1].snapshot(&history.after(done))?.rows().plain() {
+        chunk.map_err(|error| Fault::from(&error))?;
+    }
+    Ok(Finding::Good(format!(
+        "the same answers, rows and fuel when the rows go to the disk at {flushes} points"
+    )))
+}
+
+/// Compares the states, and flushes the second. Both are restored, since that changes the fuel of later calls.
+fn flush(
+    lab: &Lab,
+    [one, other]: &mut [Subject; 2],
+    at: &Environment,
+) -> Result<Option<Flaw>, Fault> {
+    let (first, mut second) = (one.snapshot(at)?, other.snapshot(at)?);
+    if first != second {
+        return Ok(Some(Flaw {
+            rule: Rule::Chance,
+            call: None,
+            values: Some(Values::of_states(&first, &second, NAMES)),
+            detail: None,
+        }));
+    }
+    if let Some(rows) = &mut second.rows {
+        rows.flush().map_err(|error| Fault::from(&error))?;
+    }
+    *one = lab.restore(&first, one.timers(), at)?;
+    *other = lab.restore(&second, other.timers(), at)?;
+    Ok(None)
+}
