@@ -84,11 +84,12 @@ func (s *service) command(list, text []byte) ([]byte, byte) {
 	if err != nil {
 		return append(list, err.Error()...), statusBadCall
 	}
-	if list, err = m.call(list); err == nil {
+	list, mustUndo, err := s.call(m, list)
+	if err == nil {
 		return list, statusOK
 	}
 	var undo byte
-	if !m.checksFirst {
+	if mustUndo || !m.checksFirst {
 		undo = statusUndo
 	}
 	var topic notYet
@@ -103,7 +104,7 @@ func (s *service) query(text []byte) error {
 	if err != nil {
 		return fmt.Errorf("%s%w", badQuery, err)
 	}
-	list, err := m.call(out.AvailableBuffer())
+	list, _, err := s.call(m, out.AvailableBuffer())
 	out.Write(list)
 	if topic := notYet(""); err != nil && errors.As(err, &topic) {
 		return errors.New(queryWaits + string(topic))
@@ -126,6 +127,15 @@ func (s *service) prepare(text []byte, kind methodKind) (*Method, error) {
 		return nil, fmt.Errorf("%s: %w", m.name, wrong)
 	}
 	return m, nil
+}
+
+// call runs a method, and stores the rows that it has changed. mustUndo holds even for one that checks first.
+func (s *service) call(m *Method, list []byte) (_ []byte, mustUndo bool, err error) {
+	if s.hasTables() {
+		return s.tables.call(m, list)
+	}
+	list, err = m.call(list)
+	return list, false, err
 }
 
 // call runs the method with the arguments that were read, and adds its result if it succeeds.

@@ -68,6 +68,9 @@ func (c *checker) check(p *plan, path string, trusted bool) {
 	switch {
 	case p.paired:
 		return
+	case p.kind == kindTable:
+		c.report(path, "a table cannot be here; make it a field of the struct that coracle.Serve is given")
+		return
 	case p.kind == kindNone:
 		c.report(path, "a %v is no data; %s", p.typ, leaveOut)
 		return
@@ -97,7 +100,7 @@ func (c *checker) check(p *plan, path string, trusted bool) {
 	}
 	for _, f := range p.all {
 		switch path := path + "." + f.selector; {
-		case f.role == excluded || f.flat:
+		case f.role == excluded || f.flat || f.isStored && served != nil && p.typ == served.owner:
 		case f.role == private && !trusted:
 			c.report(path, "the field is not exported; begin its name with a capital, or %s", leaveOut)
 		default:

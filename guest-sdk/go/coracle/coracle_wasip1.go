@@ -35,7 +35,10 @@ func describe() *[4]uint32 {
 //go:wasmexport coracle:fsm/machine@0.1.0#init
 func initialise() *[4]uint32 {
 	defer explain()
-	return result(begin())
+	if err := begin(); err != nil {
+		return result(err)
+	}
+	return result(served.open(func() error { return nil }))
 }
 
 //go:wasmexport coracle:fsm/machine@0.1.0#apply
@@ -83,11 +86,11 @@ func restore(from source) *[4]uint32 {
 	setPercent(restoringPercent)
 	defer collectAll()
 	if state, ok := state.(ownForm); ok {
-		return result(state.Restore(from))
+		return result(served.open(func() error { return state.Restore(from) }))
 	}
 	saved := from.all()
 	runtime.GC()
-	err := kept.load(saved)
+	err := served.open(func() error { return kept.load(saved) })
 	if wrong, isFault := err.(*fault); isFault && Config("coracle.unknown_field") != "" {
 		err = wrong.report()
 	}

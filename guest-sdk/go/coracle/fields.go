@@ -50,6 +50,8 @@ type field struct {
 
 	depth            int
 	tagged, embedded bool
+	// isStored is true of a table that Serve has found. The host has its rows, so no JSON has the field.
+	isStored bool
 }
 
 // layout is the part of a plan that only structs have.
@@ -176,7 +178,7 @@ func pointee(t reflect.Type) reflect.Type {
 }
 
 func isPlainStruct(t reflect.Type) bool {
-	return t.Kind() == reflect.Struct && hooks[t] == nil && modelledOn(t) == kindNone && !methodsOf(t).paired
+	return t.Kind() == reflect.Struct && hooks[t] == nil && modelledOn(t) == kindNone && !methodsOf(t).paired && !isTable(t)
 }
 
 func marshals(t reflect.Type) bool { return methodsOf(pointee(t)) != methods{} }

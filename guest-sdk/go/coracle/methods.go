@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+	"unsafe"
 )
 
 // Serve makes a machine with named methods of a pointer to its state. That is all that main has to do:
@@ -29,10 +30,11 @@ func Serve[S any](machine *S, declarations ...Declaration) {
 			s.faults = append(s.faults, err.Error())
 		}
 	}
+	s.findTables(unsafe.Pointer(machine))
 	state, dispatch, served = machine, s, s
 }
 
-// A Declaration is what [Command], [Query], [Timer] and [Event] return.
+// A Declaration is what [Command], [Query], [Timer], [Event] and [DropTable] return.
 type Declaration interface{ addTo(*service) error }
 
 // Command declares a method that may change the state. Clients and timers call it.
@@ -106,6 +108,8 @@ type service struct {
 	byCode map[uintptr]*Method
 	events []event
 	faults []string
+	// tables is nil in a machine without any.
+	tables tableSet
 }
 
 // served is nil in a machine with one Apply.

@@ -5,6 +5,7 @@ package coracle
 // The exports of a plugin, for coracletest.
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"io"
@@ -20,25 +21,63 @@ type instance struct {
 	state    any
 	dispatch dispatcher
 	served   *service
+	// kept is nil for a state that has a form of its own.
+	kept *keeper
 }
 
-func startInstance(world native.World, main func()) (native.Machine, error) {
+func startInstance(world native.World, main func(), saved []byte) (native.Machine, error) {
 	defer new(instance).enter(world)()
 	main()
 	if dispatch == nil {
 		return nil, errors.New("main has made no machine; let it call coracle.Serve or coracle.Run")
 	}
-	err := served.err()
-	if _, hasOwnForm := state.(interface{ Snapshot(io.Writer) error }); err == nil && !hasOwnForm {
-		_, err = keep(state)
+	i, err := &instance{state: state, dispatch: dispatch, served: served}, served.err()
+	if _, hasOwnForm := state.(snapshotter); err == nil && !hasOwnForm {
+		i.kept, err = keep(state)
 	}
-	return &instance{state, dispatch, served}, err
+	if err == nil && !served.hasTables() {
+		err = world.Store.Abandon()
+	}
+	if err == nil {
+		err = served.open(func() error { return i.load(saved) })
+	}
+	return i, err
 }
+
+type snapshotter interface{ Snapshot(io.Writer) error }
+
+func (i *instance) load(saved []byte) error {
+	if saved == nil {
+		return nil
+	}
+	if i.kept != nil {
+		return i.kept.load(saved)
+	}
+	if own, reads := i.state.(interface{ Restore(io.Reader) error }); reads {
+		return own.Restore(bytes.NewReader(saved))
+	}
+	return errors.New("the state has a method Snapshot; give it Restore too")
+}
+
+func (i *instance) Snapshot(world native.World) ([]byte, error) {
+	defer i.enter(world)()
+	if i.kept != nil {
+		chunks, err := i.kept.save()
+		return bytes.Join(chunks, nil), err
+	}
+	saved := bytes.NewBuffer([]byte{})
+	err := i.state.(snapshotter).Snapshot(saved)
+	return saved.Bytes(), err
+}
+
+// hostStore is that of the call that a harness is making.
+var hostStore *native.Store
 
 // enter begins a call, and returns the function that ends it, also after a panic.
 func (i *instance) enter(world native.World) func() {
 	state, dispatch, served = i.state, i.dispatch, i.served
 	staged = stage{true, world.Time, world.Index, world.Caller, world.Config}
+	hostStore = world.Store
 	out.Reset()
 	return func() {
 		state, dispatch, served, staged = nil, nil, nil, stage{}

@@ -32,6 +32,7 @@ const (
 	kindStruct
 	kindInterface
 	kindHook
+	kindTable
 )
 
 // A plan has all that is needed to write and read the values of one type. It is made once.
@@ -124,6 +125,9 @@ func planOf(t reflect.Type) *plan {
 }
 
 func builtIn(t reflect.Type) kind {
+	if isTable(t) {
+		return kindTable
+	}
 	switch t {
 	case reflect.TypeFor[json.Number]():
 		return kindNumber

@@ -62,6 +62,8 @@ func (r *reader) anyValue(p *plan, at unsafe.Pointer) {
 	case r.err != nil:
 	case p.kind == kindInterface:
 		r.dynamic(p, at)
+	case p.kind == kindTable && r.state != nil && served.hasTables():
+		served.tables.adopt(r, *(*tableID)(at))
 	case p.kind == kindHook:
 		saved := p.elem.fresh()
 		if r.whole(func() { r.value(p.elem, saved) }); r.err == nil {

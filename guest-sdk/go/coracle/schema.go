@@ -55,6 +55,8 @@ func (m *Method) describe() record {
 // A shaper says in JSON Schema what values look like that are read, or else written.
 type shaper struct {
 	isInput bool
+	// isRow: the values are those of a table.
+	isRow bool
 	// around are the types that hold this one. Where a type holds itself, anything is allowed.
 	around []*plan
 }
@@ -77,6 +79,8 @@ func (s shaper) shape(p *plan) record {
 	byJSON, byText := p.writesJSON, p.writesText
 	if s.isInput {
 		byJSON, byText = p.readsJSON, p.readsText
+	} else if s.isRow && !p.paired {
+		byJSON, byText = false, false
 	}
 	switch {
 	case byJSON && p.typ.Name() == "Decimal" && strings.HasSuffix(p.typ.PkgPath(), "/decimal"):
@@ -117,7 +121,7 @@ func (s shaper) shape(p *plan) record {
 	case kindSlice, kindArray:
 		return record{"type": "array", "items": s.shape(p.elem)}
 	case kindMap:
-		if p.key.hasNames(false) {
+		if p.key.hasNames(s.isRow) {
 			shape := record{"type": "object", "additionalProperties": s.shape(p.elem)}
 			if key := s.shape(p.key); key["type"] == "string" && key["format"] != nil {
 				shape["propertyNames"] = key
@@ -146,17 +150,17 @@ func integer(p *plan) record {
 }
 
 func (s shaper) object(p *plan) record {
-	if p.wraps(false) {
+	if p.wraps(s.isRow) {
 		return s.shape(p.heir.plan)
 	}
 	properties, required := record{}, []string{}
 	for _, f := range p.all {
-		if f.role != public {
+		if f.role != public || f.isStored {
 			continue
 		}
 		properties[f.name] = s.field(f)
 		// A nil pointer is written as null.
-		if f.isRequired() || !s.isInput && f.parent == nil && !f.omitEmpty && !f.omitZero {
+		if f.isRequired() || !s.isInput && !s.isRow && f.parent == nil && !f.omitEmpty && !f.omitZero {
 			required = append(required, f.name)
 		}
 	}

@@ -173,7 +173,7 @@ func (w *writer) reference(p *plan, at unsafe.Pointer) {
 
 // standsHere tells whether an object is to be written in this place. If not, it has written what stands for it.
 func (w *writer) standsHere(ref reference) bool {
-	if ref.size() == 0 {
+	if ref.size() == 0 || ref.first == nil {
 		return true
 	}
 	switch w.pass {

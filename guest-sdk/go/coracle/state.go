@@ -27,6 +27,10 @@ type keeper struct {
 	first unsafe.Pointer
 	// firstSaved is a deep one, for trials. Only a state has it in which a type rereads.
 	firstSaved []byte
+	// isRow: the state is one row of a table.
+	isRow bool
+	// rowVersion is that of the rows that are being migrated, or 0.
+	rowVersion int
 }
 
 // keep takes a pointer to a state that has its first values. An error says all that is wrong with its types.
@@ -71,7 +75,7 @@ func (k *keeper) save() ([][]byte, error) {
 func (k *keeper) comesBack(saved [][]byte) (same bool) {
 	// UnmarshalJSON may need something of main that the second state has not.
 	defer func() { _ = recover() }()
-	trial := &keeper{plan: k.plan, root: k.plan.fresh(), first: k.first}
+	trial := &keeper{plan: k.plan, root: k.plan.fresh(), first: k.first, isRow: k.isRow}
 	if k.firstSaved != nil && trial.read(k.firstSaved) != nil || trial.read(bytes.Join(saved, nil)) != nil {
 		return false
 	}
@@ -81,7 +85,7 @@ func (k *keeper) comesBack(saved [][]byte) (same bool) {
 
 // write returns a writer whose chunks have the state, with the fields up to a role.
 func (k *keeper) write(sees role) *writer {
-	next := writer{pass: hoping, sees: sees, state: k}
+	next := writer{pass: hoping, sees: sees, state: k, typed: k.isRow}
 	for {
 		w := next
 		w.run()
@@ -100,7 +104,7 @@ func (k *keeper) write(sees role) *writer {
 var beforePass = func() {}
 
 func (w *writer) run() {
-	if w.sees != excluded {
+	if w.sees != excluded && !w.state.isRow {
 		beforePass()
 	}
 	state, root := w.state, w.state.reference()
@@ -153,7 +157,14 @@ func (k *keeper) read(saved []byte) error {
 			r.sees = excluded
 		}
 	}
-	r.readFrom(state, func() { r.value(k.plan, k.root) })
+	r.readFrom(state, func() {
+		if p := k.plan; k.rowVersion > 0 && (!p.isReadByFields() || r.peek() != '{') {
+			whole := leftover{"", r.skip(), faultf(`the row is one value; let Migrate take it by the name ""`)}
+			r.migrate(&Old{&r, p, make([]bool, len(p.all)), []leftover{whole}}, k.root)
+		} else {
+			r.value(p, k.root)
+		}
+	})
 	r.catchUp(0)
 	return r.err.asError()
 }

@@ -17,6 +17,7 @@ import (
 //	Migrate(old *coracle.Old) error
 //
 // It is called whenever the struct has been restored. A field that it neither takes nor drops refuses the upgrade.
+// In a [Table], it is called only for a row of an earlier version.
 type Old struct {
 	reader *reader
 	plan   *plan
@@ -63,6 +64,9 @@ func (old *Old) Lacks(name string) bool {
 	return old.index(name) < 0 && (f == nil || !old.seen[f.index])
 }
 
+// Version returns that of the row of a [Table]. An entry of a map that becomes a table has 1, and the rest of the state 0.
+func (old *Old) Version() int { return old.reader.state.rowVersion }
+
 func (old *Old) index(name string) int {
 	return slices.IndexFunc(old.left, func(l leftover) bool { return l.name == name })
 }
@@ -91,7 +95,7 @@ func (r *reader) object(p *plan, base unsafe.Pointer) {
 		seen = make([]bool, len(p.all))
 	}
 	var left []leftover
-	migrates := p.migrates && r.state != nil
+	migrates := p.migrates && r.state != nil && (!r.state.isRow || r.state.rowVersion > 0)
 	r.enter('{')
 	for n := 0; r.more('}', n); n++ {
 		name := r.name()
@@ -137,6 +141,11 @@ func (r *reader) object(p *plan, base unsafe.Pointer) {
 	if migrates {
 		r.migrate(&Old{r, p, slices.Clone(seen), left}, base)
 	}
+}
+
+// isReadByFields tells whether a saved value goes through object, which calls Migrate.
+func (p *plan) isReadByFields() bool {
+	return p.kind == kindStruct && !p.readsJSON && !p.readsText && !p.wraps(true)
 }
 
 func goneFault(p *plan) *fault {
@@ -194,7 +203,7 @@ func (r *reader) allMissing(fields []*field, base unsafe.Pointer, seen []bool) {
 func (r *reader) missing(f *field, at unsafe.Pointer) {
 	isEmpty := f.mayBeLeftOut()
 	switch {
-	case f.role > hidden:
+	case f.role > hidden || f.isStored:
 	case r.state.holds(at) && (isEmpty && f.staysMap(at) || !isEmpty && f.plan.kind == kindMap && target(at) == nil):
 		f.plan.value(at).Set(reflect.MakeMap(f.plan.typ))
 	case isEmpty:

@@ -164,6 +164,8 @@ func (w *writer) value(p *plan, at unsafe.Pointer) {
 		w.object(p, at)
 	case kindInterface:
 		w.dynamic(p.value(at))
+	case kindTable:
+		w.fail("a table is no value; take its rows, as with Scan().Rows()")
 	case kindHook:
 		w.unusual = true
 		w.value(p.elem, p.hook.save(at))
@@ -251,6 +253,9 @@ func (w *writer) object(p *plan, at unsafe.Pointer) {
 func (w *writer) members(fields []*field, base unsafe.Pointer, written int) int {
 	for _, f := range fields {
 		at := unsafe.Add(base, f.offset)
+		if f.isStored {
+			continue
+		}
 		if f.flat {
 			if target(at) == nil {
 				continue
@@ -308,6 +313,10 @@ func (w *writer) leavesOut(f *field, at unsafe.Pointer) bool {
 		return f.role > w.sees || f.role == excluded && !canBeSaved(f.plan)
 	}
 	if !f.mayBeLeftOut() || !f.asksToBeLeftOut(at) {
+		return false
+	}
+	// A row spells its zeros out, because a missing field is null to an index.
+	if w.state.isRow && !f.plan.isReference() {
 		return false
 	}
 	first := w.state.firstValue(at)

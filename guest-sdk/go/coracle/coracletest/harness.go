@@ -40,6 +40,7 @@ type Harness struct {
 	Caller string
 
 	t       *testing.T
+	main    func()
 	machine native.Machine
 	world   native.World
 	timers  timers
@@ -76,23 +77,61 @@ func init() { time.Local = time.FixedZone("UTC", 0) }
 // New makes a machine by running main, and calls its hooks.
 func New(t *testing.T, main func(), options ...Option) *Harness {
 	t.Helper()
-	h := &Harness{Caller: "test", t: t, world: native.World{Time: int64(begin), Config: map[string]string{}}}
+	h := &Harness{Caller: "test", t: t, world: native.World{Time: int64(begin), Config: map[string]string{}, Store: native.NewStore()}}
 	for _, option := range options {
 		option(h)
 	}
 	if !hasClock {
 		t.Log("time.Now shows the real time, and not the machine's; that needs Go 1.25")
 	}
+	h.must(h.start(main, nil))
+	return h
+}
+
+// Upgrade hands the state, the tables and the timers to the machine of another main, and calls its hooks. If that refuses them,
+// all stays as it was. New indexes fill in Advance.
+func (h *Harness) Upgrade(main func()) (err error) {
+	h.t.Helper()
+	var saved []byte
+	if trap := h.guarded("snapshot", func() { saved, err = h.machine.Snapshot(h.world) }); trap != nil || err != nil {
+		return errors.Join(trap, err)
+	}
+	if err := h.start(main, saved); err != nil {
+		return err
+	}
+	if h.timers.cancel(fillIndexes); h.machine.Kind(fillIndexes) != "" {
+		h.timers.set(fillIndexes, h.world.Time, h.world.Time, nil)
+	}
+	return nil
+}
+
+// Restore takes the machine through a snapshot, as an upgrade to the same main does. It ends the test at an error.
+func (h *Harness) Restore() {
+	h.t.Helper()
+	h.must(h.Upgrade(h.main))
+}
+
+// fillIndexes is the timer of a machine that has indexes.
+const fillIndexes = "coracle_fill_indexes"
+
+func (h *Harness) start(main func(), saved []byte) error {
+	h.t.Helper()
+	var machine native.Machine
 	var unfit error
-	trap := h.guarded("main", func() { h.machine, unfit = native.Start(h.world, main) })
-	h.must(errors.Join(trap, unfit))
+	h.world.Store.Begin(true)
+	trap := h.guarded("main", func() { machine, unfit = native.Start(h.world, main, saved) })
+	if err := errors.Join(trap, unfit); err != nil {
+		h.world.Store.Undo()
+		return err
+	}
+	h.main, h.machine = main, machine
 	for _, hook := range hooks {
 		if h.machine.Kind(methodOf(hook)) != "" {
 			_, err := h.run(hook, false, &pending{due: h.world.Time})
 			h.must(err)
 		}
 	}
-	return h
+	return nil
 }
 
 // Call calls a command or query as a client does, and returns its result as JSON. The arguments are the method's own struct,
@@ -165,7 +204,7 @@ func (h *Harness) Timers() []Timer { return h.timers.listed() }
 // Now returns the machine's time.
 func (h *Harness) Now() time.Time { return time.Unix(0, h.world.Time) }
 
-// State returns the pointer that main has given to Serve or Run, to look at.
+// State returns the pointer that main has given to Serve or Run, to look at. Its tables work only within a call.
 func (h *Harness) State() any { return h.machine.State() }
 
 // Decode reads a result, or the data of an event, as a T. It ends the test if that does not fit.
@@ -209,11 +248,13 @@ func (h *Harness) run(call string, isQuery bool, timer *pending) (string, error)
 	var outcome native.Outcome
 	trap := h.guarded(methodOf(call), func() {
 		undo := checkpoint(h.machine.State())
+		world.Store.Begin(!isQuery)
 		// It stays so after a panic.
 		outcome.Undo = true
 		defer func() {
 			if outcome.Undo || isQuery {
 				undo()
+				world.Store.Undo()
 			}
 		}()
 		outcome = answer(world, call)

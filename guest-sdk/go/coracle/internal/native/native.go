@@ -8,6 +8,7 @@ type World struct {
 	Index     uint64
 	Caller    string
 	Config    map[string]string
+	Store     *Store
 }
 
 // A Status tells how a call has ended.
@@ -43,7 +44,8 @@ type Machine interface {
 	Spell(method string, arguments any) string
 	Apply(world World, command string) Outcome
 	Query(world World, question string) Outcome
+	Snapshot(world World) ([]byte, error)
 }
 
-// Start runs main. The SDK sets it.
-var Start func(world World, main func()) (Machine, error)
+// Start runs main, and restores a snapshot unless that is nil. The SDK sets it.
+var Start func(world World, main func(), saved []byte) (Machine, error)

@@ -20,7 +20,7 @@ static COMPILER: Tool = Tool {
 pub(crate) const GO: Language = Language {
     name: "go",
     main: "main.go",
-    templates: templates!("go" "go" "counter" "kv" "lock" "queue" "ledger" "config"),
+    templates: templates!("go" "go" "counter" "kv" "lock" "queue" "ledger" "config" "shop"),
     files: files!(
         "go.mod" = "go/go.mod" ".gitignore" = "gitignore"
         "coracle/arguments.go" = "go/coracle/arguments.go"
@@ -57,6 +57,18 @@ pub(crate) const GO: Language = Language {
         "coracle/sharing.go" = "go/coracle/sharing.go"
         "coracle/state.go" = "go/coracle/state.go"
         "coracle/structs.go" = "go/coracle/structs.go"
+        "coracle/store.go" = "go/coracle/store.go"
+        "coracle/store_wasip1.go" = "go/coracle/store_wasip1.go"
+        "coracle/table.go" = "go/coracle/table.go"
+        "coracle/table_calls.go" = "go/coracle/table_calls.go"
+        "coracle/table_catalog.go" = "go/coracle/table_catalog.go"
+        "coracle/table_declare.go" = "go/coracle/table_declare.go"
+        "coracle/table_indexes.go" = "go/coracle/table_indexes.go"
+        "coracle/table_keys.go" = "go/coracle/table_keys.go"
+        "coracle/table_ranges.go" = "go/coracle/table_ranges.go"
+        "coracle/table_rows.go" = "go/coracle/table_rows.go"
+        "coracle/table_types.go" = "go/coracle/table_types.go"
+        "coracle/internal/native/store.go" = "go/coracle/internal/native/store.go"
         "coracle/time.go" = "go/coracle/time.go"
         "coracle/types.go" = "go/coracle/types.go"
         "coracle/write.go" = "go/coracle/write.go"

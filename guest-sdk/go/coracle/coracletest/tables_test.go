@@ -1,0 +1,267 @@
+package coracletest
+
+// Tables and their indexes within one build.
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"machine/coracle"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// work is what the next call of do or ask runs.
+var work func() error
+
+func do() error  { return work() }
+func ask() error { return work() }
+
+// serving is the main of any state. Its command checks first, so that only the SDK asks for an undo.
+func serving[S any](more ...coracle.Declaration) func() {
+	return func() { coracle.Serve(new(S), append(more, coracle.Command(do).ChecksFirst(), coracle.Query(ask))...) }
+}
+
+func try[S any](h *Harness, method string, run func(*S)) error {
+	work = func() error { run(h.State().(*S)); return nil }
+	_, err := h.Call(method, nil)
+	return err
+}
+
+func change[S any](h *Harness, run func(*S)) {
+	h.t.Helper()
+	h.must(try(h, "do", run))
+}
+
+func failsWith(t *testing.T, err error, words string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), words) {
+		t.Errorf("want an error with %q, not %v", words, err)
+	}
+}
+
+func keysOf[K, V any](r coracle.Range[K, V]) (keys []K) {
+	for key := range r.All() {
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+type boat struct {
+	Port string
+	Size int
+	Sign *int
+	Log  string
+}
+
+type fleet struct {
+	Boats coracle.Table[int, boat] `index:"Port,Size" unique:"Sign"`
+	Count int
+}
+
+func newFleet(t *testing.T, boats int) *Harness {
+	h := New(t, serving[fleet]())
+	change(h, func(f *fleet) {
+		for id := range boats {
+			f.Boats.Put(id, boat{Size: id, Sign: &id})
+		}
+	})
+	return h
+}
+
+func TestATableAndItsIndexesAgreeWithAMap(t *testing.T) {
+	random, h, model := rand.New(rand.NewPCG(1, 2)), newFleet(t, 0), map[int]boat{}
+	for round := 0; round < 600 && !t.Failed(); round++ {
+		next, refuses := maps.Clone(model), random.IntN(5) == 0
+		work = func() error {
+			boats, held := &h.State().(*fleet).Boats, map[int]*boat{}
+			for range random.IntN(20) {
+				takeStep(t, random, boats, held, next)
+			}
+			if refuses {
+				return errors.New("no")
+			}
+			return nil
+		}
+		_, err := h.Call("do", nil)
+		signs := map[int]bool{}
+		for _, b := range next {
+			if b.Sign != nil {
+				refuses, signs[*b.Sign] = refuses || signs[*b.Sign], true
+			}
+		}
+		if _, isRefused := err.(*Refused); isRefused != refuses || err != nil && !refuses {
+			t.Fatalf("round %d: %v", round, err)
+		} else if !refuses {
+			model = next
+		}
+		for _, table := range []string{"Boats", "Boats.Port,Size", "Boats.Sign"} {
+			same(t, int(h.world.Store.Count(table)), len(model))
+		}
+		if round%50 == 0 {
+			h.Restore()
+			same(t, h.world.Store.Writes, 0)
+		}
+	}
+}
+
+// takeStep does one thing to both the table and the map, or compares them.
+func takeStep(t *testing.T, random *rand.Rand, boats *coracle.Table[int, boat], held map[int]*boat, model map[int]boat) {
+	id, sign := random.IntN(80)-20, random.IntN(60)
+	made := boat{Port: []string{"a", "a\x00"}[random.IntN(2)], Size: random.IntN(5)}
+	if random.IntN(4) == 0 {
+		made.Sign = &sign
+	}
+	_, has := model[id]
+	switch kind := random.IntN(300); {
+	case kind == 0:
+		boats.Clear()
+		clear(model)
+		clear(held)
+	case kind < 90:
+		held[id], model[id] = boats.Put(id, made), made
+	case kind < 120:
+		same(t, boats.Delete(id), has)
+		delete(model, id)
+		delete(held, id)
+	case kind < 150:
+		same(t, []any{boats.Has(id), boats.Get(id) != nil, boats.Len()}, []any{has, has, len(model)})
+	case kind < 220 && len(held) > 0:
+		id = slices.Sorted(maps.Keys(held))[random.IntN(len(held))]
+		*held[id], model[id] = made, made
+	default:
+		ids, chosen := slices.Sorted(maps.Keys(model)), boats.Scan().From(-15).Below(55).After(id)
+		isOutside := func(key int) bool { return key < -15 || key >= 55 }
+		place, cursor := func(key int) int { return key }, id
+		if kind%2 == 0 {
+			chosen = boats.By("Port,Size", made.Port).From(1).After(made.Size, id)
+			isOutside = func(key int) bool { return model[key].Port != made.Port || model[key].Size < 1 }
+			place, cursor = func(key int) int { return 1000*model[key].Size + key }, 1000*made.Size+id
+		}
+		direction := 1
+		if random.IntN(2) == 0 {
+			chosen, direction = chosen.Reverse(), -1
+		}
+		ids = slices.DeleteFunc(ids, func(key int) bool { return isOutside(key) || cmp.Compare(place(key), cursor) != direction })
+		slices.SortFunc(ids, func(a, b int) int { return direction * cmp.Compare(place(a), place(b)) })
+		var found []int
+		for key, row := range chosen.Limit(sign).All() {
+			same(t, *row, model[key])
+			same(t, cmp.Or(held[key], row) == row, true)
+			held[key], found = row, append(found, key)
+		}
+		same(t, fmt.Sprint(found), fmt.Sprint(ids[:min(sign, len(ids))]))
+	}
+}
+
+func TestUniqueValuesCanBeSwappedButNotShared(t *testing.T) {
+	h := newFleet(t, 2)
+	change(h, func(f *fleet) {
+		*f.Boats.Get(0).Sign = 1
+		same(t, keysOf(f.Boats.By("Sign", 1)), []int{0, 1})
+		*f.Boats.Get(1).Sign = 0
+	})
+	failsWith(t, try(h, "do", func(f *fleet) { f.Count++; *f.Boats.Get(0).Sign = 0 }), "`Boats.Sign` is unique")
+	change(h, func(f *fleet) {
+		id, _ := f.Boats.By("Sign", 0).First()
+		same(t, []int{id, f.Count}, []int{1, 0})
+	})
+}
+
+func TestALoopMayChangeItsTable(t *testing.T) {
+	for _, chosen := range []func(*fleet) coracle.Range[int, boat]{
+		func(f *fleet) coracle.Range[int, boat] { return f.Boats.Scan() },
+		func(f *fleet) coracle.Range[int, boat] { return f.Boats.By("Port,Size") },
+	} {
+		change(newFleet(t, 100), func(f *fleet) {
+			met := 0
+			for id, b := range chosen(f).Limit(1000).All() {
+				b.Size += 1000
+				f.Boats.Delete(id + 1)
+				met++
+			}
+			for range chosen(f).All() {
+				f.Boats.Clear()
+				met++
+			}
+			same(t, []int{met, f.Boats.Len()}, []int{51, 0})
+		})
+	}
+}
+
+func TestReadingTakesFewCallsAndWritesNothing(t *testing.T) {
+	h := newFleet(t, 1000)
+	h.world.Store.Put("Boats", "\x05\x00\x00\x00\x00\x00\x00\x00\x00", 1, []byte(`{"Log": "spelled by another SDK", "Sign": 0}`))
+	change(h, func(f *fleet) { same(t, len(f.Boats.Scan().Rows()), 1000) })
+	same(t, []int{h.world.Store.Reads, h.world.Store.Writes}, []int{6, 0})
+}
+
+func TestWhatCannotCountIsAnError(t *testing.T) {
+	h := newFleet(t, 1)
+	failsWith(t, try(h, "ask", func(f *fleet) { f.Boats.Delete(0) }), "a query cannot change")
+	failsWith(t, try(h, "ask", func(f *fleet) { f.Boats.Get(0).Log = "x" }), "a query cannot change")
+	for words, run := range map[string]func(*fleet){
+		"replaced by an assignment": func(f *fleet) { *f = fleet{} },
+		"want at most 1048576":      func(f *fleet) { f.Boats.Get(0).Log = strings.Repeat("x", 1<<20) },
+		"want at most 1024":         func(f *fleet) { f.Boats.Get(0).Port = strings.Repeat("x", 1<<10) },
+		"has no string for `Sign`":  func(f *fleet) { f.Boats.By("Sign", "0").First() },
+		"cannot have a string":      func(f *fleet) { f.Boats.Scan().After("0").First() },
+		"has no index":              func(f *fleet) { f.Boats.By("Log") },
+	} {
+		failsWith(t, try(h, "do", run), words)
+	}
+	for words, main := range map[string]func(){
+		"a table cannot be here":              serving[struct{ Inner []coracle.Table[int, int] }](),
+		"Inner.Boats: a table cannot be here": serving[struct{ Inner fleet }](),
+		"is no key":                           serving[plain[float64, int]](),
+		"pointers already":                    serving[plain[int, *boat]](),
+		"has no field":                        serving[indexed[boat]](),
+		"Best could keep a row": serving[struct {
+			fleet
+			Best []*boat
+		}](),
+	} {
+		failsWith(t, h.Upgrade(main), words)
+	}
+}
+
+func TestAKeyMayHaveSeveralParts(t *testing.T) {
+	type seat struct {
+		Hall string
+		Code [2]byte
+	}
+	type seats = plain[seat, struct{}]
+	h, all := New(t, serving[seats]()), []seat{{"a", [2]byte{0, 1}}, {"a", [2]byte{1, 0}}, {Hall: "ab"}}
+	long := seat{Hall: strings.Repeat("x", 2000)}
+	change(h, func(s *seats) {
+		for _, key := range all {
+			s.Rows.Put(key, struct{}{})
+		}
+		same(t, keysOf(s.Rows.Scan("a")), all[:2])
+		same(t, keysOf(s.Rows.Scan("a").After(all[0])), all[1:2])
+		same(t, keysOf(s.Rows.Scan().After("a")), all[2:])
+		same(t, s.Rows.Has(long) || s.Rows.Delete(long), false)
+	})
+	failsWith(t, try(h, "do", func(s *seats) { s.Rows.Put(long, struct{}{}) }), "want at most 1024")
+}
+
+func TestARowHoldsWhatAStateHolds(t *testing.T) {
+	type rich struct {
+		N    time.Time
+		Mean float64
+		A, B *int
+		C, D map[string]int
+	}
+	h, shared := New(t, serving[indexed[rich]]()), 1
+	change(h, func(s *indexed[rich]) { s.Rows.Put(1, rich{Mean: math.Inf(1), A: &shared, B: &shared}) })
+	change(h, func(s *indexed[rich]) {
+		s.Rows.Get(1).N = h.Now()
+		_, row := s.Rows.By("N", h.Now()).First()
+		same(t, []any{row.Mean, row.A == row.B}, []any{math.Inf(1), true})
+	})
+}

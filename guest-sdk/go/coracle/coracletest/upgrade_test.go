@@ -1,0 +1,160 @@
+package coracletest
+
+// Tables from one build to the next.
+
+import (
+	"machine/coracle"
+	"strings"
+	"testing"
+)
+
+type plain[K, V any] struct{ Rows coracle.Table[K, V] }
+
+type indexed[V any] struct {
+	Rows coracle.Table[int, V] `index:"N"`
+}
+
+type unique struct {
+	Rows coracle.Table[int, dollars] `unique:"N"`
+}
+
+type second[V any] struct {
+	Rows coracle.Table[int, V] `index:"N" version:"2"`
+}
+
+type dollars struct{ N int }
+
+type cents struct{ N int }
+
+func (c *cents) Migrate(old *coracle.Old) error {
+	if old.Take("", &c.N); old.Version() == 1 {
+		c.N *= 100
+	}
+	return nil
+}
+
+type forgetful struct {
+	M int
+	N bool
+}
+
+func (*forgetful) Migrate(*coracle.Old) error { return nil }
+
+func withRows[V any](t *testing.T, count int, row func(int) V) *Harness {
+	h := New(t, serving[plain[int, V]]())
+	change(h, func(s *plain[int, V]) {
+		for id := range count {
+			s.Rows.Put(id, row(id))
+		}
+	})
+	return h
+}
+
+func inDollars(n int) dollars { return dollars{n} }
+
+func TestAnUpgradeThatWouldLoseRowsIsRefused(t *testing.T) {
+	h := withRows(t, 300, inDollars)
+	for words, main := range map[string]func(){
+		"has no tables":                             serving[struct{}](),
+		"is not declared":                           serving[fleet](),
+		"have the parts [integer]":                  serving[plain[string, dollars]](),
+		"299 of the table `Rows` does not fit":      serving[plain[uint8, dollars]](),
+		"give coracletest.dollars a method Migrate": serving[second[dollars]](),
+		"`N` is gone":                               serving[plain[int, struct{}]](),
+		"`M` is new":                                serving[plain[int, struct{ N, M int }]](),
+		"N: it takes fewer values":                  serving[plain[int, struct{ N int32 }]](),
+		"cannot be read":                            serving[second[forgetful]](),
+	} {
+		failsWith(t, h.Upgrade(main), words)
+	}
+	h.must(h.Upgrade(serving[indexed[dollars]]()))
+	h.Advance(0)
+	h.must(h.Upgrade(serving[struct{}](coracle.DropTable("Rows"))))
+	same(t, len(h.world.Store.Tables()), 0)
+	h.world.Store.Put("Rows", "raw", 1, nil)
+	failsWith(t, h.Upgrade(serving[unique]()), "the catalog does not describe")
+}
+
+func TestARowMigratesOnceAndIsStoredOnlyWhenChanged(t *testing.T) {
+	for _, h := range []*Harness{withRows(t, 3, inDollars), withRows(t, 3, func(n int) int { return n })} {
+		former := h.main
+		h.must(h.Upgrade(serving[second[cents]]()))
+		h.Advance(0)
+		change(h, func(s *second[cents]) { s.Rows.Get(1).N += 500 })
+		h.Restore()
+		same(t, h.world.Store.Writes, 0)
+		change(h, func(s *second[cents]) { same(t, s.Rows.By("N").Rows(), []cents{{0}, {200}, {600}}) })
+		same(t, h.world.Store.Writes, 0)
+		failsWith(t, h.Upgrade(former), "has rows of version 2")
+	}
+}
+
+func TestAMapMovesIntoATable(t *testing.T) {
+	type inMemory struct{ Rows map[int]dollars }
+	h := New(t, serving[inMemory]())
+	change(h, func(s *inMemory) { s.Rows = map[int]dollars{1: {7}, 2: {3}, 3: {7}} })
+	failsWith(t, h.Upgrade(serving[unique]()), "is unique")
+	h.must(h.Upgrade(serving[second[cents]]()))
+	h.Restore()
+	change(h, func(s *second[cents]) { same(t, keysOf(s.Rows.By("N", 700)), []int{1, 3}) })
+}
+
+func TestAnIndexFillsWhileCommandsWrite(t *testing.T) {
+	h := withRows(t, 500, inDollars)
+	h.must(h.Upgrade(serving[unique]()))
+	h.must(h.Fire(fillIndexes, nil))
+	failsWith(t, try(h, "ask", func(s *unique) { s.Rows.By("N").First() }), "still filling")
+	change(h, func(s *unique) {
+		s.Rows.Get(5).N, s.Rows.Get(400).N = -1, -2
+		s.Rows.Put(-1, dollars{-3})
+		s.Rows.Delete(0)
+		s.Rows.Delete(300)
+	})
+	h.Restore()
+	same(t, h.world.Store.Writes, 0)
+	h.Advance(0)
+	change(h, func(s *unique) { same(t, keysOf(s.Rows.By("N").Below(2)), []int{-1, 400, 5, 1}) })
+	same(t, []int{int(h.world.Store.Count("Rows.N")), len(h.Timers())}, []int{499, 0})
+	h.must(h.Upgrade(serving[plain[int, dollars]]()))
+	same(t, int(h.world.Store.Count("Rows.N")), 0)
+}
+
+func TestLargeRowsComeInSmallSlices(t *testing.T) {
+	type large struct {
+		N    int
+		Text string
+	}
+	h := withRows(t, 5, func(n int) large { return large{n, strings.Repeat("x", 600_000)} })
+	h.must(h.Upgrade(serving[indexed[large]]()))
+	h.must(h.Fire(fillIndexes, nil))
+	same(t, int(h.world.Store.Count("Rows.N")), 1)
+	h.Advance(0)
+	change(h, func(s *indexed[large]) {
+		same(t, []int{len(s.Rows.Scan().Rows()), len(s.Rows.By("N").Rows())}, []int{5, 5})
+	})
+}
+
+func TestADuplicateFailsAnIndexUntilTheNextRestore(t *testing.T) {
+	h := withRows(t, 3, func(n int) dollars { return dollars{n % 2} })
+	h.must(h.Upgrade(serving[unique]()))
+	h.Advance(0)
+	failsWith(t, try(h, "ask", func(s *unique) { s.Rows.By("N").First() }), "has failed")
+	change(h, func(s *unique) { s.Rows.Get(0).N = 9 })
+	h.Restore()
+	h.Advance(0)
+	change(h, func(s *unique) { same(t, keysOf(s.Rows.By("N")), []int{2, 1, 0}) })
+}
+
+func TestAnIndexFollowsTheDefaultOfAFieldThatRowsLack(t *testing.T) {
+	type zero = indexed[struct {
+		N int `json:",omitzero"`
+	}]
+	type null = indexed[struct{ N *int }]
+	h := withRows(t, 1, func(int) struct{} { return struct{}{} })
+	h.must(h.Upgrade(serving[zero]()))
+	h.Advance(0)
+	change(h, func(s *zero) { same(t, keysOf(s.Rows.By("N", 0)), []int{0}) })
+	h.must(h.Upgrade(serving[null]()))
+	h.Advance(0)
+	change(h, func(s *null) { same(t, keysOf(s.Rows.By("N", nil)), []int{0}) })
+}

@@ -1,0 +1,155 @@
+package native
+
+// The interface `store` in memory, with the rules of docs/contract-tables.md.
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+const (
+	maxNameBytes  = 128
+	maxKeyBytes   = 1 << 10
+	maxValueBytes = 1 << 20
+	maxScanBytes  = 1 << 20
+	maxTables     = 256
+)
+
+type row struct {
+	key, value string
+	version    uint32
+}
+
+// A Store has sorted tables, and answers in the host's formats. It panics where the host traps.
+type Store struct {
+	// Reads and Writes count the calls since Begin.
+	Reads, Writes int
+
+	tables   map[string][]row
+	mayWrite bool
+	undos    []func()
+}
+
+// NewStore makes an empty one.
+func NewStore() *Store { return &Store{tables: map[string][]row{}} }
+
+// Begin starts a call of the machine.
+func (s *Store) Begin(mayWrite bool) { s.Reads, s.Writes, s.mayWrite, s.undos = 0, 0, mayWrite, nil }
+
+// Undo takes back all writes since Begin.
+func (s *Store) Undo() {
+	for _, undo := range slices.Backward(s.undos) {
+		undo()
+	}
+	s.undos = nil
+}
+
+// Abandon hands the store to a machine without tables, which cannot take over rows.
+func (s *Store) Abandon() error {
+	for _, table := range slices.Sorted(maps.Keys(s.tables)) {
+		if !strings.HasPrefix(table, ".") {
+			return fmt.Errorf("the table `%s` has rows, and the machine has no tables; declare it, or coracle.DropTable(%[1]q)", table)
+		}
+		s.Clear(table)
+	}
+	return nil
+}
+
+// find returns the rows with a key as a range, which is empty if there is none.
+func (s *Store) find(table, key string) (from, to int) {
+	at, found := slices.BinarySearchFunc(s.tables[table], key, func(r row, key string) int { return strings.Compare(r.key, key) })
+	if found {
+		return at, at + 1
+	}
+	return at, at
+}
+
+func (s *Store) write(table string, from, to int, rows ...row) {
+	if s.Writes++; !s.mayWrite {
+		panic("a query has written to the table " + table)
+	}
+	replace := func(to int, rows []row) {
+		if s.tables[table] = slices.Replace(s.tables[table], from, to, rows...); len(s.tables[table]) == 0 {
+			delete(s.tables, table)
+		}
+	}
+	before := slices.Clone(s.tables[table][from:to])
+	s.undos = append(s.undos, func() { replace(from+len(rows), before) })
+	replace(to, rows)
+}
+
+// Get returns the version and the value, or nothing.
+func (s *Store) Get(table, key string) []byte {
+	s.Reads++
+	if from, to := s.find(table, key); from < to {
+		found := s.tables[table][from]
+		return append(binary.LittleEndian.AppendUint32(nil, found.version), found.value...)
+	}
+	return nil
+}
+
+// Put adds or replaces a row.
+func (s *Store) Put(table, key string, version uint32, value []byte) {
+	if len(table) > maxNameBytes || len(key) > maxKeyBytes || len(value) > maxValueBytes || s.tables[table] == nil && len(s.tables) == maxTables {
+		panic("a write to the table " + table + " is beyond the limits of the store")
+	}
+	from, to := s.find(table, key)
+	s.write(table, from, to, row{key, string(value), version})
+}
+
+// Remove deletes a row, and tells whether there was one.
+func (s *Store) Remove(table, key string) bool {
+	from, to := s.find(table, key)
+	s.write(table, from, to)
+	return from < to
+}
+
+// Clear deletes all rows.
+func (s *Store) Clear(table string) { s.write(table, 0, len(s.tables[table])) }
+
+// Count returns the number of rows.
+func (s *Store) Count(table string) uint64 {
+	s.Reads++
+	return uint64(len(s.tables[table]))
+}
+
+// Scan returns the rows from start to below end.
+func (s *Store) Scan(table, start, end string, reverse bool, most uint32) (list []byte) {
+	s.Reads++
+	from, _ := s.find(table, start)
+	to := len(s.tables[table])
+	if end != "" {
+		to, _ = s.find(table, end)
+	}
+	for n := 0; n < to-from && uint32(n) < most && len(list) < maxScanBytes; n++ {
+		next := s.tables[table][from+n]
+		if reverse {
+			next = s.tables[table][to-1-n]
+		}
+		list = appendSized(binary.LittleEndian.AppendUint32(appendSized(list, next.key), next.version), next.value)
+	}
+	return list
+}
+
+// Tables lists those that have rows, and counts these by their versions.
+func (s *Store) Tables() (list []byte) {
+	s.Reads++
+	for _, table := range slices.Sorted(maps.Keys(s.tables)) {
+		counts := map[uint32]uint64{}
+		for _, r := range s.tables[table] {
+			counts[r.version]++
+		}
+		list = binary.LittleEndian.AppendUint32(appendSized(list, table), uint32(len(counts)))
+		for _, version := range slices.Sorted(maps.Keys(counts)) {
+			list = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(list, version), counts[version])
+		}
+	}
+	return list
+}
+
+func appendSized(list []byte, text string) []byte {
+	return append(binary.LittleEndian.AppendUint32(list, uint32(len(text))), text...)
+}

@@ -1,0 +1,57 @@
+package coracle
+
+// The interface `store` of the host. In unit tests, native.Store takes its place.
+
+type importedStore struct{}
+
+var (
+	hostStore importedStore
+	// storeAnswer is not on the stack, which may move while the host has room made for a list.
+	storeAnswer [2]uint32
+)
+
+func (importedStore) Get(table, key string) []byte {
+	storeGet(table, key, &storeAnswer)
+	return lent[:storeAnswer[1]]
+}
+
+func (importedStore) Put(table, key string, version uint32, value []byte) {
+	storePut(table, key, version, view(value))
+}
+
+func (importedStore) Remove(table, key string) bool { return storeRemove(table, key) != 0 }
+
+func (importedStore) Scan(table, start, end string, reverse bool, most uint32) []byte {
+	storeScan(table, start, end, reverse, most, &storeAnswer)
+	return lent[:storeAnswer[1]]
+}
+
+func (importedStore) Count(table string) uint64 { return storeCount(table) }
+
+func (importedStore) Clear(table string) { storeClear(table) }
+
+func (importedStore) Tables() []byte {
+	storeTables(&storeAnswer)
+	return lent[:storeAnswer[1]]
+}
+
+//go:wasmimport coracle:fsm/store@0.1.0 get
+func storeGet(table, key string, list *[2]uint32)
+
+//go:wasmimport coracle:fsm/store@0.1.0 put
+func storePut(table, key string, version uint32, value string)
+
+//go:wasmimport coracle:fsm/store@0.1.0 remove
+func storeRemove(table, key string) uint32
+
+//go:wasmimport coracle:fsm/store@0.1.0 scan
+func storeScan(table, start, end string, reverse bool, most uint32, list *[2]uint32)
+
+//go:wasmimport coracle:fsm/store@0.1.0 count
+func storeCount(table string) uint64
+
+//go:wasmimport coracle:fsm/store@0.1.0 clear
+func storeClear(table string)
+
+//go:wasmimport coracle:fsm/store@0.1.0 tables
+func storeTables(list *[2]uint32)

@@ -1,0 +1,139 @@
+package coracle
+
+// Tables as an author uses them.
+
+import (
+	"iter"
+	"math"
+	"reflect"
+	"unsafe"
+)
+
+// A Table is a sorted map that the node keeps on disk. Make it a field of the struct that [Serve] is given:
+//
+//	Orders coracle.Table[int, Order] `json:"orders" index:"customer item,day" unique:"receipt" version:"2"`
+//
+// A key is a string, an integer, a bool, bytes, or a struct of these. An index names fields of the row as JSON does. Rows of an
+// earlier version, which is 1 without the tag, go through their method Migrate when they are read; see [Old].
+//
+// Within a command, a key always gives the same pointer, and what is changed behind it is stored if the command succeeds. What
+// a table cannot do, such as hold a duplicate in a unique index, refuses the command.
+type Table[K, V any] struct{ id tableID }
+
+// Get returns the row, or nil. The pointer is good until the command ends.
+func (t *Table[K, V]) Get(key K) *V {
+	return (*V)(t.id.reading().fetch(encodeKey(reflect.ValueOf(key))).at)
+}
+
+// Has tells whether there is a row.
+func (t *Table[K, V]) Has(key K) bool { return t.id.reading().has(encodeKey(reflect.ValueOf(key))) }
+
+// Put adds or replaces a row with a copy of the value, and returns it as Get would.
+func (t *Table[K, V]) Put(key K, row V) *V {
+	at := (*V)(t.id.writing().insert(encodeKey(reflect.ValueOf(key))).at)
+	*at = row
+	return at
+}
+
+// Delete removes a row, and tells whether there was one.
+func (t *Table[K, V]) Delete(key K) bool {
+	return t.id.writing().remove(encodeKey(reflect.ValueOf(key)))
+}
+
+// Len returns the number of rows, in constant time.
+func (t *Table[K, V]) Len() int { return t.id.reading().count() }
+
+// Clear removes all rows, in constant time.
+func (t *Table[K, V]) Clear() { t.id.writing().clear() }
+
+// All yields the keys and the rows, in the order of the keys.
+func (t *Table[K, V]) All() iter.Seq2[K, *V] { return t.Scan().All() }
+
+// Scan selects all rows in the order of their keys, or those whose key is a struct that begins with these fields.
+func (t *Table[K, V]) Scan(prefix ...any) Range[K, V] {
+	return Range[K, V]{selection{id: t.id, prefix: prefix, limit: math.MaxInt}}
+}
+
+// By selects the rows whose first fields in an index have these values. They come in the order of its fields, and then of their
+// keys.
+func (t *Table[K, V]) By(index string, values ...any) Range[K, V] {
+	return Range[K, V]{selection{id: t.id, index: t.id.reading().indexNamed(index), prefix: values, limit: math.MaxInt}}
+}
+
+func (t *Table[K, V]) attach(s *service, f *field) error {
+	return databaseOf(s).declare(s, f, unsafe.Pointer(t), reflect.TypeFor[K](), planFor[V]())
+}
+
+// A Range is a part of a [Table], which is fetched while it is read. Its bounds go on where the values given to Scan or By end:
+// with the other fields of the index, and then the key. A bound of Scan may also be a whole key.
+type Range[K, V any] struct{ selected selection }
+
+// From sets the lower bound, which is included.
+func (r Range[K, V]) From(bound ...any) Range[K, V] {
+	r.selected.from = bound
+	return r
+}
+
+// Below sets the upper bound, which is left out.
+func (r Range[K, V]) Below(bound ...any) Range[K, V] {
+	r.selected.below = bound
+	return r
+}
+
+// After begins behind the last row of a page, in either direction.
+func (r Range[K, V]) After(last ...any) Range[K, V] {
+	r.selected.after = last
+	return r
+}
+
+// Reverse begins at the upper end.
+func (r Range[K, V]) Reverse() Range[K, V] {
+	r.selected.reverse = true
+	return r
+}
+
+// Limit ends after so many rows. With 0 or less there are none.
+func (r Range[K, V]) Limit(most int) Range[K, V] {
+	r.selected.limit = most
+	return r
+}
+
+// All yields the keys and the rows. The loop may change the table. As with a map, a row that it adds or moves may come or not, a
+// deleted one does not, and none comes twice.
+func (r Range[K, V]) All() iter.Seq2[K, *V] {
+	return func(yield func(K, *V) bool) {
+		t := r.selected.id.reading()
+		r.selected.each(t, func(row *heldRow) bool {
+			var key K
+			t.db.must(t.readKey(row.key, reflect.ValueOf(&key).Elem()))
+			return yield(key, (*V)(row.at))
+		})
+	}
+}
+
+// Rows returns copies of the rows, as for a result.
+func (r Range[K, V]) Rows() (rows []V) {
+	for _, row := range r.All() {
+		rows = append(rows, *row)
+	}
+	return rows
+}
+
+// First returns the first key and its row, which is nil if there is none.
+func (r Range[K, V]) First() (key K, row *V) {
+	for key, row := range r.Limit(min(r.selected.limit, 1)).All() {
+		return key, row
+	}
+	return key, nil
+}
+
+// DropTable declares that an upgrade deletes the rows of a table that the machine no longer has.
+func DropTable(name string) Declaration { return droppedTable(name) }
+
+type droppedTable string
+
+func (name droppedTable) addTo(s *service) error {
+	db := databaseOf(s)
+	db.dropped = append(db.dropped, string(name))
+	return nil
+}

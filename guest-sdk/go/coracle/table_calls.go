@@ -1,0 +1,117 @@
+package coracle
+
+// What happens to tables at the beginning and the end of a call.
+
+import "fmt"
+
+// A tableID is the place of a table in its database, from 1 on. A pointer would make the SDK's own data a part of the state.
+type tableID int
+
+// access is what the running code may do to tables.
+type access uint8
+
+const (
+	noAccess access = iota
+	readAccess
+	writeAccess
+)
+
+// A database has the tables of a machine.
+type database struct {
+	tables  []*table
+	dropped []string
+	// names counts tables and indexes.
+	names int
+
+	access access
+	// hasWritten: the host has seen a write of this call.
+	hasWritten bool
+	// refusal ends the call, even if the author recovers from its panic.
+	refusal *fault
+}
+
+func (id tableID) reading() *table {
+	if id == 0 {
+		panic("coracle.Serve does not know this table; it must be a field of the machine, and never be assigned")
+	}
+	if !served.hasTables() || databaseOf(served).access == noAccess {
+		panic("a table works only in the methods of its machine, and not in main or the Migrate of a row; for first rows, use OnStart")
+	}
+	return databaseOf(served).tables[id-1]
+}
+
+func (id tableID) writing() *table {
+	t := id.reading()
+	t.mustBeWritable()
+	return t
+}
+
+func (t *table) mustBeWritable() {
+	if t.db.access != writeAccess {
+		panic(fmt.Sprintf("a query cannot change the table `%s` or its rows; declare the method with coracle.Command", t.name))
+	}
+}
+
+// must refuses the call if something is wrong. It panics, so that no method of a table needs to return an error.
+func (db *database) must(wrong *fault) {
+	if wrong != nil {
+		db.refusal = wrong
+		panic(wrong)
+	}
+}
+
+func (db *database) call(m *Method, list []byte) (_ []byte, mustUndo bool, err error) {
+	allowed, answered := writeAccess, list
+	if m.kind == queryMethod {
+		allowed = readAccess
+	}
+	err = db.transact(allowed, func() (err error) {
+		answered, err = m.call(list)
+		return err
+	})
+	if err != nil {
+		// A method that checks first has not reckoned with the refusals of a table.
+		return list, db.hasWritten || db.refusal != nil, err
+	}
+	return answered, false, nil
+}
+
+// transact runs code that uses tables, stores what it has changed if it succeeds, and forgets all rows.
+func (db *database) transact(allowed access, run func() error) (err error) {
+	db.access, db.hasWritten, db.refusal = allowed, false, nil
+	defer func() {
+		db.access = noAccess
+		for _, t := range db.tables {
+			t.workingSet = workingSet{}
+		}
+		if db.refusal != nil {
+			_ = recover()
+			err = db.refusal
+		}
+	}()
+	if err := run(); err != nil {
+		return err
+	}
+	for at, t := range db.tables {
+		if *t.field != tableID(at+1) {
+			panic(fmt.Sprintf("the table `%s` was replaced by an assignment, which changes no row; use Clear and Put", t.name))
+		}
+		t.commit()
+	}
+	return nil
+}
+
+func (db *database) put(table, key string, layout uint32, value []byte) {
+	db.hasWritten = true
+	hostStore.Put(table, key, layout, value)
+}
+
+func (db *database) remove(table, key string) bool {
+	db.hasWritten = true
+	return hostStore.Remove(table, key)
+}
+
+func (db *database) clear(table string) {
+	db.hasWritten = true
+	hostStore.Clear(table)
+}

@@ -1,0 +1,241 @@
+package coracle
+
+// The catalog, and how a build takes over the rows of the one before. docs/contract-tables.md has the rules.
+
+import (
+	"encoding/json"
+	"maps"
+	"math"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+const (
+	catalogTable = ".catalog"
+	// sampledRows are read at each end of a table before it is taken over.
+	sampledRows = 100
+)
+
+type catalogEntry struct {
+	Key     []string                `json:"key"`
+	Layouts map[uint32]layoutRecord `json:"layouts"`
+	Indexes map[string]indexRecord  `json:"indexes"`
+}
+
+type layoutRecord struct {
+	Version int             `json:"version"`
+	Type    json.RawMessage `json:"type"`
+}
+
+type indexRecord struct {
+	Unique  bool   `json:"unique"`
+	Version int    `json:"version"`
+	State   string `json:"state"`
+	After   string `json:"after,omitempty"`
+	Reason  string `json:"reason,omitempty"`
+}
+
+func (db *database) readCatalog(stored storedRow) (entry catalogEntry) {
+	if err := json.Unmarshal(stored.value, &entry); err != nil {
+		db.must(faultf("the catalog of the table `%s` cannot be read: %v; use the SDK that has written it", stored.key, err))
+	}
+	return entry
+}
+
+func (t *table) writeCatalog() { t.db.put(catalogTable, t.name, 0, appendAny(nil, t.catalog)) }
+
+func (c *catalogEntry) isIndexed() bool {
+	ready := 0
+	for _, x := range c.Indexes {
+		if x.State == indexReady {
+			ready++
+		}
+	}
+	return ready == len(c.Indexes)
+}
+
+func (t *table) stateOf(x *tableIndex) string {
+	if t.isIndexed {
+		return indexReady
+	}
+	if t.catalog == nil {
+		stored, _ := getStored(catalogTable, t.name)
+		entry := t.db.readCatalog(stored)
+		t.catalog, t.isIndexed = &entry, entry.isIndexed() && t.db.access == writeAccess
+	}
+	return t.catalog.Indexes[x.name].State
+}
+
+func (t *table) setState(x *tableIndex, now indexRecord) {
+	now.Unique, now.Version = x.unique, t.version
+	t.catalog.Indexes[x.name] = now
+	t.writeCatalog()
+}
+
+func (db *database) open(load func() error) error {
+	return db.transact(writeAccess, func() error {
+		layouts, entries := storedLayouts(), map[string]catalogEntry{}
+		for stored := range firstStored(catalogTable, math.MaxInt32, false) {
+			entries[stored.key] = db.readCatalog(stored)
+		}
+		db.dropOthers(layouts, entries)
+		for _, t := range db.tables {
+			t.takeOver(entries[t.name], layouts[t.name])
+		}
+		if err := load(); err != nil {
+			return err
+		}
+		for _, t := range db.tables {
+			t.sample()
+		}
+		return nil
+	})
+}
+
+// dropOthers removes the tables that are not declared, if the author has agreed to lose their rows.
+func (db *database) dropOthers(layouts map[string][]uint32, entries map[string]catalogEntry) {
+	isDeclared := func(name string) bool {
+		return slices.ContainsFunc(db.tables, func(t *table) bool { return t.name == name })
+	}
+	for _, name := range slices.Sorted(maps.Keys(layouts)) {
+		owner, fields, _ := strings.Cut(name, ".")
+		switch _, isIndex := entries[owner].Indexes[fields]; {
+		case owner == "" || isDeclared(name) || isIndex && isDeclared(owner):
+		case isIndex || slices.Contains(db.dropped, name):
+			db.clear(name)
+		default:
+			db.must(faultf("the table `%s` has rows, and is not declared; keep it, or give coracle.DropTable(%[1]q) to Serve", name))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(entries)) {
+		if !isDeclared(name) {
+			db.remove(catalogTable, name)
+		}
+	}
+}
+
+// takeOver makes the table's entry of the former one. used are the layouts that rows have.
+func (t *table) takeOver(old catalogEntry, used []uint32) {
+	own := layoutRecord{t.version, appendAny(nil, shaper{isRow: true}.shape(t.row))}
+	t.catalog = &catalogEntry{t.kinds, map[uint32]layoutRecord{}, map[string]indexRecord{}}
+	t.versions = map[uint32]int{}
+	for _, number := range used {
+		t.db.must(t.checkLayout(old, number, own))
+		t.catalog.Layouts[number], t.versions[number] = old.Layouts[number], old.Layouts[number].Version
+	}
+	hasChanged := t.chooseLayout(old, used, own)
+	if t.versions[t.layout] = t.version; len(t.versions) > maxLayouts {
+		t.db.must(faultf("the table `%s` has rows of %d types already; change or delete the oldest rows first", t.name, maxLayouts))
+	}
+	for _, x := range t.indexes {
+		lacksField := func(number uint32) bool {
+			fields, _ := old.Layouts[number].shape()["properties"].(record)
+			return slices.ContainsFunc(x.fields, func(f *field) bool { return fields[f.name] == nil })
+		}
+		kept := old.Indexes[x.name]
+		if kept.State == indexFailed || kept.Unique != x.unique || kept.Version != t.version || hasChanged && slices.ContainsFunc(used, lacksField) {
+			t.db.clear(x.table)
+			if kept = (indexRecord{Unique: x.unique, Version: t.version, State: indexFilling}); len(used) == 0 {
+				kept.State = indexReady
+			}
+		}
+		t.catalog.Indexes[x.name] = kept
+	}
+	for _, name := range slices.Sorted(maps.Keys(old.Indexes)) {
+		if _, isDeclared := t.catalog.Indexes[name]; !isDeclared {
+			t.db.clear(t.name + "." + name)
+		}
+	}
+	t.isIndexed = t.catalog.isIndexed()
+	// A layout without rows is no reason to write, for a restore by the same build must change nothing.
+	if hasChanged || !slices.Equal(old.Key, t.kinds) || !maps.Equal(old.Indexes, t.catalog.Indexes) {
+		t.writeCatalog()
+	}
+}
+
+// chooseLayout finds the number for new rows, and tells whether the build before has had another.
+func (t *table) chooseLayout(old catalogEntry, used []uint32, own layoutRecord) (hasChanged bool) {
+	var highest uint32
+	isKnown := false
+	for _, highest = range slices.Sorted(maps.Keys(old.Layouts)) {
+		if old.Layouts[highest].equals(own) {
+			t.layout, isKnown = highest, true
+		}
+	}
+	if !isKnown {
+		t.layout = highest + 1
+		t.catalog.Layouts[t.layout] = own
+		return true
+	}
+	t.catalog.Layouts[t.layout] = old.Layouts[t.layout]
+	return highest != t.layout && !slices.Contains(used, highest)
+}
+
+func (t *table) checkLayout(old catalogEntry, number uint32, own layoutRecord) *fault {
+	_, migrates := t.row.receiver(t.zero).(migrator)
+	switch former, isKnown := old.Layouts[number]; {
+	case !isKnown:
+		return faultf("the table `%s` has rows that the catalog does not describe; give this table another name", t.name)
+	case !slices.Equal(old.Key, t.kinds):
+		return faultf("the keys of the table `%s` have the parts %v, not %v; keep them, and copy the rows into a new table", t.name, old.Key, t.kinds)
+	case former.Version > t.version:
+		return faultf("the table `%s` has rows of version %d, and this build knows %d; use a later build", t.name, former.Version, t.version)
+	case former.Version < t.version && !migrates:
+		return faultf("the table `%s` has rows of version %d; give %s a method Migrate", t.name, former.Version, t.row.name)
+	case former.Version == t.version:
+		if wrong := misfit(former.shape(), own.shape()); wrong != nil {
+			return faultf("the rows of the table `%s` have another type: %v; give it the tag `version:\"%d\"`, and %s a method Migrate",
+				t.name, wrong, t.version+1, t.row.name)
+		}
+	}
+	return nil
+}
+
+func (t *table) sample() {
+	key := reflect.New(t.key).Elem()
+	read := func(most int, reverse bool) {
+		for stored := range firstStored(t.name, most, reverse) {
+			t.db.must(t.readKey(stored.key, key))
+			_, wrong := t.decode(stored)
+			t.db.must(wrong)
+		}
+	}
+	read(sampledRows, false)
+	read(min(sampledRows, t.count()-sampledRows), true)
+}
+
+// adopt moves the map that a saved state has in the place of a table into that.
+func (db *database) adopt(r *reader, id tableID) {
+	t := id.writing()
+	if !t.key.Comparable() {
+		r.fail("no map has keys of the type %v; let a method Migrate take the field, and put its entries", t.key)
+		return
+	}
+	if t.version > 1 && !t.row.isReadByFields() {
+		r.fail("a %s cannot migrate within a map; make the map a table of version 1 first", t.row.name)
+		return
+	}
+	saved := newVariable(reflect.MapOf(t.key, t.row.typ))
+	r.state.rowVersion = 1
+	r.whole(func() { r.value(saved.plan, saved.at) })
+	if r.state.rowVersion = 0; r.err != nil {
+		return
+	}
+	keys := make([]string, 0, saved.value.Len())
+	for key := range saved.value.Seq() {
+		keys = append(keys, encodeKey(key))
+	}
+	slices.Sort(keys)
+	hadRows, inMap := t.count() > 0, reflect.New(t.key).Elem()
+	for _, key := range keys {
+		if hadRows && t.has(key) {
+			db.must(faultf("both the saved map and the table `%s` have the key %s; give the table another name", t.name, showKey(key)))
+		}
+		db.must(t.readKey(key, inMap))
+		t.row.value(t.insert(key).at).Set(saved.value.MapIndex(inMap))
+		// Holding the rows would need the memory of the map twice more.
+		t.commit()
+		t.workingSet = workingSet{catalog: t.catalog}
+	}
+}

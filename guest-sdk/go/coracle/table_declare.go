@@ -1,0 +1,156 @@
+package coracle
+
+// How the tables of a machine are found, and their declarations checked.
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"unsafe"
+)
+
+// A tableSet is all that the rest of the SDK knows of tables. Only Table and DropTable make one, so without them the linker drops
+// its code and the imports of `store`.
+type tableSet interface {
+	open(load func() error) error
+	adopt(r *reader, id tableID)
+	call(m *Method, list []byte) (_ []byte, mustUndo bool, err error)
+}
+
+func (s *service) hasTables() bool { return s != nil && s.tables != nil }
+
+// open takes over the tables, if there are any, and loads the state.
+func (s *service) open(load func() error) error {
+	if s.hasTables() {
+		return s.tables.open(load)
+	}
+	return load()
+}
+
+func isTable(t reflect.Type) bool {
+	return t.Kind() == reflect.Struct && t.NumField() == 1 && t.Field(0).Type == reflect.TypeFor[tableID]()
+}
+
+func (s *service) findTables(root unsafe.Pointer) {
+	holdsTable := func(f reflect.StructField) bool { return isTable(f.Type) }
+	if s.owner.Kind() != reflect.Struct || !slices.ContainsFunc(reflect.VisibleFields(s.owner), holdsTable) {
+		return
+	}
+	for _, f := range planOf(s.owner).fields {
+		if f.plan.kind != kindTable {
+			continue
+		}
+		err := errors.New("a type that is defined as a table has none of its methods; make it an alias, with =")
+		if t, can := f.plan.receiver(unsafe.Add(root, f.offset)).(interface{ attach(*service, *field) error }); can {
+			f.isStored = true
+			err = t.attach(s, f)
+		}
+		if err != nil {
+			s.faults = append(s.faults, fmt.Sprintf("the table %s: %v", f.selector, err))
+		}
+	}
+}
+
+func databaseOf(s *service) *database {
+	if s.tables == nil {
+		s.tables = &database{}
+	}
+	return s.tables.(*database)
+}
+
+func (db *database) declare(s *service, f *field, at unsafe.Pointer, key reflect.Type, row *plan) error {
+	tag, owner := tagOf(s.owner, f.selector), planOf(s.owner)
+	version, err := strconv.Atoi(cmp.Or(tag.Get("version"), "1"))
+	t := &table{db: db, name: f.name, field: (*tableID)(at), key: key, kinds: keyKinds(key), row: row, zero: row.fresh(), version: version}
+	switch {
+	case f.role != public:
+		return errors.New("the field must be exported, and have a name of its own in JSON")
+	case strings.Contains(t.name, ".") || len(t.name) > maxTableNameBytes:
+		return fmt.Errorf("%q is no name for it; want at most %d bytes, and no dot", t.name, maxTableNameBytes)
+	case slices.Contains(db.dropped, t.name):
+		return errors.New("DropTable names it too; remove one of the two")
+	case err != nil || version < 1:
+		return fmt.Errorf("%q is no version; want a whole number from 1 on", tag.Get("version"))
+	case t.kinds == nil:
+		return fmt.Errorf("a %v is no key; want a string, an integer, a bool, bytes, or a struct that exports such fields", key)
+	case row.kind == kindPointer:
+		return fmt.Errorf("its rows are pointers already; declare them as %s", row.elem.name)
+	case owner.readsJSON || owner.readsText:
+		return fmt.Errorf("%s unmarshals itself, which would pass over tables; give it a method Migrate instead", owner.name)
+	}
+	if path, found := pointerTo(row, owner, map[*plan]bool{}); found && row.kind == kindStruct {
+		return fmt.Errorf("%s%s could keep a row, whose later changes would be lost; let it hold the key, or a %s without a pointer",
+			owner.name, path, row.name)
+	}
+	for _, word := range []string{"index", "unique"} {
+		for _, name := range strings.Fields(tag.Get(word)) {
+			if err := t.declareIndex(name, word == "unique"); err != nil {
+				return fmt.Errorf("the index `%s`: %w", name, err)
+			}
+		}
+	}
+	if len(t.indexes) > 0 && s.byName[fillIndexes] == nil {
+		m := &Method{kind: timerMethod, name: fillIndexes, function: reflect.ValueOf(db.fill)}
+		s.methods, s.byName[m.name] = append(s.methods, m), m
+	}
+	// The catalog is a table too.
+	if db.names += 1 + len(t.indexes); db.names >= maxTables {
+		return fmt.Errorf("there may be %d tables and indexes; remove some", maxTables-1)
+	}
+	db.tables = append(db.tables, t)
+	*t.field = tableID(len(db.tables))
+	return checkState(row).err()
+}
+
+// pointerTo finds the fields that lead from a type to a pointer to a row.
+func pointerTo(row, from *plan, seen map[*plan]bool) (path string, found bool) {
+	if from == nil || from == row || seen[from] {
+		return "", false
+	}
+	if seen[from] = true; from.kind == kindPointer && from.elem == row {
+		return "", true
+	}
+	for _, f := range from.all {
+		if path, found := pointerTo(row, f.plan, seen); found {
+			return "." + f.selector + path, true
+		}
+	}
+	if path, found := pointerTo(row, from.key, seen); found {
+		return path, true
+	}
+	return pointerTo(row, from.elem, seen)
+}
+
+func (t *table) declareIndex(name string, unique bool) error {
+	x := &tableIndex{name: name, table: t.name + "." + name, unique: unique, position: len(t.indexes)}
+	switch {
+	case t.row.kind != kindStruct || t.row.paired || t.row.wraps(true):
+		return fmt.Errorf("a %s is not saved by its fields; let the rows be a plain struct", t.row.name)
+	case slices.ContainsFunc(t.indexes, func(other *tableIndex) bool { return other.name == name }):
+		return errors.New("it is declared twice")
+	case len(x.table) > maxTableNameBytes:
+		return fmt.Errorf("with the table's, its name has more than %d bytes; shorten one", maxTableNameBytes)
+	}
+	for name := range strings.SplitSeq(name, ",") {
+		f := t.row.byName[name]
+		if f == nil || f.role != public {
+			return fmt.Errorf("%s has no field %q; there are %s", t.row.name, name, t.row.publicNames())
+		}
+		if f.quoted || f.parent != nil {
+			return fmt.Errorf("%s has the option `string`, or lies behind an embedded pointer; make it a plain field", f.selector)
+		}
+		bare := *planOf(pointee(f.plan.typ))
+		bare.enum = nil
+		kind, _ := shaper{isRow: true}.shape(&bare)["type"].(string)
+		if kind == "number" || kind == "array" || kind == "object" {
+			return fmt.Errorf("%s is a %s; want a string, an integer, a bool, or a pointer to one", f.selector, f.plan.name)
+		}
+		x.fields, x.kinds = append(x.fields, f), append(x.kinds, kind)
+	}
+	t.indexes = append(t.indexes, x)
+	return nil
+}

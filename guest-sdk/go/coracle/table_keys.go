@@ -1,0 +1,174 @@
+package coracle
+
+// The keys of tables and indexes, whose bytes sort as their values do. docs/contract-tables.md has the format.
+
+import (
+	"encoding/binary"
+	"fmt"
+	"reflect"
+	"strconv"
+	"strings"
+	"unsafe"
+)
+
+const (
+	nullPart byte = iota + 1
+	falsePart
+	truePart
+	negativePart
+	naturalPart
+	bytesPart
+	stringPart
+
+	// beyondParts sorts behind every part.
+	beyondParts      = "\xff"
+	endOfText        = "\x00\x01"
+	integerPartBytes = 9
+)
+
+// partKind is the catalog's word for a type, or "" if that cannot be a part.
+func partKind(t reflect.Type) string {
+	switch kind := t.Kind(); {
+	case kind == reflect.Bool:
+		return "boolean"
+	case kind >= reflect.Int && kind <= reflect.Uint64:
+		return "integer"
+	case kind == reflect.String:
+		return "string"
+	case (kind == reflect.Slice || kind == reflect.Array) && t.Elem() == reflect.TypeFor[byte]():
+		return "bytes"
+	}
+	return ""
+}
+
+// keyKinds returns nil for a type that cannot be a key.
+func keyKinds(t reflect.Type) (kinds []string) {
+	for _, part := range partsOf(reflect.New(t).Elem()) {
+		if !part.CanSet() || partKind(part.Type()) == "" {
+			return nil
+		}
+		kinds = append(kinds, partKind(part.Type()))
+	}
+	return kinds
+}
+
+// partsOf returns the fields of a struct, which is a tuple, or else the key itself.
+func partsOf(key reflect.Value) (parts []reflect.Value) {
+	if key.Kind() != reflect.Struct {
+		return []reflect.Value{key}
+	}
+	for at := range key.NumField() {
+		parts = append(parts, key.Field(at))
+	}
+	return parts
+}
+
+func encodeKey(key reflect.Value) string {
+	var list []byte
+	for _, part := range partsOf(key) {
+		list = appendPart(list, part)
+	}
+	return view(list)
+}
+
+func appendPart(list []byte, v reflect.Value) []byte {
+	switch {
+	case v.Kind() == reflect.Bool && v.Bool():
+		return append(list, truePart)
+	case v.Kind() == reflect.Bool:
+		return append(list, falsePart)
+	case v.CanInt() && v.Int() < 0:
+		return binary.BigEndian.AppendUint64(append(list, negativePart), uint64(v.Int()))
+	case v.CanInt():
+		return binary.BigEndian.AppendUint64(append(list, naturalPart), uint64(v.Int()))
+	case v.CanUint():
+		return binary.BigEndian.AppendUint64(append(list, naturalPart), v.Uint())
+	case v.Kind() == reflect.String:
+		return appendTextPart(list, stringPart, v.String())
+	}
+	text := make([]byte, v.Len())
+	reflect.Copy(reflect.ValueOf(text), v)
+	return appendTextPart(list, bytesPart, view(text))
+}
+
+func appendTextPart(list []byte, kind byte, text string) []byte {
+	return append(append(append(list, kind), strings.ReplaceAll(text, "\x00", "\x00\xff")...), endOfText...)
+}
+
+// appendFieldPart adds the part that the JSON of a value makes in an index, or returns nil if it makes none.
+func appendFieldPart(list []byte, p *plan, at unsafe.Pointer) []byte {
+	switch {
+	case p.kind == kindPointer && target(at) != nil:
+		return appendFieldPart(list, p.elem, target(at))
+	case !p.paired && (p.kind == kindBool || p.kind == kindInt || p.kind == kindUint || p.kind == kindString):
+		return appendPart(list, p.value(at))
+	}
+	text := appendValue(nil, p, at)
+	switch text[0] {
+	case 'n':
+		return append(list, nullPart)
+	case 'f', 't':
+		return appendPart(list, reflect.ValueOf(text[0] == 't'))
+	case '"':
+		return appendTextPart(list, stringPart, view((&scanner{text: text}).quoted()))
+	}
+	if number, err := strconv.ParseInt(view(text), 10, 64); err == nil {
+		return appendPart(list, reflect.ValueOf(number))
+	}
+	if number, err := strconv.ParseUint(view(text), 10, 64); err == nil {
+		return appendPart(list, reflect.ValueOf(number))
+	}
+	return nil
+}
+
+// cutPart reads the first part of a key. Null, and what is no part, give nil.
+func cutPart(key string) (value any, rest string) {
+	switch {
+	case key == "":
+		return nil, ""
+	case key[0] == falsePart || key[0] == truePart:
+		return key[0] == truePart, key[1:]
+	case key[0] == bytesPart || key[0] == stringPart:
+		text, rest, _ := strings.Cut(key[1:], endOfText)
+		if text = strings.ReplaceAll(text, "\x00\xff", "\x00"); key[0] == bytesPart {
+			return []byte(text), rest
+		}
+		return text, rest
+	case (key[0] == negativePart || key[0] == naturalPart) && len(key) >= integerPartBytes:
+		number := binary.BigEndian.Uint64([]byte(key[1:integerPartBytes]))
+		if key[0] == negativePart || int64(number) >= 0 {
+			return int64(number), key[integerPartBytes:]
+		}
+		return number, key[integerPartBytes:]
+	}
+	return nil, key[1:]
+}
+
+// decodeKey fills a variable, and tells whether the key fits it.
+func decodeKey(key string, into reflect.Value) bool {
+	rest := key
+	for _, part := range partsOf(into) {
+		var value any
+		if value, rest = cutPart(rest); value == nil || !reflect.ValueOf(value).CanConvert(part.Type()) {
+			return false
+		}
+		part.Set(reflect.ValueOf(value).Convert(part.Type()))
+	}
+	// A conversion may have cut something off.
+	return encodeKey(into) == key
+}
+
+// showKey spells parts for a message.
+func showKey(key string) string {
+	var shown []string
+	for key != "" {
+		var value any
+		switch value, key = cutPart(key); value.(type) {
+		case string, []byte:
+			shown = append(shown, fmt.Sprintf("%.*q", maxShown, value))
+		default:
+			shown = append(shown, fmt.Sprint(value))
+		}
+	}
+	return strings.Join(shown, ", ")
+}

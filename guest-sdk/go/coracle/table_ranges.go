@@ -1,0 +1,125 @@
+package coracle
+
+// How a range of a table or an index is read.
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+)
+
+// Pages grow, so that neither a loop that ends early nor a long one pays much.
+const firstPageRows, maxPageRows = 16, 1024
+
+// A selection is what stands behind a Range.
+type selection struct {
+	id tableID
+	// index is nil for the order of the keys.
+	index                      *tableIndex
+	prefix, from, below, after []any
+	reverse                    bool
+	limit                      int
+}
+
+// bound encodes the prefix and the values behind it. One of a wrong type is a bug, since it would find nothing in silence.
+func (s *selection) bound(t *table, values []any) string {
+	isWholeKey := len(values) == 1 && reflect.TypeOf(values[0]) == t.key && t.key.Kind() == reflect.Struct
+	if s.index != nil || !isWholeKey {
+		values = slices.Concat(s.prefix, values)
+	}
+	var list []byte
+	for at := 0; s.index != nil && at < len(s.index.fields) && len(values) > 0; at, values = at+1, values[1:] {
+		list = append(list, s.index.partFor(at, values[0])...)
+	}
+	kinds := t.kinds
+	for _, value := range values {
+		for _, part := range partsOf(reflect.ValueOf(value)) {
+			if len(kinds) == 0 || !part.IsValid() || partKind(part.Type()) != kinds[0] {
+				panic(fmt.Sprintf("a range of the table `%s` cannot have a %T here; its keys have the parts %v", t.name, value, t.kinds))
+			}
+			list, kinds = appendPart(list, part), kinds[1:]
+		}
+	}
+	return view(list)
+}
+
+// partFor encodes a value that is sought in one of the fields.
+func (x *tableIndex) partFor(at int, value any) []byte {
+	if value == nil {
+		return []byte{nullPart}
+	}
+	given := newVariable(reflect.TypeOf(value))
+	given.value.Set(reflect.ValueOf(value))
+	part := appendFieldPart(nil, given.plan, given.at)
+	if read, _ := cutPart(view(part)); part == nil || read != nil && x.kinds[at] != "" && x.kinds[at] != partKind(reflect.TypeOf(read)) {
+		panic(fmt.Sprintf("the index `%s` has no %T for `%s`; give a %s", x.table, value, x.fields[at].name, x.fields[at].plan.name))
+	}
+	return part
+}
+
+func (s *selection) span(t *table) keySpan {
+	span := keysWith(s.bound(t, nil))
+	if len(s.from) > 0 {
+		span.start = max(span.start, s.bound(t, s.from))
+	}
+	if len(s.below) > 0 {
+		span.end = min(span.end, s.bound(t, s.below))
+	}
+	if span.reverse = s.reverse; len(s.after) > 0 && s.reverse {
+		span.end = min(span.end, s.bound(t, s.after))
+	} else if len(s.after) > 0 {
+		span.start = max(span.start, s.bound(t, s.after)+beyondParts)
+	}
+	return span
+}
+
+// page fetches the next rows or entries, once the host knows what the call has done to them.
+func (s *selection) page(t *table, span keySpan, most int) ([]storedRow, bool) {
+	if s.index == nil {
+		t.saveAdded()
+		return span.page(t.name, most)
+	}
+	if t.mustBeReady(s.index); t.db.access == writeAccess {
+		t.reindexAll()
+	}
+	return span.page(s.index.table, most)
+}
+
+func (s *selection) each(t *table, yield func(*heldRow) bool) {
+	span, clears := s.span(t), t.clears
+	// A loop that moves its rows ahead in an index would meet them for ever.
+	yielded := map[*heldRow]bool{}
+	var page []storedRow
+	for left, size, more := s.limit, firstPageRows, true; left > 0 && t.clears == clears && (more || len(page) > 0); {
+		if len(page) == 0 {
+			page, more = s.page(t, span, min(size, left))
+			size = min(2*size, maxPageRows)
+			continue
+		}
+		next := page[0]
+		page = page[1:]
+		span.pass(next.key)
+		var row *heldRow
+		if s.index == nil {
+			row = t.holdStored(next)
+		} else {
+			_, key, _ := s.index.split(next.key)
+			if row = t.fetch(key); yielded[row] {
+				continue
+			}
+			if entry, _ := s.index.entry(key, row.at); entry != next.key {
+				// The page lacks the place to which the row has moved.
+				if row.at != nil && span.has(entry) {
+					page, more, size = nil, true, firstPageRows
+				}
+				continue
+			}
+			yielded[row] = true
+		}
+		if row.at != nil {
+			if left--; !yield(row) {
+				return
+			}
+		}
+	}
+}

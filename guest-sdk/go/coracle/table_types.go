@@ -1,0 +1,149 @@
+package coracle
+
+// Whether rows of one type can be read as another. Any SDK may have written the former.
+
+import (
+	"encoding/json"
+	"maps"
+	"math"
+	"reflect"
+	"slices"
+)
+
+// shape is empty, which means anything, for a type that is no object.
+func (l layoutRecord) shape() (shape record) {
+	_ = json.Unmarshal(l.Type, &shape)
+	return shape
+}
+
+func (l layoutRecord) equals(other layoutRecord) bool {
+	a, b := l.shape(), other.shape()
+	return l.Version == other.Version && misfit(a, b) == nil && misfit(b, a) == nil
+}
+
+func listIn(shape record, name string) []any {
+	list, _ := shape[name].([]any)
+	return list
+}
+
+// misfit says what would be lost or misread, or returns nil.
+func misfit(former, present any) *fault {
+	old, _ := former.(record)
+	own, _ := present.(record)
+	if choices := choicesOf(old); choices != nil {
+		for _, choice := range choices {
+			if wrong := misfit(choice, own); wrong != nil {
+				return wrong
+			}
+		}
+		return nil
+	}
+	if choices := choicesOf(own); choices != nil {
+		if slices.ContainsFunc(choices, func(choice any) bool { return misfit(old, choice) == nil }) {
+			return nil
+		}
+		return misfit(old, choices[0])
+	}
+	switch kind := own["type"]; {
+	case kind == nil, isBytesShape(old) && isBytesShape(own):
+		return nil
+	case kind != old["type"] && (kind != "number" || old["type"] != "integer"), isNarrower(old, own):
+		return faultf("it takes fewer values than before")
+	case kind == "array":
+		return misfitOfItems(old, own)
+	case kind == "object":
+		return misfitOfFields(old, own)
+	}
+	return nil
+}
+
+// choicesOf takes a union or an enum apart.
+func choicesOf(shape record) []any {
+	var choices []any
+	for _, value := range listIn(shape, "enum") {
+		choice := record{"const": value, "type": "object"}
+		switch value := value.(type) {
+		case nil:
+			choice = typed("null")
+		case bool:
+			choice["type"] = "boolean"
+		case string:
+			choice["type"] = "string"
+		case float64:
+			if choice["type"], choice["minimum"], choice["maximum"] = "number", value, value; value == math.Trunc(value) {
+				choice["type"] = "integer"
+			}
+		}
+		choices = append(choices, choice)
+	}
+	return append(choices, listIn(shape, "anyOf")...)
+}
+
+func isBytesShape(shape record) bool {
+	return shape["format"] == "byte" || shape["format"] == "base64" || shape["format"] == "octets"
+}
+
+func isNarrower(old, own record) bool {
+	bound := func(shape record, name string, otherwise float64) float64 {
+		// Some SDKs spell out the bounds of 64 bits, and others do not.
+		if number, has := shape[name].(float64); has && math.Abs(number) < 1<<63 {
+			return number
+		}
+		return otherwise
+	}
+	return bound(own, "minimum", math.Inf(-1)) > bound(old, "minimum", math.Inf(-1)) ||
+		bound(own, "maximum", math.Inf(1)) < bound(old, "maximum", math.Inf(1)) ||
+		own["const"] != nil && !reflect.DeepEqual(own["const"], old["const"]) ||
+		own["type"] == "string" && own["format"] != old["format"] && (own["format"] != nil || isBytesShape(old)) ||
+		old["format"] == "bigint" && own["format"] != "bigint"
+}
+
+func misfitOfItems(old, own record) *fault {
+	before, now := listIn(old, "prefixItems"), listIn(own, "prefixItems")
+	if now != nil && len(now) != len(before) {
+		return faultf("it has another number of items")
+	}
+	if before == nil {
+		return misfit(old["items"], own["items"])
+	}
+	for at, item := range before {
+		wanted := own["items"]
+		if now != nil {
+			wanted = now[at]
+		}
+		if wrong := misfit(item, wanted); wrong != nil {
+			wrong.inItem(at)
+			return wrong
+		}
+	}
+	return nil
+}
+
+func misfitOfFields(old, own record) *fault {
+	before, wasStruct := old["properties"].(record)
+	now, isStruct := own["properties"].(record)
+	for _, name := range slices.Sorted(maps.Keys(before)) {
+		wanted := now[name]
+		if !isStruct {
+			wanted = own["additionalProperties"]
+		} else if wanted == nil {
+			return faultf("the field `%s` is gone", name)
+		}
+		if wrong := misfit(before[name], wanted); wrong != nil {
+			wrong.inField(name)
+			return wrong
+		}
+	}
+	if _, hadOthers := old["additionalProperties"].(record); hadOthers || !wasStruct {
+		if isStruct {
+			return faultf("it could have any fields before")
+		}
+		return misfit(old["additionalProperties"], own["additionalProperties"])
+	}
+	for _, required := range listIn(own, "required") {
+		if name, _ := required.(string); before[name] == nil {
+			return faultf("the field `%s` is new, and is neither a pointer nor has omitzero", name)
+		}
+	}
+	return nil
+}
