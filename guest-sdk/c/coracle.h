@@ -668,6 +668,8 @@ static const char *const coracle_kinds[] = {"command", "query", "timer"};
 // The call that is being answered.
 static struct {
     bool is_command, waits;
+    // Only the host can take back a write to a table.
+    bool has_written;
     uint32_t position, count;
     uint64_t due;
     // There are `count` of them. The file writes to the bytes.
@@ -857,13 +859,13 @@ static int coracle_run_method(char *text, size_t size, int kind) {
     json arguments = {JSON_OBJECT};
     const char *flaw = coracle_parse_arguments(&arguments, text ? text : "", method);
     const struct coracle_function *function = &method->function;
-    coracle_running.waits = false;
+    coracle_running.waits = coracle_running.has_written = false;
     answer result = flaw ? refuse("%s: %s", name, flaw)
         : function->input == CORACLE_NONE ? CORACLE_CALL(void)() : CORACLE_CALL(json *)(&arguments);
     json_set(&arguments, JSON_NULL);
     if (flaw) return CORACLE_BAD_CALL;
     if (result == ACCEPTED) return coracle_check_result(method), ACCEPTED;
-    return (coracle_running.waits ? CORACLE_NOT_YET : REFUSED) | (method->checks_first ? 0 : CORACLE_UNDO);
+    return (coracle_running.waits ? CORACLE_NOT_YET : REFUSED) | (method->checks_first && !coracle_running.has_written ? 0 : CORACLE_UNDO);
 }
 
 answer coracle_query_methods(char *request, size_t size) {

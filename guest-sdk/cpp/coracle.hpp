@@ -714,6 +714,8 @@ constexpr std::string_view kinds[] = {"command", "query", "timer"};
 // The call that is being answered.
 constinit inline struct Running {
     bool is_command = false, waits = false;
+    // Only the host can take back a write to a table.
+    bool has_written = false;
     std::uint32_t position = 0, count = 0;
     std::uint64_t due = 0;
     // There are `count` of them.
@@ -894,11 +896,12 @@ inline Outcome run_method(std::string_view call, Kind kind) {
         return {bad_call, "there is no " + sought + "; there are " + (others.empty() ? "none" : others)};
     }
     bool fits;
-    running.waits = false;
+    running.waits = running.has_written = false;
     Result result = method->call(call.substr(name.size()), fits);
     if (result) return {succeeded, json_of(*result)};
     if (!fits) return {bad_call, std::move(result.error())};
-    return {(running.waits ? not_yet : refused) | (method->options.checks_first ? 0 : undo), std::move(result.error())};
+    bool is_unchanged = method->options.checks_first && !running.has_written;
+    return {(running.waits ? not_yet : refused) | (is_unchanged ? 0 : undo), std::move(result.error())};
 }
 
 // Answers commands up to the first that has to be undone.

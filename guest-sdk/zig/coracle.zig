@@ -15,6 +15,7 @@
 const std = @import("std");
 const json = @import("coracle_json.zig");
 const schema = @import("coracle_schema.zig");
+const store_use = @import("coracle_methods.zig").store_use;
 const main = @import("main.zig");
 
 const machine_name = for (std.meta.declarations(main)) |name| {
@@ -42,6 +43,9 @@ pub const Bytes = struct { bytes: []const u8 };
 
 /// A list in the state, as std.json.ArrayHashMap is a map. A std.ArrayList would write its capacity into the snapshot.
 pub const List = json.List;
+
+/// Ordered tables of bytes, which the node keeps on disk.
+pub const store = if (has_methods) @import("coracle_store.zig") else @compileError("tables need `pub const commands` in place of `apply`");
 
 /// An error that says more than its name. A named method is undone; what `apply` has changed before stays changed.
 pub fn refuse(comptime format: []const u8, arguments: anytype) error{Refused} {
@@ -254,7 +258,8 @@ comptime {
 /// Where the host puts what it passes. No import may be called here, so nothing can be said in the log.
 export fn cabi_realloc(_: usize, _: usize, alignment: usize, len: usize) [*]u8 {
     if (len == 0) return @ptrFromInt(alignment);
-    return arena.rawAlloc(len, .fromByteUnits(alignment), 0) orelse @trap();
+    const memory = if (store_use.is_asking) store_use.answers.allocator() else arena;
+    return memory.rawAlloc(len, .fromByteUnits(alignment), 0) orelse @trap();
 }
 
 var machine: Machine = .{};

@@ -21,6 +21,16 @@ const host = struct {
     extern "coracle:fsm/methods@0.1.0" fn due() u64;
 };
 
+/// What the running method has done with tables.
+pub const store_use = struct {
+    /// Only the host can take back such a write.
+    pub var has_written = false;
+    /// While this is set, the host's lists go into `answers`.
+    pub var is_asking = false;
+    /// Freed after each method. The arena of the call would keep the rows of a whole frame.
+    pub var answers: std.heap.ArenaAllocator = .init(std.heap.wasm_allocator);
+};
+
 /// `arena` lasts for a call. `reason` gives the words for an error of the author's.
 pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime reason: fn (anyerror) []const u8) type {
     return struct {
@@ -92,6 +102,8 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
                 return bad("{s}: the arguments do not fit: {t}{f}", .{ method.name, why, json.path });
             };
             const arguments = if (@typeInfo(@TypeOf(function)).@"fn".param_types.len == 1) .{machine} else .{ machine, given };
+            store_use.has_written = false;
+            defer _ = store_use.answers.reset(.free_all);
             // What is inlined has no name in the trace of a panic.
             const result: anyerror!schema.Result(function) = @call(.never_inline, function, arguments);
             const value = result catch |why| {
@@ -100,7 +112,7 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
                 return .{
                     .status = if (waits) .not_yet else .refused,
                     .text = if (waits) awaited else reason(why),
-                    .needs_undo = !method.checks_first,
+                    .needs_undo = !method.checks_first or store_use.has_written,
                 };
             };
             return .{ .status = .ok, .text = toJson(value) };

@@ -13,7 +13,7 @@ pub(crate) const C: Language = Language {
     name: "c",
     main: "main.c",
     templates: templates!("c" "c" "counter" "kv"),
-    files: files!("coracle.h" = "c/coracle.h" ".gitignore" = "gitignore"),
+    files: files!("coracle.h" = "c/coracle.h" "coracle_store.h" = "c/coracle_store.h" ".gitignore" = "gitignore"),
     tools: &[&COMPILER],
     build: |folder, _| {
         // C has no name for a program but this.
@@ -28,7 +28,7 @@ pub(crate) const CPP: Language = Language {
     name: "cpp",
     main: "main.cpp",
     templates: templates!("cpp" "cpp" "counter" "kv"),
-    files: files!("coracle.hpp" = "cpp/coracle.hpp" ".gitignore" = "gitignore"),
+    files: files!("coracle.hpp" = "cpp/coracle.hpp" "coracle_store.hpp" = "cpp/coracle_store.hpp" ".gitignore" = "gitignore"),
     tools: &[&COMPILER],
     build: |folder, _| {
         build(

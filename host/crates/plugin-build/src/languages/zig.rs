@@ -30,6 +30,7 @@ pub(crate) const ZIG: Language = Language {
     files: files!(
         "coracle.zig" = "zig/coracle.zig" "coracle_json.zig" = "zig/coracle_json.zig" ".gitignore" = "gitignore"
         "coracle_methods.zig" = "zig/coracle_methods.zig" "coracle_schema.zig" = "zig/coracle_schema.zig"
+        "coracle_store.zig" = "zig/coracle_store.zig"
     ),
     tools: &[&COMPILER],
     build,
