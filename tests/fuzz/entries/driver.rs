@@ -61,6 +61,7 @@ pub fn snapshot_header(is_image: bool) -> Vec<u8> {
         chain.push(index, &[], None);
     }
     let header = SnapshotHeader {
+        rows: None,
         group: GroupId(3),
         last: LogId {
             term: 2,

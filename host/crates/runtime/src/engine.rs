@@ -5,7 +5,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use coracle_contract::rows::Store;
+use coracle_contract::rows;
 use coracle_contract::{Digest, Fault, MachineSpec};
 use sha2::{Digest as _, Sha256};
 use wasmparser::WasmFeatures;
@@ -184,12 +184,12 @@ impl Engine {
 
     /// The same, whose guests keep their rows in this store instead of in memory.
     #[must_use]
-    pub fn with_store(mut self, store: Arc<dyn Store>) -> Self {
+    pub fn with_store(mut self, store: Arc<dyn rows::Store>) -> Self {
         self.budgets.store = Some(store);
         self
     }
 
-    pub fn store(&self) -> Option<Arc<dyn Store>> {
+    pub fn store(&self) -> Option<Arc<dyn rows::Store>> {
         self.budgets.store.clone()
     }
 
