@@ -25,6 +25,11 @@ pub(crate) use write::Writer;
 /// The name under which [`Value`](crate::Value) asks for tags, and hands them back.
 pub(crate) const KEEPS_TAGS: &str = "$coracle::Value";
 
+/// The name under which a table is serialized, and the error if it stands where none can.
+pub(crate) const TABLE: &str = "$coracle::Table";
+pub(crate) const MISPLACED_TABLE: &str = "a table must be and stay a field of the struct in `methods!`, whose fields may then \
+     have no `flatten`, and no attributes but `index`, `unique`, `version`, `serde`, `allow` and `expect`";
+
 /// The names of `serde_json`'s `RawValue`, and of its `Number` with the feature `arbitrary_precision`.
 const RAW_VALUE: &str = "$serde_json::private::RawValue";
 const RAW_NUMBER: &str = "$serde_json::private::Number";

@@ -106,6 +106,7 @@ pub mod methods; // named methods, timers and events
 mod short; // the macro for a state and two functions
 pub mod state;
 pub mod store;
+pub mod table;
 mod value; // a value of any type
 
 #[cfg(target_family = "wasm")]
@@ -123,6 +124,7 @@ pub use machine::StateMachine;
 pub use methods::{Context, Delay, Refusal, Wait};
 #[cfg(not(target_family = "wasm"))]
 pub use methods::{Ending, MethodHost};
+pub use table::Table;
 #[cfg(not(target_family = "wasm"))]
 pub use test_host::{Outcome, TestHost, check_restore};
 pub use value::{Tag, Value};

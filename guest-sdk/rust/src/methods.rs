@@ -31,6 +31,7 @@ pub use shape::shape;
 pub use test_host::{Ending, MethodHost};
 
 use crate::Error;
+pub use crate::table::fields::{FieldOf, NoTable, Tables, filler};
 
 /// A machine with methods. [`methods!`](crate::methods!) implements it.
 pub trait Methods: Default + 'static {
@@ -40,6 +41,8 @@ pub trait Methods: Default + 'static {
     const VERSION: &'static str;
     /// One item for each function of the `impl`: none if it is no method.
     const METHODS: &'static [Option<Method<Self>>];
+    /// None if no field is a table.
+    const TABLES: Option<Tables<Self>> = None;
 
     /// The declared topics, and the types of their events.
     fn events() -> Vec<(&'static str, Shape)>;

@@ -12,7 +12,7 @@ use std::io::{BufRead, Read, Write};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::Error;
-use crate::json::Writer;
+use crate::json::{Dialect, Reader, Writer};
 
 /// Bytes that cross to the host at a time.
 pub const CHUNK_BYTES: usize = 64 << 10;
@@ -123,6 +123,21 @@ fn parse<T: DeserializeOwned>(bytes: &[u8], reports: fn() -> bool) -> Result<T, 
         }
         false => another(error.within(state)),
     })
+}
+
+/// Reads a row of a table. Its tags count with or without a mark.
+pub(crate) fn read_row<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+    let (_, row) = mark::reader(str::from_utf8(bytes)?)?;
+    let read = Reader::new(row, Dialect::Marked).all();
+    Ok(read.map_err(|error| error.within(row))?)
+}
+
+/// Refuses a state for another reason than an unknown field.
+pub(crate) fn refusal(why: String) -> Error {
+    match is_asked_for_field() {
+        true => Error::new(r#"{"unknown_field":[]}"#),
+        false => Error::new(why),
+    }
 }
 
 fn is_asked_for_field() -> bool {

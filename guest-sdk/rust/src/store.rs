@@ -1,4 +1,5 @@
-//! Ordered tables of bytes, which the host keeps on disk (docs/contract-tables.md).
+//! Ordered tables of bytes, which the host keeps on disk (docs/contract-tables.md). Most machines want a
+//! [`Table`](crate::Table) instead; one that has any refuses upgrades while other tables have rows.
 //!
 //! Only a machine with methods may use them, and a query may only read. A write beyond the limits traps.
 
@@ -20,7 +21,7 @@ pub const MAX_KEY_BYTES: usize = 1 << 10;
 /// The most bytes that a value may have.
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
 /// A scan ends once its answer has so many bytes.
-const MAX_SCAN_BYTES: usize = 1 << 20;
+pub(crate) const MAX_SCAN_BYTES: usize = 1 << 20;
 
 thread_local! {
     /// Whether the present command has written, so that its refusal needs the undo.
@@ -41,7 +42,7 @@ pub struct Row {
 
 impl Row {
     /// Its size in the answer to a scan.
-    fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.key.len() + self.value.len() + 3 * size_of::<u32>()
     }
 }

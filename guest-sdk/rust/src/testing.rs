@@ -42,7 +42,10 @@ pub use timers::Timer;
 
 use crate::methods::Kind;
 use crate::methods::native::{Effect, Outcome, spell};
-use crate::{Delay, Environment};
+use crate::store::{self, Store};
+use crate::table::catalog::CATALOG;
+use crate::table::fields::{FILL, Opening};
+use crate::{Delay, Environment, Error};
 use timers::{Firing, Timers};
 
 /// Where `coracle test` begins too, in nanoseconds.
@@ -114,12 +117,13 @@ impl Options {
     }
 }
 
-/// A machine with its settings, clock, timers and events. Time passes, and timers fire, only in [`advance`](Self::advance).
+/// A machine with its settings, clock, tables, timers and events. Time passes, and timers fire, only in [`advance`](Self::advance).
 ///
 /// A call is undone by a snapshot, so fields that are not saved begin anew then.
 #[derive(Debug)]
 pub struct Harness<M> {
     state: M,
+    store: Store,
     world: World,
     caller: String,
     timers: Timers,
@@ -127,7 +131,7 @@ pub struct Harness<M> {
 }
 
 /// What a node would tell the machine.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct World {
     config: BTreeMap<String, String>,
     time: u64,
@@ -171,21 +175,67 @@ impl<M: Machine> Harness<M> {
             time: now,
             index: 0,
         };
+        let store = Store::default();
+        store.begin();
         let mut harness = Self {
             state: (M::EXPORTS.init)(&world.environment(None)).expect("the machine begins"),
+            store,
             world,
             caller: "test".to_owned(),
             timers: Timers::default(),
             events: Vec::new(),
         };
-        for (hook, arguments) in HOOKS {
-            if (M::EXPORTS.signatures)().iter().any(|it| it.name == hook) {
-                let command = format!("{hook} {arguments}");
-                let ran = harness.run(command.as_bytes(), Some(Firing::at(now)));
-                ran.expect("a hook succeeds");
-            }
-        }
+        harness.store.keep();
+        harness.call_hooks().expect("a hook succeeds");
         harness
+    }
+
+    /// Restores a copy of the state, rows and timers into the machine `N`, which may be `M`, and calls its hooks. New indexes
+    /// fill in [`advance`](Self::advance).
+    ///
+    /// # Errors
+    /// The upgrade is refused, or a hook fails.
+    pub fn upgrade<N: Machine>(&self) -> Result<Harness<N>, Error> {
+        let own = self.world.environment(None);
+        self.store.enter();
+        let saved = (M::EXPORTS.save)(&self.state, &own)?;
+        let store = self.store.fork();
+        store.begin();
+        if M::EXPORTS.has_tables && !N::EXPORTS.has_tables {
+            if let Some(name) = store::tables().keys().find(|it| !it.starts_with('.')) {
+                return Err(Error::new(format!(
+                    "table `{name}`: it has rows, and the machine has no tables: keep it, or make it a `DroppedTable`"
+                )));
+            }
+            store::clear(CATALOG);
+        }
+        let mut next = Harness {
+            state: (N::EXPORTS.load)(&own, &saved, Opening::Start)?,
+            store,
+            world: self.world.clone(),
+            caller: self.caller.clone(),
+            timers: self.timers.clone(),
+            events: Vec::new(),
+        };
+        next.store.keep();
+        match Harness::<N>::has_method(FILL) {
+            true => next.timers.set(FILL.into(), self.now(), self.now(), None),
+            false => next.timers.cancel(FILL),
+        }
+        next.call_hooks()?;
+        Ok(next)
+    }
+
+    fn has_method(name: &str) -> bool {
+        (M::EXPORTS.signatures)().iter().any(|it| it.name == name)
+    }
+
+    fn call_hooks(&mut self) -> Result<(), Failure> {
+        for (hook, arguments) in HOOKS.into_iter().filter(|it| Self::has_method(it.0)) {
+            let command = format!("{hook} {arguments}");
+            self.run(command.as_bytes(), Some(Firing::at(self.now())))?;
+        }
+        Ok(())
     }
 
     /// Calls a command or query as a client does. The arguments are `json!({..})` or a struct with their names, a tuple or an
@@ -234,6 +284,7 @@ impl<M: Machine> Harness<M> {
     /// As [`apply`](Self::apply).
     pub fn query(&self, request: impl AsRef<[u8]>) -> Result<String, Failure> {
         let environment = self.world.environment(Some(&self.caller));
+        self.store.enter();
         let answer = caught(|| (M::EXPORTS.query)(&self.state, environment, request.as_ref()));
         answer?.result()
     }
@@ -279,6 +330,7 @@ impl<M: Machine> Harness<M> {
 
     /// The machine itself.
     pub fn state(&self) -> &M {
+        self.store.enter();
         &self.state
     }
 
@@ -289,11 +341,14 @@ impl<M: Machine> Harness<M> {
         let before = (M::EXPORTS.save)(&self.state, &own);
         let caller = timer.is_none().then_some(&*self.caller);
         let (environment, due) = (self.world.environment(caller), timer.map(|it| it.due));
+        self.store.begin();
         let outcome = caught(|| (M::EXPORTS.apply)(&mut self.state, environment, due, command));
         if outcome.as_ref().map_or(true, Outcome::is_undone) {
-            let loaded = before.and_then(|saved| (M::EXPORTS.load)(&own, &saved));
+            self.store.undo();
+            let loaded = before.and_then(|saved| (M::EXPORTS.load)(&own, &saved, Opening::Undo));
             self.state = loaded.expect("to undo a call, the state must go through a snapshot");
         }
+        self.store.keep();
         let mut outcome = outcome?;
         for effect in outcome.effects.drain(..) {
             match effect {

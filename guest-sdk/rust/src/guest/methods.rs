@@ -4,6 +4,7 @@
 use super::bindings::coracle::fsm::methods::{declare, due};
 use super::{Description, NOT_STARTED, Sink, Slot, Source};
 use crate::methods::{self, Methods};
+use crate::table::fields::{Opening, opened};
 use crate::{Context, Environment};
 
 /// `describe`.
@@ -17,12 +18,14 @@ pub fn describe<M: Methods>() -> Description {
 
 /// `init`.
 pub fn init<M: Methods>(slot: &Slot<M>) -> Result<(), Vec<u8>> {
-    super::begin(slot, Ok(M::default()))
+    super::begin(slot, opened(M::default(), Opening::Start))
 }
 
 /// `restore`.
 pub fn restore<M: Methods>(slot: &Slot<M>, source: Source) -> Result<(), Vec<u8>> {
-    super::load(slot, source, M::load)
+    super::load(slot, source, |source| {
+        opened(M::load(source)?, Opening::Start)
+    })
 }
 
 /// `apply`.

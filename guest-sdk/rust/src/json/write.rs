@@ -6,7 +6,10 @@ use serde::Serialize;
 use serde::ser::{self, Error as _};
 
 use super::sharing::Sharing;
-use super::{ESCAPE, Error, KEEPS_TAGS, NAN_BITS, RAW_NUMBER, RAW_VALUE, Result, Scanner, TAG};
+use super::{
+    ESCAPE, Error, KEEPS_TAGS, MISPLACED_TABLE, NAN_BITS, RAW_NUMBER, RAW_VALUE, Result, Scanner,
+    TABLE, TAG,
+};
 use crate::state::CHUNK_BYTES;
 
 /// The one `f32` whose fewest digits give its neighbour if they are read as an `f64` first, as in a buffer of serde.
@@ -26,6 +29,9 @@ pub(crate) struct Writer<'s> {
     fields: Vec<&'static str>,
     keys: Vec<u8>,
     sharing: Sharing,
+    /// The fields that were left out as tables, and whether the next value is one.
+    pub(crate) tables: Vec<&'static str>,
+    is_table: bool,
     pub(crate) needs_mark: bool,
     pub(crate) has_skipped: bool,
 }
@@ -46,6 +52,8 @@ impl<'s> Writer<'s> {
             fields: Vec::new(),
             keys: Vec::new(),
             sharing: Sharing::default(),
+            tables: Vec::new(),
+            is_table: false,
             needs_mark: false,
             has_skipped: false,
         }
@@ -234,6 +242,13 @@ impl<'s> Writer<'s> {
     }
 }
 
+/// The type tells it before the field's name is written, and the compiler can work it out.
+#[inline]
+fn is_table<T: ?Sized>() -> bool {
+    let name = std::any::type_name::<T>();
+    name.starts_with("coracle_guest::table::Table<") || name == "coracle_guest::table::DroppedTable"
+}
+
 /// The name that a key spells, for an error.
 fn name_in(json: &[u8]) -> String {
     let json = String::from_utf8_lossy(json);
@@ -339,8 +354,12 @@ impl<'w, 's> ser::Serializer for &'w mut Writer<'s> {
         self.serialize_none()
     }
 
-    fn serialize_unit_struct(self, _: &str) -> Result<()> {
-        self.serialize_none()
+    fn serialize_unit_struct(self, name: &str) -> Result<()> {
+        match name {
+            TABLE if std::mem::take(&mut self.is_table) => Ok(()),
+            TABLE => Err(Error::new(MISPLACED_TABLE)),
+            _ => self.serialize_none(),
+        }
     }
 
     fn serialize_unit_variant(self, _: &str, _: u32, name: &str) -> Result<()> {
@@ -466,6 +485,10 @@ impl Parts<'_, '_> {
     fn field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<()> {
         match self.is_loose {
             true => self.writer.is_raw = true,
+            false if is_table::<T>() && self.writer.is_state() && self.names == 0 => {
+                self.writer.tables.push(name);
+                self.writer.is_table = true;
+            }
             false => self.name(name)?,
         }
         let written = self.writer.value(value);

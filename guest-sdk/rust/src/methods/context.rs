@@ -110,11 +110,15 @@ impl Context {
     /// As `after`.
     #[track_caller]
     pub fn at(&self, time: u64, method: &str, arguments: impl Serialize) {
-        let command = self.command(method, &arguments);
+        self.set_timer(time, &self.command(method, &arguments));
+    }
+
+    #[track_caller]
+    pub(crate) fn set_timer(&self, time: u64, command: &[u8]) {
         let out = &mut *self.effect(SET);
         // To the host, a due time of 0 means that no timer calls.
         out.extend_from_slice(&time.max(1).to_le_bytes());
-        sized(out, |out| out.extend_from_slice(&command));
+        sized(out, |out| out.extend_from_slice(command));
     }
 
     /// Removes the timer with this method and these arguments, if there is one.

@@ -5,6 +5,7 @@
 use super::context::check_topic;
 use super::{Call, Context, Failure, Kind, Method, Methods, Refusal, Target, find, sized};
 use crate::store::HAS_WRITTEN;
+use crate::table::fields::finish;
 use crate::{BadFrame, commands};
 
 pub(super) const OK: u8 = 0;
@@ -67,7 +68,15 @@ fn apply<M: Methods>(machine: &mut M, context: &Context, command: &[u8], out: &m
             undo = 0;
         }
         let mut call = Call::new(&method.signature, arguments);
-        (method.run)(Target::Change(machine, context), &mut call, out)
+        let start = out.len();
+        let ran = (method.run)(Target::Change(machine, context), &mut call, out);
+        let finished = finish(machine, ran.is_ok());
+        if finished.is_err() {
+            // The method has not known of this refusal, so it has not checked first.
+            undo = UNDO;
+            out.truncate(start);
+        }
+        finished.and(ran)
     });
     if HAS_WRITTEN.get() {
         undo = UNDO;
@@ -94,7 +103,11 @@ pub(crate) fn query<M: Methods>(
     let mut answer = Vec::new();
     let ran = split::<M>(request, &[Kind::Query]).and_then(|(method, arguments)| {
         let mut call = Call::new(&method.signature, arguments);
-        (method.run)(Target::Read(machine, context), &mut call, &mut answer)
+        // A query that has panicked in a unit test may have left a refusal behind.
+        #[cfg(not(target_family = "wasm"))]
+        drop(finish(machine, false));
+        let ran = (method.run)(Target::Read(machine, context), &mut call, &mut answer);
+        finish(machine, false).and(ran)
     });
     match ran {
         Ok(()) => Ok(answer),

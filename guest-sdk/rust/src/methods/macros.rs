@@ -51,8 +51,58 @@
 /// - The schema has the types as their `Deserialize` reads them. A result without that trait is "any".
 /// - The host calls the timer methods `on_start()` and `on_members(index, voters, learners, witnesses)`.
 /// - `events` is optional, and names topics or their beginnings with the types of their events.
+/// - A field of the struct may be a [`Table`](crate::Table).
 #[macro_export]
 macro_rules! methods {
+    // Attributes are listed by name, for sorting them by recursion would limit the number of fields.
+    (
+        $(#[$about:meta])* $visibility:vis struct $machine:ident {
+            $(
+                $(#[
+                    $(doc = $doc:tt)? $(serde $serde:tt)? $(allow $allow:tt)? $(expect $expect:tt)?
+                    $(index($($index:ident),+))? $(unique($($unique:ident),+))?
+                    $(version($version:expr $(, $migrate:expr)?))?
+                ])*
+                $access:vis $field:ident: $Field:ty
+            ),+ $(,)?
+        }
+        impl $($functions:tt)+
+    ) => {
+        #[derive(Debug, Default, ::serde::Serialize, ::serde::Deserialize)]
+        #[serde(default)]
+        $(#[$about])*
+        $visibility struct $machine {
+            $(
+                $($(#[doc = $doc])? $(#[serde $serde])? $(#[allow $allow])? $(#[expect $expect])?)*
+                $access $field: $Field,
+            )+
+        }
+
+        impl $machine {
+            const CORACLE_TABLES: Option<$crate::methods::Tables<Self>> = {
+                #[allow(unused_imports, reason = "the types of the fields decide")]
+                use $crate::methods::NoTable as _;
+
+                match $($crate::methods::FieldOf::<$Field>::IS_TABLE)|+ {
+                    false => None,
+                    true => Some($crate::methods::Tables::<Self>::new(
+                        &[$($($(stringify!($($index)+),)? $(stringify!($($unique)+),)?)*)+],
+                        |_machine| {$(
+                            let _table = &mut _machine.$field;
+                            $(
+                                $(_table.declare_index(&[$(stringify!($index)),+], false);)?
+                                $(_table.declare_index(&[$(stringify!($unique)),+], true);)?
+                                $(_table.declare_version($version, &[$($migrate)?]);)?
+                            )*
+                        )+},
+                        |machine| vec![$($crate::methods::FieldOf::<$Field>::as_table(&machine.$field)),+],
+                    )),
+                }
+            };
+        }
+
+        $crate::methods! { impl $($functions)+ }
+    };
     ($(#[$about:meta])* $visibility:vis struct $machine:ident { $($fields:tt)* } $($functions:tt)+) => {
         #[derive(Debug, Default, ::serde::Serialize, ::serde::Deserialize)]
         #[serde(default)]
@@ -79,7 +129,7 @@ macro_rules! methods {
 
         const _: () = {
             #[allow(unused_imports, reason = "the types of the machine decide")]
-            use $crate::methods::{Infallible as _, Untyped as _};
+            use $crate::methods::{Infallible as _, NoTable as _, Untyped as _};
 
             impl $crate::methods::Methods for $machine {
                 const NAME: &'static str = env!("CARGO_PKG_NAME");
@@ -88,8 +138,10 @@ macro_rules! methods {
                     $($crate::method! {
                         @marks entry [] [] [] [$([$($attribute)*])*] $parameters
                         { $name [$($Result)?] }
-                    }),*
+                    },)*
+                    $crate::methods::filler::<Self>(),
                 ];
+                const TABLES: Option<$crate::methods::Tables<Self>> = Self::CORACLE_TABLES;
 
                 fn events() -> Vec<(&'static str, $crate::methods::Shape)> {
                     vec![$($(

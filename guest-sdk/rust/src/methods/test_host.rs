@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use super::native::{Effect, Outcome};
 use super::{Context, Delay, Kind, Methods, ON_START, apply_frame, find, query};
+use crate::store::Store;
+use crate::table::fields::{Opening, opened};
 use crate::test_host::frame;
 use crate::testing::Failure;
 use crate::{Environment, Error, state};
@@ -32,6 +34,7 @@ pub enum Ending {
 #[derive(Debug)]
 pub struct MethodHost<M> {
     machine: M,
+    store: Store,
     /// That of commands.
     context: Context,
     /// When each is due, and how many were set before it.
@@ -53,23 +56,31 @@ impl<M: Methods> MethodHost<M> {
     }
 
     /// Creates the machine in this environment, and calls its `on_start`.
+    ///
+    /// # Panics
+    /// A table is declared wrongly.
     pub fn with(environment: Environment) -> Self {
-        Self::begin(M::default(), environment)
+        Self::begin(M::default(), environment).expect("the machine begins")
     }
 
-    /// Creates the machine from a snapshot, which has no timers, and calls its `on_start`.
+    /// Creates the machine from a snapshot, which has no timers and no rows of tables, and calls its `on_start`.
     ///
     /// # Errors
     /// The snapshot does not fit.
     pub fn restore(mut snapshot: &[u8]) -> Result<Self, Error> {
         let machine = M::load(&mut snapshot)?;
         state::end(&mut snapshot)?;
-        Ok(Self::begin(machine, Environment::test()))
+        Self::begin(machine, Environment::test())
     }
 
-    fn begin(machine: M, environment: Environment) -> Self {
+    fn begin(machine: M, environment: Environment) -> Result<Self, Error> {
+        let store = Store::default();
+        store.begin();
+        let machine = opened(machine, Opening::Start)?;
+        store.keep();
         let mut host = Self {
             machine,
+            store,
             context: Context::of_commands::<M>(environment, None),
             timers: BTreeMap::new(),
             timers_set: 0,
@@ -78,7 +89,7 @@ impl<M: Methods> MethodHost<M> {
         if find::<M>(ON_START.as_bytes(), &[Kind::Timer]).is_ok() {
             host.fire(ON_START);
         }
-        host
+        Ok(host)
     }
 
     /// Applies a client's command, such as `push {"job":"a"}`.
@@ -105,6 +116,7 @@ impl<M: Methods> MethodHost<M> {
     /// # Errors
     /// It is refused, or does not fit.
     pub fn query(&mut self, request: &str) -> Result<String, String> {
+        self.store.enter();
         let effects = self.context.effects.take();
         let answer = query(&self.machine, &self.context, request.as_bytes());
         self.context.effects = effects;
@@ -170,13 +182,17 @@ impl<M: Methods> MethodHost<M> {
         self.enter(time);
         self.context.due = due;
         let before = self.snapshot().expect("the state can be saved");
+        self.store.begin();
         let outcomes = apply_frame(&mut self.machine, &mut self.context, &frame(&[command]))
             .expect("the frame was just built");
         self.context.due = None;
         let mut outcome = Outcome::read(&outcomes);
         if outcome.is_undone() {
-            self.machine = M::load(&mut &before[..]).expect("the state can be restored");
+            self.store.undo();
+            let loaded = M::load(&mut &before[..]).and_then(|it| opened(it, Opening::Undo));
+            self.machine = loaded.expect("the state can be restored");
         }
+        self.store.keep();
         outcome.effects.drain(..).for_each(|it| self.keep(it));
         match outcome.result() {
             Ok(result) => Ending::Ok(result),

@@ -2,6 +2,7 @@
 
 use crate::methods::native::{self, Outcome};
 use crate::methods::{Methods, Signature};
+use crate::table::fields::{Opening, opened};
 use crate::test_host::frame;
 use crate::{Environment, Error, StateMachine, state};
 
@@ -16,9 +17,10 @@ pub trait Machine: Sized + 'static {
 #[derive(Debug)]
 pub struct Exports<M> {
     pub(super) signatures: fn() -> Vec<&'static Signature>,
+    pub(super) has_tables: bool,
     pub(super) init: fn(&Environment) -> Result<M, Error>,
     pub(super) save: fn(&M, &Environment) -> Result<Vec<u8>, Error>,
-    pub(super) load: fn(&Environment, &[u8]) -> Result<M, Error>,
+    pub(super) load: fn(&Environment, &[u8], Opening) -> Result<M, Error>,
     pub(super) apply: fn(&mut M, Environment, Option<u64>, &[u8]) -> Outcome,
     pub(super) query: fn(&M, Environment, &[u8]) -> Outcome,
 }
@@ -26,12 +28,13 @@ pub struct Exports<M> {
 impl<M: Methods> Exports<M> {
     pub const OF_METHODS: Self = Self {
         signatures: native::signatures::<M>,
-        init: |_| Ok(M::default()),
+        has_tables: M::TABLES.is_some(),
+        init: |_| opened(M::default(), Opening::Start),
         save: |machine, _| {
             let mut sink = Vec::new();
             machine.save(&mut sink).map(|()| sink)
         },
-        load: |_, mut saved| M::load(&mut saved),
+        load: |_, mut saved, opening| opened(M::load(&mut saved)?, opening),
         apply: native::apply::<M>,
         query: native::query::<M>,
     };
@@ -40,12 +43,13 @@ impl<M: Methods> Exports<M> {
 impl<M: StateMachine> Machine for M {
     const EXPORTS: Exports<Self> = Exports {
         signatures: Vec::new,
+        has_tables: false,
         init: M::init,
         save: |machine, environment| {
             let mut sink = Vec::new();
             machine.snapshot(environment, &mut sink).map(|()| sink)
         },
-        load: |environment, mut saved| {
+        load: |environment, mut saved, _| {
             let machine = M::restore(environment, &mut saved)?;
             state::end(&mut saved).map(|()| machine)
         },

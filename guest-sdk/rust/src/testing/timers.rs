@@ -43,7 +43,7 @@ impl Firing {
 }
 
 /// Each with its command. They are sorted by their times, and then in the order in which they were set.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Timers(Vec<(String, Firing)>);
 
 impl Timers {
@@ -80,7 +80,7 @@ impl Timers {
 
     pub(super) fn listed(&self) -> Vec<Timer> {
         let listed = self.0.iter().map(|(command, timer)| {
-            let (method, arguments) = command.split_once(' ').expect("a timer has arguments");
+            let (method, arguments) = command.split_once(' ').unwrap_or((command, "{}"));
             Timer {
                 method: method.to_owned(),
                 arguments: parsed(arguments),

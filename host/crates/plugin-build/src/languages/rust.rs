@@ -50,7 +50,7 @@ macro_rules! sdk {
 pub(crate) const RUST: Language = Language {
     name: "rust",
     main: "src/lib.rs",
-    templates: templates!("rust" "rs" "counter" "kv" "lock" "queue" "config" "ledger"),
+    templates: templates!("rust" "rs" "counter" "kv" "lock" "queue" "config" "ledger" "shop"),
     files: sdk!(
         "environment.rs" "error.rs" "export.rs" "format.rs" "frame.rs" "guest.rs" "json.rs" "json/error.rs"
         "json/foreign.rs" "json/members.rs" "json/number.rs" "json/probe.rs" "json/read.rs" "json/sample.rs"
@@ -58,7 +58,8 @@ pub(crate) const RUST: Language = Language {
         "state/check.rs" "state/mark.rs" "state/tagged.rs" "state/tagged/read.rs" "test_host.rs" "value.rs"
         "guest/methods.rs" "json/arguments.rs" "methods.rs" "methods/call.rs" "methods/context.rs" "methods/dispatch.rs"
         "methods/macros.rs" "methods/refusal.rs" "methods/schema.rs" "methods/shape.rs" "methods/test_host.rs"
-        "methods/known.rs" "store.rs" "store/imported.rs" "store/memory.rs"
+        "methods/known.rs" "store.rs" "store/imported.rs" "store/memory.rs" "table.rs" "table/catalog.rs"
+        "table/fields.rs" "table/index.rs" "table/key.rs" "table/open.rs" "table/restore.rs" "table/scan.rs" "table/types.rs"
         "methods/timer.rs" "methods/trace.rs" "methods/native.rs" "testing.rs" "testing/exports.rs" "testing/timers.rs"
     ),
     tools: &[&CARGO, &WASM],

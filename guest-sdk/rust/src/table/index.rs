@@ -1,0 +1,138 @@
+//! The entries of an index, and how a new index gets them.
+
+use data_encoding::HEXLOWER_PERMISSIVE as HEX;
+
+use super::catalog::{Progress, State};
+use super::fields::Typed;
+use super::key;
+use super::open::Open;
+use crate::{Environment, Level, Value, state, store};
+
+/// A slice ends after so many rows, or once it has so many bytes.
+const MAX_SLICE_ROWS: u32 = 500;
+const MAX_SLICE_BYTES: usize = 256 << 10;
+
+#[derive(Clone)]
+pub(super) struct Index {
+    pub(super) name: String,
+    pub(super) fields: Vec<&'static str>,
+    pub(super) is_unique: bool,
+}
+
+/// What an index has for one row.
+#[derive(PartialEq)]
+pub(super) struct IndexEntry {
+    pub(super) key: Vec<u8>,
+    /// The beginning of the key, if no other entry may have it.
+    pub(super) claim: Option<Vec<u8>>,
+}
+
+pub(super) fn parsed(json: &[u8]) -> Result<Value, String> {
+    state::read_row(json).map_err(|it| it.to_string())
+}
+
+impl Index {
+    pub(super) fn new(fields: &[&'static str], is_unique: bool) -> Self {
+        let fields = Vec::from_iter(fields.iter().map(|it| it.trim_start_matches("r#")));
+        Self {
+            name: fields.join(","),
+            fields,
+            is_unique,
+        }
+    }
+
+    pub(super) fn table(&self, of: &str) -> String {
+        [of, ".", &self.name].concat()
+    }
+
+    pub(super) fn progress(&self, version: u32, state: State) -> Progress {
+        Progress {
+            unique: self.is_unique,
+            version,
+            state,
+            after: None,
+            reason: None,
+        }
+    }
+
+    pub(super) fn entry(&self, key: &[u8], row: &Value) -> Result<IndexEntry, String> {
+        let named = |why| {
+            format!(
+                "the row {} does not fit the index `{}`: {why}",
+                key::shown(key),
+                self.name
+            )
+        };
+        let part = |field: &&str| match row.get(field) {
+            Some(list @ Value::List(_)) => Err(named(key::unfit(list))),
+            part => Ok(part.cloned().unwrap_or_default()),
+        };
+        let parts: Vec<_> = self.fields.iter().map(part).collect::<Result<_, _>>()?;
+        let values = key::encode(&parts).map_err(named)?;
+        Ok(IndexEntry {
+            key: key::limited([&values, key].concat()).map_err(named)?,
+            claim: (self.is_unique && !parts.contains(&Value::Null)).then_some(values),
+        })
+    }
+
+    /// The key of the row that an entry stands for.
+    pub(super) fn row_key<'e>(&self, mut entry: &'e [u8]) -> &'e [u8] {
+        for _ in &self.fields {
+            key::take(&mut entry);
+        }
+        entry
+    }
+
+    pub(super) fn check_unique(&self, table: &str, values: &[u8]) -> Result<(), String> {
+        if store::scan(&self.table(table), values, &key::above(values), false, 2).len() < 2 {
+            return Ok(());
+        }
+        let (name, values) = (&self.name, key::shown(values));
+        Err(format!(
+            "`{name}` is unique, and two rows have {values}: give one of them another value"
+        ))
+    }
+}
+
+/// Fills the next slice. A row that does not fit fails the index.
+pub(super) fn fill_slice(table: &dyn Typed, open: &Open, index: &Index, environment: &Environment) {
+    let mut progress = index.progress(open.declared.version, State::Filling);
+    match add_entries(table, open, index) {
+        Ok(Some(last)) => progress.after = Some(HEX.encode(&last)),
+        Ok(None) => progress.state = State::Ready,
+        Err(why) => {
+            let name = index.table(open.name);
+            store::clear(&name);
+            environment.log(
+                Level::Error,
+                format!("the index `{name}` has failed: {why}"),
+            );
+            (progress.state, progress.reason) = (State::Failed, Some(why));
+        }
+    }
+    open.set_progress(index, progress);
+}
+
+/// Answers the last key that is done, if more may follow.
+fn add_entries(table: &dyn Typed, open: &Open, index: &Index) -> Result<Option<Vec<u8>>, String> {
+    let after = open.progress(index).after.unwrap_or_default();
+    let mut start = HEX.decode(after.as_bytes()).unwrap_or_default();
+    start.push(0);
+    let (name, mut bytes) = (index.table(open.name), 0);
+    for (row, done) in store::scan(open.name, &start, &[], false, MAX_SLICE_ROWS)
+        .into_iter()
+        .zip(1..)
+    {
+        let json = table.renewed(&row)?;
+        let entry = index.entry(&row.key, &parsed(&json)?)?;
+        store::put(&name, &entry.key, 0, &[]);
+        if let Some(values) = entry.claim {
+            index.check_unique(open.name, &values)?;
+        }
+        bytes += row.bytes().max(json.len());
+        if done == MAX_SLICE_ROWS || bytes >= MAX_SLICE_BYTES {
+            return Ok(Some(row.key));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,232 @@
+//! Takes over the rows of the plugin before, or says why that would lose or misread some.
+
+use std::collections::BTreeMap;
+
+use super::catalog::{CATALOG, Entry, Layout, State};
+use super::fields::{Declared, Typed};
+use super::key::Keys;
+use super::open::Open;
+use super::scan::Pages;
+use super::types;
+use crate::store::{self, Store};
+
+/// So many rows at each end of a table are read on trial.
+const SAMPLED_ROWS: usize = 100;
+
+/// The machine's tables by name. A dropped one is none.
+type Fields<'a> = [(&'static str, Option<&'a dyn Typed>)];
+
+/// The number of rows of each layout.
+type Counts = BTreeMap<u32, u64>;
+
+fn declared<'a>(fields: &Fields<'a>) -> impl Iterator<Item = (&'static str, &'a dyn Typed)> {
+    fields
+        .iter()
+        .filter_map(|&(name, table)| Some((name, table?)))
+}
+
+/// For `init` and `restore`.
+pub(super) fn start(fields: &Fields<'_>) -> Result<(), String> {
+    let mut stored = store::tables();
+    drop_others(fields, &stored)?;
+    for (position, (name, table)) in declared(fields).enumerate() {
+        let open = connect(name, position, table)?;
+        let counts = stored.remove(name).unwrap_or_default();
+        check_indexes(&open.declared).map_err(|why| open.named(why))?;
+        check_layouts(open, &counts).map_err(|why| open.named(why))?;
+        update_catalog(open, &counts);
+        sample(table, open)?;
+        table.finish(true)?;
+    }
+    Ok(())
+}
+
+/// Goes on with the catalog as it is.
+#[cfg(not(target_family = "wasm"))]
+pub(super) fn resume(fields: &Fields<'_>) -> Result<(), String> {
+    let mut tables = declared(fields).enumerate();
+    tables.try_for_each(|(position, (name, table))| connect(name, position, table).map(drop))
+}
+
+fn connect<'t>(
+    name: &'static str,
+    position: usize,
+    table: &'t dyn Typed,
+) -> Result<&'t Open, String> {
+    if name.contains('.') {
+        return Err(format!(
+            "table `{name}`: a dot marks an index, so give it another name"
+        ));
+    }
+    let (declared, entry) = (table.declared(), Entry::load(name)?);
+    let keys = Keys::of(&declared.key).ok_or_else(|| {
+        format!("table `{name}`: its key must be a string, an integer, a bool, a `Vec<u8>` or a tuple of these")
+    })?;
+    let is_equal =
+        |it: &Layout| it.version == declared.version && types::are_equal(&it.shape, &declared.row);
+    let layout = match entry.layouts.iter().find(|it| is_equal(it.1)) {
+        Some((number, _)) => *number,
+        None => entry.layouts.keys().max().map_or(1, |last| last + 1),
+    };
+    Ok(table.slot().get_or_init(|| Open {
+        name,
+        position,
+        store: Store::current(),
+        declared,
+        keys,
+        layout,
+        entry: entry.into(),
+        pending: Default::default(),
+    }))
+}
+
+/// Deletes the dropped tables, and forgets the empty ones that are not declared.
+fn drop_others(fields: &Fields<'_>, stored: &BTreeMap<String, Counts>) -> Result<(), String> {
+    let (mut catalog, mut indexes) = (Pages::all(CATALOG, false), Vec::new());
+    while let Some(row) = catalog.next(&Store::current(), usize::MAX) {
+        let name = String::from_utf8_lossy(&row.key);
+        let own = Entry::load(&name)?.indexes.into_keys();
+        let own = Vec::from_iter(own.map(|index| format!("{name}.{index}")));
+        if !declared(fields).any(|it| it.0 == name) {
+            own.iter().for_each(|it| store::clear(it));
+            store::remove(CATALOG, &row.key);
+        }
+        indexes.extend(own);
+    }
+    for name in stored
+        .keys()
+        .filter(|it| !it.starts_with('.') && !indexes.contains(it))
+    {
+        match fields.iter().find(|it| it.0 == name) {
+            Some((_, Some(_))) => {}
+            Some((_, None)) => store::clear(name),
+            None => {
+                return Err(format!(
+                    "table `{name}`: it has rows, and is not declared: keep it, or delete them with the field `{name}: DroppedTable`"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn check_indexes(declared: &Declared) -> Result<(), String> {
+    for (number, index) in declared.indexes.iter().enumerate() {
+        if declared.indexes[..number]
+            .iter()
+            .any(|it| it.name == index.name)
+        {
+            return Err(format!(
+                "the index `{}` is declared twice: remove one",
+                index.name
+            ));
+        }
+        if let Some(field) = index
+            .fields
+            .iter()
+            .find(|it| !types::can_index(&declared.row, it))
+        {
+            return Err(format!(
+                "`{field}` cannot be indexed: name a field of the rows that is a string, an integer or a bool"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn check_layouts(open: &Open, counts: &Counts) -> Result<(), String> {
+    let (entry, new) = (open.entry.borrow(), open.declared.version);
+    for number in counts.keys() {
+        let Some(Layout { version, shape }) = entry.layouts.get(number) else {
+            return Err(
+                "its rows are not in the catalog: give the typed table another name".into(),
+            );
+        };
+        if entry.key != open.keys.kinds {
+            let (old, new) = (&entry.key, &open.keys.kinds);
+            return Err(format!(
+                "its keys were {old:?}, and are {new:?}: keep them, and copy the rows into a new table"
+            ));
+        }
+        if *version > new {
+            return Err(format!(
+                "rows have version {version}, and this plugin has {new}: take a plugin that knows them"
+            ));
+        }
+        if *version < new && !open.declared.migrates {
+            return Err(format!(
+                "rows have version {version}, and there is no migration: add one with `#[version({new}, migrate)]`"
+            ));
+        }
+        if *version == new {
+            let next = new.saturating_add(1);
+            types::check(shape, &open.declared.row, "row").map_err(|why| {
+                format!("{why}: add a migration with `#[version({next}, migrate)]`")
+            })?;
+        }
+    }
+    Ok(())
+}
+
+fn update_catalog(open: &Open, counts: &Counts) {
+    let (old, version) = (open.entry.take(), open.declared.version);
+    let mut new = Entry {
+        key: open.keys.kinds.clone(),
+        layouts: old.layouts.clone(),
+        indexes: BTreeMap::new(),
+    };
+    let shape = open.declared.row.clone();
+    new.layouts
+        .entry(open.layout)
+        .or_insert(Layout { version, shape });
+    // What stands in for a field that rows lack may differ in a new layout.
+    let may_differ = |field: &&str| {
+        let lacks = |number| old.layouts[number].shape["properties"][field].is_null();
+        !old.layouts.contains_key(&open.layout) && counts.keys().any(lacks)
+    };
+    let state = if counts.is_empty() {
+        State::Ready
+    } else {
+        State::Filling
+    };
+    for index in &open.declared.indexes {
+        let kept = old.indexes.get(&index.name).filter(|it| {
+            (it.unique, it.version) == (index.is_unique, version)
+                && it.state != State::Failed
+                && !index.fields.iter().any(may_differ)
+        });
+        let progress = kept.cloned().unwrap_or_else(|| {
+            store::clear(&index.table(open.name));
+            index.progress(version, state)
+        });
+        new.indexes.insert(index.name.clone(), progress);
+    }
+    for gone in old
+        .indexes
+        .keys()
+        .filter(|it| !new.indexes.contains_key(*it))
+    {
+        store::clear(&format!("{}.{gone}", open.name));
+    }
+    // Unused layouts alone are no reason to write, so that the same plugin's `restore` changes nothing.
+    if new != old {
+        new.layouts
+            .retain(|number, _| *number == open.layout || counts.contains_key(number));
+        new.save(open.name);
+    }
+    open.entry.replace(new);
+}
+
+fn sample(table: &dyn Typed, open: &Open) -> Result<(), String> {
+    let mut unread = usize::try_from(open.count()).unwrap_or(usize::MAX);
+    for is_reversed in [false, true] {
+        let mut pages = Pages::all(open.name, is_reversed);
+        for wanted in (1..=unread.min(SAMPLED_ROWS)).rev() {
+            if let Some(row) = pages.next(&open.store, wanted) {
+                table.renewed(&row)?;
+            }
+        }
+        unread = unread.saturating_sub(SAMPLED_ROWS);
+    }
+    Ok(())
+}

@@ -1,0 +1,292 @@
+//! Ranges of rows, fetched in growing pages.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::marker::PhantomData;
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::catalog::State;
+use super::index::Index;
+use super::key::{self, Kind};
+use super::open::Open;
+use super::{Ref, Table, sure};
+use crate::Value;
+use crate::store::{MAX_SCAN_BYTES, Row, Store};
+
+const FIRST_PAGE_ROWS: usize = 8;
+const MAX_PAGE_ROWS: usize = 1024;
+
+/// Some rows of a [`Table`], fetched as they are needed. That of [`Table::iter`] is an iterator of keys and rows.
+///
+/// A bound is a key, or its first parts. In an index, it has the fields that [`by`](Self::by) has left open, and then the
+/// row's key. An unknown index causes a panic, and so does a bound that has other parts or comes after the first row.
+#[must_use = "a scan reads nothing until it is asked for a row"]
+pub struct Scan<T> {
+    table: T,
+    cursor: Cursor,
+    /// The rows of an index that were lent. A change may move one ahead of the scan.
+    seen: BTreeSet<Vec<u8>>,
+}
+
+#[derive(Default)]
+struct Cursor {
+    range: Range,
+    pages: Option<Pages>,
+    index: Option<Index>,
+    yielded: usize,
+}
+
+/// As the author has given it.
+#[derive(Default)]
+struct Range {
+    index: Option<String>,
+    values: Option<Value>,
+    bounds: Vec<(Bound, Value)>,
+    is_reversed: bool,
+    limit: Option<usize>,
+}
+
+enum Bound {
+    Start,
+    End,
+    After,
+    Prefix,
+}
+
+impl<T> Scan<T> {
+    pub(super) fn new(table: T) -> Self {
+        Self {
+            table,
+            cursor: Cursor::default(),
+            seen: BTreeSet::new(),
+        }
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut Range)) -> Self {
+        assert!(
+            self.cursor.pages.is_none(),
+            "the scan has begun: set its range before its first row"
+        );
+        change(&mut self.cursor.range);
+        self
+    }
+
+    fn bound(self, bound: Bound, parts: Option<impl Serialize>) -> Self {
+        self.with(|it| {
+            it.bounds
+                .extend(parts.map(|parts| (bound, key::value(&parts))))
+        })
+    }
+
+    /// In the order of an index, such as `"customer,day"`.
+    pub fn index(self, index: &str) -> Self {
+        self.with(|it| it.index = Some(index.to_owned()))
+    }
+
+    /// Only the rows with this value, or tuple of values, in the first fields of an index.
+    pub fn by(self, index: &str, values: impl Serialize) -> Self {
+        self.index(index)
+            .with(|it| it.values = Some(key::value(&values)))
+    }
+
+    /// Only the keys that begin with these whole parts.
+    pub fn prefix(self, parts: impl Serialize) -> Self {
+        self.bound(Bound::Prefix, Some(parts))
+    }
+
+    /// Nothing below this.
+    pub fn start(self, bound: impl Serialize) -> Self {
+        self.bound(Bound::Start, Some(bound))
+    }
+
+    /// Only what is below this.
+    pub fn end(self, bound: impl Serialize) -> Self {
+        self.bound(Bound::End, Some(bound))
+    }
+
+    /// Only what follows this in the direction of the scan. The first page has `None`.
+    pub fn after(self, cursor: Option<impl Serialize>) -> Self {
+        self.bound(Bound::After, cursor)
+    }
+
+    /// From the highest to the lowest.
+    pub fn reverse(self) -> Self {
+        self.with(|it| it.is_reversed = true)
+    }
+
+    /// At most so many rows.
+    pub fn limit(self, rows: usize) -> Self {
+        self.with(|it| it.limit = Some(rows))
+    }
+}
+
+impl<T> fmt::Debug for Scan<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Scan").finish_non_exhaustive()
+    }
+}
+
+impl<'a, K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Iterator
+    for Scan<&'a Table<K, V>>
+{
+    type Item = (K, Ref<'a, V>);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let open = self.table.flushed();
+        let stored = self.cursor.next(open, &mut |_| true)?;
+        let row = Ref(sure(self.table.decode(&stored)), PhantomData);
+        Some((sure(open.key(&stored.key)), row))
+    }
+}
+
+impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Scan<&Table<K, V>> {
+    /// Copies of the rows, whose changes do not reach the table.
+    pub fn to_vec(self) -> Vec<V> {
+        self.map(|(_, row)| row.into_owned()).collect()
+    }
+}
+
+impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Scan<&mut Table<K, V>> {
+    /// The next key, and its row to change. No row comes twice.
+    pub fn next_mut(&mut self) -> Option<(K, &mut V)> {
+        let open = self.table.flushed();
+        let stored = self
+            .cursor
+            .next(open, &mut |key| self.seen.insert(key.to_vec()))?;
+        Some((sure(open.key(&stored.key)), self.table.lend(stored)))
+    }
+
+    /// Deletes the rows of the scan for which `keep` is false. It may change the others.
+    pub fn retain(mut self, mut keep: impl FnMut(&K, &mut V) -> bool) {
+        while let Some((key, row)) = self.next_mut() {
+            if !keep(&key, row) {
+                self.table.remove_lent();
+            }
+        }
+    }
+}
+
+impl Cursor {
+    /// A page is never stale: the scan borrows the table, so only rows that it has yielded can change.
+    fn next(&mut self, open: &Open, is_new: &mut dyn FnMut(&[u8]) -> bool) -> Option<Row> {
+        if self.pages.is_none() {
+            let name = self.range.index.as_ref();
+            self.index = open.or_refuse(name.map(|it| ready(open, it)).transpose())?;
+            self.pages = open.or_refuse(self.range.pages(open, self.index.as_ref()));
+        }
+        let wanted = self.range.limit.map_or(usize::MAX, |it| it - self.yielded);
+        let row = loop {
+            let found = self.pages.as_mut()?.next(&open.store, wanted)?;
+            let Some(index) = &self.index else {
+                break found;
+            };
+            let key = index.row_key(&found.key);
+            if is_new(key)
+                && let Some(row) = open.get(key)
+            {
+                break row;
+            }
+        };
+        self.yielded += 1;
+        Some(row)
+    }
+}
+
+/// The index of this name, if it can be read.
+fn ready(open: &Open, name: &str) -> Result<Index, String> {
+    let index = open.declared.indexes.iter().find(|it| it.name == name);
+    let unknown = || {
+        open.named(format!(
+            "there is no index {name:?}: add `#[index({name})]`"
+        ))
+    };
+    let index = sure(index.ok_or_else(unknown));
+    let progress = open.progress(index);
+    match progress.state {
+        State::Ready => Ok(index.clone()),
+        State::Filling => Err(format!(
+            "the index `{name}` is still filling: try again later"
+        )),
+        State::Failed => Err(format!(
+            "the index `{name}` has failed, and the next upgrade fills it again: {}",
+            progress.reason.unwrap_or_default()
+        )),
+    }
+}
+
+impl Range {
+    fn pages(&self, open: &Open, index: Option<&Index>) -> Result<Pages, String> {
+        let fields = index.iter().flat_map(|it| &it.fields);
+        let fields = fields.map(|field| Kind::of(&open.declared.row["properties"][field]));
+        let kinds = Vec::from_iter(fields.chain(open.keys.kinds.iter().copied().map(Some)));
+        let parts = |bound, from: usize| {
+            sure(key::parts(bound, &kinds[from..]).map_err(|it| open.named(it)))
+        };
+        let values = self.values.as_ref().map_or(&[][..], |it| parts(it, 0));
+        let base = key::encode(values)?;
+        let (mut start, mut end) = (base.clone(), key::above(&base));
+        for (bound, value) in &self.bounds {
+            let at = [base.clone(), key::encode(parts(value, values.len()))?].concat();
+            match bound {
+                Bound::Start => start = start.max(at),
+                Bound::After if !self.is_reversed => start = start.max(key::above(&at)),
+                Bound::After | Bound::End => end = end.min(at),
+                Bound::Prefix => (end, start) = (end.min(key::above(&at)), start.max(at)),
+            }
+        }
+        let table = index.map_or_else(|| open.name.to_owned(), |it| it.table(open.name));
+        Ok(Pages {
+            start,
+            end,
+            ..Pages::all(&table, self.is_reversed)
+        })
+    }
+}
+
+/// The host's rows from `start` to below `end`.
+pub(super) struct Pages {
+    table: String,
+    start: Vec<u8>,
+    end: Vec<u8>,
+    is_reversed: bool,
+    page: std::vec::IntoIter<Row>,
+    page_rows: usize,
+}
+
+impl Pages {
+    pub(super) fn all(table: &str, is_reversed: bool) -> Self {
+        Self {
+            table: table.to_owned(),
+            start: Vec::new(),
+            end: key::above(&[]),
+            is_reversed,
+            page: Vec::new().into_iter(),
+            page_rows: FIRST_PAGE_ROWS,
+        }
+    }
+
+    /// `wanted` is the most rows that the caller still takes.
+    pub(super) fn next(&mut self, store: &Store, wanted: usize) -> Option<Row> {
+        if self.page.len() == 0 && self.start < self.end && wanted > 0 {
+            let most = self.page_rows.min(wanted);
+            let rows = store.scan(
+                &self.table,
+                &self.start,
+                &self.end,
+                self.is_reversed,
+                most as u32,
+            );
+            let is_full =
+                rows.len() == most || rows.iter().map(Row::bytes).sum::<usize>() >= MAX_SCAN_BYTES;
+            match rows.last().filter(|_| is_full) {
+                Some(last) if self.is_reversed => self.end.clone_from(&last.key),
+                Some(last) => self.start = [&last.key[..], &[0]].concat(),
+                None => self.end.clear(),
+            }
+            self.page = rows.into_iter();
+            self.page_rows = MAX_PAGE_ROWS.min(self.page_rows * 4);
+        }
+        self.page.next()
+    }
+}

@@ -1,0 +1,112 @@
+//! A shop with its stock and its orders in tables. An order that is not paid in time gives its stock back.
+
+use coracle_guest::{Refusal, Table, methods};
+use serde::{Deserialize, Serialize};
+
+/// The most orders in one answer.
+const MAX_PAGE: usize = 100;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Stock {
+    count: i64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Order {
+    id: i64,
+    customer: String,
+    item: String,
+    count: i64,
+    paid: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Stats {
+    items: u64,
+    orders: u64,
+}
+
+methods! {
+    pub struct Shop {
+        stock: Table<String, Stock>,
+        #[index(customer)]
+        orders: Table<i64, Order>,
+        last: i64,
+    }
+
+    impl Shop {
+        /// Adds to the stock of an item, and answers how much there is.
+        #[command(checks_first)]
+        fn restock(&mut self, item: String, count: i64) -> Result<i64, Refusal> {
+            if count <= 0 {
+                return Err("count must be positive".into());
+            }
+            let stock = self.stock.get_or_insert_with(item, Stock::default);
+            stock.count = stock.count.checked_add(count).ok_or("too much in stock")?;
+            Ok(stock.count)
+        }
+
+        /// Holds stock for some seconds. Answers the id of the order.
+        #[command(checks_first)]
+        fn reserve(&mut self, customer: String, item: String, count: i64, seconds: f64 = 900.0, context: &Context) -> Result<i64, Refusal> {
+            if count <= 0 {
+                return Err("count must be positive".into());
+            }
+            let stock = self.stock.get_mut(&item).filter(|stock| stock.count >= count);
+            stock.ok_or("not enough in stock")?.count -= count;
+            self.last += 1;
+            let id = self.last;
+            self.orders.insert(id, Order { id, customer, item, count, paid: false });
+            context.after(seconds, "expire", [id]);
+            Ok(id)
+        }
+
+        /// Makes an order final.
+        #[command(checks_first)]
+        fn pay(&mut self, id: i64, context: &Context) -> Result<(), Refusal> {
+            let order = self.orders.get_mut(&id).ok_or("no such order")?;
+            if order.paid {
+                return Err("already paid".into());
+            }
+            order.paid = true;
+            context.cancel("expire", [id]);
+            context.emit("paid", id);
+            Ok(())
+        }
+
+        #[timer]
+        fn expire(&mut self, id: i64, context: &Context) -> Result<(), Refusal> {
+            if let Some(order) = self.orders.remove(&id) {
+                self.restock(order.item, order.count)?;
+                context.emit("expired", id);
+            }
+            Ok(())
+        }
+
+        /// How much of an item can be reserved.
+        #[query]
+        fn available(&self, item: String) -> i64 {
+            self.stock.get(&item).map_or(0, |stock| stock.count)
+        }
+
+        /// A page of a customer's orders. `after` is the last id of the page before.
+        #[query]
+        fn orders_of(&self, customer: String, after: Option<i64>, limit: usize = 20) -> Vec<Order> {
+            self.orders.by("customer", customer).after(after).limit(limit.min(MAX_PAGE)).to_vec()
+        }
+
+        /// The newest orders.
+        #[query]
+        fn latest(&self, limit: usize = 20) -> Vec<Order> {
+            self.orders.iter().reverse().limit(limit.min(MAX_PAGE)).to_vec()
+        }
+
+        /// How many items and orders there are.
+        #[query]
+        fn stats(&self) -> Stats {
+            Stats { items: self.stock.len(), orders: self.orders.len() }
+        }
+    }
+
+    events { "paid": i64, "expired": i64 }
+}

@@ -1,0 +1,54 @@
+//! Tables, as an author uses them.
+
+mod calls; // limits, refusals and misuse
+mod keys; // the bytes that all SDKs share
+mod model; // random commands beside a plain map
+mod upgrades; // restore, migration and new indexes
+
+#[path = "../../templates/shop.rs"]
+mod shop;
+
+use coracle_guest::testing::{Failure, Harness, Value};
+use shop::Shop;
+
+include!("../../templates/tests/shop.rs");
+
+#[track_caller]
+fn refused(result: Result<Value, Failure>, words: &str) {
+    assert!(
+        matches!(&result, Err(Failure::Refused(why)) if why.contains(words)),
+        "{result:?}"
+    );
+}
+
+#[test]
+fn shop_follows_its_script() {
+    let mut shop = Harness::<Shop>::new();
+    let script = include_str!("../../../scripts/shop.txt").lines();
+    let mut lines = script
+        .filter(|it| !it.starts_with('#') && !it.starts_with("fill"))
+        .peekable();
+    while let Some(step) = lines.next() {
+        let mut said = Vec::new();
+        match Vec::from_iter(step.split(' '))[..] {
+            ["restore"] => shop = shop.upgrade().unwrap(),
+            ["wait", time] => shop
+                .advance(time.trim_end_matches('s').parse::<u64>().unwrap())
+                .unwrap(),
+            ["call", method, ref arguments @ ..] => {
+                let named = arguments.iter().map(|it| it.split_once('=').unwrap());
+                let named = named.map(|(name, it)| (name, it.parse().unwrap_or(Value::from(it))));
+                let result = shop.call(method, Value::from_iter(named));
+                said.push(result.map_or_else(|why| format!("  ! {why}"), |it| format!("  = {it}")));
+            }
+            _ => panic!("{step} is no step"),
+        }
+        said.extend(
+            shop.take_events()
+                .iter()
+                .map(|it| format!("  ~ {} {}", it.0, it.1)),
+        );
+        let expected = std::iter::from_fn(|| lines.next_if(|it| it.starts_with(' ')));
+        assert_eq!(said, Vec::from_iter(expected), "{step}");
+    }
+}

@@ -1,0 +1,248 @@
+//! What `restore` takes over and what it refuses, migrations, and the filling of new indexes.
+
+use std::collections::BTreeMap;
+
+use coracle_guest::table::{DroppedTable, OldRow};
+use coracle_guest::testing::{Harness, Machine, Value, json};
+use coracle_guest::{Error, Table, methods, store};
+use serde::{Deserialize, Serialize};
+
+use crate::refused;
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Item<P = u32> {
+    price: P,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Noted<N> {
+    price: u32,
+    note: N,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Empty {}
+
+fn to_cents(version: u32, row: OldRow<'_>) -> Result<Item, Error> {
+    assert_eq!(version, 1);
+    let price = row.read::<Item>()?.price.checked_mul(100);
+    Ok(Item {
+        price: price.ok_or(Error::new("too dear"))?,
+    })
+}
+
+macro_rules! shops {
+    ($($Name:ident $(#$attribute:tt)* $Row:ty;)+) => {$(
+        methods! {
+            struct $Name { $(#$attribute)* items: Table<u32, $Row> }
+
+            impl $Name {
+                #[command]
+                fn set(&mut self, id: u32, row: Option<$Row>) {
+                    match row {
+                        Some(row) => _ = self.items.insert(id, row),
+                        None => _ = self.items.remove(&id),
+                    }
+                }
+
+                #[command]
+                fn raise(&mut self, id: u32, by: u32) {
+                    self.items.get_mut(&id).expect("the test has set it").price += by;
+                }
+
+                #[query]
+                fn prices(&self) -> Vec<u32> {
+                    self.items.iter().index("price").map(|it| it.1.price).collect()
+                }
+            }
+        }
+    )+};
+}
+
+shops! {
+    Plain Item;
+    Indexed #[index(price)] Item;
+    Unique #[unique(price)] Item;
+    Cents #[index(price)] #[version(2, to_cents)] Item;
+    Notes Noted<Option<String>>;
+}
+
+/// Upgrades to a machine with these fields.
+macro_rules! upgrade {
+    ($from:expr, $($fields:tt)+) => {{
+        methods! { struct Next { $($fields)+ } impl Next {} }
+        $from.upgrade::<Next>()
+    }};
+}
+
+fn filled<M: Machine>(prices: impl IntoIterator<Item = u32>) -> Harness<M> {
+    let mut shop = Harness::new();
+    for (id, price) in prices.into_iter().enumerate() {
+        shop.call("set", (id, Item { price })).expect("it is set");
+    }
+    shop
+}
+
+#[track_caller]
+fn stops<M>(upgraded: Result<M, Error>, words: &str) {
+    let why = upgraded.err().expect("it is refused").to_string();
+    assert!(
+        why.starts_with("table `items`") && why.contains(words),
+        "{why}"
+    );
+}
+
+/// That of the machine that was called last.
+fn catalog() -> Value {
+    let row = store::get(".catalog", b"items").expect("it is declared");
+    serde_json::from_slice(&row.value).expect("it is JSON")
+}
+
+#[test]
+fn restore_refuses_what_would_lose_rows() {
+    let shop = filled::<Indexed>([1, 300]);
+    stops(upgrade!(shop, other: Table<u32, Item>), "is not declared");
+    stops(upgrade!(shop, other: u32), "has no tables");
+    stops(upgrade!(shop, items: Table<String, Item>), "its keys were");
+    stops(upgrade!(shop, items: Table<f32, Item>), "its key must be");
+    stops(
+        upgrade!(shop, #[version(2)] items: Table<u32, Item>),
+        "no migration",
+    );
+    stops(
+        upgrade!(shop, #[index(cost)] items: Table<u32, Item>),
+        "`cost` cannot be indexed",
+    );
+    stops(
+        upgrade!(shop, items: Table<u32, Empty>),
+        "`row.price` is gone",
+    );
+    stops(
+        upgrade!(shop, items: Table<u32, Noted<u8>>),
+        "`row.note` is new",
+    );
+    stops(
+        upgrade!(shop, items: Table<u32, Item<u16>>),
+        "`row.price` takes fewer",
+    );
+    stops(
+        filled::<Cents>([1]).upgrade::<Plain>(),
+        "rows have version 2",
+    );
+    stops(filled::<Plain>([u32::MAX]).upgrade::<Cents>(), "too dear");
+    stops(
+        filled::<Plain>((0..250).chain([u32::MAX])).upgrade::<Cents>(),
+        "the row 250 cannot be read",
+    );
+    assert!(upgrade!(shop, items: Table<u64, Item<Option<i64>>>).is_ok());
+    assert!(upgrade!(filled::<Cents>([]), items: Table<String, Empty>).is_ok());
+}
+
+#[test]
+fn dropped_tables_and_indexes_are_deleted() {
+    let shop = filled::<Indexed>([1]);
+    shop.upgrade::<Plain>().unwrap();
+    assert!(store::tables().keys().eq([".catalog", "items"]));
+    upgrade!(shop, items: DroppedTable).unwrap();
+    assert!(store::tables().is_empty());
+}
+
+#[test]
+fn a_map_moves_into_its_table() {
+    methods! {
+        struct Map { items: BTreeMap<u32, Item> }
+
+        impl Map {
+            #[command]
+            fn set(&mut self, id: u32, row: Item) {
+                self.items.insert(id, row);
+            }
+        }
+    }
+    let map = filled::<Map>([7, 5, 7]);
+    assert_eq!(
+        map.upgrade::<Indexed>().unwrap().call("prices", ()),
+        Ok(json!([5, 7, 7]))
+    );
+    stops(map.upgrade::<Unique>(), "two rows have 7");
+}
+
+#[test]
+fn a_row_migrates_once_and_is_stored_only_when_changed() {
+    let mut shop = filled::<Indexed>([1, 2]).upgrade::<Cents>().unwrap();
+    shop.call("raise", (0, 0)).unwrap();
+    shop.call("raise", (1, 5)).unwrap();
+    assert_eq!(store::tables()["items"], [(1, 1), (2, 1)].into());
+    shop = shop.upgrade().unwrap();
+    shop.advance(0).unwrap();
+    assert_eq!(shop.call("prices", ()), Ok(json!([100, 205])));
+    shop.call("raise", (0, 1)).unwrap();
+    let before = catalog();
+    shop.upgrade::<Cents>().unwrap();
+    assert_eq!(catalog(), before);
+    upgrade!(shop, #[version(2)] items: Table<u32, Item>).unwrap();
+    assert_eq!(catalog()["layouts"], json!({"2": before["layouts"]["2"]}));
+}
+
+#[test]
+fn an_index_fills_beside_writes() {
+    let mut shop = filled::<Plain>(0..1200).upgrade::<Unique>().unwrap();
+    shop.fire("coracle_fill_indexes", ()).unwrap();
+    let progress =
+        json!({"unique": true, "version": 1, "state": "filling", "after": "0500000000000001f3"});
+    assert_eq!(catalog()["indexes"]["price"], progress);
+    refused(shop.call("prices", ()), "still filling");
+    for id in [0, 1198] {
+        shop.call("raise", (id, 2000)).unwrap();
+        shop.call("set", [id + 1]).unwrap();
+    }
+    shop.advance(0).unwrap();
+    assert_eq!(
+        shop.call("prices", ()),
+        Ok((2..1198).chain([2000, 3198]).collect())
+    );
+    assert_eq!((store::count("items.price"), shop.timers()), (1198, vec![]));
+}
+
+#[test]
+fn large_rows_make_short_slices() {
+    let mut shop = filled::<Notes>(0..3);
+    shop.call(
+        "set",
+        (
+            0,
+            Noted {
+                price: 1,
+                note: "n".repeat(300_000),
+            },
+        ),
+    )
+    .unwrap();
+    let mut shop =
+        upgrade!(shop, #[index(price)] items: Table<u32, Noted<Option<String>>>).unwrap();
+    shop.fire("coracle_fill_indexes", ()).unwrap();
+    assert_eq!(store::count("items.price"), 1);
+}
+
+#[test]
+fn duplicates_fail_an_index_until_the_next_upgrade() {
+    let mut shop = filled::<Indexed>([4, 4]).upgrade::<Unique>().unwrap();
+    shop.advance(0).unwrap();
+    shop.call("raise", (0, 1)).unwrap();
+    refused(shop.call("prices", ()), "two rows have 4");
+    shop = shop.upgrade().unwrap();
+    shop.advance(0).unwrap();
+    assert_eq!(shop.call("prices", ()), Ok(json!([4, 5])));
+}
+
+#[test]
+fn a_new_layout_refills_only_indexes_on_fields_that_rows_lack() {
+    let shop = filled::<Plain>([1]);
+    let mut shop =
+        upgrade!(shop, #[index(price)] #[index(note)] items: Table<u32, Noted<Option<u8>>>)
+            .unwrap();
+    shop.advance(0).unwrap();
+    upgrade!(shop, #[index(price)] #[index(note)] items: Table<u32, Noted<Option<u16>>>).unwrap();
+    assert_eq!(catalog()["indexes"]["price"]["state"], "ready");
+    assert_eq!(catalog()["indexes"]["note"]["state"], "filling");
+}
