@@ -53,8 +53,8 @@ def fault() -> str | None:
     try:
         with redirect_stdout(StringIO()), redirect_stderr(StringIO()):
             main = import_module("main")
-            # The build will give it what a machine with methods needs.
-            vars(sys.modules["coracle.host"])["methods"] = object()
+            # The build will give it what a machine with methods and tables needs.
+            vars(sys.modules["coracle.host"]).update(methods=object(), store=object())
             main.Machine()
     except Exception as error:  # noqa: BLE001
         if type(error).__module__ == "coracle.faults":

@@ -26,7 +26,8 @@ saved comes back equal, and no `__init__` runs again for it. `register` adds a c
 command has changed is undone.
 
 In place of `apply` and `query` a machine may have named methods, marked `@command` and `@query`. Those can `emit` events,
-set timers with `after` and `at`, `cancel` them, and have a client `Wait` for an event.
+set timers with `after` and `at`, `cancel` them, and have a client `Wait` for an event. A field of such a machine may be a
+`Table`, whose rows are on disk.
 
 `time`, `random`, `print` and `logging` work as ever, and show the same on all replicas. What Python has no word for is here:
 `index`, `config` and `caller`. There are no files, so import your own modules and packages at the top, not inside of functions.
@@ -39,9 +40,12 @@ from .host import caller, config, index
 from .methods import Wait, after, at, cancel, command, due, emit, query, timer
 from .plugin import Refused
 from .records import allow_unknown_fields
+from .tables import Selection, Table, table
 
 __all__ = [
     "Refused",
+    "Selection",
+    "Table",
     "Wait",
     "after",
     "allow_unknown_fields",
@@ -57,5 +61,6 @@ __all__ = [
     "machine",
     "query",
     "register",
+    "table",
     "timer",
 ]

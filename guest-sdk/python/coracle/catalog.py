@@ -33,6 +33,7 @@ from .records import Fields, Keyed, Named, Record
 from .scalars import BOOL, BYTES, DECIMAL, FLOAT, INT, NONE, STR, UUIDS, Choice, RawText
 from .sequences import Deques, Items, Row, Sets, Tuples
 from .standard import CALLABLES, standard_hooks
+from .tables import Declaration
 from .times import DATES, DURATIONS, TIMES
 from .unions import Union
 
@@ -207,6 +208,10 @@ class Catalog:
         if issubclass(cls, tuple) and hasattr(cls, "_field_defaults"):
             fields = [layouts.Field(name, None, name, cls._field_defaults.get(name)) for name in cls._fields]
             return self.link(known(Named(cls, title(kind))), fields, inner)
+        for name, member in vars(cls).items():
+            if isinstance(member, Declaration) and member.kind is None:
+                with self.at(cls, name):
+                    self.fault(no_form(Declaration))
         base = layouts.native_base(cls)
         own = all(is_own(each.__module__) or each.__module__ in EMPTY_BASES for each in cls.__mro__ if each not in base.__mro__)
         if not (own and is_own(cls.__module__) or layouts.has_fields(cls)):

@@ -2,12 +2,20 @@
 
 import inspect
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import MISSING, Field, dataclass, field, fields
 from functools import cache, partial
-from typing import Any, BinaryIO, TypeVar, dataclass_transform, overload
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    BinaryIO,
+    ClassVar,
+    TypeVar,
+    dataclass_transform,
+    overload,
+)
 
 from . import functions, host, layouts, library, names
 from .base import Form
@@ -18,8 +26,13 @@ from .forms import restore, snapshot
 from .migration import OwnRestore
 from .plugin import Plugin
 from .records import Nominal
-from .signatures import Methods, has_methods
+from .signatures import FILL, Methods, has_methods, members_of
 from .state import dump
+from .tables import Declaration
+
+if TYPE_CHECKING:
+    from .storage.database import Database
+    from .storage.store import Store
 
 T = TypeVar("T")
 Migrate = Callable[[dict[str, Any]], dict[str, Any] | None]
@@ -29,6 +42,10 @@ NO_INTERFACE = (
     "it has methods, but the build has not seen them: write `@command` and `@query` under these very names, in a module of the "
     "project, and build with a `coracle` that knows methods"
 )
+NO_STORE = (
+    "it has tables, but the build has not seen them: write `Table[...] = table(...)` or `dropped_tables=` under these very names, "
+    "in a module of the project, and build with a `coracle` that knows tables"
+)
 
 # Outside of a component, a `Harness` finds the machines here.
 definitions: dict[type, "Definition"] = {}
@@ -37,22 +54,28 @@ definitions: dict[type, "Definition"] = {}
 @overload
 def machine(cls: type[T]) -> type[T]: ...
 @overload
-def machine(*, migrate: Migrate | None = None, events: dict[str, Any] | None = None) -> Callable[[type[T]], type[T]]: ...
+def machine(
+    *, migrate: Migrate | None = None, events: dict[str, Any] | None = None, dropped_tables: Sequence[str] = ()
+) -> Callable[[type[T]], type[T]]: ...
 @dataclass_transform(field_specifiers=(field,))
-def machine(cls: Any = None, *, migrate: Migrate | None = None, events: dict[str, Any] | None = None) -> Any:
+def machine(
+    cls: Any = None, *, migrate: Migrate | None = None, events: dict[str, Any] | None = None, dropped_tables: Sequence[str] = ()
+) -> Any:
     """Makes a state machine of a class, and a dataclass: each field has a type and a value to begin with.
 
     `migrate` gets each saved state as dictionaries and lists before it is read, and may change it to fit this build.
 
     `events` tells clients the type of the events on each topic, or on all topics that begin so.
 
+    `dropped_tables` names tables of earlier builds, whose rows an upgrade deletes.
+
     To write the state in a way of your own, add `snapshot(self, file)`, and the class method `restore(cls, file)` to read it.
     """
     if cls is None:
-        return partial(machine, migrate=migrate, events=events)
+        return partial(machine, migrate=migrate, events=events, dropped_tables=dropped_tables)
     module = sys.modules[cls.__module__]
     names.adopt(module)
-    definition = Definition(cls, migrate, events or {})
+    definition = Definition(cls, migrate, events or {}, dropped_tables)
     host.prepare(module)
     # The tool that builds calls this for each export, once the module has run and each name in an annotation has a meaning.
     vars(module)["Machine"] = cache(definition.plugin)
@@ -65,7 +88,7 @@ def machine(cls: Any = None, *, migrate: Migrate | None = None, events: dict[str
 
 
 class Definition:
-    def __init__(self, cls: Any, migrate: Migrate | None, events: dict[str, Any]) -> None:
+    def __init__(self, cls: Any, migrate: Migrate | None, events: dict[str, Any], dropped: Sequence[str] = ()) -> None:
         self.flaws: list[Fault] = []
         self.firsts: dict[str, Any] = {}
         self.messages: list[Form | None] = []
@@ -75,6 +98,11 @@ class Definition:
             stop([Fault(cls, "", "it needs another name, for the host looks for something else under `Machine`")])
         if "__init__" in vars(cls):
             stop([Fault(cls, "", "it must not have an __init__, and needs no @dataclass: write fields, such as `total: int = 0`")])
+        self.dropped = dropped
+        self.tables = {name: member for name, member in members_of(cls).items() if isinstance(member, Declaration)}
+        self.has_store = bool(self.tables or dropped)
+        if self.has_store:
+            self.set_tables_apart(cls)
         self.give_first_values(cls)
         # With slots nobody can set an attribute that is no field, only to lose it with the next snapshot.
         self.cls: Any = dataclass(slots=True)(cls)
@@ -89,6 +117,26 @@ class Definition:
             self.flaws.append(Fault(cls, "", "it has a `restore` of its own, so `migrate` would never be called"))
         else:
             self.cls.restore = staticmethod(partial(own_restore, self.cls.restore))
+
+    def set_tables_apart(self, cls: Any) -> None:
+        """Tables are no fields of the dataclass, so that snapshots leave them out."""
+        from .storage.database import fill_indexes
+
+        if not has_methods(cls):
+            self.flaws.append(Fault(cls, "", "a machine with tables needs methods with `@command` or `@query`, and no `apply`"))
+        declared = layouts.declarations(cls)
+        for name, table in self.tables.items():
+            table.kind = table.kind or declared.get(name, (Any, cls))
+            if table.indexes or table.unique:
+                setattr(cls, FILL, fill_indexes)
+        cls.__annotations__ = layouts.annotations_of(cls) | dict.fromkeys(self.tables, ClassVar)
+
+    def database(self, store: "Store") -> "Database | None":
+        if not self.has_store:
+            return None
+        from .storage.database import Database
+
+        return Database(self.cls, self.shapes, self.dropped, store)
 
     def give_first_values(self, cls: Any) -> None:
         """Each machine gets copies of its own of those that can change."""
@@ -120,6 +168,11 @@ class Definition:
                 return None
 
         state = form_of(self.cls) if self.is_automatic else None
+        if self.has_store:
+            from .storage.shapes import shapes_of
+
+            self.shapes, of_tables = shapes_of(self.cls, self.tables, self.dropped)
+            faults += of_tables
         self.messages = []
         if self.events or has_methods(self.cls):
             self.methods = Methods(self.cls, self.events)
@@ -167,13 +220,15 @@ class Definition:
             stop(faults)
         if self.methods and host.methods is None:
             stop([Fault(self.cls, "", NO_INTERFACE)])
+        if self.has_store and host.store is None:
+            stop([Fault(self.cls, "", NO_STORE)])
         # A command has little fuel, so the forms that it may come to need are made now.
         for cls in [cls for module in names.own_modules() for cls in names.own_classes(module)]:
             with suppress(ValueError):
                 catalog.of_class(cls)
         if host.environment is not None:
             library.take_along()
-        return Dispatcher(self.cls, self.methods) if self.methods else Plugin(self.cls, *self.messages)
+        return Dispatcher(self.cls, self.methods, self.database(host.store)) if self.methods else Plugin(self.cls, *self.messages)
 
 
 def own_restore(method: Callable[[BinaryIO], Any], file: BinaryIO) -> Any:

@@ -1,15 +1,20 @@
 """The contract with the host for a machine with methods (docs/contract.md)."""
 
+from collections.abc import Callable
+from functools import partial
 from reprlib import repr as short
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from . import host
 from .host import running
 from .messages import to_json
 from .methods import HEAD, LENGTH, Wait
-from .plugin import Plugin, Refused, refusing, text_of
+from .plugin import Plugin, Refused, TableRefused, refusing, text_of
 from .schema import schema_of
 from .signatures import COMMAND, QUERY, TIMER, BadCall, Method, Methods, topic_of
+
+if TYPE_CHECKING:
+    from .storage.database import Database
 
 OK, REFUSED, NOT_YET, BAD_CALL = range(4)
 # Added to a status, it has the host put the memory back. The frame ends there.
@@ -21,16 +26,19 @@ QUERY_WAITS, BAD_QUERY = "\x02not yet: ", "\x03bad call: "
 class Dispatcher(Plugin):
     """Calls the method that a command or a query names."""
 
-    def __init__(self, cls: Any, methods: Methods) -> None:
+    def __init__(self, cls: Any, methods: Methods, database: "Database | None" = None) -> None:
         def of_kind(*kinds: str) -> dict[bytes, Method]:
             return {each.name.encode(): each for each in methods.all if each.kind in kinds and not each.faults}
 
-        self.cls = cls
+        self.cls, self.database = cls, database
         self.schema = schema_of(methods)
         self.commands, self.queries, self.timers = of_kind(COMMAND), of_kind(QUERY), of_kind(COMMAND, TIMER)
         self.on_query = self.answer
         running.targets = {each.function: each for each in methods.all if each.kind != QUERY}
         running.position = 0
+
+    def made(self, make: Callable[[], Any]) -> Any:
+        return self.database.open(make) if self.database else make()
 
     def describe(self) -> Any:
         host.methods.declare(self.schema)
@@ -48,6 +56,7 @@ class Dispatcher(Plugin):
     def outcomes(self, frame: bytes, effects: list[bytes]) -> bytes:
         state, methods = self.state, self.timers if running.due else self.commands
         end, count, parts = 4, 0, [b""]
+        database, must_undo = self.database, False
         while end < len(frame):
             start = end + 4
             end = start + int.from_bytes(frame[end:start], "little")
@@ -58,20 +67,24 @@ class Dispatcher(Plugin):
                 method = methods.get(name)
                 if method is None:
                     raise BadCall(unknown(name, methods, "method for timers" if running.due else COMMAND))
-                result = method.function(state, **method.arguments(data))
+                if database:
+                    answer = database.run(partial(answer_of, method, state, data), may_write=True)
+                else:
+                    result = method.function(state, **method.arguments(data))
             except BadCall as wrong:
                 status, answer = BAD_CALL, text_of(wrong)
             except Refused as refusal:
-                status, answer = REFUSED, text_of(refusal)
+                status, answer, must_undo = REFUSED, text_of(refusal), isinstance(refusal, TableRefused)
             except Wait as wait:
                 status, answer = NOT_YET, topic_of(wait.topic)
             else:
-                answer = b"null" if result is None or method.kind == TIMER else to_json(result)
+                if not database:
+                    answer = b"null" if result is None or method.kind == TIMER else to_json(result)
                 parts += HEAD(OK, len(answer)), answer, LENGTH(len(effects)), *effects
                 effects.clear()
                 continue
             effects.clear()
-            if status != BAD_CALL and not methods[name].checks_first:
+            if status != BAD_CALL and (must_undo or not methods[name].checks_first or database and database.has_written):
                 parts += HEAD(status + UNDO, len(answer)), answer
                 break
             parts += HEAD(status, len(answer)), answer
@@ -87,11 +100,19 @@ class Dispatcher(Plugin):
         try:
             if method is None:
                 raise BadCall(unknown(name, self.queries, QUERY))
+            if self.database:
+                return self.database.run(partial(answer_of, method, state, data), may_write=False)
             return to_json(method.function(state, **method.arguments(data)))
         except BadCall as wrong:
             raise Refused(BAD_QUERY + text_of(wrong).decode()) from None
         except Wait as wait:
             raise Refused(QUERY_WAITS + topic_of(wait.topic).decode()) from None
+
+
+def answer_of(method: Method, state: Any, data: bytes) -> bytes:
+    """The result is JSON before the tables are written, so that it refers to no row by then."""
+    result = method.function(state, **method.arguments(data))
+    return b"null" if method.kind == TIMER else to_json(result)
 
 
 def unknown(name: bytes, methods: dict[bytes, Method], kind: str) -> str:

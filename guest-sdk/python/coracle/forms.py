@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import Any, BinaryIO
 
 from .catalog import catalog
+from .host import running
 from .messages import decoder_of, dumps, encode
 from .migration import OwnRestore, migrated
 from .packing import BLOCK_BYTES
@@ -31,7 +32,9 @@ def snapshot(state: Any, file: BinaryIO) -> None:
 def restore(cls: type, file: BinaryIO, migrate: Callable[[Any], Any] | None = None) -> Any:
     made = catalog.of_type(cls)
     saved = read_state(iter(lambda: file.read(BLOCK_BYTES), b""))
-    return load(made, migrated(saved, migrate) if migrate else saved)
+    if migrate:
+        saved = migrated(saved, migrate)
+    return load(made, running.database.move_maps(saved) if running.database else saved)
 
 
 def decoder(kind: Any) -> Callable[[bytes], Any]:

@@ -10,11 +10,13 @@ from .options import HostRandom, refuse_what_is_ignored
 
 if TYPE_CHECKING:
     from .signatures import Method
+    from .storage.database import Database
 
 environment: Any = None
 log: Any = None
 callers: Any = None
 methods: Any = None
+store: Any = None
 try:
     from wit_world.imports import environment, log  # type: ignore
     from wit_world.imports import caller as callers  # type: ignore
@@ -24,6 +26,10 @@ try:
     from wit_world.imports import methods  # type: ignore
 except ImportError:
     pass  # The same, or a machine with one `apply`.
+try:
+    from wit_world.imports import store  # type: ignore  # noqa: F401
+except ImportError:
+    pass  # The same, or a machine without tables.
 
 
 class Running:
@@ -38,6 +44,8 @@ class Running:
         self.position: int | None = None
         # What timers may call, by function.
         self.targets: dict[object, Method] = {}
+        # None between calls, and in a machine without tables.
+        self.database: Database | None = None
 
 
 running = Running()

@@ -34,6 +34,10 @@ class Refused(Exception):
     """Refuses a command or a query. The client gets the text."""
 
 
+class TableRefused(Refused):
+    """A table refuses. That may come behind a change, also in a method that checks first."""
+
+
 def text_of(error: Exception) -> bytes:
     return str(error).encode(errors="backslashreplace")
 
@@ -78,8 +82,11 @@ class Plugin:
 
     @refusing(Refused)
     def init(self):
-        self.state = self.cls()
+        self.state = self.made(self.cls)
         self.begin_collecting()
+
+    def made(self, make: Callable[[], Any]) -> Any:
+        return make()
 
     def begin_collecting(self) -> None:
         if Err is not None and counts_the_heap():
@@ -113,7 +120,7 @@ class Plugin:
     @refusing(Refused, ValueError)
     def restore(self, source):
         try:
-            self.state = self.cls.restore(BufferedReader(Source(source), PIECE))
+            self.state = self.made(lambda: self.cls.restore(BufferedReader(Source(source), PIECE)))
         except StateError as wrong:
             # The host asks so for the field that a rollback must drop.
             if host.environment and host.config("coracle.unknown_field"):

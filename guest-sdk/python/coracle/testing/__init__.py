@@ -9,7 +9,7 @@
     assert queue.stats().ready == 1
 """
 
-from .harness import BadCall, Event, Harness, Trap
+from .harness import BadCall, Event, Harness, Trap, upgraded
 from .timers import Timer
 
-__all__ = ["BadCall", "Event", "Harness", "Timer", "Trap"]
+__all__ = ["BadCall", "Event", "Harness", "Timer", "Trap", "upgraded"]

@@ -2,8 +2,10 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from copy import copy, deepcopy
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from io import BytesIO
 from threading import RLock
 from types import SimpleNamespace
 from typing import Any, Generic, NamedTuple, TypeVar
@@ -17,15 +19,16 @@ from ..faults import Faults
 from ..host import running
 from ..messages import to_json
 from ..methods import CANCEL, EMIT, EPOCH, LAST, Wait, nanoseconds
-from ..plugin import Refused, handler
-from ..signatures import COMMAND, QUERY, TIMER, BadCall, Method, topic_of
+from ..plugin import Refused, TableRefused, handler
+from ..signatures import COMMAND, FILL, QUERY, TIMER, BadCall, Method, topic_of
 from ..state import load, parse_state
 from ..text import FLOATS, parse
 from .clock import Clock
+from .store import MemoryStore
 from .timers import SECOND, Pending, Timer, Timers
 from .undo import checkpoint
 
-__all__ = ["BadCall", "Event", "Harness", "Trap"]
+__all__ = ["BadCall", "Event", "Harness", "Trap", "upgraded"]
 
 M = TypeVar("M")
 T = TypeVar("T")
@@ -57,23 +60,42 @@ class Harness(Generic[M]):
     """
 
     def __init__(self, machine: type[M], *, config: Mapping[str, str] | None = None, now: float | datetime = BEGIN) -> None:
-        self._definition = examined(machine)
-        methods = self._definition.methods
-        self._methods = {each.name: each for each in methods.all if not each.faults} if methods else {}
-        self._topics = methods.events if methods else {}
+        self._load(machine, MemoryStore())
         self._config = {key.encode(): value.encode() for key, value in (config or {}).items()}
         self._time = nanoseconds(now.astimezone(UTC) - EPOCH if isinstance(now, datetime) else now)
         if not 0 < self._time <= LAST:
             raise ValueError(f"a machine cannot begin at {now!r}: want a time after 1970, or its seconds")
         self._index = 0
-        self._clock = Clock()
         self._timers = Timers()
         self._events: list[Event] = []
         #: The name of the access token with which calls come.
         self.caller: str | None = "test"
         with self._hosted(None):
             #: The machine itself, to look at.
-            self.state: M = machine()
+            self.state: M = self._made(machine)
+        self._start()
+
+    def _load(self, machine: type, store: MemoryStore) -> None:
+        self._definition = examined(machine)
+        methods = self._definition.methods
+        self._methods = {each.name: each for each in methods.all if not each.faults} if methods else {}
+        self._topics = methods.events if methods else {}
+        self._clock = Clock()
+        self._store = store
+        self._database = self._definition.database(store)
+
+    def _made(self, make: Callable[[], Any]) -> Any:
+        if self._database:
+            return self._database.open(make)
+        for name, contents in self._store.contents.items():
+            if contents.rows and not name.startswith(b"."):
+                raise Refused(f"the table {name.decode().partition('.')[0]} has rows: declare it, or name it in `dropped_tables`")
+        self._store.contents.clear()
+        return make()
+
+    def _start(self) -> None:
+        if self._database and self._database.filling():
+            self._timers.set(FILL.encode(), self._time, self._time, None)
         for name, arguments in HOOKS.items():
             if name in self._methods:
                 self._run(self._methods[name], arguments, Pending.at_once(self._time))
@@ -183,21 +205,23 @@ class Harness(Generic[M]):
         """Undoes what a node would undo. A query runs on a copy there."""
         self._index += not is_query
         undo = checkpoint(self.state)
+        self._store.begin(may_write=not is_query)
         is_kept = False
         try:
             with self._hosted(caller):
-                result = call()
+                result = self._database.run(call, may_write=not is_query) if self._database else call()
             is_kept = True
         except BadCall:
             raise
         except (Exception, SystemExit) as error:
             if isinstance(error, Refused) or isinstance(error, Wait) and self._methods:
-                is_kept = checks_first
+                is_kept = checks_first and not (self._store.journal or isinstance(error, TableRefused))
                 raise
             raise Trap(f"{name} has a bug: {error!r}") from error
         finally:
             if is_query or not is_kept:
                 undo()
+                self._store.undo()
         return result
 
     @contextmanager
@@ -226,6 +250,29 @@ class Harness(Generic[M]):
             self._timers.cancel(effect[5:])
         else:
             self._timers.set(effect[13:], int.from_bytes(effect[1:9], "little"), self._time, by)
+
+
+def upgraded(harness: Harness[Any], machine: type[M]) -> Harness[M]:
+    """A harness in which this machine has taken over a snapshot, the tables and the timers. The old one stays as it is.
+
+    The machine may be the same, to test a restore. New indexes fill in `advance`. Raises `Refused`.
+    """
+    new, file = copy(harness), BytesIO()
+    new._load(machine, harness._store.copy())
+    new._timers, new._events = deepcopy(harness._timers), []
+    new._timers.cancel(FILL.encode())
+    for timer in new.timers:
+        if timer.method not in new._methods or new._methods[timer.method].kind == QUERY:
+            raise Refused(f"a timer is set for {timer.method}: keep that method in {machine.__name__}")
+    try:
+        with harness._hosted(None):
+            harness.state.snapshot(file)
+        with new._hosted(None):
+            new.state = new._made(partial(new._definition.cls.restore, BytesIO(file.getvalue())))
+    except ValueError as wrong:
+        raise Refused(str(wrong)) from wrong
+    new._start()
+    return new
 
 
 checked: set[type] = set()

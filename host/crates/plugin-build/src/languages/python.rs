@@ -27,7 +27,7 @@ const FOUND: i32 = 3;
 pub(crate) const PYTHON: Language = Language {
     name: "python",
     main: "main.py",
-    templates: templates!("python" "py" "counter" "kv" "lock" "queue" "ledger" "config"),
+    templates: templates!("python" "py" "counter" "kv" "lock" "queue" "ledger" "config" "shop"),
     files: files!(
         ".gitignore" = "gitignore"
         "pytest.ini" = "python/templates/tests/pytest.ini.txt"
@@ -61,9 +61,23 @@ pub(crate) const PYTHON: Language = Language {
         "coracle/splitting.py" = "python/coracle/splitting.py"
         "coracle/standard.py" = "python/coracle/standard.py"
         "coracle/state.py" = "python/coracle/state.py"
+        "coracle/storage/__init__.py" = "python/coracle/storage/__init__.py"
+        "coracle/storage/database.py" = "python/coracle/storage/database.py"
+        "coracle/storage/filling.py" = "python/coracle/storage/filling.py"
+        "coracle/storage/held.py" = "python/coracle/storage/held.py"
+        "coracle/storage/indexes.py" = "python/coracle/storage/indexes.py"
+        "coracle/storage/keys.py" = "python/coracle/storage/keys.py"
+        "coracle/storage/row_types.py" = "python/coracle/storage/row_types.py"
+        "coracle/storage/rows.py" = "python/coracle/storage/rows.py"
+        "coracle/storage/shapes.py" = "python/coracle/storage/shapes.py"
+        "coracle/storage/store.py" = "python/coracle/storage/store.py"
+        "coracle/storage/takeover.py" = "python/coracle/storage/takeover.py"
+        "coracle/storage/values.py" = "python/coracle/storage/values.py"
+        "coracle/tables.py" = "python/coracle/tables.py"
         "coracle/testing/__init__.py" = "python/coracle/testing/__init__.py"
         "coracle/testing/clock.py" = "python/coracle/testing/clock.py"
         "coracle/testing/harness.py" = "python/coracle/testing/harness.py"
+        "coracle/testing/store.py" = "python/coracle/testing/store.py"
         "coracle/testing/timers.py" = "python/coracle/testing/timers.py"
         "coracle/testing/undo.py" = "python/coracle/testing/undo.py"
         "coracle/text.py" = "python/coracle/text.py"
@@ -86,7 +100,8 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
             folder,
             &["@command", "@query", "@coracle.command", "@coracle.query"],
         )?;
-    let contract = contract(mentions(folder, &["caller"])?, has_methods, false);
+    let has_store = has_methods && has_tables(folder)?;
+    let contract = contract(mentions(folder, &["caller"])?, has_methods, has_store);
     write(&scratch.path().join("wit/fsm.wit"), contract)?;
     let mut componentize = COMPONENTIZE.command(folder)?;
     componentize
@@ -114,6 +129,16 @@ fn build(folder: &Path, _: bool) -> Result<Vec<u8>, BuildError> {
             .map_err(|error| BuildError::Component(error.to_string())),
         false => Err(failed()),
     }
+}
+
+/// Whether the machine declares or drops a table. One word alone may well be the author's own.
+fn has_tables(folder: &Path) -> Result<bool, BuildError> {
+    if !folder.join("coracle/tables.py").is_file() {
+        return Ok(false);
+    }
+    let declares = mentions(folder, &["Table["])?
+        && mentions(folder, &["= table(", "=table(", "coracle.table("])?;
+    Ok(declares || mentions(folder, &["dropped_tables=", "dropped_tables ="])?)
 }
 
 /// Reports what plain Python finds. Without a Python that can, the compiler finds the same, only later.

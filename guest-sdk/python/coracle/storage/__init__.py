@@ -1,0 +1,1 @@
+"""Tables on the store of the host (docs/contract-tables.md). Only a machine that has some imports this."""

@@ -1,0 +1,87 @@
+"""Keys as bytes that sort as their parts do."""
+
+from collections.abc import Iterable
+from reprlib import repr as short
+from typing import Any
+
+from ..plugin import TableRefused
+from ..text import SURROGATE
+from .store import MAX_KEY_BYTES, Span
+
+NULL, FALSE, TRUE, NEGATIVE, POSITIVE, BYTES, STRING = range(1, 8)
+LEAST, MOST = -(2**63), 2**64 - 1
+END = b"\0\1"
+ABOVE = b"\xff"
+
+
+def encode(parts: Iterable[object]) -> bytes:
+    """For reading. A part that cannot be stored gets bytes that no key has, at its place in the order."""
+    key = b""
+    for part in parts:
+        if isinstance(part, str):
+            key += b"\7" + part.encode("utf-8", "surrogatepass").replace(b"\0", b"\0\xff") + END
+        elif part is None:
+            key += b"\1"
+        elif isinstance(part, bool):
+            key += b"\3" if part else b"\2"
+        elif isinstance(part, int) and part < 0:
+            key += b"\4" + (part.to_bytes(8, "big", signed=True) if part >= LEAST else b"\0")
+        elif isinstance(part, int):
+            key += b"\5" + (part.to_bytes(8, "big") if part <= MOST else ABOVE * 9)
+        elif isinstance(part, bytes):
+            key += b"\6" + part.replace(b"\0", b"\0\xff") + END
+        else:
+            raise TypeError(f"{short(part)} cannot be part of a key or an index: want a str, an int, a bool or bytes")
+    return key
+
+
+def storable(table: str, parts: Iterable[object], rest: bytes = b"") -> bytes:
+    """For writing. A client may have chosen the parts, so what does not fit is a refusal."""
+    for part in parts:
+        if isinstance(part, int) and not LEAST <= part <= MOST:
+            raise TableRefused(f"{table}: {short(part)} cannot be in a key: want an integer from -2^63 to 2^64-1")
+        if isinstance(part, str) and not part.isascii() and SURROGATE.search(part):
+            raise TableRefused(f"{table}: {short(part)} cannot be in a key: want a text without half a surrogate pair")
+    key = encode(parts) + rest
+    if len(key) > MAX_KEY_BYTES:
+        raise TableRefused(f"{table}: the key {short(parts)} takes {len(key)} bytes: want at most {MAX_KEY_BYTES}")
+    return key
+
+
+def decode(key: bytes, count: int) -> tuple[list[Any], bytes]:
+    """The first parts, and the rest of the key."""
+    parts: list[Any] = []
+    for _ in range(count):
+        kind, end = key[0], 1
+        if kind >= BYTES:
+            end = key.index(END) + 2
+            data = key[1 : end - 2].replace(b"\0\xff", b"\0")
+            parts.append(data if kind == BYTES else data.decode())
+        elif kind >= NEGATIVE:
+            end = 9
+            parts.append(int.from_bytes(key[1:end], "big", signed=kind == NEGATIVE))
+        else:
+            parts.append(None if kind == NULL else kind == TRUE)
+        key = key[end:]
+    return parts, key
+
+
+def parts_of(key: Any) -> tuple[Any, ...]:
+    return key if isinstance(key, tuple) else (key,)
+
+
+def checked(table: str, parts: tuple[Any, ...], kinds: tuple[type, ...], whole: bool = False) -> tuple[Any, ...]:
+    """A key of another type would find nothing, and hide the mistake."""
+    if tuple(map(type, parts)) != kinds:
+        fit = all(isinstance(part, kind) and isinstance(part, bool) == (kind is bool) for part, kind in zip(parts, kinds))
+        if not fit or len(parts) > len(kinds) or whole and len(parts) < len(kinds):
+            raise TypeError(f"{', '.join(map(short, parts))} is no key of {table}: want {', '.join(kind.__name__ for kind in kinds)}")
+    return parts
+
+
+def span(prefix: bytes, bounds: Iterable[bytes | None], reverse: bool) -> Span:
+    start, end, after = bounds
+    low, high = max(prefix, start or b""), min(prefix + ABOVE, ABOVE if end is None else end)
+    if after is None:
+        return Span(low, high, bool(reverse))
+    return Span(low, min(high, after), True) if reverse else Span(max(low, after + ABOVE), high)

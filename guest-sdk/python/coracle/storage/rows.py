@@ -1,0 +1,215 @@
+"""One table while a call runs: reads its rows, and writes them back together with their indexes."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from reprlib import repr as short
+from typing import TYPE_CHECKING, Any
+
+from ..plugin import TableRefused
+from ..schema import Json
+from . import keys, values
+from .held import Held, Watch
+from .indexes import FAILED, FILLING, Index, Indexed
+from .shapes import Shape
+from .store import FIRST_PAGE, MAX_VALUE_BYTES, Span, scanned
+
+if TYPE_CHECKING:
+    from .database import Database
+
+
+class Unreadable(ValueError):
+    """A row does not fit its type, or its migration has failed."""
+
+
+class Rows:
+    def __init__(self, database: "Database", shape: Shape) -> None:
+        self.database, self.store, self.shape = database, database.store, shape
+        # Its row in the catalog, and the number of the layout that this build writes.
+        self.record: Json = {}
+        self.layout = 0
+        self.forget()
+
+    def forget(self) -> None:
+        # None is a deleted row, which the page of a running scan may still have.
+        self.held: dict[bytes, Held | None] = {}
+        self.unwritten: dict[bytes, Held] = {}
+        self.watch = Watch()
+        # They are checked only at the end, so that a command can swap two unique values.
+        self.claims: dict[tuple[Index, Span], None] = {}
+        self.added = 0
+
+    def title(self, key: bytes) -> str:
+        return f"{self.shape.name}[{short(self.shape.key_of(key))}]"
+
+    def decoded(self, key: bytes, layout: int, value: bytes) -> Any:
+        shape, migrate = self.shape, self.shape.migrate
+        try:
+            if migrate and (version := self.record["layouts"][str(layout)]["version"]) < shape.version:
+                return values.decode(shape.form, value, lambda row: migrate(row, version))
+            return values.decode(shape.form, value)
+        except MemoryError:
+            raise
+        except Exception as wrong:
+            # A migration's KeyError must not pass for a missing row.
+            reason = str(wrong).replace("@machine(migrate", "table(version=..., migrate")
+            raise Unreadable(f"{self.title(key)} cannot be read ({type(wrong).__name__}: {reason})") from wrong
+
+    def hold(self, key: bytes, layout: int, value: bytes) -> Held:
+        row = self.decoded(key, layout, value)
+        held = Held(row, value if layout == self.layout else values.encode(self.shape.form, row), self.shape.indexed(row))
+        held.is_foreign = layout == self.layout
+        if self.database.call:
+            self.held[key] = self.watch.rows[key] = held
+        return held
+
+    def get(self, key: bytes) -> Held | None:
+        if key in self.held:
+            if held := self.held[key]:
+                self.watch.rows[key] = held
+            return held
+        data = self.store.get(self.shape.table, key)
+        return self.hold(key, int.from_bytes(data[:4], "little"), data[4:]) if data else None
+
+    def has(self, key: bytes) -> bool:
+        return bool(self.held[key] if key in self.held else self.store.get(self.shape.table, key))
+
+    def outgoing(self, key: bytes) -> Held | None:
+        """The row that is about to be replaced or deleted. That works also if it cannot be read."""
+        self.database.must_write(self.shape.name)
+        if self.shape.indexes or key in self.held:
+            with suppress(Unreadable):
+                return self.get(key)
+        return Held(None) if self.has(key) else None
+
+    def put(self, key: bytes, row: Any) -> None:
+        if not isinstance(row, self.shape.classes):
+            raise TypeError(f"{self.title(key)} cannot be {short(row)}: want a {self.shape.form.name}")
+        held = self.outgoing(key)
+        if held is None:
+            held = self.unwritten[key] = Held(row)
+            held.added = self.added = self.added + 1
+        held.row = row
+        self.held[key] = self.watch.rows[key] = held
+
+    def delete(self, key: bytes) -> bool:
+        held = self.outgoing(key)
+        if held is None:
+            return False
+        if self.unwritten.pop(key, None) is None:
+            self.reindex(key, held.indexed, None)
+            self.store.remove(self.shape.table, key)
+        self.held[key] = None
+        self.watch.rows.pop(key, None)
+        return True
+
+    def clear(self) -> None:
+        self.database.must_write(self.shape.name)
+        self.database.has_written = True
+        for table in self.shape.table, *(index.table for index in self.shape.indexes.values()):
+            self.store.clear(table)
+        self.forget()
+
+    def count(self) -> int:
+        return self.store.count(self.shape.table) + len(self.unwritten)
+
+    def write(self, key: bytes, held: Held) -> None:
+        """Stores a row if it has changed."""
+        shape = self.shape
+        value = values.encode(shape.form, held.row)
+        if held.is_foreign and held.value and value != held.value:
+            held.value, held.is_foreign = values.encode(shape.form, self.decoded(key, self.layout, held.value)), False
+        if value == held.value:
+            return
+        self.database.must_write(shape.name)
+        if len(value) > MAX_VALUE_BYTES:
+            raise TableRefused(f"{self.title(key)} takes {len(value)} bytes: want at most {MAX_VALUE_BYTES}")
+        indexed = shape.indexed(held.row)
+        self.reindex(key, held.indexed, indexed)
+        self.store.put(shape.table, key, self.layout, value)
+        held.value, held.indexed = value, indexed
+        self.unwritten.pop(key, None)
+
+    def reindex(self, key: bytes, old: Indexed | None, new: Indexed | None) -> None:
+        """Comes before each write of a row. It refuses before it writes, since the machine may catch that and go on."""
+        live = [index for index in self.shape.indexes.values() if self.record["indexes"][index.name]["state"] != FAILED]
+        moves = [(index, index.entry_if_any(old, key), index.entry(new, key) if new else None) for index in live]
+        self.database.has_written = True
+        for index, before, after in moves:
+            if before and before != after:
+                self.store.remove(index.table, before)
+            if new and after and before != after:
+                self.store.put(index.table, after, 0, b"")
+                if claim := index.claim(new):
+                    self.claims[index, claim] = None
+
+    def write_order(self, index: Index | None) -> None:
+        """Writes what decides which keys a scan finds. It sees all other changes in the rows that are held."""
+        if index:
+            for key in self.watch.moved(self.shape.indexed):
+                self.write(key, self.watch.rows[key])
+            self.watch.thin()
+        for key, held in [*self.unwritten.items()]:
+            self.write(key, held)
+
+    def commit(self) -> None:
+        for key, held in self.held.items():
+            if held:
+                self.write(key, held)
+        for index, claim in self.claims:
+            # An entry may be left over from a row that was deleted unread, so only the rows prove a duplicate.
+            found = (self.row_at(index, entry) for entry, _, _ in scanned(self.store, index.table, claim, 2))
+            if any(found) and any(found):
+                raise index.duplicate(claim)
+
+    def row_at(self, index: Index, entry: bytes) -> tuple[bytes, Held] | None:
+        """The key and the row of an entry, unless the row has left that place."""
+        _, key = keys.decode(entry, len(index.fields))
+        held = self.get(key)
+        return (key, held) if held and index.entry_if_any(self.shape.indexed(held.row), key) == entry else None
+
+    def scan(self, index: Index | None, span: Span, limit: int | None) -> Iterator[tuple[Any, Any]]:
+        if limit is not None and limit < 0:
+            raise TableRefused(f"{self.shape.name}: the limit is {limit}: want 0 or more")
+        status = self.record["indexes"][index.name] if index else {}
+        if index and status["state"] == FILLING:
+            raise TableRefused(f"the index {index.title} is still filling: try again later")
+        if index and status["state"] == FAILED:
+            raise TableRefused(f"the index {index.title} has failed: {status.get('reason')}. Mend the rows, and upgrade again")
+        most = min(limit or FIRST_PAGE, FIRST_PAGE)
+        return self.limited(self.by_index(index, span, most) if index else self.by_key(span, most), limit, self.database.call)
+
+    def limited(self, rows: Iterator[tuple[bytes, Held]], limit: int | None, call: object) -> Iterator[tuple[Any, Any]]:
+        began_with, added, count = self.held, self.added, 0
+        while limit is None or count < limit:
+            if call is not self.database.call:
+                raise RuntimeError(f"a scan of {self.shape.name} has outlived its call: keep the last key, and go on with `after`")
+            # `clear` replaces what is held.
+            found = next(rows, None) if self.held is began_with else None
+            if found is None:
+                return
+            if found[1].added <= added:
+                count += 1
+                yield self.shape.key_of(found[0]), found[1].row
+
+    def by_key(self, span: Span, most: int) -> Iterator[tuple[bytes, Held]]:
+        self.write_order(None)
+        for key, layout, value in scanned(self.store, self.shape.table, span, most):
+            if held := self.get(key) if key in self.held else self.hold(key, layout, value):
+                yield key, held
+
+    def by_index(self, index: Index, span: Span, most: int) -> Iterator[tuple[bytes, Held]]:
+        seen: set[bytes] = set()
+        while True:
+            if self.database.may_write:
+                self.write_order(index)
+            for entry, _, _ in scanned(self.store, index.table, span, most):
+                found = self.row_at(index, entry)
+                if found is None:
+                    # The page is out of date, and the row may have moved ahead.
+                    span = span.behind(entry)
+                    break
+                if found[0] not in seen:
+                    seen.add(found[0])
+                    yield found
+            else:
+                return

@@ -1,0 +1,126 @@
+"""What a build declares of its tables, and all that is wrong with that."""
+
+from collections.abc import Callable, Sequence
+from operator import attrgetter
+from types import GenericAlias
+from typing import Any, NoReturn, get_args, get_origin
+
+from .. import layouts
+from ..base import Form
+from ..catalog import UNRESOLVED, catalog
+from ..faults import Fault, Faults
+from ..records import Fields, Keyed
+from ..scalars import BOOL, BYTES, INT, STR
+from ..schema import Json
+from ..sequences import Row
+from ..tables import Declaration, Table
+from . import keys
+from .indexes import Index, Indexed
+from .row_types import type_of
+from .store import MAX_NAME_BYTES, MAX_TABLES, Span
+
+PARTS: dict[Form, tuple[type, str]] = {STR: (str, "string"), INT: (int, "integer"), BOOL: (bool, "boolean"), BYTES: (bytes, "bytes")}
+MAX_VERSION = 2**32 - 1
+
+
+class Shape:
+    """The keys, rows and indexes of a table. Raises `Faults`."""
+
+    def __init__(self, declared: Declaration) -> None:
+        assert declared.kind, "the definition has taken the annotation"
+        annotation, self.owner = declared.kind
+        self.name, self.version, self.migrate = declared.name, declared.version, declared.migrate
+        self.table = self.name.encode()
+        try:
+            kind = catalog.bare(layouts.evaluate(annotation, self.owner))
+        except UNRESOLVED as wrong:
+            self.fault(str(wrong), unresolved=True)
+        if get_origin(kind) is not Table or len(get_args(kind)) != 2:
+            self.fault("it needs the types of its keys and rows, such as `Table[str, int]`")
+        key, self.form = (catalog.of_type(each, self.owner, self.name) for each in get_args(kind))
+        self.as_map = catalog.of_type(GenericAlias(dict, get_args(kind)), self.owner, self.name)
+        self.is_tuple = isinstance(key, Row)
+        parts = key.parts if isinstance(key, Row) else [key]
+        if not parts or not PARTS.keys() >= set(parts):
+            self.fault(f"{key.name} cannot be the key of a table: want str, int, bool, bytes or a tuple of these")
+        self.kinds, self.words = tuple(PARTS[part][0] for part in parts), [PARTS[part][1] for part in parts]
+        if type(self.version) is not int or not 0 < self.version <= MAX_VERSION:
+            self.fault(f"its version is {self.version!r}: want an integer from 1 to {MAX_VERSION}")
+        self.type = type_of(self.form)
+        self.classes = tuple(cls for form in getattr(self.form, "options", [self.form]) for cls in form.classes or [object])
+        self.add_indexes(declared)
+        for name in self.table, *(index.table for index in self.indexes.values()):
+            if len(name) > MAX_NAME_BYTES:
+                self.fault(f"the name {name.decode()} is too long: want at most {MAX_NAME_BYTES} bytes")
+
+    def fault(self, text: str, unresolved: bool = False) -> NoReturn:
+        raise Faults([Fault(self.owner, self.name, text, unresolved)])
+
+    def add_indexes(self, declared: Declaration) -> None:
+        if isinstance(declared.indexes, str) or isinstance(declared.unique, str):
+            self.fault('its indexes must be a list, such as `["customer", ("item", "day")]`')
+        wanted = dict.fromkeys(map(fields_of, declared.indexes), False) | dict.fromkeys(map(fields_of, declared.unique), True)
+        names = sorted({name for fields in wanted for name in fields})
+        known = self.form.fields if isinstance(self.form, Fields) else {}
+        for name in names:
+            if name not in known:
+                self.fault(f"an index is on {name!r}, which is no field of {self.form.name}; it has {', '.join(known) or 'none'}")
+            if not is_indexable(type_of(known[name])):
+                self.fault(f"an index cannot be on {name}, a {known[name].name}: want str, int, bool, bytes, UUID, date or an enum")
+        self.indexes = {each: Index(self.name, each, wanted[each], [*map(names.index, each)], self.kinds) for each in sorted(wanted)}
+        self.indexed: Callable[[Any], Indexed] = lambda row: tuple([row.get(name) for name in names])
+        if names and not isinstance(self.form, Keyed):
+            # With a single name it would give no tuple.
+            self.indexed = attrgetter(*names, *names[: len(names) == 1])
+
+    def index(self, name: str | tuple[str, ...]) -> Index:
+        if found := self.indexes.get(fields_of(name)):
+            return found
+        raise TypeError(f"{self.name} has no index {name!r}; it has {'; '.join(each.name for each in self.indexes.values()) or 'none'}")
+
+    def key(self, key: Any, to_store: bool = False) -> bytes:
+        parts = keys.checked(self.name, keys.parts_of(key), self.kinds, whole=True)
+        return keys.storable(self.name, parts) if to_store else keys.encode(parts)
+
+    def key_of(self, data: bytes) -> Any:
+        parts, _ = keys.decode(data, len(self.kinds))
+        return tuple(parts) if self.is_tuple else parts[0]
+
+    def span(self, prefix: Any, start: Any, end: Any, after: Any, reverse: bool) -> Span:
+        def bound(given: Any) -> bytes | None:
+            return None if given is None else keys.encode(keys.checked(self.name, keys.parts_of(given), self.kinds))
+
+        if prefix is not None and not self.is_tuple:
+            raise TypeError(f"the keys of {self.name} are no tuples, so they have no `prefix`: use `start` and `end`")
+        return keys.span(bound(prefix) or b"", map(bound, (start, end, after)), reverse)
+
+
+def fields_of(index: str | tuple[str, ...]) -> tuple[str, ...]:
+    return tuple((index if isinstance(index, str) else ",".join(index)).split(","))
+
+
+def is_indexable(kind: Json) -> bool:
+    """Times, durations and decimals are texts too, but equal ones may be spelled differently."""
+    if "anyOf" in kind:
+        return all(map(is_indexable, kind["anyOf"]))
+    if "enum" in kind:
+        return all(value is None or isinstance(value, (str, int)) for value in kind["enum"])
+    return kind.get("type") in ("null", "boolean", "integer", "string") and kind.get("format") in (None, "byte", "uuid", "date")
+
+
+def shapes_of(cls: type, declared: dict[str, Declaration], dropped: Sequence[str]) -> tuple[list[Shape], list[Fault]]:
+    shapes, faults = [], []
+    for name in sorted(declared):
+        try:
+            shapes.append(Shape(declared[name]))
+        except Faults as found:
+            faults += found.faults
+        if declared[name].name != name:
+            faults.append(Fault(cls, name, "it needs a call of `table` of its own"))
+    if isinstance(dropped, str):
+        faults.append(Fault(cls, "", f"`dropped_tables` must be a list, such as `[{dropped!r}]`"))
+    faults += [Fault(cls, name, "it is declared, so remove it from `dropped_tables`") for name in dropped if name in declared]
+    # The catalog is a table too.
+    if (count := sum(1 + len(shape.indexes) for shape in shapes)) >= MAX_TABLES:
+        faults.append(Fault(cls, "", f"it has {count} tables and indexes: want at most {MAX_TABLES - 1}"))
+    return shapes, faults

@@ -1,0 +1,63 @@
+"""The host's interface `store`: its limits, and what its answers hold."""
+
+from collections.abc import Iterator
+from struct import Struct
+from typing import NamedTuple, Protocol
+
+MAX_NAME_BYTES = 128
+MAX_KEY_BYTES = 1 << 10
+MAX_VALUE_BYTES = 1 << 20
+MAX_ANSWER_BYTES = 1 << 20
+MAX_TABLES = 256
+MAX_LAYOUTS = 64
+# The pages of a scan double from the first number of rows to the second.
+FIRST_PAGE, MAX_PAGE = 16, 1024
+
+NUMBER, PAIR, COUNT = Struct("<I"), Struct("<II"), Struct("<IQ")
+
+
+class Store(Protocol):
+    def get(self, table: bytes, key: bytes) -> bytes: ...
+    def put(self, table: bytes, key: bytes, version: int, value: bytes) -> None: ...
+    def remove(self, table: bytes, key: bytes) -> bool: ...
+    def scan(self, table: bytes, start: bytes, end: bytes, reverse: bool, most: int) -> bytes: ...
+    def count(self, table: bytes) -> int: ...
+    def clear(self, table: bytes) -> None: ...
+    def tables(self) -> bytes: ...
+
+
+class Span(NamedTuple):
+    """The keys from `start` to below `end`. No key begins with `ff`."""
+
+    start: bytes = b""
+    end: bytes = b"\xff"
+    reverse: bool = False
+
+    def behind(self, key: bytes) -> "Span":
+        return Span(self.start, key, True) if self.reverse else Span(key + b"\0", self.end)
+
+
+def scanned(store: Store, table: bytes, span: Span, most: int = FIRST_PAGE) -> Iterator[tuple[bytes, int, bytes]]:
+    """The key, the layout and the value of each row. `most` is the size of the first page."""
+    while span.start < span.end:
+        page, at, count = store.scan(table, *span, most), 0, 0
+        while at < len(page):
+            end = at + 4 + NUMBER.unpack_from(page, at)[0]
+            key = page[at + 4 : end]
+            layout, length = PAIR.unpack_from(page, end)
+            at, count = end + 8 + length, count + 1
+            yield key, layout, page[end + 8 : at]
+        if count < most and len(page) < MAX_ANSWER_BYTES:
+            return
+        span, most = span.behind(key), min(2 * most, MAX_PAGE)
+
+
+def layouts_in_use(store: Store) -> dict[str, list[str]]:
+    """The tables that have rows, each with the numbers of their layouts as the catalog spells them."""
+    data, at, found = store.tables(), 0, {}
+    while at < len(data):
+        end = at + 4 + NUMBER.unpack_from(data, at)[0]
+        name = data[at + 4 : end].decode()
+        at = end + 4 + COUNT.size * NUMBER.unpack_from(data, end)[0]
+        found[name] = [str(layout) for layout, _ in COUNT.iter_unpack(data[end + 4 : at])]
+    return found

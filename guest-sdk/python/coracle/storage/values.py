@@ -1,0 +1,79 @@
+"""Rows in the form of a whole state. Their tags count also without the mark, which another SDK may leave out."""
+
+from collections.abc import Callable
+from typing import Any
+
+from ..base import Form
+from ..catalog import catalog
+from ..migration import Opened, Opener, Uncut
+from ..sequences import ranks
+from ..state import Saved, dump, parse_state, unlimited, usual_parser
+from ..text import marked_text
+from ..walks import ROOT, Reader, Writer
+
+MARKED = '{"~#state":1}\n'
+# To make a writer costs more than to write a row, so the last one is used again.
+spare: list[Writer] = []
+
+
+def encode(form: Form, row: Any) -> bytes:
+    try:
+        return written(form, row)
+    except (RecursionError, ValueError):
+        # Few rows need Python's limits lifted. A real error comes again, with the way to its value.
+        with unlimited(form.name):
+            return written(form, row)
+
+
+def written(form: Form, row: Any) -> bytes:
+    out = spare.pop() if spare else Writer(catalog.any)
+    out.packs = False
+    json = form.write(row, out, 0)
+    if out.twice or out.shared:
+        return dump(form, row)
+    if out.unescaped:
+        out = Writer(catalog.any, out)
+        out.packs = False
+        json = form.write(row, out, 0)
+    else:
+        out.seen.clear()
+        out.stand_ins.clear()
+        spare.append(out)
+    text = marked_text(json)
+    return (MARKED + text if '"~#' in text else text).encode()
+
+
+def decode(form: Form, value: bytes, migrate: Callable[[Any], Any] | None = None) -> Any:
+    text = value.decode().removeprefix(MARKED)
+    if migrate is None and "\n" not in text and '"~#ref"' not in text:
+        try:
+            return form.read(usual_parser().raw_decode(text)[0], Reader(catalog.any, True))
+        except (RecursionError, ValueError):
+            pass  # As in `encode`.
+    saved, known = parse_state(text), len(ranks)
+    saved = Saved(saved.json, saved.shared or [])
+    if migrate:
+        saved = migrated(saved, migrate)
+    with unlimited(form.name):
+        row = Reader(catalog.any, True, saved.shared).walk(form, saved.json)
+    # The orders of a row's sets would pile up.
+    while len(ranks) > known:
+        ranks.popitem()
+    return row
+
+
+def migrated(saved: Saved, migrate: Callable[[Any], Any]) -> Saved:
+    """Unlike a whole state, a row is too small to be packed or to be worth a collection of garbage."""
+    with unlimited("the row"):
+        opener = Opener(saved)
+        row = opener.state()
+    answer = migrate(row)
+    row = row if answer is None else answer
+    form = Opened([value for place, value in opener.opened.items() if place != ROOT and value is not row])
+    with unlimited("the row"):
+        out = Uncut(False)
+        json = out.walk(form, row)
+        if out.must_repeat():
+            out = Uncut(False, out)
+            json = out.walk(form, row)
+    return Saved(json, out.shared)

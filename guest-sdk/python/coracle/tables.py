@@ -1,0 +1,143 @@
+"""What the author of a machine with tables writes: their declaration, lookups and scans."""
+
+from collections.abc import Callable, Iterator, MutableMapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from weakref import WeakValueDictionary
+
+from .host import running
+
+if TYPE_CHECKING:
+    from .storage.database import Database
+    from .storage.indexes import Index
+    from .storage.rows import Rows
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+# By the address of their machine, so that a test can look at tables between calls.
+databases: "WeakValueDictionary[int, Database]" = WeakValueDictionary()
+
+
+class Table(MutableMapping[K, V]):
+    """A dictionary that the host keeps on disk, in the order of its keys. `table` declares one.
+
+    Keys are `str`, `int`, `bool`, `bytes` or tuples of these. Within a command a key always gives the same object, and a
+    change to that object changes the table.
+    """
+
+    def __init__(self, rows: "Rows") -> None:
+        self._rows = rows
+
+    def __getitem__(self, key: K) -> V:
+        held = self._rows.get(self._rows.shape.key(key))
+        if held is None:
+            raise KeyError(key)
+        row: V = held.row
+        return row
+
+    def __setitem__(self, key: K, row: V) -> None:
+        self._rows.put(self._rows.shape.key(key, to_store=True), row)
+
+    def __delitem__(self, key: K) -> None:
+        if not self._rows.delete(self._rows.shape.key(key)):
+            raise KeyError(key)
+
+    def __contains__(self, key: object) -> bool:
+        return self._rows.has(self._rows.shape.key(key))
+
+    def __len__(self) -> int:
+        return self._rows.count()
+
+    def __iter__(self) -> Iterator[K]:
+        return (key for key, _ in self.scan())
+
+    def __reversed__(self) -> Iterator[K]:
+        return (key for key, _ in self.scan(reverse=True))
+
+    def clear(self) -> None:
+        """Deletes all rows, in constant time."""
+        self._rows.clear()
+
+    def scan(
+        self, *, start: Any = None, end: Any = None, after: Any = None, prefix: Any = None, limit: int | None = None, reverse: bool = False
+    ) -> Iterator[tuple[K, V]]:
+        """Keys and rows from `start` to below `end`, fetched as they are needed. Rows that are added meanwhile are left out.
+
+        `after` is the last key of the page before, in either direction. `prefix` has the first parts of a tuple key, which will
+        do for the other bounds too.
+        """
+        return self._rows.scan(None, self._rows.shape.span(prefix, start, end, after, reverse), limit)
+
+    def by(self, index: str | tuple[str, ...], /, *values: object) -> "Selection[K, V]":
+        """The rows that have these values in the first fields of an index."""
+        return Selection(self._rows, self._rows.shape.index(index), values)
+
+
+class Selection(Generic[K, V]):
+    """Keys and rows in the order of an index: by its fields, and then by their keys."""
+
+    def __init__(self, rows: "Rows", index: "Index", values: tuple[object, ...]) -> None:
+        self._rows, self._index, self._values = rows, index, values
+
+    def __iter__(self) -> Iterator[tuple[K, V]]:
+        return self.scan()
+
+    def __bool__(self) -> bool:
+        return any(self.scan(limit=1))
+
+    def first(self) -> V | None:
+        """The first row, if there is one."""
+        return next((row for _, row in self.scan(limit=1)), None)
+
+    def scan(
+        self, *, start: Any = None, end: Any = None, after: Any = None, limit: int | None = None, reverse: bool = False
+    ) -> Iterator[tuple[K, V]]:
+        """Like `Table.scan`. A bound has the fields that `by` has left open and then the key, or the first of these.
+
+        A row whose indexed fields change meanwhile comes at most once.
+        """
+        return self._rows.scan(self._index, self._index.span(self._values, start, end, after, reverse), limit)
+
+
+def table(
+    *,
+    indexes: Sequence[str | tuple[str, ...]] = (),
+    unique: Sequence[str | tuple[str, ...]] = (),
+    version: int = 1,
+    migrate: Callable[[Any, int], Any] | None = None,
+) -> Table[K, V]:
+    """Declares a field of a machine with methods as a table: `orders: Table[int, Order] = table(indexes=["customer"])`.
+
+    An index is a field of the rows, or a tuple of fields. Those in `unique` refuse a command that leaves a duplicate.
+
+    `migrate` gets a row of an earlier `version` as dictionaries and lists, and that version. It changes the row or returns another.
+    """
+    return cast("Table[K, V]", Declaration(indexes, unique, version, migrate))
+
+
+@dataclass(eq=False)
+class Declaration:
+    """Stands in the class for a table, which is no part of an instance."""
+
+    indexes: Sequence[str | tuple[str, ...]]
+    unique: Sequence[str | tuple[str, ...]]
+    version: int
+    migrate: Callable[[Any, int], Any] | None
+    name: str = ""
+    # The annotation, and the class that has it.
+    kind: tuple[Any, type] | None = None
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self.name = name
+
+    def __get__(self, state: object, owner: type | None = None) -> Any:
+        if state is None:
+            return self
+        database = running.database or databases.get(id(state))
+        if database is None or not isinstance(state, database.cls):
+            raise RuntimeError(f"the table {self.name} works only as a field of a running machine: in a test, use a `Harness`")
+        return database.tables[self.name]
+
+    def __set__(self, state: object, value: object) -> None:
+        raise AttributeError(f"the table {self.name} must be a field of the machine, and cannot be replaced: use `clear` and `update`")
