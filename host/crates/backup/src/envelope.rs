@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::manifest::is_flipped;
+use crate::manifest::{ROWS_FORMAT, is_flipped};
 use crate::{Error, FORMAT, Hash, Key};
 
 /// One file of this kind.
@@ -20,12 +20,20 @@ pub(crate) struct Envelope<'a> {
 
 impl Envelope<'_> {
     pub(crate) fn encode(self, value: &impl Serialize) -> Result<Vec<u8>, Error> {
+        self.encode_as(FORMAT, value)
+    }
+
+    pub(crate) fn encode_as(self, format: u32, value: &impl Serialize) -> Result<Vec<u8>, Error> {
         let json = serde_json::to_vec(value).expect("invariant: plain data encodes");
         let body = match self.key {
             Some(key) => key.seal(self.name.as_bytes(), json)?,
             None => json,
         };
-        let head = format!("{} {FORMAT} {}\n", self.magic, Hash::of(&body));
+        let head = format!(
+            "{} {format} {}\n",
+            self.magic,
+            checksum_in(format, Hash::of(&body))
+        );
         Ok([head.as_bytes(), &body].concat())
     }
 
@@ -49,12 +57,17 @@ impl Envelope<'_> {
         let format: Option<u32> = words.next().and_then(|it| it.parse().ok());
         let body = lines.next().unwrap_or_default();
         let checksum = Hash::of(body);
-        let is_whole = words.next().and_then(Hash::parse) == Some(checksum);
+        let (said, with_rows) = (
+            words.next().and_then(Hash::parse),
+            checksum_in(ROWS_FORMAT, checksum),
+        );
+        let is_whole = said == Some(checksum);
         match format.filter(|_| is_ours) {
+            Some(_) if said == Some(with_rows) => Ok((body, with_rows)),
             Some(format) if is_whole && (format == FORMAT || is_flipped(format.into())) => {
                 Ok((body, checksum))
             }
-            Some(FORMAT) => Err(self.damaged("its checksum does not match")),
+            Some(FORMAT | ROWS_FORMAT) => Err(self.damaged("its checksum does not match")),
             Some(format @ FORMAT..) => {
                 let file = self.file.to_owned();
                 Err(Error::Newer { file, format })
@@ -66,5 +79,13 @@ impl Envelope<'_> {
     fn damaged(self, reason: &str) -> Error {
         let (file, reason) = (self.file.to_owned(), reason.to_owned());
         Error::Damaged { file, reason }
+    }
+}
+
+/// After the first format it covers the number, so that no flipped bit makes a file one for earlier releases.
+fn checksum_in(format: u32, of_body: Hash) -> Hash {
+    match format {
+        FORMAT => of_body,
+        _ => Hash::of(format!("{format} {of_body}").as_bytes()),
     }
 }

@@ -1,5 +1,6 @@
 //! What can go wrong with a repository.
 
+use crate::manifest::ROWS_FORMAT;
 use crate::{FORMAT, Location};
 
 /// Why a repository cannot be read or written.
@@ -31,7 +32,9 @@ pub enum Error {
     WrongKey(Location),
     #[error("{0} is not encrypted: leave the key out, or choose another location")]
     NotEncrypted(Location),
-    #[error("{file} has format {format}, and this release reads up to {FORMAT}: use a newer one")]
+    #[error(
+        "{file} has format {format}, and this release reads up to {ROWS_FORMAT}: use a newer one"
+    )]
     Newer { file: String, format: u32 },
     #[error("{file} is damaged or cut short ({reason})")]
     Damaged { file: String, reason: String },

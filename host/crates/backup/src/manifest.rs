@@ -7,8 +7,11 @@ use serde::{Deserialize, Serialize};
 use crate::envelope::Envelope;
 use crate::{Error, Hash, Inventory, Key};
 
-/// The newest format of repositories and manifests.
+/// The format of repositories, and of manifests without rows.
 pub const FORMAT: u32 = 1;
+
+/// That of a manifest with rows. Earlier releases must refuse it, or their prunes would remove the chunks of the rows.
+pub(crate) const ROWS_FORMAT: u32 = 2;
 
 /// Whether one flipped bit makes this higher digit out of ours. A later format differs in more than its number.
 pub(crate) fn is_flipped(format: u64) -> bool {
@@ -51,6 +54,9 @@ pub struct State {
     pub sessions: Vec<Hash>,
     pub state: Vec<Hash>,
     pub pages: Vec<Hash>,
+    /// Plain ones.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rows: Vec<Hash>,
 }
 
 impl Manifest {
@@ -63,10 +69,18 @@ impl Manifest {
     /// All that it needs.
     pub fn chunks(&self) -> impl Iterator<Item = Hash> {
         let states = self.states.values().flat_map(|it| {
-            let sections = [&it.sessions, &it.state, &it.pages];
+            let sections = [&it.sessions, &it.rows, &it.state, &it.pages];
             sections.into_iter().flatten().chain([&it.header])
         });
         self.plugins.values().flatten().chain(states).copied()
+    }
+
+    /// The oldest format that can hold it.
+    pub(crate) fn format(&self) -> u32 {
+        match self.states.values().all(|it| it.rows.is_empty()) {
+            true => FORMAT,
+            false => ROWS_FORMAT,
+        }
     }
 
     /// Reads the manifest of the backup `id`. `file` is what errors call it.

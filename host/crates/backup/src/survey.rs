@@ -68,7 +68,7 @@ impl Survey {
             Some(format!("{} {how}", repository.store.name(&chunk_path(id))))
         });
         for state in manifest.states.values_mut() {
-            (state.sessions, state.state, state.pages) = Default::default();
+            (state.sessions, state.rows, state.state, state.pages) = Default::default();
         }
         let trial = self.findings.trials.get(&checksum).cloned();
         self.backups.push(Surveyed {

@@ -149,7 +149,7 @@ async fn a_prune_keeps_what_any_backup_may_need() {
     back_up(&repository, "2", &["shared", "new"]).await;
     back_up(&repository, FIRST, &["orphan"]).await;
     let unreadable = folder.path().join(format!("backups/{FIRST}.backup"));
-    fs::write(&unreadable, "coracle-backup 2\n").unwrap();
+    fs::write(&unreadable, "coracle-backup 4\n").unwrap();
     assert!(
         matches!(remove(&repository, &["1"]).await, Err(Error::Unknown { id, .. }) if id == FIRST)
     );
@@ -254,10 +254,42 @@ async fn a_flipped_bit_makes_no_manifest_one_of_a_newer_release() {
         fs::write(&file, numbered(digit)).unwrap();
         assert_eq!(read(&repository, FIRST).await.unwrap(), "boat");
     }
-    for newer in [numbered(2), numbered(3) + " "] {
+    for newer in [numbered(4), numbered(3) + " "] {
         fs::write(&file, newer).unwrap();
         let read = read(&repository, FIRST).await;
         assert!(matches!(read, Err(Error::Newer { .. })), "{read:?}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_manifest_with_rows_has_the_second_format_and_a_prune_keeps_them() {
+    for (count, format, chunks) in [(0, "1", "head"), (1, "2", "rowshead")] {
+        let folder = tempfile::tempdir().unwrap();
+        let repository = Repository::create(&at(folder.path()), None).await.unwrap();
+        let (writer, mut manifest) = begin(&repository, &["head", "rows"]).await;
+        let (_, ids) = manifest.plugins.pop_first().unwrap();
+        let state = State {
+            bytes: 8,
+            header: ids[0],
+            sessions: Vec::new(),
+            state: Vec::new(),
+            pages: Vec::new(),
+            rows: vec![ids[1]; count],
+        };
+        manifest.states.insert("shop".into(), state);
+        writer.commit(FIRST, &manifest).await.unwrap();
+        remove(&repository, &[]).await.unwrap();
+
+        assert_eq!(read(&repository, FIRST).await.unwrap(), chunks);
+        let file =
+            fs::read_to_string(folder.path().join(format!("backups/{FIRST}.backup"))).unwrap();
+        let (head, body) = file.split_once('\n').unwrap();
+        assert_eq!(head.split(' ').nth(1), Some(format));
+        assert_eq!(body.matches("\"rows\"").count(), count);
+        assert_eq!(
+            head.ends_with(&Hash::of(body.as_bytes()).to_string()),
+            count == 0
+        );
     }
 }
 

@@ -115,7 +115,7 @@ impl Writer {
                 .await?;
         }
         let name = repository.store.name(&path);
-        let file = envelope(repository.key(), id, &name).encode(manifest)?;
+        let file = envelope(repository.key(), id, &name).encode_as(manifest.format(), manifest)?;
         let length = file.len() as u64;
         check_size(name, file.len(), MAX_MANIFEST_BYTES)?;
         let publish = |_| async {

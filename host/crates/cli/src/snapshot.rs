@@ -170,7 +170,7 @@ impl Save {
         let client = global.reading_client(&self.fsm).await?;
         let file = former::either(&self.file, &self.out);
         must_not_exist(file)?;
-        let checked = match (self.last, self.index) {
+        let mut checked = match (self.last, self.index) {
             (false, None) if self.out.is_some() => self.newest(&client).await?,
             (false, None) => self.current(&client).await?,
             (_, index) => {
@@ -178,8 +178,8 @@ impl Save {
                     .await?
             }
         };
+        checked.done = save(&client, &self.fsm, &checked.done, file).await?;
         let wanted = &checked.done;
-        save(&client, &self.fsm, wanted, file).await?;
         if global.json() {
             return console::json(&checked);
         }

@@ -13,7 +13,7 @@ use coracle_proto::{GroupId, LogId};
 
 use crate::formats::NewerSnapshot;
 use crate::snapshot_files::{IMAGE_EXTENSION, SnapshotFiles, TEMPORARY_EXTENSION};
-use crate::snapshot_format::io_error;
+use crate::snapshot_format::{HEADER_START_BYTES, Head, io_error};
 use crate::snapshot_layers::FileReader;
 
 /// What a snapshot file says of itself.
@@ -208,6 +208,19 @@ impl SnapshotFiles {
         Ok(end)
     }
 
+    /// The header of an image, complete or not, if that much of it is here.
+    pub fn image_header(&self, digest: &Digest) -> Option<Vec<u8>> {
+        let paths = [TEMPORARY_EXTENSION, IMAGE_EXTENSION].map(|it| self.0.image(digest, it));
+        let file = paths
+            .iter()
+            .find_map(|it| self.0.disk.open(it, false).ok())?;
+        let mut start = [0; HEADER_START_BYTES];
+        file.read_at(0, &mut start).ok()?;
+        let mut head = vec![0; Head::encoded_len(&start).ok()?];
+        file.read_at(0, &mut head).ok()?;
+        Some(Head::decode(&head).ok()?.header)
+    }
+
     /// Verifies an image that was received in full, and gives it its name, durably. One that is
     /// not what it should be is removed.
     pub fn finish_image(&self, digest: &Digest) -> Result<SnapshotInfo, SnapshotError> {
@@ -248,6 +261,13 @@ impl SnapshotFiles {
             });
         }
         Ok(info(&reader, found))
+    }
+
+    /// The headers of all layers of an image.
+    pub fn image_layer_headers(&self, digest: &Digest) -> Result<Vec<Vec<u8>>, SnapshotError> {
+        let path = self.0.image(digest, IMAGE_EXTENSION);
+        let layers = FileReader::open(&*self.0.disk, &path)?.0.into_layers();
+        Ok(layers.iter().map(|it| it.header().to_vec()).collect())
     }
 
     /// What an image says of itself.

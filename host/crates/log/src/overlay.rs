@@ -133,6 +133,11 @@ impl Disk for Overlay {
     fn free_bytes(&self) -> io::Result<Option<u64>> {
         Ok(None)
     }
+
+    /// So that the files of tables can be read. Links do not go through a disk, so make and remove none above an overlay.
+    fn real_path(&self, path: &Path) -> Option<PathBuf> {
+        self.0.below.real_path(path)
+    }
 }
 
 impl OverlayFile {

@@ -9,6 +9,7 @@ pub(crate) mod pieces;
 pub mod saved;
 pub mod take;
 pub mod verify;
+pub(crate) mod whole;
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -10,7 +10,6 @@ use coracle_contract::Digest;
 use coracle_driver::fsm::{Finding, RoundTrip, Solo, SoloError};
 use coracle_driver::{SnapshotRef, SnapshotStore as _};
 use coracle_log::{RealDisk, SnapshotFiles, inspect_snapshot};
-use coracle_node::server::author_options;
 use coracle_proto::{GroupId, Index};
 use coracle_runtime::{Engine, STACK_BYTES, SolePlugin};
 use tempfile::TempDir;
@@ -40,8 +39,7 @@ pub(in super::super) struct Side {
 
 /// What runs plugins: one per process.
 pub(in super::super) fn engine() -> Result<Arc<Engine>, Failure> {
-    let engine = Engine::new(author_options());
-    engine.map(Arc::new).map_err(failed)
+    crate::build::engine().map(Arc::new).map_err(failed)
 }
 
 /// Compiles a plugin.
@@ -108,12 +106,9 @@ impl Side {
             Err(SoloError::Guest(reason)) => return Ok(Err(format!("the old plugin: {reason}"))),
             Err(error) => return Err(failed(error)),
         };
-        let opened = self.files.open(self.group, saved.last, &saved.digest);
-        let mut reader = opened.map_err(failed)?;
         Self::start(plugin, self.group, |files| {
-            let bytes = reader.file_len();
-            let read = |at, buffer: &mut [u8]| reader.read_raw(at, buffer).map_err(failed);
-            copy(files, self.group, bytes, read).map(Some)
+            let copied = files.copy_from(&self.files, self.group, saved.last, &saved.digest);
+            copied.map(|()| Some(saved)).map_err(failed)
         })
     }
 

@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use coracle_client::{Client, ClientError, Code, DigestHex, PROXY_BODY_BYTES, SnapshotInfo};
+use coracle_contract::rows::RowsSummary;
 use coracle_contract::{Limits, MachineSpec, is_first_epoch};
 use coracle_log::inspect_snapshot;
 use serde::Serialize;
 
-use super::super::progress::{Progress, Unit};
+use super::super::progress::{self, Progress, Unit};
 use super::super::times::moment;
 use super::super::{Failure, console};
 use coracle_node::config::within_ceilings;
@@ -49,8 +50,17 @@ pub(in super::super) struct Image {
     /// Compressed.
     image_bytes: u64,
     image_only: bool,
+    /// By name, with the indexes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    tables: BTreeMap<String, Table>,
     #[serde(skip)]
     limits: Limits,
+}
+
+#[derive(Debug, Serialize)]
+struct Table {
+    rows: u64,
+    bytes: u64,
 }
 
 /// Verifies a file and reads its header.
@@ -62,6 +72,16 @@ pub(in super::super) fn inspect(path: &Path) -> Result<Image, Failure> {
     let (spec, label) = (header.spec, found.label.as_ref());
     let plugin = label.and_then(|it| it.plugin.as_ref());
     let shown = |name: &str| name.escape_debug().to_string();
+    let tables = header.rows.iter().flat_map(RowsSummary::visible).map(|it| {
+        let rows = it.versions.values().copied().fold(0, u64::saturating_add);
+        (
+            shown(&it.name),
+            Table {
+                rows,
+                bytes: it.bytes,
+            },
+        )
+    });
     Ok(Image {
         digest: DigestHex(found.info.digest.0),
         fsm: label.map(|it| shown(&it.fsm)),
@@ -82,6 +102,7 @@ pub(in super::super) fn inspect(path: &Path) -> Result<Image, Failure> {
         state_bytes: found.state_bytes,
         image_bytes: found.page_bytes,
         image_only,
+        tables: tables.collect(),
         limits: spec.limits,
     })
 }
@@ -101,11 +122,18 @@ impl Image {
             0 => "none".to_owned(),
             bytes => format!("{bytes} bytes"),
         };
+        let tables = self.tables.iter().map(|(name, it)| {
+            format!(
+                "\ntable          {name}: {} rows, {} bytes",
+                it.rows, it.bytes
+            )
+        });
+        let tables = String::from_iter(tables);
         format!(
             "digest         {}, matches the file\nfsm            {}\ncluster        {}\nbytes          {}\ngroup          g{}\n\
              last entry     {}/{}\ntime           {}\nconfiguration  {}\n\
              plugin         {}{}\nconfig         {}\ncontract       {}, engine epoch {}\n\
-             remembered     {} keys; with sessions and names {} bytes\nstate          {state}\nimage          {image}",
+             remembered     {} keys; with sessions and names {} bytes\nstate          {state}\nimage          {image}{tables}",
             self.digest,
             self.fsm.as_deref().unwrap_or(UNKNOWN),
             self.cluster.as_deref().unwrap_or(UNKNOWN),
@@ -176,14 +204,16 @@ pub(in super::super) fn must_not_exist(out: &Path) -> Result<(), Failure> {
 }
 
 /// Fetches a snapshot from a node into a file beside `out`, which gets its name when it is
-/// complete, verified and durable. Continues where an interrupted attempt stopped.
+/// complete, verified and durable. Continues where an interrupted attempt stopped. Answers what the file is.
 pub(in super::super) async fn save(
     client: &Client,
     fsm: &str,
-    wanted: &SnapshotInfo,
+    listed: &SnapshotInfo,
     out: &Path,
-) -> Result<(), Failure> {
+) -> Result<SnapshotInfo, Failure> {
     must_not_exist(out)?;
+    let label = format!("preparing the file of {fsm}");
+    let wanted = &progress::during(&label, client.snapshot_file(fsm, listed)).await?;
     let partial = partial(out, wanted);
     let failed = |e| Failure::other(format!("cannot write {}: {e}", partial.display()));
     let mut file = private_file().append(true).open(&partial).map_err(failed)?;
@@ -209,10 +239,9 @@ pub(in super::super) async fn save(
     file.sync_all().map_err(failed)?;
     progress.finish();
     let checked = inspect(&partial);
-    if !checked
-        .as_ref()
-        .is_ok_and(|image| image.digest == wanted.digest)
-    {
+    if !checked.as_ref().is_ok_and(|it| {
+        (it.digest, it.group, it.image_only) == (wanted.digest, listed.group, listed.image_only)
+    }) {
         fs::remove_file(&partial).map_err(failed)?;
         let text = "what came is not the snapshot it should be; it was removed, try again";
         return Err(Failure::other(text));
@@ -220,7 +249,8 @@ pub(in super::super) async fn save(
     let folder = out.parent().filter(|it| !it.as_os_str().is_empty());
     fs::rename(&partial, out)
         .and_then(|()| File::open(folder.unwrap_or(Path::new(".")))?.sync_all())
-        .map_err(failed)
+        .map_err(failed)?;
+    Ok(wanted.clone())
 }
 
 /// The name of the incomplete file. It contains the digest, so that another snapshot is not

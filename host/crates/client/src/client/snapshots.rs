@@ -22,7 +22,35 @@ impl Client {
         self.get(fsm_path(fsm, "/snapshots")?).await
     }
 
-    /// Fetches a part of a snapshot, from `offset`; empty at its end.
+    /// The file that a listed snapshot is downloaded as. With tables it may have another length and digest, and the node
+    /// then takes a while to write it.
+    ///
+    /// # Errors
+    ///
+    /// As of [`snapshot_part`](Self::snapshot_part).
+    pub async fn snapshot_file(
+        &self,
+        fsm: &str,
+        listed: &SnapshotInfo,
+    ) -> Result<SnapshotInfo, ClientError> {
+        let path = fsm_path(fsm, &format!("/snapshots/{}", listed.index))?;
+        let mut call = Call::new(Method::GET, path, self.inner.admin_timeout);
+        (call.repeatable, call.read_only, call.long) = (true, true, true);
+        call.set_header("range", "bytes=0-0")?;
+        let headers = self.send(&call).await?.headers;
+        let text = |name| headers.get(name)?.to_str().ok();
+        let digest = text("etag").and_then(|it| it.split('"').nth(1)?.parse().ok());
+        let bytes = text("content-range").and_then(|it| it.split_once('/')?.1.parse().ok());
+        // If a proxy has dropped them, the node still refuses the parts of another file.
+        let (digest, bytes) = digest.zip(bytes).unwrap_or((listed.digest, listed.bytes));
+        Ok(SnapshotInfo {
+            bytes,
+            digest,
+            ..listed.clone()
+        })
+    }
+
+    /// Fetches a part of [the file of a snapshot](Self::snapshot_file), from `offset`; empty at its end.
     ///
     /// # Errors
     ///

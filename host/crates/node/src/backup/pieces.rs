@@ -9,9 +9,10 @@
 
 use bytes::{Bytes, BytesMut};
 use coracle_backup::MAX_CHUNK_BYTES;
-use coracle_driver::fsm::{Extents, SnapshotHeader};
-use coracle_driver::{Section, SnapshotReader};
+use coracle_driver::Section;
 use fastcdc::v2020::FastCDC;
+
+use super::whole::Whole;
 
 /// The least, the usual and the most bytes of a piece that is cut by its contents.
 const CUTS: (usize, usize, usize) = (64 << 10, 256 << 10, 1 << 20);
@@ -27,6 +28,8 @@ pub(crate) enum Kind {
     End = 5,
     /// With the reason, for people.
     Failed = 6,
+    /// Plain ones.
+    Rows = 7,
 }
 
 /// Bytes that are no piece.
@@ -35,13 +38,14 @@ pub(crate) enum Kind {
 pub(crate) struct Unknown(u8, usize);
 
 impl Kind {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::Header,
         Self::Sessions,
         Self::State,
         Self::Pages,
         Self::End,
         Self::Failed,
+        Self::Rows,
     ];
 
     pub(crate) fn encode(self, bytes: &[u8]) -> Bytes {
@@ -67,54 +71,43 @@ pub(crate) fn decode(arrived: &mut BytesMut) -> Result<Option<(Kind, Bytes)>, Un
 /// Takes a piece; fails once nobody wants more.
 type Give<'a> = &'a mut dyn FnMut(Bytes) -> anyhow::Result<()>;
 
-/// Gives all pieces of the snapshot with these layers, the lowest first. Blocks.
-pub(crate) fn cut(layers: &mut [Box<dyn SnapshotReader>], give: Give<'_>) -> anyhow::Result<()> {
-    let Some(top) = layers.last_mut() else {
-        anyhow::bail!("the snapshot has no layer");
-    };
-    let mut header = SnapshotHeader::decode(top.header())?;
-    if let Some(image) = &mut header.image {
-        // The count of pages stays an upper bound, which only has the next whole file written sooner.
-        (image.has_state, image.layers) = (false, 1);
+/// Gives all pieces of a snapshot. Blocks.
+pub(crate) fn cut(mut snapshot: Whole, give: Give<'_>) -> anyhow::Result<()> {
+    if let Some(image) = &mut snapshot.header.image {
+        image.has_state = false;
     }
-    give(Kind::Header.encode(&header.encode()))?;
-    cut_section(top.as_mut(), Section::Sessions, Kind::Sessions, give)?;
-    if header.has_state() {
-        cut_section(top.as_mut(), Section::State, Kind::State, give)?;
-    }
-    let mut extents = Extents::of(layers)?;
-    while let Some(extent) = extents.next_extent()? {
-        if !extent.is_empty() {
-            give(Kind::Pages.encode(&extent))?;
+    give(Kind::Header.encode(&snapshot.header.encode()))?;
+    let (mut kind, mut window) = (Kind::Sessions, Vec::new());
+    snapshot.sections(&mut |section, bytes| {
+        let next = match section {
+            Section::Sessions => Kind::Sessions,
+            Section::Rows => Kind::Rows,
+            Section::State => Kind::State,
+            Section::Pages => Kind::Pages,
+        };
+        if next != kind {
+            cut_down(&mut window, 0, kind, give)?;
+            kind = next;
         }
-    }
-    // Only at its end does a layer check its digest.
-    for layer in layers {
-        while !layer.read(Section::Pages, usize::MAX)?.is_empty() {}
-    }
+        if kind == Kind::Pages {
+            return give(kind.encode(bytes));
+        }
+        window.extend_from_slice(bytes);
+        cut_down(&mut window, CUTS.2, kind, give)
+    })?;
+    cut_down(&mut window, 0, kind, give)?;
     give(Kind::End.encode(&[]))
 }
 
-/// By its contents, so that bytes which are inserted do not move all later cuts.
-fn cut_section(
-    file: &mut dyn SnapshotReader,
-    section: Section,
-    kind: Kind,
-    give: Give<'_>,
-) -> anyhow::Result<()> {
-    let ((least, usual, most), mut window) = (CUTS, Vec::new());
-    loop {
-        while window.len() < most
-            && let more = file.read(section, most)?
-            && !more.is_empty()
-        {
-            window.extend(more);
-        }
-        let Some(first) = FastCDC::new(&window, least, usual, most).next() else {
-            return Ok(());
-        };
-        give(kind.encode(window.drain(..first.length).as_slice()))?;
+/// Gives pieces until at most `left` bytes are left. It cuts by contents, so that inserted bytes do not move all later cuts.
+fn cut_down(window: &mut Vec<u8>, left: usize, kind: Kind, give: Give<'_>) -> anyhow::Result<()> {
+    let (least, usual, most) = CUTS;
+    while window.len() > left {
+        let first = FastCDC::new(window, least, usual, most).next();
+        let length = first.map_or(window.len(), |it| it.length);
+        give(kind.encode(window.drain(..length).as_slice()))?;
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -131,6 +124,7 @@ mod tests {
             |(kind, bytes)| kind.encode(bytes).to_vec(),
             |bytes| decode(&mut bytes.into()).unwrap().unwrap(),
         );
+        assert_eq!(Kind::Rows.encode(b"ab"), b"\x07\x02\0\0\0ab"[..]);
     }
 
     #[test]
@@ -143,6 +137,6 @@ mod tests {
             decode(&mut [4, 0, 0, 0, 2][..].into()),
             Err(Unknown(4, 32 << 20))
         );
-        assert_eq!(decode(&mut [7, 0, 0, 0, 0][..].into()), Err(Unknown(7, 0)));
+        assert_eq!(decode(&mut [8, 0, 0, 0, 0][..].into()), Err(Unknown(8, 0)));
     }
 }

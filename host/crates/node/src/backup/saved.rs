@@ -117,6 +117,9 @@ impl Saved {
             }
             let header = SnapshotHeader::decode(&header);
             let header = header.map_err(|it| saved.unusable(format!("{name}: {it}")))?;
+            if header.rows.is_some() == chunks.rows.is_empty() {
+                return Err(saved.unusable(format!("{name}: its rows are not those of its header")));
+            }
             saved.fsms.insert(name, SavedFsm { header, chunks });
         }
         saved.check()?;
@@ -190,12 +193,14 @@ impl Saved {
     pub fn sections(&self, fsm: &SavedFsm) -> Sections {
         let State {
             sessions,
+            rows,
             state,
             pages,
             ..
         } = &fsm.chunks;
         let all = [
             (Section::Sessions, sessions),
+            (Section::Rows, rows),
             (Section::State, state),
             (Section::Pages, pages),
         ];
@@ -314,7 +319,7 @@ impl SnapshotReader for Reader<'_> {
     }
 
     fn read(&mut self, section: Section, max: usize) -> Result<Vec<u8>, SnapshotError> {
-        while self.held.1.is_empty() || (self.held.0 as u8) < section as u8 {
+        while self.held.1.is_empty() || self.held.0.is_before(section) {
             match self.runtime.block_on(self.sections.try_next()) {
                 Ok(Some(next)) => self.held = next,
                 Ok(None) => return Ok(Vec::new()),

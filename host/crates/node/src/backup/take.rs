@@ -263,11 +263,13 @@ impl<S: Source> Taking<'_, S> {
             sessions: Vec::new(),
             state: Vec::new(),
             pages: Vec::new(),
+            rows: Vec::new(),
         };
         loop {
             let (kind, bytes) = next_piece(&mut stream, &mut arrived).await?;
             let (section, packing) = match kind {
                 Kind::Sessions => (&mut state.sessions, Packing::Compress),
+                Kind::Rows => (&mut state.rows, Packing::Compress),
                 Kind::State => (&mut state.state, Packing::Compress),
                 Kind::Pages => (&mut state.pages, Packing::AsIs),
                 Kind::End => return Ok(state),

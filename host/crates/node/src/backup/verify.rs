@@ -1,4 +1,4 @@
-//! Restores a backup in memory, one fsm after the other, and notes in its repository what came of that.
+//! Restores a backup on trial, one fsm after the other, and notes in its repository what came of that.
 //!
 //! No entry is applied, so no timer fires and nothing leaves the instance.
 
@@ -23,7 +23,7 @@ use super::saved::{Saved, SavedFsm};
 
 /// Where plugins are started.
 pub trait Scratch {
-    /// What runs this fsm, whose plugin has this file; none if there is no memory for it now.
+    /// What runs this fsm, whose plugin has this file; none if there is no memory or disk for it now.
     fn machines(
         &mut self,
         fsm: (&str, &SavedFsm),
@@ -181,7 +181,10 @@ impl Verifier<'_> {
             }
             Some(None) => {
                 doubts.lacks_memory = true;
-                "its bytes are sound, but there is no memory to start it"
+                match fsm.1.header.rows {
+                    Some(_) => "its bytes are sound, but there is no memory or disk to start it",
+                    None => "its bytes are sound, but there is no memory to start it",
+                }
             }
             None => "its bytes are sound, but its plugin is not in the backup",
         };

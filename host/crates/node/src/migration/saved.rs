@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use coracle_contract::Digest;
+use coracle_contract::rows::TreeFile;
 use coracle_driver::fsm::{HeaderError, SnapshotHeader};
 use coracle_driver::{
     Section, SnapshotError, SnapshotReader, SnapshotReceiver, SnapshotRef, SnapshotStore,
@@ -194,6 +195,16 @@ impl SnapshotStore for WithOldImages {
 
     fn create_above(&self, group: GroupId, last: LogId, header: &[u8], on: &SnapshotRef) -> Writer {
         self.0.create_above(group, last, header, on)
+    }
+
+    fn create_linked(
+        &self,
+        place: (GroupId, LogId),
+        header: &[u8],
+        below: Option<&SnapshotRef>,
+        files: &[TreeFile],
+    ) -> Writer {
+        self.0.create_linked(place, header, below, files)
     }
 
     fn open(&self, group: GroupId, last: LogId, digest: &Digest) -> Reader {

@@ -1,6 +1,8 @@
 //! Copies of folders, made before anything is changed.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -14,6 +16,9 @@ const SPARE_BYTES: u64 = 16 << 20;
 
 /// Deepest folder that is copied.
 const MAX_DEPTH: u32 = 8;
+
+/// The device and the inode of a file. That of a table has a name in each snapshot, and is copied once.
+type Inode = (u64, u64);
 
 /// Copies the folders of all survivors, and returns the copies.
 pub(super) fn copy_survivors(
@@ -54,7 +59,7 @@ fn copy_folder(from: &Path, to: &Path) -> Result<(), RecoverError> {
         return Err(RecoverError::CopyExists { path: to.into() });
     }
     create_private_folder(to).map_err(io_error("cannot create", to))?;
-    let needed = size(from, MAX_DEPTH)? + SPARE_BYTES;
+    let needed = size(from, MAX_DEPTH, &mut BTreeSet::new())? + SPARE_BYTES;
     let free = coracle_log::free_bytes(to).map_err(io_error("cannot look at", to))?;
     if free < needed {
         fs::remove_dir(to).map_err(io_error("cannot remove", to))?;
@@ -65,7 +70,7 @@ fn copy_folder(from: &Path, to: &Path) -> Result<(), RecoverError> {
             free,
         });
     }
-    copy_tree(from, to, MAX_DEPTH)?;
+    copy_tree(from, to, MAX_DEPTH, &mut BTreeMap::new())?;
     let parent = to.parent().unwrap_or(Path::new("/"));
     sync_folder(parent)
 }
@@ -83,32 +88,41 @@ fn entries(folder: &Path) -> Result<Vec<(PathBuf, bool)>, RecoverError> {
     Ok(found)
 }
 
-fn size(folder: &Path, depth: u32) -> Result<u64, RecoverError> {
+fn size(folder: &Path, depth: u32, seen: &mut BTreeSet<Inode>) -> Result<u64, RecoverError> {
     let mut bytes = 0;
     for (path, is_folder) in entries(folder)? {
         bytes += match is_folder {
             true if depth == 0 => 0,
-            true => size(&path, depth - 1)?,
+            true => size(&path, depth - 1, seen)?,
             false => {
-                let metadata = fs::metadata(&path);
-                metadata.map_err(io_error("cannot look at", &path))?.len()
+                let file = fs::metadata(&path).map_err(io_error("cannot look at", &path))?;
+                file.len() * u64::from(seen.insert((file.dev(), file.ino())))
             }
         };
     }
     Ok(bytes)
 }
 
-fn copy_tree(from: &Path, to: &Path, depth: u32) -> Result<(), RecoverError> {
+fn copy_tree(
+    from: &Path,
+    to: &Path,
+    depth: u32,
+    copied: &mut BTreeMap<Inode, PathBuf>,
+) -> Result<(), RecoverError> {
     for (path, is_folder) in entries(from)? {
         let target = to.join(path.file_name().unwrap_or_default());
         if !is_folder {
             let failed = || io_error("cannot copy to", &target);
-            fs::copy(&path, &target).map_err(failed())?;
+            let file = fs::metadata(&path).map_err(io_error("cannot look at", &path))?;
+            let earlier = copied.insert((file.dev(), file.ino()), target.clone());
+            if earlier.is_none_or(|it| fs::hard_link(it, &target).is_err()) {
+                fs::copy(&path, &target).map_err(failed())?;
+            }
             let file = File::open(&target).map_err(failed())?;
             file.sync_all().map_err(failed())?;
         } else if depth > 0 {
             create_private_folder(&target).map_err(io_error("cannot create", &target))?;
-            copy_tree(&path, &target, depth - 1)?;
+            copy_tree(&path, &target, depth - 1, copied)?;
         }
     }
     sync_folder(to)
@@ -131,6 +145,7 @@ mod tests {
         fs::create_dir_all(from.join("log")).unwrap();
         fs::write(from.join("log/a"), b"one").unwrap();
         fs::write(from.join("b"), b"two").unwrap();
+        fs::hard_link(from.join("b"), from.join("log/c")).unwrap();
 
         let to = beside(&from, 7);
         copy_folder(&from, &to).unwrap();
@@ -138,6 +153,7 @@ mod tests {
         assert!(to.ends_with("data-before-recovery-7"));
         assert_eq!(fs::read(to.join("log/a")).unwrap(), b"one");
         assert_eq!(fs::read(to.join("b")).unwrap(), b"two");
+        assert_eq!(to.join("log/c").metadata().unwrap().nlink(), 2);
         let again = copy_folder(&from, &to).unwrap_err();
         assert!(matches!(again, RecoverError::CopyExists { .. }), "{again}");
     }

@@ -61,6 +61,8 @@ pub(super) struct Library {
     max_plugin_bytes: usize,
     /// Bytes of state that a new fsm may have.
     max_snapshot_bytes: u64,
+    /// The same of rows.
+    max_store_bytes: u64,
 }
 
 /// Where a library keeps everything.
@@ -121,6 +123,7 @@ impl Library {
             known,
             max_plugin_bytes: usize::try_from(config.limits.plugin_bytes).unwrap_or(usize::MAX),
             max_snapshot_bytes: config.max_snapshot_bytes(),
+            max_store_bytes: config.most_limits().store_bytes,
         })
     }
 

@@ -1,6 +1,9 @@
 //! How the states differ that two plugins have made of the same commands.
 
+mod rows;
+
 use super::super::header::SnapshotHeader;
+use super::super::stop::Stop;
 use super::super::tally::{Contrast, Tally};
 use super::finding::{Objection, Unverified};
 use super::gaps::{self, Kind};
@@ -23,7 +26,7 @@ pub fn compare_states(first: &[u8], second: &[u8], take: &mut dyn FnMut(Contrast
 }
 
 impl RoundTrip<'_> {
-    /// The values that differ between the logical forms in two files. `is_successor`: the second is of the newer plugin.
+    /// The values and rows that differ between two files. `is_successor`: the second is of the newer plugin.
     ///
     /// The older state first goes through the newer plugin, so that a renamed field or another format is no difference.
     /// Only a rollback of JSON is compared as it is, because there the fields that go are a loss.
@@ -36,11 +39,20 @@ impl RoundTrip<'_> {
         let header = SnapshotHeader::decode(files[newer].header());
         let header = header.map_err(|error| Unverified::Host(error.to_string()))?;
         let [first, second] = files;
-        let mut states = [self.read(first)?, self.read(second)?];
+        let (first, rows) = (self.read(first)?, self.rows.take());
+        let mut states = [first, self.read(second)?];
+        let mut rows = [rows, self.rows.take()];
+        let sums = rows.each_ref().map(|it| it.as_ref()?.summary());
         let is_json = |state: &Vec<u8>| Json::read(state).is_some();
-        if states[0] != states[1] && (is_successor || !states.iter().all(is_json)) {
+        let goes_through = match is_successor {
+            true => states[0] != states[1] || sums[0] != sums[1],
+            false => states[0] != states[1] && !states.iter().all(is_json),
+        };
+        if goes_through {
+            self.rows = rows[older].take();
             let setting = self.setting(&header.spec, header.environment);
             let restored = self.restore(vec![&states[older]], &setting)?;
+            rows[older] = restored.rows().cloned();
             states[older] = self.write(restored, &setting.environment)?;
         }
         let mut found = Tally::default();
@@ -55,6 +67,8 @@ impl RoundTrip<'_> {
                 ("/".to_owned(), sizes.map(Some))
             }),
         }
+        let rows = rows.map(Option::unwrap_or_default);
+        rows::compare(rows, rows::MAX_COMPARED_BYTES, &mut found).map_err(Stop::from)?;
         Ok(found)
     }
 }

@@ -169,7 +169,7 @@ async fn fetch(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let (name, index) = snapshot_of(path)?;
-    let time = api.time(&headers)?;
+    let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
     let slot = api.admission.download_slot(&name)?;
     let file = api.service().open_snapshot(name, index, time.deadline());
     let file = time.read(file).await?;

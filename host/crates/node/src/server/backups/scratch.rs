@@ -13,6 +13,7 @@ use tracing::warn;
 use crate::backup::catalog::Contents;
 use crate::backup::saved::SavedFsm;
 use crate::backup::verify::{Scratch, Verdict, Verifier};
+use crate::backup::whole::plain_bytes;
 use crate::metrics::Metrics;
 use crate::server::library::Library;
 use crate::server::library::machines::Sandboxes;
@@ -84,9 +85,15 @@ impl Scratch for OnNode {
         }
         let (plugins, digest) = (&self.library.plugins, fsm.header.spec.plugin);
         let pages = fsm.header.image.as_ref().map_or(0, |it| it.pages);
+        // Rows go to the disk.
+        let rows = fsm.header.rows.as_ref().map_or(0, plain_bytes);
+        if rows > 0 && self.library.room.check(rows, 0).is_err() {
+            return Ok(None);
+        }
         let bytes = fsm
             .chunks
             .bytes
+            .saturating_sub(rows)
             .max(pages.saturating_mul(PAGE_BYTES as u64));
         let (used, limit) = plugins.engine.memory();
         if used.saturating_add(bytes.saturating_mul(HEADROOM)) > limit {

@@ -1,20 +1,18 @@
 //! The state of any fsm for a backup, wherever it runs.
 
 use std::collections::BTreeSet;
-use std::io::Write as _;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use coracle_client::{Code, TakeSnapshot};
 use coracle_contract::Digest;
+use coracle_driver::SnapshotStore as _;
 use coracle_driver::fsm::{Mode, SnapshotHeader};
-use coracle_driver::{Section, SnapshotError, SnapshotReader, SnapshotStore as _};
-use coracle_log::layers_of_file;
 use coracle_proto::{GroupId, Index, LogId, NodeId};
 use coracle_runtime::Urgency;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
+use tempfile::TempDir;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::{Duration, Instant, sleep};
@@ -22,6 +20,7 @@ use tracing::warn;
 
 use crate::api::ApiError;
 use crate::backup::pieces::{self, Kind};
+use crate::backup::whole::{Layers, Whole};
 use crate::metrics::Metrics;
 use crate::server::deploy::checkpoints::Checkpoints;
 use crate::server::fsms::pace::Pace;
@@ -40,9 +39,6 @@ const MAX_WAITING_PIECES: usize = 2;
 /// Between two looks whether an fsm stands still.
 const STANDSTILL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The lowest first.
-type Layers = Vec<Box<dyn SnapshotReader>>;
-
 /// A snapshot file on this node.
 type Own = (LogId, Digest);
 
@@ -50,6 +46,8 @@ type Own = (LogId, Digest);
 struct Opened {
     layers: Layers,
     own: Option<Own>,
+    /// Where that of another node lies.
+    scratch: Option<TempDir>,
 }
 
 /// Opens snapshots for backups, and has them taken if need be.
@@ -63,7 +61,6 @@ pub(crate) struct States {
     checkpoints: Arc<Checkpoints>,
     monitor: Arc<Monitor>,
     transfers: Arc<Transfers>,
-    folder: PathBuf,
     /// The groups whose newest snapshot here was found damaged, until the next try of the backup.
     damaged: Mutex<BTreeSet<GroupId>>,
 }
@@ -83,7 +80,6 @@ impl States {
             checkpoints: Arc::clone(checkpoints),
             monitor: Arc::clone(monitor),
             transfers: Arc::clone(&parts.transfers),
-            folder: parts.settings.file.data_dir.clone(),
             damaged: Mutex::default(),
         })
     }
@@ -212,7 +208,11 @@ impl States {
         if layers.is_err() {
             self.suspect(group, (last, digest)).await;
         }
-        layers.map(|layers| Opened { layers, own })
+        layers.map(|layers| Opened {
+            layers,
+            own,
+            scratch: None,
+        })
     }
 
     async fn fetch_any(&self, group: GroupId, at_least: Index) -> Result<Opened, String> {
@@ -229,15 +229,15 @@ impl States {
                 false => Err("it does not answer".to_owned()),
             };
             match fetched {
-                Ok(layers) => return Ok(Opened { layers, own: None }),
+                Ok(opened) => return Ok(opened),
                 Err(reason) => reasons.push(format!("{node}: {reason}")),
             }
         }
         Err(reasons.join("; "))
     }
 
-    /// Into a file without a name, which goes with its reader, also in a crash.
-    async fn fetch(&self, node: NodeId, group: GroupId, at_least: Index) -> Result<Layers, String> {
+    /// Into a folder that goes with its reader, or at the next start.
+    async fn fetch(&self, node: NodeId, group: GroupId, at_least: Index) -> Result<Opened, String> {
         let wanted = Bulk::Newest {
             group: group.0,
             at_least,
@@ -251,19 +251,23 @@ impl States {
             .room
             .check(coming.length(), 0)
             .map_err(|it| it.to_string())?;
-        let folder = self.folder.clone();
-        let mut file = blocking(move || tempfile::tempfile_in(folder)).await?;
+        let kept = Arc::clone(&self.library.kept);
+        let begun = blocking(move || {
+            let (files, folder) = kept.scratch()?;
+            anyhow::Ok((files.receive(group)?, files, folder))
+        });
+        let (mut file, files, folder) = begun.await?;
         while let Some(bytes) = coming.read().await.map_err(|it| it.to_string())? {
-            file = blocking(move || file.write_all(&bytes).map(|()| file)).await?;
+            file = blocking(move || file.write(&bytes).map(|()| file)).await?;
         }
-        let name = format!("of {group} from {node}");
-        let again = file.try_clone().map_err(|it| it.to_string())?;
         // Damage has to show while another node can still be asked.
-        let checked = move || -> Result<_, SnapshotError> {
-            for mut layer in layers_of_file(file, name.clone())? {
-                while !layer.read(Section::Pages, usize::MAX)?.is_empty() {}
-            }
-            layers_of_file(again, name)
+        let checked = move || {
+            let (digest, header) = file.finish(None)?;
+            anyhow::Ok(Opened {
+                layers: files.layers(group, SnapshotHeader::decode(&header)?.last, &digest)?,
+                own: None,
+                scratch: Some(folder),
+            })
         };
         blocking(checked).await
     }
@@ -274,8 +278,15 @@ impl States {
         group: GroupId,
         opened: Opened,
     ) -> Result<BoxStream<'static, Bytes>, ApiError> {
-        let (Opened { mut layers, own }, states, runtime) =
-            (opened, Arc::clone(self), Handle::current());
+        let (
+            Opened {
+                layers,
+                own,
+                scratch,
+            },
+            states,
+            runtime,
+        ) = (opened, Arc::clone(self), Handle::current());
         let (sender, mut receiver) = mpsc::channel(MAX_WAITING_PIECES);
         let commits = self.metrics.store.commits.clone();
         let spawned = std::thread::Builder::new()
@@ -285,10 +296,14 @@ impl States {
                     warn!(%error, "the urgency of a thread cannot be changed");
                 }
                 let mut pace = Pace::begin(commits.get());
-                let cut = pieces::cut(&mut layers, &mut |piece| {
-                    pace.keep(|| commits.get());
-                    Ok(pace.aside(|| sender.blocking_send(piece))?)
+                let whole = Whole::of(layers, states.library.plugins.engine.store());
+                let cut = whole.and_then(|whole| {
+                    pieces::cut(whole, &mut |piece| {
+                        pace.keep(|| commits.get());
+                        Ok(pace.aside(|| sender.blocking_send(piece))?)
+                    })
                 });
+                drop(scratch);
                 if let Err(error) = cut {
                     if let Some(file) = own.filter(|_| !sender.is_closed()) {
                         runtime.block_on(states.suspect(group, file));

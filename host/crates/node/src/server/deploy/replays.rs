@@ -8,13 +8,14 @@ use coracle_client::{Code, Replayed};
 use coracle_contract::Digest;
 use coracle_driver::fsm::{Allowance, Other, Rerun, SnapshotHeader, SoloError};
 use coracle_driver::payload::{self, Attachment, Body};
-use coracle_driver::{LogReader as _, SnapshotReader, SnapshotRef, SnapshotStore};
+use coracle_driver::{LogReader as _, SnapshotRef, SnapshotStore};
 use coracle_log::{Reader, SnapshotFiles};
 use coracle_proto::{Entry, EntryKind, GroupId, Index};
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 use tokio::time::{Duration, Instant};
 
+use crate::backup::whole::{Whole, unlinked_bytes};
 use crate::server::consensus::Inbox;
 use crate::server::deploy::differences;
 use crate::server::fsms::checks::{Beside, Checks};
@@ -24,7 +25,7 @@ use crate::server::parts::Parts;
 use crate::server::replicas::halfway;
 use crate::server::rpc::Failure;
 
-/// Bytes of the log or of a snapshot that are read at once.
+/// Bytes of the log that are read at once.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// The replay of a plan ends after so long, and shows how far it has come.
@@ -121,16 +122,18 @@ impl Replays {
                 )?;
             }
             let (shown, saved) = (run.shown(), run.rerun.save()?);
-            let image = saved.digest;
-            if asked.is_wanted {
-                let file = run.scratch[1].0.open(group, saved.last, &image)?;
-                library.room.check(file.file_len(), 0)?;
-                library.uses.note(Attachment::Image(image));
-                copy(file, |at, piece| {
-                    Ok(library.files.add_to_image(&image, at, piece).map(drop)?)
-                })?;
-                library.files.finish_image(&image)?;
+            if !asked.is_wanted {
+                return Ok((shown, saved.digest));
             }
+            let layers = run.scratch[1].0.layers(group, saved.last, &saved.digest)?;
+            let whole = Whole::of(layers, library.plugins.engine.store())?;
+            library.room.check(whole.bytes, 0)?;
+            let mut file = library
+                .files
+                .create_image(group, saved.last, &whole.header.encode())?;
+            whole.sections(&mut |section, bytes| Ok(file.write(section, bytes)?))?;
+            let image = file.finish()?;
+            library.uses.note(Attachment::Image(image));
             Ok((shown, image))
         })
         .await
@@ -227,12 +230,10 @@ impl Replays {
         let library = &self.library;
         let scratch = [library.kept.scratch()?, library.kept.scratch()?];
         if let Some(SnapshotRef { last, digest, .. }) = &snapshot {
+            let file = files.open(group, *last, digest)?;
             for (store, _) in &scratch {
-                let (file, mut receiver) =
-                    (files.open(group, *last, digest)?, store.receive(group)?);
-                library.room.check(file.file_len(), 0)?;
-                copy(file, |_, piece| Ok(receiver.write(piece)?))?;
-                receiver.finish(Some((*last, *digest)))?;
+                library.room.check(unlinked_bytes(file.as_ref()), 0)?;
+                store.copy_from(files, group, *last, digest)?;
             }
         }
         let stores = scratch
@@ -294,16 +295,4 @@ pub(super) fn read_log(
 pub(super) fn body(entry: &Entry) -> Option<Body> {
     let payload = (entry.kind == EntryKind::Normal).then(|| payload::decode(&entry.payload));
     Some(payload?.ok()?.body)
-}
-
-fn copy(
-    mut file: Box<dyn SnapshotReader>,
-    mut write: impl FnMut(u64, &[u8]) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
-    let bytes = file.file_len();
-    (0..bytes).step_by(PIECE_BYTES).try_for_each(|at| {
-        let mut piece = vec![0; (bytes - at).min(PIECE_BYTES as u64) as usize];
-        file.read_raw(at, &mut piece)?;
-        write(at, &piece)
-    })
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use coracle_client::{Code, DigestHex, Restore, Restored, UploadReceived};
 use coracle_contract::{Digest, MachineSpec};
 use coracle_driver::directory::{Author, DirectoryState, RevisionKind, tenant_of};
+use coracle_driver::features::Feature;
 use coracle_driver::fsm::{Mode, SnapshotHeader};
 use coracle_driver::payload::{Attachment, Body};
 use coracle_proto::{GroupId, ReadMode};
@@ -19,6 +20,7 @@ use tracing::{info, warn};
 use crate::api::{ApiError, Caller};
 use crate::server::deploy::revisions::Revisions;
 use crate::server::deploy::turns::Turns;
+use crate::server::features::Features;
 use crate::server::known::Known;
 use crate::server::library::Library;
 use crate::server::library::converter::Conversion;
@@ -36,6 +38,7 @@ pub(crate) struct Restores {
     router: Arc<Router>,
     library: Arc<Library>,
     turns: Arc<Turns>,
+    features: Arc<Features>,
     revisions: Arc<Revisions>,
 }
 
@@ -47,6 +50,7 @@ impl Restores {
             router: Arc::clone(&parts.router),
             library: Arc::clone(&parts.library),
             turns: Arc::clone(turns),
+            features: Features::new(parts),
             revisions: Arc::clone(revisions),
         })
     }
@@ -124,6 +128,12 @@ impl Restores {
         let library = &self.library;
         let _brought = library.uses.hold(Attachment::Image(brought)).await;
         let file = library.image_here(brought, &self.known.all_nodes()).await?;
+        // A replica of an earlier release would refuse the file, while the others take it.
+        if library.needs_store(brought).await? {
+            self.features
+                .use_feature_soon(Feature::Store, deadline)
+                .await?;
+        }
         let (image, turn) = match SnapshotHeader::decode(&file.header) {
             Ok(header) if !header.has_state() => {
                 self.replicas.wait_as_leader(group, point, deadline).await?;

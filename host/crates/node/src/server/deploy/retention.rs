@@ -1,13 +1,17 @@
 //! Carries out what the driver decides about the states that are kept for rollbacks.
 
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 
 use coracle_client::Code;
 use coracle_driver::SnapshotStore as _;
 use coracle_driver::rollback::retention::{self, Chore, Stretch};
+use coracle_proto::{GroupId, Index};
 use tokio::time::{Duration, Instant, sleep};
 use tracing::{debug, warn};
 
+use crate::backup::whole::unlinked_bytes;
 use crate::server::consensus::Inbox;
 use crate::server::deploy::replays::read_log;
 use crate::server::deploy::revisions::{NOTE_TIMEOUT, Revisions};
@@ -32,6 +36,8 @@ pub(crate) struct Retention {
     revisions: Arc<Revisions>,
     inbox: Inbox,
     keeper: retention::Retention,
+    /// The bytes of each kept snapshot that the keeper was told. They grow as the fsm replaces the files of its tables.
+    counted: BTreeMap<(GroupId, Index), u64>,
 }
 
 impl Retention {
@@ -44,6 +50,7 @@ impl Retention {
             revisions: Arc::clone(revisions),
             inbox: parts.inbox.clone(),
             keeper: retention::Retention::new(limits.rollback_ms, limits.rollback_bytes),
+            counted: BTreeMap::new(),
         }
     }
 
@@ -54,6 +61,8 @@ impl Retention {
         loop {
             sleep(INTERVAL).await;
             let (known, here) = (&self.known, self.library.kept.list());
+            self.counted
+                .retain(|place, _| here.get(place) == Some(&true));
             let (time, directory) = (known.time.now(), known.directory());
             if here.is_empty() && calm.as_ref().is_some_and(|it| Arc::ptr_eq(it, &directory)) {
                 continue;
@@ -81,8 +90,14 @@ impl Retention {
             Chore::Measure(stretch) => {
                 let library = Arc::clone(&self.library);
                 let bytes = blocking(move || measure(&library, stretch)).await;
-                let bytes = bytes.map_err(|it| Failure::not_applied(Code::Internal, it))?;
-                self.keeper.measured(stretch, bytes);
+                let (state, log) = bytes.map_err(|it| Failure::not_applied(Code::Internal, it))?;
+                let counted = self
+                    .counted
+                    .entry((stretch.group, stretch.upgrade))
+                    .or_default();
+                let more = state.saturating_sub(*counted);
+                *counted += more;
+                self.keeper.measured(stretch, log + more);
             }
             Chore::CatchUp => {
                 self.router.catch_up(Instant::now() + NOTE_TIMEOUT).await?;
@@ -99,17 +114,21 @@ impl Retention {
     }
 }
 
-fn measure(library: &Library, stretch: Stretch) -> anyhow::Result<u64> {
+/// The bytes that only the kept snapshot takes by now, and those of the entries.
+fn measure(library: &Library, stretch: Stretch) -> anyhow::Result<(u64, u64)> {
     let (kept, group) = (&library.kept, stretch.group);
-    let file = kept
-        .get(group, stretch.upgrade)
-        .filter(|_| stretch.after.is_none());
+    let file = kept.get(group, stretch.upgrade);
     let file = file.and_then(|it| kept.files.open(group, it.last, &it.digest).ok());
-    let mut bytes = file.map_or(0, |it| it.file_len());
+    let state = file.map_or(0, |file| {
+        let linked = file.files().iter();
+        let unshared = linked.filter(|it| it.path.metadata().is_ok_and(|it| it.nlink() == 1));
+        unlinked_bytes(file.as_ref()) + unshared.map(|it| it.bytes).sum::<u64>()
+    });
+    let mut bytes = 0;
     let entries = (stretch.after.unwrap_or(stretch.upgrade), stretch.through);
     read_log(&library.log, group, entries, |entry| {
         bytes += entry.payload.len() as u64 + ENTRY_OVERHEAD;
         Ok(true)
     })?;
-    Ok(bytes)
+    Ok((state, bytes))
 }

@@ -1,5 +1,7 @@
 //! The snapshots and the log of this node, as its clients read them.
 
+mod downloads;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +14,7 @@ use coracle_log::{Reader, SnapshotInfo as FileInfo};
 use coracle_proto::{Entry, GroupId, Index, LogId, NodeId};
 use tokio::time::Instant;
 
+use self::downloads::Downloads;
 use crate::api::{ApiError, OpenSnapshot};
 use crate::server::consensus::Inbox;
 use crate::server::known::Known;
@@ -52,6 +55,7 @@ pub(crate) struct Snapshots {
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     library: Arc<Library>,
+    downloads: Arc<Downloads>,
 }
 
 impl Snapshots {
@@ -63,6 +67,7 @@ impl Snapshots {
             replicas: Arc::clone(&parts.replicas),
             router: Arc::clone(&parts.router),
             library: Arc::clone(&parts.library),
+            downloads: Downloads::new(parts),
         })
     }
 
@@ -77,14 +82,26 @@ impl Snapshots {
         })
     }
 
+    /// One whole file. If the snapshot links its rows, that has another length and digest than the list says.
     pub(crate) async fn open(
         &self,
         fsm: String,
         index: Option<u64>,
         deadline: Instant,
     ) -> Result<Box<dyn OpenSnapshot>, ApiError> {
-        let opened: Box<dyn OpenSnapshot> = Box::new(self.opened(&fsm, index, deadline).await?);
-        Ok(opened)
+        let (info, reader) = match (self.opened(&fsm, index, deadline).await, index) {
+            (Ok(it), _) if it.reader.files().is_empty() => (it.info, it.reader),
+            (Ok(it), _) => self.downloads.of(it.info).await?,
+            (Err(gone), Some(index)) if gone.code() == Code::NotFound => {
+                let group = self.router.resolve(&fsm, deadline).await?.group;
+                self.downloads
+                    .kept((group, index), None)
+                    .await?
+                    .ok_or(gone)?
+            }
+            (Err(failure), _) => return Err(failure.into()),
+        };
+        Ok(Box::new(Opened { info, reader }))
     }
 
     async fn listed(&self, fsm: &str, deadline: Instant) -> Result<Vec<SnapshotInfo>, Failure> {

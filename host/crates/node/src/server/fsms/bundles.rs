@@ -15,6 +15,7 @@ use coracle_driver::{LogReader as _, SnapshotStore as _, recording};
 use coracle_log::{Reader, SnapshotFiles, SnapshotInfo};
 use coracle_proto::{Entry, EntryKind, GroupId, Index, NodeId};
 
+use crate::backup::whole::Whole;
 use crate::bundle::{ENTRIES, PLUGIN, REPORT, Report, SNAPSHOT};
 use crate::files::{create_private_folder, private_file, write_private};
 use crate::server::library::plugins::Plugins;
@@ -134,6 +135,14 @@ impl Bundles {
             .files
             .open(snapshot.group, snapshot.last, &snapshot.digest)?;
         let mut file = private_file().truncate(true).open(to)?;
+        if !reader.files().is_empty() {
+            let layers = self
+                .files
+                .layers(snapshot.group, snapshot.last, &snapshot.digest)?;
+            let whole = Whole::of(layers, self.plugins.engine.store())?;
+            self.room.check(whole.bytes, 0)?;
+            return whole.write(&mut file).map(drop);
+        }
         for at in (0..snapshot.bytes).step_by(PIECE_BYTES as usize) {
             let mut piece = vec![0; (snapshot.bytes - at).min(PIECE_BYTES) as usize];
             reader.read_raw(at, &mut piece)?;

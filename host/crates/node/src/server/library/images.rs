@@ -6,7 +6,9 @@ use bytes::Bytes;
 use coracle_client::Code;
 use coracle_contract::Digest;
 use coracle_driver::SnapshotError;
-use coracle_driver::directory::{Placement, Quota, Refusal};
+use coracle_driver::directory::{Placement, Quota, Refusal, tenant_of};
+use coracle_driver::features::Feature;
+use coracle_driver::fsm::SnapshotHeader;
 use coracle_driver::payload::Attachment;
 use coracle_log::SnapshotInfo;
 use coracle_proto::{GroupId, NodeId};
@@ -35,9 +37,20 @@ impl Library {
     ) -> Result<u64, Failure> {
         let more = bytes.len() as u64;
         let end = offset.saturating_add(more);
-        self.check_image(end)?;
+        let files = self.files.clone();
+        let rows = tokio::task::spawn_blocking(move || {
+            SnapshotHeader::decode(&files.image_header(&image)?)
+                .ok()?
+                .rows
+        });
+        let rows = rows
+            .await
+            .ok()
+            .flatten()
+            .map_or(0, |it| it.bytes().min(self.most_rows()));
+        self.check_image(end, rows)?;
         let what = Attachment::Image(image);
-        let check = |used| self.check_share(tenant, used, more);
+        let check = |used| self.check_share(tenant, used, more, rows);
         self.uses
             .bring(what, tenant.unwrap_or_default(), end, check)?;
         let (files, uses) = (self.files.clone(), Arc::clone(&self.uses));
@@ -50,17 +63,33 @@ impl Library {
 
     /// Refuses a tenant who has more bytes of images here than his share, converted ones included.
     pub(crate) fn check_brought(&self, tenant: &str) -> Result<(), Failure> {
-        self.check_share(Some(tenant), self.uses.brought(tenant), 0)
+        self.check_share(Some(tenant), self.uses.brought(tenant), 0, 0)
     }
 
-    /// Refuses so many more bytes of images if that is more than the tenant's snapshots may have, or more than half of
-    /// the room that others leave.
-    fn check_share(&self, tenant: Option<&str>, used: u64, more: u64) -> Result<(), Failure> {
+    /// Refuses so many more bytes of images if that is more than the tenant's snapshots and tables may have, or more than
+    /// half of the room that others leave. `rows`: the bytes of rows that the image announces, whose fsm may not exist yet.
+    fn check_share(
+        &self,
+        tenant: Option<&str>,
+        used: u64,
+        more: u64,
+        rows: u64,
+    ) -> Result<(), Failure> {
         let directory = self.known.directory();
         let quota = Quota::SnapshotBytes;
         let quotas = tenant.and_then(|tenant| directory.tenants.get(tenant));
         let most = quotas.and_then(|quotas| quotas.get(&quota));
-        let most = most.map_or(u64::MAX, |most| image_of(*most));
+        let most = most.map_or(u64::MAX, |most| {
+            let has_store = directory.uses(Feature::Store);
+            let own = directory
+                .fsms
+                .iter()
+                .filter(|it| has_store && Some(tenant_of(it.0)) == tenant);
+            let rows = own
+                .map(|it| directory.limits_of(it.1).store_bytes)
+                .fold(rows, u64::saturating_add);
+            image_of(most.saturating_add(rows))
+        });
         if used.saturating_add(more) > most {
             let tenant = tenant.unwrap_or_default().to_owned();
             return Err(Why::Directory(Refusal::OverQuota {
@@ -75,20 +104,30 @@ impl Library {
         Ok(self.room.check(more, used)?)
     }
 
-    /// Refuses an image that is longer than any snapshot could be.
-    fn check_image(&self, length: u64) -> Result<(), Failure> {
+    /// The most bytes of rows that any fsm may have.
+    fn most_rows(&self) -> u64 {
+        let directory = self.known.directory();
+        let limits = directory
+            .fsms
+            .values()
+            .map(|fsm| directory.limits_of(fsm).store_bytes);
+        limits.fold(self.max_store_bytes, u64::max)
+    }
+
+    /// Refuses an image that is longer than any snapshot with so many bytes of rows could be.
+    fn check_image(&self, length: u64, rows: u64) -> Result<(), Failure> {
         let directory = self.known.directory();
         // The ceiling may have been lowered since an fsm was created.
         let fsms = directory.fsms.values();
         let limits = fsms.map(|fsm| directory.limits_of(fsm).snapshot_bytes);
         let state = limits.fold(self.max_snapshot_bytes, u64::max);
-        let most = image_of(state);
+        let most = image_of(state.saturating_add(rows));
         if length <= most {
             return Ok(());
         }
         let detail = format!(
             "the snapshot has {length} bytes or more, the most is {most} for a state of {state} \
-             (`ceilings.snapshot_bytes`)"
+             (`ceilings.snapshot_bytes`) and rows of {rows} (`ceilings.store_bytes`)"
         );
         Err(Failure::not_applied(Code::TooLarge, detail))
     }
@@ -147,6 +186,16 @@ impl Library {
         Err(nobody_gave(format!("upload {image}"), &tried))
     }
 
+    /// Whether only nodes with the feature `store` can read an image that is here. A lower layer may have rows that are gone.
+    pub(crate) async fn needs_store(&self, image: Digest) -> Result<bool, Failure> {
+        let files = self.files.clone();
+        let headers = blocking(move || files.image_layer_headers(&image))
+            .await
+            .map_err(internal)?;
+        let mut headers = headers.iter().flat_map(|it| SnapshotHeader::decode(it));
+        Ok(headers.any(|it| it.rows.is_some() || it.spec.limits.need_store()))
+    }
+
     /// The image that an entry names for one that is here: another one, if it is of an earlier release.
     pub(crate) async fn present_image(&self, image: Digest) -> Result<Digest, Failure> {
         let (files, uses) = (self.files.clone(), Arc::clone(&self.uses));
@@ -196,9 +245,15 @@ impl Library {
         let mut reader = self.peers.fetch(source, &wanted).await?;
         let failed = |failure: Failure| NotFetched::Failed(failure.to_string());
         let length = reader.length();
-        self.check_image(length).map_err(failed)?;
-        self.room.check(length, 0).map_err(|e| failed(e.into()))?;
-        let mut offset = 0;
+        self.check_image(length, self.most_rows()).map_err(failed)?;
+        // A large one may take longer than one call of the leader, so each goes on from the last.
+        let files = self.files.clone();
+        let had = blocking(move || files.add_to_image(&image, 0, &[])).await;
+        let mut offset = had.map_err(NotFetched::Failed)?.min(length);
+        self.room
+            .check(length - offset, 0)
+            .map_err(|e| failed(e.into()))?;
+        reader.resume_at(offset).await?;
         while let Some(bytes) = reader.read().await? {
             let after = offset + bytes.len() as u64;
             let (files, uses) = (self.files.clone(), Arc::clone(&self.uses));

@@ -25,7 +25,7 @@ use crate::server::consensus::Inbox;
 
 const FOLDER: &str = "rollback";
 
-/// In it, the snapshots of replays.
+/// In it, the snapshots of replays, and those that backups fetch.
 const SCRATCH: &str = "scratch";
 
 type All = BTreeMap<(GroupId, Index), SnapshotRef>;
@@ -98,6 +98,23 @@ impl KeptStates {
     }
 
     fn link(&self, group: GroupId, snapshot: &SnapshotRef) -> io::Result<()> {
+        let failed = |error| match error {
+            SnapshotError::Io { source, .. } => source,
+            error => io::Error::other(error),
+        };
+        let (last, digest) = (snapshot.last, &snapshot.digest);
+        if !self
+            .snapshots
+            .open(group, last, digest)
+            .map_err(failed)?
+            .files()
+            .is_empty()
+        {
+            return self
+                .files
+                .copy_from(&self.snapshots, group, last, digest)
+                .map_err(failed);
+        }
         let path = |files: &SnapshotFiles| {
             self.data
                 .join(files.path(group, snapshot.last, &snapshot.digest))
@@ -188,7 +205,7 @@ impl KeptStates {
         !damaged.is_empty()
     }
 
-    /// An empty store for a replay. It goes with its folder, or at the next start.
+    /// An empty store for a replay or a backup. It goes with its folder, or at the next start.
     pub(crate) fn scratch(&self) -> anyhow::Result<(SnapshotFiles, TempDir)> {
         let parent = Path::new(FOLDER).join(SCRATCH);
         create_private_folder(&self.data.join(&parent))?;

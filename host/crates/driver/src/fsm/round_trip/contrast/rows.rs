@@ -1,0 +1,281 @@
+//! The rows that differ between two plugins, by table and key.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use coracle_contract::rows::{ROW_OVERHEAD, Range, Row, Rows, StoreError};
+
+use super::super::gaps::{self, Gap, Kind};
+use super::super::json::Json;
+use crate::fsm::tally::{MAX_EXAMPLES, Tally};
+
+/// Bytes of rows that one comparison reads, of both sides together.
+pub(super) const MAX_COMPARED_BYTES: u64 = 256 << 20;
+
+/// Bytes of rows that are read at once.
+const PAGE_BYTES: u64 = 256 << 10;
+
+/// Where SDKs describe their tables (docs/contract-tables.md).
+const CATALOG: &str = ".catalog";
+
+type Found = Tally<String, String>;
+
+/// Counts each row that differs, until `budget` bytes are read. The unread rest of a table counts as one difference.
+///
+/// Tables with the same sums are not read. Nor are indexes, which follow from their tables.
+pub(super) fn compare(
+    mut both: [Rows; 2],
+    mut budget: u64,
+    found: &mut Found,
+) -> Result<(), StoreError> {
+    let sums = both.each_ref().map(|it| it.summary().unwrap_or_default());
+    let names = sums.iter().flat_map(|it| it.visible()).map(|it| &*it.name);
+    for name in BTreeSet::from_iter(names) {
+        let owner = name.split_once('.').map_or(name, |it| it.0);
+        let [first, second] = both.each_mut().map(|it| it.get(CATALOG, owner.as_bytes()));
+        match (first?, second?) {
+            (Some(_), _) | (_, Some(_)) if owner != name => continue,
+            (Some(first), Some(second)) => compare_layouts(name, [&first, &second], found),
+            _ => {}
+        }
+        let [first, second] = sums
+            .each_ref()
+            .map(|it| it.visible().find(|it| it.name == name));
+        if first != second && !compare_table(name, &both, &mut budget, found)? {
+            // It has to be seen, since the count is too low then.
+            found.examples.truncate(MAX_EXAMPLES - 1);
+            let counts = both
+                .each_ref()
+                .map(|it| Some(format!("{} rows", it.count(name))));
+            found.add(|| {
+                (
+                    format!("{}, too large to compare in full", shown(name.as_bytes())),
+                    counts,
+                )
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Each side numbers its layouts itself. So the same bytes may be of other versions, and mean something else.
+fn compare_layouts(name: &str, [first, second]: [&Row; 2], found: &mut Found) {
+    if let Some((first, second)) = Json::read(first.value()).zip(Json::read(second.value())) {
+        gaps::walk(&first, &second, &mut |gap| {
+            if let ["", "layouts", _, "version"] = Vec::from_iter(gap.path.split('/'))[..] {
+                found.add(|| {
+                    (
+                        format!("the version of {}", shown(name.as_bytes())),
+                        gap.described().1,
+                    )
+                });
+            }
+        });
+    }
+}
+
+/// Answers whether it has come to the end.
+fn compare_table(
+    name: &str,
+    both: &[Rows; 2],
+    budget: &mut u64,
+    found: &mut Found,
+) -> Result<bool, StoreError> {
+    let mut sides = both.clone().map(|rows| Cursor {
+        rows,
+        page: VecDeque::new(),
+        next: Some(Vec::new()),
+    });
+    loop {
+        sides.iter_mut().try_for_each(|it| it.fill(name))?;
+        let keys = sides.iter().filter_map(|it| Some(&it.page.front()?.0));
+        let Some(key) = keys.min().cloned() else {
+            return Ok(true);
+        };
+        if *budget == 0 {
+            return Ok(false);
+        }
+        let rows = sides.each_mut().map(|it| it.take(&key));
+        *budget = budget.saturating_sub(rows.iter().flatten().map(|it| size(&key, it)).sum());
+        if let Some((path, values)) = difference(&rows) {
+            found.add(|| {
+                (
+                    format!("{}[{}]{path}", shown(name.as_bytes()), key_text(&key)),
+                    values,
+                )
+            });
+        }
+    }
+}
+
+/// The first place within two rows at which they differ, and what they have there.
+fn difference(rows: &[Option<Row>; 2]) -> Option<(String, [Option<String>; 2])> {
+    let whole = |text: fn(&Row) -> String| {
+        Some((
+            String::new(),
+            rows.each_ref().map(|it| it.as_ref().map(text)),
+        ))
+    };
+    let [Some(first), Some(second)] = rows else {
+        return whole(|it| shown(it.value()));
+    };
+    let mut place = None;
+    if first.value() != second.value() {
+        let Some((first, second)) = Json::read(first.value()).zip(Json::read(second.value()))
+        else {
+            return whole(|it| shown(it.value()));
+        };
+        gaps::walk(&first, &second, &mut |gap| {
+            place.get_or_insert_with(|| (gap.path.to_owned(), gap.described().1));
+        });
+    }
+    match place {
+        // Only the plugin knows whether its migration changes the row.
+        None if first.version() != second.version() => {
+            whole(|it| format!("of layout {}", it.version()))
+        }
+        place => place,
+    }
+}
+
+/// Goes through one table.
+struct Cursor {
+    rows: Rows,
+    page: VecDeque<(Vec<u8>, Row)>,
+    /// Where the next page begins, if there is one.
+    next: Option<Vec<u8>>,
+}
+
+impl Cursor {
+    fn fill(&mut self, table: &str) -> Result<(), StoreError> {
+        let Some(start) = self.next.take_if(|_| self.page.is_empty()) else {
+            return Ok(());
+        };
+        let mut bytes = 0;
+        let range = Range {
+            start: &start,
+            ..Range::default()
+        };
+        self.rows.scan(table, range, &mut |key, row| {
+            match bytes < PAGE_BYTES {
+                true => self.page.push_back((key.to_vec(), row.clone())),
+                false => self.next = Some(key.to_vec()),
+            }
+            bytes += size(key, row);
+            self.next.is_none()
+        })
+    }
+
+    /// The next row, if it has this key.
+    fn take(&mut self, key: &[u8]) -> Option<Row> {
+        self.page.front().filter(|it| it.0 == key)?;
+        self.page.pop_front().map(|it| it.1)
+    }
+}
+
+/// The beginning of a guest's bytes, as the values of a state are shown.
+fn shown(bytes: &[u8]) -> String {
+    let gap = Gap {
+        path: "",
+        values: [Some(bytes), None],
+        kind: Kind::Value,
+    };
+    gap.described().1.into_iter().flatten().collect()
+}
+
+fn size(key: &[u8], row: &Row) -> u64 {
+    ROW_OVERHEAD + (key.len() + row.value().len()) as u64
+}
+
+/// The parts of a key that an SDK has written, or else its bytes.
+fn key_text(key: &[u8]) -> String {
+    let text = parts(key).map_or_else(|| key.escape_ascii().to_string(), |it| it.join(", "));
+    shown(text.as_bytes())
+}
+
+fn parts(mut key: &[u8]) -> Option<Vec<String>> {
+    let mut parts = Vec::new();
+    while let Some((tag, rest)) = key.split_first() {
+        let (text, length) = match tag {
+            2 | 3 => ((*tag == 3).to_string(), 0),
+            4 => (i64::from_be_bytes(*rest.first_chunk()?).to_string(), 8),
+            5 => (u64::from_be_bytes(*rest.first_chunk()?).to_string(), 8),
+            7 => {
+                let end = rest.windows(2).position(|it| it == [0, 1])?;
+                (
+                    format!("\"{}\"", str::from_utf8(&rest[..end]).ok()?),
+                    end + 2,
+                )
+            }
+            _ => return None,
+        };
+        parts.push(text);
+        key = &rest[length..];
+    }
+    Some(parts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Table, key, version and value.
+    type Given<'a> = &'a [(&'a str, &'a str, u32, &'a str)];
+
+    fn places(both: [Given<'_>; 2], budget: u64) -> Vec<String> {
+        let both = both.map(|given| {
+            let mut rows = Rows::default();
+            for (table, key, version, value) in given {
+                let row = Row::new(*version, value.as_bytes());
+                rows.put(table, key.as_bytes(), row, u64::MAX).unwrap();
+            }
+            rows
+        });
+        let mut found = Found::default();
+        compare(both, budget, &mut found).unwrap();
+        found.examples.into_iter().map(|it| it.at).collect()
+    }
+
+    #[test]
+    fn rows_differ_by_table_key_and_field() {
+        let (ann, long) = ("\x07ann\0\x01\x03", "x".repeat(PAGE_BYTES as usize));
+        let first = [
+            ("t", ann, 1, r#"{"n":1}"#),
+            ("t", "a", 1, &long),
+            ("t", "b", 1, "1"),
+            ("t", "c", 1, "1"),
+        ];
+        let second = [
+            ("t", ann, 1, r#"{"n":2}"#),
+            ("t", "a", 1, &long),
+            ("t", "c", 2, "1"),
+            ("u", "d", 1, "1"),
+        ];
+        assert_eq!(
+            places([&first, &second], u64::MAX),
+            [r#"t["ann", true]/n"#, "t[b]", "t[c]", "u[d]"]
+        );
+    }
+
+    #[test]
+    fn what_is_not_read_is_equal_only_by_its_sums() {
+        let rows = |last| [("t", "a", 1, "1"), ("t", "b", 1, last), ("u", "a", 1, "1")];
+        assert_eq!(
+            places([&rows("1"), &rows("2")], 1),
+            ["t, too large to compare in full"]
+        );
+    }
+
+    #[test]
+    fn the_catalog_tells_indexes_and_versions() {
+        let rows = |entry, indexed| {
+            [
+                (CATALOG, "t", 0, entry),
+                ("t", "a", 1, "1"),
+                ("t.n", indexed, 0, ""),
+            ]
+        };
+        let first = rows(r#"{"layouts":{"1":{"version":1}}}"#, "x");
+        let second = rows(r#"{"layouts":{"1":{"version":2}}}"#, "y");
+        assert_eq!(places([&first, &second], u64::MAX), ["the version of t"]);
+    }
+}
