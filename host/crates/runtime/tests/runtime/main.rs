@@ -20,6 +20,8 @@ mod stack;
 mod stage;
 /// What a node lacks.
 mod starved;
+/// Rows in forks, under limits and on disk.
+mod tables;
 /// The deterministic stub of WASI.
 mod wasi;
 
