@@ -75,6 +75,15 @@ impl Project {
         std::fs::write(file, text.replace(old, new)).expect("it can be written");
     }
 
+    /// Whether its component names this interface of the contract.
+    ///
+    /// # Panics
+    /// If it is not built.
+    pub fn imports(&self, interface: &str) -> bool {
+        let component = std::fs::read(self.component()).expect("it was built");
+        String::from_utf8_lossy(&component).contains(&format!("coracle:fsm/{interface}@"))
+    }
+
     /// Where its component is once it is built.
     pub fn component(&self) -> PathBuf {
         self.folder().join(format!("{}.wasm", self.name))

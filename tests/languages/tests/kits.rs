@@ -9,7 +9,7 @@ use coracle_it::plugin;
 use coracle_languages::{Project, succeed};
 use serde_json::Value;
 
-const TEMPLATES: [&str; 6] = ["Config", "Counter", "Kv", "Ledger", "Lock", "Queue"];
+const TEMPLATES: [&str; 7] = ["Config", "Counter", "Kv", "Ledger", "Lock", "Queue", "Shop"];
 
 /// The machine that is written for the cases, in each language.
 const BELL: &str = "Bell";

@@ -20,6 +20,7 @@ mod state_plain;
 mod state_python;
 mod state_rust;
 mod stubs;
+mod tables;
 mod templates;
 mod tutorial;
 mod voyage;

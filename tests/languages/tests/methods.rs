@@ -15,6 +15,7 @@ fn passes_the_script(language: &str) {
     fs::copy(sources.join(language).join(&main), folder.join(&main)).expect("a copy");
     fs::copy(sources.join("script.txt"), folder.join("script.txt")).expect("a copy");
     succeed(project.coracle(&["test"]));
+    assert!(project.imports("methods") && !project.imports("store"));
 }
 
 #[test]

@@ -10,6 +10,7 @@ fn conforming(language: &str) -> Option<Project> {
     let project = Project::new("kv", language, "kv")?;
     let tested = project.coracle(&["test"]);
     assert!(tested.status.success(), "{language}: {tested:?}");
+    assert!(!project.imports("store"), "{language}");
     Some(project)
 }
 

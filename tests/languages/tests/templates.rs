@@ -1,5 +1,5 @@
-//! What `coracle new` makes answers its script, byte for byte, in every language. The tests of the pages have `counter`, and the
-//! relay has `kv`.
+//! What `coracle new` makes answers its script, byte for byte, in every language. The tests of the pages have `counter`, the
+//! relay has `kv`, and those of tables have `shop`.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,6 +11,7 @@ fn pass_their_tests_as_they_stand(language: &str) {
         if let Some(project) = Project::new(template, language, template) {
             let tested = project.coracle(&["test"]);
             assert!(tested.status.success(), "{template}: {tested:?}");
+            assert!(!project.imports("store"), "{template}");
         }
     }
 }

@@ -26,7 +26,7 @@ pub(super) struct New {
     /// The language that it is written in
     #[arg(long, value_name = "LANGUAGE", value_parser = language)]
     lang: &'static Language,
-    /// What it does in the beginning: counter, kv, lock, queue, config or ledger
+    /// What it does in the beginning: counter, kv, lock, queue, config, ledger or shop
     #[arg(long, value_name = "NAME", default_value = "counter")]
     template: String,
 }

@@ -5,7 +5,7 @@
 /// The tests of a language by template, from its folder.
 macro_rules! tests {
     ($folder:literal, $ending:literal) => {
-        tests!($folder, $ending: "config" "counter" "kv" "ledger" "lock" "queue")
+        tests!($folder, $ending: "config" "counter" "kv" "ledger" "lock" "queue" "shop")
     };
     ($folder:literal, $ending:literal: $($name:literal)+) => {
         [$(($name, include_str!(concat!("../sdk/", $folder, "/templates/tests/", $name, $ending))),)+]
