@@ -88,7 +88,8 @@ impl Library {
             let rows = own
                 .map(|it| directory.limits_of(it.1).store_bytes)
                 .fold(rows, u64::saturating_add);
-            image_of(most.saturating_add(rows))
+            let allowed = quotas.and_then(|quotas| quotas.get(&Quota::StoreBytes));
+            image_of(most.saturating_add(allowed.map_or(rows, |it| rows.min(*it))))
         });
         if used.saturating_add(more) > most {
             let tenant = tenant.unwrap_or_default().to_owned();
