@@ -67,6 +67,7 @@ pub(crate) fn test_aarch64() -> Result<(), Failure> {
         );
     }
     install_target(TARGET)?;
+    crate::plugins::build()?;
     // The emulator ignores the limits of memory by which those tests starve a process.
     let line = format!(
         "cargo-zigbuild test -p coracle-runtime --test runtime --target {TARGET} -- --skip starved::"

@@ -207,6 +207,14 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
+        name: "tables",
+        about: "tables in every language, and upgrades of them from one to another",
+        minutes: 8,
+        programs: LANGUAGES,
+        rules: &[("tests/languages", "tables::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "flaws",
         about: "the flaws of plugins that `coracle test` has to name",
         minutes: 4,

@@ -25,16 +25,14 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("coracle-os", &[]),
     ("coracle-store", &["coracle-contract"]),
     ("coracle-backup", &[]),
-    ("coracle-runtime", &["coracle-contract", "coracle-os"]),
+    (
+        "coracle-runtime",
+        &["coracle-contract", "coracle-os", "coracle-store"],
+    ),
     ("coracle-plugin-build", &[]),
     (
         "coracle-plugin-test",
-        &[
-            "coracle-contract",
-            "coracle-driver",
-            "coracle-runtime",
-            "coracle-store",
-        ],
+        &["coracle-contract", "coracle-driver", "coracle-runtime"],
     ),
     ("coracle-stubs", &["coracle-contract"]),
     ("coracle-client", &[]),

@@ -18,7 +18,7 @@ use coracle_backup::{Key, Scope};
 use coracle_driver::directory;
 
 /// Sections of the settings that describe a machine, or say whom and what it trusts.
-const OF_THE_MACHINE: [&str; 5] = ["access", "compiler", "listen", "peers", "tls"];
+const OF_THE_MACHINE: [&str; 6] = ["access", "compiler", "listen", "peers", "store", "tls"];
 
 /// Why a backup was not taken or not restored.
 #[derive(Debug, thiserror::Error)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use coracle_contract::{
-    Effect, Ending, Environment, Fault, Origin, Returned, printable, read_commands,
+    Effect, Ending, Environment, FILL_INDEXES, Fault, Origin, Returned, printable, read_commands,
 };
 use tracing::Level;
 
@@ -34,7 +34,12 @@ impl TimerLog {
         let say = |line: String| tracing::trace!(target: "coracle::timer", group, message = %line);
         let is_new = |at| self.is_new(group, (environment.index, origin.stream as usize + at));
         let timer = origin.due.and_then(|_| read_commands(frame).ok());
-        let timer = timer.and_then(|mut all| frame.get(all.pop()?)).map(shown);
+        let timer = timer.and_then(|mut all| frame.get(all.pop()?));
+        // The author has not set it, and need only hear of its failure.
+        if timer == Some(FILL_INDEXES.as_bytes()) && returned.is_ok() {
+            return;
+        }
+        let timer = timer.map(shown);
         let returned = match (returned, &timer) {
             (Ok(returned), _) => returned,
             (Err(fault), Some(timer)) if is_new(0) => {

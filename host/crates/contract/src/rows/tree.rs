@@ -2,13 +2,18 @@
 
 use std::any::Any;
 use std::collections::BTreeSet;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, fs, io};
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::Xxh3;
 
 use super::error::StoreError;
+
+/// Bytes of a file that are checked at once.
+const PIECE_BYTES: usize = 1 << 20;
 
 /// Places in order, each with its bytes. One without is deleted, and costs time all the same.
 pub type Entries = Box<dyn Iterator<Item = Result<(Bytes, Option<Bytes>), StoreError>>>;
@@ -74,6 +79,22 @@ pub struct TreeFile {
 }
 
 impl TreeFile {
+    /// Reads every byte of it.
+    pub fn verify(&self) -> Result<(), StoreError> {
+        let (mut file, mut hasher) = (fs::File::open(&self.path)?, Xxh3::new());
+        let mut piece = vec![0; PIECE_BYTES];
+        while let read @ 1.. = file.read(&mut piece)? {
+            hasher.update(&piece[..read]);
+        }
+        match hasher.digest128() == self.checksum {
+            true => Ok(()),
+            false => Err(StoreError::Damaged(format!(
+                "the checksum of {} does not match",
+                self.path.display()
+            ))),
+        }
+    }
+
     /// Gives it a second name, which must be free. Where the file system has no links, that is a durable copy.
     pub fn link(&self, to: &Path) -> io::Result<()> {
         fs::hard_link(&self.path, to).or_else(|_| {

@@ -313,9 +313,9 @@ impl Applier {
             let fsm = (&self.context, self.group);
             shelving::unshelve(fsm, &mut self.replicated, &self.snapshots)?;
         }
-        self.guest.rows().map_or(Ok(()), Rows::check)?;
         let revived = self.revive();
-        revived.map_err(|trouble| trouble.unexpected(self.applied()))
+        revived.map_err(|trouble| trouble.unexpected(self.applied()))?;
+        self.guest.check_rows()
     }
 
     /// Applies entries up to `through`, or as many of them as are read at once.

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use coracle_contract::rows::{Rows, RowsSummary};
+use coracle_contract::rows::{Rows, RowsSummary, TreeFile};
 use coracle_contract::{Digest, Environment, Image, MachineSpec, Returned, Schema, read_commands};
 use coracle_proto::{GroupId, Index};
 
@@ -52,6 +52,8 @@ pub(super) struct Guest {
     beginnings: u64,
     heard: Heard,
     meter: RowMeter,
+    /// A snapshot was found damaged, and the rows may share the file.
+    are_rows_suspect: bool,
     published: Published,
 }
 
@@ -73,6 +75,7 @@ impl Guest {
             beginnings: 0,
             heard: Heard::default(),
             meter: RowMeter::default(),
+            are_rows_suspect: false,
             published: Published::default(),
         }
     }
@@ -173,6 +176,25 @@ impl Guest {
     /// The next image that is saved builds on no earlier file.
     pub(super) fn forget_ancestry(&mut self) {
         self.ancestry = Ancestry::default();
+    }
+
+    /// Its newest snapshot is damaged, so the next one must not take the damage over.
+    pub(super) fn distrust_files(&mut self) {
+        self.forget_ancestry();
+        self.are_rows_suspect = true;
+    }
+
+    /// Stops if the files of its rows are known to be damaged. Those that are suspect are read whole.
+    pub(super) fn check_rows(&mut self) -> Result<(), Stop> {
+        let Some(rows) = self.live.as_ref().and_then(Instance::rows) else {
+            return Ok(());
+        };
+        if std::mem::take(&mut self.are_rows_suspect)
+            && let (_, Some(tree)) = rows.linked()?
+        {
+            tree.files.iter().try_for_each(TreeFile::verify)?;
+        }
+        Ok(rows.check()?)
     }
 
     /// Replaces the history by one that has only this base, or by none. Nothing is started yet.

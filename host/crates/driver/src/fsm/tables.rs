@@ -161,10 +161,12 @@ impl Tables {
         }
     }
 
-    /// Has [`ON_START`] called, if a plugin with this schema has it.
+    /// Has [`ON_START`] and [`FILL_INDEXES`] called, if a plugin with this schema has them.
     pub(super) fn start(&mut self, entry: &Environment, schema: &Schema) {
-        if schema.method(ON_START.as_bytes()).is_some() {
-            self.call_soon(ON_START, entry);
+        for hook in [ON_START, FILL_INDEXES] {
+            if schema.method(hook.as_bytes()).is_some() {
+                self.call_soon(hook, entry);
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! The asking side of a transfer.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_proto::NodeId;
@@ -19,6 +20,9 @@ use super::reader::Start;
 use super::{
     BUSY, BulkError, BulkReader, BulkSource, FETCH, GO, OK, Progress, REFUSED, SEND, in_time, lost,
 };
+
+/// A peer checks what it has received before it replies, at least so many bytes a second.
+const LEAST_CHECK_RATE: u64 = 8 << 20;
 
 /// A bulk connection with its stream.
 struct Asking {
@@ -59,6 +63,7 @@ pub(crate) async fn send(
     if offset > source.length() {
         return Err(lost(format!("asked to go on from {offset}, past the end")));
     }
+    let check = Duration::from_secs(source.length() / LEAST_CHECK_RATE);
     let sending = Sending::new(shared, to, &mut asking.send);
     match sending.run(source, offset, &mut *progress).await {
         Ok(()) => {}
@@ -66,7 +71,7 @@ pub(crate) async fn send(
         Err(SendError::Stopped) => {}
         Err(SendError::Failed(error)) => return Err(error),
     }
-    let status = read_status(limits.bulk_reply_timeout, &mut asking.recv).await?;
+    let status = read_status(limits.bulk_reply_timeout + check, &mut asking.recv).await?;
     read_reply(shared, status, &mut asking.recv).await
 }
 

@@ -56,8 +56,8 @@ fn it_is_refused_by_name_before_anything_changes() {
 
     let file = saved.join(format!("backups/{id}.backup"));
     let whole = fs::read_to_string(&file).unwrap();
-    fs::write(&file, whole.replacen("backup 1", "backup 2", 1)).unwrap();
-    refused("has format 2");
+    fs::write(&file, whole.replacen("backup 1", "backup 4", 1)).unwrap();
+    refused("has format 4");
     let sound: Value = serde_json::from_str(whole.split_once('\n').unwrap().1).unwrap();
     let edit = |pointer: &str, value: Value| {
         let mut manifest = sound.clone();

@@ -390,7 +390,7 @@ fn bare_key(escaped: &[u8]) -> Option<Vec<u8>> {
     Some(text[bare.span].to_vec())
 }
 
-fn shown(bytes: &[u8]) -> String {
+pub(super) fn shown(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_SHOWN_BYTES)]);
     let more = if bytes.len() > MAX_SHOWN_BYTES {
         "..."

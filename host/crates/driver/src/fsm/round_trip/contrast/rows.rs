@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use coracle_contract::rows::{ROW_OVERHEAD, Range, Row, Rows, StoreError};
 
-use super::super::gaps::{self, Gap, Kind};
+use super::super::gaps::{self, shown};
 use super::super::json::Json;
 use crate::fsm::tally::{MAX_EXAMPLES, Tally};
 
@@ -170,16 +170,6 @@ impl Cursor {
         self.page.front().filter(|it| it.0 == key)?;
         self.page.pop_front().map(|it| it.1)
     }
-}
-
-/// The beginning of a guest's bytes, as the values of a state are shown.
-fn shown(bytes: &[u8]) -> String {
-    let gap = Gap {
-        path: "",
-        values: [Some(bytes), None],
-        kind: Kind::Value,
-    };
-    gap.described().1.into_iter().flatten().collect()
 }
 
 fn size(key: &[u8], row: &Row) -> u64 {
