@@ -18,7 +18,7 @@ fn documented() -> BTreeMap<&'static str, &'static str> {
 }
 
 /// The sum of all series of a sample.
-fn sum(text: &str, sample: &str) -> f64 {
+pub(crate) fn sum(text: &str, sample: &str) -> f64 {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     let values = lines.filter_map(|line| {
         let name = line.split(['{', ' ']).next()?;

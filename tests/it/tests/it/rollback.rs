@@ -33,7 +33,7 @@ fn run_as(cluster: &Cluster, token: &str, line: &str) -> Output {
 }
 
 /// It must end with this code and say all of this. Answers what it has said.
-fn expect(cluster: &Cluster, line: &str, code: i32, parts: &[&str]) -> String {
+pub(crate) fn expect(cluster: &Cluster, line: &str, code: i32, parts: &[&str]) -> String {
     let output = run_as(cluster, coracle_it::TOKEN, line);
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(code), "{line}: {said}");
@@ -71,7 +71,7 @@ fn spoil(cluster: &Cluster, fsm: &str) {
 }
 
 /// The file of a plugin that does the same. An empty custom section makes it another one.
-fn twin_of(cluster: &Cluster, name: &str) -> String {
+pub(crate) fn twin_of(cluster: &Cluster, name: &str) -> String {
     let twin = cluster.folder().join("twin.wasm");
     let bytes = std::fs::read(plugin(name)).unwrap();
     std::fs::write(&twin, [bytes, b"\0\x05\x04next".to_vec()].concat()).unwrap();
@@ -83,7 +83,11 @@ fn upgrade_to_twin(cluster: &Cluster, fsm: &str) {
     cluster.coracle_ok(&["upgrade", fsm, &twin_of(cluster, fsm)]);
 }
 
-fn history_when(cluster: &Cluster, fsm: &str, is: impl Fn(&FsmHistory) -> bool) -> FsmHistory {
+pub(crate) fn history_when(
+    cluster: &Cluster,
+    fsm: &str,
+    is: impl Fn(&FsmHistory) -> bool,
+) -> FsmHistory {
     eventually("the history to change", || {
         match cluster.run(cluster.client().history(fsm)) {
             Ok(history) if is(&history) => Ok(history),
@@ -113,7 +117,7 @@ fn wait_until_nothing_is_kept(cluster: &Cluster) {
     }
 }
 
-fn crash(cluster: &mut Cluster, nodes: &[u64], fsm: &str) {
+pub(crate) fn crash(cluster: &mut Cluster, nodes: &[u64], fsm: &str) {
     nodes.iter().for_each(|id| cluster.kill(*id));
     nodes.iter().for_each(|id| cluster.start_node(*id));
     cluster.wait_for_leader();

@@ -7,6 +7,7 @@ mod any_release;
 mod features;
 mod load;
 mod methods;
+mod tables;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -1,0 +1,151 @@
+//! Rows outlive crashes, sleep and damage, and reach the replicas that lack them.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+
+use coracle_client::{Consistency, FsmState, MemberRole};
+use coracle_it::{Cluster, eventually};
+use serde_json::json;
+
+use super::{FSM, assert_rows, checkpoint, command, fill, filled, read_on, remove, row_files};
+use crate::metrics::sum;
+use crate::rollback::crash;
+
+fn metric(cluster: &Cluster, node: u64, name: &str) -> Result<f64, String> {
+    let text = cluster.run(cluster.client_of(&[node]).metrics());
+    Ok(sum(&text.map_err(|it| it.to_string())?, name))
+}
+
+/// Whether a node has been sent about a thousand rows since its start, and runs the fsm.
+fn runs_after_transfer(cluster: &Cluster, node: u64) -> Result<(), String> {
+    let bytes = metric(cluster, node, "coracle_quic_bulk_bytes_total")?;
+    let status = cluster.fsm_status(node, FSM)?;
+    let runs = bytes > 7e5 && status.state == FsmState::Running;
+    runs.then_some(())
+        .ok_or(format!("{bytes} bytes, {status:?}"))
+}
+
+/// Moves the thousand rows from `first` on like a queue, until a node has got a snapshot. Answers the new first.
+fn write_during_transfer(cluster: &Cluster, node: u64, mut first: u64) -> u64 {
+    eventually("a transfer", || {
+        fill(cluster, first + 1000..first + 1020);
+        remove(cluster, first..first + 20);
+        first += 20;
+        runs_after_transfer(cluster, node)
+    });
+    first
+}
+
+#[test]
+fn rows_deletions_and_clears_outlive_a_kill_of_all_nodes() {
+    let mut cluster = filled(3, "");
+    crash(&mut cluster, &[1, 2, 3], FSM);
+    assert_rows(&cluster, 0..1000);
+
+    // Deletions and rows in the files, in the snapshot's recent writes, and in the log.
+    remove(&cluster, 0..100);
+    fill(&cluster, 1000..1103);
+    remove(&cluster, 100..103);
+    checkpoint(&cluster);
+    remove(&cluster, 103..200);
+    fill(&cluster, 1103..1200);
+    crash(&mut cluster, &[1, 2, 3], FSM);
+    assert_rows(&cluster, 200..1200);
+
+    command(&cluster, "clear", json!({})).unwrap();
+    fill(&cluster, 500..600);
+    checkpoint(&cluster);
+    crash(&mut cluster, &[1, 2, 3], FSM);
+    assert_rows(&cluster, 500..600);
+}
+
+#[test]
+fn a_lagging_and_a_new_replica_get_the_files_while_writes_replace_them() {
+    let mut cluster = filled(3, "rate_bytes = 1048576\n");
+    checkpoint(&cluster);
+    cluster.kill(3);
+    remove(&cluster, 0..300);
+    fill(&cluster, 1000..1300);
+    checkpoint(&cluster);
+
+    cluster.start_node(3);
+    let first = write_during_transfer(&cluster, 3, 300);
+    assert_rows(&cluster, first..first + 1000);
+
+    let ticket = cluster.ticket(MemberRole::Learner);
+    let new = cluster.start_joining(&ticket);
+    let first = write_during_transfer(&cluster, new, first);
+    assert_rows(&cluster, first..first + 1000);
+
+    crash(&mut cluster, &[3, new], FSM);
+    assert_rows(&cluster, first..first + 1000);
+}
+
+#[test]
+fn a_query_or_a_command_wakes_an_fsm_with_all_its_rows() {
+    let cluster = filled(1, "sleep_after_ms = 1\n");
+    let sleep = || {
+        eventually("the fsm to sleep", || {
+            let bytes = metric(&cluster, 1, "coracle_fsm_memory_bytes")?;
+            (bytes < 1.0)
+                .then_some(())
+                .ok_or(format!("it has {bytes} bytes"))
+        });
+    };
+    sleep();
+    assert_rows(&cluster, 0..1000);
+    sleep();
+    remove(&cluster, 0..2);
+    fill(&cluster, 1000..1002);
+    sleep();
+    assert_rows(&cluster, 2..1002);
+}
+
+#[test]
+fn the_last_node_is_recovered_with_its_rows() {
+    let mut cluster = filled(3, "");
+    checkpoint(&cluster);
+    fill(&cluster, 1000..1100);
+    cluster.converged_chain(FSM);
+    (1..=3).for_each(|id| cluster.kill(id));
+
+    cluster.coracle_ok(&["recover", cluster.data(2).to_str().unwrap(), "--yes"]);
+    cluster.start_node(2);
+
+    assert_rows(&cluster, 0..1100);
+    remove(&cluster, 0..100);
+    checkpoint(&cluster);
+    crash(&mut cluster, &[2], FSM);
+    assert_rows(&cluster, 100..1100);
+}
+
+#[test]
+fn a_flipped_bit_gives_no_wrong_answer_and_heals() {
+    let mut cluster = filled(3, "");
+    checkpoint(&cluster);
+    cluster.stop(3);
+    // A second flip through another link would mend the file.
+    let mut flipped = BTreeSet::new();
+    for file in row_files(&cluster, 3) {
+        let mut bytes = fs::read(&file).unwrap();
+        let middle = bytes.len() / 2;
+        if middle > 8192 && flipped.insert(file.metadata().unwrap().ino()) {
+            bytes[middle] ^= 1;
+            fs::write(file, bytes).unwrap();
+        }
+    }
+    assert!(!flipped.is_empty());
+
+    cluster.start_node(3);
+
+    eventually("the replica to heal", || {
+        read_on(&cluster, 3, Consistency::Linearizable, &(0..1000))?;
+        runs_after_transfer(&cluster, 3)
+    });
+    fill(&cluster, 1000..1100);
+    assert_rows(&cluster, 0..1100);
+    // Now no other node can answer in its place.
+    (1..=2).for_each(|id| cluster.kill(id));
+    read_on(&cluster, 3, Consistency::Stale, &(0..1100)).unwrap();
+}
