@@ -36,9 +36,25 @@ def libraries() -> dict[str, str]:
         sdk("JavaScript and TypeScript", "javascript", "ts", sorted(javascript, key=lambda it: it.name)),
         sdk("Go", "go", "go", of_go.parts(SDKS / "go")),
         sdk("Rust", "rust", "rust", list(Crate(SDKS / "rust").parts("coracle_guest"))),
-        sdk("C", "c", "c", [of_headers.header(SDKS / "c/coracle.h", "// For people.")]),
-        sdk("C++", "cpp", "cpp", [of_headers.header(SDKS / "cpp/coracle.hpp", "namespace coracle {")]),
-        sdk("Zig", "zig", "zig", [of_headers.zig(SDKS / "zig/coracle.zig")]),
+        sdk(
+            "C",
+            "c",
+            "c",
+            [
+                of_headers.header(SDKS / "c/coracle.h", "// For people."),
+                of_headers.header(SDKS / "c/coracle_store.h", "enum { CORACLE_MAX_KEY"),
+            ],
+        ),
+        sdk(
+            "C++",
+            "cpp",
+            "cpp",
+            [
+                of_headers.header(SDKS / "cpp/coracle.hpp", "namespace coracle {"),
+                of_headers.header(SDKS / "cpp/coracle_store.hpp", "namespace coracle::store {"),
+            ],
+        ),
+        sdk("Zig", "zig", "zig", [of_headers.zig(SDKS / "zig" / it) for it in ("coracle.zig", "coracle_store.zig")]),
         client("Python", "clients", "python", of_python.parts(CLIENTS / "python/coracle_client")),
         client("TypeScript", "clients", "ts", typescript),
         client("Go", "clients", "go", of_go.parts(CLIENTS / "go")),
