@@ -145,6 +145,9 @@ impl Rows {
             return Ok(false);
         };
         table.subtract(name, key, &old)?;
+        if !change.is_new {
+            self.look_for_gaps(name, key)?;
+        }
         change.is_new &= !self.spill_if_due()?;
         self.set_change(place, change);
         self.set_table(name, Some(table).filter(|it| it.rows() > 0));

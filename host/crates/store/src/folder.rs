@@ -115,7 +115,11 @@ impl Folder {
         self.may_merge_all.store(true, Ordering::Relaxed);
         match self.shared.options.merges_in_background {
             true => self.shared.merger.add(self),
-            false => self.merge_while(|| true)?,
+            false => match self.merge_while(|| true) {
+                // This flush has had its room. The next one is refused.
+                Err(error) if error.is_lack() => {}
+                merged => merged?,
+            },
         }
         Ok(Some(tree))
     }
@@ -213,10 +217,21 @@ impl Folder {
         {
             self.lsm.major_compact(file_bytes, SeqNo::MAX)
         } else {
-            let strategy = Leveled::default().with_table_target_size(file_bytes);
-            self.lsm.compact(Arc::new(strategy), SeqNo::MAX)
+            self.compact_level(file_bytes)
         }
         .inspect_err(|_| self.remove_unfinished())
+    }
+
+    /// Does the merge that the library chooses. It does none at all if it finds none for its fullest level, however many
+    /// flushes wait. Then all files are merged.
+    fn compact_level(&self, file_bytes: u64) -> lsm_tree::Result<()> {
+        let before = self.lsm.current_version().id();
+        let strategy = Leveled::default().with_table_target_size(file_bytes);
+        self.lsm.compact(Arc::new(strategy), SeqNo::MAX)?;
+        if self.lsm.l0_run_count() >= MAX_UNMERGED && self.lsm.current_version().id() == before {
+            self.lsm.major_compact(file_bytes, SeqNo::MAX)?;
+        }
+        Ok(())
     }
 
     /// Removes what a failed flush or merge has left, which may be what fills the disk. The caller holds `merging`.

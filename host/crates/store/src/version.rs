@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::ops::Bound::{Excluded, Included};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -20,6 +21,9 @@ use xxhash_rust::xxh3::xxh3_128;
 
 /// The first byte of a manifest: the files are those of `lsm-tree` 3.
 const FORMAT: u8 = 1;
+
+/// A file's list of its parts, and the trailer behind that, are within so many bytes of its end.
+const END_BYTES: u64 = 4096;
 
 pub(crate) struct Version {
     /// The newest first. The files of a run are in order, and do not overlap.
@@ -100,7 +104,10 @@ impl Version {
             files: self.tables().map(Table::id).collect(),
             live: Live::clone(&self.live),
         };
-        postcard::to_extend(&manifest, vec![FORMAT]).expect("invariant: plain data encodes")
+        let mut bytes =
+            postcard::to_extend(&manifest, vec![FORMAT]).expect("invariant: plain data encodes");
+        bytes.extend(xxh3_128(&bytes).to_le_bytes());
+        bytes
     }
 
     pub(crate) fn files(&self) -> Result<Vec<TreeFile>, StoreError> {
@@ -123,7 +130,9 @@ pub(crate) fn lay_out(
     files: &[TreeFile],
 ) -> Result<Live, StoreError> {
     let manifest = manifest
-        .strip_prefix(&[FORMAT])
+        .split_last_chunk()
+        .filter(|(bytes, checksum)| xxh3_128(bytes).to_le_bytes() == **checksum)
+        .and_then(|(bytes, _)| bytes.strip_prefix(&[FORMAT]))
         .and_then(|it| postcard::from_bytes::<Manifest>(it).ok());
     let manifest = manifest.filter(|it| it.files.len() == files.len());
     let manifest =
@@ -131,6 +140,7 @@ pub(crate) fn lay_out(
     let tables = folder.join(TABLES_FOLDER);
     fs::create_dir(&tables)?;
     for (id, file) in manifest.files.iter().zip(files) {
+        check_end(file)?;
         file.link(&tables.join(id.to_string()))?;
     }
     fs::write(folder.join(format!("v{}", manifest.id)), &manifest.listing)?;
@@ -138,6 +148,31 @@ pub(crate) fn lay_out(
     let current = [&manifest.id.to_le_bytes()[..], &checksum, &[0]].concat();
     fs::write(folder.join(CURRENT_VERSION_FILE), current)?;
     Ok(manifest.live)
+}
+
+/// Checks a file's list of its parts. The library allocates by that list before it checks it, which can abort the process.
+fn check_end(file: &TreeFile) -> Result<(), StoreError> {
+    let (opened, start) = (
+        fs::File::open(&file.path)?,
+        file.bytes.saturating_sub(END_BYTES),
+    );
+    let damaged = |reason| StoreError::Damaged(format!("{}: {reason}", file.path.display()));
+    if opened.metadata()?.len() != file.bytes {
+        return Err(damaged("its length has changed"));
+    }
+    let mut end = vec![0; (file.bytes - start) as usize];
+    opened.read_exact_at(&mut end, start)?;
+    let sound = || {
+        let (rest, len) = end.split_last_chunk()?;
+        let (rest, at) = rest.split_last_chunk()?;
+        let (rest, checksum) = rest.split_last_chunk()?;
+        let at = u64::from_le_bytes(*at).checked_sub(start)?;
+        let list = rest
+            .get(at as usize..)?
+            .get(..u64::from_le_bytes(*len) as usize)?;
+        (xxh3_128(list).to_le_bytes() == *checksum).then_some(())
+    };
+    sound().ok_or_else(|| damaged("the checksum of its end does not match"))
 }
 
 /// A copy, for a part of a block would keep all of that in memory.

@@ -99,9 +99,13 @@ impl Rows {
     ) -> Result<Self, RowsError> {
         let (mut rows, mut input) = (Self::new(store), Input(input));
         let (mut name, mut last) = (String::new(), None);
-        while let Some(tag) = input.tag()? {
-            match tag {
-                TABLE => {
+        loop {
+            match input.tag()? {
+                None | Some(TABLE) if last.is_none() && !name.is_empty() => {
+                    return Err(RowsError::Malformed("a table has no rows"));
+                }
+                None => return Ok(rows),
+                Some(TABLE) => {
                     let next = String::from_utf8(input.bytes(MAX_NAME_BYTES)?);
                     let next = next.map_err(|_| RowsError::Name)?;
                     if next <= name {
@@ -109,7 +113,7 @@ impl Rows {
                     }
                     (name, last) = (next, None);
                 }
-                ROW => {
+                Some(ROW) => {
                     let table = rows.table_for(&name)?;
                     let place = table.place(&input.bytes(MAX_KEY_BYTES)?);
                     if last
@@ -128,7 +132,6 @@ impl Rows {
                 _ => return Err(RowsError::Malformed("they are not plain rows")),
             }
         }
-        Ok(rows)
     }
 
     /// Reads what [`linked`](Self::linked) gave with these files.
@@ -154,6 +157,9 @@ impl Rows {
             tree: Some(store.open(&listing.manifest, files)?),
             ..Self::new(Some(store))
         };
+        // A merge that was due when they were saved comes with the next flush.
+        let on_disk = files.iter().map(|it| it.bytes).fold(0, u64::saturating_add);
+        rows.freed_bytes = on_disk.saturating_sub(rows.bytes);
         while let Some(tag) = input.tag()? {
             let place = input.bytes(ID_BYTES + MAX_KEY_BYTES)?.into();
             let row = match tag {

@@ -27,6 +27,26 @@ pub(super) struct Gap {
     pub(super) deleted: u64,
 }
 
+impl Gap {
+    /// That of one deleted row.
+    pub(super) fn at(place: Bytes) -> Self {
+        Self {
+            end: after(&place),
+            start: place,
+            deleted: 1,
+        }
+    }
+
+    /// Both, and all between them.
+    pub(super) fn join(self, other: Self) -> Self {
+        Self {
+            start: self.start.min(other.start),
+            end: self.end.max(other.end),
+            deleted: self.deleted.saturating_add(other.deleted),
+        }
+    }
+}
+
 impl Gaps {
     pub(super) fn memory_bytes(&self) -> u64 {
         self.0.size() as u64 * GAP_BYTES
@@ -44,12 +64,12 @@ impl Gaps {
         {
             self.0.remove_mut(&met.start);
             gap = Gap {
-                start: gap.start.min(met.start),
-                end: gap.end.max(met.end),
                 deleted: gap.deleted.max(met.deleted),
+                ..gap.join(met)
             };
         }
-        self.insert(gap);
+        self.make_room();
+        self.0.insert_mut(gap.start.clone(), gap);
     }
 
     /// A row is at this place now.
@@ -58,19 +78,24 @@ impl Gaps {
             return;
         };
         self.0.remove_mut(&gap.start);
-        let deleted = gap.deleted / 2;
+        self.make_room();
+        // Both parts stay, because either may have nearly all the deleted rows.
+        let deleted = gap.deleted.div_ceil(2);
         for (start, end) in [(gap.start, place.clone()), (after(place), gap.end)] {
-            if start < end && deleted > 0 {
-                self.insert(Gap {
-                    start,
-                    end,
-                    deleted,
-                });
+            if start < end {
+                self.0.insert_mut(
+                    start.clone(),
+                    Gap {
+                        start,
+                        end,
+                        deleted,
+                    },
+                );
             }
         }
     }
 
-    fn insert(&mut self, gap: Gap) {
+    fn make_room(&mut self) {
         if self.0.size() >= MAX_GAPS {
             let mut all = Vec::from_iter(self.0.values().cloned());
             all.sort_by_key(|it| it.deleted);
@@ -78,7 +103,6 @@ impl Gaps {
                 self.0.remove_mut(&gap.start);
             }
         }
-        self.0.insert_mut(gap.start.clone(), gap);
     }
 
     /// The last one that starts here or before.

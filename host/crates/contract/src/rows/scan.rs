@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::iter;
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::error::StoreError;
 use super::gaps::{Gap, after};
@@ -42,19 +43,7 @@ impl Rows {
         );
         self.accesses += u64::from(self.tree.is_some());
         let is_reverse = range.is_reverse;
-        let between = |last: Option<&Bytes>, next: Option<&Bytes>, deleted| {
-            let (below, above) = if is_reverse {
-                (next, last)
-            } else {
-                (last, next)
-            };
-            Gap {
-                start: below.map_or_else(|| start.clone(), |it| after(it)),
-                end: above.unwrap_or(&end).clone(),
-                deleted,
-            }
-        };
-        let (mut gaps, mut last, mut deleted) = (self.gaps.clone(), None, 0_u64);
+        let (mut gaps, mut passed) = (self.gaps.clone(), None);
         let mut entries = self.entries(&start, &end, is_reverse);
         loop {
             let next = match entries.next().transpose()? {
@@ -62,7 +51,8 @@ impl Rows {
                 None => None,
                 Some((place, None)) => {
                     let gap = gaps.around(&place);
-                    deleted = deleted.saturating_add(gap.map_or(1, |it| it.deleted));
+                    let here = gap.cloned().unwrap_or_else(|| Gap::at(place));
+                    passed = Some(passed.into_iter().fold(here, Gap::join));
                     match gap {
                         Some(gap) if is_reverse => entries = self.entries(&start, &gap.start, true),
                         Some(gap) => entries = self.entries(&gap.end, &end, false),
@@ -71,23 +61,34 @@ impl Rows {
                     continue;
                 }
             };
-            if deleted >= LEAST_DELETED {
-                gaps.add(between(
-                    last.as_ref(),
-                    next.as_ref().map(|it| &it.0),
-                    deleted,
-                ));
+            if let Some(gap) = passed.take().filter(|it| it.deleted >= LEAST_DELETED) {
+                gaps.add(gap);
             }
-            match next {
-                Some((place, row)) if take(key_of(&place), &row) => {
-                    (last, deleted) = (Some(place), 0)
-                }
-                _ => break,
+            if !next.is_some_and(|(place, row)| take(key_of(&place), &row)) {
+                break;
             }
         }
         drop(entries);
         self.gaps = gaps;
         Ok(())
+    }
+
+    /// Looks for gaps beside some of the rows that are deleted. A query scans a copy, so what it finds is lost.
+    pub(super) fn look_for_gaps(&mut self, table: &str, key: &[u8]) -> Result<(), StoreError> {
+        if !xxh3_64(key).is_multiple_of(LEAST_DELETED) {
+            return Ok(());
+        }
+        let below = Range {
+            start: &[],
+            end: Some(key),
+            is_reverse: true,
+        };
+        let above = Range {
+            start: &after(key),
+            ..Range::default()
+        };
+        self.scan(table, below, &mut |_, _| false)?;
+        self.scan(table, above, &mut |_, _| false)
     }
 
     /// The newest word on each place of a range.

@@ -1,0 +1,147 @@
+//! What rows take of the disk, and what happens if it is full.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use coracle_contract::rows::{Row, Rows, RowsError};
+
+use crate::fixture::*;
+
+fn with_room(flush_bytes: u64, has_room: impl Fn(u64) -> bool + Send + Sync + 'static) -> Fixture {
+    let room = move |bytes| match has_room(bytes) {
+        true => Ok(()),
+        false => Err(io::ErrorKind::StorageFull.into()),
+    };
+    Fixture::with(flush_bytes, |it| it.room = Arc::new(room))
+}
+
+fn files(rows: &Rows) -> usize {
+    rows.linked().unwrap().1.map_or(0, |it| it.files.len())
+}
+
+fn wait_until(holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !holds() {
+        assert!(Instant::now() < deadline, "the files have stayed");
+        thread::sleep(Duration::from_millis(2));
+    }
+}
+
+fn filled(fixture: &Fixture) -> Rows {
+    let mut rows = fixture.rows();
+    put(&mut rows, "kept", 0..10, b"kept");
+    put(&mut rows, "t", 0..2000, &[1; 500]);
+    rows.flush().unwrap();
+    assert!(fixture.bytes() > 900_000);
+    rows
+}
+
+#[test]
+fn few_rows_make_no_file_however_often_they_change() {
+    let fixture = Fixture::new(16 << 10);
+    let mut rows = fixture.rows();
+    for number in 1..2000 {
+        put(&mut rows, "t", [0, number], &[1; 100]);
+        remove(&mut rows, "t", [number]);
+        flush_if_due(&mut rows);
+    }
+    let read = fixture.open(&Saved::of(&rows)).unwrap();
+    assert!(fixture.is_empty());
+    assert_eq!(read.count("t"), 1);
+}
+
+#[test]
+fn a_flush_without_room_loses_nothing_and_leaves_no_file() {
+    let grants = Arc::new(AtomicI64::new(i64::MAX));
+    let left = Arc::clone(&grants);
+    let fixture = with_room(256 << 10, move |_| left.fetch_sub(1, Relaxed) > 0);
+    let mut rows = fixture.rows();
+    // The first round has no tree yet. Each has room for a part of its file.
+    for round in 0..2 {
+        put(&mut rows, "t", 0..2, &vec![round; 600_000]);
+        let before = (plain(&rows), fixture.sizes());
+        grants.store(1, Relaxed);
+        assert!(rows.flush().unwrap_err().is_lack());
+        assert!(rows.remove("t", &key(0)).unwrap_err().is_lack());
+        let refused = rows.put("new", b"", Row::new(1, b""), u64::MAX);
+        assert!(matches!(refused, Err(RowsError::Store(it)) if it.is_lack()));
+        assert!((plain(&rows), fixture.sizes()) == before);
+        grants.store(i64::MAX, Relaxed);
+        rows.flush().unwrap();
+        assert!(plain(&rows) == before.0);
+    }
+}
+
+#[test]
+fn merges_without_room_leave_no_file_and_are_made_up_for() {
+    let most = Arc::new(AtomicU64::new(u64::MAX));
+    let limit = Arc::clone(&most);
+    let fixture = with_room(1 << 20, move |bytes| bytes <= limit.load(Relaxed));
+    let mut rows = fixture.rows();
+    // Each merge has to write this row again.
+    put(&mut rows, "t", [3], &vec![1; 1 << 20]);
+    rows.flush().unwrap();
+    most.store(1 << 20, Relaxed);
+    // The library lists no more than 255 runs of a level.
+    let refused = (0..255).find(|&round| {
+        put(&mut rows, "t", [0, 5], &[round]);
+        assert_eq!(fixture.sizes().len(), files(&rows));
+        rows.flush()
+            .inspect_err(|it| assert!(it.is_lack()))
+            .is_err()
+    });
+    assert!(refused > Some(100), "{refused:?}");
+    assert_eq!(fixture.sizes().len(), files(&rows));
+    let before = plain(&fixture.open(&Saved::of(&rows)).unwrap());
+    most.store(u64::MAX, Relaxed);
+    rows.flush().unwrap();
+    assert!(fixture.sizes().len() <= 2);
+    assert!(plain(&rows) == before);
+}
+
+#[test]
+fn the_disk_comes_back_after_a_clear_or_deletions_once_no_copy_needs_it() {
+    for (clears, in_background) in [(false, false), (false, true), (true, false), (true, true)] {
+        let fixture = Fixture::with(16 << 10, |it| it.merges_in_background = in_background);
+        let mut rows = filled(&fixture);
+        let (copy, before) = (rows.clone(), plain(&rows));
+        match clears {
+            true => rows.clear("t"),
+            false => remove(&mut rows, "t", 1..2000),
+        }
+        flush_if_due(&mut rows);
+        assert!(plain(&copy) == before);
+        drop(copy);
+        wait_until(|| fixture.bytes() < 60_000);
+        rows.clear("t");
+        rows.clear("kept");
+        wait_until(|| fixture.is_empty());
+    }
+}
+
+#[test]
+fn the_disk_comes_back_although_a_restart_came_before_the_merge() {
+    let fixture = Fixture::new(16 << 10);
+    let mut rows = filled(&fixture);
+    rows.clear("t");
+    rows = fixture.open(&Saved::of(&rows)).unwrap();
+    flush_if_due(&mut rows);
+    assert!(fixture.bytes() < 60_000);
+}
+
+/// The library merges a file into the next level only if that level's keys enclose its own.
+#[test]
+fn flushes_are_merged_also_if_the_library_finds_no_merge() {
+    let fixture = Fixture::new(1 << 10);
+    let mut rows = fixture.rows();
+    put(&mut rows, "t", [5], &vec![1; 1 << 20]);
+    rows.flush().unwrap();
+    for round in 0..60 {
+        put(&mut rows, "t", [0], &[round]);
+        put(&mut rows, "t", (round == 0).then_some(9), &vec![1; 1 << 20]);
+        rows.flush().unwrap();
+        assert!(files(&rows) < 25);
+    }
+}
