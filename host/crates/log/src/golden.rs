@@ -201,6 +201,17 @@ fn the_parts_of_a_snapshot_file_have_their_golden_bytes() {
         |bytes| Head::decode(bytes).expect("a head"),
     );
     let below = Some((LogId { term: 1, index: 70 }, Digest([0xab; 32])));
+    let linked = |below| Head {
+        below,
+        links: vec![(300, 7), (5 << 30, u128::MAX - 1)],
+        ..head.clone()
+    };
+    check(
+        "golden/snapshot-head.v3.hex",
+        &[("linked", linked(None)), ("linked-layer", linked(below))],
+        Head::encode,
+        |bytes| Head::decode(bytes).expect("a head"),
+    );
     check(
         "golden/snapshot-head.v2.hex",
         &[("layer", Head { below, ..head })],
@@ -215,6 +226,12 @@ fn the_parts_of_a_snapshot_file_have_their_golden_bytes() {
             ("state", chunk(Section::State)),
             ("pages", chunk(Section::Pages)),
         ],
+        |chunk| chunk.encode().to_vec(),
+        |bytes| ChunkHead::decode(bytes.try_into().expect("nine bytes")).expect("a chunk"),
+    );
+    check(
+        "golden/snapshot-chunk.v2.hex",
+        &[("rows", chunk(Section::Rows))],
         |chunk| chunk.encode().to_vec(),
         |bytes| ChunkHead::decode(bytes.try_into().expect("nine bytes")).expect("a chunk"),
     );

@@ -156,6 +156,11 @@ impl Linked {
     /// Reads every byte.
     pub(crate) fn verify(&self) -> Result<(), SnapshotError> {
         self.files.iter().try_for_each(|file| {
+            let found = fs::metadata(&file.path).map_err(|error| unreadable(&file.path, error))?;
+            if found.len() != file.bytes {
+                let name = file.path.display().to_string();
+                return Err(damaged(&name)(Malformed("its length has changed")));
+            }
             let mut hasher = Xxh3::new();
             for (at, mut piece) in pieces(file.bytes) {
                 read_at(file, at, &mut piece)?;

@@ -1,5 +1,6 @@
 //! Golden bytes of what the driver puts into a snapshot file: the header, remembered commands, timers and events.
 
+use coracle_contract::rows::{RowsSummary, TableSummary};
 use coracle_contract::{Digest, Effect, Environment, FailureClass, Limits, MachineSpec};
 use coracle_golden::check;
 use coracle_proto::{Configuration, GroupId, LogId, NodeId};
@@ -59,6 +60,28 @@ fn the_header_of_a_snapshot_has_its_golden_bytes() {
         layers: 2,
         pages: 300,
     });
+    let table = TableSummary {
+        name: "orders".into(),
+        bytes: 5 << 30,
+        sum: u64::MAX - 1,
+        versions: [(1, 300), (2, 5)].into(),
+    };
+    let with_rows = |image| SnapshotHeader {
+        image,
+        rows: Some(RowsSummary {
+            tables: vec![table.clone()],
+        }),
+        ..header.clone()
+    };
+    check(
+        "golden/snapshot-header.v3.hex",
+        &[
+            ("rows", with_rows(None)),
+            ("rows-and-image", with_rows(image.clone())),
+        ],
+        SnapshotHeader::encode,
+        |bytes| SnapshotHeader::decode(bytes).expect("a header"),
+    );
     check(
         "golden/snapshot-header.v2.hex",
         &[("group-9", SnapshotHeader { image, ..header })],

@@ -8,6 +8,7 @@ mod crash;
 mod damage;
 mod fixture;
 mod journal;
+mod links;
 mod model;
 mod real_disk;
 mod reclaim;

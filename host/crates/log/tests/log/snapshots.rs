@@ -11,17 +11,17 @@ use coracle_proto::{GroupId, LogId};
 
 use crate::fixture::{PLUGIN, configuration};
 
-const G: GroupId = GroupId(3);
+pub(crate) const G: GroupId = GroupId(3);
 
 fn files(disk: &MemoryDisk) -> SnapshotFiles {
     SnapshotFiles::open(Arc::new(disk.clone()), Path::new("snapshots")).unwrap()
 }
 
-fn at(index: u64) -> LogId {
+pub(crate) fn at(index: u64) -> LogId {
     LogId { term: 2, index }
 }
 
-fn bytes(len: usize) -> Vec<u8> {
+pub(crate) fn bytes(len: usize) -> Vec<u8> {
     (0..len).map(|at| (at * 31 % 251) as u8).collect()
 }
 
@@ -35,7 +35,10 @@ fn written(files: &SnapshotFiles, index: u64, len: usize) -> Digest {
     writer.finish().unwrap()
 }
 
-fn section(reader: &mut dyn SnapshotReader, section: Section) -> Result<Vec<u8>, SnapshotError> {
+pub(crate) fn section(
+    reader: &mut dyn SnapshotReader,
+    section: Section,
+) -> Result<Vec<u8>, SnapshotError> {
     let mut all = Vec::new();
     loop {
         let part = reader.read(section, 777)?;
@@ -46,7 +49,7 @@ fn section(reader: &mut dyn SnapshotReader, section: Section) -> Result<Vec<u8>,
     }
 }
 
-fn raw(reader: &mut dyn SnapshotReader) -> Vec<u8> {
+pub(crate) fn raw(reader: &mut dyn SnapshotReader) -> Vec<u8> {
     let mut bytes = vec![0; reader.file_len() as usize];
     reader.read_raw(0, &mut bytes).unwrap();
     bytes
