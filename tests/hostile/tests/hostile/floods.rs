@@ -12,30 +12,37 @@ use crate::memory::{MIB, Memory};
 use crate::neighbours::with_tenants;
 use crate::runner::{self, ATTACKER, NEIGHBOUR};
 
-const FLOODER: &str = "mallory/probe";
-
 /// What a flood may add to the memory of a node: its tables, their images, and the allocator's caches.
 const GROWTH_BYTES: u64 = 256 * MIB;
 
-/// Floods beside a neighbour, who must go on writing while the flood's result is still there.
 fn beside_a_neighbour<T>(settings: &str, flood: impl FnOnce(&Cluster, &Fsm) -> T) {
+    plugin_beside_a_neighbour("probe", settings, flood);
+}
+
+/// Floods beside a neighbour, who must go on writing while the flood's result is still there.
+pub(crate) fn plugin_beside_a_neighbour<T>(
+    plugin: &str,
+    settings: &str,
+    flood: impl FnOnce(&Cluster, &Fsm) -> T,
+) {
     let _turn = runner::turn();
     let cluster = with_tenants(1, settings);
     // As docs/security.md asks for a tenant that is not trusted. With it, the default of `timer_bytes` is 32 MiB.
     cluster.coracle_ok(&["tenant", "quota", ATTACKER, "memory_bytes=268435456"]);
     cluster.create_fsm(NEIGHBOUR, "kv", &[]);
-    cluster.create_fsm(FLOODER, "probe", &[]);
+    let flooder = format!("{ATTACKER}/{plugin}");
+    cluster.create_fsm(&flooder, plugin, &[]);
     let load = Load::start_calm(&cluster, NEIGHBOUR, Duration::from_millis(10));
     load.wait_for(50);
     let before = Memory::of(&cluster);
-    let _going_on = flood(&cluster, &cluster.client().fsm(FLOODER));
+    let _going_on = flood(&cluster, &cluster.client().fsm(&flooder));
     load.wait_for(300);
     assert_eq!(before.is_back(&cluster, GROWTH_BYTES), Ok(()));
     assert!(load.failures().is_empty(), "{:?}", load.failures());
     load.check(&cluster);
 }
 
-fn call(
+pub(crate) fn call(
     cluster: &Cluster,
     fsm: &Fsm,
     method: &str,

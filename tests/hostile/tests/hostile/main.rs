@@ -8,6 +8,7 @@ mod memory; // of the nodes
 mod neighbours; // and what they share: the way between nodes, the compiler, the log
 mod runner; // plays cases and looks at everything afterwards
 mod shell; // the steps of a case
+mod tables; // floods of rows
 
 use std::fs;
 use std::sync::Arc;
