@@ -1,6 +1,9 @@
 //! The application that `tests/chaos` runs. Every command and timer moves money, and writes into a journal what the host
 //! has shown it. The bank judges nothing and repairs nothing: it takes the same order twice, and believes every timer.
 
+#[cfg(feature = "tables")]
+mod accounts;
+
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
@@ -53,6 +56,7 @@ struct Statement {
 
 methods! {
     pub struct Bank {
+        #[cfg(not(feature = "tables"))]
         balances: Balances,
         journal: Vec<Entry>,
         cheques: BTreeMap<String, i64>,
@@ -69,7 +73,7 @@ methods! {
         #[command]
         fn transfer(&mut self, id: String, from: usize, to: usize, amount: i64, context: &Context) -> Result<Entry, Refusal> {
             let entry = self.book("transfer", &id, (from, to, amount), context);
-            if self.balances[from] < -CREDIT {
+            if self.balances()[from] < -CREDIT {
                 self.litter(&id, context);
                 return Err("no credit".into());
             }
@@ -150,11 +154,11 @@ methods! {
             }
             Statement {
                 entries: self.journal.len(),
-                balances: self.balances,
+                balances: self.balances(),
                 next_due: self.subscriptions.values().map(|(next, _)| *next).min(),
                 scribbled_at,
                 caller: context.caller(),
-                plugin: env!("CARGO_PKG_NAME"),
+                plugin: env!("CARGO_PKG_NAME").trim_end_matches("-tables"),
             }
         }
 
@@ -168,6 +172,17 @@ methods! {
     events { "entry": Entry, "cheque/": i64 }
 }
 
+#[cfg(not(feature = "tables"))]
+impl Bank {
+    fn balances(&self) -> Balances {
+        self.balances
+    }
+
+    fn add(&mut self, account: usize, amount: i64) {
+        self.balances[account] += amount;
+    }
+}
+
 impl Bank {
     fn book(
         &mut self,
@@ -176,8 +191,8 @@ impl Bank {
         (from, to, amount): (usize, usize, i64),
         context: &Context,
     ) -> Entry {
-        self.balances[from] -= amount;
-        self.balances[to] += amount;
+        self.add(from, -amount);
+        self.add(to, amount);
         #[cfg(feature = "second")]
         {
             self.turnover += amount;
@@ -193,7 +208,7 @@ impl Bank {
             from,
             to,
             amount,
-            balances: self.balances,
+            balances: self.balances(),
             scribbled: self.scribbled_at.get().is_some(),
         };
         context.emit("entry", &entry);
@@ -203,7 +218,7 @@ impl Bank {
 
     /// Makes money and sets a timer, before something that must undo both.
     fn litter(&mut self, id: &str, context: &Context) {
-        self.balances[HOUSE] += 1;
+        self.add(HOUSE, 1);
         context.at(context.time(), "stray", [id]);
     }
 }

@@ -152,7 +152,7 @@ fn settings(arguments: &Arguments) -> Result<Settings, Failure> {
     }
     let plugins = std::env::var_os("CORACLE_PLUGINS")
         .map_or_else(|| own.with_file_name("..").join("plugins"), PathBuf::from);
-    let mut needed = ["kv.wasm", "bank.wasm"].into_iter();
+    let mut needed = ["kv.wasm", "bank.wasm", "bank-tables.wasm"].into_iter();
     if let Some(name) = needed.find(|name| !plugins.join(name).is_file()) {
         return Err(Failure::harness(
             format!("find {name} in {}", plugins.display()),

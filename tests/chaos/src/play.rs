@@ -21,7 +21,7 @@ use crate::network::Network;
 use crate::program;
 use crate::relay::Relay;
 use crate::rng::Rng;
-use crate::run::{Run, plugin};
+use crate::run::Run;
 use crate::scenario::Scenario;
 use crate::timeline::Timeline;
 use crate::tool::Tool;
@@ -44,6 +44,9 @@ const KEY_BYTES: usize = 64;
 
 /// The file of its history.
 const THE_END: &str = "the-end.ndjson";
+
+/// A bank with tables writes a file after some dozens of commands.
+const SMALL_FLUSHES: &str = "\n[store]\nflush_bytes = 16384\n";
 
 /// What one run is made of.
 #[derive(Debug, Clone, Serialize)]
@@ -235,12 +238,14 @@ fn set_up(
     } else {
         None
     };
+    let has_tables = scenario.has_tables(plan.seed);
+    let flushes = if has_tables { SMALL_FLUSHES } else { "" };
     let mut cluster = Cluster::lay_out(
         &settings.binary,
         &folder.join("cluster"),
         &folder.join(LOGS),
         scenario.nodes,
-        scenario.settings,
+        &[scenario.settings, flushes].concat(),
     )?;
     if settings.traces {
         let traces = folder.join(TRACES);
@@ -261,6 +266,7 @@ fn set_up(
         timeline: Timeline::create(&folder.join(TIMELINE), settings.verbose)?,
         load: None,
         bank: None,
+        has_tables,
         errands: Vec::new(),
         mounts: Vec::new(),
         totals: BTreeMap::new(),
@@ -314,7 +320,7 @@ fn act(scenario: &Scenario, seed: u64, run: &mut Run) -> Result<(), Failure> {
 
 /// With the plugin of the same name.
 fn create_fsm(run: &mut Run, name: &str) -> Result<(), Failure> {
-    let path = plugin(&run.plugins, name);
+    let path = run.plugin(name);
     run.eventually("the fsm to be created", |run| {
         let path = path.to_string_lossy();
         let arguments = ["fsm", "create", name, &path];

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use coracle_client::{FsmState, FsmStatus, Status};
 use tokio::runtime::Runtime;
 
-use crate::bank::Staff;
+use crate::bank::{BANK, Staff, WITH_TABLES};
 use crate::cluster::{Around, Cluster, client_of};
 use crate::ends::{self, End};
 use crate::failure::Failure;
@@ -44,6 +44,8 @@ pub struct Run {
     pub load: Option<Load>,
     /// The clients of the bank.
     pub(crate) bank: Option<Staff>,
+    /// Whether the bank keeps its accounts in a table.
+    pub(crate) has_tables: bool,
     /// Commands that nobody waits for.
     pub(crate) errands: Vec<Child>,
     /// What has to be unmounted in the end.
@@ -274,7 +276,10 @@ impl Run {
 
     /// The component of this name.
     pub fn plugin(&self, name: &str) -> PathBuf {
-        plugin(&self.plugins, name)
+        match self.has_tables && name.starts_with(BANK) {
+            true => plugin(&self.plugins, &format!("{name}{WITH_TABLES}")),
+            false => plugin(&self.plugins, name),
+        }
     }
 }
 
@@ -288,6 +293,6 @@ impl Drop for Run {
 }
 
 /// The component `name` in a folder of them.
-pub(crate) fn plugin(folder: &Path, name: &str) -> PathBuf {
+fn plugin(folder: &Path, name: &str) -> PathBuf {
     folder.join(format!("{name}.wasm"))
 }

@@ -39,6 +39,16 @@ pub struct Scenario {
     pub faults: fn(&mut Run) -> Result<(), Failure>,
 }
 
+impl Scenario {
+    /// Whether the bank keeps its accounts in a table: with every other seed, and in some scenarios of each seed.
+    ///
+    /// Faults by `strace` are meant for the syncs of the log, and would hit those of flushes.
+    pub(crate) fn has_tables(&self, seed: u64) -> bool {
+        let is_its_turn = seed % 2 == self.name.len() as u64 % 2;
+        self.bank && is_its_turn && !self.needs.contains(&Tool::Strace)
+    }
+}
+
 /// What most scenarios are.
 pub(crate) const USUAL: Scenario = Scenario {
     name: "",

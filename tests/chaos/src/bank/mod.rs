@@ -15,3 +15,6 @@ pub(crate) use self::staff::Staff;
 
 /// The name of its fsm, and of the plugin that it begins with.
 pub(crate) const BANK: &str = "bank";
+
+/// Ends the names of its plugins that keep the accounts in a table. The notes leave it out.
+pub(crate) const WITH_TABLES: &str = "-tables";

@@ -9,7 +9,7 @@ use super::desk::{Desk, Way};
 use super::library::{Library, Rust};
 use super::notes::{Change, Freshness, Note, Order};
 use super::staff::Job;
-use super::{BANK, Staff};
+use super::{BANK, Staff, WITH_TABLES};
 use crate::cluster::client_of;
 use crate::failure::Failure;
 use crate::run::Run;
@@ -116,7 +116,7 @@ impl Run {
                 index: change.index,
                 by: change.by.clone(),
                 kind: change.kind.clone(),
-                plugin: change.to.name.clone(),
+                plugin: change.to.name.trim_end_matches(WITH_TABLES).to_owned(),
             }));
         }
         Ok(history.changes.into_iter().map(|it| it.by).collect())
