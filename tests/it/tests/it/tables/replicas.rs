@@ -21,7 +21,8 @@ fn metric(cluster: &Cluster, node: u64, name: &str) -> Result<f64, String> {
 fn runs_after_transfer(cluster: &Cluster, node: u64) -> Result<(), String> {
     let bytes = metric(cluster, node, "coracle_quic_bulk_bytes_total")?;
     let status = cluster.fsm_status(node, FSM)?;
-    let runs = bytes > 7e5 && status.state == FsmState::Running;
+    // A new node is sent the plugin too, so bytes alone do not tell.
+    let runs = bytes > 7e5 && status.snapshot_index > 0 && status.state == FsmState::Running;
     runs.then_some(())
         .ok_or(format!("{bytes} bytes, {status:?}"))
 }
