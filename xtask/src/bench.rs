@@ -29,7 +29,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
 
 /// `bench --peers [PART] ARGS`. Its figures are published, so its build is the full one.
 ///
-/// Without arguments it runs all parts but those with many fsms, which take their number and much longer.
+/// Without arguments it runs all parts but those with many fsms or rows, which take a size and much longer.
 fn peers(plugins: &Path, arguments: &[String]) -> Result<(), Failure> {
     let (node, kv) = (build::node(Profile::Release)?, plugins.join("kv.wasm"));
     let (node, kv) = (node.as_path(), kv.as_path());
@@ -39,9 +39,15 @@ fn peers(plugins: &Path, arguments: &[String]) -> Result<(), Failure> {
         ("sleeps", "peers/sleeps.py", vec![kv, node]),
         ("loading", "loading.py", vec![node]),
     ];
-    let crowds = [
+    let rows = plugins.join("rows.wasm");
+    let sized = [
         ("idle", "many_fsms.py", vec![node, kv]),
         ("placement", "placement.py", vec![node, kv]),
+        (
+            "tables",
+            "tables.py",
+            vec![Path::new("--plugin"), &rows, node],
+        ),
     ];
     let run = |(name, script, files): &(&str, &str, Vec<&Path>), arguments: &[String]| {
         let mut bench = Command::new(root().join("tests/bench").join(script));
@@ -53,7 +59,7 @@ fn peers(plugins: &Path, arguments: &[String]) -> Result<(), Failure> {
     let Some((first, rest)) = arguments.split_first() else {
         return parts.iter().try_for_each(|part| run(part, &[]));
     };
-    match parts.iter().chain(&crowds).find(|(name, ..)| name == first) {
+    match parts.iter().chain(&sized).find(|(name, ..)| name == first) {
         Some(part) => run(part, rest),
         None => run(&parts[0], arguments),
     }
