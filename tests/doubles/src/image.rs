@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use coracle_contract::rows::Rows;
 use coracle_contract::{FailureClass, Fault, Generation, Image, PAGE_BYTES, Page, Pages};
 
 /// Bytes of the state in one page.
@@ -16,11 +17,12 @@ pub(crate) struct NativeImage {
     len: usize,
     pages: Vec<(Vec<u8>, Generation)>,
     generation: Generation,
+    rows: Option<Rows>,
 }
 
 impl NativeImage {
     /// The image that follows this one.
-    pub(crate) fn then(&self, state: &[u8]) -> Self {
+    pub(crate) fn then(&self, state: &[u8], rows: Option<Rows>) -> Self {
         let generation = Generation(self.generation.0 + 1);
         let constants = std::iter::repeat_n(&b"constant"[..], CONSTANT);
         let mut pieces: Vec<_> = constants.chain(state.chunks(PIECE)).collect();
@@ -33,6 +35,7 @@ impl NativeImage {
             len: state.len(),
             pages: pieces.into_iter().enumerate().map(page).collect(),
             generation,
+            rows,
         }
     }
 
@@ -54,13 +57,19 @@ impl NativeImage {
                 piece.copy_from_slice(&page[..piece.len()]);
             }
         }
-        Ok(Arc::new(Self::default().then(&state)))
+        Ok(Arc::new(
+            Self::default().then(&state, pages.rows().cloned()),
+        ))
     }
 }
 
 impl Image for NativeImage {
     fn outline(&self) -> Vec<u8> {
         (self.len as u32).to_le_bytes().to_vec()
+    }
+
+    fn rows(&self) -> Option<&Rows> {
+        self.rows.as_ref()
     }
 
     fn generation(&self) -> Generation {

@@ -6,16 +6,18 @@
 //! this instance went through), `spoil KEY` (which writes), `trap`, `fuel`. Settings: `init=refuse|trap`,
 //! `snapshot=refuse|trap|host-fault`, `restore=refuse|trap|host-fault`, `apply=trap`, `version=TEXT` (a prefix
 //! of what `get` answers), `caller=ask` (it gets one command in each call, with who gives it), `memory_mib=NUMBER` (what it says that it has),
-//! `methods` (it has methods, timers and events: see `kv/methods.rs`).
+//! `methods` (it has methods, timers and events: see `kv/methods.rs`), `rows` (and tables: see `kv/rows.rs`).
 
 mod methods;
+mod rows;
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use coracle_contract::rows::{Rows, Store};
 use coracle_contract::{
     Digest, Draws, Environment, FailureClass, Fault, Image, Limits, Machine, MachineSpec, Machines,
     Origin, Pages, Reply, Returned, Schema, Sink, Source, read_commands,
@@ -40,6 +42,7 @@ pub struct NativeKvs {
     flaw: Arc<AtomicU32>,
     starved: AtomicBool,
     imaged: AtomicBool,
+    store: OnceLock<Arc<dyn Store>>,
     calls: Arc<AtomicU32>,
 }
 
@@ -84,6 +87,11 @@ impl NativeKvs {
         self.imaged.store(imaged, Ordering::Relaxed);
     }
 
+    /// Where its instances keep their rows. Only the first store counts.
+    pub fn set_store(&self, store: Arc<dyn Store>) {
+        self.store.get_or_init(|| store);
+    }
+
     /// Calls of `apply` and `call` so far, on all its instances.
     pub fn calls(&self) -> u32 {
         self.calls.load(Ordering::Relaxed)
@@ -97,6 +105,7 @@ impl NativeKvs {
         if self.starved.load(Ordering::Relaxed) {
             return Err(Fault::NoRoom("asked for".into()));
         }
+        let has_rows = spec.config.iter().any(|(key, _)| key == "rows");
         Ok(NativeKv {
             image: self
                 .imaged
@@ -104,6 +113,7 @@ impl NativeKvs {
                 .then(NativeImage::default),
             calls: Arc::clone(&self.calls),
             map: BTreeMap::new(),
+            rows: has_rows.then(|| Rows::new(self.store())),
             schema: methods::schema(spec),
             settings: spec.config.iter().cloned().collect(),
             history: [0; 32],
@@ -132,6 +142,7 @@ impl NativeKvs {
 #[derive(Debug)]
 pub struct NativeKv {
     map: BTreeMap<String, String>,
+    rows: Option<Rows>,
     schema: Option<Arc<Schema>>,
     settings: BTreeMap<String, String>,
     /// Everything this instance went through, one after the other.
@@ -160,6 +171,10 @@ impl Machines for NativeKvs {
         !self.absent().contains(plugin)
     }
 
+    fn store(&self) -> Option<Arc<dyn Store>> {
+        self.store.get().cloned()
+    }
+
     fn schema(&self, spec: &MachineSpec) -> Result<Option<Arc<Schema>>, Fault> {
         Ok(methods::schema(spec))
     }
@@ -176,6 +191,7 @@ impl Machines for NativeKvs {
         let state = postcard::from_bytes(&image.state());
         (machine.map, machine.history) =
             state.map_err(|_| machine.fail(FailureClass::BadResult))?;
+        machine.take_rows(image.rows())?;
         machine.image = Some(image.clone());
         Ok(Box::new(machine))
     }
@@ -200,6 +216,8 @@ impl Machines for NativeKvs {
         let mut machine = self.instantiate(spec, slack)?;
         match source {
             Some(source) => {
+                machine.take_rows(source.rows())?;
+                machine.write_first_rows(true)?;
                 machine.fail_if_set("restore")?;
                 let state = read_all(source)?;
                 machine.went_through(environment, &state);
@@ -208,6 +226,7 @@ impl Machines for NativeKvs {
                 machine.pay_for_state()?;
             }
             None => {
+                machine.write_first_rows(false)?;
                 machine.fail_if_set("init")?;
                 machine.went_through(environment, b"init");
             }
@@ -262,6 +281,10 @@ impl Machine for NativeKv {
         self.call_methods(environment, frame, &origin)
     }
 
+    fn rows(&self) -> Option<&Rows> {
+        self.rows.as_ref()
+    }
+
     fn drawn(&self) -> Draws {
         self.drawn
     }
@@ -284,6 +307,7 @@ impl Machine for NativeKv {
                 self.spoiled.push((key.into(), before));
                 String::new()
             }
+            ["list", table] => self.step_on_rows("list", table)?,
             ["len"] => self.map.len().to_string(),
             ["time"] => environment.time.to_string(),
             ["history"] => Digest(self.history).to_string(),
@@ -336,10 +360,11 @@ impl Machine for NativeKv {
 
     fn freeze(&mut self) -> Result<Arc<dyn Image>, Fault> {
         self.usable()?;
+        let rows = self.frozen_rows()?;
         self.touched = 0;
         let state = postcard::to_stdvec(&(&self.map, self.history));
         let older = self.image.take().expect("invariant: it is imaged");
-        let image = older.then(&state.expect("invariant: plain data encodes"));
+        let image = older.then(&state.expect("invariant: plain data encodes"), rows);
         Ok(Arc::new(self.image.insert(image).clone()))
     }
 

@@ -1,6 +1,7 @@
-//! Test doubles: a simulated disk in the place of a real one, and a key-value machine in the place of
-//! a sandboxed plugin. Both fail on demand.
+//! Test doubles: a simulated disk and store in the place of real ones, and a key-value machine in the place of
+//! a sandboxed plugin. All fail on demand.
 
 pub mod disk;
 mod image;
 pub mod kv;
+pub mod store;

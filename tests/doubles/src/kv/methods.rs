@@ -1,7 +1,7 @@
 //! The key-value machine as one with methods, which it is with the setting `methods`.
 //!
 //! A command is one or more steps with `;` between them, and has the result of the last. A step is a command of the plain
-//! machine, or one of these:
+//! machine, a step on [rows](super::rows), or one of these:
 //!
 //! | step | what it does |
 //! |---|---|
@@ -151,6 +151,11 @@ impl NativeKv {
             "due" => return Ok(Ending::Ok(call.origin.due.unwrap_or(0).to_string().into())),
             "take" => return Ok(self.take(rest)),
             "draw" => return Ok(self.draw(call, rest)),
+            "count" | "erase" | "fill" | "pop" | "clear" | "list" | "back"
+                if self.rows.is_some() =>
+            {
+                return Ok(Ending::Ok(self.step_on_rows(name, rest)?.into()));
+            }
             "burn" => {
                 let left = call.fuel_left.checked_sub(number(rest));
                 call.fuel_left = left.ok_or_else(|| self.fail(FailureClass::Fuel))?;

@@ -18,6 +18,7 @@ mod restarts;
 mod restores;
 pub(super) mod rig;
 mod round_trips;
+mod rows;
 mod sessions;
 mod skips;
 mod solo;
