@@ -16,9 +16,9 @@ usage: coracle-sim [--seeds N] [--start S [--both]] [--minutes M] [--twice] [--m
        coracle-sim --speed
 
   --seeds N       so many seeds (200, or as many as fit in --minutes)
-  --start S       the first seed (0); from 1000000000000000000 on the fsms have methods, and from
-                  2000000000000000000 on numbers of replicas
-  --both          take turns with seeds of both those kinds, as in a sweep without --start
+  --start S       the first seed (0); from 1000000000000000000 on the fsms have methods, from
+                  2000000000000000000 on numbers of replicas, and from 3000000000000000000 on rows
+  --both          take turns with seeds of all those kinds, as in a sweep without --start
   --minutes M     stop after so many minutes (1 to 1440)
   --twice         run every seed twice and compare the two event by event
   --marks         fail if a situation of src/marks.rs was never reached
@@ -47,8 +47,8 @@ examples:
 /// Seeds that are run if neither a number nor a time is given.
 const SEEDS: u64 = 200;
 
-/// Seeds are plain, have methods, or have numbers of replicas.
-const KINDS: u64 = 3;
+/// Seeds are plain, or have methods, numbers of replicas, or rows.
+const KINDS: u64 = 4;
 
 /// Their turns begin anew after so many seeds. No plan depends on this remainder, so each kind meets all plans.
 const ROUND: u64 = 17;
@@ -124,7 +124,7 @@ pub(crate) struct Sweep {
     pub(crate) start: u64,
     /// The first one that is not run.
     pub(crate) end: u64,
-    /// Seeds with methods and with numbers of replicas take turns with the plain ones.
+    /// Seeds with methods, with numbers of replicas and with rows take turns with the plain ones.
     pub(crate) both: bool,
     pub(crate) limit: Option<Duration>,
     pub(crate) twice: bool,
@@ -351,7 +351,8 @@ mod tests {
         };
         let with = |seed| METHODS_FROM + seed;
         let placed = |seed| coracle_sim::plan::REPLICAS_FROM + seed;
-        assert_eq!(seeds("--seeds 4"), [0, with(1), placed(2), 3]);
+        let rows = |seed| coracle_sim::plan::ROWS_FROM + seed;
+        assert_eq!(seeds("--seeds 5"), [0, with(1), placed(2), rows(3), 4]);
         assert_eq!(seeds("--seeds 3 --start 7"), [7, 8, 9]);
         assert_eq!(seeds("--seeds 3 --start 7 --both"), [7, with(8), placed(9)]);
     }

@@ -27,6 +27,12 @@ pub const METHODS_FROM: u64 = 1_000_000_000_000_000_000;
 /// Likewise, [with numbers of replicas](Plan::with_replicas).
 pub const REPLICAS_FROM: u64 = 2 * METHODS_FROM;
 
+/// Likewise, [with rows](Plan::with_rows).
+pub const ROWS_FROM: u64 = 3 * METHODS_FROM;
+
+/// Room for about a hundred rows.
+const STORE_BYTES: u64 = 3600;
+
 /// In so many of a thousand rots any disk may be damaged, so that most of them often are.
 const ALL_ROT_PER_MILLE: u64 = 250;
 
@@ -181,6 +187,9 @@ impl Plan {
 
     /// What this seed means.
     pub fn of(seed: u64) -> Self {
+        if seed >= ROWS_FROM {
+            return Self::of(METHODS_FROM + seed % METHODS_FROM).with_rows();
+        }
         if seed >= REPLICAS_FROM {
             return Self::of(seed % METHODS_FROM).with_replicas();
         }
@@ -210,6 +219,13 @@ impl Plan {
     pub fn with_methods(mut self) -> Self {
         self.settings.methods = true;
         self
+    }
+
+    /// The same with fsms that have methods and keep rows.
+    #[must_use]
+    pub fn with_rows(mut self) -> Self {
+        self.settings.rows = true;
+        self.with_methods()
     }
 
     /// The same faults, while the cluster places and moves the replicas of several fsms.
@@ -256,6 +272,14 @@ impl Plan {
         let settings = [("methods", ""), ("frail", frail)].into_iter().chain(hooks);
         spec.config
             .extend(settings.map(|(key, value)| (key.into(), value.into())));
+        if self.settings.rows {
+            spec.config.push(("rows".into(), String::new()));
+            spec.limits.store_bytes = STORE_BYTES;
+            // Without a stamp, an fsm sometimes has no row at all.
+            if self.seed % 7 < 4 {
+                spec.config.push(("stamp".into(), version.to_string()));
+            }
+        }
         spec.config.sort();
         spec.limits.event_bytes =
             [2000, 20_000, 60_000, 1 << 20][(self.seed / 3 + version) as usize % 4];

@@ -9,6 +9,7 @@ use std::time::Duration;
 use coracle_contract::{Digest, Machines};
 use coracle_doubles::disk::MemoryDisk;
 use coracle_doubles::kv::NativeKvs;
+use coracle_doubles::store::MemoryStore;
 use coracle_driver::directory::{DirectoryHandle, NativeMachines};
 use coracle_driver::divergence::{Comparisons, Quarantine};
 use coracle_driver::fsm::{
@@ -164,6 +165,9 @@ impl Process {
         crate::plugins().for_each(|plugin| plugins.set_present(plugin, false));
         plugins.set_immune(true);
         plugins.set_imaged(plan.settings.images);
+        // Replicas differ in which of their rows are flushed.
+        let flush_bytes = [1, 300, 1000, 5000, 1 << 20][(plan.seed % 5 + id.0) as usize % 5];
+        plugins.set_store(MemoryStore::new(flush_bytes));
         Self {
             id,
             disk: MemoryDisk::new(),

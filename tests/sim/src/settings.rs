@@ -64,6 +64,8 @@ pub struct Settings {
     pub zones: bool,
     /// Whether the fsms have methods, and with them timers, watchers and commands that wait.
     pub methods: bool,
+    /// Whether fsms with methods keep rows.
+    pub rows: bool,
 }
 
 impl Default for Settings {
@@ -95,6 +97,7 @@ impl Default for Settings {
             focused: false,
             zones: false,
             methods: false,
+            rows: false,
         }
     }
 }
@@ -130,6 +133,7 @@ impl Settings {
             focused: false,
             zones: false,
             methods: false,
+            rows: false,
         }
     }
 

@@ -12,7 +12,7 @@ use coracle_driver::task::{Command, Outcome};
 use coracle_history::{Action, Logged, Outcome as Said};
 use coracle_proto::{Entry, EntryKind, GroupId, Index};
 
-use super::methods::PREFIX;
+use super::methods::{PREFIX, is_set};
 use super::{Check, Violation, violated};
 use crate::client::{session_key, session_of};
 
@@ -27,6 +27,8 @@ pub(super) struct ExactlyOnce {
     /// There is a state machine: it was created, and not retired yet.
     runs: bool,
     retired: bool,
+    /// It keeps rows, whose sum enters the chain with every batch.
+    has_rows: bool,
     state: State,
     /// One, or one more after each image that does not know of the one before.
     effects: BTreeMap<Name, Vec<Effect>>,
@@ -117,7 +119,7 @@ impl ExactlyOnce {
     }
 
     /// The next entry of the history. Returns what becomes of its commands, `None` if it is the
-    /// host's, has commands that `methods` judges, or there is no state machine.
+    /// host's, has commands or rows that `methods` judges, or there is no state machine.
     pub(super) fn committed(
         &mut self,
         entry: &Entry,
@@ -131,10 +133,10 @@ impl ExactlyOnce {
             detail: format!("entry {}: {error}", entry.id()),
         })?;
         match payload.body {
-            Body::Create(_) => self.runs = true,
+            Body::Create(spec) => (self.runs, self.has_rows) = (true, is_set(&spec, "rows")),
             Body::Commands(group) => {
                 let mut fates = Vec::with_capacity(group.len());
-                let mut is_plain = true;
+                let mut is_plain = !self.has_rows;
                 for (ordinal, header) in group.headers().iter().enumerate() {
                     if group.body(ordinal).starts_with(PREFIX.as_bytes()) {
                         is_plain = false;

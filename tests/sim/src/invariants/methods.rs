@@ -1,9 +1,10 @@
 //! What the committed history means to a machine with methods, by other code than the product's: the outcome of each
-//! command, the timers behind each entry, and every event. Replicas, clients, watchers and waiters are held to that.
+//! command, the timers and rows behind each entry, and every event. Replicas, clients, watchers and waiters are held to that.
 //!
 //! It calls one command at a time and undoes it by a copy, keeps its timers in a list, and forgets no event.
 
 mod checks;
+mod rows;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,9 @@ use coracle_driver::task::Outcome;
 use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, ReplicaId};
 
 use super::{Invariants, shadow};
-use state::{State, Timer, is_set};
+use rows::{Rows, Totals};
+pub(super) use state::is_set;
+use state::{State, Timer};
 
 /// How the commands begin that are judged here. All others use only keys that these leave alone, and have no effects.
 pub(crate) const PREFIX: &str = "note ";
@@ -48,6 +51,8 @@ pub(crate) struct Meaning {
     time: u64,
     members: Configuration,
     state: State,
+    /// The rows as they were last added up, because most entries change none.
+    summed: (Rows, Totals),
     /// Timers that have fired without success since the last upgrade.
     failed: u64,
     /// Each at its number.
@@ -86,6 +91,7 @@ struct Tables {
     failed: u64,
     events: u64,
     event_bytes: u64,
+    rows: Totals,
 }
 
 impl Event {
@@ -164,6 +170,9 @@ impl Meaning {
             self.time = payload.time.max(if is_rewind { 0 } else { self.time });
             self.take_body(index, payload.body, images);
         }
+        if self.summed.0 != self.state.rows {
+            self.summed = (self.state.rows.clone(), self.state.rows.totals());
+        }
         if let Some(spec) = &self.spec {
             let pending = self.state.pending().count();
             let tables = Tables {
@@ -173,6 +182,7 @@ impl Meaning {
                 failed: self.failed,
                 events: self.events.len() as u64,
                 event_bytes: spec.limits.event_bytes,
+                rows: self.summed.1,
             };
             self.tables.insert(index, tables);
             while self.kept.1 > tables.event_bytes {
@@ -225,6 +235,7 @@ impl Meaning {
     }
 
     fn begin(&mut self, spec: MachineSpec) {
+        self.state.rows.stamp(&spec);
         if is_set(&spec, "hooks") {
             self.state.set("on_start", self.time, self.time);
             self.state.set("on_members", self.time, self.time);
@@ -332,6 +343,7 @@ impl Meaning {
                 (self.state.numbers, self.state.timers) = (done.state.numbers, done.state.timers);
                 (done.events.into_iter()).for_each(|said| self.emit(index, Some(said)));
                 self.state.timers_set = done.state.timers_set;
+                self.state.rows = done.state.rows;
                 (done.result.map(|it| Outcome::Ok(it.into())), false)
             }
             Err((outcome, is_undone)) => (Some(outcome), is_undone),

@@ -123,6 +123,9 @@ impl World {
         {
             self.count("replica with a dormant timer");
         }
+        if status.rows.is_some() {
+            self.count("replica with rows");
+        }
         let meaning = self.methods.meanings.of(&self.invariants, status.group);
         meaning.shown(node, status)
     }

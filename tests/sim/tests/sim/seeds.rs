@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use coracle_sim::plan::{METHODS_FROM, REPLICAS_FROM, Storage};
+use coracle_sim::plan::{METHODS_FROM, REPLICAS_FROM, ROWS_FROM, Storage};
 use coracle_sim::{Plan, Summary, Tape, record, replay, run};
 
 /// Seeds of the first test, in two halves that run side by side.
@@ -21,6 +21,9 @@ const QUICK: u64 = 4;
 
 /// Seeds whose fsms have numbers of replicas.
 const WITH_REPLICAS: u64 = 60;
+
+/// Seeds whose fsms keep rows.
+const WITH_ROWS: u64 = 60;
 
 /// Seeds that are run twice.
 const TWICE: u64 = 20;
@@ -60,6 +63,29 @@ fn timers_events_and_waiting_keep_every_invariant() {
         "watcher ahead of a replica",
         "watcher behind the oldest event",
         "watcher reset",
+    ] {
+        assert!(seen.contains(what), "no {what}");
+    }
+}
+
+#[test]
+fn a_few_seeds_with_rows_keep_every_invariant() {
+    let seeds = ROWS_FROM..ROWS_FROM + QUICK;
+    let seen = BTreeSet::from_iter(seeds.flat_map(|seed| attempt(seed).counts.into_keys()));
+    assert!(seen.contains("replica with rows"), "{seen:?}");
+}
+
+#[test]
+fn rows_go_wherever_the_state_goes_and_keep_every_invariant() {
+    let seeds = ROWS_FROM + QUICK..ROWS_FROM + WITH_ROWS;
+    let seen = BTreeSet::from_iter(seeds.flat_map(|seed| attempt(seed).counts.into_keys()));
+    for what in [
+        "commands undone",
+        "fsms asleep",
+        "rows without room",
+        "snapshots installed",
+        "states restored",
+        "upgrades",
     ] {
         assert!(seen.contains(what), "no {what}");
     }

@@ -5,12 +5,12 @@ use coracle_driver::fsm::WorkerStatus;
 use coracle_driver::task::Outcome;
 use coracle_proto::{Index, NodeId};
 
-use super::{Event, Meaning, Tables};
+use super::{Event, Meaning, Tables, Totals};
 use crate::invariants::{Check, violated};
 
 impl Meaning {
     /// Tables are equal at equal index. So a timer comes once, in order, never early and never after it was cancelled,
-    /// and an effect exists exactly if its command has succeeded.
+    /// and an effect or a row exists exactly if its command has succeeded.
     pub(crate) fn shown(&self, at: NodeId, status: &WorkerStatus) -> Check {
         let shown = status.tables.as_ref().zip(status.spec.as_ref());
         let shown = shown.map(|(tables, spec)| Tables {
@@ -20,6 +20,7 @@ impl Meaning {
             failed: tables.timers.failed,
             events: tables.events,
             event_bytes: spec.limits.event_bytes,
+            rows: status.rows.as_deref().map(Totals::of).unwrap_or_default(),
         });
         let (index, meant) = (status.applied, self.tables.get(&status.applied));
         let mut former = self.disputed.get(&index).into_iter().flatten();

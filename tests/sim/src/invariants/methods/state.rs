@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use coracle_contract::{FailureClass, MachineSpec};
 use coracle_driver::task::Outcome;
 
+use super::rows::Rows;
+
 /// What a timer counts beside its command (`docs/limits.md`).
 const TIMER_OVERHEAD: usize = 128;
 
@@ -15,6 +17,7 @@ const MILLISECOND: u64 = 1_000_000;
 #[derive(Debug, Clone, Default)]
 pub(super) struct State {
     pub(super) numbers: BTreeMap<String, u64>,
+    pub(super) rows: Rows,
     /// Those that are used up.
     pub(super) keys: BTreeSet<[u8; 16]>,
     /// In the order in which they come.
@@ -42,7 +45,7 @@ pub(super) struct Done {
     pub(super) result: Option<String>,
 }
 
-pub(super) fn is_set(spec: &MachineSpec, setting: &str) -> bool {
+pub(crate) fn is_set(spec: &MachineSpec, setting: &str) -> bool {
     spec.config.iter().any(|(key, _)| key == setting)
 }
 
@@ -127,6 +130,7 @@ impl State {
         let mut done = Done {
             state: Self {
                 numbers: self.numbers.clone(),
+                rows: self.rows.clone(),
                 keys: BTreeSet::new(),
                 timers: self.timers.clone(),
                 timers_set: self.timers_set,
@@ -174,6 +178,10 @@ impl Done {
                 let left = (*value + number(second)).checked_sub(u64::from(name == "take"));
                 *value = left.ok_or_else(|| Outcome::NotYet(first.into()))?;
                 self.result = Some(value.to_string());
+            }
+            "count" | "erase" | "fill" | "pop" | "clear" | "list" | "back" => {
+                let limit = spec.limits.store_bytes;
+                self.result = Some(state.rows.step(name, (first, second), limit)?);
             }
             "refuse" => return Err(Outcome::Refused("asked for".into())),
             "frail" if is_frail("gone") => return Err(Outcome::BadCall("no such method".into())),

@@ -80,6 +80,33 @@ fn steps(random: &mut Random, number: u64) -> (String, bool) {
     (steps, false)
 }
 
+/// The steps of a command on rows. Keys are few, so that rows are often replaced, deleted and written again.
+fn steps_on_rows(random: &mut Random) -> String {
+    let table = *random.pick(&["left", "right", "queue"]);
+    let row = format!("{table} {:03}", random.below(8));
+    let delay = *random.pick(&[0, 50 * MS, LONGEST_TIMER]);
+    match random.below(100) {
+        0..30 => format!("count {row} 1"),
+        30..40 => format!("erase {row}"),
+        40..45 => format!("count {row} 1;erase {row};list {table}"),
+        45..55 => format!("list {table}"),
+        55..62 => format!("count {row} 1;back {table}"),
+        62..66 => format!("clear {table}"),
+        66 => "clear left;clear right;clear queue".into(),
+        // So many deletions that a scan remembers their gap.
+        67..70 => "fill queue 40".into(),
+        70..75 => "pop queue 36;list queue".into(),
+        75..80 => format!("after {delay} count {row} 1"),
+        80..83 => format!("after {delay} clear {table},refuse"),
+        83..90 => format!("count {row} 100;pop {table} 2;refuse"),
+        90..94 => format!("clear {table};fill {table} 9;refuse"),
+        94..98 => format!("erase {row};take none"),
+        98 => format!("count {row} 100;trap"),
+        // More than there is room for.
+        _ => format!("fill {table} 120"),
+    }
+}
+
 impl World {
     pub(super) fn begin_calls(&mut self) {
         if self.healed {
@@ -91,7 +118,10 @@ impl World {
         for _ in 0..self.methods.random.between(1, 5) {
             let (random, callers) = (&mut self.methods.random, &mut self.methods.callers);
             callers.calls += 1;
-            let (steps, waits) = steps(random, callers.calls);
+            let (steps, waits) = match self.plan.settings.rows && random.chance(600) {
+                true => (steps_on_rows(random), false),
+                false => steps(random, callers.calls),
+            };
             let patience = *random.pick(&[0, 100 * MS, 1500 * MS, 1500 * MS]);
             let call = Call {
                 group,
@@ -199,7 +229,10 @@ impl World {
             }
             (Outcome::Refused(_), _) => self.count("commands undone"),
             (Outcome::Failed(coracle_contract::FailureClass::Memory), _) => {
-                self.count("timers without room");
+                self.count(match call.body.contains(";fill ") {
+                    true => "rows without room",
+                    false => "timers without room",
+                });
             }
             _ => {}
         }
