@@ -19,6 +19,8 @@
 mod form;
 #[path = "list/placement.rs"]
 mod placement;
+#[path = "list/rows.rs"]
+mod rows;
 
 pub use self::form::{Area, Change};
 

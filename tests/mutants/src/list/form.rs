@@ -33,6 +33,8 @@ pub enum Area {
     Rollbacks,
     /// Where replicas go, and how they move.
     Placement,
+    /// The rows of tables.
+    Rows,
 }
 
 /// One place where a mutant differs from the product.

@@ -1,7 +1,7 @@
 //! The mutants of placement, which follow those of the list.
 
 macro_rules! mutants_with_placement {
-    ($($others:tt)*) => { form::mutants! { $($others)* Placement {
+    ($($others:tt)*) => { rows::mutants_with_rows! { $($others)* Placement {
         VotesWithoutLog "votes-without-log"
             "A new replica of a short log votes before it has any of it."
             "host/crates/driver/src/steward/moves.rs":

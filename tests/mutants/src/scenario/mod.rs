@@ -10,6 +10,7 @@ mod placement;
 mod reads;
 mod replication;
 mod rollbacks;
+mod rows;
 mod snapshot;
 mod steward;
 mod transport;
@@ -105,6 +106,19 @@ pub fn play(mutant: Mutant) -> Outcome {
         Mutant::TryUsesKey | Mutant::FinalRefusalForgotten => methods::tries(),
         Mutant::OnlyFirstWoken | Mutant::EventOfSameEntryMissed => methods::wakeups(),
         Mutant::MembersUntold | Mutant::JointMembersTold => methods::members(),
+        Mutant::DeletedRowReturns
+        | Mutant::SpilledRowReturns
+        | Mutant::ClearedRowsReturn
+        | Mutant::GapHidesRow
+        | Mutant::FlushLosesTables
+        | Mutant::StaleRowScanned
+        | Mutant::ReverseOutOfOrder => rows::scans(),
+        Mutant::RowsWithoutLimit => rows::room(),
+        Mutant::ChainWithoutRows | Mutant::EffectsHideRows => rows::chain(),
+        Mutant::RowsNotSaved | Mutant::RowsNotLoaded | Mutant::UpgradeLosesRows => {
+            rows::snapshots()
+        }
+        Mutant::RestoreKeepsRows | Mutant::ReplayKeepsRows => rows::uploads(),
         Mutant::RecordChecksumSkipped => log::record_checksum_skipped(),
         Mutant::AnchorNotChecked => log::anchor_not_checked(),
         Mutant::HardStateLostOnCompaction => log::hard_state_lost_on_compaction(),

@@ -1,5 +1,6 @@
 //! A worker with a log in memory and real snapshot files: what stories about applying play on.
 
+use std::error::Error;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -7,11 +8,12 @@ use bytes::Bytes;
 use coracle_contract::{Digest, Limits, MachineSpec};
 use coracle_doubles::disk::MemoryDisk;
 use coracle_doubles::kv::NativeKvs;
+use coracle_doubles::store::MemoryStore;
 use coracle_driver::events::{Page, Start, Unread};
 use coracle_driver::fsm::{Worker, WorkerContext, WorkerOptions, WorkerState};
 use coracle_driver::payload::{Body, encode_commands, encode_host, encode_proposals};
 use coracle_driver::task::{Answer, Command, Outcome, Progress, Report, Task, WaiterId};
-use coracle_driver::{Floor, LogError, LogReader, Proposal, SnapshotRef};
+use coracle_driver::{Floor, LogError, LogReader, Proposal, SnapshotRef, SnapshotStore};
 use coracle_log::SnapshotFiles;
 use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId, NodeId, Term};
 
@@ -41,6 +43,7 @@ impl LogReader for Entries {
 /// A replica of a state machine.
 pub(super) struct Rig {
     log: Arc<Entries>,
+    files: Arc<SnapshotFiles>,
     context: WorkerContext,
     worker: Worker,
     answers: Vec<(WaiterId, Answer)>,
@@ -70,6 +73,13 @@ pub(super) fn with_methods(config: &[(&str, &str)]) -> MachineSpec {
     spec
 }
 
+/// The same with tables, and room for some fifty rows.
+pub(super) fn with_rows() -> MachineSpec {
+    let mut spec = with_methods(&[("rows", "")]);
+    spec.limits.store_bytes = 2000;
+    spec
+}
+
 fn floor(snapshot: Option<SnapshotRef>) -> Floor {
     Floor {
         last: snapshot.as_ref().map_or(LogId::default(), |it| it.last),
@@ -91,13 +101,22 @@ impl Rig {
         Self::of(with_methods(config), machines)
     }
 
+    /// The same [with rows](with_rows), which it flushes whenever it can.
+    pub(super) fn with_rows() -> Result<Self, String> {
+        let machines = NativeKvs::new();
+        machines.set_imaged(true);
+        machines.set_store(MemoryStore::new(1));
+        Self::of(with_rows(), machines)
+    }
+
     fn of(spec: MachineSpec, machines: NativeKvs) -> Result<Self, String> {
         let log = Arc::new(Entries::default());
         let disk = Arc::new(MemoryDisk::new());
         let snapshots = SnapshotFiles::open(disk, Path::new("snapshots"));
+        let files = Arc::new(snapshots.map_err(|error| format!("harness: {error}"))?);
         let context = WorkerContext {
             log: Arc::clone(&log) as _,
-            snapshots: Arc::new(snapshots.map_err(|error| format!("harness: {error}"))?),
+            snapshots: Arc::clone(&files) as _,
             machines: Arc::new(machines),
             directory: Default::default(),
             options: WorkerOptions::default(),
@@ -105,6 +124,7 @@ impl Rig {
         let worker = Worker::new(GROUP, context.clone(), &floor(None));
         let mut rig = Self {
             log,
+            files,
             context,
             worker,
             answers: Vec::new(),
@@ -269,6 +289,19 @@ impl Rig {
     pub(super) fn checkpoint(&mut self) {
         let position = self.host(&Body::Checkpoint);
         self.apply(position.index);
+    }
+
+    /// A snapshot that a user takes away and brings back.
+    pub(super) fn export(&mut self) -> Result<Digest, Box<dyn Error>> {
+        let position = self.host(&Body::Export);
+        self.apply(position.index);
+        let digest = self.snapshot.as_ref().ok_or("nothing is saved")?.digest;
+        let mut reader = self.files.open(GROUP, position, &digest)?;
+        let mut bytes = vec![0; reader.file_len() as usize];
+        reader.read_raw(0, &mut bytes)?;
+        self.files.add_to_image(&digest, 0, &bytes)?;
+        self.files.finish_image(&digest)?;
+        Ok(digest)
     }
 
     /// The process starts again from its last checkpoint; nothing above it is applied yet.

@@ -29,6 +29,8 @@ pub enum Shape {
     Methods,
     /// Replicas that the cluster places and moves.
     Replicas,
+    /// Fsms with rows, through restores too.
+    Rows,
 }
 
 /// Long enough for dozens of faults, nanoseconds.
@@ -56,6 +58,7 @@ impl Shape {
             Self::Zones => members(plan).in_zones(),
             Self::Methods => methods(plan),
             Self::Replicas => plan.moves().with_replicas(),
+            Self::Rows => rows(plan),
         }
     }
 }
@@ -155,6 +158,12 @@ fn methods(plan: Plan) -> Plan {
     plan.settings.max_group_commands = 256;
     plan.settings.max_queued_commands = 256;
     plan.safety = SAFETY / 2;
+    plan
+}
+
+fn rows(plan: Plan) -> Plan {
+    let mut plan = methods(plan).with_rows();
+    plan.faults.import = true;
     plan
 }
 
