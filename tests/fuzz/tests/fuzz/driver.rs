@@ -218,11 +218,10 @@ fn sessions() {
 
 #[test]
 fn snapshot_header() {
-    let seeds = [false, true].map(fuzzing::snapshot_header);
-    assert!(
-        SnapshotHeader::decode(&seeds[0]).is_ok(),
-        "the seed is sound"
-    );
+    let mut seeds = [false, true].map(fuzzing::snapshot_header).to_vec();
+    let mut with_rows = SnapshotHeader::decode(&seeds[0]).expect("the seed is sound");
+    with_rows.rows = crate::rows::some().summary();
+    seeds.push(with_rows.encode());
     fuzz!(30_000, 200, |tape: &[u8]| {
         let bytes = input(&mut Tape::new(tape), &seeds);
         let read = within(SLACK + 128 * bytes.len(), || SnapshotHeader::decode(&bytes));

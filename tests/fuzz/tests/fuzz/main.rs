@@ -28,6 +28,7 @@ mod native;
 mod plugins;
 mod proto;
 mod raft_step;
+mod rows;
 mod runtime;
 mod snapshot_files;
 mod transport;
