@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use coracle_contract::rows::Store;
 use rustix::process::{Resource, getrlimit};
 
+use crate::flush::Flusher;
 use crate::image::Arena;
 
 /// What there is for the guests of this node.
@@ -24,6 +25,7 @@ pub(crate) struct Budgets {
     pub(crate) arena: Option<Arc<Arena>>,
     /// Where their rows are; none: in memory.
     pub(crate) store: Option<Arc<dyn Store>>,
+    pub(crate) flusher: Arc<Flusher>,
 }
 
 /// Half of the addresses that a process has on most machines.
@@ -69,6 +71,7 @@ impl Budgets {
             addresses: Budget::new("address space", addresses),
             arena: arena.map(Arc::new),
             store: None,
+            flusher: Arc::default(),
         }
     }
 }

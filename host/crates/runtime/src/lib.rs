@@ -17,6 +17,7 @@ mod eviction;
 mod exchange;
 mod exports;
 mod fault;
+mod flush;
 mod frames;
 mod functions;
 #[cfg(feature = "fuzzing")]

@@ -1,10 +1,13 @@
 //! The rows of one instance, and the memory that they take.
 
+use std::time::Instant;
+
 use coracle_contract::Fault;
 use coracle_contract::rows::Rows;
 
 use crate::budget::{NoMemory, Share};
 use crate::exports::Guest;
+use crate::flush::Flusher;
 
 #[derive(Debug)]
 pub(crate) struct Tables {
@@ -61,9 +64,10 @@ impl Tables {
     }
 
     /// The rows for an image. A flush comes first, so that every fork of the image goes on from the newest tree.
-    pub(crate) fn freeze(&mut self) -> Result<Rows, Fault> {
+    pub(crate) fn freeze(&mut self, flusher: &Flusher) -> Result<Rows, Fault> {
         if self.rows.is_flush_due() {
-            self.rows.flush().map_err(|error| Fault::from(&error))?;
+            let flushed = flusher.try_flush(&mut self.rows, Instant::now);
+            flushed.map_err(|error| Fault::from(&error))?;
             self.count()
                 .map_err(|none| Fault::NoRoom(none.to_string()))?;
         }

@@ -498,9 +498,12 @@ impl Guest {
         };
         let options = self.context.options.for_memory(live.memory_bytes());
         let options = options.after_calm(self.calm_freezes);
+        // A flush that had no room waits for a freeze that is due anyway.
+        let frozen_rows = self.frozen.as_ref().and_then(|it| it.image.rows());
+        let is_put_off = frozen_rows.is_some_and(Rows::is_flush_due);
         if self.frozen.is_none()
             || options.freezes_after(&self.unfrozen)
-            || live.rows().is_some_and(Rows::is_flush_due)
+            || (live.rows().is_some_and(Rows::is_flush_due) && !is_put_off)
             || live.touched_pages() > options.freeze_pages
         {
             self.freeze()?;

@@ -156,7 +156,8 @@ impl Body {
         last: (u64, u32),
     ) -> Result<Frozen, Fault> {
         let tables = store.data_mut().tables.as_mut();
-        let rows = tables.map(|it| it.freeze().map(Box::new)).transpose()?;
+        let rows = tables.map(|it| it.freeze(&budgets.flusher).map(Box::new));
+        let rows = rows.transpose()?;
         let outline = self.outline(store)?;
         let lineage = match &self.lineage {
             Some(lineage) => lineage,
