@@ -4,7 +4,8 @@
 //! An fsm that is imaged freezes its instance and goes on with it. Otherwise, and for another plugin, the logical form
 //! goes into a file and a fresh instance comes out of that.
 
-use coracle_contract::{Digest, Environment, Explanation, MachineSpec};
+use coracle_contract::rows::Rows;
+use coracle_contract::{Digest, Environment, Explanation, FailureClass, HitLimit, MachineSpec};
 use coracle_proto::{GroupId, LogId};
 
 use super::ancestry::Ancestry;
@@ -187,6 +188,11 @@ impl Checkpoint<'_> {
     fn activate(&mut self, old: &MachineSpec, new: &MachineSpec) -> Result<Conclusion, Trouble> {
         if !self.context.machines.has(&new.plugin) {
             return Err(Stop::PluginMissing(new.plugin).into());
+        }
+        // No snapshot of it could be restored under its own limits, and a quota would count too little.
+        let needed = self.guest.rows().map_or(0, Rows::bytes);
+        if needed > new.limits.store_bytes {
+            return Err(too_many_rows(new, needed).into());
         }
         let mut next = self.replicated.clone();
         if self.changes_only_limits(old, new) {
@@ -449,6 +455,20 @@ fn too_many_timers(spec: &MachineSpec, needed: u64) -> GuestFailure {
         class: Some(failure.class),
         message: Vec::new(),
         detail: failure.detail,
+    }
+}
+
+fn too_many_rows(spec: &MachineSpec, needed: u64) -> GuestFailure {
+    let words =
+        format!("its tables have {needed} bytes: delete rows before you lower `store_bytes`");
+    GuestFailure {
+        step: Step::Restore,
+        class: Some(FailureClass::Memory),
+        message: Vec::new(),
+        detail: Explanation {
+            limit: Some(HitLimit::new(&spec.limits, "store_bytes", Some(needed))),
+            ..(&*words).into()
+        },
     }
 }
 

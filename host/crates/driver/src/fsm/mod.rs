@@ -52,6 +52,7 @@ mod overdue;
 mod plan;
 mod quarantine;
 mod reader;
+mod reclaim;
 mod replicated;
 mod rerun;
 mod retrace;
@@ -97,7 +98,7 @@ pub use reader::{Clocks, QueryError, Reader, ReaderStatus};
 pub use rerun::{Ends, Other, Rerun};
 pub use round_trip::{
     Allowance, FailedCall, Finding, Handover, Objection, Relay, RoundTrip, Unverified,
-    compare_states,
+    compare_rows, compare_states,
 };
 pub use rows_file::read_rows;
 pub use saver::Saver;

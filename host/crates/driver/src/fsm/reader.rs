@@ -203,10 +203,7 @@ impl Reader {
     fn follow(&mut self, now: Instant, min_index: Index) -> Result<Twin, QueryError> {
         let mut target = self.published.target();
         let mut twin = target.twin.take();
-        if twin
-            .take_if(|it| !it.may_go_on_to(target.applied))
-            .is_some()
-        {
+        if twin.take_if(|it| !it.may_go_on_to(&target)).is_some() {
             target = self.published.fresh_target();
         }
         let base = available(&target)?;

@@ -105,6 +105,11 @@ impl Read for Input<'_> {
 impl From<StoreError> for SnapshotError {
     fn from(error: StoreError) -> Self {
         match error {
+            // The worker waits after this kind, and a lack of descriptors or memory passes too.
+            error if error.is_lack() => Self::Io {
+                context: "using the files of its tables".into(),
+                source: io::Error::new(io::ErrorKind::StorageFull, error),
+            },
             StoreError::Io(source) if source.kind() != io::ErrorKind::NotFound => Self::Io {
                 context: "using the files of its tables".into(),
                 source,
@@ -118,5 +123,22 @@ fn damaged(reason: &dyn std::fmt::Display) -> SnapshotError {
     SnapshotError::Damaged {
         file: "with tables".into(),
         reason: reason.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_waits_for_descriptors_and_halts_on_a_failing_disk() {
+        const EMFILE: i32 = 24;
+        const EIO: i32 = 5;
+        let stop = |code| {
+            let error = StoreError::Io(io::Error::from_raw_os_error(code));
+            Stop::from(SnapshotError::from(error))
+        };
+        assert!(matches!(stop(EMFILE), Stop::NoRoom(_)));
+        assert!(matches!(stop(EIO), Stop::Host(_)));
     }
 }

@@ -48,10 +48,14 @@ pub(super) struct Twin {
 }
 
 impl Twin {
-    /// Whether it can be fed the entries up to `index`, without any trace of its queries if it is imaged.
-    pub(super) fn may_go_on_to(&mut self, index: Index) -> bool {
+    /// Whether it can be fed the entries up to the target, without any trace of its queries if it is imaged.
+    pub(super) fn may_go_on_to(&mut self, target: &Target) -> bool {
         let instance = &mut self.instance;
-        instance.at() >= index || !instance.is_imaged() || instance.undo_queries()
+        // The worker flushes before an image. A twin that passed one would keep those writes, and end up flushing them itself.
+        if instance.rows().is_some() && instance.at() < target.frozen_at {
+            return false;
+        }
+        instance.at() >= target.applied || !instance.is_imaged() || instance.undo_queries()
     }
 }
 
@@ -60,6 +64,8 @@ impl Twin {
 pub(super) struct Target {
     pub(super) applied: Index,
     pub(super) base: Option<Arc<Base>>,
+    /// The entry of the newest image; 0 if there is none.
+    frozen_at: Index,
     /// What it goes on from: a twin if one is free, else an image if there is one, else the base.
     pub(super) twin: Option<Twin>,
     pub(super) frozen: Option<Frozen>,
@@ -201,6 +207,7 @@ impl Published {
         Target {
             applied: shared.applied,
             base: shared.base.clone(),
+            frozen_at: shared.frozen.as_ref().map_or(0, |it| it.at),
             twin,
             frozen,
             detours: detours.map(|(at, detour)| (*at, detour.clone())).collect(),
@@ -215,6 +222,7 @@ impl Published {
         Target {
             applied: shared.applied,
             base: shared.base.clone(),
+            frozen_at: shared.frozen.as_ref().map_or(0, |it| it.at),
             twin: None,
             frozen: shared.frozen.clone(),
             detours: shared.detours.clone(),

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use coracle_contract::Digest;
 use coracle_contract::rows::Rows;
 use coracle_proto::{GroupId, Index, LogId};
 
@@ -29,6 +30,8 @@ pub(super) struct Snapshots {
     context: WorkerContext,
     group: GroupId,
     newest: Option<SnapshotRef>,
+    /// The one before, which a node keeps by default.
+    previous: Option<(LogId, Digest)>,
     /// What was applied since the last attempt of a checkpoint.
     backlog: Backlog,
     saver: Saver,
@@ -50,6 +53,7 @@ impl Snapshots {
             context,
             group,
             newest: None,
+            previous: None,
             backlog: Backlog::default(),
             saver,
             unsaved: VecDeque::new(),
@@ -72,6 +76,20 @@ impl Snapshots {
     /// The last index of the newest one; 0 if there is none.
     pub(super) fn index(&self) -> Index {
         self.newest().map_or(0, |it| it.last.index)
+    }
+
+    /// The most bytes of rows that one of the last two links.
+    pub(super) fn linked_bytes(&self) -> u64 {
+        let both = [self.newest().map(|it| (it.last, it.digest)), self.previous];
+        let linked = both.into_iter().flatten().filter_map(|(last, digest)| {
+            let file = self
+                .context
+                .snapshots
+                .open(self.group, last, &digest)
+                .ok()?;
+            Some(file.files().iter().map(|it| it.bytes).sum())
+        });
+        linked.max().unwrap_or(0)
     }
 
     /// How many files are not durable yet.
@@ -175,7 +193,8 @@ impl Snapshots {
         outbox: &mut Outbox,
     ) {
         self.heads.extend(header.head_with_image());
-        self.newest = Some(snapshot.clone());
+        let previous = self.newest.replace(snapshot.clone());
+        self.previous = previous.map(|it| (it.last, it.digest));
         outbox.progress(Progress::Checkpointed(snapshot));
     }
 

@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, Machines};
 use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId};
 
@@ -178,6 +179,11 @@ impl Solo {
     /// What it would say if chains were compared at this index, which must be a recent one.
     pub fn head_at(&self, index: Index) -> Option<Digest> {
         self.applier.guest().published().testimony(index)?.head
+    }
+
+    /// The rows that it has now.
+    pub fn rows(&self) -> Rows {
+        self.applier.guest().rows().cloned().unwrap_or_default()
     }
 
     /// A picture of it.

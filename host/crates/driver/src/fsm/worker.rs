@@ -9,6 +9,7 @@ use super::applier::Applier;
 use super::options::{WorkerContext, WorkerOptions};
 use super::outbox::{Outbox, halted_here};
 use super::quarantine::{self, Change};
+use super::reclaim::Reclaim;
 use super::replicated::Phase;
 use super::saver::Saver;
 use super::shared::Published;
@@ -29,6 +30,7 @@ pub struct Worker {
     arrived: Option<SnapshotRef>,
     /// What it was told to do if it has nothing else to do.
     idle_task: Option<Task>,
+    reclaim: Reclaim,
     waiting: Option<Wait>,
     /// The entries that are about to be skipped, by who has asked for that.
     holds: BTreeMap<WaiterId, Index>,
@@ -59,6 +61,7 @@ impl Worker {
             outbox: Outbox::default(),
             arrived: floor.snapshot.clone(),
             idle_task: None,
+            reclaim: Reclaim::default(),
             waiting: None,
             holds: BTreeMap::new(),
             quarantine: None,
@@ -257,6 +260,7 @@ impl Worker {
         let (guest, more) = (applier.guest(), applier.applied() < last);
         let may_idle = !more && guest.mode() == Mode::Imaged && guest.live().is_some();
         match idle_task.filter(|_| may_idle) {
+            Some(Task::Sleep) if self.reclaim.delays_sleep(applier, outbox) => {}
             Some(Task::Sleep) => applier.sleep(outbox),
             Some(_) => applier.guest_mut().rest()?,
             None => {}

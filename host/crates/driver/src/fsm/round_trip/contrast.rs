@@ -2,6 +2,8 @@
 
 mod rows;
 
+use coracle_contract::rows::{Rows, StoreError};
+
 use super::super::header::SnapshotHeader;
 use super::super::stop::Stop;
 use super::super::tally::{Contrast, Tally};
@@ -23,6 +25,16 @@ pub fn compare_states(first: &[u8], second: &[u8], take: &mut dyn FnMut(Contrast
             take(Contrast { at, was, would_be });
         }
     });
+}
+
+/// The rows that differ between two plugins, by table and key. Indexes and the spelling of JSON do not count.
+///
+/// # Errors
+/// If their files cannot be read.
+pub fn compare_rows(both: [Rows; 2]) -> Result<Tally<String, String>, StoreError> {
+    let mut found = Tally::default();
+    rows::compare(both, rows::MAX_COMPARED_BYTES, &mut found)?;
+    Ok(found)
 }
 
 impl RoundTrip<'_> {
