@@ -246,8 +246,8 @@ fn owners(
         router,
         fsms,
         checks: Arc::new(checks),
-        library: Arc::new(library),
         transfers: Arc::new(Transfers {
+            room: library.room.clone(),
             files,
             peers: Arc::clone(&peers),
             inbox: inbox.clone(),
@@ -257,6 +257,7 @@ fn owners(
             offers: Mutex::new(BTreeMap::new()),
             healings: Mutex::default(),
         }),
+        library: Arc::new(library),
         backlog: Arc::new(Backlog::new()),
         fitness: Arc::new(Fitness::new(inbox.clone())),
         settings: Arc::new(settings),

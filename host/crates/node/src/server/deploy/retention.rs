@@ -1,13 +1,10 @@
 //! Carries out what the driver decides about the states that are kept for rollbacks.
 
-use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 
 use coracle_client::Code;
 use coracle_driver::SnapshotStore as _;
 use coracle_driver::rollback::retention::{self, Chore, Stretch};
-use coracle_proto::{GroupId, Index};
 use tokio::time::{Duration, Instant, sleep};
 use tracing::{debug, warn};
 
@@ -36,8 +33,6 @@ pub(crate) struct Retention {
     revisions: Arc<Revisions>,
     inbox: Inbox,
     keeper: retention::Retention,
-    /// The bytes of each kept snapshot that the keeper was told. They grow as the fsm replaces the files of its tables.
-    counted: BTreeMap<(GroupId, Index), u64>,
 }
 
 impl Retention {
@@ -50,7 +45,6 @@ impl Retention {
             revisions: Arc::clone(revisions),
             inbox: parts.inbox.clone(),
             keeper: retention::Retention::new(limits.rollback_ms, limits.rollback_bytes),
-            counted: BTreeMap::new(),
         }
     }
 
@@ -61,8 +55,6 @@ impl Retention {
         loop {
             sleep(INTERVAL).await;
             let (known, here) = (&self.known, self.library.kept.list());
-            self.counted
-                .retain(|place, _| here.get(place) == Some(&true));
             let (time, directory) = (known.time.now(), known.directory());
             if here.is_empty() && calm.as_ref().is_some_and(|it| Arc::ptr_eq(it, &directory)) {
                 continue;
@@ -90,14 +82,8 @@ impl Retention {
             Chore::Measure(stretch) => {
                 let library = Arc::clone(&self.library);
                 let bytes = blocking(move || measure(&library, stretch)).await;
-                let (state, log) = bytes.map_err(|it| Failure::not_applied(Code::Internal, it))?;
-                let counted = self
-                    .counted
-                    .entry((stretch.group, stretch.upgrade))
-                    .or_default();
-                let more = state.saturating_sub(*counted);
-                *counted += more;
-                self.keeper.measured(stretch, log + more);
+                let bytes = bytes.map_err(|it| Failure::not_applied(Code::Internal, it))?;
+                self.keeper.measured(stretch, bytes);
             }
             Chore::CatchUp => {
                 self.router.catch_up(Instant::now() + NOTE_TIMEOUT).await?;
@@ -114,21 +100,18 @@ impl Retention {
     }
 }
 
-/// The bytes that only the kept snapshot takes by now, and those of the entries.
-fn measure(library: &Library, stretch: Stretch) -> anyhow::Result<(u64, u64)> {
+/// Linked files do not count, or the first merge of large tables would end the way back. `store_bytes` bounds them.
+fn measure(library: &Library, stretch: Stretch) -> anyhow::Result<u64> {
     let (kept, group) = (&library.kept, stretch.group);
-    let file = kept.get(group, stretch.upgrade);
+    let file = kept
+        .get(group, stretch.upgrade)
+        .filter(|_| stretch.after.is_none());
     let file = file.and_then(|it| kept.files.open(group, it.last, &it.digest).ok());
-    let state = file.map_or(0, |file| {
-        let linked = file.files().iter();
-        let unshared = linked.filter(|it| it.path.metadata().is_ok_and(|it| it.nlink() == 1));
-        unlinked_bytes(file.as_ref()) + unshared.map(|it| it.bytes).sum::<u64>()
-    });
-    let mut bytes = 0;
+    let mut bytes = file.map_or(0, |it| unlinked_bytes(it.as_ref()));
     let entries = (stretch.after.unwrap_or(stretch.upgrade), stretch.through);
     read_log(&library.log, group, entries, |entry| {
         bytes += entry.payload.len() as u64 + ENTRY_OVERHEAD;
         Ok(true)
     })?;
-    Ok((state, bytes))
+    Ok(bytes)
 }

@@ -1,4 +1,4 @@
-//! Room on the disk for what clients bring.
+//! Room on the disk for what clients and peers bring.
 
 use std::io;
 use std::sync::Arc;
@@ -12,6 +12,9 @@ use crate::server::rpc::Failure;
 /// Uploads leave so many times `storage.low_water_bytes` free: when there is no room for them, commands
 /// are still taken.
 const LEFT_BY_UPLOADS: u64 = 2;
+
+/// A peer's snapshot of up to so many bytes is taken below the mark too, because it lets the log shrink.
+const SMALL_SNAPSHOT_BYTES: u64 = 64 << 20;
 
 /// Why an upload is refused.
 #[derive(Debug, thiserror::Error)]
@@ -41,12 +44,29 @@ impl Room {
     /// Refuses an upload of so many bytes if the disk would be too full, or if there are `others` of its
     /// kind and all of them together would take more than half of the room.
     pub(crate) fn check(&self, bytes: u64, others: u64) -> Result<(), NoRoom> {
+        let left = self.low_water_bytes.saturating_mul(LEFT_BY_UPLOADS);
+        self.must_leave(left.max(others.saturating_add(bytes)), bytes, 0)
+    }
+
+    /// Refuses a temporary copy that does not fit even after `freed` bytes are removed. It may take more than half.
+    pub(crate) fn check_copy(&self, bytes: u64, freed: u64) -> Result<(), NoRoom> {
+        let left = self.low_water_bytes.saturating_mul(LEFT_BY_UPLOADS);
+        self.must_leave(left, bytes, freed)
+    }
+
+    /// Refuses the rest of a peer's large snapshot if the node would take no more commands with it.
+    pub(crate) fn check_transfer(&self, total: u64, received: u64) -> Result<(), NoRoom> {
+        match total > SMALL_SNAPSHOT_BYTES && received < total {
+            true => self.must_leave(self.low_water_bytes, total - received, 0),
+            false => Ok(()),
+        }
+    }
+
+    fn must_leave(&self, left: u64, bytes: u64, freed: u64) -> Result<(), NoRoom> {
         let Some(free) = self.disk.free_bytes()? else {
             return Ok(());
         };
-        let left = self.low_water_bytes.saturating_mul(LEFT_BY_UPLOADS);
-        let left = left.max(others.saturating_add(bytes));
-        match free < left.saturating_add(bytes) {
+        match free.saturating_add(freed) < left.saturating_add(bytes) {
             true => Err(NoRoom::Full {
                 node: self.node,
                 bytes,
@@ -69,6 +89,31 @@ mod tests {
     use coracle_doubles::disk::MemoryDisk;
 
     use super::*;
+
+    fn with_free(bytes: u64) -> Room {
+        let disk = MemoryDisk::new();
+        disk.set_capacity(Some(bytes));
+        Room {
+            node: NodeId(2),
+            disk: Arc::new(disk),
+            low_water_bytes: 100,
+        }
+    }
+
+    #[test]
+    fn a_copy_needs_its_bytes_once() {
+        let fits = |bytes, freed| with_free(1000).check_copy(bytes, freed).is_ok();
+        assert!(fits(800, 0) && !fits(801, 0));
+        assert!(fits(850, 50) && !fits(851, 50));
+    }
+
+    #[test]
+    fn only_a_large_transfer_must_stay_above_the_mark() {
+        let large = SMALL_SNAPSHOT_BYTES + 1;
+        assert!(with_free(50).check_transfer(large - 1, 0).is_ok());
+        assert!(with_free(1000).check_transfer(large, large - 900).is_ok());
+        assert!(with_free(1000).check_transfer(large, large - 901).is_err());
+    }
 
     #[test]
     fn uploads_leave_room_for_commands_and_as_much_as_they_take() {

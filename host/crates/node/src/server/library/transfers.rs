@@ -24,6 +24,7 @@ use tracing::{info, warn};
 use crate::metrics::{Direction, Metrics};
 use crate::server::consensus::Inbox;
 use crate::server::known::Known;
+use crate::server::library::room::Room;
 use crate::server::peers::Peers;
 use crate::server::rpc::bulk::{Bulk, Given, SnapshotOffer};
 
@@ -51,6 +52,7 @@ pub(crate) enum Transfer {
 #[derive(Debug)]
 pub(crate) struct Transfers {
     pub(crate) files: SnapshotFiles,
+    pub(crate) room: Room,
     pub(crate) peers: Arc<Peers>,
     pub(crate) inbox: Inbox,
     pub(crate) known: Arc<Known>,
@@ -250,14 +252,25 @@ impl Transfers {
             resumed => Ok::<_, SnapshotError>(resumed),
         };
         let (receiver, had) = blocking(resume).await?;
+        let incoming = Incoming {
+            receiver,
+            offered: (last, digest),
+            total,
+            received: had,
+            room: self.room.clone(),
+        };
+        let mut incoming = blocking(move || incoming.check_room()).await?;
         if had > 0 {
             info!(%group, %from, %last, had, total, "going on with a snapshot that broke off");
         }
         let begun = reader.resume_at(had).await;
         begun.map_err(|error| error.to_string())?;
-        let receiver = write_all(receiver, reader).await?;
+        while let Some(chunk) = reader.read().await.map_err(|error| error.to_string())? {
+            incoming = blocking(move || incoming.write(&chunk)).await?;
+        }
+        drop(reader);
         let offered = Some((last, digest));
-        let (_, header) = blocking(move || receiver.finish(offered)).await?;
+        let (_, header) = blocking(move || incoming.receiver.finish(offered)).await?;
         let header = SnapshotHeader::decode(&header).map_err(|error| error.to_string())?;
         info!(%group, %from, %last, total, "snapshot received");
         Ok((had, header.reference(digest)))
@@ -396,14 +409,31 @@ impl BulkSource for SnapshotSource {
     }
 }
 
-async fn write_all(
-    mut receiver: Box<dyn SnapshotReceiver>,
-    mut reader: BulkReader,
-) -> Result<Box<dyn SnapshotReceiver>, String> {
-    while let Some(chunk) = reader.read().await.map_err(|error| error.to_string())? {
-        receiver = blocking(move || receiver.write(&chunk).map(|()| receiver)).await?;
+/// A snapshot file on its way in.
+struct Incoming {
+    receiver: Box<dyn SnapshotReceiver>,
+    offered: (LogId, Digest),
+    total: u64,
+    received: u64,
+    room: Room,
+}
+
+impl Incoming {
+    /// Gives the file up unless its rest fits. It is asked again and again, because other transfers take room too.
+    fn check_room(self) -> anyhow::Result<Self> {
+        if let Err(full) = self.room.check_transfer(self.total, self.received) {
+            // This removes what has come, which a drop would keep for the next attempt.
+            let _incomplete = self.receiver.finish(Some(self.offered));
+            anyhow::bail!("the snapshot does not fit: {full}, or place the fsm on other nodes");
+        }
+        Ok(self)
     }
-    Ok(receiver)
+
+    fn write(mut self, chunk: &[u8]) -> anyhow::Result<Self> {
+        self.receiver.write(chunk)?;
+        self.received += chunk.len() as u64;
+        self.check_room()
+    }
 }
 
 pub(crate) async fn blocking<T: Send + 'static, E: std::fmt::Display + Send + 'static>(

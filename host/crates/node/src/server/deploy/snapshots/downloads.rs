@@ -123,8 +123,11 @@ impl Downloads {
     }
 
     fn make_room(&self, bytes: u64) -> Result<(), Failure> {
+        // No copy goes for one that cannot fit anyway.
+        let kept = self.copies().values().map(|it| it.info.bytes).sum();
+        self.library.room.check_copy(bytes, kept)?;
         loop {
-            let (room, mut copies) = (self.library.room.check(bytes, 0), self.copies());
+            let (room, mut copies) = (self.library.room.check_copy(bytes, 0), self.copies());
             let oldest = copies.iter().min_by_key(|it| it.1.asked).map(|it| *it.0);
             match oldest.filter(|_| room.is_err() || copies.len() >= MAX_COPIES) {
                 Some(place) => copies.remove(&place),
