@@ -57,10 +57,6 @@ impl<'a> Founding<'a> {
         new.state
             .features
             .extend(needed.map(|it| it.name().to_owned()));
-        // In a backup of a part, nothing tells whether a plugin without rows imports the store.
-        if inventory.scope != coracle_backup::Scope::Cluster {
-            new.state.features.insert(Feature::Store.name().to_owned());
-        }
         new.state.features.remove(Feature::Tokenless.name());
         new.state.lineage = Some(Lineage {
             index: new.index,

@@ -11,6 +11,7 @@ use coracle_client::{BackupOf, Code};
 use coracle_driver::directory::{
     AccessToken, DEFAULT_TENANT, DirectoryState, Fsm, NodeRole, Placement, ReplicaRule, Role, Scope,
 };
+use coracle_driver::features::Feature;
 use tokio::time::Instant;
 
 use crate::api::ApiError;
@@ -83,6 +84,9 @@ impl Inventories {
             inventory.tokens = tokens(&directory);
             inventory.settings = self.chosen_settings();
             inventory.features = directory.features.clone();
+        } else if let Some(store) = directory.features.get(Feature::Store.name()) {
+            // Nothing else tells that a plugin without rows may import the store.
+            inventory.features.insert(store.clone());
         }
         Ok(inventory)
     }
