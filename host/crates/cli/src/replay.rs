@@ -7,8 +7,9 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use clap::Args;
-use coracle_contract::Digest;
-use coracle_driver::fsm::{Objection, Unverified};
+use coracle_contract::rows::Rows;
+use coracle_contract::{Digest, FILL_INDEXES};
+use coracle_driver::fsm::{Objection, Tally, Unverified, compare_rows};
 use coracle_proto::{Entry, Index};
 use serde_json::{Map, Value};
 
@@ -26,6 +27,8 @@ old one had before the first entry. Then both get the same entries, with the sam
 as in the cluster. At the end the new build has to take over the old one's state once more, as an upgrade would
 have it. The exit code is 1 if it cannot, if it silently ignores a field of that state, or if any outcome differs.
 The events and timers that a command causes are part of its outcome, and timers that fire are compared as commands are.
+
+The exit code is also 1 if the rows of their tables differ at the end.
 
 A cluster keeps the latest entries only: `coracle log FSM` shows them. A saved snapshot has none, so of that the
 replay shows whether the new build can restore it.
@@ -63,6 +66,8 @@ struct Found {
     timers: u64,
     differences: u64,
     first: Option<Difference>,
+    /// The rows that differ behind the last entry.
+    rows: Tally<String, String>,
     /// Why the new build cannot take over the state of the old one.
     cannot_restore: Option<String>,
     /// Why nobody knows whether it has all of that state then.
@@ -146,10 +151,16 @@ fn replay(history: &History, new: &Bytes, from: Index, to: Index) -> Result<Foun
     };
     found.range = Some((from, to));
     old.give(history, to);
-    found.compare(&mut old, new_side, history, to)?;
+    let rows = found.compare(&mut old, new_side, history, to)?;
+    found.compare_rows(&old, &rows)?;
     found.chain = Some(old.chain());
     if old.runs() {
-        found.take_over(old.hand_over(new)?, digest)?;
+        let successor = old.hand_over(new)?;
+        // What the new build does to the rows as it takes them over is no difference.
+        if let (Ok(successor), 1..) = (&successor, found.rows.count) {
+            found.compare_rows(successor, &rows)?;
+        }
+        found.take_over(successor, digest)?;
     }
     Ok(found)
 }
@@ -172,15 +183,24 @@ impl Found {
         Ok(())
     }
 
+    fn compare_rows(&mut self, old: &Side, new: &Rows) -> Result<(), Failure> {
+        let compared = compare_rows([old.rows(), new.clone()]);
+        self.rows = compared.map_err(|it| Failure::other(it.to_string()))?;
+        Ok(())
+    }
+
+    /// Gives both builds the entries up to `to`, and answers the rows that the new one has then.
     fn compare(
         &mut self,
         old: &mut Side,
         mut new: Side,
         history: &History,
         to: Index,
-    ) -> Result<(), Failure> {
+    ) -> Result<Rows, Failure> {
         new.give(history, to);
-        while let (Some(was), Some(is)) = (old.step()?, new.step()?) {
+        while let (Some(mut was), Some(mut is)) = (old.step()?, new.step()?) {
+            was.calls.retain(|it| !fills_indexes(it));
+            is.calls.retain(|it| !fills_indexes(it));
             if let (_, Content::Commands(batch)) = entries::content(&was.entry) {
                 self.commands += batch.len() as u64;
             }
@@ -199,7 +219,7 @@ impl Found {
                 });
             }
         }
-        Ok(())
+        Ok(new.rows())
     }
 
     /// For people.
@@ -224,6 +244,13 @@ impl Found {
             for (name, call) in first.sides() {
                 lines.extend(side_lines(name, call));
             }
+        }
+        if self.rows.count > 0 {
+            lines.push(format!("differences in the tables: {}", self.rows.count));
+        }
+        for row in &self.rows.examples {
+            let [old, new] = [&row.was, &row.would_be].map(|it| it.as_deref().unwrap_or("nothing"));
+            lines.push(format!("  {}: old {old}, new {new}", row.at));
         }
         lines.push(match &self.cannot_restore {
             None => "the new build can read the state".to_owned(),
@@ -251,12 +278,16 @@ impl Found {
             ("not_verified", self.not_verified.clone().into()),
             ("chain", self.chain.clone().into()),
         ];
-        let fields = fields.into_iter();
+        let rows = (self.rows.count > 0).then(|| ("table_differences", self.rows.count.into()));
+        let fields = fields.into_iter().chain(rows);
         fields.map(|(name, it)| (name.to_owned(), it)).collect()
     }
 
     fn verdict(&self) -> Result<(), Failure> {
         match (self.differences, &self.cannot_restore) {
+            (0, None) if self.rows.count > 0 => {
+                Err(Failure::other("the new build writes other rows"))
+            }
             (0, None) => Ok(()),
             (_, Some(_)) => Err(Failure::other("the new build cannot replace the old one")),
             (_, None) => Err(Failure::other("the new build answers otherwise")),
@@ -294,6 +325,13 @@ impl Difference {
     }
 }
 
+/// Whether it is the SDK's own work, which only a build with indexes has.
+fn fills_indexes(call: &Call) -> bool {
+    call.timer
+        .as_ref()
+        .is_some_and(|it| it.command == FILL_INDEXES)
+}
+
 /// What one build has made of a command or timer.
 fn side_lines(name: &str, call: Option<&Call>) -> Vec<String> {
     let Some(call) = call else {
@@ -305,4 +343,31 @@ fn side_lines(name: &str, call: Option<&Call>) -> Vec<String> {
     let effects = call.effects.iter().map(effect_text);
     let effects = effects.map(|text| format!("         {text}"));
     std::iter::once(head).chain(effects).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_contract::rows::Row;
+
+    use super::*;
+
+    #[test]
+    fn other_rows_fail_a_replay_whose_outcomes_are_equal() {
+        let found = |values: [&str; 2]| {
+            let both = values.map(|value| {
+                let (mut rows, row) = (Rows::default(), Row::new(1, value.as_bytes()));
+                rows.put("orders", b"a", row, u64::MAX).unwrap();
+                rows
+            });
+            Found {
+                rows: compare_rows(both).unwrap(),
+                ..Found::default()
+            }
+        };
+        assert!(found(["[1,2]", "[1, 2]"]).verdict().is_ok());
+        let other = found(["[1,2]", "[1,3]"]);
+        assert!(other.verdict().is_err());
+        assert!(other.text().contains("in the tables: 1\n  orders["));
+        assert_eq!(other.object()["table_differences"], 1);
+    }
 }

@@ -61,6 +61,7 @@ mod scripts;
 mod sessions;
 mod shutdown;
 mod snapshots;
+mod table_space;
 mod tables;
 mod tenants;
 mod timers;

@@ -23,6 +23,9 @@ struct Found {
     /// The commands of that entry, with their outcomes on this machine.
     #[serde(skip)]
     lines: Vec<String>,
+    /// The chain covers rows too, so equal outcomes prove nothing then.
+    #[serde(skip)]
+    has_rows: bool,
     /// Whether this machine has the majority's chain, if the bundle can tell.
     agrees_with_majority: Option<bool>,
     /// Whether it begins with the node's own snapshot, which may be wrong already.
@@ -88,6 +91,7 @@ fn replay(history: &History, report: &Report) -> Result<Found, Failure> {
         {
             Some(true) => found.equal_through = Some(entry.index),
             Some(false) => {
+                found.has_rows = !side.rows().is_empty();
                 (found.differs_at, found.lines) =
                     (Some(entry.index), log::lines(entry, &applied.calls))
             }
@@ -113,6 +117,9 @@ impl Found {
             None => {}
         }
         lines.extend(self.lines.iter().map(|line| format!("  {line}")));
+        if self.has_rows {
+            lines.push("the difference may be in the rows of its tables alone".to_owned());
+        }
         lines.extend(self.agrees_with_majority.map(|agrees| match agrees {
             true => "this machine agrees with the majority".to_owned(),
             false => "this machine does not agree with the majority".to_owned(),

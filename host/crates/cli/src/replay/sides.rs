@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coracle_contract::Digest;
+use coracle_contract::rows::Rows;
 use coracle_driver::fsm::{Finding, RoundTrip, Solo, SoloError};
 use coracle_driver::{SnapshotRef, SnapshotStore as _};
 use coracle_log::{RealDisk, SnapshotFiles, inspect_snapshot};
@@ -167,6 +168,10 @@ impl Side {
     pub(super) fn finish(&mut self) -> Result<(), Failure> {
         while self.step()?.is_some() {}
         Ok(())
+    }
+
+    pub(super) fn rows(&self) -> Rows {
+        self.solo.rows()
     }
 
     /// Whether the fsm was created.

@@ -329,7 +329,7 @@ fn creation(saved: &SavedFsm) -> CreateFsm {
     CreateFsm {
         plugin: DigestHex(spec.plugin.0),
         config: spec.config.iter().cloned().collect(),
-        limits: snapshot::limits_for_new(spec),
+        limits: snapshot::limits_for_new(&saved.header),
     }
 }
 

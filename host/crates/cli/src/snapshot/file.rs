@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use coracle_client::{Client, ClientError, Code, DigestHex, PROXY_BODY_BYTES, SnapshotInfo};
 use coracle_contract::rows::RowsSummary;
-use coracle_contract::{Limits, MachineSpec, is_first_epoch};
+use coracle_contract::{Limits, is_first_epoch};
+use coracle_driver::fsm::SnapshotHeader;
 use coracle_log::inspect_snapshot;
 use serde::Serialize;
 
@@ -55,6 +56,8 @@ pub(in super::super) struct Image {
     tables: BTreeMap<String, Table>,
     #[serde(skip)]
     limits: Limits,
+    #[serde(skip)]
+    has_rows: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -104,6 +107,7 @@ pub(in super::super) fn inspect(path: &Path) -> Result<Image, Failure> {
         image_only,
         tables: tables.collect(),
         limits: spec.limits,
+        has_rows: header.rows.is_some(),
     })
 }
 
@@ -169,28 +173,31 @@ impl Image {
 
     /// The limits of its fsm, for a new one.
     pub(in super::super) fn limits(&self) -> BTreeMap<String, u64> {
-        by_name(self.limits)
+        by_name(self.limits, self.has_rows)
     }
 
     /// Lower ones, if a cluster may refuse those: the first engine epoch had far higher ceilings.
     pub(in super::super) fn lower_limits(&self) -> Option<BTreeMap<String, u64>> {
         let lower = within_ceilings(self.limits);
-        (is_first_epoch(self.epoch) && lower != self.limits).then(|| by_name(lower))
+        (is_first_epoch(self.epoch) && lower != self.limits).then(|| by_name(lower, self.has_rows))
     }
 }
 
 /// The limits of an fsm for a new one, lowered if they are of the first engine epoch.
-pub(in super::super) fn limits_for_new(spec: &MachineSpec) -> BTreeMap<String, u64> {
+pub(in super::super) fn limits_for_new(header: &SnapshotHeader) -> BTreeMap<String, u64> {
+    let (spec, has_rows) = (&header.spec, header.rows.is_some());
     match is_first_epoch(spec.epoch) {
-        true => by_name(within_ceilings(spec.limits)),
-        false => by_name(spec.limits),
+        true => by_name(within_ceilings(spec.limits), has_rows),
+        false => by_name(spec.limits, has_rows),
     }
 }
 
-/// Only those that are stored: an older node refuses a name that it does not know.
-fn by_name(limits: Limits) -> BTreeMap<String, u64> {
-    let limits = limits.by_name().take(Vec::from(limits).len());
-    limits
+/// Only those that are stored: an older node refuses a name that it does not know. Rows need their limit in any case,
+/// because the cluster may have a lower default.
+fn by_name(limits: Limits, has_rows: bool) -> BTreeMap<String, u64> {
+    let stored = limits.by_name().take(Vec::from(limits).len());
+    stored
+        .chain(has_rows.then_some(("store_bytes", limits.store_bytes)))
         .map(|(name, value)| (name.to_owned(), value))
         .collect()
 }
