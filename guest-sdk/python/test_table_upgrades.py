@@ -2,11 +2,11 @@
 
 import json
 import unittest
-from dataclasses import make_dataclass
+from dataclasses import field, make_dataclass
 from typing import Any, Literal, TypedDict
 
 from coracle import Refused, Table, table
-from coracle.testing import Harness, upgraded
+from coracle.testing import Harness, Trap, upgraded
 from test_tables import User, keys_of, machine_of, put, run
 
 FILL = "coracle_fill_indexes"
@@ -83,6 +83,12 @@ class Restores(unittest.TestCase):
             self.assertEqual(upgraded(club, new)._store.journal, [])
             club.advance(0)
 
+    def test_the_same_plugin_writes_nothing_behind_a_rollback(self) -> None:
+        first, second = record(("n", int)), record(("n", int, 0))
+        club = put(upgraded(put(Harness(build(first)), {1: first(1)}), build(second)), {2: second()})
+        club = put(upgraded(club, build(first)), {2: first(2)})
+        self.assertEqual(upgraded(club, build(first))._store.journal, [])
+
     def test_dropping_leaves_nothing(self) -> None:
         old = filled(3, indexes=["age"])
         self.assertEqual(upgraded(old, machine_of({"dropped_tables": ["users"]}))._store.tables(), b"")
@@ -94,6 +100,7 @@ class Restores(unittest.TestCase):
         users = upgraded(old, build(unique=["age"])).state.users
         self.assertEqual(dict(users.by("age")), rows)
         self.assertRaisesRegex(Refused, "users.town is unique", upgraded, old, build(unique=["town"]))
+        self.assertRaisesRegex(Refused, "version 1 first", upgraded, old, build(version=2, migrate=in_months))
         clashing = machine_of({"migrate": lambda _: {"users": {"0": {"town": ""}}}}, users=(Table[int, User], table()))
         self.assertRaisesRegex(Refused, "has the key 0 too", upgraded, filled(1), clashing)
 
@@ -134,10 +141,38 @@ class Filling(unittest.TestCase):
             club.advance(0)
             self.assertEqual(keys_of(club.state.users.by("town")), [0, 1])
 
-    def test_an_index_on_a_default_follows_the_layout(self) -> None:
+    def test_an_index_follows_a_default_that_only_a_middle_row_takes(self) -> None:
         first = record(("n", int))
-        club = put(Harness(build(first)), {1: first(1)})
-        for default, more in (5, []), (6, [("other", int, 0)]):
-            club = upgraded(club, build(record(("n", int), ("rank", int, default), *more), indexes=["rank"]))
+        club = put(Harness(build(first)), {100: first(1)})
+        for default in 5, 6:
+            ranked = record(("n", int), ("rank", int, default))
+            club = upgraded(club, build(ranked, indexes=["rank"]))
             club.advance(0)
-            self.assertEqual(keys_of(club.state.users.by("rank", default)), [1])
+            put(club, {key: ranked(0, 0) for key in range(201) if key != 100})
+            self.assertEqual(keys_of(club.state.users.by("rank", default)), [100])
+
+    def test_a_default_that_no_row_takes_is_not_made(self) -> None:
+        row = record(("n", int, field(default_factory=iter(range(9)).__next__)))
+        new = build(row, indexes=["n"])
+        self.assertEqual(upgraded(put(Harness(new), {1: row()}), new)._store.journal, [])
+
+    def test_an_index_follows_a_mended_migration(self) -> None:
+        club = filled(2)
+        for migrate in lambda row, _: row, in_months:
+            club = upgraded(club, build(version=2, migrate=migrate, indexes=["age"]))
+            club.advance(0)
+        self.assertEqual(keys_of(club.state.users.by("age", 12)), [1])
+
+    def test_of_another_sdks_indexes_only_the_plain_ones_stay(self) -> None:
+        old = filled(1, indexes=["town", "mail"])
+        old._store.put(b".catalog", b"users", 0, old._store.get(b".catalog", b"users")[4:].replace(b"python", b"go"))
+        users = upgraded(old, build(indexes=["town", "mail"])).state.users
+        self.assertEqual(keys_of(users.by("town")), [0])
+        self.assertRaisesRegex(Refused, "still filling", users.by("mail").first)
+
+    def test_an_unreadable_row_goes_only_if_it_can_have_no_entries(self) -> None:
+        club = upgraded(filled(201), build(version=2, migrate=lambda row, _: {} if row["age"] == 100 else row, indexes=["age"]))
+        self.assertRaisesRegex(Trap, "cannot be read", run, club, lambda it: it.users.__delitem__(100))
+        club.advance(0)
+        run(club, lambda it: it.users.__delitem__(100))
+        self.assertEqual(len(club.state.users), 200)

@@ -158,7 +158,11 @@ func (s shaper) object(p *plan) record {
 		if f.role != public || f.isStored {
 			continue
 		}
-		properties[f.name] = s.field(f)
+		property := s.field(f)
+		if s.isRow && (f.parent != nil || f.mayBeLeftOut() && f.plan.isReference()) {
+			property[optionalMark] = true
+		}
+		properties[f.name] = property
 		// A nil pointer is written as null.
 		if f.isRequired() || !s.isInput && !s.isRow && f.parent == nil && !f.omitEmpty && !f.omitZero {
 			required = append(required, f.name)

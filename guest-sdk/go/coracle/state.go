@@ -27,7 +27,7 @@ type keeper struct {
 	first unsafe.Pointer
 	// firstSaved is a deep one, for trials. Only a state has it in which a type rereads.
 	firstSaved []byte
-	// isRow: the state is one row of a table.
+	// isRow: the state is one row of a table, whose tags count even without a mark.
 	isRow bool
 	// rowVersion is that of the rows that are being migrated, or 0.
 	rowVersion int
@@ -85,7 +85,7 @@ func (k *keeper) comesBack(saved [][]byte) (same bool) {
 
 // write returns a writer whose chunks have the state, with the fields up to a role.
 func (k *keeper) write(sees role) *writer {
-	next := writer{pass: hoping, sees: sees, state: k, typed: k.isRow}
+	next := writer{pass: hoping, sees: sees, state: k, typed: k.isRow, escapes: k.isRow}
 	for {
 		w := next
 		w.run()
@@ -151,7 +151,7 @@ func (k *keeper) read(saved []byte) error {
 	root := k.reference()
 	r.root = sharedObject{plan: root.plan, holder: unsafe.Pointer(&root.first)}
 	mark, state := cutMark(saved)
-	if r.marked = mark != nil; r.marked {
+	if r.marked = mark != nil || k.isRow; mark != nil {
 		r.readFrom(mark, r.mark)
 		if bytes.HasPrefix(state, []byte(fieldsPrefix)) {
 			r.sees = excluded

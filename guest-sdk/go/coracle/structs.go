@@ -64,7 +64,7 @@ func (old *Old) Lacks(name string) bool {
 	return old.index(name) < 0 && (f == nil || !old.seen[f.index])
 }
 
-// Version returns that of the row of a [Table]. An entry of a map that becomes a table has 1, and the rest of the state 0.
+// Version returns that of the row of a [Table]. It is 0 in the rest of the state.
 func (old *Old) Version() int { return old.reader.state.rowVersion }
 
 func (old *Old) index(name string) int {

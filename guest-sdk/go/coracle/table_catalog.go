@@ -3,16 +3,20 @@ package coracle
 // The catalog, and how a build takes over the rows of the one before. docs/contract-tables.md has the rules.
 
 import (
+	"cmp"
+	"encoding/hex"
 	"encoding/json"
 	"maps"
 	"math"
 	"reflect"
 	"slices"
 	"strings"
+	"unsafe"
 )
 
 const (
 	catalogTable = ".catalog"
+	sdkName      = "go"
 	// sampledRows are read at each end of a table before it is taken over.
 	sampledRows = 100
 )
@@ -29,11 +33,13 @@ type layoutRecord struct {
 }
 
 type indexRecord struct {
-	Unique  bool   `json:"unique"`
-	Version int    `json:"version"`
-	State   string `json:"state"`
-	After   string `json:"after,omitempty"`
-	Reason  string `json:"reason,omitempty"`
+	Unique   bool              `json:"unique"`
+	Version  int               `json:"version"`
+	SDK      string            `json:"sdk"`
+	Defaults map[string]string `json:"defaults,omitempty"`
+	State    string            `json:"state"`
+	After    string            `json:"after,omitempty"`
+	Reason   string            `json:"reason,omitempty"`
 }
 
 func (db *database) readCatalog(stored storedRow) (entry catalogEntry) {
@@ -68,7 +74,7 @@ func (t *table) stateOf(x *tableIndex) string {
 }
 
 func (t *table) setState(x *tableIndex, now indexRecord) {
-	now.Unique, now.Version = x.unique, t.version
+	now.Unique, now.Version, now.SDK, now.Defaults = x.unique, t.version, sdkName, t.catalog.Indexes[x.name].Defaults
 	t.catalog.Indexes[x.name] = now
 	t.writeCatalog()
 }
@@ -87,6 +93,8 @@ func (db *database) open(load func() error) error {
 			return err
 		}
 		for _, t := range db.tables {
+			// The machine's Migrate may have changed rows, which the indexes must know before they are checked.
+			t.commit()
 			t.sample()
 		}
 		return nil
@@ -124,23 +132,12 @@ func (t *table) takeOver(old catalogEntry, used []uint32) {
 		t.db.must(t.checkLayout(old, number, own))
 		t.catalog.Layouts[number], t.versions[number] = old.Layouts[number], old.Layouts[number].Version
 	}
-	hasChanged := t.chooseLayout(old, used, own)
+	isNew := t.chooseLayout(old, own)
 	if t.versions[t.layout] = t.version; len(t.versions) > maxLayouts {
 		t.db.must(faultf("the table `%s` has rows of %d types already; change or delete the oldest rows first", t.name, maxLayouts))
 	}
 	for _, x := range t.indexes {
-		lacksField := func(number uint32) bool {
-			fields, _ := old.Layouts[number].shape()["properties"].(record)
-			return slices.ContainsFunc(x.fields, func(f *field) bool { return fields[f.name] == nil })
-		}
-		kept := old.Indexes[x.name]
-		if kept.State == indexFailed || kept.Unique != x.unique || kept.Version != t.version || hasChanged && slices.ContainsFunc(used, lacksField) {
-			t.db.clear(x.table)
-			if kept = (indexRecord{Unique: x.unique, Version: t.version, State: indexFilling}); len(used) == 0 {
-				kept.State = indexReady
-			}
-		}
-		t.catalog.Indexes[x.name] = kept
+		t.catalog.Indexes[x.name] = t.takeOverIndex(x, old, used)
 	}
 	for _, name := range slices.Sorted(maps.Keys(old.Indexes)) {
 		if _, isDeclared := t.catalog.Indexes[name]; !isDeclared {
@@ -149,13 +146,39 @@ func (t *table) takeOver(old catalogEntry, used []uint32) {
 	}
 	t.isIndexed = t.catalog.isIndexed()
 	// A layout without rows is no reason to write, for a restore by the same build must change nothing.
-	if hasChanged || !slices.Equal(old.Key, t.kinds) || !maps.Equal(old.Indexes, t.catalog.Indexes) {
+	if isNew || !slices.Equal(old.Key, t.kinds) || !reflect.DeepEqual(old.Indexes, t.catalog.Indexes) {
 		t.writeCatalog()
 	}
 }
 
-// chooseLayout finds the number for new rows, and tells whether the build before has had another.
-func (t *table) chooseLayout(old catalogEntry, used []uint32, own layoutRecord) (hasChanged bool) {
+// takeOverIndex clears an index unless this build would make the same entries.
+func (t *table) takeOverIndex(x *tableIndex, old catalogEntry, used []uint32) indexRecord {
+	former, defaults := old.Indexes[x.name], map[string]string{}
+	isKept := former.State != indexFailed && former.Unique == x.unique && former.Version == t.version
+	for _, number := range slices.Sorted(maps.Keys(t.catalog.Layouts)) {
+		shape, isCurrent := t.catalog.Layouts[number].shape(), t.versions[number] == t.version
+		for _, f := range x.fields {
+			if isCurrent && mayLack(shape, f.name) {
+				defaults[f.name] = string(appendValue(nil, f.plan, f.plan.fresh()))
+				isKept = isKept && defaults[f.name] == cmp.Or(former.Defaults[f.name], "null")
+			}
+			isKept = isKept && (former.SDK == sdkName || !slices.Contains(used, number) || isCurrent && hasPlainField(shape, f.name))
+		}
+	}
+	if isKept {
+		former.SDK = sdkName
+		return former
+	}
+	t.db.clear(x.table)
+	made := indexRecord{Unique: x.unique, Version: t.version, SDK: sdkName, Defaults: defaults, State: indexFilling}
+	if len(used) == 0 {
+		made.State = indexReady
+	}
+	return made
+}
+
+// chooseLayout finds the number for new rows.
+func (t *table) chooseLayout(old catalogEntry, own layoutRecord) (isNew bool) {
 	var highest uint32
 	isKnown := false
 	for _, highest = range slices.Sorted(maps.Keys(old.Layouts)) {
@@ -169,7 +192,7 @@ func (t *table) chooseLayout(old catalogEntry, used []uint32, own layoutRecord) 
 		return true
 	}
 	t.catalog.Layouts[t.layout] = old.Layouts[t.layout]
-	return highest != t.layout && !slices.Contains(used, highest)
+	return false
 }
 
 func (t *table) checkLayout(old catalogEntry, number uint32, own layoutRecord) *fault {
@@ -197,12 +220,28 @@ func (t *table) sample() {
 	read := func(most int, reverse bool) {
 		for stored := range firstStored(t.name, most, reverse) {
 			t.db.must(t.readKey(stored.key, key))
-			_, wrong := t.decode(stored)
+			row, wrong := t.decode(stored)
 			t.db.must(wrong)
+			t.checkEntries(stored.key, row)
 		}
 	}
 	read(sampledRows, false)
 	read(min(sampledRows, t.count()-sampledRows), true)
+}
+
+// checkEntries has an index filled anew that misses a row, because the build before has read that otherwise.
+func (t *table) checkEntries(key string, row unsafe.Pointer) {
+	for _, x := range t.indexes {
+		if now := t.catalog.Indexes[x.name]; now.State != indexReady && hex.EncodeToString([]byte(key)) > now.After {
+			continue
+		}
+		entry, _ := x.entry(key, row)
+		if _, found := getStored(x.table, entry); !found {
+			t.db.clear(x.table)
+			t.setState(x, indexRecord{State: indexFilling})
+			t.isIndexed = false
+		}
+	}
 }
 
 // adopt moves the map that a saved state has in the place of a table into that.
@@ -212,14 +251,12 @@ func (db *database) adopt(r *reader, id tableID) {
 		r.fail("no map has keys of the type %v; let a method Migrate take the field, and put its entries", t.key)
 		return
 	}
-	if t.version > 1 && !t.row.isReadByFields() {
-		r.fail("a %s cannot migrate within a map; make the map a table of version 1 first", t.row.name)
-		return
-	}
 	saved := newVariable(reflect.MapOf(t.key, t.row.typ))
-	r.state.rowVersion = 1
 	r.whole(func() { r.value(saved.plan, saved.at) })
-	if r.state.rowVersion = 0; r.err != nil {
+	if r.err == nil && t.version > 1 && saved.value.Len() > 0 {
+		r.fail("the entries of a map have no version; move them into a table of version 1 first")
+	}
+	if r.err != nil {
 		return
 	}
 	keys := make([]string, 0, saved.value.Len())

@@ -5,6 +5,7 @@ package coracle
 import (
 	"bytes"
 	"reflect"
+	"unicode/utf8"
 	"unsafe"
 )
 
@@ -122,6 +123,13 @@ func (t *table) replacing(key string) *heldRow {
 func (t *table) insert(key string) *heldRow {
 	if len(key) > maxKeyBytes {
 		t.db.must(faultf("the key %s of the table `%s` has %d bytes; want at most %d", showKey(key), t.name, len(key), maxKeyBytes))
+	}
+	for rest := key; rest != ""; {
+		var part any
+		part, rest = cutPart(rest)
+		if text, _ := part.(string); !utf8.ValidString(text) {
+			t.db.must(faultf("the key %s of the table `%s` is not UTF-8; use bytes for such keys", showKey(key), t.name))
+		}
 	}
 	row := t.replacing(key)
 	if row.at == nil {

@@ -69,8 +69,20 @@ func TestATypeFitsIfItTakesAllFormerValues(t *testing.T) {
 		{`{"type":"object","properties":{"a":` + text + `}}`, `{"type":"object","additionalProperties":` + text + `}`, false},
 	} {
 		narrow, wide := layoutRecord{1, []byte(c.narrow)}, layoutRecord{1, []byte(c.wide)}
-		if wrong := misfit(narrow.shape(), wide.shape()); wrong != nil || narrow.equals(wide) != c.isSame {
+		if wrong := misfit(narrow.shape(), wide.shape()); wrong != nil || (misfit(wide.shape(), narrow.shape()) == nil) != c.isSame {
 			t.Errorf("%+v: %v", c, wrong)
+		}
+	}
+}
+
+func TestLayoutsAreEqualOnlyIfTheirRowsAreSpelledAlike(t *testing.T) {
+	own := layoutRecord{1, []byte(`{"type":"string","format":"byte"}`)}
+	for text, isEqual := range map[string]bool{
+		`{"format":"byte","type":"string","title":"Hash"}`: true,
+		`{"type":"array","format":"octets"}`:               false,
+	} {
+		if own.equals(layoutRecord{1, []byte(text)}) != isEqual {
+			t.Errorf("%s: want %v", text, isEqual)
 		}
 	}
 }

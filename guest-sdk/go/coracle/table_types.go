@@ -3,12 +3,17 @@ package coracle
 // Whether rows of one type can be read as another. Any SDK may have written the former.
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"math"
 	"reflect"
 	"slices"
 )
+
+// optionalMark is on a field that a row may lack. One that merely has a default is always written.
+const optionalMark = "x-optional"
 
 // shape is empty, which means anything, for a type that is no object.
 func (l layoutRecord) shape() (shape record) {
@@ -17,8 +22,42 @@ func (l layoutRecord) shape() (shape record) {
 }
 
 func (l layoutRecord) equals(other layoutRecord) bool {
-	a, b := l.shape(), other.shape()
-	return l.Version == other.Version && misfit(a, b) == nil && misfit(b, a) == nil
+	return l.Version == other.Version && reflect.DeepEqual(essence(l.shape()), essence(other.shape()))
+}
+
+// essence strips a type of its titles, and of the order of its required fields.
+func essence(part any) any {
+	switch part := part.(type) {
+	case record:
+		if _, isTitle := part["title"].(string); isTitle {
+			delete(part, "title")
+		}
+		slices.SortFunc(listIn(part, "required"), func(a, b any) int { return cmp.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
+		for _, name := range slices.Sorted(maps.Keys(part)) {
+			essence(part[name])
+		}
+	case []any:
+		for _, item := range part {
+			essence(item)
+		}
+	}
+	return part
+}
+
+func fieldIn(shape record, name string) record {
+	fields, _ := shape["properties"].(record)
+	found, _ := fields[name].(record)
+	return found
+}
+
+func mayLack(shape record, name string) bool {
+	return fieldIn(shape, name) == nil || fieldIn(shape, name)[optionalMark] == true
+}
+
+// hasPlainField tells whether all SDKs make the same part of an index of it.
+func hasPlainField(shape record, name string) bool {
+	found := fieldIn(shape, name)
+	return slices.Contains(listIn(shape, "required"), any(name)) && found["type"] != nil && found["format"] == nil
 }
 
 func listIn(shape record, name string) []any {
@@ -143,6 +182,8 @@ func misfitOfFields(old, own record) *fault {
 	for _, required := range listIn(own, "required") {
 		if name, _ := required.(string); before[name] == nil {
 			return faultf("the field `%s` is new, and is neither a pointer nor has omitzero", name)
+		} else if mayLack(old, name) {
+			return faultf("the field `%s` is no longer optional", name)
 		}
 	}
 	return nil

@@ -67,6 +67,7 @@ test("a map moves into the table of its name", () => {
     const old = tabled(() => ({ t: new Map([[key, { n: 1 }]]) }));
     assert.deepEqual(old.upgrade(of(N, { unique: ["n"] }, type)).upgrade().look(({ t }) => [...t.by("n", 1)]), [[key, { n: 1 }]]);
     assert.throws(() => old.upgrade(of({ n: oneOf(2) }, {}, type)), /t cannot move into the table/);
+    assert.throws(() => old.upgrade(of(N, { version: 2 }, type)), /version 1 first/);
   }
 });
 
@@ -121,4 +122,46 @@ test("the rows and entries of another SDK are taken over", () => {
   const lookUp = ({ t }) => [...t.by("at", new Date("2026-01-01")).keys()];
   assert.deepEqual(batch(lookUp, ({ t }) => t.delete(true)), [[0, "[true]"], [0, "true"]]);
   assert.equal(store.count(Buffer.from("t.at")), 0n);
+});
+
+test("an index follows a default that only a middle row takes", () => {
+  let it = filled(201);
+  for (const rank of [5, 6]) {
+    class Row {
+      static fieldTypes = { n: Integer, "rank?": Integer };
+      static addedFields = { rank: () => rank };
+    }
+    it = it.upgrade(of(Row, { indexes: ["rank"] }));
+    it.harness.advance(0);
+    it.change(({ t }) => {
+      for (const [key, row] of t) if (key !== 100) row.rank = 0;
+    });
+    assert.deepEqual(it.upgrade().look(({ t }) => [...t.by("rank", rank).keys()]), [100]);
+    assert.throws(() => it.change(({ t }) => delete t.get(1).rank), /would come back/);
+  }
+});
+
+test("an index follows a mended migration", () => {
+  let it = filled(2);
+  for (const factor of [10, 100]) {
+    it = it.upgrade(of(N, { indexes: ["n"], version: 2, migrate: ({ n }) => ({ n: n * factor }) }));
+    it.harness.advance(0);
+    assert.deepEqual(it.look(({ t }) => [...t.by("n", factor).keys()]), [1]);
+  }
+});
+
+test("an unreadable row goes only if it can have no entries", (context) => {
+  context.mock.method(console, "error", () => {});
+  const it = filled(201).upgrade(of(N, { indexes: ["n"], version: 2, migrate: (row) => (row.n === 100 ? {} : row) }));
+  assert.throws(() => it.change(({ t }) => t.delete(100)), /cannot be read/);
+  it.harness.advance(0);
+  assert.equal(it.change(({ t }) => t.delete(100)), true);
+});
+
+test("a dot in its name does not make an index of a plain table", () => {
+  for (const name of ["logs.old", "t.n"]) {
+    const store = new MemoryStore();
+    store.put(Buffer.from(name), Buffer.from("key"), 0, Buffer.from("value"));
+    assert.throws(() => wired(of(N, { indexes: ["n"] }), store), /has rows, and this build lacks it/);
+  }
 });

@@ -136,6 +136,17 @@ test("a loop of lookups does not compare all rows each time", () => {
   assert.ok(reads < 300 * 100, `${reads} reads`);
 });
 
+test("an index notices changes that are no assignments", () => {
+  tabled(() => ({ t: new Table(Integer, { "name?": String, day: Date }, { indexes: ["name", "day"] }) })).change(({ t }) => {
+    const days = upTo(40).map((id) => t.set(id, { name: "a", day: new Date(0) }).get(id).day);
+    assert.deepEqual([...t.by("name", null)], []);
+    delete t.get(3).name;
+    assert.deepEqual([...t.by("name", null).keys()], [3]);
+    days[4].setTime(9);
+    assert.deepEqual([...t.by("day", new Date(9)).keys()], [4]);
+  });
+});
+
 test("a change that cannot count is an error", () => {
   const it = tabled(users);
   let scan;

@@ -250,6 +250,16 @@ impl<K: Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> Typed for
             self.lent.take();
         }
         for (key, row) in self.moved.take() {
+            let open = self.flushed();
+            if self.version > 1 {
+                return Err(open.named("the entries of a map have no version: move them into a table of version 1 first"));
+            }
+            if open.find(&key).is_some() {
+                let key = key::json(&key);
+                return Err(open.named(format!(
+                    "the saved map would replace the row {key}: remove one of the two first"
+                )));
+            }
             self.lent.replace(Some(self.replacement(&key, row)));
         }
         self.flushed().finish(has_succeeded)

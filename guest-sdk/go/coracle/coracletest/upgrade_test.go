@@ -3,6 +3,8 @@ package coracletest
 // Tables from one build to the next.
 
 import (
+	"bytes"
+	"encoding/json"
 	"machine/coracle"
 	"strings"
 	"testing"
@@ -94,9 +96,10 @@ func TestAMapMovesIntoATable(t *testing.T) {
 	h := New(t, serving[inMemory]())
 	change(h, func(s *inMemory) { s.Rows = map[int]dollars{1: {7}, 2: {3}, 3: {7}} })
 	failsWith(t, h.Upgrade(serving[unique]()), "is unique")
-	h.must(h.Upgrade(serving[second[cents]]()))
+	failsWith(t, h.Upgrade(serving[second[cents]]()), "version 1 first")
+	h.must(h.Upgrade(serving[indexed[dollars]]()))
 	h.Restore()
-	change(h, func(s *second[cents]) { same(t, keysOf(s.Rows.By("N", 700)), []int{1, 3}) })
+	change(h, func(s *indexed[dollars]) { same(t, keysOf(s.Rows.By("N", 7)), []int{1, 3}) })
 }
 
 func TestAnIndexFillsWhileCommandsWrite(t *testing.T) {
@@ -150,11 +153,69 @@ func TestAnIndexFollowsTheDefaultOfAFieldThatRowsLack(t *testing.T) {
 		N int `json:",omitzero"`
 	}]
 	type null = indexed[struct{ N *int }]
-	h := withRows(t, 1, func(int) struct{} { return struct{}{} })
+	h := withRows(t, 201, func(int) struct{} { return struct{}{} })
 	h.must(h.Upgrade(serving[zero]()))
 	h.Advance(0)
-	change(h, func(s *zero) { same(t, keysOf(s.Rows.By("N", 0)), []int{0}) })
+	// Only a row that no upgrade tries goes on lacking the field.
+	change(h, func(s *zero) {
+		for id, row := range s.Rows.All() {
+			row.N = id - 100
+		}
+	})
+	h.Restore()
+	change(h, func(s *zero) { same(t, keysOf(s.Rows.By("N", 0)), []int{100}) })
 	h.must(h.Upgrade(serving[null]()))
 	h.Advance(0)
-	change(h, func(s *null) { same(t, keysOf(s.Rows.By("N", nil)), []int{0}) })
+	change(h, func(s *null) { same(t, keysOf(s.Rows.By("N", nil)), []int{100}) })
+}
+
+type unconverted struct{ N int }
+
+func (*unconverted) Migrate(*coracle.Old) error { return nil }
+
+func TestAnIndexFollowsAMendedMigration(t *testing.T) {
+	h := withRows(t, 2, inDollars)
+	for _, main := range []func(){serving[second[unconverted]](), serving[second[cents]]()} {
+		h.must(h.Upgrade(main))
+		h.Advance(0)
+	}
+	change(h, func(s *second[cents]) { same(t, keysOf(s.Rows.By("N", 100)), []int{1}) })
+}
+
+func TestOfAnotherSDKsIndexesOnlyThePlainOnesStay(t *testing.T) {
+	h := newFleet(t, 1)
+	entry := h.world.Store.Get(".catalog", "Boats")[4:]
+	h.world.Store.Put(".catalog", "Boats", 0, bytes.ReplaceAll(entry, []byte(`"go"`), []byte(`"rust"`)))
+	h.Restore()
+	change(h, func(f *fleet) { same(t, keysOf(f.Boats.By("Port,Size")), []int{0}) })
+	failsWith(t, try(h, "ask", func(f *fleet) { f.Boats.By("Sign").First() }), "still filling")
+}
+
+func TestAFieldThatRowsMayLackStaysOptional(t *testing.T) {
+	type loose struct {
+		N []int `json:",omitempty"`
+	}
+	h := withRows(t, 1, func(int) loose { return loose{} })
+	failsWith(t, h.Upgrade(serving[plain[int, struct{ N []int }]]()), "no longer optional")
+}
+
+func TestOtherSDKsCanReadWhatIsStored(t *testing.T) {
+	type state = plain[string, map[string]string]
+	h, odd := New(t, serving[state]()), map[string]string{"~#int": "1"}
+	change(h, func(s *state) { s.Rows.Put("", odd) })
+	same(t, string(h.world.Store.Get("Rows", "\x07\x00\x01")[4:]), `{"~#state":1}`+"\n"+`{"~#:\"~#int\"":"1"}`)
+	change(h, func(s *state) { same(t, *s.Rows.Get(""), odd) })
+	failsWith(t, try(h, "do", func(s *state) { s.Rows.Put("\xff", odd) }), "UTF-8")
+}
+
+func TestAClientsJSONThatLooksLikeATagStaysAsItIs(t *testing.T) {
+	type note struct {
+		Raw json.RawMessage
+		Any any
+	}
+	odd := note{Raw: []byte(`{"~#as":["int",1]}`)}
+	for _, odd.Any = range []any{nil, map[string]any{"~#int": "1"}} {
+		h := withRows(t, 1, func(int) note { return odd })
+		change(h, func(s *plain[int, note]) { same(t, *s.Rows.Get(0), odd) })
+	}
 }

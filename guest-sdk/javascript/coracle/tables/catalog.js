@@ -2,7 +2,8 @@
 
 import { fromUtf8, toBytes, toLetters, toText } from "../bytes.js";
 import { StateError } from "../places.js";
-import { canonical, lossOf } from "./forms.js";
+import { canonical, hasPlainField, lossOf, mayLack } from "./forms.js";
+import { SDK } from "./indexes.js";
 import { messageOf } from "./rows.js";
 import { HostTable, MAX_LAYOUTS } from "./store.js";
 
@@ -22,19 +23,17 @@ const SAMPLE = 100;
  */
 export function open(store, declared, dropped) {
   const present = store.tables();
-  const kept = new Set(declared.flatMap((rows) => [rows.name, ...rows.indexes.map((it) => it.fullName)]));
-  for (const name of present.keys()) {
-    if (name.startsWith(".") || kept.has(name)) continue;
-    if (name.includes(".") || dropped.includes(name)) new HostTable(store, name).clear();
-    else throw new StateError(`the table ${name} has rows, and this build lacks it. To delete them, add \`static droppedTables = ["${name}"]\``);
-  }
   const catalog = new HostTable(store, CATALOG);
   /** @type {Map<string, Entry>} */
-  const entries = new Map();
-  for (const { key, value } of catalog.scan({})) {
-    if (kept.has(fromUtf8(key))) entries.set(fromUtf8(key), JSON.parse(toText(value)));
-    else catalog.remove(key);
+  const entries = new Map(Array.from(catalog.scan({}), ({ key, value }) => [fromUtf8(key), JSON.parse(toText(value))]));
+  const indexes = [...entries].flatMap(([name, entry]) => Object.keys(entry.indexes ?? {}).map((index) => `${name}.${index}`));
+  const [tables, ownIndexes] = [declared.map((rows) => rows.name), declared.flatMap((rows) => rows.indexes.map((it) => it.fullName))];
+  for (const name of present.keys()) {
+    if (name.startsWith(".") || tables.includes(name) || (indexes.includes(name) && ownIndexes.includes(name))) continue;
+    if (indexes.includes(name) || dropped.includes(name)) new HostTable(store, name).clear();
+    else throw new StateError(`the table ${name} has rows, and this build lacks it. To delete them, add \`static droppedTables = ["${name}"]\``);
   }
+  for (const name of entries.keys()) if (!tables.includes(name)) catalog.remove(toLetters(name));
   for (const rows of declared) {
     const [entry, used] = [entries.get(rows.name) ?? { key: [], layouts: {} }, present.get(rows.name) ?? []];
     const obstacle = used.map((number) => obstacleOf(rows, entry, number)).find(Boolean);
@@ -65,21 +64,21 @@ function adopt(rows, { key, layouts, indexes = {} }, used) {
     throw new StateError(`the table ${rows.name} has rows of ${MAX_LAYOUTS} layouts, which is the limit. First store the oldest again with set()`);
   }
 
-  /** @type {(field: string) => boolean} Entries may hold another default, or a time as another SDK spells it. */
-  const mayDiffer = (field) => used.some((number) => {
-    const { properties = {} } = layouts[number].type;
-    if (!Object.hasOwn(properties, field)) return true;
-    const [was, is] = [canonical(properties[field]), canonical(own.type.properties?.[field])];
-    return was !== is && (properties[field]["x-optional"] || is.includes('"date-time"'));
-  });
+  const types = used.filter((number) => layouts[number].version === rows.version).map((number) => layouts[number].type);
   let hasChanged = equal === undefined || key.join() !== rows.keys.kinds.join() || Object.keys(indexes).length !== rows.indexes.length;
   for (const index of rows.indexes) {
     const old = indexes[index.name];
     const isAlike = old?.unique === index.status.unique && old.version === rows.version && old.state !== "failed";
-    if (isAlike && (equal !== undefined || !index.fields.some(mayDiffer))) index.status = old;
-    else {
+    const lacking = index.fields.filter((field) => [own.type, ...types].some((it) => mayLack(it, field)));
+    const defaults = lacking.map((field) => [field, rows.values.defaultOf(field)]);
+    const isPlain = types.length === used.length && index.fields.every((field) => types.every((it) => hasPlainField(it, field)));
+    if (isAlike && (old.sdk === SDK || isPlain) && defaults.every(([field, text]) => (old.defaults?.[field] ?? "null") === text)) {
+      index.status = { ...old, sdk: SDK };
+      hasChanged ||= old.sdk !== SDK;
+    } else {
       index.host.clear();
       if (used.length > 0) index.status.state = "filling";
+      if (defaults.length > 0) index.status.defaults = Object.fromEntries(defaults);
       hasChanged = true;
     }
   }
@@ -93,7 +92,7 @@ export function record(rows) {
   new HostTable(rows.store, CATALOG).put(toLetters(rows.name), 0, toBytes(JSON.stringify(entry)));
 }
 
-/** Throws a StateError unless the first and last rows can be read. @param {Rows} rows */
+/** Throws a StateError unless the first and last rows can be read. An index that misses one fills anew. @param {Rows} rows */
 export function sample(rows) {
   const count = rows.count();
   for (const reverse of [false, true]) {
@@ -101,7 +100,13 @@ export function sample(rows) {
     if (left <= 0) return;
     for (const stored of rows.host.scan({ reverse })) {
       try {
-        rows.keys.decode(rows.read(stored).key);
+        const { key, parts } = rows.read(stored);
+        rows.keys.decode(key);
+        for (const index of rows.indexes.filter((it) => it.misses(key, parts))) {
+          index.host.clear();
+          index.status = { ...index.status, state: "filling", after: undefined };
+          record(rows);
+        }
       } catch (error) {
         throw new StateError(`${messageOf(error)}. Correct the table's types or its \`migrate\``);
       }

@@ -14,13 +14,13 @@ const MAX_REASON = 500;
 
 /** @param {Index} index */
 export function fillSlice(index) {
-  const { unique, version } = index.status;
+  const status = { ...index.status, after: undefined };
   try {
     const last = addRows(index);
     index.checkUnique();
-    index.status = last ? { unique, version, state: "filling", after: toHex(last) } : { unique, version, state: "ready" };
+    index.status = last ? { ...status, state: "filling", after: toHex(last) } : { ...status, state: "ready" };
   } catch (error) {
-    index.status = { unique, version, state: "failed", reason: messageOf(error).slice(0, MAX_REASON).toWellFormed() };
+    index.status = { ...status, state: "failed", reason: messageOf(error).slice(0, MAX_REASON).toWellFormed() };
     index.host.clear();
     console.error(`the index ${index.fullName} has failed: ${index.status.reason}`);
   }

@@ -79,3 +79,9 @@ function lossOfFields(old, now, path) {
   const ofKeys = old.propertyNames && now.propertyNames && lossOf(old.propertyNames, now.propertyNames, `a key of ${path}`);
   return ofKeys ?? lossOf(others, now.additionalProperties, `${path}[]`);
 }
+
+/** @type {(form: Form, field: string) => boolean} */
+export const mayLack = ({ properties = {} }, field) => !Object.hasOwn(properties, field) || Boolean(properties[field]["x-optional"]);
+
+/** @type {(form: Form, field: string) => boolean} Whether all SDKs make the same part of an index of it. */
+export const hasPlainField = ({ properties = {}, required }, field) => Boolean(required?.includes(field) && properties[field].type && !properties[field].format);

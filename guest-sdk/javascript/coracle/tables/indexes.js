@@ -1,11 +1,17 @@
 // The entries of one index.
 
 import { Foreign, toBase64 } from "../bare.js";
-import { ABOVE, MAX_KEY_BYTES, TableRefusal, encodedParts, endOfPart, shownKey } from "./keys.js";
+import { ABOVE, MAX_KEY_BYTES, TableRefusal, encodedParts, endOfPart, shownKey, toHex } from "./keys.js";
 import { HostTable } from "./store.js";
 
 /** @import { Rows } from "./rows.js" */
-/** @typedef {{ unique: boolean, version: number, state: string, after?: string, reason?: string }} Status As in the catalog. */
+/**
+ * @typedef {{
+ *   unique: boolean, version: number, sdk?: string, defaults?: Record<string, string>, state: string, after?: string, reason?: string,
+ * }} Status As in the catalog.
+ */
+
+export const SDK = "javascript";
 
 const EMPTY = new Uint8Array(0);
 
@@ -30,7 +36,7 @@ export class Index {
     /** Where its fields are among all that the table's indexes have. */
     this.positions = fields.map((name) => rows.indexed.indexOf(name));
     /** @type {Status} */
-    this.status = { unique, version: rows.version, state: "ready" };
+    this.status = { unique, version: rows.version, sdk: SDK, state: "ready" };
   }
 
   /** @param {string} key Of a row. @param {unknown[]} parts Its indexed fields. */
@@ -54,14 +60,24 @@ export class Index {
 
   /** @param {string} key @param {unknown[]} parts */
   remove(key, parts) {
-    let entry;
+    const entry = this.#entryIfAny(key, parts);
+    if (entry) this.host.remove(entry);
+  }
+
+  /** Whether an entry is missing, because the build before has read the row otherwise. @param {string} key @param {unknown[]} parts */
+  misses(key, parts) {
+    if (this.status.state !== "ready" && toHex(key) > (this.status.after ?? "")) return false;
+    const entry = this.#entryIfAny(key, parts);
+    return !entry || !this.host.get(entry);
+  }
+
+  /** A row that is older than the index may not fit into it, and must be allowed to change. @param {string} key @param {unknown[]} parts */
+  #entryIfAny(key, parts) {
     try {
-      entry = this.entry(key, parts);
+      return this.entry(key, parts);
     } catch {
-      // A row that is older than the index may not fit into it, and must be allowed to change.
-      return;
+      return undefined;
     }
-    this.host.remove(entry);
   }
 
   /** It waits for the end of a command, so that two rows can swap their values. */

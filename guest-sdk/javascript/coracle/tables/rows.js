@@ -4,12 +4,13 @@
 // when the command succeeds, or when an index is read.
 
 import { toBytes, toText } from "../bytes.js";
+import { hasPlainField } from "./forms.js";
 import { Index, partOf } from "./indexes.js";
 import { KeyType, MAX_KEY_BYTES, TableRefusal, encodedParts, shownKey } from "./keys.js";
 import { spanOf } from "./ranges.js";
 import { HostTable, MAX_VALUE_BYTES } from "./store.js";
 import { RowType, typed } from "./values.js";
-import { unwatch, unwatchAll, watch } from "./watches.js";
+import { unwatch, unwatchAll, unwatchChanged, watch } from "./watches.js";
 
 /** @import { Classes } from "../classes.js" */
 /** @import { Declaration } from "../table.js" */
@@ -81,7 +82,7 @@ export class Rows {
     const text = this.#encode(key, row);
     // A row of an earlier call is frozen, but what `get` gives must take changes.
     if (typeof row === "object" && Object.isFrozen(row)) row = this.values.decode(text).row;
-    const old = this.indexes.length > 0 ? this.#fetch(key) : null;
+    const old = this.#outgoing(key);
     this.#hold({ key, row, text, parts: this.#put(key, row, text, old?.parts) });
   }
 
@@ -90,7 +91,7 @@ export class Rows {
     this.#checkWrite();
     const key = this.#possible(given);
     if (key === undefined) return false;
-    const old = this.indexes.length > 0 ? this.#fetch(key) : null;
+    const old = this.#outgoing(key);
     if (old) for (const index of this.indexes) index.remove(key, old.parts);
     this.#held.set(key, null);
     return this.host.remove(key);
@@ -119,14 +120,17 @@ export class Rows {
       const parts = [bound].flat(2);
       return encodedParts(parts.slice(0, left).map(partOf)) + this.keys.bound(parts.slice(left));
     });
-    return this.#scan(span, this.store.call, index);
+    // Without an assignment a field can only vanish, or change within an object. Most lookups cannot meet such a row.
+    const mustCompare = index.fields.some((field, at) => typeof (values[at] ?? null) === "object" && !hasPlainField(this.values.form, field));
+    return this.#scan(span, this.store.call, index, mustCompare);
   }
 
   /** @param {Span} span @param {Store["call"]} call @param {Index} [index] @returns {Generator<[unknown, unknown]>} */
-  *#scan(span, call, index) {
+  *#scan(span, call, index, mustCompare = false) {
     this.#checkCall(call);
     let left = span.limit;
     if (left === 0) return;
+    if (mustCompare) unwatchChanged();
     if (index && call?.canWrite) this.#updateIndexes();
     // A row that the loop moves ahead in the index would come again, and so for ever.
     const given = index && new Set();
@@ -207,6 +211,11 @@ export class Rows {
     if (this.store.call) this.#hold(held);
     else this.values.freeze(held.row);
     return held;
+  }
+
+  /** The row that is about to be replaced or deleted. It is read only to find its entries. @param {string} key */
+  #outgoing(key) {
+    return this.indexes.some((it) => it.status.state !== "failed") ? this.#fetch(key) : null;
   }
 
   /** @param {Held} held */

@@ -115,6 +115,9 @@ export class Tables {
   #move(rows, map) {
     // Go writes an empty map so.
     if (map === null || map === undefined) return;
+    if (rows.version > 1 && map instanceof Map && map.size > 0) {
+      throw new StateError(`the entries of the state's ${rows.name} have no version. Move them into a table of version 1 first`);
+    }
     const { isTuple, parts } = rows.keys;
     try {
       if (!(map instanceof Map)) throw new TypeError("it is no Map");

@@ -6,6 +6,7 @@ import { loadRow } from "../load.js";
 import { saveRow } from "../save.js";
 import { isJsonNumber } from "../survey.js";
 import { OTHERS, typeOf } from "../types.js";
+import { partOf } from "./indexes.js";
 import { shown } from "./keys.js";
 
 /** @import { Classes } from "../classes.js" */
@@ -118,6 +119,18 @@ export class RowType {
     }
   }
 
+  /** What the catalog says of the value that a row without this field gets. @param {string} field */
+  defaultOf(field) {
+    const make = this.type?.kind === "class" ? this.classes.layout(this.type.declared).firstValue(field) : undefined;
+    try {
+      const part = partOf(make?.(undefined));
+      return typeof part === "string" ? JSON.stringify(part) : String(part);
+    } catch {
+      // It is made of the row's other fields.
+      return String(make);
+    }
+  }
+
   /** @param {Type | undefined} type @returns {Fields | undefined} */
   fieldsOf(type) {
     if (type?.kind !== "class" || this.classes.isHooked(type.declared)) return type?.fields;
@@ -149,6 +162,7 @@ export class RowType {
     if (type.kind === "class") seen.add(value);
     const fields = this.fieldsOf(type);
     for (const [name, field] of fields ?? []) {
+      if (field.hasDefault && name[0] !== "#" && !(name in value)) throw new TypeError(`${path}.${name} is missing, and its default would come back: assign to it`);
       const isLeftOut = value[name] === undefined && (field.isOptional || name[0] === "#");
       if (!isLeftOut) this.#check(value[name], field.type, `${path}.${name}`, seen);
     }

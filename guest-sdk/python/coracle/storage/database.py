@@ -76,6 +76,8 @@ class Database:
         for name, rows in self.rows.items():
             if (json := fields.pop(name, None)) is None:
                 continue
+            if json != {} and rows.shape.version > 1:
+                refuse(name, "the entries of the state's map have no version: move them into a table of version 1 first")
             with unlimited(name):
                 entries = reader_of(saved).whole(rows.shape.as_map, json)
             if not isinstance(entries, dict):

@@ -1,13 +1,14 @@
 """The keys that an index has for rows, and for the bounds of a scan."""
 
 from dataclasses import dataclass
+from itertools import islice
 from reprlib import repr as short
 from typing import Any
 
 from ..messages import bare
 from ..plugin import TableRefused
 from . import keys
-from .store import Span
+from .store import Span, Store, scanned
 
 FILLING, READY, FAILED = "filling", "ready", "failed"
 # What a row has in all the fields that any index of its table is on.
@@ -47,6 +48,9 @@ class Index:
             return None
         prefix = keys.encode(parts)
         return Span(prefix, prefix + keys.ABOVE)
+
+    def has_duplicate(self, store: Store, claim: Span) -> bool:
+        return any(islice(scanned(store, self.table, claim, 2), 1, 2))
 
     def duplicate(self, claim: Span) -> TableRefused:
         parts, _ = keys.decode(claim.start, len(self.fields))

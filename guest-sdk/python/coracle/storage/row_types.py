@@ -58,7 +58,7 @@ def loss(old: Json, new: Json, path: str = "row") -> str | None:
     if "enum" in new or not covers(new, old.get("type")) or old.get("format") != new.get("format"):
         return fewer
     if "properties" in new:
-        if "properties" not in old:
+        if "properties" not in old or "additionalProperties" in old:
             return fewer
         before, now = old["properties"], new["properties"]
         faults = [f"{path}.{name} is gone" for name in before if name not in now]
@@ -69,7 +69,9 @@ def loss(old: Json, new: Json, path: str = "row") -> str | None:
         before, now = old.get("prefixItems", ()), new["prefixItems"]
         return first_loss([(a, b, f"{path}[]") for a, b in zip(before, now)]) if len(before) == len(now) else fewer
     word = "items" if "items" in new else "additionalProperties"
-    parts = old.get("prefixItems") or old.get("properties", {}).values() or [old.get(word, {})]
+    parts = [*(old.get("prefixItems") or old.get("properties", {}).values())]
+    if word in old or not parts:
+        parts.append(old.get(word, {}))
     return first_loss([(each, new.get(word, {}), f"{path}[]") for each in parts])
 
 

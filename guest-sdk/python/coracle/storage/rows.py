@@ -1,7 +1,6 @@
 """One table while a call runs: reads its rows, and writes them back together with their indexes."""
 
 from collections.abc import Iterator
-from contextlib import suppress
 from reprlib import repr as short
 from typing import TYPE_CHECKING, Any
 
@@ -74,11 +73,10 @@ class Rows:
         return bool(self.held[key] if key in self.held else self.store.get(self.shape.table, key))
 
     def outgoing(self, key: bytes) -> Held | None:
-        """The row that is about to be replaced or deleted. That works also if it cannot be read."""
+        """The row that is about to be replaced or deleted. It is read only to find its entries."""
         self.database.must_write(self.shape.name)
-        if self.shape.indexes or key in self.held:
-            with suppress(Unreadable):
-                return self.get(key)
+        if key in self.held or self.live_indexes():
+            return self.get(key)
         return Held(None) if self.has(key) else None
 
     def put(self, key: bytes, row: Any) -> None:
@@ -129,10 +127,12 @@ class Rows:
         held.value, held.indexed = value, indexed
         self.unwritten.pop(key, None)
 
+    def live_indexes(self) -> list[Index]:
+        return [index for index in self.shape.indexes.values() if self.record["indexes"][index.name]["state"] != FAILED]
+
     def reindex(self, key: bytes, old: Indexed | None, new: Indexed | None) -> None:
         """Comes before each write of a row. It refuses before it writes, since the machine may catch that and go on."""
-        live = [index for index in self.shape.indexes.values() if self.record["indexes"][index.name]["state"] != FAILED]
-        moves = [(index, index.entry_if_any(old, key), index.entry(new, key) if new else None) for index in live]
+        moves = [(index, index.entry_if_any(old, key), index.entry(new, key) if new else None) for index in self.live_indexes()]
         self.database.has_written = True
         for index, before, after in moves:
             if before and before != after:
@@ -156,9 +156,7 @@ class Rows:
             if held:
                 self.write(key, held)
         for index, claim in self.claims:
-            # An entry may be left over from a row that was deleted unread, so only the rows prove a duplicate.
-            found = (self.row_at(index, entry) for entry, _, _ in scanned(self.store, index.table, claim, 2))
-            if any(found) and any(found):
+            if index.has_duplicate(self.store, claim):
                 raise index.duplicate(claim)
 
     def row_at(self, index: Index, entry: bytes) -> tuple[bytes, Held] | None:

@@ -9,7 +9,8 @@ from .. import layouts
 from ..base import Form
 from ..catalog import UNRESOLVED, catalog
 from ..faults import Fault, Faults
-from ..records import Fields, Keyed
+from ..messages import bare, dumps
+from ..records import Fields, Keyed, Named
 from ..scalars import BOOL, BYTES, INT, STR
 from ..schema import Json
 from ..sequences import Row
@@ -72,6 +73,17 @@ class Shape:
         if names and not isinstance(self.form, Keyed):
             # With a single name it would give no tuple.
             self.indexed = attrgetter(*names, *names[: len(names) == 1])
+
+    def default(self, field: str) -> str:
+        """What the catalog says of the value that a row without this field gets."""
+        assert isinstance(self.form, Fields), "only those have indexes"
+        if isinstance(self.form, Named):
+            return dumps(bare(self.form.cls._field_defaults.get(field)))
+        make = self.form.firsts.get(field)
+        try:
+            return dumps(bare(make(None) if make else None))
+        except (AttributeError, TypeError):
+            return "made of the row"
 
     def index(self, name: str | tuple[str, ...]) -> Index:
         if found := self.indexes.get(fields_of(name)):

@@ -1,19 +1,20 @@
 """Takes over the tables of the plugin before: checks them against this build, and brings the catalog up to date."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import NoReturn
 
 from ..base import StateError, Unfit
 from ..schema import Json
-from .indexes import FAILED, FILLING, READY
-from .row_types import essence, loss
+from .indexes import FAILED, FILLING, READY, Index
+from .row_types import OPTIONAL, essence, loss
 from .rows import Rows, Unreadable
 from .shapes import Shape
 from .store import MAX_LAYOUTS, Span, Store, layouts_in_use, scanned
 
 CATALOG = b".catalog"
+SDK = "python"
 # So many rows are read at each end of a table.
 SAMPLE = 100
 MIGRATE = "raise the table's `version`, and give it a `migrate`"
@@ -57,24 +58,52 @@ def plan(rows: Rows, old: Json, used: list[str]) -> list[str]:
     own = str(rows.layout)
     if own not in used and len(used) >= MAX_LAYOUTS:
         refuse(shape.name, f"its rows have {MAX_LAYOUTS} layouts, which is the most: first change or delete the rows of an old one")
-    # After a rollback the layout is known, and a later one has no rows.
-    has_changed = rows.layout > highest or rows.layout < highest and str(highest) not in used
+    in_use = {number: layouts[number] for number in used}
+    needed = in_use | {own: layouts.get(own, {"version": shape.version, "type": shape.type})}
     kept, indexes = [], {}
     for index in shape.indexes.values():
         before, wanted = (old.get("indexes") or {}).get(index.name, {}), {"unique": index.is_unique, "version": shape.version}
-        is_lacking = any(field not in layouts[number]["type"].get("properties", ()) for number in used for field in index.fields)
-        if wanted.items() <= before.items() and before["state"] != FAILED and not (has_changed and is_lacking):
-            indexes[index.name] = before
-            kept.append(index.title)
+        defaults = {field: shape.default(field) for field in index.fields if any(lacks(each, shape, field) for each in needed.values())}
+        if (
+            wanted.items() <= before.items()
+            and before["state"] != FAILED
+            and all(before.get("defaults", {}).get(field, "null") == text for field, text in defaults.items())
+            and (before.get("sdk") == SDK or all(is_plain(each, shape, field) for each in in_use.values() for field in index.fields))
+        ):
+            indexes[index.name] = before | {"sdk": SDK}
+            kept.append(index)
         else:
-            indexes[index.name] = wanted | {"state": FILLING if used else READY}
+            indexes[index.name] = wanted | {"sdk": SDK, "state": FILLING if used else READY} | ({"defaults": defaults} if defaults else {})
     rows.record = {"key": shape.words, "layouts": layouts, "indexes": indexes}
+    for key, row in sample(rows):
+        for index in [index for index in kept if misses(rows, index, key, row)]:
+            kept.remove(index)
+            indexes[index.name].pop("after", None)
+            indexes[index.name]["state"] = FILLING
     # A restore by the same plugin writes nothing, so it leaves the layouts that have lost their rows.
-    if has_changed or rows.record != old:
-        layout = layouts.get(own, {"version": shape.version, "type": shape.type})
-        rows.record["layouts"] = {number: layouts[number] for number in used} | {own: layout}
-    sample(rows)
-    return kept
+    if own not in layouts or rows.record != old:
+        rows.record["layouts"] = needed
+    return [index.title for index in kept]
+
+
+def lacks(layout: Json, shape: Shape, field: str) -> bool:
+    """Whether rows of this layout may take the field's default."""
+    kind = layout["type"].get("properties", {}).get(field)
+    return layout["version"] == shape.version and (kind is None or OPTIONAL in kind)
+
+
+def is_plain(layout: Json, shape: Shape, field: str) -> bool:
+    """Whether all SDKs make the same part of this field."""
+    if layout["version"] != shape.version or field not in layout["type"].get("required", ()):
+        return False
+    kind = layout["type"]["properties"][field]
+    return "type" in kind and "format" not in kind
+
+
+def misses(rows: Rows, index: Index, key: bytes, row: object) -> bool:
+    """Whether an entry is missing, because the build before has read the row otherwise."""
+    status, entry = rows.record["indexes"][index.name], index.entry_if_any(rows.shape.indexed(row), key)
+    return (status["state"] == READY or key.hex() <= status.get("after", "")) and not (entry and rows.store.get(index.table, entry))
 
 
 def check(shape: Shape, old: Json, used: list[str]) -> None:
@@ -94,11 +123,11 @@ def check(shape: Shape, old: Json, used: list[str]) -> None:
             refuse(shape.name, f"{lost}: {MIGRATE}")
 
 
-def sample(rows: Rows) -> None:
+def sample(rows: Rows) -> Iterator[tuple[bytes, object]]:
     count = rows.count()
     for reverse, most in (False, min(count, SAMPLE)), (True, min(max(count - SAMPLE, 0), SAMPLE)):
         for row in islice(scanned(rows.store, rows.shape.table, Span(reverse=reverse), most), most):
             try:
-                rows.decoded(*row)
+                yield row[0], rows.decoded(*row)
             except Unreadable as wrong:
                 refuse(rows.shape.name, f"{wrong}: mend the type or the migration, or {MIGRATE}")

@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{MAX_KEY_BYTES, MAX_SCAN_BYTES, MAX_VALUE_BYTES, Row};
+use super::{MAX_KEY_BYTES, MAX_SCAN_BYTES, MAX_VALUE_BYTES, MAX_VERSIONS, Row};
 
 const MAX_NAME_BYTES: usize = 128;
 const MAX_TABLES: usize = 256;
-const MAX_VERSIONS: usize = 64;
 
 thread_local! {
     /// That of the machine that this thread has called last.

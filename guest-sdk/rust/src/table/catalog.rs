@@ -9,6 +9,7 @@ use crate::methods::Shape;
 use crate::store;
 
 pub(crate) const CATALOG: &str = ".catalog";
+pub(super) const SDK: &str = "rust";
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -31,6 +32,12 @@ pub(super) struct Layout {
 pub(super) struct Progress {
     pub(super) unique: bool,
     pub(super) version: u32,
+    /// Which SDK maintains the entries.
+    #[serde(default)]
+    pub(super) sdk: String,
+    /// What the entries have for the fields that rows lack.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) defaults: BTreeMap<String, String>,
     pub(super) state: State,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) after: Option<String>,
@@ -44,6 +51,18 @@ pub(super) enum State {
     Filling,
     Ready,
     Failed,
+}
+
+impl Progress {
+    /// The same index at the beginning of a state.
+    pub(super) fn entering(self, state: State) -> Self {
+        Self {
+            state,
+            after: None,
+            reason: None,
+            ..self
+        }
+    }
 }
 
 impl Entry {

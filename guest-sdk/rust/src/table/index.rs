@@ -45,14 +45,13 @@ impl Index {
         [of, ".", &self.name].concat()
     }
 
-    pub(super) fn progress(&self, version: u32, state: State) -> Progress {
-        Progress {
-            unique: self.is_unique,
-            version,
-            state,
-            after: None,
-            reason: None,
-        }
+    /// Whether an entry is missing, because the plugin before has read the row otherwise.
+    pub(super) fn misses(&self, open: &Open, key: &[u8], json: &[u8]) -> bool {
+        let Progress { state, after, .. } = open.progress(self);
+        (state == State::Ready || Some(HEX.encode(key)) <= after)
+            && !parsed(json)
+                .and_then(|row| self.entry(key, &row))
+                .is_ok_and(|it| store::get(&self.table(open.name), &it.key).is_some())
     }
 
     pub(super) fn entry(&self, key: &[u8], row: &Value) -> Result<IndexEntry, String> {
@@ -96,7 +95,7 @@ impl Index {
 
 /// Fills the next slice. A row that does not fit fails the index.
 pub(super) fn fill_slice(table: &dyn Typed, open: &Open, index: &Index, environment: &Environment) {
-    let mut progress = index.progress(open.declared.version, State::Filling);
+    let mut progress = open.progress(index).entering(State::Filling);
     match add_entries(table, open, index) {
         Ok(Some(last)) => progress.after = Some(HEX.encode(&last)),
         Ok(None) => progress.state = State::Ready,

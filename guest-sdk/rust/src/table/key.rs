@@ -87,7 +87,7 @@ pub(super) fn limited(key: Vec<u8>) -> Result<Vec<u8>, String> {
     }
 }
 
-fn json(value: &impl Serialize) -> String {
+pub(super) fn json(value: &impl Serialize) -> String {
     let mut json = Vec::new();
     Writer::answer(value, &mut json).expect("a key's Serialize does not fail");
     String::from_utf8(json).expect("the SDK writes UTF-8")

@@ -156,9 +156,13 @@ impl Open {
     pub(super) fn clear(&self) {
         store::clear(self.name);
         for index in &self.declared.indexes {
-            store::clear(&index.table(self.name));
-            self.set_progress(index, index.progress(self.declared.version, State::Ready));
+            self.clear_index(index, State::Ready);
         }
+    }
+
+    pub(super) fn clear_index(&self, index: &Index, state: State) {
+        store::clear(&index.table(self.name));
+        self.set_progress(index, self.progress(index).entering(state));
     }
 
     pub(super) fn finish(&self, has_succeeded: bool) -> Result<(), String> {

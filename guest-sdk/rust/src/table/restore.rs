@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::catalog::{CATALOG, Entry, Layout, State};
+use super::catalog::{CATALOG, Entry, Layout, Progress, SDK, State};
 use super::fields::{Declared, Typed};
-use super::key::Keys;
+use super::index::{Index, parsed};
+use super::key::{self, Keys};
 use super::open::Open;
 use super::scan::Pages;
 use super::types;
-use crate::store::{self, Store};
+use crate::store::{self, MAX_VERSIONS, Store};
+use crate::{Value, state};
 
 /// So many rows at each end of a table are read on trial.
 const SAMPLED_ROWS: usize = 100;
@@ -34,7 +36,7 @@ pub(super) fn start(fields: &Fields<'_>) -> Result<(), String> {
         let counts = stored.remove(name).unwrap_or_default();
         check_indexes(&open.declared).map_err(|why| open.named(why))?;
         check_layouts(open, &counts).map_err(|why| open.named(why))?;
-        update_catalog(open, &counts);
+        update_catalog(table, open, &counts);
         sample(table, open)?;
         table.finish(true)?;
     }
@@ -136,6 +138,11 @@ fn check_indexes(declared: &Declared) -> Result<(), String> {
 
 fn check_layouts(open: &Open, counts: &Counts) -> Result<(), String> {
     let (entry, new) = (open.entry.borrow(), open.declared.version);
+    if counts.len() >= MAX_VERSIONS && !counts.contains_key(&open.layout) {
+        return Err(format!(
+            "its rows have {MAX_VERSIONS} layouts, which is the most: first change or delete the oldest rows"
+        ));
+    }
     for number in counts.keys() {
         let Some(Layout { version, shape }) = entry.layouts.get(number) else {
             return Err(
@@ -168,7 +175,7 @@ fn check_layouts(open: &Open, counts: &Counts) -> Result<(), String> {
     Ok(())
 }
 
-fn update_catalog(open: &Open, counts: &Counts) {
+fn update_catalog(table: &dyn Typed, open: &Open, counts: &Counts) {
     let (old, version) = (open.entry.take(), open.declared.version);
     let mut new = Entry {
         key: open.keys.kinds.clone(),
@@ -179,26 +186,10 @@ fn update_catalog(open: &Open, counts: &Counts) {
     new.layouts
         .entry(open.layout)
         .or_insert(Layout { version, shape });
-    // What stands in for a field that rows lack may differ in a new layout.
-    let may_differ = |field: &&str| {
-        let lacks = |number| old.layouts[number].shape["properties"][field].is_null();
-        !old.layouts.contains_key(&open.layout) && counts.keys().any(lacks)
-    };
-    let state = if counts.is_empty() {
-        State::Ready
-    } else {
-        State::Filling
-    };
+    // `default_of` reads a row in the new layout.
+    open.entry.replace(new.clone());
     for index in &open.declared.indexes {
-        let kept = old.indexes.get(&index.name).filter(|it| {
-            (it.unique, it.version) == (index.is_unique, version)
-                && it.state != State::Failed
-                && !index.fields.iter().any(may_differ)
-        });
-        let progress = kept.cloned().unwrap_or_else(|| {
-            store::clear(&index.table(open.name));
-            index.progress(version, state)
-        });
+        let progress = take_over_index(table, open, index, &old, counts);
         new.indexes.insert(index.name.clone(), progress);
     }
     for gone in old
@@ -217,13 +208,80 @@ fn update_catalog(open: &Open, counts: &Counts) {
     open.entry.replace(new);
 }
 
+/// Clears an index unless this plugin would make the same entries.
+fn take_over_index(
+    table: &dyn Typed,
+    open: &Open,
+    index: &Index,
+    old: &Entry,
+    counts: &Counts,
+) -> Progress {
+    let version = open.declared.version;
+    let (mut defaults, mut is_plain) = (BTreeMap::new(), true);
+    for number in counts.keys() {
+        let layout = &old.layouts[number];
+        let is_current = layout.version == version;
+        for &field in &index.fields {
+            is_plain &= is_current && types::has_plain_field(&layout.shape, field);
+            // A type whose fields are hidden from the catalog seems to lack them all.
+            if is_current && *number != open.layout && types::may_lack(&layout.shape, field) {
+                let value = default_of(table, open, field).unwrap_or_default();
+                defaults.insert(field.to_owned(), key::json(&value));
+            }
+        }
+    }
+    let kept = old.indexes.get(&index.name).filter(|it| {
+        let before = |field| it.defaults.get(field).map_or("null", String::as_str);
+        (it.unique, it.version) == (index.is_unique, version)
+            && it.state != State::Failed
+            && (it.sdk == SDK || is_plain)
+            && defaults.iter().all(|(field, now)| before(field) == now)
+    });
+    let sdk = SDK.to_owned();
+    if let Some(kept) = kept.cloned() {
+        return Progress { sdk, ..kept };
+    }
+    store::clear(&index.table(open.name));
+    let state = if counts.is_empty() {
+        State::Ready
+    } else {
+        State::Filling
+    };
+    Progress {
+        unique: index.is_unique,
+        version,
+        sdk,
+        defaults,
+        state,
+        after: None,
+        reason: None,
+    }
+}
+
+/// Reads the first row without this field, since serde tells a default in no other way.
+fn default_of(table: &dyn Typed, open: &Open, field: &str) -> Option<Value> {
+    let renewed = |row: &_| parsed(&table.renewed(row).ok()?).ok();
+    let mut row = Pages::all(open.name, false).next(&open.store, 1)?;
+    let Value::Object(mut members) = renewed(&row)? else {
+        return None;
+    };
+    members.retain(|(name, _)| name != field);
+    (row.version, row.value) = (open.layout, Vec::new());
+    state::save(&Value::Object(members), &mut row.value).ok()?;
+    renewed(&row)?.get(field).cloned()
+}
+
 fn sample(table: &dyn Typed, open: &Open) -> Result<(), String> {
     let mut unread = usize::try_from(open.count()).unwrap_or(usize::MAX);
     for is_reversed in [false, true] {
         let mut pages = Pages::all(open.name, is_reversed);
         for wanted in (1..=unread.min(SAMPLED_ROWS)).rev() {
             if let Some(row) = pages.next(&open.store, wanted) {
-                table.renewed(&row)?;
+                let json = table.renewed(&row)?;
+                let indexes = open.declared.indexes.iter();
+                indexes
+                    .filter(|it| it.misses(open, &row.key, &json))
+                    .for_each(|it| open.clear_index(it, State::Filling));
             }
         }
         unread = unread.saturating_sub(SAMPLED_ROWS);

@@ -54,6 +54,20 @@ pub(super) fn can_index(row: &Shape, field: &str) -> bool {
         && member(row, field).is_some_and(|it| choices(it).into_iter().all(is_part))
 }
 
+pub(super) fn may_lack(row: &Shape, field: &str) -> bool {
+    row["properties"]
+        .get(field)
+        .is_none_or(|it| it["x-optional"] == true)
+}
+
+/// Whether all SDKs make the same part of an index of it.
+pub(super) fn has_plain_field(row: &Shape, field: &str) -> bool {
+    let shape = &row["properties"][field];
+    list(&row["required"]).iter().any(|it| it == field)
+        && shape["type"].is_string()
+        && shape["format"].is_null()
+}
+
 /// Says what `new` would lose or misread of the value at `path`.
 pub(super) fn check(old: &Shape, new: &Shape, path: &str) -> Result<(), String> {
     choices(old).into_iter().try_for_each(|old| {
@@ -94,10 +108,13 @@ fn is_as_wide(old: &Shape, new: &Shape) -> bool {
         (_, []) => true,
         (before, after) => !before.is_empty() && before.iter().all(|it| after.contains(it)),
     };
+    let was_bytes = matches!(old["format"].as_str(), Some("byte" | "base64"));
     has_names
         && least(new) <= least(old)
         && most(new) >= most(old)
-        && new.get("format").is_none_or(|it| *it == old["format"])
+        && new
+            .get("format")
+            .map_or(!was_bytes, |it| *it == old["format"])
 }
 
 fn check_items(old: &Shape, new: &Shape, path: &str) -> Result<(), String> {
@@ -113,15 +130,15 @@ fn check_items(old: &Shape, new: &Shape, path: &str) -> Result<(), String> {
 }
 
 fn check_fields(old: &Shape, new: &Shape, path: &str) -> Result<(), String> {
+    let others = &old["additionalProperties"];
+    if others.is_object() || old.get("properties").is_none() {
+        if new.get("properties").is_some() {
+            return Err(narrower(path));
+        }
+        check(others, &new["additionalProperties"], &format!("{path}[]"))?;
+    }
     let Some(fields) = old["properties"].as_object() else {
-        return match new.get("properties") {
-            Some(_) => Err(narrower(path)),
-            None => check(
-                &old["additionalProperties"],
-                &new["additionalProperties"],
-                &format!("{path}[]"),
-            ),
-        };
+        return Ok(());
     };
     for (name, before) in fields {
         let path = format!("{path}.{name}");
@@ -129,7 +146,10 @@ fn check_fields(old: &Shape, new: &Shape, path: &str) -> Result<(), String> {
         check(before, after, &path)?;
     }
     let mut required = list(&new["required"]).iter().filter_map(Shape::as_str);
-    match required.find(|it| !fields.contains_key(*it)) {
+    match required.find(|it| may_lack(old, it)) {
+        Some(name) if fields.contains_key(name) => {
+            Err(format!("`{path}.{name}` is no longer optional"))
+        }
         Some(name) => Err(format!(
             "`{path}.{name}` is new, and has no `#[serde(default)]`"
         )),

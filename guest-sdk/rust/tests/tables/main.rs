@@ -52,3 +52,16 @@ fn shop_follows_its_script() {
         assert_eq!(said, Vec::from_iter(expected), "{step}");
     }
 }
+
+#[test]
+fn the_shop_has_no_bounds_that_would_refuse_the_rows_of_other_sdks() {
+    let _shop = Harness::<Shop>::new();
+    for table in ["stock", "orders"] {
+        let entry = coracle_guest::store::get(".catalog", table.as_bytes()).unwrap();
+        let entry: Value = serde_json::from_slice(&entry.value).unwrap();
+        let fields = entry["layouts"]["1"]["type"]["properties"].as_object();
+        for shape in fields.unwrap().values() {
+            assert!(shape.as_object().unwrap().keys().eq(["type"]), "{shape}");
+        }
+    }
+}

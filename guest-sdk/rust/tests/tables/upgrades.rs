@@ -23,6 +23,17 @@ struct Noted<N> {
 #[derive(Serialize, Deserialize)]
 struct Empty {}
 
+#[derive(Serialize, Deserialize)]
+struct Ranked<const RANK: u8> {
+    price: u32,
+    #[serde(default = "rank::<RANK>")]
+    rank: u8,
+}
+
+fn rank<const RANK: u8>() -> u8 {
+    RANK
+}
+
 fn to_cents(version: u32, row: OldRow<'_>) -> Result<Item, Error> {
     assert_eq!(version, 1);
     let price = row.read::<Item>()?.price.checked_mul(100);
@@ -50,6 +61,13 @@ macro_rules! shops {
                     self.items.get_mut(&id).expect("the test has set it").price += by;
                 }
 
+                /// Makes the catalog say what another SDK would.
+                #[command]
+                fn respell(&mut self, from: String, to: String) {
+                    let json = catalog().to_string().replace(&from, &to);
+                    store::put(".catalog", b"items", 0, json.as_bytes());
+                }
+
                 #[query]
                 fn prices(&self) -> Vec<u32> {
                     self.items.iter().index("price").map(|it| it.1.price).collect()
@@ -65,6 +83,8 @@ shops! {
     Unique #[unique(price)] Item;
     Cents #[index(price)] #[version(2, to_cents)] Item;
     Notes Noted<Option<String>>;
+    Fifth #[index(price)] #[index(rank)] Ranked<5>;
+    Sixth #[index(price)] #[index(rank)] Ranked<6>;
 }
 
 /// Upgrades to a machine with these fields.
@@ -165,6 +185,7 @@ fn a_map_moves_into_its_table() {
         Ok(json!([5, 7, 7]))
     );
     stops(map.upgrade::<Unique>(), "two rows have 7");
+    stops(map.upgrade::<Cents>(), "version 1 first");
 }
 
 #[test]
@@ -188,8 +209,7 @@ fn a_row_migrates_once_and_is_stored_only_when_changed() {
 fn an_index_fills_beside_writes() {
     let mut shop = filled::<Plain>(0..1200).upgrade::<Unique>().unwrap();
     shop.fire("coracle_fill_indexes", ()).unwrap();
-    let progress =
-        json!({"unique": true, "version": 1, "state": "filling", "after": "0500000000000001f3"});
+    let progress = json!({"unique": true, "version": 1, "sdk": "rust", "state": "filling", "after": "0500000000000001f3"});
     assert_eq!(catalog()["indexes"]["price"], progress);
     refused(shop.call("prices", ()), "still filling");
     for id in [0, 1198] {
@@ -236,13 +256,59 @@ fn duplicates_fail_an_index_until_the_next_upgrade() {
 }
 
 #[test]
-fn a_new_layout_refills_only_indexes_on_fields_that_rows_lack() {
+fn an_index_follows_a_default_that_only_a_middle_row_takes() {
+    let mut shop = filled::<Plain>(0..201).upgrade::<Fifth>().unwrap();
+    shop.advance(0).unwrap();
+    for id in (0..100).chain(101..201) {
+        shop.call("raise", (id, 1)).unwrap();
+    }
+    let before = catalog();
+    shop.upgrade::<Fifth>().unwrap();
+    assert_eq!(catalog(), before);
+    let mut shop = shop.upgrade::<Sixth>().unwrap();
+    assert_eq!(catalog()["indexes"]["price"]["state"], "ready");
+    shop.advance(0).unwrap();
+    assert!(shop.state().items.by("rank", 6).map(|it| it.0).eq([100]));
+}
+
+#[test]
+fn an_index_follows_a_mended_migration() {
+    fn unconverted(_: u32, row: OldRow<'_>) -> Result<Item, Error> {
+        row.read()
+    }
     let shop = filled::<Plain>([1]);
     let mut shop =
-        upgrade!(shop, #[index(price)] #[index(note)] items: Table<u32, Noted<Option<u8>>>)
-            .unwrap();
+        upgrade!(shop, #[index(price)] #[version(2, unconverted)] items: Table<u32, Item>).unwrap();
     shop.advance(0).unwrap();
-    upgrade!(shop, #[index(price)] #[index(note)] items: Table<u32, Noted<Option<u16>>>).unwrap();
+    let mut shop = shop.upgrade::<Cents>().unwrap();
+    shop.advance(0).unwrap();
+    assert_eq!(shop.state().items.by("price", 100).count(), 1);
+}
+
+#[test]
+fn of_another_sdks_indexes_only_the_plain_ones_stay() {
+    let mut shop = filled::<Fifth>([1]);
+    shop.call("respell", ("rust", "go")).unwrap();
+    shop.upgrade::<Fifth>().unwrap();
     assert_eq!(catalog()["indexes"]["price"]["state"], "ready");
-    assert_eq!(catalog()["indexes"]["note"]["state"], "filling");
+    assert_eq!(catalog()["indexes"]["rank"]["state"], "filling");
+}
+
+#[test]
+fn types_that_only_other_sdks_have_are_compared() {
+    for (kind, more, words) in [
+        ("integer", r#""x-optional":true"#, "no longer optional"),
+        ("string", r#""format":"byte""#, "`row.note` takes fewer"),
+        (
+            "object",
+            r#""additionalProperties":{}"#,
+            "`row` takes fewer",
+        ),
+    ] {
+        let mut shop = filled::<Notes>([1]);
+        let kind = format!(r#""type":"{kind}""#);
+        shop.call("respell", (&kind, format!("{kind},{more}")))
+            .unwrap();
+        stops(shop.upgrade::<Notes>(), words);
+    }
 }
