@@ -58,6 +58,8 @@ def own_texts(crate: Crate) -> list[str]:
 
 def standard_texts(crate: Crate, rust: Path) -> list[str]:
     """For a crate that only names its licence."""
+    if crate["license"] == "0BSD":
+        return ["The BSD Zero Clause License asks for no notice.\n"]
     for choice in re.split(r" OR |/", crate["license"] or "no licence"):
         files = [rust / "licenses" / f"{it.strip('() ')}.txt" for it in re.split(" AND | WITH ", choice)]
         if all(it.exists() for it in files):

@@ -19,6 +19,10 @@ const SEEDS: &str = "200";
 const SEEDS_WITH_METHODS: &str = "40";
 const METHODS_FROM: u64 = 1_000_000_000_000_000_000;
 
+/// The same for fsms with rows.
+const SEEDS_WITH_ROWS: &str = "20";
+const ROWS_FROM: u64 = 3_000_000_000_000_000_000;
+
 /// Words of `coracle-sim` that ask for something else than a sweep.
 const OTHERS: [&str; 8] = [
     "--help",
@@ -52,7 +56,11 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
 pub(crate) fn test() -> Result<(), Failure> {
     let simulator = build_programs(&["coracle-sim"], Profile::Dev)?.join("coracle-sim");
     play_corpus(&mut with_commit(Command::new(&simulator)))?;
-    for (seeds, from) in [(SEEDS, 0), (SEEDS_WITH_METHODS, METHODS_FROM)] {
+    for (seeds, from) in [
+        (SEEDS, 0),
+        (SEEDS_WITH_METHODS, METHODS_FROM),
+        (SEEDS_WITH_ROWS, ROWS_FROM),
+    ] {
         let mut sweep = with_commit(Command::new(&simulator));
         sweep.args(["--seeds", seeds, "--twice", "--start"]);
         step(

@@ -52,6 +52,7 @@ pub(crate) const QUICK: Tier = Tier {
         ("tests/sim", ""),
         ("tests/sim", "seeds::a_few_seeds_with_methods"),
         ("tests/sim", "seeds::a_few_seeds_with_replicas"),
+        ("tests/sim", "seeds::a_few_seeds_with_rows"),
         ("tests/it", "access::"),
         ("tests/it", "alerts::"),
         ("tests/it", "answers::queries::"),

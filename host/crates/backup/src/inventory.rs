@@ -30,7 +30,7 @@ impl fmt::Display for Scope {
     }
 }
 
-/// A part of the directory at one index. Only that of the whole cluster has tokens, settings and features.
+/// A part of the directory at one index. Only that of the whole cluster has tokens, settings and all features.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Inventory {
     pub cluster: String,

@@ -122,17 +122,14 @@ async fn ask(shared: &Shared, to: NodeId, kind: u8, header: Bytes) -> Result<Ask
     Ok(Asking { guard, send, recv })
 }
 
-async fn read_status(limit: std::time::Duration, recv: &mut RecvStream) -> Result<u8, BulkError> {
+async fn read_status(limit: Duration, recv: &mut RecvStream) -> Result<u8, BulkError> {
     let mut status = [0];
     in_time(limit, recv.read_exact(&mut status)).await?;
     Ok(status[0])
 }
 
 /// A number as it stands before data: a length or an offset.
-pub(super) async fn read_number(
-    limit: std::time::Duration,
-    recv: &mut RecvStream,
-) -> Result<u64, BulkError> {
+pub(super) async fn read_number(limit: Duration, recv: &mut RecvStream) -> Result<u64, BulkError> {
     let mut number = [0; 8];
     in_time(limit, recv.read_exact(&mut number)).await?;
     Ok(u64::from_le_bytes(number))
