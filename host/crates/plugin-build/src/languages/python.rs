@@ -136,9 +136,9 @@ fn has_tables(folder: &Path) -> Result<bool, BuildError> {
     if !folder.join("coracle/tables.py").is_file() {
         return Ok(false);
     }
-    let declares = mentions(folder, &["Table["])?
+    let declares = mentions(folder, &[" Table[", ":Table[", ".Table[", "\"Table["])?
         && mentions(folder, &["= table(", "=table(", "coracle.table("])?;
-    Ok(declares || mentions(folder, &["dropped_tables=", "dropped_tables ="])?)
+    Ok(declares || mentions(folder, &["(dropped_tables", " dropped_tables="])?)
 }
 
 /// Reports what plain Python finds. Without a Python that can, the compiler finds the same, only later.

@@ -262,7 +262,7 @@ fn an_upload_with_more_rows_than_the_limit_is_refused() {
 fn the_limit_can_be_lowered_to_the_rows_and_not_below() {
     above_each_store(MODES, |rig| {
         rig.call(&["fill t 3"]);
-        assert_not_restored(rig.host(room_for(2)), Some(FailureClass::Memory));
+        assert_not_restored(outcome(rig.host(room_for(2))), Some(FailureClass::Memory));
         rig.done(room_for(3));
         let answers = rig.call(&["count t 001 5", "fill t 4", "pop t 1"]);
         assert_eq!(answers, ["5", "Memory", ""]);
