@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 /// Keys and their values.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Plain {
+    #[serde(default)]
     values: BTreeMap<String, String>,
 }
 

@@ -21,7 +21,7 @@
 //! | `consensus`, `peers` | the thread that decides and the one that writes the log; the way to the other nodes |
 //! | `known` | the directory, who leads, how the fsms are, what tenants use; whoever waits for a change waits here |
 //! | `rpc`, `settings`, `time` | requests, replies and failures between nodes; the settings in force; the time that the node goes by |
-//! | `alarm`, `clock`, `epochs`, `first_start`, `kept_file`, `queue`, `reserve`, `surroundings` | what needs nothing else |
+//! | `alarm`, `clock`, `epochs`, `first_start`, `kept_file`, `queue`, `reserve`, `row_store`, `surroundings` | what needs nothing else |
 
 mod alarm;
 mod assemble;
