@@ -253,7 +253,11 @@ impl Worker {
             applier.save_all(outbox)?;
         }
         let budget = Index::try_from(budget).unwrap_or(Index::MAX);
-        applier.apply_up_to(applier.applied().saturating_add(budget).min(last), outbox)?;
+        match applier.apply_up_to(applier.applied().saturating_add(budget).min(last), outbox) {
+            // Nobody needs the lost state of an fsm that is to be removed.
+            Err(Stop::Gone(_)) if applier.pass_to_end(outbox)? => {}
+            applied => applied?,
+        }
         // A saver that pauses until the next checkpoint might make the worker stand still at the one after that.
         let snapshots = applier.snapshots();
         snapshots.saver().set_urgent(snapshots.is_due(2));

@@ -114,9 +114,12 @@ impl Groups<'_> {
                 });
             }
             Event::SnapshotFetched { group, snapshot } => {
-                self.with(turn, group, |replica, turn| {
+                let is_hosted = self.with(turn, group, |replica, turn| {
                     replica.snapshot_fetched(turn, snapshot);
                 });
+                if !is_hosted {
+                    turn.out.retain.push((group, Vec::new()));
+                }
             }
             Event::SnapshotSent {
                 group,

@@ -56,7 +56,7 @@ use crate::server::settings::{LogControl, Settings, node_config};
 use crate::server::steward::Poller;
 use crate::server::steward::address_book::BookKeeper;
 use crate::server::steward::wishes::Executor;
-use crate::server::storage::{Storage, fill_random};
+use crate::server::storage::{Storage, fill_random, sound_floor};
 use crate::server::surroundings;
 
 /// A peer that is gone without a word is reported after so many election timeouts: groups that
@@ -151,7 +151,8 @@ pub(super) fn assemble(
     };
     for (group, recovered) in &recovered.groups {
         if recovered.kind(parts.node) == ReplicaKind::Full {
-            dispatch.start_worker(*group, &recovered.floor);
+            let floor = sound_floor(&parts.library.files, *group, &recovered.floor);
+            dispatch.start_worker(*group, &floor);
         }
     }
     parts.inbox.push(Event::Comparing(true));

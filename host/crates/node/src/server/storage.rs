@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
-use coracle_driver::{Disk, LogError, Recovered};
+use coracle_driver::{Disk, Floor, LogError, Recovered, SnapshotError, SnapshotStore as _};
 use coracle_log::{Level, Options, Reader, RealDisk, SnapshotFiles, Store};
-use coracle_proto::NodeId;
+use coracle_proto::{GroupId, NodeId};
 use tracing::{info, warn};
 
 use super::consensus::log_writer;
@@ -94,6 +94,24 @@ pub(super) fn open(config: &Config, metrics: Arc<Metrics>) -> anyhow::Result<Sto
         reader,
         recovered,
     })
+}
+
+/// The floor for a group's worker: without its snapshot, if that links damaged rows and the log is complete.
+///
+/// A worker would meet the damage only at some later read, and a sole replica has nobody to heal it.
+pub(super) fn sound_floor(files: &SnapshotFiles, group: GroupId, floor: &Floor) -> Floor {
+    let mut sound = floor.clone();
+    if let Some(snapshot) = floor.snapshot.as_ref().filter(|_| floor.base().is_some())
+        && files
+            .open(group, snapshot.last, &snapshot.digest)
+            .is_ok_and(|it| !it.files().is_empty())
+        && let Err(error @ (SnapshotError::Damaged { .. } | SnapshotError::Missing { .. })) =
+            files.verify(group, snapshot.last, &snapshot.digest)
+    {
+        warn!(%group, %error, "the rows are made again from the log");
+        sound.snapshot = None;
+    }
+    sound
 }
 
 /// An earlier release or an operator may have made the folder for all to read. Whoever cannot enter it reads nothing in it.

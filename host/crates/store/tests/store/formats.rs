@@ -24,7 +24,8 @@ fn sample(mut rows: Rows) -> Rows {
     remove(&mut rows, "orders", [3]);
     rows.put("orders", b"long", Row::new(300, &[7; 300]), u64::MAX)
         .unwrap();
-    rows.put("b\u{fc}cher", b"", Row::new(0, b""), u64::MAX).unwrap();
+    rows.put("b\u{fc}cher", b"", Row::new(0, b""), u64::MAX)
+        .unwrap();
     rows
 }
 

@@ -126,17 +126,7 @@ fn a_flipped_bit_gives_no_wrong_answer_and_heals() {
     let mut cluster = filled(3, "");
     checkpoint(&cluster);
     cluster.stop(3);
-    // A second flip through another link would mend the file.
-    let mut flipped = BTreeSet::new();
-    for file in row_files(&cluster, 3) {
-        let mut bytes = fs::read(&file).unwrap();
-        let middle = bytes.len() / 2;
-        if middle > 8192 && flipped.insert(file.metadata().unwrap().ino()) {
-            bytes[middle] ^= 1;
-            fs::write(file, bytes).unwrap();
-        }
-    }
-    assert!(!flipped.is_empty());
+    flip_bits(&cluster, 3);
 
     cluster.start_node(3);
 
@@ -149,4 +139,73 @@ fn a_flipped_bit_gives_no_wrong_answer_and_heals() {
     // Now no other node can answer in its place.
     (1..=2).for_each(|id| cluster.kill(id));
     read_on(&cluster, 3, Consistency::Stale, &(0..1100)).unwrap();
+}
+
+fn flip_bits(cluster: &Cluster, node: u64) {
+    // A second flip through another link would mend the file.
+    let mut flipped = BTreeSet::new();
+    for file in row_files(cluster, node) {
+        let mut bytes = fs::read(&file).unwrap();
+        let middle = bytes.len() / 2;
+        if middle > 8192 && flipped.insert(file.metadata().unwrap().ino()) {
+            bytes[middle] ^= 1;
+            fs::write(file, bytes).unwrap();
+        }
+    }
+    assert!(!flipped.is_empty());
+}
+
+fn cut_files(cluster: &Cluster, node: u64) {
+    for file in row_files(cluster, node) {
+        // A merge may have removed it.
+        if let Ok(file) = fs::File::options().write(true).open(file)
+            && file.metadata().unwrap().len() > 8192
+        {
+            file.set_len(8192).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_sole_node_makes_damaged_rows_again_from_its_complete_log() {
+    let mut cluster = Cluster::start_with(1, "\n[store]\nflush_bytes = 16384\n");
+    cluster.create_fsm(FSM, "rows", &[]);
+    fill(&cluster, 0..300);
+    checkpoint(&cluster);
+    fill(&cluster, 300..400);
+    cluster.stop(1);
+    flip_bits(&cluster, 1);
+    cluster.start_node(1);
+    assert_rows(&cluster, 0..400);
+}
+
+#[test]
+fn a_sole_replica_with_damaged_rows_takes_no_snapshot_and_can_be_removed() {
+    // It halts if it runs, and waits for a snapshot if it has to open the files.
+    for restarts in [false, true] {
+        let mut cluster = filled(1, "");
+        checkpoint(&cluster);
+        fill(&cluster, 1000..1001);
+        cut_files(&cluster, 1);
+        if restarts {
+            cluster.kill(1);
+            cluster.start_node(1);
+        } else {
+            let taken = cluster
+                .command(&["snapshot", FSM, "--timeout", "3s"])
+                .output();
+            assert!(!taken.unwrap().status.success());
+        }
+        eventually("the damage to show", || {
+            match cluster.fsm_status(1, FSM)?.state {
+                state @ (FsmState::Running | FsmState::Starting) => Err(state.to_string()),
+                _ => Ok(()),
+            }
+        });
+        cluster.coracle_ok(&["fsm", "remove", FSM]);
+        eventually("its files to go", || {
+            let left = row_files(&cluster, 1);
+            left.is_empty().then_some(()).ok_or(format!("{left:?}"))
+        });
+    }
 }

@@ -7,6 +7,7 @@ use super::rig::{Rig, spec};
 use crate::payload::Body;
 
 #[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "a test has few of them")]
 enum Step {
     Commands(Vec<(&'static str, Option<&'static str>)>),
     Host(Body),

@@ -176,6 +176,9 @@ impl Group {
         // A quarantine ends by a checkpoint of the others or with the fsm, and neither may wait for another leader.
         let cures = frees && (waiter.is_none() || *entry == Body::Retire);
         let is_let_in = cures && self.availability == Availability::Quarantined;
+        // With no other replica to heal it, a halted fsm can only be removed and restored.
+        let is_let_in =
+            is_let_in || (*entry == Body::Retire && self.availability == Availability::Halted);
         let refusal = self.unavailable().filter(|_| !is_let_in).or(full);
         // Whoever hears this tries again in a moment.
         let too_early = turn.shared.is_comparing.then_some(NotApplied::Transferring);

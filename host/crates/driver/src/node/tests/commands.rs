@@ -501,6 +501,15 @@ fn a_snapshot_that_was_fetched_for_an_earlier_replica_is_nothing_to_a_witness() 
 }
 
 #[test]
+fn a_snapshot_that_was_fetched_for_a_removed_replica_goes() {
+    let out = Bench::new(&[1, 2]).turn([Event::SnapshotFetched {
+        group: GROUP,
+        snapshot: snapshot(LogId::default()),
+    }]);
+    assert_eq!(out.retain, [(GROUP, Vec::new())]);
+}
+
+#[test]
 fn commands_to_a_halted_worker_are_refused_with_its_reason() {
     let mut bench = Bench::leading();
     let out = bench.turn([worker(Progress::Halted("host fault".into()))]);

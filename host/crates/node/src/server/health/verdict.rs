@@ -224,7 +224,8 @@ impl Trouble {
             ),
             Self::Stuck => (
                 "halted or waiting",
-                "the node's log says why; if it is so on all nodes, see `coracle fsm skip --help`",
+                "the node's log says why; if an entry stops it on all nodes, see `coracle fsm skip --help`. \
+                 Damaged files heal from another replica; without one, restart the node, or restore a backup",
             ),
         }
     }

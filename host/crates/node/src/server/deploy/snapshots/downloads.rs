@@ -113,8 +113,17 @@ impl Downloads {
         let written = tokio::spawn(async move {
             let _turn = turn;
             if let Err(reason) = this.write(whole, snapshot).await {
-                this.transfers.finds_damage(place.0, (last, digest)).await;
-                return Err(internal(reason));
+                return Err(
+                    match this.transfers.finds_damage(place.0, (last, digest)).await {
+                        true => Failure::not_applied(
+                            Code::Unavailable,
+                            format!(
+                                "the snapshot is damaged on this node: try again when it has healed, or ask another one ({reason})"
+                            ),
+                        ),
+                        false => internal(reason),
+                    },
+                );
             }
             this.kept(place, source).await
         });
