@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use coracle_contract::{Effect, Schema};
+use coracle_contract::{Effect, FILL_INDEXES, Schema};
 use coracle_proto::Index;
 
 use super::effects::Change;
@@ -87,7 +87,9 @@ impl Comparison {
             its.entry(command).or_default().push_back(outcome);
         }
         let mut note = |command: &Bytes, both: [Option<&Outcome>; 2]| {
-            if both[0] != both[1] {
+            // Two plugins fill different indexes, and only a failure of that is a loss.
+            let fills = command == FILL_INDEXES && !matches!(both[1], Some(Outcome::Failed(_)));
+            if both[0] != both[1] && !fills {
                 let describe = || ((index, command.clone()), both.map(|it| it.cloned()));
                 self.timers.add(describe);
             }
