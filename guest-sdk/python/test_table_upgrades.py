@@ -33,8 +33,8 @@ class Restores(unittest.TestCase):
     def test_refusals(self) -> None:
         old = filled(300, version=2)
         for reason, new in {
-            "not declared.*dropped_tables": machine_of(others=(Table[int, int], table())),
-            "has rows.*dropped_tables": machine_of(),
+            "not declared.*dropped_tables.*deletes its rows": machine_of(others=(Table[int, int], table())),
+            "has rows.*dropped_tables.*deletes its rows": machine_of(),
             r"keys are \(integer\)": build(key=str, version=2),
             "version 2.*knows them": build(),
             "version 2.*`migrate`": build(version=3),
@@ -46,6 +46,12 @@ class Restores(unittest.TestCase):
             self.assertRaisesRegex(Refused, f"the table users.*{reason}", upgraded, old, new)
         old._store.clear(b".catalog")
         self.assertRaisesRegex(Refused, "catalog lacks", upgraded, old, build(version=2))
+
+    def test_few_large_rows_are_tried(self) -> None:
+        tried: list[int] = []
+        old = put(filled(0), {key: User("a" * (40_000 if key else 70_000), key) for key in range(5)})
+        upgraded(old, build(version=2, migrate=lambda row, _: tried.append(row["age"])))
+        self.assertEqual(tried, [0, 4, 3])
 
     def test_a_type_may_only_widen(self) -> None:
         for value, narrow, wide in [
@@ -135,11 +141,17 @@ class Filling(unittest.TestCase):
         new = build(unique=["town"])
         for town, reason in ("a", "two rows have 'a'"), ("a" * 2000, "at most 1024"):
             club = upgraded(put(filled(2), {1: User(town)}), new)
-            club.advance(0)
+            self.assertRaisesRegex(Trap, f"users.town has failed.*{reason}.*upgrade again", club.advance, 0)
+            self.assertEqual([timer.dormant for timer in club.timers], [True])
             self.assertRaisesRegex(Refused, f"has failed.*{reason}", club.state.users.by("town").first)
             club = upgraded(put(club, {1: User("b")}), new)
             club.advance(0)
-            self.assertEqual(keys_of(club.state.users.by("town")), [0, 1])
+            self.assertEqual((keys_of(club.state.users.by("town")), club.timers), ([0, 1], []))
+
+    def test_a_failed_index_lets_the_others_fill(self) -> None:
+        club = upgraded(filled(2), build(unique=["town", "age"]))
+        self.assertRaisesRegex(Trap, "users.town has failed", club.advance, 0)
+        self.assertEqual(keys_of(club.state.users.by("age")), [0, 1])
 
     def test_an_index_follows_a_default_that_only_a_middle_row_takes(self) -> None:
         first = record(("n", int))
@@ -173,6 +185,6 @@ class Filling(unittest.TestCase):
     def test_an_unreadable_row_goes_only_if_it_can_have_no_entries(self) -> None:
         club = upgraded(filled(201), build(version=2, migrate=lambda row, _: {} if row["age"] == 100 else row, indexes=["age"]))
         self.assertRaisesRegex(Trap, "cannot be read", run, club, lambda it: it.users.__delitem__(100))
-        club.advance(0)
+        self.assertRaisesRegex(Trap, "has failed", club.advance, 0)
         run(club, lambda it: it.users.__delitem__(100))
         self.assertEqual(len(club.state.users), 200)

@@ -17,8 +17,8 @@ import (
 const (
 	catalogTable = ".catalog"
 	sdkName      = "go"
-	// sampledRows are read at each end of a table before it is taken over.
-	sampledRows = 100
+	// Each end of a table is tried up to the row that reaches either of these.
+	sampledRows, sampledBytes = 100, 64 << 10
 )
 
 type catalogEntry struct {
@@ -113,7 +113,7 @@ func (db *database) dropOthers(layouts map[string][]uint32, entries map[string]c
 		case isIndex || slices.Contains(db.dropped, name):
 			db.clear(name)
 		default:
-			db.must(faultf("the table `%s` has rows, and is not declared; keep it, or give coracle.DropTable(%[1]q) to Serve", name))
+			db.must(faultf("the table `%s` has rows, and is not declared; keep it, or give coracle.DropTable(%[1]q) to Serve, which deletes its rows", name))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
@@ -216,17 +216,20 @@ func (t *table) checkLayout(old catalogEntry, number uint32, own layoutRecord) *
 }
 
 func (t *table) sample() {
-	key := reflect.New(t.key).Elem()
-	read := func(most int, reverse bool) {
-		for stored := range firstStored(t.name, most, reverse) {
+	key, unread := reflect.New(t.key).Elem(), t.count()
+	for _, reverse := range []bool{false, true} {
+		size := 0
+		for stored := range firstStored(t.name, min(sampledRows, unread), reverse) {
 			t.db.must(t.readKey(stored.key, key))
 			row, wrong := t.decode(stored)
 			t.db.must(wrong)
 			t.checkEntries(stored.key, row)
+			unread--
+			if size += len(stored.value); size >= sampledBytes {
+				break
+			}
 		}
 	}
-	read(sampledRows, false)
-	read(min(sampledRows, t.count()-sampledRows), true)
 }
 
 // checkEntries has an index filled anew that misses a row, because the build before has read that otherwise.

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"reflect"
+	"slices"
 	"unsafe"
 )
 
@@ -176,26 +177,37 @@ func (t *table) mustBeReady(x *tableIndex) {
 	case indexFilling:
 		t.db.must(faultf("the index `%s` is still filling; try again later", x.table))
 	case indexFailed:
-		t.db.must(faultf("the index `%s` has failed: %s; then upgrade again", x.table, t.catalog.Indexes[x.name].Reason))
+		t.db.must(t.failure(x))
 	}
 }
 
-// fill is the timer method. It does one slice, and sets itself again if there is more.
+func (t *table) failure(x *tableIndex) *fault {
+	return faultf("the index `%s` has failed: %s; mend the rows, and upgrade again", x.table, t.catalog.Indexes[x.name].Reason)
+}
+
+// fill is the timer method. It does one slice, and sets itself again if there is more, or a failure to report.
 func (db *database) fill() {
-	hasWorked := false
+	if t, x := db.firstIndexIn(indexFilling); x != nil {
+		t.setState(x, t.fillSlice(x))
+	} else if t, x := db.firstIndexIn(indexFailed); x != nil {
+		// Operators see a dormant timer. The bug has a run of its own, or it would undo the record of the failure.
+		panic(t.failure(x).Error())
+	}
+	if _, x := db.firstIndexIn(indexFilling, indexFailed); x != nil {
+		list := binary.LittleEndian.AppendUint64(beginEffect("After", setEffect), uint64(max(now(), 1)))
+		running.effects = appendSized(list, fillIndexes)
+	}
+}
+
+func (db *database) firstIndexIn(states ...string) (*table, *tableIndex) {
 	for _, t := range db.tables {
 		for _, x := range t.indexes {
-			if !hasWorked && t.stateOf(x) == indexFilling {
-				t.setState(x, t.fillSlice(x))
-				hasWorked = true
-			}
-			if t.stateOf(x) == indexFilling {
-				list := binary.LittleEndian.AppendUint64(beginEffect("After", setEffect), uint64(max(now(), 1)))
-				running.effects = appendSized(list, fillIndexes)
-				return
+			if slices.Contains(states, t.stateOf(x)) {
+				return t, x
 			}
 		}
 	}
+	return nil, nil
 }
 
 // fillSlice returns how far the index has come.

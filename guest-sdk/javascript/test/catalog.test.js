@@ -22,7 +22,7 @@ test("an upgrade that would lose or misread rows is refused", () => {
   const it = filled(250);
   const failsAt = (n) => of(N, { version: 2, migrate: (row) => (row.n === n ? {} : row) });
   for (const [next, message] of [
-    [() => ({}), /t has rows.*droppedTables/],
+    [() => ({}), /t has rows.*droppedTables.*deletes its rows/],
     [of(N, {}, String), /keys of \(integer\), not \(string\)/],
     [of(N, { version: 2 }), /version 1. Add `migrate`/],
     [of({}), /row.n is gone/],
@@ -38,6 +38,16 @@ test("an upgrade that would lose or misread rows is refused", () => {
   assert.throws(() => filled(1, of({ "n?": Integer })).upgrade(of(N)), /no longer optional/);
   assert.throws(() => filled(1, of({ n: nullable(Integer) })).upgrade(of(N)), /takes fewer/);
   assert.equal(it.upgrade(() => ({}), { droppedTables: ["t"] }).upgrade(of(N)).harness.state.t.size, 0);
+});
+
+test("few large rows are tried", () => {
+  const [Row, tried] = [{ ...N, text: String }, []];
+  const migrate = (row) => {
+    tried.push(row.n);
+    return row;
+  };
+  filled(5, of(Row), (n) => ({ n, text: "a".repeat(n ? 40_000 : 70_000) })).upgrade(of(Row, { version: 2, migrate }));
+  assert.deepEqual(tried, [0, 4, 3]);
 });
 
 test("a wider type needs no migration, and an index follows a new default", () => {
@@ -87,12 +97,14 @@ test("an index fills between writes, and goes on after a restore that writes not
 test("a duplicate fails an index until the next upgrade", (context) => {
   context.mock.method(console, "error", () => {});
   const it = filled(200, of(N), (n) => ({ n: n % 199 })).upgrade(of(N, { unique: ["n"] }));
-  it.harness.advance(0);
+  assert.throws(() => it.harness.advance(0), /t.n has failed.*two rows have 0.*upgrade again/);
+  assert.deepEqual(it.harness.timers.map((timer) => timer.dormant), [true]);
   assert.throws(() => it.look(({ t }) => [...t.by("n")]), /has failed: t.n must be unique, and two rows have 0/);
   it.change(({ t }) => t.delete(0));
   const next = it.upgrade();
   next.harness.advance(0);
   assert.deepEqual(next.look(({ t }) => [...t.by("n", 0).keys()]), [199]);
+  assert.deepEqual(next.harness.timers, []);
 });
 
 test("large rows make short pages and slices, and an undeclared index is cleared", () => {
@@ -154,7 +166,7 @@ test("an unreadable row goes only if it can have no entries", (context) => {
   context.mock.method(console, "error", () => {});
   const it = filled(201).upgrade(of(N, { indexes: ["n"], version: 2, migrate: (row) => (row.n === 100 ? {} : row) }));
   assert.throws(() => it.change(({ t }) => t.delete(100)), /cannot be read/);
-  it.harness.advance(0);
+  assert.throws(() => it.harness.advance(0), /has failed/);
   assert.equal(it.change(({ t }) => t.delete(100)), true);
 });
 

@@ -204,7 +204,7 @@ impl<M: Machine> Harness<M> {
         if M::EXPORTS.has_tables && !N::EXPORTS.has_tables {
             if let Some(name) = store::tables().keys().find(|it| !it.starts_with('.')) {
                 return Err(Error::new(format!(
-                    "table `{name}`: it has rows, and the machine has no tables: keep it, or make it a `DroppedTable`"
+                    "table `{name}`: it has rows, and the machine has no tables: keep it, or make it a `DroppedTable`, which deletes its rows"
                 )));
             }
             store::clear(CATALOG);

@@ -69,6 +69,8 @@ func TestAnUpgradeThatWouldLoseRowsIsRefused(t *testing.T) {
 	} {
 		failsWith(t, h.Upgrade(main), words)
 	}
+	failsWith(t, h.Upgrade(serving[struct{}]()), "deletes its rows")
+	failsWith(t, h.Upgrade(serving[fleet]()), "deletes its rows")
 	h.must(h.Upgrade(serving[indexed[dollars]]()))
 	h.Advance(0)
 	h.must(h.Upgrade(serving[struct{}](coracle.DropTable("Rows"))))
@@ -89,6 +91,27 @@ func TestARowMigratesOnceAndIsStoredOnlyWhenChanged(t *testing.T) {
 		same(t, h.world.Store.Writes, 0)
 		failsWith(t, h.Upgrade(former), "has rows of version 2")
 	}
+}
+
+// A reported row notes in migrated that it was read.
+type reported struct {
+	N    int
+	Text string
+}
+
+var migrated []int
+
+func (r *reported) Migrate(*coracle.Old) error {
+	migrated = append(migrated, r.N)
+	return nil
+}
+
+func TestFewLargeRowsAreTried(t *testing.T) {
+	sizes := []int{70_000, 1, 1, 40_000, 40_000}
+	h := withRows(t, len(sizes), func(n int) reported { return reported{n, strings.Repeat("x", sizes[n])} })
+	migrated = nil
+	h.must(h.Upgrade(serving[second[reported]]()))
+	same(t, migrated, []int{0, 4, 3})
 }
 
 func TestAMapMovesIntoATable(t *testing.T) {
@@ -140,12 +163,17 @@ func TestLargeRowsComeInSmallSlices(t *testing.T) {
 func TestADuplicateFailsAnIndexUntilTheNextRestore(t *testing.T) {
 	h := withRows(t, 3, func(n int) dollars { return dollars{n % 2} })
 	h.must(h.Upgrade(serving[unique]()))
-	h.Advance(0)
+	trap := h.TryAdvance(0)
+	for _, words := range []string{"`Rows.N` has failed", "two rows have 0", "upgrade again"} {
+		failsWith(t, trap, words)
+	}
+	same(t, len(h.Timers()) == 1 && h.Timers()[0].Dormant, true)
 	failsWith(t, try(h, "ask", func(s *unique) { s.Rows.By("N").First() }), "has failed")
 	change(h, func(s *unique) { s.Rows.Get(0).N = 9 })
 	h.Restore()
 	h.Advance(0)
 	change(h, func(s *unique) { same(t, keysOf(s.Rows.By("N")), []int{2, 1, 0}) })
+	same(t, len(h.Timers()), 0)
 }
 
 func TestAnIndexFollowsTheDefaultOfAFieldThatRowsLack(t *testing.T) {

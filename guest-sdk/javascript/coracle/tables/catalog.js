@@ -14,8 +14,8 @@ import { HostTable, MAX_LAYOUTS } from "./store.js";
 
 const CATALOG = ".catalog";
 
-/** So many rows are tried at each end of a table. */
-const SAMPLE = 100;
+/** Each end of a table is tried up to the row that reaches one of these. */
+const [SAMPLE_ROWS, SAMPLE_BYTES] = [100, 64 << 10];
 
 /**
  * Takes over the host's tables, or throws a StateError.
@@ -31,7 +31,10 @@ export function open(store, declared, dropped) {
   for (const name of present.keys()) {
     if (name.startsWith(".") || tables.includes(name) || (indexes.includes(name) && ownIndexes.includes(name))) continue;
     if (indexes.includes(name) || dropped.includes(name)) new HostTable(store, name).clear();
-    else throw new StateError(`the table ${name} has rows, and this build lacks it. To delete them, add \`static droppedTables = ["${name}"]\``);
+    else {
+      const remedy = `Keep it, or add \`static droppedTables = ["${name}"]\`, which deletes its rows`;
+      throw new StateError(`the table ${name} has rows, and this build lacks it. ${remedy}`);
+    }
   }
   for (const name of entries.keys()) if (!tables.includes(name)) catalog.remove(toLetters(name));
   for (const rows of declared) {
@@ -94,9 +97,9 @@ export function record(rows) {
 
 /** Throws a StateError unless the first and last rows can be read. An index that misses one fills anew. @param {Rows} rows */
 export function sample(rows) {
-  const count = rows.count();
+  let unread = rows.count();
   for (const reverse of [false, true]) {
-    let left = Math.min(SAMPLE, reverse ? count - SAMPLE : count);
+    let [left, bytes] = [Math.min(SAMPLE_ROWS, unread), 0];
     if (left <= 0) return;
     for (const stored of rows.host.scan({ reverse })) {
       try {
@@ -110,7 +113,9 @@ export function sample(rows) {
       } catch (error) {
         throw new StateError(`${messageOf(error)}. Correct the table's types or its \`migrate\``);
       }
-      if (--left === 0) break;
+      unread--;
+      bytes += stored.value.length;
+      if (--left === 0 || bytes >= SAMPLE_BYTES) break;
     }
   }
 }

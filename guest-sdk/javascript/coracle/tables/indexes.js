@@ -91,8 +91,12 @@ export class Index {
   }
 
   checkReady() {
-    const { state, reason } = this.status;
+    const { state } = this.status;
     if (state === "filling") throw new TableRefusal(`the index ${this.fullName} is still filling: try again later`);
-    if (state === "failed") throw new TableRefusal(`the index ${this.fullName} has failed: ${reason}. Change the rows, and upgrade again`);
+    if (state === "failed") throw new TableRefusal(this.failure());
+  }
+
+  failure() {
+    return `the index ${this.fullName} has failed: ${this.status.reason}. Change the rows, and upgrade again`;
   }
 }

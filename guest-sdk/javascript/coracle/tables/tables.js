@@ -33,9 +33,11 @@ export class Tables {
     result: { type: "null" },
     read: () => ({}),
     code: () => {
-      const index = this.filling();
+      const [index, failed] = [this.filling(), this.#firstIn("failed")];
       if (index) fillSlice(index);
-      if (this.filling()) callAgain(this.filler.name);
+      // Operators see a dormant timer. The bug has a run of its own, or it would undo the record of the failure.
+      else if (failed) throw new TypeError(failed.failure());
+      if (this.filling() || this.#firstIn("failed")) callAgain(this.filler.name);
     },
   };
 
@@ -46,7 +48,12 @@ export class Tables {
 
   /** The next index to fill. */
   filling() {
-    return this.#all.flatMap((rows) => rows.indexes).find((it) => it.status.state === "filling");
+    return this.#firstIn("filling");
+  }
+
+  /** @param {string} state */
+  #firstIn(state) {
+    return this.#all.flatMap((rows) => rows.indexes).find((it) => it.status.state === state);
   }
 
   /**

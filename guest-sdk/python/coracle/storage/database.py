@@ -13,7 +13,7 @@ from ..state import Saved, reader_of, unlimited
 from ..tables import Table, databases
 from .filling import fill_slice
 from .held import kept_by
-from .indexes import FILLING, Index
+from .indexes import FAILED, FILLING, Index
 from .rows import Rows
 from .shapes import Shape
 from .store import Store
@@ -94,16 +94,24 @@ class Database:
                     refuse(name, f"{wrong}; mend the state's map in `@machine(migrate=...)`")
         return saved._replace(json=fields)
 
-    def filling(self) -> list[tuple[Rows, Index]]:
+    def indexes_in(self, *states: str) -> list[tuple[Rows, Index]]:
         indexes = [(rows, index) for rows in self.rows.values() for index in rows.shape.indexes.values()]
-        return [(rows, index) for rows, index in indexes if rows.record["indexes"][index.name]["state"] == FILLING]
+        return [(rows, index) for rows, index in indexes if rows.record["indexes"][index.name]["state"] in states]
+
+    def filling(self) -> list[tuple[Rows, Index]]:
+        return self.indexes_in(FILLING)
 
 
 @timer
 def fill_indexes(self: object) -> None:
     """Fills a slice of a new index."""
     assert running.database and running.effects is not None, "a timer calls it"
-    for rows, index in running.database.filling()[:1]:
-        fill_slice(rows, index)
-    if running.database.filling():
+    if filling := running.database.filling():
+        fill_slice(*filling[0])
+    elif failed := running.database.indexes_in(FAILED):
+        # Operators see a dormant timer. The bug has a run of its own, or it would undo the record of the failure.
+        rows, index = failed[0]
+        reason = rows.record["indexes"][index.name].get("reason")
+        raise RuntimeError(f"the index {index.title} has failed: {reason}. Mend the rows, and upgrade again")
+    if running.database.indexes_in(FILLING, FAILED):
         running.effects.append(setting(host.environment.time(), FILL.encode()))

@@ -15,8 +15,9 @@ from .store import MAX_LAYOUTS, Span, Store, layouts_in_use, scanned
 
 CATALOG = b".catalog"
 SDK = "python"
-# So many rows are read at each end of a table.
+# Each end of a table is read up to the row that reaches either number.
 SAMPLE = 100
+SAMPLE_BYTES = 64 << 10
 MIGRATE = "raise the table's `version`, and give it a `migrate`"
 
 
@@ -35,7 +36,7 @@ def take_over(store: Store, tables: dict[str, Rows], dropped: Sequence[str]) -> 
     others = [name for name in used if name not in tables and not name.startswith(".")]
     for name in others:
         if name not in indexes and name not in dropped:
-            refuse(name, f'it has rows, and is not declared: declare it, or delete them with `@machine(dropped_tables=["{name}"])`')
+            refuse(name, f'it has rows, and is not declared: declare it, or add `@machine(dropped_tables=["{name}"])`, which deletes its rows')
     kept = {index for name, rows in tables.items() for index in plan(rows, records.get(name, {}), used.get(name, []))}
     for name in others:
         if name not in kept:
@@ -124,10 +125,14 @@ def check(shape: Shape, old: Json, used: list[str]) -> None:
 
 
 def sample(rows: Rows) -> Iterator[tuple[bytes, object]]:
-    count = rows.count()
-    for reverse, most in (False, min(count, SAMPLE)), (True, min(max(count - SAMPLE, 0), SAMPLE)):
+    unread = rows.count()
+    for reverse in False, True:
+        most, size = min(unread, SAMPLE), 0
         for row in islice(scanned(rows.store, rows.shape.table, Span(reverse=reverse), most), most):
             try:
                 yield row[0], rows.decoded(*row)
             except Unreadable as wrong:
                 refuse(rows.shape.name, f"{wrong}: mend the type or the migration, or {MIGRATE}")
+            unread, size = unread - 1, size + len(row[2])
+            if size >= SAMPLE_BYTES:
+                break

@@ -89,7 +89,7 @@ class Harness(Generic[M]):
             return self._database.open(make)
         for name, contents in self._store.contents.items():
             if contents.rows and not name.startswith(b"."):
-                raise Refused(f"the table {name.decode().partition('.')[0]} has rows: declare it, or name it in `dropped_tables`")
+                raise Refused(f"the table {name.decode().partition('.')[0]} has rows: declare it, or name it in `dropped_tables`, which deletes its rows")
         self._store.contents.clear()
         return make()
 

@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 
 use serde::Serialize;
 
+use super::catalog::State;
 use super::index::{Index, fill_slice};
 use super::open::Open;
 use super::restore;
@@ -186,16 +187,21 @@ fn fill<M: Methods>(
 ) -> Result<(), Failure> {
     call.next_name()?;
     if let (Target::Change(machine, context), Some(tables)) = (target, M::TABLES) {
-        let next = || {
+        let first = |state| {
             tables.of(machine).flatten().find_map(|table| {
                 let open = table.slot().get()?;
-                Some((table, open, open.filling()?))
+                Some((table, open, open.first_index_in(state)?))
             })
         };
-        if let Some((table, open, index)) = next() {
+        if let Some((table, open, index)) = first(State::Filling) {
             fill_slice(table, open, index, context);
+        } else if let Some((_, open, index)) = first(State::Failed) {
+            // Operators see a dormant timer. The bug has a run of its own, or it would undo the record of the failure.
+            let name = index.table(open.name);
+            let why = open.progress(index).reason.unwrap_or_default();
+            panic!("the index `{name}` has failed: {why}. Mend the rows, and upgrade again");
         }
-        if next().is_some() {
+        if first(State::Filling).is_some() || first(State::Failed).is_some() {
             context.set_timer(context.time(), FILL.as_bytes());
         }
     }

@@ -99,9 +99,9 @@ impl Open {
         all.filter(|(_, it)| self.progress(it).state != State::Failed)
     }
 
-    pub(super) fn filling(&self) -> Option<&Index> {
+    pub(super) fn first_index_in(&self, state: State) -> Option<&Index> {
         let mut all = self.declared.indexes.iter();
-        all.find(|it| self.progress(it).state == State::Filling)
+        all.find(|it| self.progress(it).state == state)
     }
 
     /// Adds, replaces or deletes a row.

@@ -12,8 +12,9 @@ use super::types;
 use crate::store::{self, MAX_VERSIONS, Store};
 use crate::{Value, state};
 
-/// So many rows at each end of a table are read on trial.
+/// Each end of a table is tried up to the row that reaches either of these.
 const SAMPLED_ROWS: usize = 100;
+const SAMPLED_BYTES: usize = 64 << 10;
 
 /// The machine's tables by name. A dropped one is none.
 type Fields<'a> = [(&'static str, Option<&'a dyn Typed>)];
@@ -104,7 +105,7 @@ fn drop_others(fields: &Fields<'_>, stored: &BTreeMap<String, Counts>) -> Result
             Some((_, None)) => store::clear(name),
             None => {
                 return Err(format!(
-                    "table `{name}`: it has rows, and is not declared: keep it, or delete them with the field `{name}: DroppedTable`"
+                    "table `{name}`: it has rows, and is not declared: keep it, or add the field `{name}: DroppedTable`, which deletes its rows"
                 ));
             }
         }
@@ -274,7 +275,7 @@ fn default_of(table: &dyn Typed, open: &Open, field: &str) -> Option<Value> {
 fn sample(table: &dyn Typed, open: &Open) -> Result<(), String> {
     let mut unread = usize::try_from(open.count()).unwrap_or(usize::MAX);
     for is_reversed in [false, true] {
-        let mut pages = Pages::all(open.name, is_reversed);
+        let (mut pages, mut bytes) = (Pages::all(open.name, is_reversed), 0);
         for wanted in (1..=unread.min(SAMPLED_ROWS)).rev() {
             if let Some(row) = pages.next(&open.store, wanted) {
                 let json = table.renewed(&row)?;
@@ -282,9 +283,13 @@ fn sample(table: &dyn Typed, open: &Open) -> Result<(), String> {
                 indexes
                     .filter(|it| it.misses(open, &row.key, &json))
                     .for_each(|it| open.clear_index(it, State::Filling));
+                unread -= 1;
+                bytes += row.value.len();
+                if bytes >= SAMPLED_BYTES {
+                    break;
+                }
             }
         }
-        unread = unread.saturating_sub(SAMPLED_ROWS);
     }
     Ok(())
 }

@@ -123,6 +123,8 @@ fn restore_refuses_what_would_lose_rows() {
     let shop = filled::<Indexed>([1, 300]);
     stops(upgrade!(shop, other: Table<u32, Item>), "is not declared");
     stops(upgrade!(shop, other: u32), "has no tables");
+    stops(upgrade!(shop, other: Table<u32, Item>), "deletes its rows");
+    stops(upgrade!(shop, other: u32), "deletes its rows");
     stops(upgrade!(shop, items: Table<String, Item>), "its keys were");
     stops(upgrade!(shop, items: Table<f32, Item>), "its key must be");
     stops(
@@ -156,6 +158,26 @@ fn restore_refuses_what_would_lose_rows() {
     );
     assert!(upgrade!(shop, items: Table<u64, Item<Option<i64>>>).is_ok());
     assert!(upgrade!(filled::<Cents>([]), items: Table<String, Empty>).is_ok());
+}
+
+#[test]
+fn few_large_rows_are_tried() {
+    fn narrowed(_: u32, row: OldRow<'_>) -> Result<Item<u8>, Error> {
+        let price = row.read::<Noted<String>>()?.price.try_into();
+        Ok(Item {
+            price: price.map_err(|_| Error::new("too dear"))?,
+        })
+    }
+    let is_tried = |&unreadable: &u32| {
+        let mut shop = Harness::<Notes>::new();
+        for (id, bytes) in (0..).zip([70_000, 1, 1, 40_000, 40_000]) {
+            let price = if id == unreadable { u32::MAX } else { 1 };
+            let note = "n".repeat(bytes);
+            shop.call("set", (id, Noted { price, note })).unwrap();
+        }
+        upgrade!(shop, #[version(2, narrowed)] items: Table<u32, Item<u8>>).is_err()
+    };
+    assert_eq!(Vec::from_iter((0..5).filter(is_tried)), [0, 3, 4]);
 }
 
 #[test]
@@ -247,12 +269,17 @@ fn large_rows_make_short_slices() {
 #[test]
 fn duplicates_fail_an_index_until_the_next_upgrade() {
     let mut shop = filled::<Indexed>([4, 4]).upgrade::<Unique>().unwrap();
-    shop.advance(0).unwrap();
+    let trap = shop.advance(0).unwrap_err().to_string();
+    for words in ["`items.price`", "two rows have 4", "upgrade again"] {
+        assert!(trap.contains(words), "{trap}");
+    }
+    assert!(shop.timers()[0].dormant);
     shop.call("raise", (0, 1)).unwrap();
     refused(shop.call("prices", ()), "two rows have 4");
     shop = shop.upgrade().unwrap();
     shop.advance(0).unwrap();
     assert_eq!(shop.call("prices", ()), Ok(json!([4, 5])));
+    assert_eq!(shop.timers(), []);
 }
 
 #[test]

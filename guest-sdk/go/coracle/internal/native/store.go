@@ -51,7 +51,7 @@ func (s *Store) Undo() {
 func (s *Store) Abandon() error {
 	for _, table := range slices.Sorted(maps.Keys(s.tables)) {
 		if !strings.HasPrefix(table, ".") {
-			return fmt.Errorf("the table `%s` has rows, and the machine has no tables; declare it, or coracle.DropTable(%[1]q)", table)
+			return fmt.Errorf("the table `%s` has rows, and the machine has no tables; declare it, or coracle.DropTable(%[1]q), which deletes its rows", table)
 		}
 		s.Clear(table)
 	}
