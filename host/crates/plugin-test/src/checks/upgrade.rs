@@ -25,11 +25,15 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
     for place in places(history, MAX_UPGRADES).filter(|place| *place > 0 || !lab.has_hooks()) {
         let calls = history.events[done..place].iter();
         for (event, answer) in calls.zip(&history.answers[done..]) {
+            // A query leaves no trace, and one that is meant for the new build may trap in the older.
+            if event.call.kind == Kind::Query {
+                continue;
+            }
             let same = match event.run(&mut subject, 0) {
                 Ok(older) => older.is_ok() == answer.is_ok(),
                 Err(fault) => of_guest(fault).map(|_| false)?,
             };
-            if !same && event.call.kind != Kind::Query {
+            if !same {
                 // From here on the two have another history, so another state is no wonder.
                 return Ok(Finding::Good(format!(
                     "the older build's state is taken over at {tried} points; only one of the two accepts {}, so the rest is not compared",
