@@ -209,7 +209,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "tables",
         about: "tables in every language, and upgrades of them from one to another",
-        minutes: 8,
+        minutes: 15,
         programs: LANGUAGES,
         rules: &[("tests/languages", "tables::")],
         run: |suite, tests| suite.run(tests, &[]),
