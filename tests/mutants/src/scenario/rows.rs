@@ -27,7 +27,13 @@ pub(super) fn scans() -> Outcome {
     SCANS.into_iter().try_for_each(|(command, result)| {
         let is_right = Rig::with_rows()?.outcome(command, 0) == Some((list(result), false));
         rule(is_right, "rows: a scan does not give what was written")
-    })
+    })?;
+    // Only behind the flush of an image does a write flush nothing, so that the deletion flushes its own row.
+    let mut rig = Rig::with_rows()?;
+    rig.batch(&["count t a 1"]);
+    rig.checkpoint();
+    rig.batch(&["count t b 1;erase t b"]);
+    rule(has_first_row(&mut rig), "rows: a deleted one returns")
 }
 
 /// More rows than there is room for.
