@@ -13,6 +13,7 @@ mod gate;
 mod image;
 mod limits;
 mod machine;
+mod message;
 mod method;
 mod printable;
 pub mod rows;
@@ -27,6 +28,11 @@ pub use gate::{Gate, is_first_epoch};
 pub use image::{Generation, Image, PAGE_BYTES, Page, Pages};
 pub use limits::{LimitGivenTwice, Limits, UnknownLimit};
 pub use machine::{Machine, MachineSpec, Machines, Reply, Sink, Source};
+pub use message::{
+    Callback, FSM_CALLER_PREFIX, LINK_TOPIC_PREFIX, MAX_ANSWER_BYTES, MAX_LINK_NAME_BYTES,
+    MAX_MESSAGE_BYTES, Message, MessageAnswer, MessageOutcome, SendError, answered_link,
+    is_link_name, takes_answers,
+};
 pub use method::{
     Effect, Ending, MAX_TOPIC_BYTES, Origin, Returned, is_topic, method_of, read_returns,
 };

@@ -6,13 +6,14 @@
 //! effect:   0 u8 | topic bytes | data bytes      an event
 //!           1 u8 | due u64 | command bytes       sets or moves a timer
 //!           2 u8 | command bytes                 cancels it
+//!           3 u8 | link bytes | command bytes | when u8 | unless that is 0: callback bytes      a message
 //! bytes:    len u32 | so many bytes              little-endian, unpadded
 //! ```
 
 use bytes::Bytes;
 
 use crate::frame::{Reader, within};
-use crate::{FrameError, Limits};
+use crate::{Callback, FrameError, Limits, Message};
 
 /// The most bytes that a topic may have. Part of the semantics.
 pub const MAX_TOPIC_BYTES: usize = 256;
@@ -108,6 +109,8 @@ pub enum Effect {
     Set { due: u64, command: Bytes },
     /// Removes the timer with this command, if there is one.
     Cancel { command: Bytes },
+    /// Sends a call on a link.
+    Send(Message),
 }
 
 impl Effect {
@@ -116,6 +119,7 @@ impl Effect {
         match self {
             Self::Emit { topic, data } => topic.len() + data.len(),
             Self::Set { command, .. } | Self::Cancel { command } => command.len(),
+            Self::Send(message) => message.size(),
         }
     }
 }
@@ -222,6 +226,18 @@ fn read_effects(
             [2] => Effect::Cancel {
                 command: counted(reader, EFFECT_OVERHEAD)?,
             },
+            [3] => Effect::Send(Message {
+                link: counted(reader, EFFECT_OVERHEAD)?,
+                command: counted(reader, 0)?,
+                callback: match reader.array()? {
+                    [0] => None,
+                    [when @ (1 | 2)] => Some(Callback {
+                        command: counted(reader, 0)?.to_vec(),
+                        takes_success: when == 2,
+                    }),
+                    _ => return Err(FrameError::Effect { ordinal, kind: 3 }),
+                },
+            }),
             [kind] => return Err(FrameError::Effect { ordinal, kind }),
         });
     }

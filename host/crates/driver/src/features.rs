@@ -67,6 +67,8 @@ features! {
     CreateMany = "create-many",
     /// Plugins that import the interface `store`, and with them snapshots that have rows; the limit and the quota `store_bytes`.
     Store = "store",
+    /// The directory, logs and snapshots may have [links](crate::links); the quota `message_bytes`.
+    Messages = "messages",
 }
 
 impl Feature {

@@ -15,6 +15,7 @@ pub mod events;
 pub mod features;
 pub mod fsm;
 mod hasher;
+pub mod links;
 mod log;
 mod node;
 pub mod payload;

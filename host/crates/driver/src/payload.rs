@@ -10,6 +10,8 @@
 //! Create, Activate:  a MachineSpec in postcard
 //! Checkpoint, Export, Retire, Rewind, RewindWithHooks, Start: nothing
 //! CreateFrom:        digest of the image [32] and a MachineSpec, in postcard
+//! Delivery:          a DeliveryHeader in postcard | frame           the messages of a link, which are commands
+//! Link:              a LinkEntry in postcard
 //! Epoch:             epoch u32
 //! Restore:           digest of the image [32] | fresh u8
 //! Rollback:          a Rollback in postcard
@@ -20,13 +22,20 @@
 //!
 //! The frame is built once, here, and goes unchanged to the wire, the log and the guest.
 
-use coracle_contract::{Digest, FrameError, Gate, MachineSpec, read_commands, write_commands};
+mod reader;
+
+use coracle_contract::{
+    Digest, FSM_CALLER_PREFIX, FrameError, Gate, MachineSpec, is_link_name, read_commands,
+    write_commands,
+};
 use std::fmt;
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes};
 use coracle_proto::{Index, NodeId};
 
+use self::reader::Reader;
+use crate::links::{DeliveryHeader, LinkEntry};
 use crate::rollback::{Rollback, StateAfter};
 use crate::task::Command;
 use crate::{Proposal, Run, Sequence};
@@ -63,6 +72,8 @@ const ORDERED_TIMERS: u8 = 13;
 const REWIND_WITH_HOOKS: u8 = 14;
 const CREATE_FROM: u8 = 15;
 const START: u8 = 16;
+const DELIVERY: u8 = 17;
+const LINK: u8 = 18;
 
 const HAS_KEY: u8 = 1;
 const HAS_CALLER: u8 = 2;
@@ -156,6 +167,8 @@ pub enum Body {
     },
     /// Set the timer of `on_start`, for a state that was restored without an entry. Only with the feature `restores`.
     Start,
+    /// Change a link, or settle its messages. Only with the feature `messages`.
+    Link(LinkEntry),
 }
 
 impl Body {
@@ -178,6 +191,8 @@ pub struct Batch {
     tentative: Vec<usize>,
     bodies: Vec<Range<usize>>,
     frame: Bytes,
+    /// Only with the feature `messages`.
+    delivery: Option<Box<DeliveryHeader>>,
 }
 
 /// What the host keeps beside the commands of a run.
@@ -199,6 +214,47 @@ pub struct CommandHeader {
 }
 
 impl Batch {
+    /// The messages of a link, as one run.
+    pub(crate) fn of_messages<'a>(
+        header: DeliveryHeader,
+        commands: impl ExactSizeIterator<Item = &'a [u8]>,
+    ) -> Result<Self, PayloadError> {
+        let mut frame = Vec::new();
+        write_commands(&mut frame, commands);
+        Self::of_delivery(header, frame.into())
+    }
+
+    fn of_delivery(header: DeliveryHeader, frame: Bytes) -> Result<Self, PayloadError> {
+        let bodies = bodies_of(&frame, header.span.digests.len())?;
+        if bodies.len() > MAX_GROUP_COMMANDS || !is_link_name(&header.sender.fsm) {
+            return Err(PayloadError::Run { ordinal: 0 });
+        }
+        let caller = Some(format!("{FSM_CALLER_PREFIX}{}", header.sender.fsm).into_bytes());
+        let sequence = Sequence {
+            session: [0; 16],
+            since: 0,
+            first: header.span.first,
+            acknowledged: header.acknowledged,
+            strict: false,
+        };
+        Ok(Self {
+            headers: vec![CommandHeader { key: None, caller }; bodies.len()],
+            runs: vec![RunHeader {
+                ordinals: 0..bodies.len(),
+                sequence,
+            }],
+            tentative: Vec::new(),
+            bodies,
+            frame,
+            delivery: Some(Box::new(header)),
+        })
+    }
+
+    /// Where its commands come from, if they are messages. Their run then belongs to no client's session.
+    pub fn delivery(&self) -> Option<&DeliveryHeader> {
+        self.delivery.as_deref()
+    }
+
     /// How many commands; never 0.
     pub fn len(&self) -> usize {
         self.headers.len()
@@ -253,7 +309,7 @@ impl Batch {
     /// The same commands of the same callers, without keys and sessions.
     pub(crate) fn unkeyed(mut self) -> Self {
         self.headers.iter_mut().for_each(|it| it.key = None);
-        (self.runs, self.tentative) = (Vec::new(), Vec::new());
+        (self.runs, self.tentative, self.delivery) = (Vec::new(), Vec::new(), None);
         self
     }
 
@@ -410,6 +466,10 @@ fn put_run(out: &mut Vec<u8>, run: &Run, has_callers: bool) {
 }
 
 fn put_batch(out: &mut Vec<u8>, batch: &Batch) {
+    if let Some(header) = &batch.delivery {
+        out.extend(postcard::to_stdvec(header).expect("invariant: plain data encodes"));
+        return out.put_slice(&batch.frame);
+    }
     out.put_u32_le(batch.len() as u32);
     for (ordinal, header) in batch.headers.iter().enumerate() {
         let run = batch
@@ -428,7 +488,9 @@ fn put_batch(out: &mut Vec<u8>, batch: &Batch) {
 /// Encodes a host entry, or any other body that [`decode`] has read.
 pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
     let kind = match body {
+        Body::Commands(batch) if batch.delivery.is_some() => DELIVERY,
         Body::Commands(_) => COMMANDS,
+        Body::Link(_) => LINK,
         Body::Create(_) => CREATE,
         Body::Activate(_) => ACTIVATE,
         Body::Checkpoint => CHECKPOINT,
@@ -457,6 +519,9 @@ pub fn encode_host(time: u64, seed: [u8; 32], body: &Body) -> Bytes {
         }
         Body::CreateFrom { image, spec } => {
             out.extend(postcard::to_stdvec(&(image, spec)).expect("invariant: plain data encodes"));
+        }
+        Body::Link(entry) => {
+            out.extend(postcard::to_stdvec(entry).expect("invariant: plain data encodes"));
         }
         Body::Epoch(epoch) => out.put_u32_le(*epoch),
         Body::Restore { image, fresh } => {
@@ -585,6 +650,11 @@ pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
             Body::CreateFrom { image, spec }
         }
         START => Body::Start,
+        LINK => Body::Link(reader.record()?),
+        DELIVERY => Body::Commands(Batch::of_delivery(
+            reader.record()?,
+            rest(payload, &mut reader),
+        )?),
         TIMERS => Body::Timers {
             founders: reader.founders()?,
         },
@@ -612,158 +682,28 @@ fn put_head(out: &mut Vec<u8>, kind: u8, time: u64, seed: [u8; 32]) {
 fn batch(payload: &Bytes, reader: &mut Reader<'_>) -> Result<Batch, PayloadError> {
     let mut tentative = Vec::new();
     let (headers, runs) = reader.headers(&mut tentative)?;
-    let frame = payload.slice(reader.at..);
-    reader.at = payload.len();
-    let bodies = read_commands(&frame)?;
-    if headers.len() != bodies.len() || bodies.is_empty() {
-        return Err(PayloadError::Count {
-            headers: headers.len(),
-            bodies: bodies.len(),
-        });
-    }
+    let frame = rest(payload, reader);
+    let bodies = bodies_of(&frame, headers.len())?;
     Ok(Batch {
         headers,
         runs,
         tentative,
         bodies,
         frame,
+        delivery: None,
     })
 }
 
-struct Reader<'a> {
-    data: &'a [u8],
-    at: usize,
+fn rest(payload: &Bytes, reader: &mut Reader<'_>) -> Bytes {
+    payload.slice(std::mem::replace(&mut reader.at, payload.len())..)
 }
 
-impl<'a> Reader<'a> {
-    fn left(&self) -> usize {
-        self.data.len() - self.at
-    }
-
-    fn take(&mut self, needs: usize) -> Result<&'a [u8], PayloadError> {
-        let (offset, has) = (self.at, self.left());
-        let taken = self
-            .data
-            .get(offset..)
-            .and_then(|rest| rest.get(..needs))
-            .ok_or(PayloadError::Short { offset, needs, has })?;
-        self.at += needs;
-        Ok(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], PayloadError> {
-        let mut out = [0; N];
-        out.copy_from_slice(self.take(N)?);
-        Ok(out)
-    }
-
-    fn u32(&mut self) -> Result<u32, PayloadError> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    fn u64(&mut self) -> Result<u64, PayloadError> {
-        self.array().map(u64::from_le_bytes)
-    }
-
-    fn head(&mut self) -> Result<(u8, u64, [u8; 32]), PayloadError> {
-        let [kind, version] = self.array()?;
-        if version != PAYLOAD_VERSION {
-            return Err(PayloadError::Version { version });
-        }
-        Ok((kind, self.u64()?, self.array()?))
-    }
-
-    fn headers(
-        &mut self,
-        tentative: &mut Vec<usize>,
-    ) -> Result<(Vec<CommandHeader>, Vec<RunHeader>), PayloadError> {
-        let count = self.u32()? as usize;
-        // A count that cannot be true must not reserve memory.
-        let mut headers = Vec::with_capacity(count.min(self.left() / MIN_COMMAND));
-        let (mut runs, mut run_end) = (Vec::new(), 0);
-        for ordinal in 0..count {
-            let (header, flags) = self.header()?;
-            tentative.extend((flags & IS_TENTATIVE != 0).then_some(ordinal));
-            if flags & BEGINS_RUN != 0 {
-                let run = self.run(ordinal)?;
-                if ordinal < run_end || run.ordinals.is_empty() || run.ordinals.end > count {
-                    return Err(PayloadError::Run { ordinal });
-                }
-                run_end = run.ordinals.end;
-                runs.push(run);
-            }
-            if ordinal < run_end && header.key.is_some() {
-                return Err(PayloadError::Run { ordinal });
-            }
-            headers.push(header);
-        }
-        Ok((headers, runs))
-    }
-
-    fn run(&mut self, ordinal: usize) -> Result<RunHeader, PayloadError> {
-        Ok(RunHeader {
-            ordinals: ordinal..ordinal.saturating_add(self.u32()? as usize),
-            sequence: Sequence {
-                session: self.array()?,
-                since: self.u64()?,
-                first: self.u64()?,
-                acknowledged: self.u64()?,
-                strict: self.flag()?,
-            },
-        })
-    }
-
-    /// The header of a command, and its flags.
-    fn header(&mut self) -> Result<(CommandHeader, u8), PayloadError> {
-        let offset = self.at;
-        let [flags] = self.array()?;
-        if flags & !(HAS_KEY | HAS_CALLER | BEGINS_RUN | IS_TENTATIVE) != 0 {
-            return Err(PayloadError::Flags { flags, offset });
-        }
-        let mut header = CommandHeader::default();
-        if flags & HAS_KEY != 0 {
-            header.key = Some(self.array()?);
-        }
-        if flags & HAS_CALLER != 0 {
-            let [length] = self.array()?;
-            header.caller = Some(self.take(usize::from(length))?.to_vec());
-        }
-        Ok((header, flags))
-    }
-
-    fn record<T: serde::Deserialize<'a>>(&mut self) -> Result<T, PayloadError> {
-        let rest = self.take(self.left())?;
-        let (record, extra) =
-            postcard::take_from_bytes(rest).map_err(|error| PayloadError::Spec {
-                reason: error.to_string(),
-            })?;
-        self.at -= extra.len();
-        Ok(record)
-    }
-
-    fn restore(&mut self) -> Result<Body, PayloadError> {
-        let (image, fresh) = (Digest(self.array()?), self.flag()?);
-        Ok(Body::Restore { image, fresh })
-    }
-
-    fn founders(&mut self) -> Result<Vec<NodeId>, PayloadError> {
-        let [count] = self.array()?;
-        (0..count).map(|_| self.u64().map(NodeId)).collect()
-    }
-
-    fn flag(&mut self) -> Result<bool, PayloadError> {
-        let offset = self.at;
-        match self.array()? {
-            [flag @ (0 | 1)] => Ok(flag == 1),
-            [flags] => Err(PayloadError::Flags { flags, offset }),
-        }
-    }
-
-    fn end(&self) -> Result<(), PayloadError> {
-        match self.left() {
-            0 => Ok(()),
-            extra => Err(PayloadError::Trailing { extra }),
-        }
+/// The places of the commands in a frame for which the host has so many headers.
+fn bodies_of(frame: &[u8], headers: usize) -> Result<Vec<Range<usize>>, PayloadError> {
+    let places = read_commands(frame)?;
+    match places.len() {
+        bodies if bodies != headers || bodies == 0 => Err(PayloadError::Count { headers, bodies }),
+        _ => Ok(places),
     }
 }
 

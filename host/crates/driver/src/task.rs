@@ -223,6 +223,19 @@ impl fmt::Display for Step {
     }
 }
 
+impl Outcome {
+    /// The bytes that it holds.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Self::Ok(bytes) | Self::Refused(bytes) | Self::NotYet(bytes) | Self::BadCall(bytes) => {
+                bytes.len()
+            }
+            Self::HostEntryFailed { message, .. } => message.len(),
+            Self::Failed(_) | Self::Done | Self::Skipped => 0,
+        }
+    }
+}
+
 impl From<Reply> for Outcome {
     fn from(reply: Reply) -> Self {
         match reply {

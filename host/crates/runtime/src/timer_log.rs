@@ -86,7 +86,7 @@ fn effect(effect: &Effect, now: u64) -> Option<String> {
             Some(format!("{} is set, due in {seconds} s", shown(command)))
         }
         Effect::Cancel { command } => Some(format!("{} is cancelled", shown(command))),
-        Effect::Emit { .. } => None,
+        Effect::Emit { .. } | Effect::Send(_) => None,
     }
 }
 

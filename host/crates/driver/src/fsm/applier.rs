@@ -3,27 +3,24 @@
 //! Nothing that is replicated changes before an entry is done with, though the live instance may be gone: an entry that
 //! stops half way is simply applied again.
 
-use coracle_contract::rows::Rows;
 use coracle_contract::{Digest, Environment, MachineSpec};
-use coracle_proto::{Configuration, Entry, EntryKind, GroupId, Index, LogId, NodeId};
+use coracle_proto::{Entry, EntryKind, GroupId, Index, LogId};
 
 use super::base::Base;
-use super::batch;
+use super::calls::{Applied, Calls};
 use super::chain::Link;
 use super::checkpoint::{Checkpoint, Conclusion, has_timers, replaces_state};
-use super::dormancy::{Dormancy, Trap};
-use super::effects::{Change, Effects};
+use super::dormancy::Dormancy;
+use super::effects::Change;
 use super::entries::{configuration, decode, environment, read};
-use super::firing;
+use super::firing::Round;
 use super::guest::Guest;
 use super::instance::Instance;
 use super::lockstep::Lockstep;
 use super::lookahead::{Lookahead, can_be_skipped, skipped_by};
-use super::methods;
 use super::options::{WorkerContext, WorkerOptions};
 use super::outbox::Outbox;
 use super::replicated::{Phase, Replicated};
-use super::retrace;
 use super::runs::EntryResult;
 use super::saver::Saver;
 use super::shelving;
@@ -33,8 +30,8 @@ use super::stop::{GuestFailure, Stop, Trouble};
 use super::tables::Tables;
 use super::totals::Totals;
 use super::trail::Unpublished;
-use super::verdict::{Detour, Verdict};
-use crate::payload::{Batch, Body, brings_plugin};
+use super::verdict::Verdict;
+use crate::payload::{Body, brings_plugin};
 use crate::task::{Answer, Doubt, Progress};
 use crate::{Floor, SnapshotRef};
 
@@ -61,18 +58,6 @@ pub(super) struct Applier {
     /// Another plugin or leader may have come since it has last said that callers are ignored.
     is_ignoring_untold: bool,
     has_chained: bool,
-}
-
-/// An entry whose calls are made and recorded.
-#[derive(Debug, Default)]
-struct Applied {
-    result: EntryResult,
-    /// None: a plain one.
-    link: Option<Link>,
-    /// The fuel of its calls, if the instance cannot tell.
-    fuel: Option<u64>,
-    /// What a rebuild needs for it beside the log.
-    extra_bytes: usize,
 }
 
 impl Applier {
@@ -243,6 +228,11 @@ impl Applier {
         published.publish_chain(&mut self.unpublished, commit, skipped);
         let events = self.replicated.tables().map(Tables::events);
         published.feed().publish(self.group, self.applied(), events);
+        published.publish_links(
+            self.replicated
+                .tables()
+                .and_then(|it| it.link_view(self.applied())),
+        );
         self.guest.publish(self.applied(), state);
     }
 
@@ -349,6 +339,7 @@ impl Applier {
     fn apply(&mut self, entry: &Entry, outbox: &mut Outbox) -> Result<(), Stop> {
         let mut time = self.replicated.time();
         self.changes.clear();
+        self.replicated.enter_term(entry.term);
         self.is_ignoring_untold |= entry.kind == EntryKind::Noop || brings_plugin(&entry.payload);
         let applied = match entry.kind {
             EntryKind::Noop => Applied::default(),
@@ -388,12 +379,24 @@ impl Applier {
         outbox: &mut Outbox,
     ) -> Result<Applied, Stop> {
         let conclusion: Conclusion = match body {
-            Body::Commands(batch) => return self.apply_batch(position, environment, batch),
-            Body::Timers { founders } => return self.fire_timers(environment, founders, None),
+            Body::Commands(batch) => return self.calls().apply_batch(position, environment, batch),
+            Body::Link(entry) => return self.calls().apply_link(position, environment, entry),
+            Body::Timers { founders } => {
+                return self.calls().fire_timers(
+                    environment,
+                    founders,
+                    Round::All { least_step: None },
+                );
+            }
             Body::OrderedTimers {
                 founders,
                 least_step,
-            } => return self.fire_timers(environment, founders, Some(*least_step)),
+            } => {
+                let least_step = Some(*least_step);
+                return self
+                    .calls()
+                    .fire_timers(environment, founders, Round::All { least_step });
+            }
             Body::Create(spec) => self.create(environment, spec)?.into(),
             Body::Checkpoint
             | Body::Export
@@ -447,142 +450,17 @@ impl Applier {
         })
     }
 
-    /// The replicated state decides what is called, the guest makes the calls, and the state records their effects.
-    fn apply_batch(
-        &mut self,
-        position: LogId,
-        environment: &Environment,
-        batch: &Batch,
-    ) -> Result<Applied, Stop> {
-        let (mut plan, failures) = (self.replicated.plan(batch), self.replicated.failures());
-        let guide = self.lockstep.as_mut().and_then(|it| it.guide.as_mut());
-        if let Some(guide) = &guide {
-            plan.withhold(&guide.withheld());
-        }
-        let mut effects = if self.lookahead.skips(position.index) {
-            // Whoever comes later should not have to know.
-            self.snapshots.make_urgent();
-            Effects::skipped(batch.len())
-        } else if let Some(guide) = guide {
-            let commands = (batch, &plan.calls()[..]);
-            retrace::call(
-                &mut self.guest,
-                environment,
-                commands,
-                &self.replicated,
-                guide,
-            )?
-        } else if let Some((tables, spec)) = self.replicated.tables().zip(self.replicated.spec()) {
-            let (commands, timers) = ((batch, &plan.calls()[..]), (tables.timers(), &spec.limits));
-            methods::call(&mut self.guest, environment, commands, timers, failures)?
-        } else {
-            batch::call(&mut self.guest, environment, batch, &plan.calls(), failures)?
-        };
-        let applied = self.record_changes(environment, &mut effects);
-        let recorded = self.replicated.record(position, batch, plan, effects);
-        if let Some(lockstep) = &mut self.lockstep {
-            lockstep.note(
-                &recorded,
-                self.guest.live().is_some_and(Instance::takes_one),
-            );
-        }
-        self.totals.count_batch(&recorded);
-        self.guest
-            .note_calls(position.index, recorded.detour, recorded.failed);
-        self.count_failures(recorded.failed);
-        Ok(Applied {
-            result: recorded.result,
-            ..applied
-        })
-    }
-
-    /// Fires the timers that are due at an entry which has named these founders.
-    fn fire_timers(
-        &mut self,
-        environment: &Environment,
-        founders: &[NodeId],
-        least_step: Option<u64>,
-    ) -> Result<Applied, Stop> {
-        self.totals.firings += 1;
-        let Some((tables, spec)) = self.replicated.tables().zip(self.replicated.spec()) else {
-            return Ok(Applied::default());
-        };
-        let mut effects = if self.lookahead.skips(environment.index) {
-            self.snapshots.make_urgent();
-            firing::skip(environment, tables.timers())
-        } else {
-            let first = Configuration::initial(founders.iter().copied());
-            let logged = Some(self.replicated.configuration()).filter(|it| it.index > 0);
-            let timers = (tables.timers(), &spec.limits);
-            let members = logged.unwrap_or(&first);
-            let before = self.lockstep.as_mut().and_then(|it| it.fired.take());
-            firing::fire(
-                &mut self.guest,
-                environment,
-                timers,
-                members,
-                least_step,
-                before,
-            )?
-        };
-        self.has_chained |= effects.has_overdue();
-        self.dormancy.count(&effects.changes, &mut self.totals);
-        if let Some(trap) = Trap::of(&effects.changes, &effects.explained) {
-            self.guest.published().publish_trap(trap);
-        }
-        let applied = self.record_changes(environment, &mut effects);
-        let extra_bytes = effects
-            .fired
-            .iter()
-            .map(|it| size_of_val(it) + it.frame.len())
-            .sum();
-        let detour = Detour {
-            fired: (!effects.fired.is_empty()).then(|| effects.fired.into()),
-            ..Detour::default()
-        };
-        self.guest.note_calls(environment.index, detour, 0);
-        self.count_failures(effects.explained.len() as u32);
-        let result = EntryResult {
-            verdicts: effects.verdicts.into_iter().flatten().collect(),
-            explained: effects.explained,
-            runs: Vec::new(),
-        };
-        Ok(Applied {
-            result,
-            extra_bytes,
-            ..applied
-        })
-    }
-
-    /// Takes what the calls of an entry have done into the tables, and counts what they have cost.
-    fn record_changes(&mut self, environment: &Environment, effects: &mut Effects) -> Applied {
-        let wasted = effects.spent.map_or(0, |it| it.wasted);
-        self.totals.fuel_of_failed += effects.fuel_of_failed;
-        self.totals.fuel_of_undone += wasted;
-        self.totals.undone += effects.undone.len() as u64;
-        // A restart goes through these calls again.
-        self.snapshots.count_fuel(wasted);
-        self.changes = std::mem::take(&mut effects.changes);
-        let link = self.replicated.record_changes(environment, &self.changes);
-        Applied {
-            link: Some(link.with_rows(self.guest.rows().map_or(0, Rows::sum))),
-            fuel: effects.spent.map(|it| it.kept),
-            ..Applied::default()
-        }
-    }
-
-    fn count_failures(&mut self, failed: u32) {
-        match (failed, self.guest.mode(), self.replicated.spec()) {
-            (0, ..) | (.., None) => {}
-            (failed, Mode::Logical, _) => {
-                self.replicated.count_failures(failed);
-                self.snapshots.make_urgent();
-            }
-            // A restart goes through these calls again, and nobody knows what they have used.
-            (failed, _, Some(spec)) => {
-                let fuel = spec.limits.command_fuel.saturating_mul(failed.into());
-                self.snapshots.count_fuel(fuel);
-            }
+    fn calls(&mut self) -> Calls<'_> {
+        Calls {
+            lookahead: &self.lookahead,
+            replicated: &mut self.replicated,
+            guest: &mut self.guest,
+            snapshots: &mut self.snapshots,
+            totals: &mut self.totals,
+            dormancy: &mut self.dormancy,
+            changes: &mut self.changes,
+            lockstep: self.lockstep.as_mut(),
+            has_chained: &mut self.has_chained,
         }
     }
 

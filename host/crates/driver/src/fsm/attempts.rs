@@ -6,7 +6,9 @@ use coracle_contract::{Draws, Environment, Explanation, FailureClass, HitLimit, 
 use super::effects::{Failure, Spent};
 use super::guest::Guest;
 use super::instance::{Frozen, Instance};
+use super::sends::Sends;
 use super::stop::Stop;
+use super::tables::Tables;
 use super::verdict::Call;
 
 /// The guest in the middle of an entry.
@@ -21,10 +23,15 @@ pub(super) struct Attempts<'a> {
     /// The fuel of the last call.
     fuel: u64,
     spent: Spent,
+    sends: Sends<'a>,
 }
 
 impl<'a> Attempts<'a> {
-    pub(super) fn new(guest: &'a mut Guest, environment: &'a Environment) -> Self {
+    pub(super) fn new(
+        guest: &'a mut Guest,
+        environment: &'a Environment,
+        tables: &'a Tables,
+    ) -> Self {
         Self {
             guest,
             environment,
@@ -32,6 +39,7 @@ impl<'a> Attempts<'a> {
             kept: Vec::new(),
             fuel: 0,
             spent: Spent::default(),
+            sends: Sends::new(tables),
         }
     }
 
@@ -43,6 +51,22 @@ impl<'a> Attempts<'a> {
     pub(super) fn call(&mut self, call: &Call) -> Result<Result<Vec<Returned>, Failure>, Stop> {
         self.recover()?;
         let called = self.guest.call_methods(self.environment, call)?;
+        let called = called.and_then(|(mut returned, fuel)| {
+            let schema = self.guest.schema();
+            let Err(error) = self
+                .sends
+                .check(&mut returned, schema.as_deref(), call.is_answer())
+            else {
+                return Ok((returned, fuel));
+            };
+            self.guest.abandon();
+            let (class, detail) = (FailureClass::BadResult, error.to_string().as_str().into());
+            Err(Failure {
+                class,
+                detail,
+                fuel,
+            })
+        });
         self.spent.undone += u32::from(called.is_err());
         Ok(called.map(|(returned, fuel)| {
             self.fuel = fuel;
@@ -58,6 +82,7 @@ impl<'a> Attempts<'a> {
     pub(super) fn keep(&mut self, call: Call) {
         self.spent.kept += self.fuel;
         self.kept.push(call);
+        self.sends.keep();
     }
 
     pub(super) fn undo(&mut self) {

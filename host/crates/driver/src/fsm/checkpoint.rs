@@ -5,7 +5,9 @@
 //! goes into a file and a fresh instance comes out of that.
 
 use coracle_contract::rows::Rows;
-use coracle_contract::{Digest, Environment, Explanation, FailureClass, HitLimit, MachineSpec};
+use coracle_contract::{
+    Digest, Environment, Explanation, FailureClass, HitLimit, MachineSpec, Schema,
+};
 use coracle_proto::{GroupId, LogId};
 
 use super::ancestry::Ancestry;
@@ -29,6 +31,7 @@ use super::timers;
 use super::upload::Upload;
 use super::verdict::Verdict;
 use crate::SnapshotRef;
+use crate::links::Links;
 use crate::payload::Body;
 use crate::rollback::{Rollback, StateAfter};
 use crate::task::{Progress, Step};
@@ -203,6 +206,7 @@ impl Checkpoint<'_> {
         }
         let schema = self.context.machines.schema(new);
         let schema = schema.map_err(|fault| Trouble::of(Step::Restore, fault))?;
+        check_links(&next, schema.as_deref())?;
         let timers = next.tables().map_or(0, |it| it.own_timers().count());
         if schema.is_none() && timers > 0 {
             return Err(has_timers(timers).into());
@@ -266,8 +270,22 @@ impl Checkpoint<'_> {
         let (keys, tables) = upload.remembered(next.tables().is_some())?;
         let own = tables.iter().flat_map(Tables::own_timers);
         let needed = own.map(|command| timers::size(command)).sum();
-        if needed > spec.limits.timer_bytes {
+        if tables
+            .as_ref()
+            .is_some_and(|it| needed > it.timer_limit(&spec.limits))
+        {
             return Err(too_many_timers(spec, needed).into());
+        }
+        if let Some(live) = next.tables_mut() {
+            live.replace_links(
+                self.position,
+                tables.as_ref().and_then(Tables::links).cloned(),
+            );
+            if !live.links().is_none_or(Links::is_sound) {
+                let words =
+                    "its links are malformed, or too many with those of the fsm: unlink some first";
+                return Err(refusal(words.into()).into());
+            }
         }
         next.replace_keys(keys);
         next.replace_tables(self.position.index, tables);
@@ -302,6 +320,7 @@ impl Checkpoint<'_> {
         let schema = schema.as_deref();
         self.save_until(0)?;
         let mut back = self.replicated.clone();
+        check_links(&back, schema)?;
         let header = self.header(&back, &spec);
         let stranded = back.tables_mut().map_or(0, |it| it.drop_stranded(schema));
         back.begin(entry, schema);
@@ -324,6 +343,7 @@ impl Checkpoint<'_> {
             StateAfter::Replayed { image, .. } => {
                 let mut upload = Upload::open(&*self.context.snapshots, *image, &spec)?;
                 back.replace_tables(index, upload.remembered(schema.is_some())?.1);
+                check_links(&back, schema)?;
                 // The timers of its hooks have gone with the others.
                 back.begin(entry, schema);
                 let rows = upload.rows(&*self.context.machines, &spec)?;
@@ -437,6 +457,24 @@ pub(super) fn has_timers(count: usize) -> GuestFailure {
     refusal(format!(
         "it has no methods, and the fsm has {count} timers: have the machine cancel them first"
     ))
+}
+
+/// Refuses a plugin with which a link or an answer would be lost.
+fn check_links(replicated: &Replicated, schema: Option<&Schema>) -> Result<(), GuestFailure> {
+    let Some(tables) = replicated.tables() else {
+        return Ok(());
+    };
+    if schema.is_none() && tables.links().is_some_and(|it| !it.is_empty()) {
+        return Err(refusal(
+            "it has no methods, and the fsm has links: unlink them first".into(),
+        ));
+    }
+    match tables.stranded_answers(schema).pop_first() {
+        Some((method, count)) => Err(refusal(format!(
+            "it has no timer method `{method}`, which takes the answers to {count} messages: keep that until they are answered"
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn refusal(words: String) -> GuestFailure {

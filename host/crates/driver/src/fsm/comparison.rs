@@ -1,9 +1,9 @@
-//! What two plugins make differently of the same entries: answers, timers and events.
+//! What two plugins make differently of the same entries: answers, timers, events and messages.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use coracle_contract::{Effect, FILL_INDEXES, Schema};
+use coracle_contract::{Effect, FILL_INDEXES, Message, Schema};
 use coracle_proto::Index;
 
 use super::effects::Change;
@@ -26,6 +26,10 @@ pub struct Comparison {
     pub timers: Tally<(Index, Bytes), Outcome>,
     /// Topic and data, by their entry.
     pub events: Tally<Index, (Bytes, Bytes)>,
+    /// The messages that are sent, by their entry. Others have acted on them, so a difference rules a rollback out.
+    pub sends: Tally<Index, Message>,
+    /// How many of the differences are in the answer to a message. That rules it out too.
+    pub deliveries: u64,
 }
 
 /// A command that the other plugin answers otherwise.
@@ -59,6 +63,7 @@ impl Comparison {
             };
             self.commands += 1;
             self.differences += u64::from(actual != other);
+            self.deliveries += u64::from(actual != other && batch.delivery().is_some());
             if actual != other && self.examples.len() < MAX_EXAMPLES {
                 self.examples.push(Difference {
                     index,
@@ -77,7 +82,8 @@ impl Comparison {
     pub(super) fn add_changes(&mut self, index: Index, [actual, other]: [&[Change]; 2]) {
         if actual != other {
             self.add_timers(index, actual, other);
-            self.add_events(index, &emitted(actual), &emitted(other));
+            add_lists(&mut self.events, index, &emitted(actual), &emitted(other));
+            add_lists(&mut self.sends, index, &sent(actual), &sent(other));
         }
     }
 
@@ -104,19 +110,31 @@ impl Comparison {
             }
         }
     }
+}
 
-    fn add_events(&mut self, index: Index, actual: &[(Bytes, Bytes)], other: &[(Bytes, Bytes)]) {
-        // Without their common end, one event that comes or goes does not move all that follow it.
-        let ends = actual.iter().rev().zip(other.iter().rev());
-        let same = ends.take_while(|(one, other)| one == other).count();
-        let both = [actual, other].map(|it| &it[..it.len() - same]);
-        for at in 0..both[0].len().max(both[1].len()) {
-            if both[0].get(at) != both[1].get(at) {
-                self.events
-                    .add(|| (index, both.map(|it| it.get(at).cloned())));
-            }
+fn add_lists<T: Clone + PartialEq>(
+    tally: &mut Tally<Index, T>,
+    index: Index,
+    actual: &[T],
+    other: &[T],
+) {
+    // Without their common end, one item that comes or goes does not move all that follow it.
+    let ends = actual.iter().rev().zip(other.iter().rev());
+    let same = ends.take_while(|(one, other)| one == other).count();
+    let both = [actual, other].map(|it| &it[..it.len() - same]);
+    for at in 0..both[0].len().max(both[1].len()) {
+        if both[0].get(at) != both[1].get(at) {
+            tally.add(|| (index, both.map(|it| it.get(at).cloned())));
         }
     }
+}
+
+fn sent(changes: &[Change]) -> Vec<Message> {
+    let messages = changes.iter().filter_map(|change| match change {
+        Change::Effect(_, Effect::Send(message)) => Some(message.clone()),
+        _ => None,
+    });
+    messages.collect()
 }
 
 /// Commands and outcomes, in the order of firing.

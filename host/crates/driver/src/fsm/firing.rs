@@ -2,7 +2,7 @@
 //! that the commands behind it do not wait long. Of those that it has set itself, it fires only the overdue ones.
 
 use bytes::Bytes;
-use coracle_contract::{Effect, Ending, Environment, Limits, ON_MEMBERS, Returned};
+use coracle_contract::{Effect, Ending, Environment, Limits, ON_MEMBERS, Returned, answered_link};
 use coracle_proto::Configuration;
 
 use super::attempts::{Attempts, too_many_timers};
@@ -12,10 +12,35 @@ use super::lockstep::FiredTimers;
 use super::options::{FIRED_AT_ONCE, FIRED_BYTES, FIRED_UNDONE};
 use super::overdue::Overdue;
 use super::stop::Stop;
-use super::tables::members_call;
+use super::tables::{Tables, members_call};
 use super::timers::{Draft, Place, Timers};
 use super::verdict::{Call, Verdict};
 use crate::task::Outcome;
+
+/// Which timers an entry fires.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Round {
+    /// Any that are due. Only an entry with ordered timers has a least step.
+    All { least_step: Option<u64> },
+    /// Only answers, which thus need no entry of their own. The other timers keep the pace that their alarm sets.
+    Answers,
+}
+
+impl Round {
+    fn least_step(self) -> Option<u64> {
+        match self {
+            Self::All { least_step } => least_step,
+            Self::Answers => None,
+        }
+    }
+
+    fn due(self, timers: &Timers, time: u64) -> impl Iterator<Item = (&Bytes, Place)> {
+        let takes_all = matches!(self, Self::All { .. });
+        let looked_at = if takes_all { usize::MAX } else { FIRED_AT_ONCE };
+        let due = timers.due_at(time).take(looked_at);
+        due.filter(move |(command, _)| takes_all || answered_link(command).is_some())
+    }
+}
 
 /// An entry that fires timers, on its way through the guest.
 #[derive(Debug)]
@@ -30,24 +55,24 @@ struct Firing<'a> {
 }
 
 /// Fires the first timers that are due. The effects have a verdict for each. `members`: those of the group now.
-/// `least_step`: that of an entry with ordered timers. `before`: in a replay, what the entry has fired the first time.
+/// `before`: in a replay, what the entry has fired the first time.
 pub(super) fn fire(
     guest: &mut Guest,
     environment: &Environment,
-    (timers, limits): (&Timers, &Limits),
+    (tables, limits): (&Tables, &Limits),
     members: &Configuration,
-    least_step: Option<u64>,
+    round: Round,
     mut before: Option<FiredTimers>,
 ) -> Result<Effects, Stop> {
     let mut firing = Firing {
-        attempts: Attempts::new(guest, environment),
+        attempts: Attempts::new(guest, environment, tables),
         limits,
-        draft: Draft::new(timers, limits.timer_bytes),
-        overdue: Overdue::new(environment.time, least_step),
+        draft: tables.draft(limits),
+        overdue: Overdue::new(environment.time, round.least_step()),
         effects: Effects::new(0),
         bytes: 0,
     };
-    let mut table = timers.due_at(environment.time).peekable();
+    let mut table = round.due(tables.timers(), environment.time).peekable();
     loop {
         while table
             .next_if(|(command, _)| firing.draft.has_changed(command))
@@ -81,8 +106,8 @@ pub(super) fn fire(
 }
 
 /// The effects of such an entry that is skipped: whichever timer has stopped the host must not come again at once.
-pub(super) fn skip(environment: &Environment, timers: &Timers) -> Effects {
-    let due = timers.due_at(environment.time).take(FIRED_AT_ONCE);
+pub(super) fn skip(environment: &Environment, timers: &Timers, round: Round) -> Effects {
+    let due = round.due(timers, environment.time).take(FIRED_AT_ONCE);
     let changes = due.map(|(command, place)| Change::Fired {
         command: command.clone(),
         due: place.due,

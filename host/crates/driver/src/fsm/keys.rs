@@ -9,7 +9,6 @@ use coracle_proto::LogId;
 use serde::{Deserialize, Serialize};
 
 use super::options::{SESSION_BYTES, SESSION_COMMANDS, SESSION_OVERHEAD};
-use super::verdict::outcome_len;
 use crate::Hasher;
 use crate::task::Outcome;
 
@@ -95,7 +94,7 @@ pub(super) fn body_digest(body: &[u8]) -> Digest {
 }
 
 fn size(keyed: &Keyed) -> usize {
-    SESSION_OVERHEAD + outcome_len(&keyed.outcome)
+    SESSION_OVERHEAD + keyed.outcome.size()
 }
 
 #[cfg(test)]

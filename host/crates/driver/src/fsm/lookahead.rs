@@ -11,6 +11,7 @@ use coracle_proto::{Entry, EntryKind, GroupId, Index};
 
 use super::entries::{decode, read};
 use super::options::WorkerContext;
+use crate::links::LinkEntry;
 use crate::payload::{Body, retires, skips};
 
 /// What a worker knows of its log up to the commit index.
@@ -124,6 +125,7 @@ pub(super) fn can_be_skipped(entry: &Entry) -> bool {
         | Body::Activate(_)
         | Body::Rollback(_)
         | Body::Restore { .. } => true,
+        Body::Link(entry) => matches!(entry, LinkEntry::Receipts { .. }),
         Body::Create(_)
         | Body::CreateFrom { .. }
         | Body::Start

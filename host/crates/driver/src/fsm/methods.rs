@@ -12,7 +12,8 @@ use super::guest::Guest;
 use super::options::MAX_FAILURES;
 use super::runs::Cutoff;
 use super::stop::Stop;
-use super::timers::{Draft, Timers};
+use super::tables::Tables;
+use super::timers::Draft;
 use super::verdict::{Call, Verdict};
 use crate::payload::Batch;
 
@@ -47,14 +48,14 @@ pub(super) fn call(
     guest: &mut Guest,
     environment: &Environment,
     (batch, ordinals): (&Batch, &[usize]),
-    (timers, limits): (&Timers, &Limits),
+    (tables, limits): (&Tables, &Limits),
     failures: u32,
 ) -> Result<Effects, Stop> {
     let mut pass = Pass {
-        attempts: Attempts::new(guest, environment),
+        attempts: Attempts::new(guest, environment, tables),
         batch,
         limits,
-        draft: Draft::new(timers, limits.timer_bytes),
+        draft: tables.draft(limits),
         effects: Effects::new(batch.len()),
         cutoff: Cutoff::default(),
         failures,

@@ -10,6 +10,7 @@ use super::keys::{Key, body_digest};
 use super::runs::{Cutoff, take_back_the_rest};
 use super::sessions::Sessions;
 use super::verdict::Verdict;
+use crate::links::{Admission, Rejection};
 use crate::payload::{Batch, RunHeader};
 use crate::task::Outcome;
 
@@ -93,6 +94,38 @@ impl Plan {
             }
         }
         plan
+    }
+
+    /// The plan for the messages of a link.
+    pub(super) fn of_delivery(
+        batch: &Batch,
+        admission: Result<Admission, Rejection>,
+        intake: &Intake,
+    ) -> Self {
+        let action = |ordinal: usize| {
+            let known = match &admission {
+                Err(Rejection) => Some(Verdict::SessionEnded),
+                Ok(it) if ordinal >= it.repeated.len() + it.room => Some(Verdict::OutOfOrder),
+                Ok(it) => it.repeated.get(ordinal).map(|outcome| Verdict::Replayed {
+                    position: LogId::default(),
+                    outcome: outcome.clone(),
+                }),
+            };
+            match intake.action(known.map(Action::Cut), batch.body(ordinal)) {
+                // Each message has an outcome, which its sender is told.
+                Action::Cut(Verdict::TooLarge { bytes, limit }) => {
+                    let reason = format!(
+                        "it has {bytes} bytes, and the receiver's `command_bytes` is {limit}"
+                    );
+                    Action::Cut(Verdict::Applied(Outcome::BadCall(reason.into())))
+                }
+                action => action,
+            }
+        };
+        Self {
+            actions: (0..batch.len()).map(action).collect(),
+            keys: NewKeys::new(),
+        }
     }
 
     fn add_run(&mut self, batch: &Batch, run: &RunHeader, sessions: &Sessions, intake: &Intake) {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use coracle_contract::{Digest, Draws, Environment, MachineSpec, Schema, is_first_epoch};
-use coracle_proto::{Configuration, GroupId, Index, LogId};
+use coracle_proto::{Configuration, GroupId, Index, LogId, Term};
 
 use super::chain::{Chain, ChainHead, Link};
 use super::effects::{Change, Effects};
@@ -20,6 +20,7 @@ use super::stop::{GuestFailure, Stop};
 use super::tables::Tables;
 use super::verdict::{Detour, Verdict};
 use crate::events::Events;
+use crate::links::{Admission, DeliveryHeader, Links, Rejection};
 use crate::payload::{Batch, Body};
 use crate::task::Outcome;
 use crate::{SnapshotRef, SnapshotWriter};
@@ -321,7 +322,28 @@ impl Replicated {
             Some(_) if self.failures >= MAX_FAILURES => Intake::Suspended,
             Some(spec) => Intake::Open(spec.limits.command_bytes),
         };
-        Plan::new(batch, &self.sessions, &intake)
+        match batch.delivery() {
+            Some(header) => Plan::of_delivery(batch, self.admit(header), &intake),
+            None => Plan::new(batch, &self.sessions, &intake),
+        }
+    }
+
+    fn admit(&self, header: &DeliveryHeader) -> Result<Admission, Rejection> {
+        self.tables()
+            .and_then(Tables::links)
+            .ok_or(Rejection)?
+            .admit(header)
+    }
+
+    fn links_mut(&mut self) -> Option<&mut Links> {
+        self.tables.as_mut()?.links_mut()
+    }
+
+    /// The next entry has this term.
+    pub(super) fn enter_term(&mut self, term: Term) {
+        if let Some(links) = self.links_mut() {
+            links.enter_term(term);
+        }
     }
 
     /// Takes the effects of the batch at `position` into the tables.
@@ -335,6 +357,11 @@ impl Replicated {
         let mut verdicts = plan.conclude(position, batch, effects.verdicts);
         verdicts.left_out.extend(effects.undone);
         verdicts.left_out.sort_unstable();
+        if let Some(tables) = self.tables.as_mut().filter(|it| it.links().is_some()) {
+            for outcome in verdicts.all.iter().filter_map(Verdict::outcome) {
+                tables.note_wait(outcome);
+            }
+        }
         let forgotten = self.remember(position, batch, &verdicts);
         self.mark_used();
         Recorded {
@@ -357,6 +384,17 @@ impl Replicated {
 
     /// Keeps the outcomes for retries. Answers how many older keys are forgotten.
     fn remember(&mut self, position: LogId, batch: &Batch, verdicts: &Verdicts) -> usize {
+        if let Some(header) = batch.delivery() {
+            if self.admit(header).is_ok()
+                && let Some(links) = self.links_mut()
+            {
+                links.receive(
+                    header,
+                    verdicts.all.iter().map_while(Verdict::outcome).cloned(),
+                );
+            }
+            return 0;
+        }
         for run in batch.runs() {
             let its = &verdicts.all[run.ordinals.clone()];
             self.sessions.advance(run.sequence, position, its);

@@ -19,8 +19,10 @@ use super::solo::{Solo, SoloError};
 use super::status::Mode;
 use super::stop::Stop;
 use super::tally::Tally;
+use super::verdict::Verdict;
 use crate::payload::{Batch, Body, Payload, encode_host};
 use crate::rollback::StateAfter;
+use crate::task::Outcome;
 use crate::{Section, SnapshotReader, SnapshotRef, SnapshotStore};
 
 /// The other plugin.
@@ -122,7 +124,9 @@ impl Rerun {
         let (body, runs) = (&given.payload.body, self.runs().map(|it| it.plugin));
         let (actual, other) = match body {
             Body::Commands(batch) => return self.apply_batch(given, batch),
-            Body::Timers { .. } | Body::OrderedTimers { .. } => return self.fire_timers(given),
+            Body::Timers { .. } | Body::OrderedTimers { .. } | Body::Link(_) => {
+                return self.fire_timers(given);
+            }
             Body::Create(spec) => (Some(body), Some(Body::Create(its(spec)))),
             Body::Activate(spec) if Some(spec.plugin) == runs => {
                 (Some(body), Some(Body::Activate(its(spec))))
@@ -159,8 +163,15 @@ impl Rerun {
         *self.actual.applier().lockstep() = Lockstep::default();
         given.to(&mut self.actual, Some(&given.payload.body))?;
         let first = self.actual.applier();
+        let mut verdicts = std::mem::take(&mut first.lockstep().verdicts);
+        for verdict in verdicts.iter_mut().filter(|_| batch.delivery().is_some()) {
+            // Its sender was told that it has no effect, and may have refunded it.
+            if matches!(verdict, Verdict::Applied(Outcome::Refused(_))) {
+                *verdict = Verdict::SKIPPED;
+            }
+        }
         let guide = Guide {
-            verdicts: std::mem::take(&mut first.lockstep().verdicts),
+            verdicts,
             steps: std::mem::take(&mut first.lockstep().steps),
             first: (
                 first.context().clone(),

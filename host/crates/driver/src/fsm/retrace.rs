@@ -17,7 +17,8 @@ use super::options::MAX_FAILURES;
 use super::replicated::Replicated;
 use super::round_trip::trip::fork;
 use super::stop::{Stop, Trouble};
-use super::timers::{Draft, Timers};
+use super::tables::Tables;
+use super::timers::Draft;
 use super::verdict::{Call, Verdict};
 use crate::payload::Batch;
 use crate::task::Outcome;
@@ -42,17 +43,17 @@ pub(super) fn call(
     replicated: &Replicated,
     guide: &mut Guide,
 ) -> Result<Effects, Stop> {
-    let (effects, no_timers) = (Effects::new(batch.len()), Timers::default());
+    let (effects, no_tables) = (Effects::new(batch.len()), Tables::default());
     let Some(spec) = replicated.spec() else {
         return Ok(effects);
     };
     let takes_one = guest.live().is_some_and(Instance::takes_one);
-    let timers = replicated.tables().map_or(&no_timers, |it| it.timers());
+    let tables = replicated.tables().unwrap_or(&no_tables);
     let mut pass = Pass {
-        attempts: Attempts::new(guest, environment),
+        attempts: Attempts::new(guest, environment, tables),
         batch,
         limits: &spec.limits,
-        draft: Draft::new(timers, spec.limits.timer_bytes),
+        draft: tables.draft(&spec.limits),
         effects,
         failures: replicated.failures(),
     };

@@ -16,6 +16,7 @@ use super::solo::SoloError;
 use super::state_file::{Remembered, read_sessions, write_sessions};
 use super::stop::Stop;
 use crate::directory::DirectoryState;
+use crate::links::Links;
 use crate::{Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotStore};
 
 /// Where a group begins. All its replicas get the same file, so none of this need follow from a log.
@@ -46,7 +47,7 @@ impl Seed {
         Ok(header.reference(file.finish()?))
     }
 
-    /// Writes the first snapshot of an fsm. State, keys and timers are those of `saved`; sessions and events end.
+    /// Writes the first snapshot of an fsm. State, keys and timers are those of `saved`; sessions and events end, and links are held.
     pub fn of_fsm(
         &self,
         saved: &mut dyn SnapshotReader,
@@ -62,6 +63,12 @@ impl Seed {
         header.environment.time = header.environment.time.max(old.environment.time);
         if let Some(tables) = &mut tables {
             tables.replace(header.last.index, Some(tables.clone()));
+            if let Some(links) = tables.links_mut() {
+                if !links.is_sound() {
+                    return Err(SoloError::Host("its links are malformed".into()));
+                }
+                links.replace(header.last, &Links::default());
+            }
             tables.configure(&self.configuration, header.environment.time);
         }
         let mut write = || -> Result<_, Stop> {

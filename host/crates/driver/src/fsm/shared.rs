@@ -15,6 +15,7 @@ use super::trail::{Trail, Unpublished};
 use super::verdict::Detours;
 use crate::divergence::Testimony;
 use crate::events::Feed;
+use crate::links::LinkView;
 
 /// A handle on what a worker publishes; cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -38,6 +39,7 @@ struct Shared {
     /// Those that no reader is using; one for each reader at most. The last one was used last.
     twins: Vec<Twin>,
     traps: Vec<Trap>,
+    links: Option<Arc<LinkView>>,
 }
 
 /// An instance for queries, and the history that it follows.
@@ -141,6 +143,34 @@ impl Published {
     /// The last timers that have failed since this process started, the oldest first.
     pub fn traps(&self) -> Vec<Trap> {
         self.with(|shared| shared.traps.clone())
+    }
+
+    pub(super) fn publish_links(&self, links: Option<LinkView>) {
+        let _older = std::mem::replace(&mut self.shared().links, links.map(Arc::new));
+    }
+
+    /// Whether it has links, or answers that are pending.
+    pub fn has_links(&self) -> bool {
+        self.with(|shared| {
+            shared
+                .links
+                .as_ref()
+                .is_some_and(|it| !it.links.is_empty() || !it.answers.is_empty())
+        })
+    }
+
+    /// Its links, which may be none. Nothing unless it runs, because a diverged replica must not send.
+    pub fn links(&self) -> Option<Arc<LinkView>> {
+        self.with(|shared| {
+            let none = || {
+                Arc::new(LinkView {
+                    index: shared.applied,
+                    ..LinkView::default()
+                })
+            };
+            (shared.state == WorkerState::Running)
+                .then(|| shared.links.clone().unwrap_or_else(none))
+        })
     }
 
     /// The events of the fsm.

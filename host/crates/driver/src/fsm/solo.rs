@@ -19,6 +19,7 @@ use super::state_file::read_header;
 use super::status::WorkerStatus;
 use super::stop::{Stop, Trouble};
 use crate::directory::DirectoryHandle;
+use crate::links::LinkView;
 use crate::payload::Body;
 use crate::task::{Answer, NotApplied, Progress, Report, WaiterId};
 use crate::{Floor, LogError, LogReader, SnapshotRef, SnapshotStore};
@@ -179,6 +180,11 @@ impl Solo {
     /// What it would say if chains were compared at this index, which must be a recent one.
     pub fn head_at(&self, index: Index) -> Option<Digest> {
         self.applier.guest().published().testimony(index)?.head
+    }
+
+    /// The links that it has now, if it runs.
+    pub fn links(&self) -> Option<Arc<LinkView>> {
+        self.applier.guest().published().links()
     }
 
     /// The rows that it has now.

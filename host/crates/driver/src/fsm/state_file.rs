@@ -13,6 +13,7 @@ use super::rows_file::read_rows;
 use super::sessions::Sessions;
 use super::stop::{GuestFailure, Stop, Trouble};
 use super::tables::Tables;
+use crate::links::LinkView;
 use crate::task::Step;
 use crate::{Hasher, Section, SnapshotError, SnapshotReader, SnapshotRef, SnapshotWriter};
 
@@ -253,14 +254,39 @@ pub fn stranded_timers(
     reader: &mut dyn SnapshotReader,
     schema: Option<&Schema>,
 ) -> Result<BTreeMap<String, u64>, String> {
-    let read = read_sessions(reader).map_err(|it| it.to_string())?;
-    let (_, tables) = read.map_err(|it| it.to_string())?;
+    let tables = read_tables(reader)?;
     let mut counts = BTreeMap::new();
     for command in tables.iter().flat_map(|it| it.stranded(schema)) {
         let method = String::from_utf8_lossy(method_of(command));
         *counts.entry(method.into_owned()).or_default() += 1;
     }
     Ok(counts)
+}
+
+/// The same for the answers to its messages, with which such a plugin is refused.
+///
+/// # Errors
+/// Why the file cannot be read.
+pub fn stranded_answers(
+    reader: &mut dyn SnapshotReader,
+    schema: Option<&Schema>,
+) -> Result<BTreeMap<String, u64>, String> {
+    Ok(read_tables(reader)?
+        .unwrap_or_default()
+        .stranded_answers(schema))
+}
+
+/// The links in a file that was just opened, with the index 0. None unless it needs the feature `messages`.
+///
+/// # Errors
+/// Why the file cannot be read.
+pub fn read_links(reader: &mut dyn SnapshotReader) -> Result<Option<LinkView>, String> {
+    Ok(read_tables(reader)?.and_then(|it| it.link_view(0)))
+}
+
+fn read_tables(reader: &mut dyn SnapshotReader) -> Result<Option<Tables>, String> {
+    let read = read_sessions(reader).map_err(|it| it.to_string())?;
+    Ok(read.map_err(|it| it.to_string())?.1)
 }
 
 type Take<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), SessionsError>;

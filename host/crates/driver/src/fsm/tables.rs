@@ -1,18 +1,21 @@
-//! What the host keeps for a machine with methods: its timers and its events. They are replicated, outlast upgrades, and
-//! change only by the effects of commands that have succeeded.
+//! What the host keeps for a machine with methods: its timers, events and links. They are replicated and outlast
+//! upgrades. Of a command, only the effects of a success change them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use coracle_contract::{
-    Effect, Environment, FILL_INDEXES, Limits, MethodKind, ON_MEMBERS, ON_START, Schema, method_of,
+    Effect, Environment, FILL_INDEXES, LINK_TOPIC_PREFIX, Limits, MethodKind, ON_MEMBERS, ON_START,
+    Schema, answered_link, method_of, takes_answers,
 };
-use coracle_proto::{Configuration, Index, NodeId, ReplicaId};
+use coracle_proto::{Configuration, Index, LogId, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
 use super::effects::Change;
-use super::timers::{Place, TimerLog, TimerStatus, Timers};
+use super::timers::{Draft, Place, TimerLog, TimerStatus, Timers};
 use crate::events::{Event, Events, Marks, mixed};
+use crate::links::{LinkEntry, LinkRecord, LinkView, Links, Settled};
+use crate::task::Outcome;
 
 /// The methods for which the host sets timers.
 const HOOKS: [&str; 3] = [ON_START, ON_MEMBERS, FILL_INDEXES];
@@ -24,6 +27,8 @@ pub(super) struct Tables {
     events: Events,
     /// The machine has the method [`ON_MEMBERS`].
     hears_members: bool,
+    /// None until it has had a link. For so long all goes as in releases without messages.
+    links: Option<Links>,
 }
 
 /// A part of the tables in a snapshot. New variants go to the end.
@@ -42,6 +47,8 @@ pub(super) enum TableRecord {
     },
     /// The next of the events that are kept.
     Event(Event),
+    /// Only with the feature `messages`.
+    Link(LinkRecord),
 }
 
 /// A picture of the tables of a machine with methods.
@@ -104,9 +111,116 @@ impl Tables {
         &mut self.events
     }
 
+    pub(super) fn links(&self) -> Option<&Links> {
+        self.links.as_ref()
+    }
+
+    pub(super) fn links_mut(&mut self) -> Option<&mut Links> {
+        self.links.as_mut()
+    }
+
+    /// What there is to show of its links behind the entry `index`, if it has ever had one.
+    pub(super) fn link_view(&self, index: Index) -> Option<LinkView> {
+        Some(LinkView {
+            index,
+            links: self.links.clone()?,
+            answers: self.timers.answers().clone(),
+        })
+    }
+
+    /// The bytes that its timers may have. Answers count against their links instead.
+    pub(super) fn timer_limit(&self, limits: &Limits) -> u64 {
+        let answers = self
+            .links
+            .iter()
+            .flat_map(|_| self.timers.answers().values());
+        limits
+            .timer_bytes
+            .saturating_add(answers.map(|it| it.bytes).sum())
+    }
+
+    pub(super) fn draft(&self, limits: &Limits) -> Draft<'_> {
+        Draft::new(&self.timers, self.timer_limit(limits))
+    }
+
+    /// How many answers, come or to come, have no timer method in this schema, by the name that they call.
+    pub(super) fn stranded_answers(&self, schema: Option<&Schema>) -> BTreeMap<String, u64> {
+        let mut counts = BTreeMap::new();
+        let Some(links) = &self.links else {
+            return counts;
+        };
+        let queued = links.all_outgoing().flat_map(|(_, it)| it.messages(0));
+        let awaited = queued.filter_map(|(_, it)| Some(&it.callback.as_ref()?.command[..]));
+        let timers = self.own_timers().map(|it| &it[..]);
+        let calls = awaited.chain(timers.filter(|it| answered_link(it).is_some()));
+        for call in calls.filter(|it| !takes_answers(schema, it)) {
+            *counts
+                .entry(String::from_utf8_lossy(method_of(call)).into_owned())
+                .or_default() += 1;
+        }
+        counts
+    }
+
+    /// Applies an entry about links, whose time is `now`. Receipts that are applied again change nothing.
+    pub(super) fn apply_link(&mut self, position: LogId, now: u64, entry: &LinkEntry) -> Outcome {
+        if self.links.is_none() && *entry == LinkEntry::HoldAll {
+            return Outcome::Done;
+        }
+        let Settled { outcome, answers } =
+            self.links.get_or_insert_default().apply(position, entry);
+        for answer in answers {
+            self.timers.set(&answer, now.max(1), now);
+        }
+        match entry {
+            // A timer may have failed for want of the link.
+            LinkEntry::Open { .. } | LinkEntry::Retry { .. } => self.timers.revive(),
+            LinkEntry::DropAnswers { link } => {
+                let dormant = self.timers.dormant().map(|it| it.0.clone());
+                let its: Vec<_> = dormant
+                    .filter(|it| answered_link(it) == Some(link))
+                    .collect();
+                its.iter().for_each(|it| self.timers.cancel(it));
+            }
+            _ => {}
+        }
+        outcome
+    }
+
+    /// Notes that a command or timer waits for room on a link, if that is its outcome. Answers whether it is.
+    pub(super) fn note_wait(&mut self, outcome: &Outcome) -> bool {
+        let (Some(links), Outcome::NotYet(topic)) = (&mut self.links, outcome) else {
+            return false;
+        };
+        let link = str::from_utf8(topic)
+            .ok()
+            .and_then(|it| it.strip_prefix(LINK_TOPIC_PREFIX));
+        link.inspect(|it| links.mark_full(it)).is_some()
+    }
+
+    /// An entry may have made room on a link: wakes the commands and timers that wait for it.
+    pub(super) fn release(&mut self, entry: &Environment, link: &str, limits: &Limits) {
+        if self.links.as_mut().is_some_and(|it| it.release(link)) {
+            let topic = format!("{LINK_TOPIC_PREFIX}{link}");
+            self.events
+                .push((entry.index, entry.time), topic.as_bytes(), b"null");
+            self.events.trim(limits.event_bytes);
+            self.timers.revive();
+        }
+    }
+
+    /// Takes the links of a file in the place of its own, at this entry. They are held.
+    pub(super) fn replace_links(&mut self, position: LogId, saved: Option<Links>) {
+        if saved.is_some() || self.links.is_some() {
+            let live = self.links.take().unwrap_or_default();
+            self.links
+                .insert(saved.unwrap_or_default())
+                .replace(position, &live);
+        }
+    }
+
     /// Memory that they take.
     pub(super) fn bytes(&self) -> u64 {
-        self.timers.bytes() + self.events.bytes()
+        self.timers.bytes() + self.events.bytes() + self.links().map_or(0, Links::bytes)
     }
 
     pub(super) fn status(&self) -> TableStatus {
@@ -123,14 +237,24 @@ impl Tables {
         changes: &[Change],
         limits: &Limits,
     ) -> u64 {
-        let mut digest = 0;
+        let (mut digest, mut freed) = (0, BTreeSet::new());
         for change in changes {
             match change {
                 Change::Fired {
                     command,
                     due,
                     outcome,
-                } => self.timers.fired(command, *due, outcome),
+                } => {
+                    let link = self.links.as_ref().and_then(|_| answered_link(command));
+                    let is_ok = matches!(outcome, Outcome::Ok(_));
+                    let stays = self.note_wait(outcome) || (link.is_some() && !is_ok);
+                    self.timers.fired(command, *due, outcome, stays);
+                    freed.extend(link.filter(|_| is_ok));
+                }
+                Change::Effect(_, Effect::Send(message)) => {
+                    let sent = self.links.as_mut().map_or(0, |it| it.send(entry, message));
+                    digest = mixed(digest, &[&sent.to_le_bytes()]);
+                }
                 Change::Effect(_, Effect::Emit { topic, data }) => {
                     self.events.push((entry.index, entry.time), topic, data);
                     self.events.trim(limits.event_bytes);
@@ -145,6 +269,9 @@ impl Tables {
                 }
                 Change::Overdue { command, ready } => self.timers.bring_forward(command, *ready),
             }
+        }
+        for link in freed {
+            self.release(entry, link, limits);
         }
         mixed(digest, &[&self.events.digest().to_le_bytes()])
     }
@@ -197,7 +324,10 @@ impl Tables {
 
     /// The time of the group has come back to `now`.
     pub(super) fn rewind(&mut self, now: u64) {
-        self.timers.rewind(now, is_hook);
+        let has_links = self.links.is_some();
+        self.timers.rewind(now, |it| {
+            is_hook(it) || (has_links && answered_link(it).is_some())
+        });
     }
 
     /// The group has these members from an entry on, at which its time is `now`.
@@ -223,7 +353,15 @@ impl Tables {
             is_dormant,
         });
         let events = self.events.kept().cloned().map(TableRecord::Event);
-        std::iter::once(head).chain(timers).chain(events)
+        let links = self
+            .links
+            .iter()
+            .flat_map(Links::records)
+            .map(TableRecord::Link);
+        std::iter::once(head)
+            .chain(timers)
+            .chain(events)
+            .chain(links)
     }
 
     /// Takes the next record of a snapshot in.
@@ -238,6 +376,7 @@ impl Tables {
                     timers: Timers::with_log(log),
                     events: Events::with_marks(marks),
                     hears_members,
+                    links: None,
                 };
             }
             TableRecord::Timer {
@@ -246,6 +385,7 @@ impl Tables {
                 is_dormant,
             } => self.timers.restore(&command, place, is_dormant),
             TableRecord::Event(event) => self.events.restore(event),
+            TableRecord::Link(record) => self.links.get_or_insert_default().restore(record),
         }
     }
 }

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use coracle_contract::{Effect, method_of};
+use coracle_contract::{Effect, answered_link, method_of};
 use serde::{Deserialize, Serialize};
 
 use super::options::{KEPT_TIMER_FAILURES, TIMER_OVERHEAD, TIMER_TEXT_BYTES};
+use crate::links::PendingAnswers;
 use crate::task::Outcome;
 
 /// The table. It is bounded in bytes by whoever [drafts](Draft) its changes.
@@ -17,6 +18,8 @@ pub(super) struct Timers {
     pending: BTreeMap<Place, Bytes>,
     bytes: u64,
     log: TimerLog,
+    /// Those that bring the answer to a message, by its link.
+    answers: BTreeMap<String, PendingAnswers>,
 }
 
 /// A timer's place in the order of firing.
@@ -117,6 +120,10 @@ impl Timers {
         self.bytes
     }
 
+    pub(super) fn answers(&self) -> &BTreeMap<String, PendingAnswers> {
+        &self.answers
+    }
+
     /// When the first is due.
     pub(super) fn next(&self) -> Option<u64> {
         self.pending.keys().next().map(|place| place.ready)
@@ -164,6 +171,12 @@ impl Timers {
         // A copy, or it would keep all that the guest has answered.
         let command = Bytes::copy_from_slice(command);
         self.bytes += size(&command);
+        if let Some(link) = answered_link(&command) {
+            let answers = self.answers.entry(link.to_owned()).or_default();
+            answers.count += 1;
+            answers.bytes += size(&command);
+            answers.dormant += u64::from(is_dormant);
+        }
         if !is_dormant {
             self.pending.insert(place, command.clone());
         }
@@ -173,7 +186,17 @@ impl Timers {
     pub(super) fn cancel(&mut self, command: &[u8]) {
         if let Some(place) = self.by_command.remove(command) {
             self.bytes -= size(command);
-            self.pending.remove(&place);
+            let was_dormant = self.pending.remove(&place).is_none();
+            if let Some(link) = answered_link(command)
+                && let Some(answers) = self.answers.get_mut(link)
+            {
+                answers.count -= 1;
+                answers.bytes -= size(command);
+                answers.dormant = answers.dormant.saturating_sub(was_dormant.into());
+                if answers.count == 0 {
+                    self.answers.remove(link);
+                }
+            }
         }
     }
 
@@ -189,12 +212,15 @@ impl Timers {
         !its.is_empty()
     }
 
-    /// A timer has fired. One that a method has refused is used up too; one that no method could judge stays, dormant.
-    pub(super) fn fired(&mut self, command: &[u8], due: u64, outcome: &Outcome) {
-        match (outcome, self.by_command.get(command)) {
-            (Outcome::Failed(_) | Outcome::BadCall(_) | Outcome::Skipped, Some(place)) => {
-                self.pending.remove(place);
-            }
+    /// A timer has fired. One that a method has refused is used up too, unless it `stays`; one that no method could judge
+    /// stays, dormant.
+    pub(super) fn fired(&mut self, command: &[u8], due: u64, outcome: &Outcome, stays: bool) {
+        let is_unjudged = matches!(
+            outcome,
+            Outcome::Failed(_) | Outcome::BadCall(_) | Outcome::Skipped
+        );
+        match self.by_command.get(command) {
+            Some(&place) if is_unjudged || stays => self.insert(command, place, true),
             _ => self.cancel(command),
         }
         let short = |bytes: &[u8]| bytes[..bytes.len().min(TIMER_TEXT_BYTES)].to_vec();
@@ -223,6 +249,7 @@ impl Timers {
                 .map(|(command, place)| (*place, command.clone()))
                 .collect();
         }
+        self.answers.values_mut().for_each(|it| it.dormant = 0);
         self.log.failed = 0;
         self.log.failures.clear();
     }
@@ -281,7 +308,7 @@ impl<'a> Draft<'a> {
             match effect {
                 Effect::Set { command, .. } => self.put(command, true),
                 Effect::Cancel { command } => self.put(command, false),
-                Effect::Emit { .. } => {}
+                Effect::Emit { .. } | Effect::Send(_) => {}
             }
         }
     }

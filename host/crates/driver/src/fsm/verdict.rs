@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_contract::{Draws, Explanation, Origin, write_commands};
+use coracle_contract::{Draws, Explanation, Origin, answered_link, write_commands};
 use coracle_proto::{Index, LogId};
 use serde::{Deserialize, Serialize};
 
 use crate::payload::Batch;
 use crate::task::{Answer, NotApplied, Outcome};
+
+/// The bytes before the command in a frame that has only one.
+const SINGLE_FRAME_HEAD: usize = 8;
 
 /// What became of one command or host entry: a function of the log. Snapshots hold it: new variants go to the end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,12 +87,17 @@ impl Verdict {
         }
     }
 
+    /// Its outcome, if it was executed now or earlier.
+    pub(super) fn outcome(&self) -> Option<&Outcome> {
+        match self {
+            Self::Applied(outcome) | Self::Replayed { outcome, .. } => Some(outcome),
+            _ => None,
+        }
+    }
+
     /// Bytes of outcome it holds.
     pub(super) fn len(&self) -> usize {
-        match self {
-            Self::Applied(outcome) | Self::Replayed { outcome, .. } => outcome_len(outcome),
-            _ => 0,
-        }
+        self.outcome().map_or(0, Outcome::size)
     }
 
     /// The client's answer, for an entry at `position`.
@@ -126,18 +134,6 @@ impl Verdict {
             Self::NotRunning => unavailable("the state machine is not running"),
             Self::Retired => unavailable("the fsm is retired"),
         }
-    }
-}
-
-/// Bytes an outcome holds.
-pub(super) fn outcome_len(outcome: &Outcome) -> usize {
-    match outcome {
-        Outcome::Ok(bytes)
-        | Outcome::Refused(bytes)
-        | Outcome::NotYet(bytes)
-        | Outcome::BadCall(bytes) => bytes.len(),
-        Outcome::HostEntryFailed { message, .. } => message.len(),
-        Outcome::Failed(_) | Outcome::Done | Outcome::Skipped => 0,
     }
 }
 
@@ -194,13 +190,19 @@ impl Call {
     }
 
     pub(super) fn of_timer(stream: u32, due: u64, command: &[u8]) -> Self {
-        let mut frame = Vec::with_capacity(8 + command.len());
+        let mut frame = Vec::with_capacity(SINGLE_FRAME_HEAD + command.len());
         write_commands(&mut frame, std::iter::once(command));
         Self {
             frame: frame.into(),
             origin: Origin::of_timer(stream, due),
             draws: None,
         }
+    }
+
+    /// Whether it brings the answer to a message.
+    pub(super) fn is_answer(&self) -> bool {
+        let timer = self.origin.due.and(self.frame.get(SINGLE_FRAME_HEAD..));
+        timer.and_then(answered_link).is_some()
     }
 
     /// The same call with these random bytes.

@@ -1,0 +1,299 @@
+//! What a machine sends on a link, and the answer that it gets (docs/contract-messages.md).
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::{MethodKind, Schema, method_of, well_formed};
+
+/// The most bytes that a message's command, or its callback, may have. Part of the semantics, like the next two.
+pub const MAX_MESSAGE_BYTES: usize = 256 << 10;
+
+/// The most bytes of a result, reason or body that an answer has.
+pub const MAX_ANSWER_BYTES: usize = 64 << 10;
+
+/// The most bytes that the name of a link may have.
+pub const MAX_LINK_NAME_BYTES: usize = 64;
+
+/// Stands before a link's name in the topic on which commands wait for room in its queue.
+pub const LINK_TOPIC_PREFIX: &str = "coracle/links/";
+
+/// Stands before the sender's name in the caller of a message.
+pub const FSM_CALLER_PREFIX: &str = "fsm:";
+
+/// Follows the method's name in the timer of an answer. No SDK writes a space behind a brace.
+const ANSWER_MARK: &str = r#" { "answer":{"link":""#;
+
+/// A call that a command sends.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Message {
+    pub link: Bytes,
+    pub command: Bytes,
+    pub callback: Option<Callback>,
+}
+
+/// The call of a timer method that takes the answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Callback {
+    /// Without the argument `answer`.
+    #[serde(with = "serde_bytes")]
+    pub command: Vec<u8>,
+    /// Otherwise it takes only the answers that are not `ok`.
+    pub takes_success: bool,
+}
+
+/// Why a command cannot send a message.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SendError {
+    #[error("the fsm has no link {0:?}: make one with `coracle fsm link`")]
+    NoLink(String),
+    #[error("{0:?} cannot take an answer: declare it as a timer's method")]
+    NoTimerMethod(String),
+    #[error("a message has {0} bytes, and may have {MAX_MESSAGE_BYTES}: send it in parts")]
+    TooLarge(usize),
+    #[error(
+        "it sends {bytes} bytes on the link {link:?}, whose queue holds {limit}: raise that with `coracle fsm link --queue-bytes`"
+    )]
+    LargerThanQueue {
+        link: String,
+        bytes: u64,
+        limit: u64,
+    },
+    #[error("only the host sets and cancels the timer of an answer")]
+    ForgedAnswer,
+}
+
+/// What became of a message.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MessageOutcome {
+    #[default]
+    Ok,
+    /// The receiver has said no. It is certainly not applied.
+    Refused,
+    /// The receiver could not take it. It is certainly not applied.
+    Failed,
+    /// It may be applied.
+    Unknown,
+}
+
+/// What the sender is told of a message.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MessageAnswer {
+    pub outcome: MessageOutcome,
+    /// Private, because only valid JSON may be put among the callback's arguments.
+    result: Option<String>,
+    pub reason: String,
+    pub status: u16,
+    pub body: String,
+    pub truncated: bool,
+}
+
+/// Whether a link may have this name.
+pub fn is_link_name(name: &str) -> bool {
+    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"_-.".contains(&it);
+    (1..=MAX_LINK_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed)
+}
+
+/// The link whose answer a timer brings, if it is such a timer.
+pub fn answered_link(timer: &[u8]) -> Option<&str> {
+    let rest = timer[method_of(timer).len()..].strip_prefix(ANSWER_MARK.as_bytes())?;
+    let name = str::from_utf8(rest.split(|it| *it == b'"').next()?).ok()?;
+    is_link_name(name).then_some(name)
+}
+
+/// Whether the method of this call may take answers. Clients could forge those to any other kind.
+pub fn takes_answers(schema: Option<&Schema>, call: &[u8]) -> bool {
+    let method = schema.and_then(|it| it.method(method_of(call)));
+    method.is_some_and(|it| it.kind == MethodKind::Timer)
+}
+
+impl Message {
+    /// The bytes of its command and its callback.
+    pub fn size(&self) -> usize {
+        self.command.len() + self.callback.as_ref().map_or(0, |it| it.command.len())
+    }
+
+    /// Checks all but whether its link exists, and answers the name of that.
+    ///
+    /// # Errors
+    /// Why a machine with this schema cannot send it.
+    pub fn check(&self, schema: Option<&Schema>) -> Result<&str, SendError> {
+        let shown = |name: &[u8]| text(name, 2 * MAX_LINK_NAME_BYTES);
+        let callback = self.callback.as_ref().map(|it| &it.command[..]);
+        let largest = self.command.len().max(callback.map_or(0, <[u8]>::len));
+        if largest > MAX_MESSAGE_BYTES {
+            return Err(SendError::TooLarge(largest));
+        }
+        if let Some(call) = callback.filter(|it| !takes_answers(schema, it)) {
+            return Err(SendError::NoTimerMethod(shown(method_of(call))));
+        }
+        let name = str::from_utf8(&self.link).ok();
+        name.filter(|it| is_link_name(it))
+            .ok_or_else(|| SendError::NoLink(shown(&self.link)))
+    }
+}
+
+impl Callback {
+    /// Whether it is called for this outcome.
+    pub fn takes(&self, outcome: MessageOutcome) -> bool {
+        self.takes_success || outcome != MessageOutcome::Ok
+    }
+
+    /// The command of the timer that brings an answer. The id keeps two equal refunds from being one timer.
+    pub fn timer(&self, link: &str, id: &str, answer: &MessageAnswer) -> Vec<u8> {
+        debug_assert!(is_link_name(link), "it needs no escapes");
+        let method = method_of(&self.command);
+        let arguments = self.command[method.len()..].trim_ascii();
+        let rest = arguments.strip_prefix(b"{").unwrap_or(arguments);
+        let (comma, rest): (_, &[u8]) = match rest.trim_ascii() {
+            b"" | b"}" => ("", b"}"),
+            rest => (",", rest),
+        };
+        let [id, reason, body] = [id, &answer.reason, &answer.body].map(Value::from);
+        let answer = format!(
+            r#"{ANSWER_MARK}{link}","id":{id},"outcome":"{}","result":{},"reason":{reason},"status":{},"body":{body},"truncated":{}}}{comma}"#,
+            answer.outcome.name(),
+            answer.result().unwrap_or("null"),
+            answer.status,
+            answer.truncated,
+        );
+        [method, answer.as_bytes(), rest].concat()
+    }
+}
+
+impl MessageOutcome {
+    pub const ALL: [Self; 4] = [Self::Ok, Self::Refused, Self::Failed, Self::Unknown];
+
+    /// What the manual calls it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Refused => "refused",
+            Self::Failed => "failed",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+impl MessageAnswer {
+    /// That of a method which has returned this.
+    pub fn ok(result: &[u8]) -> Self {
+        let result = (result.len() <= MAX_ANSWER_BYTES).then(|| well_formed(result));
+        // Within two lists it is as deep as among the arguments, where a parser may have a limit.
+        let is_json = |bytes: &[u8]| {
+            let nested = [b"[[", bytes, b"]]"].concat();
+            serde_json::from_slice::<serde::de::IgnoredAny>(bytes).is_ok()
+                && serde_json::from_slice::<Value>(&nested).is_ok()
+        };
+        let result = result.filter(|it| is_json(it));
+        Self {
+            truncated: result.is_none(),
+            result: result.map(|it| String::from_utf8_lossy(&it).into_owned()),
+            ..Self::default()
+        }
+    }
+
+    /// One that has only a reason.
+    pub fn because(outcome: MessageOutcome, reason: impl AsRef<[u8]>) -> Self {
+        let reason = reason.as_ref();
+        Self {
+            outcome,
+            reason: text(reason, MAX_ANSWER_BYTES),
+            truncated: reason.len() > MAX_ANSWER_BYTES,
+            ..Self::default()
+        }
+    }
+
+    /// That of a hook's server.
+    pub fn of_response(outcome: MessageOutcome, status: u16, body: &[u8]) -> Self {
+        Self {
+            outcome,
+            result: None,
+            reason: match outcome {
+                MessageOutcome::Ok => String::new(),
+                _ => format!("the server has answered {status}"),
+            },
+            status,
+            body: text(body, MAX_ANSWER_BYTES),
+            truncated: body.len() > MAX_ANSWER_BYTES,
+        }
+    }
+
+    /// The JSON that the receiver's method has returned.
+    pub fn result(&self) -> Option<&str> {
+        self.result.as_deref()
+    }
+
+    /// The same for a message of which an earlier try may have arrived.
+    pub fn in_doubt(mut self) -> Self {
+        if matches!(
+            self.outcome,
+            MessageOutcome::Refused | MessageOutcome::Failed
+        ) {
+            self.outcome = MessageOutcome::Unknown;
+            self.reason
+                .push_str(", but an earlier try may have arrived");
+        }
+        self
+    }
+
+    /// The bytes of its texts.
+    pub fn size(&self) -> usize {
+        self.result().map_or(0, str::len) + self.reason.len() + self.body.len()
+    }
+}
+
+fn text(bytes: &[u8], most: usize) -> String {
+    String::from_utf8_lossy(&bytes[..bytes.len().min(most)]).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn arguments(callback: &str, answer: &MessageAnswer) -> Value {
+        let callback = Callback {
+            command: callback.into(),
+            takes_success: true,
+        };
+        let timer = callback.timer("savings", "msg_1", answer);
+        assert_eq!(answered_link(&timer), Some("savings"));
+        serde_json::from_slice(timer.strip_prefix(b"refund ").expect("its method")).expect("JSON")
+    }
+
+    #[test]
+    fn an_answer_joins_the_arguments_of_its_callback() {
+        for callback in ["refund", "refund {}", "refund { }", r#"refund {"n":5}"#] {
+            let all = arguments(callback, &MessageAnswer::ok(b"[7]"));
+            assert_eq!(all["answer"]["result"][0], 7);
+            assert_eq!(all["n"] == 5, callback.contains('5'));
+        }
+    }
+
+    #[test]
+    fn no_receiver_can_add_an_argument() {
+        let forged = br#"1},"n":9,"x":{"y":"""#;
+        let deep = ["[".repeat(127), "]".repeat(127)].concat();
+        for result in [
+            forged,
+            &b"1],[2"[..],
+            b"1,2",
+            b"",
+            b"\"\xff\"",
+            deep.as_bytes(),
+        ] {
+            let all = arguments("refund", &MessageAnswer::ok(result));
+            assert_eq!(all["answer"]["truncated"], true);
+            assert_eq!(all["n"], Value::Null);
+        }
+        let response = MessageAnswer::of_response(MessageOutcome::Ok, 200, forged);
+        let body = &arguments("refund", &response)["answer"]["body"];
+        assert_eq!(body.as_str().map(str::as_bytes), Some(&forged[..]));
+    }
+
+    #[test]
+    fn a_timer_of_an_sdk_is_no_answer() {
+        assert_eq!(answered_link(br#"refund {"answer":{"link":"a"}}"#), None);
+    }
+}

@@ -1,0 +1,206 @@
+//! The entries that call a machine's commands: batches, timers, and the receipts of its messages.
+
+use coracle_contract::Environment;
+use coracle_contract::rows::Rows;
+use coracle_proto::{Configuration, LogId, NodeId};
+
+use super::chain::Link;
+use super::dormancy::{Dormancy, Trap};
+use super::effects::{Change, Effects};
+use super::firing::{self, Round};
+use super::guest::Guest;
+use super::instance::Instance;
+use super::lockstep::Lockstep;
+use super::lookahead::Lookahead;
+use super::replicated::Replicated;
+use super::runs::EntryResult;
+use super::snapshots::Snapshots;
+use super::status::Mode;
+use super::stop::Stop;
+use super::totals::Totals;
+use super::verdict::{Detour, Verdict};
+use super::{batch, methods, retrace};
+use crate::links::LinkEntry;
+use crate::payload::Batch;
+
+/// The parts of the worker that one such entry has borrowed.
+#[derive(Debug)]
+pub(super) struct Calls<'a> {
+    pub(super) lookahead: &'a Lookahead,
+    pub(super) replicated: &'a mut Replicated,
+    pub(super) guest: &'a mut Guest,
+    pub(super) snapshots: &'a mut Snapshots,
+    pub(super) totals: &'a mut Totals,
+    pub(super) dormancy: &'a mut Dormancy,
+    pub(super) changes: &'a mut Vec<Change>,
+    pub(super) lockstep: Option<&'a mut Lockstep>,
+    pub(super) has_chained: &'a mut bool,
+}
+
+/// An entry whose calls are made and recorded.
+#[derive(Debug, Default)]
+pub(super) struct Applied {
+    pub(super) result: EntryResult,
+    /// None: a plain one.
+    pub(super) link: Option<Link>,
+    /// The fuel of its calls, if the instance cannot tell.
+    pub(super) fuel: Option<u64>,
+    /// What a rebuild needs for it beside the log.
+    pub(super) extra_bytes: usize,
+}
+
+impl Calls<'_> {
+    /// The replicated state decides what is called, the guest makes the calls, and the state records their effects.
+    pub(super) fn apply_batch(
+        &mut self,
+        position: LogId,
+        environment: &Environment,
+        batch: &Batch,
+    ) -> Result<Applied, Stop> {
+        let (mut plan, failures) = (self.replicated.plan(batch), self.replicated.failures());
+        let guide = self.lockstep.as_mut().and_then(|it| it.guide.as_mut());
+        if let Some(guide) = &guide {
+            plan.withhold(&guide.withheld());
+        }
+        let mut effects = if self.lookahead.skips(position.index) {
+            // Whoever comes later should not have to know.
+            self.snapshots.make_urgent();
+            Effects::skipped(batch.len())
+        } else if let Some(guide) = guide {
+            let commands = (batch, &plan.calls()[..]);
+            retrace::call(self.guest, environment, commands, self.replicated, guide)?
+        } else if let Some((tables, spec)) = self.replicated.tables().zip(self.replicated.spec()) {
+            let (commands, timers) = ((batch, &plan.calls()[..]), (tables, &spec.limits));
+            methods::call(self.guest, environment, commands, timers, failures)?
+        } else {
+            batch::call(self.guest, environment, batch, &plan.calls(), failures)?
+        };
+        let applied = self.record_changes(environment, &mut effects);
+        let recorded = self.replicated.record(position, batch, plan, effects);
+        if let Some(lockstep) = &mut self.lockstep {
+            lockstep.note(
+                &recorded,
+                self.guest.live().is_some_and(Instance::takes_one),
+            );
+        }
+        self.totals.count_batch(&recorded);
+        self.guest
+            .note_calls(position.index, recorded.detour, recorded.failed);
+        self.count_failures(recorded.failed);
+        Ok(Applied {
+            result: recorded.result,
+            ..applied
+        })
+    }
+
+    /// Fires the timers that are due at an entry which has named these founders.
+    pub(super) fn fire_timers(
+        &mut self,
+        environment: &Environment,
+        founders: &[NodeId],
+        round: Round,
+    ) -> Result<Applied, Stop> {
+        self.totals.firings += 1;
+        let Some((tables, spec)) = self.replicated.tables().zip(self.replicated.spec()) else {
+            return Ok(Applied::default());
+        };
+        let mut effects = if self.lookahead.skips(environment.index) {
+            self.snapshots.make_urgent();
+            firing::skip(environment, tables.timers(), round)
+        } else {
+            let first = Configuration::initial(founders.iter().copied());
+            let logged = Some(self.replicated.configuration()).filter(|it| it.index > 0);
+            let timers = (tables, &spec.limits);
+            let members = logged.unwrap_or(&first);
+            let before = self.lockstep.as_mut().and_then(|it| it.fired.take());
+            firing::fire(self.guest, environment, timers, members, round, before)?
+        };
+        *self.has_chained |= effects.has_overdue();
+        self.dormancy.count(&effects.changes, self.totals);
+        if let Some(trap) = Trap::of(&effects.changes, &effects.explained) {
+            self.guest.published().publish_trap(trap);
+        }
+        let applied = self.record_changes(environment, &mut effects);
+        let extra_bytes = effects
+            .fired
+            .iter()
+            .map(|it| size_of_val(it) + it.frame.len())
+            .sum();
+        let detour = Detour {
+            fired: (!effects.fired.is_empty()).then(|| effects.fired.into()),
+            ..Detour::default()
+        };
+        self.guest.note_calls(environment.index, detour, 0);
+        self.count_failures(effects.explained.len() as u32);
+        let result = EntryResult {
+            verdicts: effects.verdicts.into_iter().flatten().collect(),
+            explained: effects.explained,
+            runs: Vec::new(),
+        };
+        Ok(Applied {
+            result,
+            extra_bytes,
+            ..applied
+        })
+    }
+
+    /// Applies an entry about links. Receipts change the tables before their calls, which does no harm if they come again.
+    pub(super) fn apply_link(
+        &mut self,
+        position: LogId,
+        environment: &Environment,
+        entry: &LinkEntry,
+    ) -> Result<Applied, Stop> {
+        let tables = self.replicated.tables_mut();
+        let outcome = tables.map(|it| it.apply_link(position, environment.time, entry));
+        let verdict = outcome.map_or_else(|| self.replicated.refusal(), Verdict::Applied);
+        let mut applied = match entry {
+            LinkEntry::Receipts { .. } => self.fire_timers(environment, &[], Round::Answers)?,
+            _ => Applied::default(),
+        };
+        if let LinkEntry::Receipts { link, .. }
+        | LinkEntry::Open { link, .. }
+        | LinkEntry::DropAnswers { link } = entry
+            && let Some(limits) = self.replicated.spec().map(|it| it.limits)
+            && let Some(tables) = self.replicated.tables_mut()
+        {
+            tables.release(environment, link, &limits);
+        }
+        // Who waits for the entry gets the first verdict.
+        applied.result.verdicts.insert(0, verdict);
+        applied.result.explained.clear();
+        Ok(applied)
+    }
+
+    /// Takes what the calls of an entry have done into the tables, and counts what they have cost.
+    fn record_changes(&mut self, environment: &Environment, effects: &mut Effects) -> Applied {
+        let wasted = effects.spent.map_or(0, |it| it.wasted);
+        self.totals.fuel_of_failed += effects.fuel_of_failed;
+        self.totals.fuel_of_undone += wasted;
+        self.totals.undone += effects.undone.len() as u64;
+        // A restart goes through these calls again.
+        self.snapshots.count_fuel(wasted);
+        *self.changes = std::mem::take(&mut effects.changes);
+        let link = self.replicated.record_changes(environment, self.changes);
+        Applied {
+            link: Some(link.with_rows(self.guest.rows().map_or(0, Rows::sum))),
+            fuel: effects.spent.map(|it| it.kept),
+            ..Applied::default()
+        }
+    }
+
+    fn count_failures(&mut self, failed: u32) {
+        match (failed, self.guest.mode(), self.replicated.spec()) {
+            (0, ..) | (.., None) => {}
+            (failed, Mode::Logical, _) => {
+                self.replicated.count_failures(failed);
+                self.snapshots.make_urgent();
+            }
+            // A restart goes through these calls again, and nobody knows what they have used.
+            (failed, _, Some(spec)) => {
+                let fuel = spec.limits.command_fuel.saturating_mul(failed.into());
+                self.snapshots.count_fuel(fuel);
+            }
+        }
+    }
+}

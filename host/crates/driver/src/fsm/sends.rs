@@ -1,0 +1,117 @@
+//! Checks what the calls of one entry send, against the links of the fsm and the room in their queues.
+
+use std::collections::BTreeMap;
+
+use coracle_contract::{
+    Effect, Ending, LINK_TOPIC_PREFIX, Returned, Schema, SendError, answered_link,
+};
+
+use super::tables::Tables;
+use crate::links::MESSAGE_OVERHEAD;
+
+/// The method of an answer may fill a queue to this multiple of its size. Part of the semantics.
+///
+/// Otherwise a full queue would hold up the very answers that count against it.
+const ANSWER_RESERVE: u64 = 2;
+
+/// Bytes by link.
+type Sent = BTreeMap<String, u64>;
+
+/// What an entry has sent so far.
+#[derive(Debug)]
+pub(super) struct Sends<'a> {
+    tables: &'a Tables,
+    kept: Sent,
+    /// That of the call which is still to be kept or undone.
+    last: Sent,
+}
+
+impl<'a> Sends<'a> {
+    pub(super) fn new(tables: &'a Tables) -> Self {
+        Self {
+            tables,
+            kept: Sent::new(),
+            last: Sent::new(),
+        }
+    }
+
+    /// Ends a call at the first command that finds a queue full, as if that had asked to wait and to be undone.
+    ///
+    /// An error fails the whole call. Releases without messages do the same with any send, so they need no import to tell
+    /// such a plugin: until an fsm has a link, they and this one agree.
+    pub(super) fn check(
+        &mut self,
+        returned: &mut Vec<Returned>,
+        schema: Option<&Schema>,
+        is_answer: bool,
+    ) -> Result<(), SendError> {
+        self.last.clear();
+        for at in 0..returned.len() {
+            for (link, bytes) in self.sent_by(&returned[at].effects, schema)? {
+                if !self.has_room(&link, bytes, is_answer)? {
+                    returned.truncate(at);
+                    returned.push(Returned {
+                        ending: Ending::NotYet(format!("{LINK_TOPIC_PREFIX}{link}").into()),
+                        needs_undo: true,
+                        effects: Vec::new(),
+                    });
+                    return Ok(());
+                }
+                *self.last.entry(link).or_default() += bytes;
+            }
+        }
+        Ok(())
+    }
+
+    /// The last call counts.
+    pub(super) fn keep(&mut self) {
+        for (link, bytes) in std::mem::take(&mut self.last) {
+            *self.kept.entry(link).or_default() += bytes;
+        }
+    }
+
+    fn sent_by(&self, effects: &[Effect], schema: Option<&Schema>) -> Result<Sent, SendError> {
+        let has_links = self.tables.links().is_some();
+        let mut sent = Sent::new();
+        for effect in effects {
+            match effect {
+                Effect::Send(message) => {
+                    let link = message.check(schema)?.to_owned();
+                    *sent.entry(link).or_default() += MESSAGE_OVERHEAD + message.size() as u64;
+                }
+                Effect::Set { command, .. } | Effect::Cancel { command }
+                    if has_links && answered_link(command).is_some() =>
+                {
+                    return Err(SendError::ForgedAnswer);
+                }
+                _ => {}
+            }
+        }
+        Ok(sent)
+    }
+
+    fn has_room(&self, link: &str, bytes: u64, is_answer: bool) -> Result<bool, SendError> {
+        let queue = self.tables.links().and_then(|it| it.outgoing(link));
+        let queue = queue.ok_or_else(|| SendError::NoLink(link.to_owned()))?;
+        let limit = queue.queue_bytes;
+        if bytes > limit {
+            let link = link.to_owned();
+            return Err(SendError::LargerThanQueue { link, bytes, limit });
+        }
+        let earlier = [&self.kept, &self.last].map(|it| it.get(link).copied().unwrap_or(0));
+        let queued = queue.bytes() + earlier[0] + earlier[1] + bytes;
+        Ok(match is_answer {
+            true => queued <= limit.saturating_mul(ANSWER_RESERVE),
+            false => {
+                queued
+                    + self
+                        .tables
+                        .timers()
+                        .answers()
+                        .get(link)
+                        .map_or(0, |it| it.bytes)
+                    <= limit
+            }
+        })
+    }
+}

@@ -1,0 +1,28 @@
+//! Links, on which an fsm sends messages to another or to a hook (docs/design-messages.md).
+//!
+//! The directory has the [`Routes`] that people want. Each fsm's log leads to its [`Links`]: the queues of what it sends,
+//! and how far it has got with what it receives. The [`Courier`] of its leader makes the second follow the first, and
+//! carries the messages.
+
+mod courier;
+mod entry;
+mod incoming;
+mod outgoing;
+mod parcel;
+mod route;
+mod table;
+
+pub use self::courier::{
+    Action, Attempt, Courier, HOOK_CONCURRENCY, HOOK_EXPIRY, MAX_RETRY_DELAY, Ticket,
+};
+pub use self::entry::{Accept, DeliveryHeader, LinkEntry, Receipt, Sender, Span};
+pub use self::incoming::Incoming;
+pub(crate) use self::incoming::{Admission, Rejection};
+pub use self::outgoing::{
+    DEFAULT_QUEUE_BYTES, DELIVERY_WINDOW, HOOK_WINDOW, HoldReason, LinkState, MAX_QUEUE_BYTES,
+    MESSAGE_OVERHEAD, MIN_QUEUE_BYTES, MessageId, Outgoing, Queued,
+};
+pub use self::parcel::{Parcel, ParcelReply};
+pub use self::route::{Receiver, Resumption, Route, Routes};
+pub(crate) use self::table::{LinkRecord, Settled};
+pub use self::table::{LinkView, Links, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, PendingAnswers};

@@ -1,0 +1,100 @@
+//! What a courier asks of its host, and what it is told in return.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_proto::{GroupId, Instant, Term};
+
+use crate::links::entry::LinkEntry;
+use crate::links::outgoing::Queued;
+use crate::links::parcel::Parcel;
+
+/// Names an action. The host reports the end of each exactly once, also after a timeout.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket {
+    pub(super) serial: u64,
+    link: String,
+}
+
+impl Ticket {
+    /// The outgoing link that it is for; empty if there is none.
+    pub fn link(&self) -> &str {
+        &self.link
+    }
+}
+
+/// Something for the host to do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Action {
+    /// Propose this in the fsm's own group, on this node only.
+    Propose { ticket: Ticket, entry: LinkEntry },
+    /// Bring this to the leader of another group.
+    Deliver {
+        ticket: Ticket,
+        to: GroupId,
+        parcel: Parcel,
+    },
+    /// Send one request to the hook of the ticket's link, and never repeat it.
+    Request {
+        ticket: Ticket,
+        message: Arc<Queued>,
+    },
+}
+
+/// What came of one request to a hook.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Attempt {
+    /// The server has answered. One byte of body beyond the limit of an answer shows that there was more.
+    Response {
+        status: u16,
+        body: Vec<u8>,
+        retry_after: Option<Duration>,
+    },
+    /// For this reason, no byte of it has left.
+    NotSent(String),
+    /// It may have arrived, and has no response for this reason.
+    Lost(String),
+    /// For this reason the message makes no request, now or later.
+    Malformed(String),
+}
+
+/// One poll of a courier.
+#[derive(Debug)]
+pub(super) struct Round<'a> {
+    pub(super) now: Instant,
+    /// Nanoseconds since the Unix epoch.
+    pub(super) time: u64,
+    pub(super) term: Term,
+    pub(super) actions: Vec<Action>,
+    pub(super) deadline: Option<Instant>,
+    tickets: &'a mut u64,
+}
+
+impl<'a> Round<'a> {
+    pub(super) fn new(now: Instant, time: u64, term: Term, tickets: &'a mut u64) -> Self {
+        Self {
+            now,
+            time,
+            term,
+            actions: Vec::new(),
+            deadline: None,
+            tickets,
+        }
+    }
+
+    pub(super) fn ticket(&mut self, link: &str) -> Ticket {
+        *self.tickets += 1;
+        Ticket {
+            serial: *self.tickets,
+            link: link.to_owned(),
+        }
+    }
+
+    /// Whether this moment has come. If not, the courier is polled again then.
+    pub(super) fn has_reached(&mut self, moment: Instant) -> bool {
+        if moment > self.now {
+            self.deadline = Some(self.deadline.map_or(moment, |it| it.min(moment)));
+        }
+        moment <= self.now
+    }
+}

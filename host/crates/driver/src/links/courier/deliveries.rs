@@ -1,0 +1,152 @@
+//! The parcels of one generation of a link to an fsm. One is under way at a time, beside the receipts of the one before.
+
+use std::time::Duration;
+
+use coracle_contract::MessageAnswer;
+use coracle_proto::{GroupId, Instant};
+use serde_bytes::ByteBuf;
+
+use super::action::{Action, Round, Ticket};
+use super::slot::Slot;
+use crate::links::entry::{Accept, DeliveryHeader, LinkEntry, Sender};
+use crate::links::outgoing::{DELIVERY_WINDOW, LinkState, Outgoing};
+use crate::links::parcel::{Parcel, ParcelReply};
+use crate::payload::{MAX_GROUP_BYTES, MAX_GROUP_COMMANDS};
+
+/// A link that is idle for so long has its receiver forget the last outcomes.
+const ACKNOWLEDGE_DELAY: Duration = Duration::from_secs(1);
+
+/// A queue, and the names by which its receiver knows it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Way<'a> {
+    pub(super) fsm: &'a str,
+    pub(super) link: &'a str,
+    pub(super) queue: &'a Outgoing,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Deliveries {
+    pub(super) slot: Slot,
+    /// The first message without an answer.
+    next: u64,
+    /// How many messages the parcel under way has.
+    count: usize,
+    /// Whether it has accepted exactly, once the receiver has said so.
+    accepted: Option<bool>,
+    /// The first message of a parcel that it has rejected.
+    rejected: Option<u64>,
+    acknowledge_at: Option<Instant>,
+}
+
+impl Deliveries {
+    /// Sends the next parcel, or answers the step that the last reply calls for.
+    pub(super) fn poll(
+        &mut self,
+        round: &mut Round<'_>,
+        way: Way<'_>,
+        to: GroupId,
+        has_room: bool,
+    ) -> Option<LinkEntry> {
+        if self.slot.is_running() {
+            return None;
+        }
+        let (link, queue) = (way.link.to_owned(), way.queue);
+        let (generation, settled) = (queue.generation, queue.settled());
+        self.next = self.next.max(settled);
+        let end = queue.sent.min(settled + DELIVERY_WINDOW as u64);
+        let is_due = match (queue.state, self.rejected, self.accepted) {
+            (LinkState::Held { .. }, ..) => false,
+            (_, Some(first), _) => {
+                return Some(LinkEntry::Hold {
+                    link,
+                    generation,
+                    first,
+                });
+            }
+            (LinkState::Opening { .. }, _, Some(is_exact)) => {
+                return Some(LinkEntry::Accepted {
+                    link,
+                    generation,
+                    is_exact,
+                });
+            }
+            (LinkState::Opening { .. }, ..) => true,
+            _ if queue.backlog() > 0 => has_room && self.next < end,
+            _ => self.acknowledge_at.is_some_and(|it| round.has_reached(it)),
+        };
+        if is_due && let Some(ticket) = self.slot.begin(round, &link) {
+            let sender = Sender {
+                fsm: way.fsm.to_owned(),
+                link,
+            };
+            let parcel = self.parcel(sender, queue, end);
+            round.actions.push(Action::Deliver { ticket, to, parcel });
+        }
+        None
+    }
+
+    fn parcel(&mut self, sender: Sender, queue: &Outgoing, end: u64) -> Parcel {
+        let (generation, settled) = (queue.generation, queue.settled());
+        self.count = 0;
+        if let LinkState::Opening { is_forced } = queue.state {
+            let span = queue.window();
+            return Parcel::Accept(Accept {
+                sender,
+                generation,
+                span,
+                is_forced,
+            });
+        }
+        if queue.backlog() == 0 {
+            return Parcel::Acknowledge {
+                sender,
+                generation,
+                below: settled,
+            };
+        }
+        let (mut commands, mut bytes) = (Vec::new(), 0);
+        for (number, message) in queue.messages(self.next).take(MAX_GROUP_COMMANDS) {
+            bytes += message.command.len();
+            if !commands.is_empty() && (number >= end || bytes > MAX_GROUP_BYTES) {
+                break;
+            }
+            commands.push(ByteBuf::from(message.command.clone()));
+        }
+        self.count = commands.len();
+        let span = queue.span(self.next, self.count);
+        let header = DeliveryHeader {
+            sender,
+            generation,
+            acknowledged: settled,
+            span,
+        };
+        Parcel::Delivery { header, commands }
+    }
+
+    /// Answers what became of messages, by their numbers.
+    pub(super) fn delivered(
+        &mut self,
+        now: Instant,
+        ticket: &Ticket,
+        reply: Result<ParcelReply, String>,
+    ) -> Vec<(u64, MessageAnswer)> {
+        let reply = match reply {
+            Ok(ParcelReply::Answers(none)) if none.is_empty() && self.count > 0 => {
+                Err("the receiver keeps too many results that are not settled".into())
+            }
+            reply => reply,
+        };
+        match self.slot.end(now, ticket, reply) {
+            Some(ParcelReply::Answers(answers)) => {
+                let numbered: Vec<_> = (self.next..).zip(answers).take(self.count).collect();
+                self.next += numbered.len() as u64;
+                self.acknowledge_at = (self.count > 0).then(|| now + ACKNOWLEDGE_DELAY);
+                return numbered;
+            }
+            Some(ParcelReply::Accepted { is_exact }) => self.accepted = Some(is_exact),
+            Some(ParcelReply::Rejected) => self.rejected = Some(self.next),
+            None => {}
+        }
+        Vec::new()
+    }
+}

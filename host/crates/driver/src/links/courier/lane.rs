@@ -1,0 +1,169 @@
+//! A courier's work for one outgoing link.
+
+use std::collections::BTreeMap;
+
+use coracle_contract::MessageAnswer;
+use coracle_proto::Instant;
+
+use super::action::{Action, Attempt, Round, Ticket};
+use super::deliveries::{Deliveries, Way};
+use super::requests::Requests;
+use super::slot::Proposer;
+use crate::links::entry::{LinkEntry, Receipt};
+use crate::links::outgoing::{LinkState, Outgoing};
+use crate::links::parcel::ParcelReply;
+use crate::links::route::{Receiver, Routes};
+use crate::links::table::LinkView;
+use crate::payload::MAX_GROUP_BYTES;
+
+/// With so many bytes of answers that are not in the log yet, no further message leaves.
+const MAX_UNSETTLED_BYTES: usize = 1 << 20;
+
+#[derive(Debug, Default)]
+pub(super) struct Lane {
+    proposer: Proposer,
+    /// That of the queue, to which all below belongs.
+    generation: u64,
+    /// What became of messages that are still queued, by their numbers.
+    answers: BTreeMap<u64, MessageAnswer>,
+    deliveries: Deliveries,
+    requests: Requests,
+}
+
+impl Lane {
+    pub(super) fn poll(
+        &mut self,
+        round: &mut Round<'_>,
+        link: &str,
+        view: &LinkView,
+        routes: &Routes,
+    ) {
+        let queue = view.links.outgoing(link);
+        let generation = queue.map_or(0, |it| it.generation);
+        if generation != self.generation {
+            let proposer = std::mem::take(&mut self.proposer);
+            *self = Self {
+                proposer,
+                generation,
+                ..Self::default()
+            };
+        }
+        let step = match (routes.outgoing.get(link).copied(), queue) {
+            (Some(route), _) if queue.is_none_or(|it| it.follows(&route)) => {
+                Some(LinkEntry::Open {
+                    link: link.to_owned(),
+                    route,
+                })
+            }
+            (None, _) if (1..=routes.generation).contains(&generation) => Some(LinkEntry::Close {
+                link: link.to_owned(),
+                generation,
+            }),
+            (Some(route), Some(queue)) if route.generation == generation => {
+                let pending = view.answers.get(link).map_or(0, |it| it.bytes);
+                let fsm = &routes.fsm;
+                self.carry(round, Way { fsm, link, queue }, route.receiver, pending)
+            }
+            _ => None,
+        };
+        // First, because a step may make `unknown` of what is known by now.
+        if let Some(queue) = queue.filter(|it| it.state == LinkState::Open) {
+            self.propose_receipts(round, link, queue);
+        }
+        if let Some(step) = step {
+            self.proposer.propose_step(round, link, step);
+        }
+    }
+
+    /// Sends what may go. Answers the step that a receiver's reply calls for. `pending`: the bytes of the answers' timers.
+    fn carry(
+        &mut self,
+        round: &mut Round<'_>,
+        way: Way<'_>,
+        receiver: Receiver,
+        pending: u64,
+    ) -> Option<LinkEntry> {
+        self.forget_settled(way.queue);
+        let unsettled: usize = self.answers.values().map(MessageAnswer::size).sum();
+        let has_room = unsettled < MAX_UNSETTLED_BYTES && pending <= way.queue.queue_bytes;
+        match receiver {
+            Receiver::Fsm(to) => return self.deliveries.poll(round, way, to, has_room),
+            Receiver::Hook { is_ordered } if has_room && way.queue.state == LinkState::Open => {
+                self.requests.poll(round, way.link, way.queue, is_ordered);
+            }
+            Receiver::Hook { .. } => {}
+        }
+        None
+    }
+
+    fn forget_settled(&mut self, queue: &Outgoing) {
+        match queue.is_hook {
+            true => self
+                .answers
+                .retain(|number, _| queue.message(*number).is_some()),
+            false => self.answers = self.answers.split_off(&queue.settled()),
+        }
+    }
+
+    fn propose_receipts(&mut self, round: &mut Round<'_>, link: &str, queue: &Outgoing) {
+        self.forget_settled(queue);
+        if self.answers.is_empty() {
+            return;
+        }
+        let Some(ticket) = self.proposer.slot.begin(round, link) else {
+            return;
+        };
+        let (mut receipts, mut bytes) = (Vec::new(), 0);
+        for (&number, answer) in &self.answers {
+            let callback = queue.message(number).and_then(|it| it.callback.as_ref());
+            let answer = match callback.is_some_and(|it| it.takes(answer.outcome)) {
+                true => answer.clone(),
+                false => MessageAnswer::because(answer.outcome, &answer.reason),
+            };
+            bytes += answer.size();
+            receipts.push(Receipt { number, answer });
+            if bytes >= MAX_GROUP_BYTES {
+                break;
+            }
+        }
+        let entry = LinkEntry::Receipts {
+            link: link.to_owned(),
+            generation: self.generation,
+            term: round.term,
+            receipts,
+        };
+        round.actions.push(Action::Propose { ticket, entry });
+    }
+
+    pub(super) fn proposed(&mut self, now: Instant, ticket: &Ticket, result: Result<(), String>) {
+        self.proposer.proposed(now, ticket, result);
+    }
+
+    pub(super) fn delivered(
+        &mut self,
+        now: Instant,
+        ticket: &Ticket,
+        reply: Result<ParcelReply, String>,
+    ) {
+        self.answers
+            .extend(self.deliveries.delivered(now, ticket, reply));
+    }
+
+    pub(super) fn tried(&mut self, now: Instant, ticket: &Ticket, attempt: Attempt) {
+        self.answers
+            .extend(self.requests.tried(now, ticket, attempt));
+    }
+
+    pub(super) fn is_quiet(&self) -> bool {
+        !self.proposer.slot.is_running() && !self.deliveries.slot.is_running()
+    }
+
+    pub(super) fn last_error(&self) -> Option<&str> {
+        let errors = [
+            &self.deliveries.slot.error,
+            &self.requests.error,
+            &self.proposer.slot.error,
+        ];
+        errors.into_iter().find_map(Option::as_deref)
+    }
+}

@@ -1,0 +1,151 @@
+//! The requests of one generation of a hook: which is tried when, and what a response means.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_contract::{MessageAnswer, MessageOutcome};
+use coracle_proto::Instant;
+
+use super::action::{Action, Attempt, Round, Ticket};
+use super::slot::{MAX_RETRY_DELAY, backoff};
+use crate::links::outgoing::{HOOK_WINDOW, Outgoing};
+
+/// The requests that one hook has under way at most.
+pub const HOOK_CONCURRENCY: usize = 16;
+
+/// A message of this age is answered `unknown` when its next try fails.
+pub const HOOK_EXPIRY: Duration = Duration::from_secs(3 * 24 * 3600);
+
+/// The first and the longest delay between two tries.
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), MAX_RETRY_DELAY];
+
+/// With these a server has not begun with the request, and may take it later.
+const DEFERRING: [u16; 5] = [401, 403, 408, 425, 429];
+
+/// With this a server says that another request with the same id is still running.
+const CONFLICT: u16 = 409;
+
+#[derive(Debug, Default)]
+pub(super) struct Requests {
+    /// By the number of the message.
+    tries: BTreeMap<u64, Tries>,
+    /// The numbers of the messages by their tickets.
+    running: BTreeMap<u64, u64>,
+    /// The queue's count of those that people have asked for.
+    retries: u64,
+    pub(super) error: Option<String>,
+}
+
+#[derive(Debug, Default)]
+struct Tries {
+    failures: u32,
+    /// None while a try runs, and once there is an answer.
+    retry_at: Option<Instant>,
+    may_have_arrived: bool,
+    is_last: bool,
+}
+
+impl Requests {
+    pub(super) fn poll(
+        &mut self,
+        round: &mut Round<'_>,
+        link: &str,
+        queue: &Outgoing,
+        is_ordered: bool,
+    ) {
+        let is_asked = std::mem::replace(&mut self.retries, queue.retries) != queue.retries;
+        self.tries
+            .retain(|number, _| queue.message(*number).is_some());
+        if self.tries.values().all(|it| it.failures == 0) {
+            self.error = None;
+        }
+        for tries in self.tries.values_mut().filter(|_| is_asked) {
+            tries.retry_at = tries.retry_at.map(|_| round.now);
+            tries.failures = tries.failures.min(1);
+        }
+        // An ordered one waits for each receipt, or the next leader would go back to an earlier message.
+        let window = if is_ordered { 1 } else { HOOK_WINDOW };
+        for (number, message) in queue.messages(0).take(window) {
+            if self.running.len() >= HOOK_CONCURRENCY {
+                break;
+            }
+            let tries = self.tries.get(&number);
+            if tries.is_none_or(|it| it.retry_at.is_some_and(|at| round.has_reached(at))) {
+                let tries = self.tries.entry(number).or_default();
+                let age = Duration::from_nanos(round.time.saturating_sub(message.time));
+                (tries.retry_at, tries.is_last) = (None, age >= HOOK_EXPIRY);
+                let (ticket, message) = (round.ticket(link), Arc::clone(message));
+                self.running.insert(ticket.serial, number);
+                round.actions.push(Action::Request { ticket, message });
+            }
+        }
+    }
+
+    /// Answers the number of the message and its answer, unless it is to be tried again.
+    pub(super) fn tried(
+        &mut self,
+        now: Instant,
+        ticket: &Ticket,
+        attempt: Attempt,
+    ) -> Option<(u64, MessageAnswer)> {
+        let number = self.running.remove(&ticket.serial)?;
+        let tries = self.tries.get_mut(&number)?;
+        let mut answer = attempt.answer();
+        if answer.outcome != MessageOutcome::Unknown {
+            return Some((
+                number,
+                if tries.may_have_arrived {
+                    answer.in_doubt()
+                } else {
+                    answer
+                },
+            ));
+        }
+        if tries.is_last {
+            answer
+                .reason
+                .insert_str(0, "no try has succeeded in three days: ");
+            return Some((number, answer));
+        }
+        let (may_have_arrived, asked) = match attempt {
+            Attempt::Response {
+                status,
+                retry_after,
+                ..
+            } => (!DEFERRING.contains(&status), retry_after),
+            Attempt::Lost(_) => (true, None),
+            Attempt::NotSent(_) | Attempt::Malformed(_) => (false, None),
+        };
+        tries.may_have_arrived |= may_have_arrived;
+        tries.failures = tries.failures.saturating_add(1);
+        let delay = backoff(tries.failures, RETRY_DELAYS);
+        // Those that have failed together do not all come again at once.
+        let delay = delay - delay / 64 * (number % 16) as u32;
+        tries.retry_at = Some(now + delay.max(asked.unwrap_or_default()).min(MAX_RETRY_DELAY));
+        self.error = Some(answer.reason);
+        None
+    }
+}
+
+impl Attempt {
+    /// What it means as a first try. One that is `unknown` is tried again.
+    pub fn answer(&self) -> MessageAnswer {
+        match self {
+            Self::Response { status, body, .. } => {
+                let outcome = match status {
+                    200..300 => MessageOutcome::Ok,
+                    400..500 if *status != CONFLICT && !DEFERRING.contains(status) => {
+                        MessageOutcome::Refused
+                    }
+                    _ => MessageOutcome::Unknown,
+                };
+                MessageAnswer::of_response(outcome, *status, body)
+            }
+            Self::NotSent(reason) | Self::Lost(reason) => {
+                MessageAnswer::because(MessageOutcome::Unknown, reason)
+            }
+            Self::Malformed(reason) => MessageAnswer::because(MessageOutcome::Failed, reason),
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! One action at a time, with a growing delay behind each that fails.
+
+use std::time::Duration;
+
+use coracle_proto::Instant;
+
+use super::action::{Action, Round, Ticket};
+use crate::links::entry::LinkEntry;
+
+/// The longest delay between two tries of a request to a hook.
+pub const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
+
+/// The first and the longest delay between two tries of an entry.
+const ENTRY_DELAYS: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(2)];
+
+/// The delay behind so many failures in a row, at least one.
+pub(super) fn backoff(failures: u32, [first, longest]: [Duration; 2]) -> Duration {
+    let factor = 2u32.saturating_pow(failures.saturating_sub(1));
+    first.saturating_mul(factor).min(longest)
+}
+
+/// The place of one entry on its way into a log.
+#[derive(Debug, Default)]
+pub(super) struct Slot {
+    running: Option<u64>,
+    failures: u32,
+    retry_at: Instant,
+    pub(super) error: Option<String>,
+}
+
+impl Slot {
+    pub(super) fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// Takes the place, if it is free and no delay is left.
+    pub(super) fn begin(&mut self, round: &mut Round<'_>, link: &str) -> Option<Ticket> {
+        let is_free = !self.is_running() && round.has_reached(self.retry_at);
+        is_free
+            .then(|| round.ticket(link))
+            .inspect(|it| self.running = Some(it.serial))
+    }
+
+    /// Frees the place. Answers what a success has brought, unless the ticket is of an earlier generation.
+    pub(super) fn end<T>(
+        &mut self,
+        now: Instant,
+        ticket: &Ticket,
+        result: Result<T, String>,
+    ) -> Option<T> {
+        self.running.take_if(|it| *it == ticket.serial)?;
+        match result {
+            Ok(value) => {
+                *self = Self::default();
+                Some(value)
+            }
+            Err(error) => {
+                self.failures = self.failures.saturating_add(1);
+                self.retry_at = now + backoff(self.failures, ENTRY_DELAYS);
+                self.error = Some(error);
+                None
+            }
+        }
+    }
+}
+
+/// Proposes entries in the courier's own group.
+#[derive(Debug, Default)]
+pub(super) struct Proposer {
+    pub(super) slot: Slot,
+    /// The last step that has not failed, and when it may be repeated.
+    last_step: Option<(LinkEntry, Instant)>,
+}
+
+impl Proposer {
+    /// Proposes a step in a link's life. One that has had no effect comes again only slowly, or it would flood the log.
+    pub(super) fn propose_step(&mut self, round: &mut Round<'_>, link: &str, entry: LinkEntry) {
+        let same = self.last_step.as_ref().filter(|(last, _)| *last == entry);
+        if same.is_none_or(|(_, at)| round.has_reached(*at))
+            && let Some(ticket) = self.slot.begin(round, link)
+        {
+            self.last_step = Some((entry.clone(), round.now + ENTRY_DELAYS[1]));
+            round.actions.push(Action::Propose { ticket, entry });
+        }
+    }
+
+    pub(super) fn proposed(&mut self, now: Instant, ticket: &Ticket, result: Result<(), String>) {
+        if self.slot.end(now, ticket, result).is_none() {
+            self.last_step = None;
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! What the logs of the two ends say of a link. All of it may come late or twice, and then changes nothing.
+
+use coracle_contract::MessageAnswer;
+use coracle_proto::Term;
+use serde::{Deserialize, Serialize};
+
+use super::route::Route;
+
+/// An entry about links. New variants go to the end.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkEntry {
+    /// The sender makes a queue, or takes it into another generation.
+    Open { link: String, route: Route },
+    /// The receiver takes that generation. It answers `[is_exact]`, or refuses.
+    Accept(Accept),
+    /// The sender learns of that. `is_exact`: the receiver knows which of the queued messages it has applied.
+    Accepted {
+        link: String,
+        generation: u64,
+        is_exact: bool,
+    },
+    /// The sender learns what became of messages. It counts only in the term whose courier has found that out.
+    Receipts {
+        link: String,
+        generation: u64,
+        term: Term,
+        receipts: Vec<Receipt>,
+    },
+    /// The receiver forgets the outcomes below a number, which no further delivery has told it to.
+    Acknowledge {
+        sender: Sender,
+        generation: u64,
+        below: u64,
+    },
+    /// The receiver has rejected a span that begins at `first`. If the sender has settled more since, that span was only late.
+    Hold {
+        link: String,
+        generation: u64,
+        first: u64,
+    },
+    /// The fsm may have gone back in time without a restore, so all its links are held.
+    HoldAll,
+    /// The sender answers all messages `unknown`, and removes the queue.
+    Close { link: String, generation: u64 },
+    /// The receiver forgets the link.
+    End { sender: Sender, generation: u64 },
+    /// Messages and dormant answers are tried again at once.
+    Retry { link: String },
+    /// The dormant answers are dropped.
+    DropAnswers { link: String },
+}
+
+/// A link as its receiver names it. Groups change in a restore, and these names do not.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Sender {
+    /// The name within the tenant.
+    pub fsm: String,
+    pub link: String,
+}
+
+/// Messages that follow one another on a link, without their contents.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Span {
+    /// The number of the first.
+    pub first: u64,
+    /// The link's running digest before it.
+    pub before: u64,
+    /// The same behind each of them.
+    pub digests: Vec<u64>,
+}
+
+/// Asks a receiver to take a generation of a link.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Accept {
+    pub sender: Sender,
+    pub generation: u64,
+    /// All unsettled messages that it may have applied.
+    pub span: Span,
+    /// Also if it remembers another history.
+    pub is_forced: bool,
+}
+
+/// What makes a batch of commands the messages of a link.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeliveryHeader {
+    pub sender: Sender,
+    pub generation: u64,
+    /// The sender has settled all messages below this number.
+    pub acknowledged: u64,
+    pub span: Span,
+}
+
+/// What became of the message with this number.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Receipt {
+    pub number: u64,
+    pub answer: MessageAnswer,
+}

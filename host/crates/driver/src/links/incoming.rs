@@ -1,0 +1,162 @@
+//! The receiver's end of a link: how far it has got, and the outcomes that the sender has not settled. Unlike a client's
+//! session it is never evicted.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use coracle_contract::MAX_ANSWER_BYTES;
+use serde::{Deserialize, Serialize};
+
+use super::entry::{Accept, DeliveryHeader, Span};
+use super::outgoing::DELIVERY_WINDOW;
+use crate::task::Outcome;
+
+/// What a kept outcome counts beside its bytes. Part of the semantics.
+const KEPT_OVERHEAD: u64 = 96;
+
+/// The receiver's end. A snapshot has its outcomes in records of their own.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Incoming {
+    pub generation: u64,
+    /// It takes nothing until it has accepted a later generation.
+    pub is_held: bool,
+    /// The number of the first message whose outcome is kept.
+    pub acknowledged: u64,
+    /// The running digest before that.
+    before: u64,
+    /// What it has answered to the `Accept` of this generation.
+    was_exact: bool,
+    /// Each with the running digest behind its message.
+    #[serde(skip)]
+    kept: VecDeque<(u64, Arc<Outcome>)>,
+    #[serde(skip)]
+    bytes: u64,
+}
+
+/// Which messages of a delivery the machine gets.
+#[derive(Debug)]
+pub(crate) struct Admission {
+    /// The outcomes of the first ones, which it has had before.
+    pub(crate) repeated: Vec<Outcome>,
+    /// How many of those behind them it gets at most.
+    pub(crate) room: usize,
+}
+
+/// A delivery is of another generation or history, or its link is held.
+#[derive(Debug)]
+pub(crate) struct Rejection;
+
+impl Incoming {
+    /// The number of the message whose turn it is.
+    pub fn applied(&self) -> u64 {
+        self.acknowledged.saturating_add(self.kept.len() as u64)
+    }
+
+    /// Memory that its outcomes take.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Whether it forms a consistent cut with a sender that has this [window](super::Outgoing::window).
+    ///
+    /// That is `acknowledged <= settled <= applied <= sent`, for the same messages at both ends.
+    pub fn continues(&self, window: &Span) -> bool {
+        self.common(window)
+            .is_some_and(|it| it.end == self.kept.len())
+    }
+
+    /// The places of the kept outcomes with which a span begins. None unless it begins at a point that is remembered.
+    fn common(&self, span: &Span) -> Option<std::ops::Range<usize>> {
+        let start = usize::try_from(span.first.checked_sub(self.acknowledged)?).ok()?;
+        let before = match start {
+            0 => self.before,
+            _ => self.kept.get(start - 1)?.0,
+        };
+        let pairs = self.kept.range(start..).zip(&span.digests);
+        let count = pairs
+            .take_while(|(kept, digest)| kept.0 == **digest)
+            .count();
+        (before == span.before).then_some(start..start + count)
+    }
+
+    /// The end that follows this one, or none, in another generation; and whether nothing is lost or doubled by that.
+    pub(super) fn accept(old: Option<&Self>, accept: &Accept) -> Result<(Self, bool), Rejection> {
+        let mut new = old.cloned().unwrap_or_default();
+        if accept.generation <= new.generation {
+            let is_exact = new.was_exact;
+            return new
+                .takes(accept.generation)
+                .then_some((new, is_exact))
+                .ok_or(Rejection);
+        }
+        let is_exact = old.is_some_and(|it| it.continues(&accept.span));
+        if !is_exact && !accept.is_forced {
+            return Err(Rejection);
+        }
+        let common = new.common(&accept.span).unwrap_or_default();
+        let kept: VecDeque<_> = new.kept.drain(common).collect();
+        let new = Self {
+            generation: accept.generation,
+            is_held: false,
+            acknowledged: accept.span.first,
+            before: accept.span.before,
+            was_exact: is_exact,
+            bytes: kept.iter().map(|it| size(&it.1)).sum(),
+            kept,
+        };
+        Ok((new, is_exact))
+    }
+
+    pub(super) fn takes(&self, generation: u64) -> bool {
+        !self.is_held && self.generation == generation
+    }
+
+    /// `is_short`: the fsm keeps too many outcomes. A link whose own are acknowledged still gets one message through.
+    pub(super) fn admit(
+        &self,
+        header: &DeliveryHeader,
+        is_short: bool,
+    ) -> Result<Admission, Rejection> {
+        let common = self.common(&header.span).ok_or(Rejection)?;
+        let differs = common.end < self.kept.len() && common.len() < header.span.digests.len();
+        if differs || !self.takes(header.generation) {
+            return Err(Rejection);
+        }
+        let unsettled = self.applied().saturating_sub(header.acknowledged);
+        let window = if is_short { 1 } else { DELIVERY_WINDOW as u64 };
+        Ok(Admission {
+            repeated: self.kept.range(common).map(|it| (*it.1).clone()).collect(),
+            room: window.saturating_sub(unsettled) as usize,
+        })
+    }
+
+    /// Forgets the outcomes below a number.
+    pub(super) fn acknowledge(&mut self, below: u64) {
+        while self.acknowledged < below
+            && let Some((digest, outcome)) = self.kept.pop_front()
+        {
+            self.bytes -= size(&outcome);
+            (self.acknowledged, self.before) = (self.acknowledged + 1, digest);
+        }
+    }
+
+    /// Keeps the outcome of the message whose turn it was.
+    pub(super) fn push(&mut self, digest: u64, mut outcome: Outcome) {
+        if let Outcome::Ok(bytes) | Outcome::Refused(bytes) | Outcome::BadCall(bytes) = &mut outcome
+        {
+            // One byte too many shows that it was cut.
+            bytes.truncate(MAX_ANSWER_BYTES + 1);
+            bytes.shrink_to_fit();
+        }
+        self.bytes += size(&outcome);
+        self.kept.push_back((digest, Arc::new(outcome)));
+    }
+
+    pub(super) fn kept(&self) -> impl ExactSizeIterator<Item = (u64, &Outcome)> {
+        self.kept.iter().map(|(digest, it)| (*digest, &**it))
+    }
+}
+
+fn size(outcome: &Outcome) -> u64 {
+    KEPT_OVERHEAD + outcome.size() as u64
+}

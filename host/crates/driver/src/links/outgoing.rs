@@ -1,0 +1,302 @@
+//! The sender's end of a link: the queue of its unsettled messages.
+
+use std::fmt;
+use std::sync::Arc;
+
+use coracle_contract::{Callback, Environment, Message, MessageAnswer, MessageOutcome};
+use coracle_proto::Index;
+use rpds::RedBlackTreeMapSync;
+use serde::{Deserialize, Serialize};
+
+use super::entry::Span;
+use super::route::{Resumption, Route};
+use crate::Hasher;
+use crate::events::mixed;
+
+/// The bytes that a queue holds unless whoever links says otherwise.
+pub const DEFAULT_QUEUE_BYTES: u64 = 16 << 20;
+
+/// The fewest that a link may ask for.
+pub const MIN_QUEUE_BYTES: u64 = 1 << 10;
+
+/// The most that a link may ask for. A queue is in memory, and whole in each snapshot.
+pub const MAX_QUEUE_BYTES: u64 = 256 << 20;
+
+/// What a message counts beside its command and callback. Part of the semantics, like the next three.
+pub const MESSAGE_OVERHEAD: u64 = 256;
+
+/// Only the first so many unsettled messages go to an fsm.
+pub const DELIVERY_WINDOW: usize = 1024;
+
+/// Only the first so many go to a hook, so a new leader knows that no other was tried.
+pub const HOOK_WINDOW: usize = 256;
+
+/// Characters that are kept of the last reason.
+const REASON_CHARS: usize = 200;
+
+/// Names a message for good, also among the copies of its fsm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct MessageId([u8; 16]);
+
+impl fmt::Display for MessageId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "msg_{:032x}", u128::from_be_bytes(self.0))
+    }
+}
+
+/// A message in a queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Queued {
+    pub id: MessageId,
+    /// When it was sent, in nanoseconds since the Unix epoch.
+    pub time: u64,
+    #[serde(with = "serde_bytes")]
+    pub command: Vec<u8>,
+    pub callback: Option<Callback>,
+    /// The link's running digest before it.
+    before: u64,
+}
+
+impl Queued {
+    fn size(&self) -> u64 {
+        let callback = self.callback.as_ref().map_or(0, |it| it.command.len());
+        MESSAGE_OVERHEAD + (self.command.len() + callback) as u64
+    }
+}
+
+/// Whether messages leave a queue. Commands can send in every state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkState {
+    /// The receiver has yet to accept this generation.
+    Opening {
+        is_forced: bool,
+    },
+    Open,
+    /// Since this entry it waits for a person.
+    Held {
+        since: Index,
+        reason: HoldReason,
+    },
+}
+
+/// Why a link is held.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HoldReason {
+    /// The sender was restored, copied or recovered, or has had an entry skipped by force.
+    Restored,
+    /// The receiver holds the link, or remembers another history of it.
+    Rejected,
+}
+
+/// The sender's end. It is cheap to clone, and a snapshot has its messages in records of their own.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outgoing {
+    /// That of its route, or 0 after a restore.
+    pub generation: u64,
+    pub state: LinkState,
+    pub is_hook: bool,
+    pub queue_bytes: u64,
+    /// The number of the next message.
+    pub sent: u64,
+    /// How many were settled with each of [`MessageOutcome::ALL`].
+    pub outcomes: [u64; 4],
+    /// The beginning of the last reason for which a message was not `ok`.
+    pub last_reason: String,
+    /// A command or timer waits for room.
+    pub is_full: bool,
+    /// How often somebody has asked for another try.
+    pub(super) retries: u64,
+    digest: u64,
+    /// The messages below this number may have arrived without the courier's knowledge.
+    doubtful_below: u64,
+    /// Those from this number on were sent while it was held, and so have reached nobody.
+    held_from: u64,
+    #[serde(skip)]
+    queue: RedBlackTreeMapSync<u64, Arc<Queued>>,
+    #[serde(skip)]
+    bytes: u64,
+}
+
+impl Outgoing {
+    pub(super) fn new(is_hook: bool, queue_bytes: u64) -> Self {
+        Self {
+            generation: 0,
+            state: LinkState::Opening { is_forced: true },
+            is_hook,
+            queue_bytes,
+            sent: 0,
+            outcomes: [0; 4],
+            last_reason: String::new(),
+            is_full: false,
+            retries: 0,
+            digest: 0,
+            doubtful_below: 0,
+            held_from: 0,
+            queue: RedBlackTreeMapSync::default(),
+            bytes: 0,
+        }
+    }
+
+    /// How many messages are unsettled.
+    pub fn backlog(&self) -> usize {
+        self.queue.size()
+    }
+
+    /// What they count toward [`queue_bytes`](Self::queue_bytes).
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// All messages below this number are settled.
+    pub fn settled(&self) -> u64 {
+        self.queue.first().map_or(self.sent, |(number, _)| *number)
+    }
+
+    /// The unsettled messages from a number on, each with its own.
+    pub fn messages(&self, from: u64) -> impl Iterator<Item = (u64, &Arc<Queued>)> {
+        self.queue.range(from..).map(|(number, it)| (*number, it))
+    }
+
+    pub(super) fn message(&self, number: u64) -> Option<&Arc<Queued>> {
+        self.queue.get(&number)
+    }
+
+    /// All unsettled messages that an fsm may have applied.
+    pub fn window(&self) -> Span {
+        self.span(self.settled(), DELIVERY_WINDOW)
+    }
+
+    pub(super) fn span(&self, first: u64, most: usize) -> Span {
+        let digests = self.messages(first).map(|(_, it)| it.before);
+        let mut digests = digests.chain([self.digest]);
+        Span {
+            first,
+            before: digests.next().unwrap_or(self.digest),
+            digests: digests.take(most).collect(),
+        }
+    }
+
+    /// Queues a message. Answers the new running digest.
+    pub(super) fn push(&mut self, entry: &Environment, message: &Message) -> u64 {
+        let (index, number) = (entry.index.to_le_bytes(), self.sent.to_le_bytes());
+        let hash = Hasher::digest(&[&entry.seed, &index, &number, &message.link]);
+        let id = MessageId(std::array::from_fn(|at| hash.0[at]));
+        let queued = Queued {
+            id,
+            time: entry.time,
+            command: message.command.to_vec(),
+            callback: message.callback.clone(),
+            before: self.digest,
+        };
+        let callback = message.callback.as_ref().map_or(&[][..], |it| &it.command);
+        self.digest = mixed(self.digest, &[&id.0, &message.command, callback]);
+        self.insert(self.sent, queued);
+        self.sent = self.sent.saturating_add(1);
+        self.digest
+    }
+
+    pub(super) fn insert(&mut self, number: u64, message: Queued) {
+        self.bytes -= self.message(number).map_or(0, |it| it.size());
+        self.bytes += message.size();
+        self.queue.insert_mut(number, Arc::new(message));
+    }
+
+    /// Takes a message out, unless it is settled. Answers the timer of its answer, if it wants that.
+    pub(super) fn settle(
+        &mut self,
+        link: &str,
+        number: u64,
+        answer: &MessageAnswer,
+    ) -> Option<Vec<u8>> {
+        let message = Arc::clone(self.message(number)?);
+        self.queue.remove_mut(&number);
+        self.bytes -= message.size();
+        let doubted = (number < self.doubtful_below).then(|| answer.clone().in_doubt());
+        let answer = doubted.as_ref().unwrap_or(answer);
+        let count = &mut self.outcomes[answer.outcome as usize];
+        *count = count.saturating_add(1);
+        if answer.outcome != MessageOutcome::Ok {
+            self.last_reason = answer.reason.chars().take(REASON_CHARS).collect();
+        }
+        let callback = message.callback.as_ref();
+        let callback = callback.filter(|it| it.takes(answer.outcome))?;
+        Some(callback.timer(link, &message.id.to_string(), answer))
+    }
+
+    /// Settles all messages as `unknown`. Answers the timers of their answers.
+    pub(super) fn give_up(&mut self, link: &str, reason: &str) -> Vec<Vec<u8>> {
+        let answer = MessageAnswer::because(MessageOutcome::Unknown, reason);
+        let numbers: Vec<_> = self.queue.keys().copied().collect();
+        let numbers = numbers.into_iter();
+        numbers
+            .filter_map(|it| self.settle(link, it, &answer))
+            .collect()
+    }
+
+    /// Whether this route is newer, and was chosen by somebody who knew of the hold.
+    pub fn follows(&self, route: &Route) -> bool {
+        let is_later_hold =
+            matches!(self.state, LinkState::Held { since, .. } if since > route.seen);
+        route.generation > self.generation && !is_later_hold
+    }
+
+    /// Goes into the generation of a route, at the entry `index`. One that gives up has emptied the queue before.
+    pub(super) fn open(&mut self, route: &Route, index: Index) {
+        (self.generation, self.queue_bytes) = (route.generation, route.queue_bytes);
+        let is_forced = route.resumption != Resumption::Exact
+            || self.state == LinkState::Opening { is_forced: true };
+        let is_held = matches!(self.state, LinkState::Held { .. });
+        let is_hook = route.receiver.is_hook();
+        // An fsm takes no queue with gaps, and nobody can ask a hook what it has seen.
+        if (is_hook != self.is_hook && self.backlog() > 0) || (is_hook && is_held && !is_forced) {
+            return self.hold(index, HoldReason::Rejected);
+        }
+        if self.state == LinkState::Open {
+            self.held_from = self.sent;
+            self.doubt_window();
+        }
+        self.is_hook = is_hook;
+        match is_hook {
+            true => self.resume(!is_held),
+            false => self.state = LinkState::Opening { is_forced },
+        }
+    }
+
+    pub(super) fn resume(&mut self, is_exact: bool) {
+        self.state = LinkState::Open;
+        if !is_exact {
+            self.doubtful_below = self.doubtful_below.max(self.held_from);
+        }
+    }
+
+    pub(super) fn hold(&mut self, since: Index, reason: HoldReason) {
+        match self.state {
+            _ if reason == HoldReason::Restored => {
+                (self.generation, self.held_from) = (0, self.sent)
+            }
+            LinkState::Open => self.held_from = self.sent,
+            LinkState::Opening { .. } => {}
+            LinkState::Held { .. } => return,
+        }
+        self.state = LinkState::Held { since, reason };
+    }
+
+    /// A courier has gone, and with it the knowledge of which requests it has tried.
+    pub(super) fn doubt_window(&mut self) {
+        let was_tried = self.is_hook && self.state == LinkState::Open;
+        if was_tried && let Some((last, _)) = self.messages(0).take(HOOK_WINDOW).last() {
+            self.doubtful_below = self.doubtful_below.max(last.saturating_add(1));
+        }
+    }
+
+    /// Whether it is as a node writes it. A file that a user has brought may be otherwise.
+    pub(super) fn is_sound(&self) -> bool {
+        let is_below = self.queue.last().is_none_or(|(it, _)| *it < self.sent);
+        let is_small = |it: &Queued| it.command.len() <= coracle_contract::MAX_MESSAGE_BYTES;
+        is_below
+            && self.sent < u64::MAX / 2
+            && self.last_reason.chars().count() <= REASON_CHARS
+            && (self.is_hook || self.sent - self.settled() == self.backlog() as u64)
+            && self.queue.values().all(|it| is_small(it))
+    }
+}

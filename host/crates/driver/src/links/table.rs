@@ -1,0 +1,378 @@
+//! All links of one fsm, as its log has made them.
+
+use std::collections::BTreeMap;
+
+use coracle_contract::{Environment, Message, is_link_name};
+use coracle_proto::{Index, LogId, Term};
+use rpds::RedBlackTreeMapSync;
+use serde::{Deserialize, Serialize};
+
+use super::entry::{Accept, DeliveryHeader, LinkEntry, Receipt, Sender};
+use super::incoming::{Admission, Incoming, Rejection};
+use super::outgoing::{
+    DEFAULT_QUEUE_BYTES, DELIVERY_WINDOW, HoldReason, LinkState, Outgoing, Queued,
+};
+use super::route::{Resumption, Route};
+use crate::task::Outcome;
+
+/// The links on which one fsm may send.
+pub const MAX_OUTGOING_LINKS: usize = 256;
+
+/// The links that may lead to one fsm.
+pub const MAX_INCOMING_LINKS: usize = 1024;
+
+/// With so many bytes of kept outcomes, an fsm takes one message at a time on each link. Part of the semantics.
+const MAX_KEPT_BYTES: u64 = 16 << 20;
+
+/// The links of an fsm that has ever had one. It is cheap to clone.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Links {
+    /// That of the last entry.
+    term: Term,
+    outgoing: RedBlackTreeMapSync<String, Outgoing>,
+    incoming: RedBlackTreeMapSync<Sender, Incoming>,
+}
+
+/// What a replica shows of its links.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LinkView {
+    /// The last entry that is applied.
+    pub index: Index,
+    pub links: Links,
+    /// By the name of their link, which may be closed by now.
+    pub answers: BTreeMap<String, PendingAnswers>,
+}
+
+/// The answers of one link whose method has not succeeded yet.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct PendingAnswers {
+    pub count: u64,
+    pub bytes: u64,
+    /// Those of them that have fired without success.
+    pub dormant: u64,
+}
+
+/// A part of the links in a snapshot. New variants go to the end.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum LinkRecord {
+    /// The first one.
+    Head {
+        term: Term,
+    },
+    Outgoing(String, Outgoing),
+    Message(String, u64, Queued),
+    Incoming(Sender, Incoming),
+    Kept(Sender, u64, Outcome),
+}
+
+/// What came of an entry.
+#[derive(Debug)]
+pub(crate) struct Settled {
+    pub(crate) outcome: Outcome,
+    /// The timers that are to be set.
+    pub(crate) answers: Vec<Vec<u8>>,
+}
+
+impl Links {
+    /// The queues by their names.
+    pub fn all_outgoing(&self) -> impl Iterator<Item = (&String, &Outgoing)> {
+        self.outgoing.iter()
+    }
+
+    /// The links that lead here.
+    pub fn all_incoming(&self) -> impl Iterator<Item = (&Sender, &Incoming)> {
+        self.incoming.iter()
+    }
+
+    pub fn outgoing(&self, link: &str) -> Option<&Outgoing> {
+        self.outgoing.get(link)
+    }
+
+    pub fn incoming(&self, sender: &Sender) -> Option<&Incoming> {
+        self.incoming.get(sender)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.outgoing.is_empty() && self.incoming.is_empty()
+    }
+
+    /// Memory that they take.
+    pub fn bytes(&self) -> u64 {
+        self.outgoing.values().map(Outgoing::bytes).sum::<u64>() + self.kept_bytes()
+    }
+
+    fn kept_bytes(&self) -> u64 {
+        self.incoming.values().map(Incoming::bytes).sum()
+    }
+
+    pub(super) fn term(&self) -> Term {
+        self.term
+    }
+
+    /// The next entry has this term.
+    pub(crate) fn enter_term(&mut self, term: Term) {
+        if std::mem::replace(&mut self.term, term) != term {
+            self.change_outgoing(|_, it| it.doubt_window());
+        }
+    }
+
+    /// Queues a message whose link exists. Answers a digest of that.
+    pub(crate) fn send(&mut self, entry: &Environment, message: &Message) -> u64 {
+        let name = str::from_utf8(&message.link).ok();
+        let queue = name.and_then(|it| self.outgoing.get_mut(it));
+        queue
+            .expect("invariant: a call that names no link has failed")
+            .push(entry, message)
+    }
+
+    /// Something waits for room on this link.
+    pub(crate) fn mark_full(&mut self, link: &str) {
+        if let Some(queue) = self.outgoing.get_mut(link) {
+            queue.is_full = true;
+        }
+    }
+
+    /// Answers whether those who wait for room on this link should try again.
+    pub(crate) fn release(&mut self, link: &str) -> bool {
+        let has_room = |it: &&mut Outgoing| it.bytes() <= it.queue_bytes / 4 * 3;
+        let queue = self.outgoing.get_mut(link).filter(has_room);
+        queue.is_some_and(|it| std::mem::take(&mut it.is_full))
+    }
+
+    /// Decides which messages of a delivery the machine gets.
+    pub(crate) fn admit(&self, header: &DeliveryHeader) -> Result<Admission, Rejection> {
+        let end = self.incoming(&header.sender).ok_or(Rejection)?;
+        end.admit(header, self.kept_bytes() > MAX_KEPT_BYTES)
+    }
+
+    /// Takes in the outcomes of the first messages of a delivery that was admitted.
+    pub(crate) fn receive(
+        &mut self,
+        header: &DeliveryHeader,
+        outcomes: impl Iterator<Item = Outcome>,
+    ) {
+        let end = self.incoming.get_mut(&header.sender);
+        let end = end.expect("invariant: it has admitted the delivery");
+        let repeated = (end.applied() - header.span.first) as usize;
+        end.acknowledge(header.acknowledged);
+        for (digest, outcome) in header.span.digests.iter().zip(outcomes).skip(repeated) {
+            end.push(*digest, outcome);
+        }
+    }
+
+    /// Applies an entry.
+    pub(crate) fn apply(&mut self, position: LogId, entry: &LinkEntry) -> Settled {
+        self.enter_term(position.term);
+        let (mut outcome, mut answers) = (Outcome::Done, Vec::new());
+        match entry {
+            LinkEntry::Open { link, route } => answers = self.open(link, route, position.index),
+            LinkEntry::Accept(accept) => outcome = self.accept(accept),
+            LinkEntry::Accepted {
+                link,
+                generation,
+                is_exact,
+            } => {
+                if let Some(queue) = self.queue_of(link, *generation)
+                    && matches!(queue.state, LinkState::Opening { .. })
+                {
+                    queue.resume(*is_exact);
+                }
+            }
+            LinkEntry::Receipts {
+                link,
+                generation,
+                term,
+                receipts,
+            } if *term == position.term => {
+                answers = self.settle(link, *generation, receipts);
+            }
+            LinkEntry::Acknowledge {
+                sender,
+                generation,
+                below,
+            } => {
+                if let Some(end) = self
+                    .incoming
+                    .get_mut(sender)
+                    .filter(|it| it.takes(*generation))
+                {
+                    end.acknowledge(*below);
+                }
+            }
+            LinkEntry::Hold {
+                link,
+                generation,
+                first,
+            } => {
+                if let Some(queue) = self
+                    .queue_of(link, *generation)
+                    .filter(|it| it.settled() <= *first)
+                {
+                    queue.hold(position.index, HoldReason::Rejected);
+                }
+            }
+            LinkEntry::HoldAll => self.hold_all(position.index, &Self::default()),
+            LinkEntry::Close { link, generation } => {
+                if let Some(queue) = self.queue_of(link, *generation) {
+                    answers = queue.give_up(link, "its link or its receiver was removed");
+                    self.outgoing.remove_mut(link);
+                }
+            }
+            LinkEntry::End { sender, generation } => {
+                if self
+                    .incoming(sender)
+                    .is_some_and(|it| it.generation == *generation)
+                {
+                    self.incoming.remove_mut(sender);
+                }
+            }
+            LinkEntry::Retry { link } => {
+                if let Some(queue) = self.outgoing.get_mut(link) {
+                    queue.retries = queue.retries.wrapping_add(1);
+                }
+            }
+            LinkEntry::Receipts { .. } | LinkEntry::DropAnswers { .. } => {}
+        }
+        Settled { outcome, answers }
+    }
+
+    fn queue_of(&mut self, link: &str, generation: u64) -> Option<&mut Outgoing> {
+        self.outgoing
+            .get_mut(link)
+            .filter(|it| it.generation == generation)
+    }
+
+    fn open(&mut self, link: &str, route: &Route, index: Index) -> Vec<Vec<u8>> {
+        let new = || Outgoing::new(route.receiver.is_hook(), route.queue_bytes);
+        let mut queue = self.outgoing(link).cloned().unwrap_or_else(new);
+        let mut answers = Vec::new();
+        if is_link_name(link) && queue.follows(route) {
+            if route.resumption == Resumption::GiveUp {
+                answers = queue.give_up(link, "an operator has given it up");
+            }
+            queue.open(route, index);
+            self.outgoing.insert_mut(link.to_owned(), queue);
+        }
+        answers
+    }
+
+    fn accept(&mut self, accept: &Accept) -> Outcome {
+        match Incoming::accept(self.incoming(&accept.sender), accept) {
+            Ok((end, is_exact)) => {
+                self.incoming.insert_mut(accept.sender.clone(), end);
+                Outcome::Ok(vec![is_exact.into()])
+            }
+            Err(Rejection) => Outcome::Refused(Vec::new()),
+        }
+    }
+
+    fn settle(&mut self, link: &str, generation: u64, receipts: &[Receipt]) -> Vec<Vec<u8>> {
+        let mut answers = Vec::new();
+        if let Some(queue) = self
+            .queue_of(link, generation)
+            .filter(|it| it.state == LinkState::Open)
+        {
+            for receipt in receipts {
+                if queue.is_hook || receipt.number == queue.settled() {
+                    answers.extend(queue.settle(link, receipt.number, &receipt.answer));
+                }
+            }
+        }
+        answers
+    }
+
+    /// Holds the links of a file that takes the place of `live`, at this entry.
+    ///
+    /// A link that only the live state has stays too, empty, so that nothing makes it anew unasked.
+    pub(crate) fn replace(&mut self, position: LogId, live: &Self) {
+        // A file must not grant itself memory.
+        let share = DEFAULT_QUEUE_BYTES / self.outgoing.size().max(1) as u64;
+        self.change_outgoing(|link, it| {
+            let granted = live.outgoing(link).map(|it| it.queue_bytes);
+            it.queue_bytes = granted.unwrap_or(it.queue_bytes.min(share));
+        });
+        for (link, it) in live.all_outgoing() {
+            if self.outgoing(link).is_none() {
+                self.outgoing
+                    .insert_mut(link.clone(), Outgoing::new(it.is_hook, it.queue_bytes));
+            }
+        }
+        for sender in live.incoming.keys() {
+            if self.incoming(sender).is_none() {
+                self.incoming
+                    .insert_mut(sender.clone(), Incoming::default());
+            }
+        }
+        self.term = position.term;
+        self.hold_all(position.index, live);
+    }
+
+    /// `live` has the generations whose late `Accept` must not end the hold.
+    fn hold_all(&mut self, index: Index, live: &Self) {
+        self.change_outgoing(|_, it| it.hold(index, HoldReason::Restored));
+        for sender in self.incoming.clone().keys() {
+            if let Some(end) = self.incoming.get_mut(sender) {
+                end.is_held = true;
+                end.generation = live.incoming(sender).map_or(0, |it| it.generation);
+            }
+        }
+    }
+
+    fn change_outgoing(&mut self, mut change: impl FnMut(&str, &mut Outgoing)) {
+        for link in self.outgoing.clone().keys() {
+            if let Some(queue) = self.outgoing.get_mut(link) {
+                change(link, queue);
+            }
+        }
+    }
+
+    /// Whether they are as a node writes them. Held links have no route, so there may be as many again as routes allow.
+    pub(crate) fn is_sound(&self) -> bool {
+        let is_named = |it: &Sender| is_link_name(&it.fsm) && is_link_name(&it.link);
+        self.outgoing.size() <= 2 * MAX_OUTGOING_LINKS
+            && self.incoming.size() <= 2 * MAX_INCOMING_LINKS
+            && self
+                .all_outgoing()
+                .all(|(link, it)| is_link_name(link) && it.is_sound())
+            && self
+                .all_incoming()
+                .all(|(sender, it)| is_named(sender) && it.kept().len() <= DELIVERY_WINDOW)
+    }
+
+    /// For a snapshot.
+    pub(crate) fn records(&self) -> impl Iterator<Item = LinkRecord> {
+        let outgoing = self.all_outgoing().flat_map(|(link, queue)| {
+            let messages = queue.messages(0);
+            let messages = messages
+                .map(|(number, it)| LinkRecord::Message(link.clone(), number, (**it).clone()));
+            std::iter::once(LinkRecord::Outgoing(link.clone(), queue.clone())).chain(messages)
+        });
+        let incoming = self.all_incoming().flat_map(|(sender, end)| {
+            let kept = end
+                .kept()
+                .map(|(digest, it)| LinkRecord::Kept(sender.clone(), digest, it.clone()));
+            std::iter::once(LinkRecord::Incoming(sender.clone(), end.clone())).chain(kept)
+        });
+        let head = LinkRecord::Head { term: self.term };
+        std::iter::once(head).chain(outgoing).chain(incoming)
+    }
+
+    /// Takes the next record of a snapshot in.
+    pub(crate) fn restore(&mut self, record: LinkRecord) {
+        match record {
+            LinkRecord::Head { term } => self.term = term,
+            LinkRecord::Outgoing(link, queue) => self.outgoing.insert_mut(link, queue),
+            LinkRecord::Incoming(sender, end) => self.incoming.insert_mut(sender, end),
+            LinkRecord::Message(link, number, message) => {
+                if let Some(queue) = self.outgoing.get_mut(&link) {
+                    queue.insert(number, message);
+                }
+            }
+            LinkRecord::Kept(sender, digest, outcome) => {
+                if let Some(end) = self.incoming.get_mut(&sender) {
+                    end.push(digest, outcome);
+                }
+            }
+        }
+    }
+}
