@@ -12,6 +12,7 @@ use super::authority::AuthorityStep;
 use super::backups::BackupStep;
 use super::fsm::{GroupMembers, NewFsm, Placement};
 use super::history::HistoryStep;
+use super::links::LinkStep;
 use super::node::{Founder, NewNode, NodeRole};
 use super::plugins::Plugin;
 use super::refusal::Refusal;
@@ -179,6 +180,8 @@ pub enum DirectoryCommand {
     },
     /// Only with the feature `placement`.
     Placement(PlacementStep),
+    /// Only with the feature `messages`.
+    Links(LinkStep),
 }
 
 impl DirectoryCommand {

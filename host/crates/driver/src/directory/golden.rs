@@ -228,6 +228,11 @@ fn commands() -> Vec<DirectoryCommand> {
             count: 3,
             by_admin: true,
         }),
+        DirectoryCommand::Links(LinkStep::Unlink {
+            sender: GroupId(9),
+            link: "to".into(),
+            expected: Some(300),
+        }),
     ]
 }
 
@@ -368,6 +373,7 @@ fn refusals() -> Vec<Refusal> {
             name: "fsm".into(),
             node: 300,
         },
+        Refusal::Link(LinkRefusal::BadQueueBytes { bytes: 300 }),
     ]
 }
 
@@ -432,13 +438,14 @@ fn state() -> DirectoryState {
         verification: None,
         lineage: None,
         placement: PlacementRules::default(),
+        links: link_table::LinkTable::default(),
     }
 }
 
 #[test]
 fn every_command_has_its_golden_bytes() {
     check_variants(
-        "golden/directory-commands.v7.hex",
+        "golden/directory-commands.v8.hex",
         commands(),
         DirectoryCommand::encode,
         DirectoryCommand::decode,
@@ -455,13 +462,16 @@ fn the_commands_of_earlier_releases_are_written_as_before() {
         "golden/directory-commands.v4.hex",
         "golden/directory-commands.v5.hex",
         "golden/directory-commands.v6.hex",
+        "golden/directory-commands.v7.hex",
     ] {
-        assert!(kept("golden/directory-commands.v7.hex").starts_with(&kept(before)));
+        assert!(kept("golden/directory-commands.v8.hex").starts_with(&kept(before)));
     }
-    assert!(
-        kept("golden/directory-refusals.v2.hex")
-            .starts_with(&kept("golden/directory-refusals.v1.hex"))
-    );
+    for before in [
+        "golden/directory-refusals.v1.hex",
+        "golden/directory-refusals.v2.hex",
+    ] {
+        assert!(kept("golden/directory-refusals.v3.hex").starts_with(&kept(before)));
+    }
 }
 
 #[test]
@@ -510,7 +520,7 @@ fn a_state_with_a_feature_in_use_has_its_golden_bytes() {
 #[test]
 fn every_refusal_has_its_golden_bytes() {
     check_variants(
-        "golden/directory-refusals.v2.hex",
+        "golden/directory-refusals.v3.hex",
         refusals(),
         Refusal::encode,
         |bytes| Refusal::decode(bytes).ok_or("it is none"),

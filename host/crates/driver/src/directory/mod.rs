@@ -12,6 +12,9 @@ mod deeds;
 mod fsm;
 mod fsms;
 mod history;
+mod hook;
+mod link_table;
+mod links;
 mod machine;
 mod machines;
 mod members;
@@ -42,6 +45,9 @@ pub use history::{
     Author, Dropped, Histories, History, HistoryStep, Kept, MAX_REVISIONS, Probation, ProbationEnd,
     Release, Revision, RevisionKind,
 };
+pub use hook::{Hook, HookError, HookHost, HookHosts, HookSecret, HookUrl, MAX_HOOK_HOSTS};
+pub use link_table::Link;
+pub use links::{LinkRefusal, LinkStep, LinkTarget, NewLink};
 pub use machine::{Directory, DirectoryHandle};
 pub use machines::NativeMachines;
 pub use members::{ClusterMembers, MAX_CLUSTER_NODES, MAX_CLUSTER_VOTERS, MAX_NODE_TEXT};
@@ -61,6 +67,8 @@ pub use verification::{
 
 #[cfg(test)]
 mod golden;
+#[cfg(test)]
+mod link_tests;
 #[cfg(test)]
 mod member_tests;
 #[cfg(test)]

@@ -4,6 +4,7 @@ use coracle_contract::Digest;
 use serde::{Deserialize, Serialize};
 
 use super::access::{MAX_ACCESS_TOKENS, MAX_MADE_TOKENS};
+use super::links::LinkRefusal;
 use super::members::{MAX_CLUSTER_NODES, MAX_CLUSTER_VOTERS, MAX_NODE_TEXT};
 use super::replicas::MAX_REPLICAS;
 use super::signatures::MAX_SIGNERS;
@@ -205,6 +206,8 @@ pub enum Refusal {
     /// `DropNode` before the node's replicas have moved.
     #[error("fsm {name} has not moved away from node {node} yet; see `coracle placement show`")]
     NotVacated { name: String, node: u64 },
+    #[error(transparent)]
+    Link(#[from] LinkRefusal),
 }
 
 impl Refusal {

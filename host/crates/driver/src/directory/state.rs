@@ -14,6 +14,7 @@ use super::command::DirectoryCommand;
 use super::fsm::{Fsm, GroupMembers, NewFsm, Placement, Wanted};
 use super::fsms::Fsms;
 use super::history::Histories;
+use super::link_table::LinkTable;
 use super::members::ClusterMembers;
 use super::node::NodeRole;
 use super::plugins::Plugin;
@@ -73,6 +74,8 @@ pub struct DirectoryState {
     pub lineage: Option<Lineage>,
     /// How many replicas fsms get, and when those of a node that is down are replaced.
     pub placement: PlacementRules,
+    /// What each fsm may send to. It has the secrets of hooks, so the encoded state must stay among the nodes.
+    pub(super) links: LinkTable,
 }
 
 impl DirectoryState {
@@ -117,6 +120,7 @@ impl DirectoryState {
             for_restore: !self.for_restore.is_empty(),
             lineage: self.lineage.is_some() || self.verification.is_some(),
             placement: self.uses(Feature::Placement) || self.placement != PlacementRules::default(),
+            links: self.links.is_used(),
         };
         versions::pack(&present, in_use)
     }
@@ -186,6 +190,7 @@ impl DirectoryState {
                 for_restore,
             } => self.create_placed(index, fsm, replicas, (base, for_restore)),
             C::Placement(step) => self.step_placement(step),
+            C::Links(step) => self.step_links(index, time, step),
             C::SetFsmPlugin { group, plugin } => self.set_plugin(group, plugin),
             C::RetireFsm { name } => self.retire(name),
             C::DropFsm { group } => self.drop_fsm(group),
@@ -341,10 +346,11 @@ impl DirectoryState {
     }
 
     fn retire(&mut self, name: String) -> CommandResult {
-        match self.fsms.get_mut(&name) {
-            Some(fsm) => fsm.retiring = true,
-            None => return Err(Refusal::UnknownFsm { name }),
-        }
+        let Some(fsm) = self.fsms.get_mut(&name) else {
+            return Err(Refusal::UnknownFsm { name });
+        };
+        fsm.retiring = true;
+        self.links.remove_fsm(fsm.group);
         Ok(Vec::new())
     }
 

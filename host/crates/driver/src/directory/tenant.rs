@@ -42,6 +42,8 @@ pub enum Quota {
     Connections,
     /// The limits `store_bytes` of its fsms together, since any may get tables by an upgrade. Only with the feature `store`.
     StoreBytes,
+    /// What the queues of its links may hold together. Only with the feature `messages`.
+    MessageBytes,
 }
 
 impl Quota {
@@ -59,7 +61,9 @@ impl Quota {
 
     /// Every one there is.
     pub fn all() -> impl Iterator<Item = Self> {
-        Self::ALL.into_iter().chain([Self::StoreBytes])
+        Self::ALL
+            .into_iter()
+            .chain([Self::StoreBytes, Self::MessageBytes])
     }
 
     /// Its word, in JSON and on the command line.
@@ -74,6 +78,7 @@ impl Quota {
             Self::Weight => "weight",
             Self::Connections => "connections",
             Self::StoreBytes => "store_bytes",
+            Self::MessageBytes => "message_bytes",
         }
     }
 
@@ -165,6 +170,7 @@ impl DirectoryState {
         }
         self.tenants.remove(name);
         self.signers.remove(name);
+        self.links.hosts.remove(name);
         self.placement.tenants.remove(name);
         let whole = Scope::Tenant(name.to_owned());
         self.access.retain(|_, token| !whole.covers(&token.scope));
@@ -205,6 +211,8 @@ impl DirectoryState {
             }
         }
         used.extend(sums.by_quota());
+        let queues = self.links.queue_bytes(tenant);
+        used.extend((queues > 0).then_some((Quota::MessageBytes, queues)));
         used
     }
 
@@ -242,7 +250,11 @@ impl DirectoryState {
     }
 
     /// Whether a tenant may have so much more.
-    fn check_quotas(&self, tenant: &str, more: [(Quota, u64); 4]) -> Result<(), Refusal> {
+    pub(super) fn check_quotas(
+        &self,
+        tenant: &str,
+        more: impl IntoIterator<Item = (Quota, u64)>,
+    ) -> Result<(), Refusal> {
         let Some(quotas) = self.tenants.get(tenant).filter(|it| !it.is_empty()) else {
             return Ok(());
         };

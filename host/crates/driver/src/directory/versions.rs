@@ -4,11 +4,11 @@
 use std::borrow::Cow;
 
 /// The version that has all fields.
-const PRESENT: u8 = 11;
+const PRESENT: u8 = 12;
 
 /// Each version after the first, and the bytes that its fields take while they are empty: one for a map, two for the
 /// trail and for the authorities.
-const ADDED: [(u8, usize); 10] = [
+const ADDED: [(u8, usize); 11] = [
     (2, 7),  // `access` to `trail`
     (3, 2),  // `authorities`
     (4, 1),  // `limits`
@@ -19,6 +19,7 @@ const ADDED: [(u8, usize); 10] = [
     (9, 1),  // `for_restore`
     (10, 2), // `verification`, `lineage`
     (11, 5), // `placement`
+    (12, 3), // `links`
 ];
 
 /// The last fields of a state, and whether each is in use.
@@ -32,11 +33,13 @@ pub(super) struct InUse {
     pub(super) for_restore: bool,
     pub(super) lineage: bool,
     pub(super) placement: bool,
+    pub(super) links: bool,
 }
 
 /// Puts the present form into the oldest version that loses nothing: older nodes can read that, and write the same.
 pub(super) fn pack(present: &[u8], in_use: InUse) -> Vec<u8> {
     let version = match in_use {
+        InUse { links: true, .. } => 12,
         InUse {
             placement: true, ..
         } => 11,

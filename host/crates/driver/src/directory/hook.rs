@@ -1,0 +1,370 @@
+//! Where a hook leads and what signs its requests, and the hosts that a tenant's hooks may reach.
+//!
+//! The node that is asked parses them. The directory takes them as they come, so a later release may parse otherwise.
+
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use data_encoding::BASE64_NOPAD;
+use ring::hmac;
+use serde::{Deserialize, Serialize};
+
+/// The hosts that may be listed for one tenant.
+pub const MAX_HOOK_HOSTS: usize = 256;
+
+const MAX_URL_BYTES: usize = 2048;
+
+/// What DNS allows.
+const MAX_HOST_BYTES: usize = 253;
+
+/// What Standard Webhooks allow.
+const SECRET_BYTES: RangeInclusive<usize> = 24..=64;
+
+/// For so many nanoseconds a replaced secret signs beside the new one.
+pub(super) const SECRET_OVERLAP: u64 = 24 * 3600 * 1_000_000_000;
+
+const HTTP_PORT: u16 = 80;
+const HTTPS_PORT: u16 = 443;
+
+/// Why a text is no URL, secret or host. It never repeats the text, which may be a secret in the wrong place.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum HookError {
+    #[error("a hook's URL begins with https:// or http://")]
+    Scheme,
+    #[error("a hook's URL has no user or password: let the server check the signature")]
+    UserInfo,
+    #[error(
+        "a hook's URL has at most {MAX_URL_BYTES} bytes and no fragment: percent-encode spaces and other special characters"
+    )]
+    Characters,
+    #[error(
+        "a host is a name in ASCII or an IP address, with an optional port, such as pay.example, 10.0.0.5:8080 or \
+         [fd00::5]:8080; a tenant's list may also have *.pay.example"
+    )]
+    Host,
+    #[error(
+        "a hook's secret is whsec_ and 24 to 64 bytes in Base64: make one with `echo whsec_$(openssl rand -base64 32)`"
+    )]
+    Secret,
+}
+
+/// The receiver of a link that leads out of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hook {
+    pub url: HookUrl,
+    secret: HookSecret,
+    /// The secret before it, and the time at which that ceases to sign.
+    replaced: Option<(HookSecret, u64)>,
+}
+
+impl Hook {
+    pub fn new(url: HookUrl, secret: HookSecret) -> Self {
+        Self {
+            url,
+            secret,
+            replaced: None,
+        }
+    }
+
+    /// The same secret again changes nothing, or a repeated request would end the overlap.
+    pub(super) fn rotate(&mut self, secret: HookSecret, time: u64) {
+        if secret != self.secret {
+            let old = std::mem::replace(&mut self.secret, secret);
+            self.replaced = Some((old, time.saturating_add(SECRET_OVERLAP)));
+        }
+    }
+
+    /// Those that sign at this time, in nanoseconds since the Unix epoch. The newest comes first.
+    pub fn secrets(&self, time: u64) -> impl Iterator<Item = &HookSecret> {
+        let replaced = self.replaced.iter().filter(move |(_, end)| time < *end);
+        std::iter::once(&self.secret).chain(replaced.map(|(secret, _)| secret))
+    }
+}
+
+/// The key of a hook's signatures. It cannot be printed.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HookSecret(Vec<u8>);
+
+impl HookSecret {
+    /// The HMAC-SHA256 of these parts, one after another.
+    pub fn sign(&self, parts: &[&[u8]]) -> hmac::Tag {
+        let mut context = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, &self.0));
+        parts.iter().for_each(|part| context.update(part));
+        context.sign()
+    }
+}
+
+impl FromStr for HookSecret {
+    type Err = HookError;
+
+    fn from_str(text: &str) -> Result<Self, HookError> {
+        let digits = text.trim().strip_prefix("whsec_");
+        let digits = digits.ok_or(HookError::Secret)?.trim_end_matches('=');
+        match BASE64_NOPAD.decode(digits.as_bytes()) {
+            Ok(key) if SECRET_BYTES.contains(&key.len()) => Ok(Self(key)),
+            _ => Err(HookError::Secret),
+        }
+    }
+}
+
+impl fmt::Debug for HookSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("HookSecret(..)")
+    }
+}
+
+/// The address of a hook. It prints as scheme, host and port, because many services put a secret into the path.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HookUrl {
+    is_https: bool,
+    host: String,
+    port: u16,
+    path: String,
+}
+
+impl HookUrl {
+    pub fn is_https(&self) -> bool {
+        self.is_https
+    }
+
+    /// In lower case, and in brackets if it is an address of IPv6.
+    pub fn host(&self) -> &str {
+        &self.host
+    }
+
+    /// The host, unless it is a name.
+    pub fn ip(&self) -> Option<IpAddr> {
+        ip_of(&self.host)
+    }
+
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
+    /// The header `Host`. Some servers do not know their name with the scheme's own port behind it.
+    pub fn authority(&self) -> String {
+        match self.port == default_port(self.is_https) {
+            true => self.host.clone(),
+            false => format!("{}:{}", self.host, self.port),
+        }
+    }
+
+    /// The path and the query, for the request and nothing else.
+    pub fn secret_path(&self) -> &str {
+        &self.path
+    }
+}
+
+impl FromStr for HookUrl {
+    type Err = HookError;
+
+    fn from_str(text: &str) -> Result<Self, HookError> {
+        let (scheme, rest) = text.split_once("://").ok_or(HookError::Scheme)?;
+        let is_https = scheme.eq_ignore_ascii_case("https");
+        if !is_https && !scheme.eq_ignore_ascii_case("http") {
+            return Err(HookError::Scheme);
+        }
+        let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        if authority.contains('@') {
+            return Err(HookError::UserInfo);
+        }
+        let (host, port) = host_and_port(authority)?;
+        let is_allowed =
+            |it: u8| it.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@/?%[]".contains(&it);
+        if text.len() > MAX_URL_BYTES || !path.bytes().all(is_allowed) {
+            return Err(HookError::Characters);
+        }
+        Ok(Self {
+            is_https,
+            host,
+            port: port.unwrap_or(default_port(is_https)),
+            path: format!("/{}", path.strip_prefix('/').unwrap_or(path)),
+        })
+    }
+}
+
+impl fmt::Display for HookUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = if self.is_https { "https" } else { "http" };
+        write!(f, "{scheme}://{}:{}", self.host, self.port)
+    }
+}
+
+impl fmt::Debug for HookUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// What the cluster's admin has listed for one tenant.
+pub type HookHosts = BTreeSet<HookHost>;
+
+/// A host that hooks may reach, or with `*.` all names below one. Without a port, that is 443.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct HookHost {
+    host: String,
+    port: Option<u16>,
+}
+
+impl HookHost {
+    /// Whether it lists the host and port of this URL.
+    pub fn covers(&self, url: &HookUrl) -> bool {
+        let is_host = match self.host.strip_prefix('*') {
+            Some(suffix) => url.host.ends_with(suffix),
+            None => url.host == self.host,
+        };
+        is_host && self.port.unwrap_or(HTTPS_PORT) == url.port
+    }
+
+    /// That of an `IP:PORT`, which need not be global and may do without TLS.
+    pub fn address(&self) -> Option<SocketAddr> {
+        Some(SocketAddr::new(ip_of(&self.host)?, self.port?))
+    }
+
+    /// Whether it is an `IP:PORT`. Those mean something else in another network, so no backup brings them.
+    pub fn is_address(&self) -> bool {
+        self.address().is_some()
+    }
+}
+
+impl FromStr for HookHost {
+    type Err = HookError;
+
+    fn from_str(text: &str) -> Result<Self, HookError> {
+        let below = text.strip_prefix("*.");
+        let (host, port) = host_and_port(below.unwrap_or(text))?;
+        let host = match (below, ip_of(&host)) {
+            (Some(_), Some(_)) => return Err(HookError::Host),
+            (Some(_), None) => format!("*.{host}"),
+            (None, _) => host,
+        };
+        Ok(Self { host, port })
+    }
+}
+
+impl fmt::Display for HookHost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.host)?;
+        self.port.map_or(Ok(()), |port| write!(f, ":{port}"))
+    }
+}
+
+fn default_port(is_https: bool) -> u16 {
+    if is_https { HTTPS_PORT } else { HTTP_PORT }
+}
+
+/// Each host gets one spelling, so that hosts can be compared as texts.
+fn host_and_port(text: &str) -> Result<(String, Option<u16>), HookError> {
+    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
+        Some((host, port)) => {
+            let port = port.parse().ok().filter(|port: &u16| *port > 0);
+            (host, Some(port.ok_or(HookError::Host)?))
+        }
+        None => (text, None),
+    };
+    let host = match ip_of(host) {
+        Some(IpAddr::V4(ip)) => ip.to_string(),
+        Some(IpAddr::V6(ip)) => format!("[{ip}]"),
+        None if is_host_name(host) => host.to_ascii_lowercase(),
+        None => return Err(HookError::Host),
+    };
+    Ok((host, port))
+}
+
+fn ip_of(host: &str) -> Option<IpAddr> {
+    match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+        Some(inner) => Ipv6Addr::from_str(inner).ok().map(|it| it.to_canonical()),
+        None => Ipv4Addr::from_str(host).ok().map(IpAddr::V4),
+    }
+}
+
+/// The last label begins with a letter, because resolvers take `127.1` and `0x7f000001` for addresses.
+fn is_host_name(host: &str) -> bool {
+    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"-_".contains(&it);
+    let is_label = |label: &str| !label.is_empty() && label.bytes().all(is_allowed);
+    let last = host.rsplit('.').next().unwrap_or_default();
+    host.len() <= MAX_HOST_BYTES
+        && host.split('.').all(is_label)
+        && last.starts_with(|it: char| it.is_ascii_alphabetic())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_has_one_spelling_and_shows_no_path() {
+        for (text, shown, authority, path) in [
+            ("HTTPS://A.test", "https://a.test:443", "a.test", "/"),
+            ("http://a:81?k=@", "http://a:81", "a:81", "/?k=@"),
+            ("http://[0::1]//K", "http://[::1]:80", "[::1]", "//K"),
+            (
+                "http://[::ffff:a00:1]/",
+                "http://10.0.0.1:80",
+                "10.0.0.1",
+                "/",
+            ),
+        ] {
+            let url: HookUrl = text.parse().expect(text);
+            assert_eq!([url.to_string(), format!("{url:?}")], [shown; 2]);
+            assert_eq!((&*url.authority(), url.secret_path()), (authority, path));
+        }
+    }
+
+    #[test]
+    fn a_url_that_parsers_disagree_on_is_refused() {
+        let long = format!("https://a/{}", "x".repeat(MAX_URL_BYTES));
+        for (text, error) in [
+            ("a.test/x", HookError::Scheme),
+            ("ftp://a.test", HookError::Scheme),
+            ("https://me:word@a.test/", HookError::UserInfo),
+            ("https://a.test\\@b.test/", HookError::UserInfo),
+            ("https://b.test#.a.test/", HookError::Host),
+            ("https://127.1/", HookError::Host),
+            ("https://0x7f000001/", HookError::Host),
+            ("https://010.0.0.1/", HookError::Host),
+            ("https://[fe80::1%25eth0]/", HookError::Host),
+            ("https://*.a.test/", HookError::Host),
+            ("https://a:0/", HookError::Host),
+            ("https://a:65536/", HookError::Host),
+            ("https:///x", HookError::Host),
+            ("https://a/x\r\nHost: b", HookError::Characters),
+            (&long, HookError::Characters),
+        ] {
+            assert_eq!(text.parse::<HookUrl>(), Err(error), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_host_covers_whole_labels_and_one_port() {
+        for (text, url, is_covered) in [
+            ("a.test", "https://A.test/x", true),
+            ("a.test", "https://a.test:8443", false),
+            ("a.test", "https://b.a.test", false),
+            ("*.a.test:8443", "https://c.b.a.test:8443", true),
+            ("*.a.test", "https://a.test", false),
+            ("*.a.test", "https://ba.test", false),
+            ("[fd00::5]:80", "http://[fd00:0::5]", true),
+        ] {
+            let host: HookHost = text.parse().expect(text);
+            assert_eq!(host.to_string(), text);
+            assert_eq!(host.covers(&url.parse().expect(url)), is_covered, "{url}");
+        }
+        for text in ["", "*", "*.", "*a.test", "*.10.0.0.1", "::1", "https://a"] {
+            assert_eq!(text.parse::<HookHost>(), Err(HookError::Host), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_secret_is_as_long_as_the_standard_says() {
+        for (bytes, is_good) in [(23, false), (24, true), (64, true), (65, false)] {
+            let digits = data_encoding::BASE64.encode(&vec![7; bytes]);
+            let secret = format!("whsec_{digits}\n").parse::<HookSecret>();
+            assert_eq!(secret.is_ok(), is_good, "{bytes}");
+            assert_eq!(digits.parse::<HookSecret>(), Err(HookError::Secret));
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! All links of the directory, by either of their ends, and the hosts that hooks may reach.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use coracle_proto::GroupId;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::hook::{Hook, HookHosts};
+use super::pages::Pages;
+use crate::links::{Receiver, Route};
+
+/// A link that is wanted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Link {
+    /// That of both ends.
+    pub tenant: String,
+    pub route: Route,
+    /// There is one if the route leads to a hook.
+    pub hook: Option<Hook>,
+}
+
+/// The links of one fsm.
+#[derive(Clone, Default)]
+pub(super) struct Ends {
+    pub(super) outgoing: BTreeMap<String, Link>,
+    /// Senders, and their names for the links.
+    pub(super) incoming: BTreeSet<(GroupId, String)>,
+}
+
+/// The directory is copied for every entry of group 0, so a copy shares with the original whatever has not changed.
+#[derive(Clone, Default)]
+pub(super) struct LinkTable {
+    /// The highest that any link has had.
+    pub(super) generation: u64,
+    /// By tenant.
+    pub(super) hosts: Pages<String, HookHosts>,
+    ends: Pages<GroupId, Ends>,
+    /// By tenant, so that a quota is checked without a look at all links.
+    queue_bytes: Pages<String, u64>,
+}
+
+/// What is encoded of the table. The rest follows from it.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Stored {
+    generation: u64,
+    links: Vec<(GroupId, String, Link)>,
+    hosts: Vec<(String, HookHosts)>,
+}
+
+impl LinkTable {
+    /// Whether an older format would lose anything.
+    pub(super) fn is_used(&self) -> bool {
+        self.generation > 0 || self.hosts.len() + self.ends.len() > 0
+    }
+
+    /// None for an fsm without links.
+    pub(super) fn ends(&self, group: GroupId) -> Option<&Ends> {
+        self.ends.get(&group).map(|(_, ends)| ends)
+    }
+
+    pub(super) fn groups(&self) -> impl Iterator<Item = GroupId> {
+        self.ends.iter().map(|(group, _)| *group)
+    }
+
+    /// What the queues of a tenant may hold together.
+    pub(super) fn queue_bytes(&self, tenant: &str) -> u64 {
+        self.queue_bytes.get(tenant).map_or(0, |(_, sum)| *sum)
+    }
+
+    pub(super) fn insert(&mut self, sender: GroupId, name: String, link: Link) {
+        self.remove(sender, &name);
+        self.change_bytes(&link.tenant, |it| it.saturating_add(link.route.queue_bytes));
+        if let Receiver::Fsm(receiver) = link.route.receiver {
+            self.change_ends(receiver, |it| it.incoming.insert((sender, name.clone())));
+        }
+        self.change_ends(sender, |it| it.outgoing.insert(name, link));
+    }
+
+    pub(super) fn remove(&mut self, sender: GroupId, name: &str) {
+        let Some(link) = self.change_ends(sender, |it| it.outgoing.remove(name)) else {
+            return;
+        };
+        self.change_bytes(&link.tenant, |it| it.saturating_sub(link.route.queue_bytes));
+        if let Receiver::Fsm(receiver) = link.route.receiver {
+            self.change_ends(receiver, |it| it.incoming.remove(&(sender, name.into())));
+        }
+    }
+
+    /// Removes the links from an fsm, and those to it.
+    pub(super) fn remove_fsm(&mut self, group: GroupId) {
+        let Ends { outgoing, incoming } = self.ends(group).cloned().unwrap_or_default();
+        for (sender, name) in outgoing.into_keys().map(|it| (group, it)).chain(incoming) {
+            self.remove(sender, &name);
+        }
+    }
+
+    fn change_ends<T>(&mut self, group: GroupId, change: impl FnOnce(&mut Ends) -> T) -> T {
+        let ends = self.ends.get_mut(&group).map(std::mem::take);
+        let mut ends = ends.unwrap_or_default();
+        let result = change(&mut ends);
+        if ends.outgoing.is_empty() && ends.incoming.is_empty() {
+            self.ends.remove(&group);
+        } else {
+            self.ends.insert(group, ends);
+        }
+        result
+    }
+
+    fn change_bytes(&mut self, tenant: &str, change: impl FnOnce(u64) -> u64) {
+        match change(self.queue_bytes(tenant)) {
+            0 => drop(self.queue_bytes.remove(tenant)),
+            sum => self.queue_bytes.insert(tenant.to_owned(), sum),
+        }
+    }
+
+    fn stored(&self) -> Stored {
+        let links = self.ends.iter().flat_map(|(sender, ends)| {
+            let outgoing = ends.outgoing.iter();
+            outgoing.map(|(name, link)| (*sender, name.clone(), link.clone()))
+        });
+        Stored {
+            generation: self.generation,
+            links: links.collect(),
+            hosts: self.hosts.iter().cloned().collect(),
+        }
+    }
+}
+
+impl PartialEq for LinkTable {
+    fn eq(&self, other: &Self) -> bool {
+        self.stored() == other.stored()
+    }
+}
+
+impl Eq for LinkTable {}
+
+impl fmt::Debug for LinkTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.stored().fmt(f)
+    }
+}
+
+impl Serialize for LinkTable {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.stored().serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for LinkTable {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let stored = Stored::deserialize(deserializer)?;
+        let mut table = Self {
+            generation: stored.generation,
+            ..Self::default()
+        };
+        for (sender, name, link) in stored.links {
+            table.insert(sender, name, link);
+        }
+        for (tenant, hosts) in stored.hosts {
+            table.hosts.insert(tenant, hosts);
+        }
+        Ok(table)
+    }
+}

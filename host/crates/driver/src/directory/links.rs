@@ -1,0 +1,341 @@
+//! Linking and unlinking: which fsm may send to which, or to which hook (docs/design-messages.md).
+
+use coracle_contract::{MAX_LINK_NAME_BYTES, is_link_name};
+use coracle_proto::{GroupId, Index};
+use serde::{Deserialize, Serialize};
+
+use super::hook::{Hook, HookHosts, HookSecret, HookUrl, MAX_HOOK_HOSTS};
+use super::link_table::Link;
+use super::refusal::Refusal;
+use super::state::{CommandResult, DirectoryState, check_name};
+use super::tenant::{DEFAULT_TENANT, Quota, tenant_of};
+use crate::links::{
+    DEFAULT_QUEUE_BYTES, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, MAX_QUEUE_BYTES, MIN_QUEUE_BYTES,
+    Receiver, Resumption, Route, Routes,
+};
+
+/// A change of the links. New variants are added at the end only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkStep {
+    /// Makes or changes a link. Answered with its generation (u64, little-endian).
+    Link(NewLink),
+    /// Removes a link. Repeating it is fine.
+    Unlink {
+        sender: GroupId,
+        link: String,
+        /// It is refused if the link has another generation.
+        expected: Option<u64>,
+    },
+    /// Lets a tenant's hooks reach these hosts instead of those that it had.
+    SetHookHosts { tenant: String, hosts: HookHosts },
+}
+
+/// A link that somebody asks for. It names groups, so that it never means a later fsm of the same name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewLink {
+    pub sender: GroupId,
+    pub link: String,
+    pub target: LinkTarget,
+    /// If there is none, it keeps what it has, or gets the default.
+    pub queue_bytes: Option<u64>,
+    pub resumption: Resumption,
+    /// See [`Route::seen`].
+    pub seen: Index,
+    /// The sender had the route's generation open then, so it needs no new one unless its queue is to change.
+    pub is_open: bool,
+    /// The generation that this was decided on, or 0 for no route. With it, a late repetition gives nothing up.
+    pub expected: Option<u64>,
+}
+
+impl NewLink {
+    /// With all else as it is by default.
+    pub fn new(sender: GroupId, link: &str, target: LinkTarget) -> Self {
+        Self {
+            sender,
+            link: link.to_owned(),
+            target,
+            queue_bytes: None,
+            resumption: Resumption::Exact,
+            seen: 0,
+            is_open: false,
+            expected: None,
+        }
+    }
+}
+
+/// Where a link is to lead.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkTarget {
+    Fsm(GroupId),
+    /// What is left out stays as it is.
+    Hook {
+        url: Option<HookUrl>,
+        secret: Option<HookSecret>,
+        is_ordered: Option<bool>,
+    },
+}
+
+/// Why the directory refuses a [`LinkStep`]. It is replicated as a [`Refusal`], so new variants are added at the end only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum LinkRefusal {
+    #[error(
+        "link {link:?}: a name has 1 to {MAX_LINK_NAME_BYTES} of a-z, A-Z, 0-9, '_', '-' and '.', and not only dots"
+    )]
+    BadName { link: String },
+    #[error("a link's queue holds {MIN_QUEUE_BYTES} to {MAX_QUEUE_BYTES} bytes, not {bytes}")]
+    BadQueueBytes { bytes: u64 },
+    #[error("a link stays within its tenant: name an fsm of {tenant}")]
+    OtherTenant { tenant: String },
+    #[error("link {link} leads elsewhere: end it first, with `coracle fsm unlink`")]
+    OtherReceiver { link: String },
+    #[error("link {link} was changed meanwhile: look at `coracle fsm links` and try again")]
+    OtherGeneration { link: String },
+    #[error("hook {link} needs a URL and a secret: give --url and --secret-file")]
+    IncompleteHook { link: String },
+    #[error(
+        "fsm {fsm} sends on {MAX_OUTGOING_LINKS} links, the most it may: end one with `coracle fsm unlink`"
+    )]
+    TooManyOutgoing { fsm: String },
+    #[error(
+        "{MAX_INCOMING_LINKS} links lead to fsm {fsm}, the most there may be: end one with `coracle fsm unlink`"
+    )]
+    TooManyIncoming { fsm: String },
+    #[error(
+        "a tenant's hooks may have {MAX_HOOK_HOSTS} hosts, not {hosts}: remove some, or list *.DOMAIN"
+    )]
+    TooManyHosts { hosts: u64 },
+}
+
+impl LinkRefusal {
+    /// Whether other links are in its way. If not, the request itself is wrong.
+    pub fn is_conflict(&self) -> bool {
+        matches!(
+            self,
+            Self::OtherReceiver { .. }
+                | Self::OtherGeneration { .. }
+                | Self::TooManyOutgoing { .. }
+                | Self::TooManyIncoming { .. }
+        )
+    }
+}
+
+impl DirectoryState {
+    /// What the courier of a group follows.
+    pub fn routes(&self, group: GroupId) -> Routes {
+        let local_name = |group| {
+            let name = self.fsm_of(group).map_or("", |(name, _)| name);
+            name.split_once('/').map_or(name, |it| it.1).to_owned()
+        };
+        let outgoing = self.links_of(group);
+        let mut routes = Routes {
+            fsm: local_name(group),
+            generation: self.links.generation,
+            outgoing: outgoing
+                .map(|(name, it)| (name.clone(), it.route))
+                .collect(),
+            ..Routes::default()
+        };
+        for (sender, link) in self.links_to(group) {
+            let links = routes.incoming.entry(local_name(sender)).or_default();
+            links.insert(link.to_owned());
+        }
+        routes
+    }
+
+    pub fn link(&self, sender: GroupId, link: &str) -> Option<&Link> {
+        self.links.ends(sender)?.outgoing.get(link)
+    }
+
+    /// Those on which a group sends, by name.
+    pub fn links_of(&self, sender: GroupId) -> impl Iterator<Item = (&String, &Link)> {
+        let ends = self.links.ends(sender).into_iter();
+        ends.flat_map(|it| &it.outgoing)
+    }
+
+    /// The senders and names of those that lead to a group.
+    pub fn links_to(&self, receiver: GroupId) -> impl Iterator<Item = (GroupId, &str)> {
+        let ends = self.links.ends(receiver).into_iter();
+        ends.flat_map(|it| &it.incoming)
+            .map(|(sender, link)| (*sender, link.as_str()))
+    }
+
+    /// Whether a group is either end of a link.
+    pub fn is_linked(&self, group: GroupId) -> bool {
+        self.links.ends(group).is_some()
+    }
+
+    /// The groups that are either end of a link, ascending.
+    pub fn linked_groups(&self) -> impl Iterator<Item = GroupId> {
+        self.links.groups()
+    }
+
+    /// The highest that any link has had. Unlinking does not raise it, nor does a change of a hook.
+    pub fn link_generation(&self) -> u64 {
+        self.links.generation
+    }
+
+    /// What the hooks of a tenant may reach.
+    pub fn hook_hosts(&self, tenant: &str) -> &HookHosts {
+        static NONE: HookHosts = HookHosts::new();
+        self.links.hosts.get(tenant).map_or(&NONE, |it| &it.1)
+    }
+
+    /// The same for each tenant that has any.
+    pub fn all_hook_hosts(&self) -> impl Iterator<Item = (&String, &HookHosts)> {
+        self.links.hosts.iter().map(|(tenant, it)| (tenant, it))
+    }
+
+    pub(super) fn step_links(&mut self, index: Index, time: u64, step: LinkStep) -> CommandResult {
+        match step {
+            LinkStep::Link(new) => self.set_link(index, time, new),
+            LinkStep::Unlink {
+                sender,
+                link,
+                expected,
+            } => {
+                if let Some(old) = self.link(sender, &link) {
+                    check_generation(&link, old.route.generation, expected)?;
+                    self.links.remove(sender, &link);
+                }
+                Ok(Vec::new())
+            }
+            LinkStep::SetHookHosts { tenant, hosts } => self.set_hook_hosts(tenant, hosts),
+        }
+    }
+
+    fn set_link(&mut self, index: Index, time: u64, new: NewLink) -> CommandResult {
+        // Clients of HTTP drop `.` and `..` from a path, so such a link could not be named again.
+        if !is_link_name(&new.link) || new.link.bytes().all(|it| it == b'.') {
+            let link = new.link.chars().take(2 * MAX_LINK_NAME_BYTES).collect();
+            return Err(LinkRefusal::BadName { link }.into());
+        }
+        let tenant = tenant_of(self.linkable(new.sender)?).to_owned();
+        let old = self.link(new.sender, &new.link);
+        let had = old.map(|it| it.route);
+        check_generation(&new.link, had.map_or(0, |it| it.generation), new.expected)?;
+        let (receiver, hook) = receiver_of(&new.link, new.target, old, time)?;
+        if old.is_none() {
+            self.check_ends(new.sender, receiver)?;
+        }
+        let had_bytes = had.map(|it| it.queue_bytes);
+        let bytes = new.queue_bytes.or(had_bytes).unwrap_or(DEFAULT_QUEUE_BYTES);
+        if !(MIN_QUEUE_BYTES..=MAX_QUEUE_BYTES).contains(&bytes) {
+            return Err(LinkRefusal::BadQueueBytes { bytes }.into());
+        }
+        let more = bytes.saturating_sub(had_bytes.unwrap_or(0));
+        self.check_quotas(&tenant, [(Quota::MessageBytes, more)])?;
+        let goes_on = new.is_open && new.resumption == Resumption::Exact;
+        let route = match had.filter(|it| goes_on && it.queue_bytes == bytes) {
+            Some(route) => Route { receiver, ..route },
+            None => {
+                // A directory that has gone back in time has forgotten generations, but its indexes jump ahead.
+                self.links.generation = self.links.generation.saturating_add(1).max(index);
+                Route {
+                    generation: self.links.generation,
+                    receiver,
+                    queue_bytes: bytes,
+                    resumption: new.resumption,
+                    seen: new.seen,
+                }
+            }
+        };
+        let link = Link {
+            tenant,
+            route,
+            hook,
+        };
+        self.links.insert(new.sender, new.link, link);
+        Ok(route.generation.to_le_bytes().to_vec())
+    }
+
+    /// The name of a group's fsm, unless that is gone or on its way out.
+    fn linkable(&self, group: GroupId) -> Result<&str, Refusal> {
+        match self.fsm_of(group) {
+            Some((name, fsm)) if !fsm.retiring => Ok(name),
+            Some((name, _)) => Err(Refusal::Retiring {
+                name: name.to_owned(),
+                group: group.0,
+            }),
+            None => Err(Refusal::UnknownGroup { group: group.0 }),
+        }
+    }
+
+    /// Whether there may be one more link between these two.
+    fn check_ends(&self, sender: GroupId, receiver: Receiver) -> Result<(), Refusal> {
+        let from = self.linkable(sender)?;
+        if self.links_of(sender).count() >= MAX_OUTGOING_LINKS {
+            return Err(LinkRefusal::TooManyOutgoing { fsm: from.into() }.into());
+        }
+        let Receiver::Fsm(receiver) = receiver else {
+            return Ok(());
+        };
+        let to = self.linkable(receiver)?;
+        if tenant_of(to) != tenant_of(from) {
+            let tenant = tenant_of(from).to_owned();
+            return Err(LinkRefusal::OtherTenant { tenant }.into());
+        }
+        if self.links_to(receiver).count() >= MAX_INCOMING_LINKS {
+            return Err(LinkRefusal::TooManyIncoming { fsm: to.into() }.into());
+        }
+        Ok(())
+    }
+
+    fn set_hook_hosts(&mut self, tenant: String, hosts: HookHosts) -> CommandResult {
+        check_name(&tenant)?;
+        if tenant != DEFAULT_TENANT && !self.tenants.contains_key(&tenant) {
+            return Err(Refusal::UnknownTenant { name: tenant });
+        }
+        if hosts.len() > MAX_HOOK_HOSTS {
+            let hosts = hosts.len() as u64;
+            return Err(LinkRefusal::TooManyHosts { hosts }.into());
+        }
+        if hosts.is_empty() {
+            self.links.hosts.remove(&tenant);
+        } else {
+            self.links.hosts.insert(tenant, hosts);
+        }
+        Ok(Vec::new())
+    }
+}
+
+fn check_generation(link: &str, actual: u64, expected: Option<u64>) -> Result<(), LinkRefusal> {
+    match expected.is_none_or(|it| it == actual) {
+        true => Ok(()),
+        false => Err(LinkRefusal::OtherGeneration { link: link.into() }),
+    }
+}
+
+/// Where a link leads after a request for this target.
+fn receiver_of(
+    link: &str,
+    target: LinkTarget,
+    old: Option<&Link>,
+    time: u64,
+) -> Result<(Receiver, Option<Hook>), LinkRefusal> {
+    let had = old.map(|it| it.route.receiver);
+    match target {
+        LinkTarget::Fsm(group) if had.is_none_or(|it| it == Receiver::Fsm(group)) => {
+            Ok((Receiver::Fsm(group), None))
+        }
+        LinkTarget::Hook {
+            url,
+            secret,
+            is_ordered,
+        } if had.is_none_or(Receiver::is_hook) => {
+            let hook = match (old.and_then(|it| it.hook.clone()), url, secret) {
+                (Some(mut hook), url, secret) => {
+                    hook.url = url.unwrap_or(hook.url);
+                    if let Some(secret) = secret {
+                        hook.rotate(secret, time);
+                    }
+                    hook
+                }
+                (None, Some(url), Some(secret)) => Hook::new(url, secret),
+                (None, ..) => return Err(LinkRefusal::IncompleteHook { link: link.into() }),
+            };
+            let is_ordered = is_ordered.unwrap_or(had == Some(Receiver::Hook { is_ordered: true }));
+            Ok((Receiver::Hook { is_ordered }, Some(hook)))
+        }
+        _ => Err(LinkRefusal::OtherReceiver { link: link.into() }),
+    }
+}
