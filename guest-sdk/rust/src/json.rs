@@ -31,7 +31,7 @@ pub(crate) const MISPLACED_TABLE: &str = "a table must be and stay a field of th
      have no `flatten`, and no attributes but `index`, `unique`, `version`, `serde`, `allow` and `expect`";
 
 /// The names of `serde_json`'s `RawValue`, and of its `Number` with the feature `arbitrary_precision`.
-const RAW_VALUE: &str = "$serde_json::private::RawValue";
+pub(crate) const RAW_VALUE: &str = "$serde_json::private::RawValue";
 const RAW_NUMBER: &str = "$serde_json::private::Number";
 
 /// What a tag begins with, and an escaped key.

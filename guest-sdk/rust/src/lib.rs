@@ -101,6 +101,7 @@ mod format; // commands and replies to bytes and back
 mod frame; // a group of commands to a group of outcomes
 mod json; // JSON that gives back what it was given
 mod machine; // the trait
+pub mod messages;
 #[doc(hidden)]
 pub mod methods; // named methods, timers and events
 mod short; // the macro for a state and two functions

@@ -3,14 +3,14 @@
 //! What is public here and not at the root of the crate is for the code that [`methods!`](crate::methods!) writes.
 
 mod call; // the arguments and the result of one call
-mod context; // what a method may know and do
+pub(crate) mod context; // what a method may know and do
 mod dispatch; // commands and queries to their methods
 mod known; // the types of well-known crates
 mod macros; // makes a table of an `impl`
 mod refusal; // why a method does not succeed
 mod schema; // what the host is told of the methods
 mod shape; // the JSON Schema of a type
-mod timer; // the bytes that name a timer
+pub(crate) mod timer; // the bytes that name a timer
 mod trace; // asks a type what it reads
 
 #[cfg(not(target_family = "wasm"))]
@@ -138,6 +138,7 @@ fn find<M: Methods>(name: &[u8], kinds: &[Kind]) -> Result<&'static Method<M>, S
         let what = match kinds {
             [Kind::Query] => "query",
             [Kind::Command] => "command",
+            [Kind::Timer] => "timer method",
             _ => "command or timer method",
         };
         let name = shortened(&String::from_utf8_lossy(name));

@@ -28,6 +28,8 @@
 //! ```
 
 mod exports; // what can be called of either kind of machine
+pub(crate) mod network; // joins machines
+pub(crate) mod queues; // messages and their answers
 mod timers; // the table of timers
 
 use std::collections::BTreeMap;
@@ -46,6 +48,7 @@ use crate::store::{self, Store};
 use crate::table::catalog::CATALOG;
 use crate::table::fields::{FILL, Opening};
 use crate::{Delay, Environment, Error};
+use queues::Queues;
 use timers::{Firing, Timers};
 
 /// Where `coracle test` begins too, in nanoseconds.
@@ -127,6 +130,7 @@ pub struct Harness<M> {
     world: World,
     caller: String,
     timers: Timers,
+    queues: Queues,
     events: Vec<(String, Value)>,
 }
 
@@ -183,6 +187,7 @@ impl<M: Machine> Harness<M> {
             world,
             caller: "test".to_owned(),
             timers: Timers::default(),
+            queues: Queues::default(),
             events: Vec::new(),
         };
         harness.store.keep();
@@ -190,12 +195,13 @@ impl<M: Machine> Harness<M> {
         harness
     }
 
-    /// Restores a copy of the state, rows and timers into the machine `N`, which may be `M`, and calls its hooks. New indexes
+    /// Restores a copy of the state, rows, timers and messages into the machine `N`, which may be `M`, and calls its hooks. New indexes
     /// fill in [`advance`](Self::advance).
     ///
     /// # Errors
     /// The upgrade is refused, or a hook fails.
     pub fn upgrade<N: Machine>(&self) -> Result<Harness<N>, Error> {
+        self.queues.check_upgrade(&(N::EXPORTS.signatures)())?;
         let own = self.world.environment(None);
         self.store.enter();
         let saved = (M::EXPORTS.save)(&self.state, &own)?;
@@ -215,6 +221,7 @@ impl<M: Machine> Harness<M> {
             world: self.world.clone(),
             caller: self.caller.clone(),
             timers: self.timers.clone(),
+            queues: self.queues.clone(),
             events: Vec::new(),
         };
         next.store.keep();
@@ -357,6 +364,11 @@ impl<M: Machine> Harness<M> {
                     self.timers.set(command, due, self.world.time, timer);
                 }
                 Effect::Cancel { command } => self.timers.cancel(&command),
+                Effect::Send {
+                    link,
+                    command,
+                    callback,
+                } => self.queues.push(link, command, callback),
             }
         }
         outcome.result()

@@ -1,10 +1,16 @@
 //! A shop with its stock and its orders in tables. An order that is not paid in time gives its stock back.
+//!
+//! `checkout` needs a hook: `coracle fsm link shop billing --url URL --secret-file FILE`.
 
+use coracle_guest::messages::{Answer, json};
 use coracle_guest::{Refusal, Table, methods};
 use serde::{Deserialize, Serialize};
 
 /// The most orders in one answer.
 const MAX_PAGE: usize = 100;
+
+/// How long an order holds its stock.
+const HOLD_SECONDS: f64 = 900.0;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Stock {
@@ -32,6 +38,8 @@ methods! {
         #[index(customer)]
         orders: Table<i64, Order>,
         last: i64,
+        /// The orders whose charge is under way, or has an unknown outcome.
+        charging: Vec<i64>,
     }
 
     impl Shop {
@@ -48,7 +56,7 @@ methods! {
 
         /// Holds stock for some seconds. Answers the id of the order.
         #[command(checks_first)]
-        fn reserve(&mut self, customer: String, item: String, count: i64, seconds: f64 = 900.0, context: &Context) -> Result<i64, Refusal> {
+        fn reserve(&mut self, customer: String, item: String, count: i64, seconds: f64 = HOLD_SECONDS, context: &Context) -> Result<i64, Refusal> {
             if count <= 0 {
                 return Err("count must be positive".into());
             }
@@ -69,9 +77,46 @@ methods! {
                 return Err("already paid".into());
             }
             order.paid = true;
+            self.charging.retain(|other| *other != id);
             context.cancel("expire", [id]);
             context.emit("paid", id);
             Ok(())
+        }
+
+        /// Charges for an order through the hook `billing`. It does not expire meanwhile.
+        #[command(checks_first)]
+        fn checkout(&mut self, id: i64, context: &Context) -> Result<(), Refusal> {
+            let order = self.orders.get(&id).ok_or("no such order")?;
+            if order.paid {
+                return Err("already paid".into());
+            }
+            if self.charging.contains(&id) {
+                return Err("already being charged".into());
+            }
+            self.charging.push(id);
+            context.cancel("expire", [id]);
+            let charge = json!({"order": id, "customer": order.customer, "item": order.item, "count": order.count});
+            context.send("billing", "charge", charge).then("charged", [id]);
+            Ok(())
+        }
+
+        #[timer]
+        fn charged(&mut self, id: i64, answer: Answer, context: &Context) {
+            let Some(order) = self.orders.get_mut(&id).filter(|order| !order.paid) else {
+                return;
+            };
+            if answer.is_unknown() {
+                // The money may be taken. A person finds out, and calls `pay`.
+                return context.emit("unsettled", id);
+            }
+            self.charging.retain(|other| *other != id);
+            if answer.is_ok() {
+                order.paid = true;
+                context.emit("paid", id);
+            } else {
+                context.after(HOLD_SECONDS, "expire", [id]);
+                context.emit("declined", id);
+            }
         }
 
         #[timer]
@@ -108,5 +153,5 @@ methods! {
         }
     }
 
-    events { "paid": i64, "expired": i64 }
+    events { "paid": i64, "expired": i64, "declined": i64, "unsettled": i64 }
 }

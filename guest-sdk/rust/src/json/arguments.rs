@@ -46,8 +46,9 @@ impl<'a> Arguments<'a> {
         self.reader.typed()
     }
 
-    pub(crate) fn pass(&mut self) -> Result<()> {
-        self.reader.scanner.value().map(drop)
+    /// Passes over the value, and answers its spelling.
+    pub(crate) fn pass(&mut self) -> Result<&'a str> {
+        self.reader.scanner.value()
     }
 
     /// The error with the way to its value.

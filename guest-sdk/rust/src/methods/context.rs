@@ -15,11 +15,24 @@ use crate::json::Writer;
 /// The most bytes that a topic may have.
 const MAX_TOPIC_BYTES: usize = 256;
 
+/// The same for the name of a link, and for the call of a message or of its callback.
+const MAX_LINK_NAME_BYTES: usize = 64;
+const MAX_MESSAGE_BYTES: usize = 256 << 10;
+
 pub(super) const EMIT: u8 = 0;
 pub(super) const SET: u8 = 1;
 pub(super) const CANCEL: u8 = 2;
+pub(super) const SEND: u8 = 3;
 
-/// The last parameter of a method that emits events, sets timers, or needs something of the [`Environment`].
+/// Which answers the sender of a message takes.
+pub(super) const NO_ANSWER: u8 = 0;
+const IF_BOUNCED: u8 = 1;
+pub(super) const EVERY_ANSWER: u8 = 2;
+
+/// Makes a call of a method's name and its arguments in JSON.
+type Spell = fn(&str, &[u8]) -> Result<Vec<u8>, String>;
+
+/// The last parameter of a method that emits events, sets timers, sends, or needs something of the [`Environment`].
 ///
 /// A timer is named by its method and its arguments. These are a tuple or an array in the order of the parameters, such as
 /// `[ticket]` or `(&lock, token)`; `()` for none; or a struct or map with their names.
@@ -31,7 +44,8 @@ pub struct Context {
     /// That of the command in its frame.
     pub(super) position: u32,
     pub(super) due: Option<u64>,
-    timer: fn(&str, &[u8]) -> Result<Vec<u8>, String>,
+    timer: Spell,
+    callback: Spell,
 }
 
 /// Those of one command, as the host reads them.
@@ -57,6 +71,7 @@ impl Context {
             position: 0,
             due: None,
             timer: timer::command::<M>,
+            callback: timer::callback::<M>,
         }
     }
 
@@ -65,7 +80,7 @@ impl Context {
         &mut self.environment
     }
 
-    /// Who gives the command or query: the name of its access token. None for a timer.
+    /// Who gives the command or query: the name of its access token, or `fsm:` and that of a sender. None for a timer.
     pub fn caller(&self) -> Option<String> {
         #[cfg(target_family = "wasm")]
         {
@@ -131,22 +146,43 @@ impl Context {
         sized(&mut self.effect(CANCEL), |out| out.extend(command));
     }
 
+    /// Calls a method of the fsm or hook that a link leads to, if the command succeeds. The arguments are a struct, a map or
+    /// `json!({..})` with their names, or `()`.
+    ///
+    /// # Panics
+    /// In a query, or if a name is malformed, the arguments have no names, or the call has more than 256 KiB.
     #[track_caller]
-    fn command(&self, method: &str, arguments: &impl Serialize) -> Vec<u8> {
-        let mut json = Vec::new();
-        Writer::answer(arguments, &mut json).expect("an argument's Serialize does not fail");
-        match (self.timer)(method, &json) {
-            Ok(command) => command,
-            Err(why) => panic!("a timer cannot make this call: {why}"),
+    pub fn send(&self, link: &str, method: &str, arguments: impl Serialize) -> Sent<'_> {
+        check_link(link);
+        let command = spell(timer::message, "a message", method, &arguments);
+        let out = &mut *self.effect(SEND);
+        sized(out, |out| out.extend_from_slice(link.as_bytes()));
+        append_call(out, &command);
+        out.push(NO_ANSWER);
+        Sent {
+            context: self,
+            end: out.len(),
         }
     }
 
     #[track_caller]
-    fn effect(&self, kind: u8) -> RefMut<'_, Vec<u8>> {
+    fn command(&self, method: &str, arguments: &impl Serialize) -> Vec<u8> {
+        spell(self.timer, "a timer", method, arguments)
+    }
+
+    #[track_caller]
+    fn effects(&self) -> RefMut<'_, Effects> {
         let Some(effects) = &self.effects else {
-            panic!("a query has no events or timers: make the method a command");
+            panic!(
+                "a query has no events or timers, and sends no messages: make the method a command"
+            );
         };
-        RefMut::map(effects.borrow_mut(), |effects| {
+        effects.borrow_mut()
+    }
+
+    #[track_caller]
+    fn effect(&self, kind: u8) -> RefMut<'_, Vec<u8>> {
+        RefMut::map(self.effects(), |effects| {
             effects.count += 1;
             effects.bytes.push(kind);
             &mut effects.bytes
@@ -160,6 +196,77 @@ impl Deref for Context {
     fn deref(&self) -> &Environment {
         &self.environment
     }
+}
+
+/// A message that was just sent. Its answer is dropped, unless a method is named here to take it.
+#[derive(Debug)]
+pub struct Sent<'a> {
+    context: &'a Context,
+    /// Where its effect ends.
+    end: usize,
+}
+
+impl Sent<'_> {
+    /// Has a timer method take the answer, in its parameter `answer`. The other arguments are given as for a timer.
+    ///
+    /// # Panics
+    /// No timer method has this name, and takes an [`Answer`](crate::messages::Answer) and these arguments. Or an event,
+    /// timer or message has come since the send.
+    #[track_caller]
+    pub fn then(self, method: &str, arguments: impl Serialize) {
+        self.call_back(EVERY_ANSWER, method, &arguments);
+    }
+
+    /// As [`then`](Self::then), only for an answer that is not ok.
+    ///
+    /// # Panics
+    /// As `then`.
+    #[track_caller]
+    pub fn bounced(self, method: &str, arguments: impl Serialize) {
+        self.call_back(IF_BOUNCED, method, &arguments);
+    }
+
+    #[track_caller]
+    fn call_back(self, when: u8, method: &str, arguments: &impl Serialize) {
+        let command = spell(self.context.callback, "an answer", method, arguments);
+        let out = &mut self.context.effects().bytes;
+        assert!(
+            out.len() == self.end,
+            "name `{method}` straight after its `send`"
+        );
+        out[self.end - 1] = when;
+        append_call(out, &command);
+    }
+}
+
+#[track_caller]
+fn spell(how: Spell, who: &str, method: &str, arguments: &impl Serialize) -> Vec<u8> {
+    let mut json = Vec::new();
+    Writer::answer(arguments, &mut json).expect("an argument's Serialize does not fail");
+    match how(method, &json) {
+        Ok(command) => command,
+        Err(why) => panic!("{who} cannot make this call: {why}"),
+    }
+}
+
+#[track_caller]
+fn append_call(out: &mut Vec<u8>, call: &[u8]) {
+    let bytes = call.len();
+    assert!(
+        bytes <= MAX_MESSAGE_BYTES,
+        "a message has {bytes} bytes, and may have {MAX_MESSAGE_BYTES}: send it in parts"
+    );
+    sized(out, |out| out.extend_from_slice(call));
+}
+
+#[track_caller]
+fn check_link(link: &str) {
+    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"_-.".contains(&it);
+    assert!(
+        (1..=MAX_LINK_NAME_BYTES).contains(&link.len()) && link.bytes().all(is_allowed),
+        "{:?} is no name of a link: want 1 to {MAX_LINK_NAME_BYTES} of a-z A-Z 0-9 _ - .",
+        super::shortened(link),
+    );
 }
 
 #[track_caller]

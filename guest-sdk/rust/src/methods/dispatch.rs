@@ -152,6 +152,16 @@ mod tests {
                 self.knocks
             }
 
+            #[command]
+            fn ring(&mut self, context: &Context) {
+                context.send("l", "a", ());
+                context.send("l", "b", serde_json::json!({"n": 1.0})).bounced("rung", ());
+                context.send("l", "c", ()).then("rung", ());
+            }
+
+            #[timer]
+            fn rung(&mut self, _answer: crate::messages::Answer) {}
+
             #[command(checks_first)]
             fn pull(&mut self, context: &Context) -> Result<(), &str> {
                 context.emit("dropped", ());
@@ -163,6 +173,19 @@ mod tests {
                 Err(crate::Wait("b"))
             }
         }
+    }
+
+    #[test]
+    fn messages_are_written_as_the_contract_says() {
+        let mut context = Context::of_commands::<Door>(Environment::test(), None);
+        let expected: [&[u8]; 4] = [
+            b"\x01\0\0\0\0\x04\0\0\0null\x03\0\0\0",
+            b"\x03\x01\0\0\0l\x04\0\0\0a {}\0",
+            b"\x03\x01\0\0\0l\x09\0\0\0b {\"n\":1}\x01\x07\0\0\0rung {}",
+            b"\x03\x01\0\0\0l\x04\0\0\0c {}\x02\x07\0\0\0rung {}",
+        ];
+        let outcomes = apply_frame(&mut Door::default(), &mut context, &frame(&["ring"]));
+        assert_eq!(outcomes, Ok(expected.concat()));
     }
 
     #[test]

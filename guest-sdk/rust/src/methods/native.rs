@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::context::{CANCEL, EMIT, SET};
+use super::context::{CANCEL, EMIT, EVERY_ANSWER, NO_ANSWER, SEND, SET};
 use super::dispatch::{BAD_CALL, BAD_QUERY, NOT_YET, OK, QUERY_WAITS, REFUSED, UNDO};
 use super::{Context, Kind, Methods, Signature, all, listed};
 use crate::json::{Dialect, Reader, Writer};
@@ -19,9 +19,29 @@ pub(crate) struct Outcome {
 
 #[derive(Debug)]
 pub(crate) enum Effect {
-    Emit { topic: String, data: String },
-    Set { due: u64, command: String },
-    Cancel { command: String },
+    Emit {
+        topic: String,
+        data: String,
+    },
+    Set {
+        due: u64,
+        command: String,
+    },
+    Cancel {
+        command: String,
+    },
+    Send {
+        link: String,
+        command: String,
+        callback: Option<Callback>,
+    },
+}
+
+/// The call that takes a message's answer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Callback {
+    pub(crate) command: String,
+    pub(crate) takes_success: bool,
 }
 
 impl Outcome {
@@ -55,6 +75,17 @@ impl Outcome {
                 }
                 CANCEL => Effect::Cancel {
                     command: text(take(&mut rest)),
+                },
+                SEND => Effect::Send {
+                    link: text(take(&mut rest)),
+                    command: text(take(&mut rest)),
+                    callback: match *rest.split_off_first().expect("a message is whole") {
+                        NO_ANSWER => None,
+                        when => Some(Callback {
+                            command: text(take(&mut rest)),
+                            takes_success: when == EVERY_ANSWER,
+                        }),
+                    },
                 },
                 other => panic!("an effect has the unknown kind {other}"),
             });
@@ -148,7 +179,7 @@ pub(crate) fn spell(
     Ok((*kind, format!("{name} {named}")))
 }
 
-fn json(value: &impl Serialize) -> String {
+pub(crate) fn json(value: &impl Serialize) -> String {
     let mut json = Vec::new();
     Writer::answer(value, &mut json).expect("an argument's Serialize does not fail");
     text(json)

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 /// The error of a method. Any text, any error and [`Wait`] turn into it, so that `?` just works.
 ///
-/// The command is undone: its changes, its timers and its events.
+/// The command is undone: its changes, its timers, its events and its messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Refusal {

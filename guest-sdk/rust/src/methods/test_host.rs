@@ -31,6 +31,7 @@ pub enum Ending {
 ///
 /// A refusal is undone by a snapshot, so fields that are not saved begin anew then. A
 /// [`Harness`](crate::testing::Harness) does the same with typed arguments and results, and undoes panics too.
+/// Only that keeps messages.
 #[derive(Debug)]
 pub struct MethodHost<M> {
     machine: M,
@@ -211,6 +212,7 @@ impl<M: Methods> MethodHost<M> {
                 self.timers.insert(command, (due, self.timers_set));
             }
             Effect::Cancel { command } => drop(self.timers.remove(&command)),
+            Effect::Send { .. } => {}
         }
     }
 }

@@ -1,39 +1,92 @@
-//! The command of a timer. Its bytes are the timer's name, so the SDKs of all languages write the same.
+//! The command of a timer or a message. Its bytes are a timer's name, so the SDKs of all languages write the same.
 
-use super::{Call, Failure, Kind, Methods, Target, find};
+use super::{Call, Failure, Kind, Method, Methods, Target, find, shortened};
 use crate::Value;
 use crate::json::{Dialect, Reader, Writer};
+
+/// The parameter of a callback that the host fills.
+const ANSWER: &str = "answer";
+
+/// Stands for that while the other arguments are checked.
+const SAMPLE_ANSWER: &str = r#"{"outcome":"ok","status":0}"#;
 
 /// `NAME {"a":1}`, of arguments in JSON: an object, a list in the order of the parameters, or `null`.
 pub(super) fn command<M: Methods>(name: &str, arguments: &[u8]) -> Result<Vec<u8>, String> {
     let method = find::<M>(name.as_bytes(), &[Kind::Command, Kind::Timer])?;
-    let params = method.signature.params;
+    let params = method.signature.params.iter().map(|it| it.name);
+    let command = spelled(name, named(name, params, arguments)?)?;
+    check(method, &String::from_utf8_lossy(&command[name.len()..]))?;
+    Ok(command)
+}
+
+/// The same for the method that takes a message's answer, without that argument.
+pub(super) fn callback<M: Methods>(name: &str, arguments: &[u8]) -> Result<Vec<u8>, String> {
+    let method = find::<M>(name.as_bytes(), &[Kind::Timer])?;
+    let params = method.signature.params.iter().map(|it| it.name);
+    if !params.clone().any(|it| it == ANSWER) {
+        return Err(format!("{name} needs a parameter `answer: Answer`"));
+    }
+    let named = named(name, params.filter(|it| *it != ANSWER), arguments)?;
+    if named.get(ANSWER).is_some() {
+        return Err(format!("the host gives {name} its `answer`: leave it out"));
+    }
+    let command = spelled(name, named)?;
+    let arguments = String::from_utf8_lossy(&command[name.len() + 1..]);
+    check(method, &with_answer(&arguments, SAMPLE_ANSWER))?;
+    Ok(command)
+}
+
+/// The same for a method of another machine, whose parameters are not known.
+pub(super) fn message(name: &str, arguments: &[u8]) -> Result<Vec<u8>, String> {
+    if name.is_empty() || !name.bytes().all(|it| it.is_ascii_graphic()) {
+        return Err(format!("{:?} is no name of a method", shortened(name)));
+    }
+    if !arguments.starts_with(b"{") && arguments != b"null" {
+        return Err(format!(
+            "{name} needs its arguments by name: give a struct, a map or `json!({{..}})`"
+        ));
+    }
+    spelled(name, named(name, std::iter::empty(), arguments)?)
+}
+
+/// The arguments of a callback with an answer before them, as the host writes them.
+pub(crate) fn with_answer(arguments: &str, answer: &str) -> String {
+    let comma = if arguments == "{}" { "" } else { "," };
+    [r#"{ "answer":"#, answer, comma, &arguments[1..]].concat()
+}
+
+fn named(
+    name: &str,
+    params: impl Iterator<Item = &'static str> + Clone,
+    arguments: &[u8],
+) -> Result<Value, String> {
+    let count = params.clone().count();
     let arguments = String::from_utf8_lossy(arguments);
     let value = Reader::new(&arguments, Dialect::Command).all();
-    let mut named = Value::Object(match value.map_err(|it| it.to_string())? {
+    Ok(Value::Object(match value.map_err(|it| it.to_string())? {
         Value::Null => Vec::new(),
         Value::Object(members) => members,
-        Value::List(items) if items.len() <= params.len() => {
-            params.iter().map(|it| it.name.into()).zip(items).collect()
-        }
+        Value::List(items) if items.len() <= count => params.map(Into::into).zip(items).collect(),
         _ => {
-            let count = params.len();
             return Err(format!(
                 "{name} has {count} parameters and gets {arguments:.80}: give a tuple or an array with one item for each"
             ));
         }
-    });
+    }))
+}
+
+fn spelled(name: &str, mut named: Value) -> Result<Vec<u8>, String> {
     make_canonical(&mut named);
     let mut command = [name.as_bytes(), b" "].concat();
     Writer::answer(&named, &mut command).map_err(|it| it.to_string())?;
-    let checked = {
-        let arguments = String::from_utf8_lossy(&command[name.len()..]);
-        let mut call = Call::new(&method.signature, &arguments);
-        (method.run)(Target::Nothing, &mut call, &mut Vec::new())
-    };
-    match checked {
+    Ok(command)
+}
+
+fn check<M>(method: &'static Method<M>, arguments: &str) -> Result<(), String> {
+    let mut call = Call::new(&method.signature, arguments);
+    match (method.run)(Target::Nothing, &mut call, &mut Vec::new()) {
         Err(Failure::BadCall(why)) => Err(why),
-        _ => Ok(command),
+        _ => Ok(()),
     }
 }
 

@@ -17,7 +17,7 @@ pub struct Timer {
     pub arguments: Value,
     /// In nanoseconds since the Unix epoch.
     pub due: u64,
-    /// Its method has had a bug, so it fires no more.
+    /// Its method has had a bug or has not taken its answer, so it fires no more.
     pub dormant: bool,
 }
 

@@ -2,5 +2,6 @@
 
 mod calls; // arguments, refusals, timers and events
 mod harness;
+mod messages;
 mod shapes; // the schema
 mod templates; // against the scripts of all languages

@@ -8,6 +8,7 @@ mod upgrades; // restore, migration and new indexes
 #[path = "../../templates/shop.rs"]
 mod shop;
 
+use coracle_guest::messages::Answer;
 use coracle_guest::testing::{Failure, Harness, Value};
 use shop::Shop;
 
@@ -41,6 +42,10 @@ fn shop_follows_its_script() {
                 let result = shop.call(method, Value::from_iter(named));
                 said.push(result.map_or_else(|why| format!("  ! {why}"), |it| format!("  = {it}")));
             }
+            ["answer", link, status, ref body @ ..] => {
+                let response = Answer::response(status.parse().unwrap(), &body.join(" "));
+                shop.answer(link, response).unwrap();
+            }
             _ => panic!("{step} is no step"),
         }
         said.extend(
@@ -49,7 +54,12 @@ fn shop_follows_its_script() {
                 .map(|it| format!("  ~ {} {}", it.0, it.1)),
         );
         let expected = std::iter::from_fn(|| lines.next_if(|it| it.starts_with(' ')));
-        assert_eq!(said, Vec::from_iter(expected), "{step}");
+        let expected = Vec::from_iter(expected);
+        if expected.iter().any(|it| it.starts_with("  >")) {
+            let sent = shop.messages().into_iter();
+            said.extend(sent.map(|it| format!("  > {} {} {}", it.link, it.method, it.arguments)));
+        }
+        assert_eq!(said, expected, "{step}");
     }
 }
 

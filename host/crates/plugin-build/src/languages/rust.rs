@@ -61,6 +61,7 @@ pub(crate) const RUST: Language = Language {
         "methods/known.rs" "store.rs" "store/imported.rs" "store/memory.rs" "table.rs" "table/catalog.rs"
         "table/fields.rs" "table/index.rs" "table/key.rs" "table/open.rs" "table/restore.rs" "table/scan.rs" "table/types.rs"
         "methods/timer.rs" "methods/trace.rs" "methods/native.rs" "testing.rs" "testing/exports.rs" "testing/timers.rs"
+        "messages.rs" "testing/network.rs" "testing/queues.rs"
     ),
     tools: &[&CARGO, &WASM],
     build,
