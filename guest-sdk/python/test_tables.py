@@ -19,7 +19,7 @@ import test_methods
 from coracle import Refused, Table, command, host, machine, query, table
 from coracle.definition import definitions
 from coracle.storage import keys, values
-from coracle.testing import Harness, Trap, upgraded
+from coracle.testing import Harness, Trap, respond, sent, upgraded
 from coracle.testing.harness import examined
 from coracle.testing.store import MemoryStore
 from templates.shop import Shop
@@ -312,8 +312,12 @@ class Template(unittest.TestCase):
                         answers.append("= " + json.dumps(shop.call(name, **given), default=vars, sort_keys=True, separators=(",", ":")))
                     except Refused as refusal:
                         answers.append(f"! {refusal}")
+                case ["answer", link, status, *body]:
+                    respond(shop, link, int(status), " ".join(body))
                 case ["restore"]:
                     shop = upgraded(shop, Shop)
                 case ["wait", time]:
                     shop.advance(int(time.removesuffix("s")))
+            if any(each.startswith(">") for each in expected):
+                answers += [f"> {link} {name} " + json.dumps(given, separators=(",", ":")) for link, name, given in sent(shop)]
             self.assertEqual(answers + [f"~ {topic} {data}" for topic, data in shop.take_events()], expected, line)

@@ -27,12 +27,15 @@ command has changed is undone.
 
 In place of `apply` and `query` a machine may have named methods, marked `@command` and `@query`. Those can `emit` events,
 set timers with `after` and `at`, `cancel` them, and have a client `Wait` for an event. A field of such a machine may be a
-`Table`, whose rows are on disk.
+`Table`, whose rows are on disk. With `send` a method calls another machine or a hook, and a timer takes the `Answer`.
 
 `time`, `random`, `print` and `logging` work as ever, and show the same on all replicas. What Python has no word for is here:
 `index`, `config` and `caller`. There are no files, so import your own modules and packages at the top, not inside of functions.
 """
 
+from typing import TYPE_CHECKING
+
+from .answers import Answer
 from .classes import register
 from .definition import machine
 from .forms import from_json
@@ -40,6 +43,7 @@ from .host import caller, config, index
 from .methods import Wait, after, at, cancel, command, due, emit, query, timer
 from .plugin import Refused
 from .records import allow_unknown_fields
+from .sends import send
 from .tables import Selection, Table, table
 
 __all__ = [
@@ -64,3 +68,7 @@ __all__ = [
     "table",
     "timer",
 ]
+
+# `import *` leaves these out, since it would replace the same names in an older program.
+if TYPE_CHECKING:
+    __all__ += ["Answer", "send"]

@@ -10,6 +10,7 @@ from types import FunctionType, NoneType
 from typing import Any, NamedTuple
 
 from . import layouts, names
+from .answers import ANSWER_MARK, BLANK, Answer, split_answer
 from .base import Form
 from .catalog import catalog
 from .faults import Fault, Faults
@@ -61,6 +62,8 @@ class Method:
         self.faults: list[Fault] = []
         self.read_signature(inspect.unwrap(function))
         self.parser = DIGITS if catalog.has_decimals else WHOLE
+        # The host must know a callback as a timer, and only one with the decorator is sure to be in the schema.
+        self.takes_answers = self.kind == TIMER and is_marked(function) and getattr(self.parameters.get("answer"), "cls", None) is Answer
 
     def read_signature(self, function: Any) -> None:
         def fault(name: str, text: str) -> None:
@@ -102,6 +105,9 @@ class Method:
 
     def arguments(self, data: bytes, of_timer: bool = False) -> dict[str, Any]:
         """Makes the arguments of what follows the name in a call. Raises `BadCall`."""
+        if self.takes_answers and data.startswith(ANSWER_MARK):
+            answer, others = split_answer(data)
+            return self.arguments(others, of_timer) | {"answer": answer}
         try:
             if len(data) >= LIMIT:
                 check(data)
@@ -140,20 +146,22 @@ class Method:
     def unknown(self, name: str) -> str:
         return f"{self.name} has no parameter {short(name)}; it has {', '.join(self.parameters) or 'none'}"
 
-    def command(self, positional: tuple[Any, ...], named: dict[str, Any]) -> bytes:
+    def command(self, positional: tuple[Any, ...], named: dict[str, Any], is_callback: bool = False) -> bytes:
         """The command of a timer. It is also the timer's name, so all languages must write the same bytes."""
         if self.faults:
             raise Faults(self.faults)
-        if len(positional) > len(self.positional):
-            raise TypeError(f"{self.name} takes {len(self.positional)} arguments by position, and the timer has {len(positional)}")
-        given = dict(zip(self.positional, positional))
+        places = [name for name in self.positional if name != "answer"] if is_callback else self.positional
+        if len(positional) > len(places):
+            beside = " beside `answer`" if is_callback else ""
+            raise TypeError(f"{self.name} takes {len(places)} arguments by position{beside}, and the timer has {len(positional)}")
+        given = dict(zip(places, positional))
         for name, item in named.items():
             if name not in self.parameters:
                 raise TypeError(self.unknown(name))
             if name in given:
                 raise TypeError(f"{self.name} gets the argument `{name}` twice")
             given[name] = item
-        members, fits = [], len(given) == len(self.parameters)
+        members, fits = [], len(given) + is_callback == len(self.parameters)
         for name in sorted(given):
             item = given[name]
             if type(item) not in PLAIN or type(item) not in self.parameters[name].taken:
@@ -163,7 +171,7 @@ class Method:
         if not fits or len(data) >= LIMIT:
             # Better now than when the timer is due.
             try:
-                self.arguments(data, of_timer=True)
+                self.arguments(b",".join([BLANK, *members]) + b"}" if is_callback else data, of_timer=True)
             except BadCall as wrong:
                 raise TypeError(str(wrong)) from None
         return b"%b %b" % (self.name.encode(), data)

@@ -1,6 +1,7 @@
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from coracle import (
+    Answer,
     Refused,
     Table,
     after,
@@ -9,11 +10,13 @@ from coracle import (
     emit,
     machine,
     query,
+    send,
     table,
     timer,
 )
 
 MAX_PAGE = 100
+SECONDS_TO_PAY = 900
 
 
 @dataclass
@@ -36,11 +39,12 @@ class Stats:
     orders: int
 
 
-@machine(events={"paid": int, "expired": int})
+@machine(events={"paid": int, "expired": int, "declined": int, "unsettled": int})
 class Shop:
     stock: Table[str, Stock] = table()
     orders: Table[int, Order] = table(indexes=["customer"])
     last: int = 0
+    charging: list[int] = field(default_factory=list)
 
     @command(checks_first=True)
     def restock(self, item: str, count: int) -> int:
@@ -51,7 +55,7 @@ class Shop:
         return stock.count
 
     @command(checks_first=True)
-    def reserve(self, customer: str, item: str, count: int, seconds: float = 900) -> int:
+    def reserve(self, customer: str, item: str, count: int, seconds: float = SECONDS_TO_PAY) -> int:
         """Gives the id of a new order, which ends unless it is paid in time."""
         if count <= 0:
             raise Refused("count must be positive")
@@ -63,14 +67,45 @@ class Shop:
         after(seconds, self.expire, self.last)
         return self.last
 
-    @command(checks_first=True)
-    def pay(self, id: int) -> None:
+    def unpaid(self, id: int) -> Order:
         order = self.orders.get(id)
         if order is None:
             raise Refused("no such order")
         if order.paid:
             raise Refused("already paid")
-        order.paid = True
+        return order
+
+    # This needs a hook: `coracle dev --hook billing`, or `coracle fsm link shop billing --url URL --secret-file FILE`.
+    @command(checks_first=True)
+    def checkout(self, id: int) -> None:
+        """Charges for an order, which does not expire until the answer."""
+        order = self.unpaid(id)
+        if id in self.charging:
+            raise Refused("already being charged")
+        cancel(self.expire, id)
+        self.charging.append(id)
+        charge = {"order": id, "customer": order.customer, "item": order.item, "count": order.count}
+        send("billing", "charge", charge, then=(self.charged, id))
+
+    @timer
+    def charged(self, id: int, answer: Answer) -> None:
+        order = self.orders.get(id)
+        if order is None or order.paid:
+            return
+        if answer.ok:
+            self.pay(id)
+        elif answer.not_applied:
+            self.charging = [each for each in self.charging if each != id]
+            after(SECONDS_TO_PAY, self.expire, id)
+            emit("declined", id)
+        else:
+            # The customer may have been charged. A person finds out, and calls `pay`.
+            emit("unsettled", id)
+
+    @command(checks_first=True)
+    def pay(self, id: int) -> None:
+        self.unpaid(id).paid = True
+        self.charging = [each for each in self.charging if each != id]
         cancel(self.expire, id)
         emit("paid", id)
 

@@ -20,10 +20,12 @@ from ..host import running
 from ..messages import to_json
 from ..methods import CANCEL, EMIT, EPOCH, LAST, Wait, nanoseconds
 from ..plugin import Refused, TableRefused, handler
+from ..sends import SEND
 from ..signatures import COMMAND, FILL, QUERY, TIMER, BadCall, Method, topic_of
 from ..state import load, parse_state
 from ..text import FLOATS, parse
 from .clock import Clock
+from .outbox import Outbox, is_answer
 from .store import MemoryStore
 from .timers import SECOND, Pending, Timer, Timers
 from .undo import checkpoint
@@ -67,6 +69,7 @@ class Harness(Generic[M]):
             raise ValueError(f"a machine cannot begin at {now!r}: want a time after 1970, or its seconds")
         self._index = 0
         self._timers = Timers()
+        self._outbox = Outbox()
         self._events: list[Event] = []
         #: The name of the access token with which calls come.
         self.caller: str | None = "test"
@@ -129,12 +132,10 @@ class Harness(Generic[M]):
         traps: list[Trap] = []
         while timer := self._timers.pop(end):
             self._time = max(self._time, timer.ready)
-            name, _, arguments = timer.command.partition(b" ")
             try:
                 with suppress(Refused, Wait):
-                    self._run(self._methods[name.decode()], arguments, timer)
+                    self._ring(timer)
             except Trap as trap:
-                self._timers.keep_dormant(timer)
                 traps.append(trap)
         self._time = end
         if traps:
@@ -161,7 +162,19 @@ class Harness(Generic[M]):
             raise BadCall(unknown(name.encode(), reached, what))
         return reached[name.encode()]
 
+    def _ring(self, timer: Pending) -> None:
+        name, _, arguments = timer.command.partition(b" ")
+        try:
+            self._run(self._methods[name.decode()], arguments, timer)
+        except (Refused, Wait, BadCall, Trap) as error:
+            if isinstance(error, Trap) or is_answer(timer.command):
+                self._timers.keep_dormant(timer)
+            raise
+
     def _run(self, method: Method, arguments: bytes, timer: Pending | None) -> Any:
+        return typed(method.result, self._apply(method, arguments, timer, None if timer else self.caller))
+
+    def _apply(self, method: Method, arguments: bytes, timer: Pending | None, caller: str | None) -> bytes:
         effects: list[bytes] = []
 
         def call() -> bytes:
@@ -173,11 +186,10 @@ class Harness(Generic[M]):
                 raise
             return b"null" if method.kind == TIMER else to_json(result)
 
-        caller = None if timer else self.caller
         result = self._attempt(method.name, call, caller, is_query=method.kind == QUERY, checks_first=method.checks_first)
         for effect in effects:
             self._keep(effect, timer)
-        return typed(method.result, result)
+        return result
 
     def _plain(self, name: str, command: Any = "") -> Any:
         if name not in ("apply", "query"):
@@ -246,6 +258,8 @@ class Harness(Generic[M]):
             topic = effect[5:end].decode()
             prefix = max((each for each in self._topics if topic.startswith(each)), key=len, default="")
             self._events.append(Event(topic, typed(self._topics.get(prefix, catalog.any), effect[end + 4 :])))
+        elif effect[0] == SEND:
+            self._outbox.add(effect)
         elif effect[0] == CANCEL:
             self._timers.cancel(effect[5:])
         else:
@@ -253,14 +267,22 @@ class Harness(Generic[M]):
 
 
 def upgraded(harness: Harness[Any], machine: type[M]) -> Harness[M]:
-    """A harness in which this machine has taken over a snapshot, the tables and the timers. The old one stays as it is.
+    """A harness in which this machine has taken over a snapshot, the tables, timers and messages. The old one stays as it is.
 
-    The machine may be the same, to test a restore. New indexes fill in `advance`. Raises `Refused`.
+    The machine may be the same, to test a restore. New indexes fill, and dormant answers are tried again, in `advance`. Raises `Refused`.
     """
     new, file = copy(harness), BytesIO()
     new._load(machine, harness._store.copy())
     new._timers, new._events = deepcopy(harness._timers), []
     new._timers.cancel(FILL.encode())
+    new._outbox = deepcopy(harness._outbox)
+    answers = [*filter(is_answer, new._timers.by_command)]
+    for call in answers + [each.callback for each in new._outbox.listed() if each.callback]:
+        name = call.decode().partition(" ")[0]
+        if name not in new._methods or new._methods[name].kind != TIMER:
+            raise Refused(f"an answer is due to {name}: keep that `@timer` in {machine.__name__}")
+    for call in answers:
+        new._timers.set(call, new._time, new._time, None)
     for timer in new.timers:
         if timer.method not in new._methods or new._methods[timer.method].kind == QUERY:
             raise Refused(f"a timer is set for {timer.method}: keep that method in {machine.__name__}")

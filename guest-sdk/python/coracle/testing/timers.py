@@ -15,7 +15,7 @@ class Timer(NamedTuple):
     arguments: dict[str, Any]
     # In seconds, as `time.time()` gives them.
     due: float
-    # Its method has had a bug, so it fires no more.
+    # Its method has had a bug or has not taken an answer, so it fires no more.
     dormant: bool = False
 
 
