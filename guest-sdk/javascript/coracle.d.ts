@@ -90,6 +90,46 @@ export function at(time: Date | number, method: string, args?: object): void;
 /** Removes the timer with this method and these arguments, if there is one. */
 export function cancel(method: string, args?: object): void;
 
+/** A name from `static timers` that takes `answer: Answer`, alone or with its other arguments. */
+export type Callback = string | readonly [method: string, args?: object];
+
+/** Calls a method at the other end of a link, if the command succeeds. `then` takes every answer, `bounced` those that are not ok. */
+export function send(
+  link: string,
+  method: string,
+  args?: object,
+  options?: { then?: Callback; bounced?: never } | { bounced?: Callback; then?: never },
+): void;
+
+/** What became of a message. It is plain data. */
+export interface Answer<Result = unknown> {
+  link: string;
+  /** That of the message, which a hook sends as `webhook-id`. */
+  id: string;
+  outcome: "ok" | "refused" | "failed" | "unknown";
+  /** The message is applied. */
+  ok: boolean;
+  /** The message is certainly not applied, so a refund is safe. */
+  notApplied: boolean;
+  /** The message may be applied or not. */
+  unknown: boolean;
+  /** What an fsm's method has returned; nothing checks its type. A whole number beyond 2^53 is a BigInt. */
+  result: Result | null;
+  /** For people: why it is not ok. */
+  reason: string;
+  /** A hook's HTTP status, or 0. */
+  status: number;
+  body: string;
+  /** The body or reason is cut, or the result is left out. */
+  truncated: boolean;
+}
+
+/** Wants the answer to a message, as a timer's argument `answer`. */
+export const Answer: Collection<Answer> & {
+  /** A hook's body as JSON, or undefined if it is something else. */
+  json(answer: Answer): unknown;
+};
+
 /** The time that the running timer was set for. Undefined if a client calls. */
 export function due(): Date | undefined;
 

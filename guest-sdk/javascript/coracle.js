@@ -4,9 +4,11 @@
 import { toText } from "./coracle/bytes.js";
 import { client } from "./coracle/caller.js";
 
+export { ANSWER_TYPE as Answer } from "./coracle/answered.js";
 export { Foreign } from "./coracle/bare.js";
 export { after, at, cancel, due, emit } from "./coracle/effects.js";
 export { Refusal, Wait } from "./coracle/endings.js";
+export { send } from "./coracle/sends.js";
 export { Table } from "./coracle/table.js";
 export { config, index } from "./coracle/world.js";
 export { Integer, MapOf, SetOf, nullable, oneOf, tuple } from "./coracle/types.js";

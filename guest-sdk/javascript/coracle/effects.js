@@ -36,7 +36,7 @@ export const running = {
 const LAST = 2n ** 64n - 1n;
 
 /** @type {(name: string) => void} A test may call methods as they are, and then their effects are dropped. */
-function outside(name) {
+export function outside(name) {
   if (!world.isHosted) return;
   throw new TypeError(`only a method in \`static commands\` or \`static timers\` can call ${name}(). For the start, use onStart()`);
 }
@@ -129,7 +129,7 @@ function add(verb, head, name, args = {}) {
  * @param {unknown} value
  * @returns {string}
  */
-function canonical(value) {
+export function canonical(value) {
   if (typeof value === "number" && Number.isInteger(value)) return String(Number.isSafeInteger(value) ? value : BigInt(value));
   if (typeof value === "bigint") return String(value);
   if (typeof value === "string" || typeof value === "boolean" || value === null) return JSON.stringify(value);
@@ -145,7 +145,7 @@ function canonical(value) {
 }
 
 /** @type {(a: string, b: string) => number} The order of UTF-8, which `<` does not have for letters of two halves. */
-function byCodePoints(a, b) {
+export function byCodePoints(a, b) {
   let at = 0;
   while (at < a.length && a[at] === b[at]) at++;
   return (a.codePointAt(at) ?? -1) - (b.codePointAt(at) ?? -1);

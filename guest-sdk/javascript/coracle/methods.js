@@ -1,5 +1,6 @@
 // What an author declares in `static commands`, `static queries`, `static timers` and `static events`.
 
+import { ANSWER_TYPE } from "./answered.js";
 import { Misfit, isPlain } from "./bare.js";
 import { argumentsReader } from "./commands.js";
 import { described } from "./described.js";
@@ -20,6 +21,8 @@ import { Integer, typeOf } from "./types.js";
  * @property {(args: unknown) => unknown} code
  * @property {(text: string) => unknown} read Makes its arguments, or throws a Misfit.
  * @property {{ name: string, type: Described, optional?: true }[]} [params] None if only the machine can check them.
+ * @property {{ read: (text: string) => unknown, surelyFits: (args: Record<string, unknown>) => boolean }} [callback] Checks
+ *   the other arguments of a timer that takes answers.
  * @property {Described} result
  * @property {string} [doc]
  */
@@ -94,7 +97,7 @@ function faultOf(Machine, name, kind, declaration) {
 
 /** @type {(declaration: unknown, where: string, classes: Classes) => ReturnType<typeof typeOf>} */
 const typed = (declaration, where, classes) =>
-  typeOf(declaration, where, { faults: classes.faults, isHooked: classes.isHooked.bind(classes) });
+  typeOf(declaration, where, { faults: classes.faults, isHooked: classes.isHooked.bind(classes), isMethod: true });
 
 /** @type {(declaration: unknown, where: string, classes: Classes) => Described} */
 const given = (declaration, where, classes) =>
@@ -122,15 +125,36 @@ function methodOf(Machine, name, kind, { takes, gives, checksFirst, doc }, where
     return { name, type, optional: required.includes(name) ? undefined : /** @type {const} */ (true) };
   });
   const givesNothing = gives === undefined && !/\breturn\b(?!;)/.test(String(code));
+  const read = withRequired(argumentsReader(type, `${where}.takes`, isOpen, classes), required, type);
   return {
     name: wireName(name),
     kind,
     checksFirst: checksFirst === true,
     code,
-    read: withRequired(argumentsReader(type, `${where}.takes`, isOpen, classes), required, type),
+    read,
+    callback: kind === "timer" ? callbackOf(type, read) : undefined,
     params: properties && !additionalProperties && !isOpen ? params : undefined,
     result: given(givesNothing ? null : gives, `${where}.gives`, classes),
     doc,
+  };
+}
+
+/** @type {(type: ReturnType<typeof typeOf>, read: Method["read"]) => Method["callback"]} */
+function callbackOf(type, read) {
+  if (!type?.fields || type.fields.get("answer")?.type?.declared !== ANSWER_TYPE) return undefined;
+  const others = [...type.fields].filter(([name]) => name !== "answer");
+  // Only these values come back from JSON as they are, so they need not be read to be checked.
+  const checks = new Map(others.map(([name, { type }]) => [name, [String, Boolean, Integer].includes(type?.declared) && type?.holds]));
+  return {
+    read: (text) => read(`{"answer":{"outcome":"ok"}${text === "{}" ? "" : ","}${text.slice(1)}`),
+    surelyFits(args) {
+      const keys = Object.keys(args);
+      for (let at = 0; at < keys.length; at++) {
+        const holds = checks.get(keys[at]);
+        if (!holds || !holds(args[keys[at]])) return false;
+      }
+      return keys.length === others.length && isPlain(args);
+    },
   };
 }
 

@@ -18,7 +18,7 @@ export interface Options {
   /** When the machine begins: a Date, or milliseconds as from `Date.now()`. */
   now?: Date | number;
   /**
-   * Upgrades: takes over a copy of this one's state, tables, timers, settings and time, or throws why it cannot. New
+   * Upgrades: takes over a copy of this one's state, tables, timers, messages, settings and time, or throws why it cannot. New
    * indexes fill in `advance`. Classes in the state must be named in `fieldTypes` or `stateClasses`.
    */
   from?: Controls<object>;
@@ -35,7 +35,7 @@ export interface Timer {
   /** Plain JSON. */
   arguments: Record<string, unknown>;
   due: Date;
-  /** Its method has had a bug, so it fires no more. */
+  /** Its method has had a bug or has not taken an answer, so it fires no more. */
   dormant: boolean;
 }
 
@@ -79,3 +79,33 @@ export type Harness<Machine> = Controls<Machine> & {
 
 /** A new machine with its settings, clock, timers and events. Its hooks have run. Time passes only in `advance`. */
 export const Harness: new <Machine extends object>(machine: new () => Machine, options?: Options) => Harness<Machine>;
+
+export interface Message {
+  link: string;
+  method: string;
+  /** Plain JSON. */
+  arguments: Record<string, unknown>;
+}
+
+/** The messages that have no answer yet, the oldest first. */
+export function sent(harness: Controls<object>): Message[];
+
+/** Answers the oldest message on a link. Throws what the callback throws, and the answer then stays as a dormant timer. */
+export function answer(
+  harness: Controls<object>,
+  link: string,
+  outcome?: "ok" | "refused" | "failed" | "unknown",
+  told?: { result?: unknown; reason?: string },
+): void | Promise<void>;
+
+/** Like `answer`, with the last response of a hook's server. */
+export function respond(harness: Controls<object>, link: string, status: number, body?: string): void | Promise<void>;
+
+/** Harnesses by the names of their fsms. Each keeps its own clock and its own queues. */
+export class Network<Name extends string = string> {
+  constructor(machines: Record<Name, Controls<object>>);
+  /** Leads the sender's link of this name to the receiver. */
+  link(sender: Name, link: string, receiver: Name): void;
+  /** Carries messages and answers until its links are quiet, and counts the messages. Throws as `answer` does, or beyond the limit (10,000). */
+  deliver(limit?: number): number | Promise<number>;
+}

@@ -9,15 +9,19 @@ import { save } from "./save.js";
 import { Tables } from "./tables/tables.js";
 import { definitionOf, withPrintedSources } from "./testing/definition.js";
 import { effectsOf, hosted } from "./testing/host.js";
+import { ends, isAnswer } from "./testing/network.js";
 import { MemoryStore } from "./testing/store.js";
 import { inTurn } from "./testing/turns.js";
-import { Timers } from "./testing/timers.js";
+import { Timers, partsOf } from "./testing/timers.js";
 import { checkpoint } from "./testing/undo.js";
 
 /** @import { Callable } from "./testing/definition.js" */
 /** @import { MachineClass } from "./kind.js" */
 /** @import { Steps } from "./testing/turns.js" */
-/** @import { Firing } from "./testing/timers.js" */
+/** @import { Firing, Pending } from "./testing/timers.js" */
+/** @import { Outbox, Told } from "./testing/network.js" */
+
+export { Network, answer, respond, sent } from "./testing/network.js";
 
 /** Where `coracle test` begins too, in milliseconds. */
 const BEGIN = 1_700_000_000_000;
@@ -55,6 +59,8 @@ export class Harness {
   #timers = new Timers();
   /** @type {{ topic: string, data: unknown }[]} */
   #events = [];
+  /** @type {Outbox} */
+  #outbox = { queue: [], count: 0 };
 
   /**
    * @param {MachineClass & (new () => object)} Machine
@@ -87,11 +93,22 @@ export class Harness {
       this.#definition.callables.set(filler.name, { ...filler, read: () => ({}), spell: () => "{}", answer: () => null });
       this.#timers.set(filler.name, this.#time, this.#time);
     }
+    ends.set(this, {
+      outbox: this.#outbox,
+      toJson: this.#definition.toJson,
+      receive: (command, caller) => this.#receive(command, caller),
+      ring: (command) => this.#ring({ command, ready: this.#time, due: this.#time, links: 0, dormant: false }),
+    });
     inTurn(this.#begin());
   }
 
   /** Restores a snapshot of another machine, as an upgrade does. @param {Harness} from */
   #takeOver(from) {
+    this.#outbox = { ...from.#outbox, queue: [...from.#outbox.queue] };
+    const answers = from.#timers.all().map((it) => it.command).filter(isAnswer);
+    for (const [name] of [...answers, ...this.#outbox.queue.map((it) => it.callback)].map(partsOf)) {
+      if (name && this.#definition.method(name)?.kind !== "timer") throw new Refusal(`an answer is due to ${name}: keep it in \`static timers\``);
+    }
     const { machine } = this.#root;
     const pieces = Array.from(from.#root.machine.snapshot?.() ?? save(from.#root), (piece) => new Uint8Array(Buffer.from(piece)));
     if (machine.restore) machine.restore(pieces.values());
@@ -155,17 +172,39 @@ export class Harness {
     const traps = [];
     for (let timer = this.#timers.pop(end); timer; timer = this.#timers.pop(end)) {
       if (timer.ready > this.#time) this.#time = timer.ready;
-      const [name, json] = partsOf(timer.command);
       try {
-        yield* this.#run(this.#find(name, "method for timers", ["command", "timer"]), json, undefined, timer);
+        yield* this.#ring(timer);
       } catch (error) {
         if (error instanceof Refusal || error instanceof Wait) continue;
-        this.#timers.keepDormant(timer);
         traps.push(error);
       }
     }
     this.#time = end;
     if (traps.length > 0) throw traps[0];
+  }
+
+  /** @param {Pending} timer @returns {Steps<void>} */
+  *#ring(timer) {
+    const [name, json] = partsOf(timer.command);
+    try {
+      yield* this.#run(this.#find(name, "method for timers", ["command", "timer"]), json, undefined, timer);
+    } catch (error) {
+      if (isAnswer(timer.command) || !(error instanceof Refusal || error instanceof Wait)) this.#timers.keepDormant(timer);
+      throw error;
+    }
+  }
+
+  /** @param {string} command Of a message. @param {string} caller @returns {Steps<Told>} */
+  *#receive(command, caller) {
+    const [name, json] = partsOf(command);
+    try {
+      return { result: yield* this.#run(this.#find(name, "command", ["command"]), json, caller) };
+    } catch (error) {
+      if (error instanceof Wait) return { outcome: "refused", reason: `not yet: ${error.topic}` };
+      if (error instanceof Refusal) return { outcome: "refused", reason: error.message };
+      if (error instanceof BadCall) return { outcome: "refused", reason: `bad call: ${error.message}` };
+      return { outcome: "failed", reason: `the receiver's method has failed: ${error}` };
+    }
   }
 
   /**
@@ -188,6 +227,7 @@ export class Harness {
       this.#tables.commit();
       for (const effect of effectsOf()) {
         if ("topic" in effect) this.#events.push({ topic: effect.topic, data: parseExact(effect.json) });
+        else if ("send" in effect) this.#outbox.queue.push({ ...effect.send, number: ++this.#outbox.count });
         else if (effect.due === undefined) this.#timers.cancel(effect.command);
         else this.#timers.set(effect.command, effect.due, this.#time, timer);
       }
@@ -213,10 +253,4 @@ export class Harness {
     const call = { time: this.#time, index: this.#index, due: timer?.due ?? 0n, caller, config: this.#config, hasEffects };
     return hosted(this.#definition, call);
   }
-}
-
-/** @param {string} command Of a timer. */
-function partsOf(command) {
-  const space = command.indexOf(" ");
-  return space < 0 ? [command, "{}"] : [command.slice(0, space), command.slice(space + 1)];
 }

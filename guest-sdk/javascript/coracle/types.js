@@ -1,5 +1,6 @@
 // What an author declares in `takes`, `gives`, `static command`, `static query` and `static fieldTypes`.
 
+import { ANSWER_TYPE, answerOf } from "./answered.js";
 import { Misfit, fromBase64, isPlain, parseExact, toBigInt, toDate, tooLarge } from "./bare.js";
 
 /**
@@ -114,6 +115,7 @@ export const classType = (Class) => ({
  * @property {string[]} faults Gets what is wrong with a declaration.
  * @property {(Class: Function) => boolean} isHooked
  * @property {boolean} [isState]
+ * @property {boolean} [isMethod]
  */
 
 /**
@@ -130,6 +132,10 @@ export function typeOf(declared, where, context, outer = []) {
   /** @type {(part: unknown, step: string) => Type | undefined} */
   const inner = (part, step) => typeOf(part, where + step, context, [...outer, declared]);
   if (BUILT_IN.has(declared)) return BUILT_IN.get(declared);
+  if (declared === ANSWER_TYPE) {
+    if (!context.isMethod) return fault("is an Answer, which only a timer can take: to keep one, name Object");
+    return { kind: "value", declared, want: "an Answer", holds: () => false, convert: answerOf };
+  }
   // Within a Harness, a constructor that declares a table sees a stand-in for Date.
   if (declared?.prototype === Date.prototype) return DATE;
   if (outer.includes(declared)) return fault("contains itself: use a class, or a schema");

@@ -1,4 +1,4 @@
-import { after, cancel, emit, Integer, Refusal, Table, type Wanted } from "./coracle.js";
+import { after, Answer, cancel, emit, Integer, Refusal, send, Table, type Wanted } from "./coracle.js";
 
 const Stock = { count: Integer };
 const Order = { id: Integer, customer: String, item: String, count: Integer, paid: Boolean };
@@ -6,11 +6,14 @@ const Order = { id: Integer, customer: String, item: String, count: Integer, pai
 /** Most orders in one answer. */
 const MAX_PAGE = 100;
 
+const SECONDS_TO_PAY = 900;
+
 /** A shop with its stock and its orders in tables. An order that is not paid in time gives its stock back. */
 export default class Shop {
   static commands = {
     restock: { takes: { item: String, count: Integer }, gives: Integer, checksFirst: true },
     reserve: { takes: { customer: String, item: String, count: Integer, "seconds?": Number }, gives: Integer, checksFirst: true },
+    checkout: { takes: { id: Integer }, checksFirst: true },
     pay: { takes: { id: Integer }, checksFirst: true },
   };
   static queries = {
@@ -19,12 +22,13 @@ export default class Shop {
     latest: { takes: { "limit?": Integer }, gives: [Order] },
     stats: { gives: { items: Integer, orders: Integer } },
   };
-  static timers = { expire: { takes: { id: Integer } } };
-  static events = { paid: Integer, expired: Integer };
+  static timers = { expire: { takes: { id: Integer } }, charged: { takes: { id: Integer, answer: Answer } } };
+  static events = { paid: Integer, expired: Integer, declined: Integer, unsettled: Integer };
 
   stock = new Table(String, Stock);
   orders = new Table(Integer, Order, { indexes: ["customer"] });
   last = 0;
+  charging: number[] = [];
 
   /** Adds to the stock of an item, and answers how many there are. */
   restock({ item, count }: { item: string; count: number }): number {
@@ -35,7 +39,7 @@ export default class Shop {
   }
 
   /** Sets items aside for so many seconds. Answers the id of the order. */
-  reserve({ customer, item, count, seconds = 900 }: Wanted<typeof Shop.commands.reserve.takes>): number {
+  reserve({ customer, item, count, seconds = SECONDS_TO_PAY }: Wanted<typeof Shop.commands.reserve.takes>): number {
     if (count <= 0) throw new Refusal("count must be positive");
     const stock = this.stock.get(item);
     if (!stock || stock.count < count) throw new Refusal("not enough in stock");
@@ -46,12 +50,42 @@ export default class Shop {
     return id;
   }
 
+  /** Charges for an order, which does not expire until the answer. */
+  checkout({ id }: { id: number }): void {
+    const order = this.orders.get(id);
+    if (!order) throw new Refusal("no such order");
+    if (order.paid) throw new Refusal("already paid");
+    if (this.charging.includes(id)) throw new Refusal("already being charged");
+    cancel("expire", { id });
+    this.charging.push(id);
+    const { customer, item, count } = order;
+    // This needs a hook: `coracle dev --hook billing`, or `coracle fsm link shop billing --url URL --secret-file FILE`.
+    send("billing", "charge", { order: id, customer, item, count }, { then: ["charged", { id }] });
+  }
+
+  /** Takes the answer to a charge. */
+  charged({ id, answer }: { id: number; answer: Answer }): void {
+    const order = this.orders.get(id);
+    if (!order || order.paid) return;
+    if (answer.ok) {
+      this.pay({ id });
+    } else if (answer.notApplied) {
+      this.charging = this.charging.filter((it) => it !== id);
+      after(SECONDS_TO_PAY, "expire", { id });
+      emit("declined", id);
+    } else {
+      // The customer may have been charged. A person finds out, and calls `pay`.
+      emit("unsettled", id);
+    }
+  }
+
   /** Makes an order final. */
   pay({ id }: { id: number }): void {
     const order = this.orders.get(id);
     if (!order) throw new Refusal("no such order");
     if (order.paid) throw new Refusal("already paid");
     order.paid = true;
+    this.charging = this.charging.filter((it) => it !== id);
     cancel("expire", { id });
     emit("paid", id);
   }

@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Integer, MapOf, Refusal, SetOf, Table, nullable, oneOf, tuple } from "../coracle.js";
 import { decodedParts, encodedParts, fromHex, toHex } from "../coracle/tables/keys.js";
-import { Harness } from "../coracle/testing.js";
+import { Harness, respond, sent } from "../coracle/testing.js";
 import { MemoryStore } from "../coracle/testing/store.js";
 import { built } from "./native.js";
 import { tabled, wired } from "./tabled.js";
@@ -213,9 +213,12 @@ test("the template shop follows its script", async () => {
     const [verb, name, ...words] = line.split(" ");
     const args = Object.fromEntries(words.map((it) => it.split("=")).map(([key, text]) => [key, isNaN(text) ? text : Number(text)]));
     if (verb === "restore") shop = new Harness(Shop, { from: shop });
+    if (verb === "answer") respond(shop, name, Number(words[0]), words.slice(1).join(" "));
     if (verb === "wait") shop.advance(parseInt(name));
     if (expected[0]?.[0] === "!") assert.throws(() => shop.call(name, args), { message: expected.shift().slice(2) });
     else if (verb === "call") assert.deepEqual(shop.call(name, args), JSON.parse(expected.shift().slice(2)), line);
+    const sends = sent(shop).map((it) => `> ${it.link} ${it.method} ${JSON.stringify(it.arguments)}`);
+    if (expected[0]?.[0] === ">") assert.deepEqual(sends, [expected.shift()], line);
     assert.deepEqual(shop.takeEvents().map(({ topic, data }) => `~ ${topic} ${data}`), expected, line);
   }
 });

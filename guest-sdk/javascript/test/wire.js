@@ -17,6 +17,8 @@ function outcomes(reply) {
   const text = () => take(take(4).readUInt32LE()).toString();
   const list = (read) => Array.from({ length: take(4).readUInt32LE() }, read);
   const effects = [() => ["emit", text(), text()], () => ["set", take(8).readBigUInt64LE(), text()], () => ["cancel", text()]];
+  const callback = ([when]) => (when ? [when, text()] : []);
+  effects.push(() => ["send", text(), text(), ...callback(take(1))]);
   const all = list(() => {
     const [status] = take(1);
     return [status, text(), ...(status === 0 ? list(() => effects[take(1)[0]]()) : [])];

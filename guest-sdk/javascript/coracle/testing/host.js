@@ -4,6 +4,7 @@ import { encoded } from "../bytes.js";
 import { running } from "../effects.js";
 import { world } from "../world.js";
 
+/** @import { Send } from "./network.js" */
 /** @import { Definition } from "./definition.js" */
 
 /**
@@ -16,7 +17,7 @@ import { world } from "../world.js";
  * @property {boolean} hasEffects
  */
 
-const [EMIT, SET] = [0, 1];
+const [EMIT, SET, SEND] = [0, 1, 3];
 
 /**
  * Begins a call, and returns the function that ends it.
@@ -58,7 +59,7 @@ function stopClock(millis) {
 
 /**
  * Those of the running command, which docs/contract.md spells.
- * @returns {({ topic: string, json: string } | { command: string, due?: bigint })[]}
+ * @returns {({ topic: string, json: string } | { send: Send } | { command: string, due?: bigint })[]}
  */
 export function effectsOf() {
   const bytes = Buffer.from(encoded(running.reply ?? [""]));
@@ -68,6 +69,10 @@ export function effectsOf() {
   return Array.from({ length: running.effects }, () => {
     const [kind] = take(1);
     if (kind === EMIT) return { topic: text(), json: text() };
+    if (kind === SEND) {
+      const [link, command, [when]] = [text(), text(), take(1)];
+      return { send: { link, command, when, callback: when ? text() : "" } };
+    }
     return { due: kind === SET ? take(8).readBigUInt64LE() : undefined, command: text() };
   });
 }

@@ -56,3 +56,9 @@ export class Timers {
     return [...this.#byCommand.values()].sort(byTime);
   }
 }
+
+/** @param {string} command Of a timer or a message. */
+export function partsOf(command) {
+  const space = command.indexOf(" ");
+  return space < 0 ? [command, "{}"] : [command.slice(0, space), command.slice(space + 1)];
+}

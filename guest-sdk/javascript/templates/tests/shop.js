@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Harness } from "../coracle/testing.js";
+import { answer, Harness, respond, sent } from "../coracle/testing.js";
 import Shop from "../main.js";
 
 test("an order gives its stock back unless it is paid", () => {
@@ -13,4 +13,20 @@ test("an order gives its stock back unless it is paid", () => {
   shop.advance(900);
   expect(shop.available({ item: "tea" })).toBe(3);
   expect(shop.orders_of({ customer: "ann" })).toEqual([{ id, customer: "ann", item: "tea", count: 2, paid: true }]);
+});
+
+// The test plays the hook. A cluster needs `coracle fsm link`: see `checkout`.
+test("a checkout follows the answer of billing", () => {
+  const shop = new Harness(Shop);
+  const order = { customer: "ann", item: "tea", count: 1 };
+  shop.restock({ item: "tea", count: 3 });
+  for (let n = 0; n < 3; n++) shop.checkout({ id: shop.reserve(order) });
+  expect(sent(shop)[0]).toEqual({ link: "billing", method: "charge", arguments: { order: 1, ...order } });
+
+  respond(shop, "billing", 200);
+  respond(shop, "billing", 402, "card declined");
+  answer(shop, "billing", "unknown");
+  shop.advance(900);
+  expect(shop.takeEvents().map((it) => `${it.topic} ${it.data}`)).toEqual(["paid 1", "declined 2", "unsettled 3", "expired 2"]);
+  expect(shop.state.charging).toEqual([3]);
 });

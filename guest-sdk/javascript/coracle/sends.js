@@ -1,0 +1,124 @@
+// How a command sends a message to another machine or to a hook.
+
+import { Misfit, isPlain } from "./bare.js";
+import { SHORT, number, toLetters } from "./bytes.js";
+import { byCodePoints, canonical, outside, running } from "./effects.js";
+
+/** @typedef {Record<string, unknown>} Fields */
+/** @typedef {string | [string, Fields?]} Callback */
+
+const MAX_MESSAGE_BYTES = 256 << 10;
+
+/** Most names that each of the next two remembers. To check and sort names anew would cost more than the rest of a send. */
+const MAX_REMEMBERED = 64;
+
+/** @type {Set<string>} */
+const soundLinks = new Set();
+
+/** @type {Map<string, { keys: string[], sorted: string[], heads: string[] }>} How each method's last call was written. */
+const spellings = new Map();
+
+/** @param {string} link @param {string} method @param {Fields} [args] @param {{ then?: Callback, bounced?: Callback }} [options] */
+export function send(link, method, args = {}, options) {
+  const { reply } = running;
+  if (!reply) return outside("send");
+  if (!soundLinks.has(link)) checkLink(link);
+  const command = spelledCall(method, args);
+  const size = SHORT[command.length] ?? checkedSize(command);
+  let when = "\0";
+  let callback = "";
+  if (options !== undefined) {
+    const keys = Object.keys(options);
+    if (typeof options !== "object") throw wrongOption(`a ${typeof options}`);
+    for (let at = 0; at < keys.length; at++) {
+      const key = keys[at];
+      if (key !== "then" && key !== "bounced") throw wrongOption(`\`${key}\``);
+      const given = options[key];
+      if (given === undefined) continue;
+      if (callback) throw wrongOption("both");
+      when = key === "then" ? "\x02" : "\x01";
+      callback = Array.isArray(given) ? spelledCallback(given[0], given[1]) : spelledCallback(given);
+    }
+  }
+  const callbackSize = callback && (SHORT[callback.length] ?? checkedSize(callback));
+  reply.push("\x03", SHORT[link.length], link, "", size, command, when, callbackSize, callback);
+  running.effects++;
+}
+
+/** @param {string} given */
+const wrongOption = (given) => new TypeError(`send() wants { then: [method, args] } or { bounced: [method, args] }, not ${given}`);
+
+/** @param {unknown} name */
+const shownName = (name) => (typeof name === "string" ? JSON.stringify(name) : `a ${typeof name}`);
+
+/** @param {string} link */
+function checkLink(link) {
+  if (typeof link !== "string" || !/^[\w.-]{1,64}$/.test(link)) {
+    throw new TypeError(`${shownName(link)} is no name of a link: want 1 to 64 of a-z, A-Z, 0-9, "_", "-" and "."`);
+  }
+  if (soundLinks.size === MAX_REMEMBERED) soundLinks.clear();
+  soundLinks.add(link);
+}
+
+/** @param {string} call */
+function checkedSize(call) {
+  // A letter takes at most three bytes.
+  const bytes = call.length * 3 > MAX_MESSAGE_BYTES ? toLetters(call).length : 0;
+  if (bytes > MAX_MESSAGE_BYTES) throw new RangeError(`a message has ${bytes} bytes, and may have ${MAX_MESSAGE_BYTES}: send it in parts`);
+  return number(call.length);
+}
+
+/** @param {string} method @param {string[]} keys */
+function learnSpelling(method, keys) {
+  if (typeof method !== "string" || !/^[A-Za-z_]\w{0,63}$/.test(method)) {
+    throw new TypeError(`a message cannot call ${shownName(method)}: want 1 to 64 of a-z, A-Z, 0-9 and _, and no digit first`);
+  }
+  const sorted = [...keys].sort(byCodePoints);
+  const spelling = { keys, sorted, heads: sorted.map((key, at) => `${at ? "," : `${method} {`}${JSON.stringify(key)}:`) };
+  if (spellings.size === MAX_REMEMBERED) spellings.clear();
+  spellings.set(method, spelling);
+  return spelling;
+}
+
+/** @type {(method: string, args: Fields) => string} The same as `anyCall`, but fast for arguments like the last. */
+function spelledCall(method, args) {
+  const keys = isPlain(args) ? Object.keys(args) : [];
+  const count = keys.length;
+  let spelling = spellings.get(method);
+  if (spelling?.keys.length !== count) spelling = learnSpelling(method, keys);
+  for (let at = 0; at < count; at++) if (keys[at] !== spelling.keys[at]) spelling = learnSpelling(method, keys);
+  if (count === 0) return anyCall(method, args);
+  const { sorted, heads } = spelling;
+  let text = "";
+  for (let at = 0; at < count; at++) {
+    const value = args[sorted[at]];
+    if (value === undefined) return anyCall(method, args);
+    text += heads[at] + (typeof value === "string" ? JSON.stringify(value) : Number.isSafeInteger(value) ? value : canonical(value));
+  }
+  return text + "}";
+}
+
+/** @type {(method: string, args: Fields) => string} */
+function anyCall(method, args) {
+  const json = canonical(args);
+  if (json[0] !== "{") throw new TypeError(`the arguments of ${method} are ${json.slice(0, 40)}: want an object that has them by name`);
+  return `${method} ${json}`;
+}
+
+/** @param {string} name @param {Fields} [args] */
+function spelledCallback(name, args = {}) {
+  const callback = running.method(name)?.callback;
+  if (!callback) {
+    throw new TypeError(`${shownName(name)} cannot take an answer: want a name from \`static timers\` that takes { answer: Answer }`);
+  }
+  const call = spelledCall(name, args);
+  if (callback.surelyFits(args)) return call;
+  const json = call.slice(name.length + 1);
+  if (Object.hasOwn(JSON.parse(json), "answer")) throw new TypeError(`the host gives ${name} its \`answer\`: leave that out`);
+  try {
+    callback.read(json);
+  } catch (error) {
+    throw error instanceof Misfit ? new TypeError(`an answer cannot call ${name}: ${error.reason}`) : error;
+  }
+  return call;
+}

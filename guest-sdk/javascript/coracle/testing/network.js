@@ -1,0 +1,118 @@
+// Answers the messages of a harness, by hand or by another harness.
+// None of this is a member of `Harness`, where it would hide a machine's method of the same name.
+
+import { parseExact } from "../bare.js";
+import { partsOf } from "./timers.js";
+import { inTurn } from "./turns.js";
+
+/** @import { Steps } from "./turns.js" */
+/** @typedef {{ link: string, command: string, when: number, callback: string }} Send */
+/** @typedef {{ queue: (Send & { number: number })[], count: number }} Outbox */
+/** @typedef {{ outcome?: string, result?: unknown, reason?: string, status?: number, body?: string }} Told */
+
+/**
+ * @typedef {object} End What a link needs of a harness.
+ * @property {Outbox} outbox
+ * @property {(value: unknown) => string} toJson
+ * @property {(command: string, caller: string) => Steps<Told>} receive
+ * @property {(timer: string) => Steps<void>} ring
+ */
+
+/** Machines that are not quiet after so many messages are taken to send in a circle. */
+const MAX_DELIVERIES = 10_000;
+
+const MAX_ANSWER_BYTES = 64 << 10;
+
+/** The statuses from 400 to 499 that are no refusal. */
+const UNDECIDED = [401, 403, 408, 409, 425, 429];
+
+const OUTCOMES = ["ok", "refused", "failed", "unknown"];
+const ANSWER_MARK = '{ "answer":';
+const BOUNCED = 1;
+
+/** @type {WeakMap<object, End>} */
+export const ends = new WeakMap();
+
+/** @param {string} timer */
+export const isAnswer = (timer) => partsOf(timer)[1].startsWith(ANSWER_MARK);
+
+/** @param {object} harness */
+function endOf(harness) {
+  const end = ends.get(harness);
+  if (!end) throw new TypeError(`want a Harness, not ${harness?.constructor?.name}`);
+  return end;
+}
+
+/** @param {object} harness */
+export function sent(harness) {
+  return endOf(harness).outbox.queue.map(({ link, command }) => {
+    const [method, json] = partsOf(command);
+    return { link, method, arguments: parseExact(json) };
+  });
+}
+
+/** @param {object} harness @param {string} link @param {string} [outcome] @param {Told} [told] */
+export function answer(harness, link, outcome = "ok", told = {}) {
+  if (!OUTCOMES.includes(outcome)) throw new RangeError(`${JSON.stringify(outcome)} is no outcome: want one of ${OUTCOMES.join(", ")}`);
+  return inTurn(settle(endOf(harness), link, { ...told, outcome }));
+}
+
+/** @param {object} harness @param {string} link @param {number} status @param {string} [body] */
+export function respond(harness, link, status, body) {
+  if (status >= 200 && status < 300) return answer(harness, link, "ok", { status, body });
+  const outcome = status >= 400 && status < 500 && !UNDECIDED.includes(status) ? "refused" : "unknown";
+  return answer(harness, link, outcome, { status, body, reason: `the server has answered ${status}` });
+}
+
+/** @param {End} end @param {string} link @param {Told} told @returns {Steps<void>} */
+function* settle({ outbox, toJson, ring }, link, { outcome = "ok", result = null, reason = "", status = 0, body = "" }) {
+  const at = outbox.queue.findIndex((it) => it.link === link);
+  if (at < 0) throw new RangeError(`no message waits on the link ${JSON.stringify(link)}: sent() lists those that do`);
+  const [{ number, when, callback }] = outbox.queue.splice(at, 1);
+  if (!callback || (when === BOUNCED && outcome === "ok")) return;
+  const areLong = [toJson([result]).slice(1, -1), reason, body].map((text) => Buffer.byteLength(text) > MAX_ANSWER_BYTES);
+  [reason, body] = [reason, body].map((text) => Buffer.from(text).toString("utf8", 0, MAX_ANSWER_BYTES));
+  const id = `msg_${number.toString(16).padStart(32, "0")}`;
+  const json = toJson({ link, id, outcome, result: areLong[0] ? null : result, reason, status, body, truncated: areLong.includes(true) });
+  const [method, others] = partsOf(callback);
+  yield* ring(`${method} ${ANSWER_MARK}${json}${others === "{}" ? "" : ","}${others.slice(1)}`);
+}
+
+export class Network {
+  #machines;
+  /** @type {Map<string, { sender: string, link: string, from: End, to: End }>} */
+  #links = new Map();
+
+  /** @param {Record<string, object>} machines */
+  constructor(machines) {
+    this.#machines = { ...machines };
+  }
+
+  /** @param {string} sender @param {string} link @param {string} receiver */
+  link(sender, link, receiver) {
+    const [from, to] = [sender, receiver].map((name) => {
+      if (Object.hasOwn(this.#machines, name)) return endOf(this.#machines[name]);
+      throw new RangeError(`the network has no machine ${JSON.stringify(name)}; it has ${Object.keys(this.#machines).join(", ")}`);
+    });
+    this.#links.set(`${sender} ${link}`, { sender, link, from, to });
+  }
+
+  deliver(limit = MAX_DELIVERIES) {
+    return inTurn(this.#deliver(limit));
+  }
+
+  /** @param {number} limit @returns {Steps<number>} */
+  *#deliver(limit) {
+    let count = 0;
+    for (let before = -1; count > before; ) {
+      before = count;
+      for (const { sender, link, from, to } of this.#links.values()) {
+        const message = from.outbox.queue.find((it) => it.link === link);
+        if (!message) continue;
+        if (count++ >= limit) throw new RangeError(`${sender} still sends on ${link} after ${limit} messages: end the circle, or give a higher limit`);
+        yield* settle(from, link, yield* to.receive(message.command, `fsm:${sender}`));
+      }
+    }
+    return count;
+  }
+}
