@@ -81,6 +81,7 @@ const (
 	emitEffect byte = iota
 	setEffect
 	cancelEffect
+	sendEffect
 )
 
 // maxTopicBytes is the limit of the host.

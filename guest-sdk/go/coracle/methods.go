@@ -72,6 +72,8 @@ type Method struct {
 	arguments *arguments
 	result    *variable
 	mayRefuse bool
+	// besideAnswer is nil until a message names the method as its callback.
+	besideAnswer *arguments
 }
 
 // ChecksFirst promises that the method changes nothing before it refuses or waits. Nothing has to be undone then, which is faster.

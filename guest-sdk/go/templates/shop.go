@@ -4,13 +4,16 @@ import (
 	"errors"
 	"machine/coracle"
 	"math"
+	"slices"
+	"time"
 )
 
 // A Shop has its stock and its orders in tables. An order that is not paid in time gives its stock back.
 type Shop struct {
-	Stock  coracle.Table[string, Stock] `json:"stock"`
-	Orders coracle.Table[int, Order]    `json:"orders" index:"customer"`
-	Last   int                          `json:"last"`
+	Stock    coracle.Table[string, Stock] `json:"stock"`
+	Orders   coracle.Table[int, Order]    `json:"orders" index:"customer"`
+	Last     int                          `json:"last"`
+	Charging []int                        `json:"charging"`
 }
 
 type Stock struct {
@@ -38,6 +41,16 @@ type Reservation struct {
 
 type OrderID struct{ ID int }
 
+type Charge struct {
+	Customer, Item string
+	Order, Count   int
+}
+
+type Receipt struct {
+	ID     int
+	Answer coracle.Answer
+}
+
 type Page struct {
 	Limit int `default:"20"`
 }
@@ -54,6 +67,9 @@ type Stats struct {
 }
 
 const maxPage = 100
+
+// timeToRetry is how long an order stays after a charge is declined.
+const timeToRetry = 900 * time.Second
 
 var errCount = errors.New("count must be positive")
 
@@ -87,18 +103,66 @@ func (s *Shop) Reserve(r Reservation) (int, error) {
 	return s.Last, nil
 }
 
+func (s *Shop) Checkout(o OrderID) error {
+	order, err := s.unpaid(o.ID)
+	if err != nil {
+		return err
+	}
+	if slices.Contains(s.Charging, o.ID) {
+		return errors.New("already being charged")
+	}
+	coracle.Cancel(s.Expire, o)
+	s.Charging = append(s.Charging, o.ID)
+	charge := Charge{Order: o.ID, Customer: order.Customer, Item: order.Item, Count: order.Count}
+	// This needs a hook: `coracle dev --hook billing`, or `coracle fsm link shop billing --url URL --secret-file FILE`.
+	coracle.Send("billing", "charge", charge, coracle.Then(s.Charged, Receipt{ID: o.ID}))
+	return nil
+}
+
+func (s *Shop) Charged(r Receipt) {
+	switch order, err := s.unpaid(r.ID); {
+	case err != nil:
+		// It is paid or gone meanwhile.
+	case r.Answer.OK():
+		s.markPaid(order)
+	case r.Answer.NotApplied():
+		s.endCharging(r.ID)
+		coracle.After(timeToRetry, s.Expire, OrderID{r.ID})
+		coracle.Emit("declined", r.ID)
+	default:
+		// The customer may have been charged. A person finds out, and calls pay.
+		coracle.Emit("unsettled", r.ID)
+	}
+}
+
 func (s *Shop) Pay(o OrderID) error {
-	order := s.Orders.Get(o.ID)
+	order, err := s.unpaid(o.ID)
+	if err == nil {
+		s.markPaid(order)
+	}
+	return err
+}
+
+func (s *Shop) unpaid(id int) (*Order, error) {
+	order := s.Orders.Get(id)
 	if order == nil {
-		return errors.New("no such order")
+		return nil, errors.New("no such order")
 	}
 	if order.Paid {
-		return errors.New("already paid")
+		return nil, errors.New("already paid")
 	}
+	return order, nil
+}
+
+func (s *Shop) markPaid(order *Order) {
 	order.Paid = true
-	coracle.Cancel(s.Expire, o)
-	coracle.Emit("paid", o.ID)
-	return nil
+	s.endCharging(order.ID)
+	coracle.Cancel(s.Expire, OrderID{order.ID})
+	coracle.Emit("paid", order.ID)
+}
+
+func (s *Shop) endCharging(id int) {
+	s.Charging = slices.DeleteFunc(s.Charging, func(each int) bool { return each == id })
 }
 
 func (s *Shop) Expire(o OrderID) {
@@ -127,17 +191,21 @@ func (s *Shop) Latest(p Page) []Order {
 func (s *Shop) Stats() Stats { return Stats{s.Stock.Len(), s.Orders.Len()} }
 
 func main() {
-	s := &Shop{}
+	s := &Shop{Charging: []int{}}
 	coracle.Serve(s,
 		coracle.Command(s.Restock).Doc("Adds to the stock of an item, and returns it."),
 		coracle.Command(s.Reserve).ChecksFirst().Doc("Sets stock aside for some seconds, and returns the id of the order."),
+		coracle.Command(s.Checkout).ChecksFirst().Doc("Charges for an order, which does not expire until the answer."),
 		coracle.Command(s.Pay).ChecksFirst().Doc("Keeps an order from expiring."),
 		coracle.Timer(s.Expire),
+		coracle.Timer(s.Charged),
 		coracle.Query(s.Available),
 		coracle.Query(s.OrdersOf).Doc("Lists the orders of a customer, after an id."),
 		coracle.Query(s.Latest).Doc("Lists the newest orders."),
 		coracle.Query(s.Stats),
 		coracle.Event[int]("paid"),
 		coracle.Event[int]("expired"),
+		coracle.Event[int]("declined"),
+		coracle.Event[int]("unsettled"),
 	)
 }

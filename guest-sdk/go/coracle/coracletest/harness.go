@@ -45,6 +45,9 @@ type Harness struct {
 	world   native.World
 	timers  timers
 	events  []Event
+	// outbox has the messages without an answer, and sends counts all.
+	outbox []queued
+	sends  int
 }
 
 // An Option is what [Config] and [Now] return.
@@ -88,8 +91,8 @@ func New(t *testing.T, main func(), options ...Option) *Harness {
 	return h
 }
 
-// Upgrade hands the state, the tables and the timers to the machine of another main, and calls its hooks. If that refuses them,
-// all stays as it was. New indexes fill in Advance.
+// Upgrade hands the state, the tables, timers and messages to the machine of another main, and calls its hooks. If that refuses them,
+// all stays as it was. New indexes fill, and dormant answers are tried again, in Advance.
 func (h *Harness) Upgrade(main func()) (err error) {
 	h.t.Helper()
 	var saved []byte
@@ -98,6 +101,9 @@ func (h *Harness) Upgrade(main func()) (err error) {
 	}
 	if err := h.start(main, saved); err != nil {
 		return err
+	}
+	for _, timer := range h.timers {
+		timer.isDormant = timer.isDormant && !isAnswer(timer.command)
 	}
 	if h.timers.cancel(fillIndexes); h.machine.Kind(fillIndexes) != "" {
 		h.timers.set(fillIndexes, h.world.Time, h.world.Time, nil)
@@ -120,6 +126,9 @@ func (h *Harness) start(main func(), saved []byte) error {
 	var unfit error
 	h.world.Store.Begin(true)
 	trap := h.guarded("main", func() { machine, unfit = native.Start(h.world, main, saved) })
+	if trap == nil && unfit == nil {
+		unfit = h.checkCallbacks(machine)
+	}
 	if err := errors.Join(trap, unfit); err != nil {
 		h.world.Store.Undo()
 		return err
@@ -186,6 +195,10 @@ func (h *Harness) TryAdvance(delay time.Duration) (first error) {
 		case *Trap, *BadCall:
 			h.timers.keepDormant(timer)
 			first = cmp.Or(first, err)
+		case *Refused, *NotYet:
+			if isAnswer(timer.command) {
+				h.timers.keepDormant(timer)
+			}
 		}
 	}
 	h.world.Time = end
@@ -290,7 +303,7 @@ func (h *Harness) guarded(call string, run func()) (trap error) {
 
 // keep takes in effects as docs/contract.md spells them.
 func (h *Harness) keep(effects []byte, by *pending) {
-	const emit, set = 0, 1
+	const emit, set, send = 0, 1, 3
 	take := func(length uint32) (taken []byte) {
 		taken, effects = effects[:length], effects[length:]
 		return taken
@@ -303,6 +316,13 @@ func (h *Harness) keep(effects []byte, by *pending) {
 		case set:
 			due := int64(binary.LittleEndian.Uint64(take(8)))
 			h.timers.set(text(), due, h.world.Time, by)
+		case send:
+			h.sends++
+			message := queued{number: h.sends, link: text(), command: text()}
+			if message.when = take(1)[0]; message.when != noAnswer {
+				message.callback = text()
+			}
+			h.outbox = append(h.outbox, message)
 		default:
 			h.timers.cancel(text())
 		}

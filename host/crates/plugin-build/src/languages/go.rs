@@ -23,6 +23,7 @@ pub(crate) const GO: Language = Language {
     templates: templates!("go" "go" "counter" "kv" "lock" "queue" "ledger" "config" "shop"),
     files: files!(
         "go.mod" = "go/go.mod" ".gitignore" = "gitignore"
+        "coracle/answer.go" = "go/coracle/answer.go"
         "coracle/arguments.go" = "go/coracle/arguments.go"
         "coracle/calls.go" = "go/coracle/calls.go"
         "coracle/check.go" = "go/coracle/check.go"
@@ -35,6 +36,8 @@ pub(crate) const GO: Language = Language {
         "coracle/coracletest/clock_old.go" = "go/coracle/coracletest/clock_old.go"
         "coracle/coracletest/errors.go" = "go/coracle/coracletest/errors.go"
         "coracle/coracletest/harness.go" = "go/coracle/coracletest/harness.go"
+        "coracle/coracletest/messages.go" = "go/coracle/coracletest/messages.go"
+        "coracle/coracletest/network.go" = "go/coracle/coracletest/network.go"
         "coracle/coracletest/timers.go" = "go/coracle/coracletest/timers.go"
         "coracle/coracletest/undo.go" = "go/coracle/coracletest/undo.go"
         "coracle/internal/native/native.go" = "go/coracle/internal/native/native.go"
@@ -54,6 +57,7 @@ pub(crate) const GO: Language = Language {
         "coracle/refs.go" = "go/coracle/refs.go"
         "coracle/scan.go" = "go/coracle/scan.go"
         "coracle/schema.go" = "go/coracle/schema.go"
+        "coracle/send.go" = "go/coracle/send.go"
         "coracle/sharing.go" = "go/coracle/sharing.go"
         "coracle/state.go" = "go/coracle/state.go"
         "coracle/structs.go" = "go/coracle/structs.go"

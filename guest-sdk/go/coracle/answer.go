@@ -1,0 +1,49 @@
+package coracle
+
+// What the sender of a message is told. docs/contract-messages.md has the format.
+
+import "encoding/json"
+
+// An Outcome is what became of a message.
+type Outcome string
+
+// A message that is refused or has failed is certainly not applied.
+const (
+	OutcomeOK      Outcome = "ok"
+	OutcomeRefused Outcome = "refused"
+	OutcomeFailed  Outcome = "failed"
+	OutcomeUnknown Outcome = "unknown"
+)
+
+// An Answer comes to the method that [Then] or [Bounced] names, in its argument Answer.
+type Answer struct {
+	_    AllowUnknownFields
+	Link string `json:"link"`
+	// ID is that of the message, which a hook sends as webhook-id.
+	ID      string  `json:"id"`
+	Outcome Outcome `json:"outcome"`
+	// Result is what an fsm's method has returned, or null.
+	Result json.RawMessage `json:"result"`
+	// Reason tells people why it is not OK.
+	Reason string `json:"reason"`
+	// Status and Body are those of a hook's response.
+	Status int    `json:"status"`
+	Body   string `json:"body"`
+	// Truncated tells that the body or reason is cut, or that the result is left out.
+	Truncated bool `json:"truncated"`
+}
+
+// OK tells whether the message is applied.
+func (a Answer) OK() bool { return a.Outcome == OutcomeOK }
+
+// NotApplied tells whether the message is certainly not applied, so that a refund is safe.
+func (a Answer) NotApplied() bool { return a.Outcome == OutcomeRefused || a.Outcome == OutcomeFailed }
+
+// Unknown tells whether the message may be applied or not.
+func (a Answer) Unknown() bool { return !a.OK() && !a.NotApplied() }
+
+// DecodeResult reads the result as json.Unmarshal does, so it passes over fields that the receiver has gained.
+func (a Answer) DecodeResult(into any) error { return json.Unmarshal(a.Result, into) }
+
+// DecodeBody is the same for a hook's body.
+func (a Answer) DecodeBody(into any) error { return json.Unmarshal([]byte(a.Body), into) }

@@ -1,0 +1,121 @@
+package coracletest
+
+// The messages of a machine, and answers that a test gives by hand.
+
+import (
+	"encoding/json"
+	"fmt"
+	"machine/coracle"
+	"machine/coracle/internal/native"
+	"slices"
+	"strings"
+)
+
+// A Message is what a machine has sent. Its arguments are JSON.
+type Message struct{ Link, Method, Arguments string }
+
+type queued struct {
+	number                  int
+	link, command, callback string
+	when                    byte
+}
+
+const (
+	noAnswer, bouncedAnswer = 0, 1
+	maxAnswerBytes          = 64 << 10
+	answerMark              = ` { "answer":`
+)
+
+// undecided are the statuses from 400 to 499 that are no refusal.
+var undecided = []int{401, 403, 408, 409, 425, 429}
+
+// Sent returns the messages that have no answer yet, the oldest first.
+func Sent(h *Harness) (messages []Message) {
+	for _, message := range h.outbox {
+		method, arguments, _ := strings.Cut(message.command, " ")
+		messages = append(messages, Message{message.link, method, arguments})
+	}
+	return messages
+}
+
+// Answer answers the oldest message on a link, and fills in Link and ID. It returns the error of the callback, and the answer then
+// stays as a dormant timer. It ends the test if there is no such message or outcome.
+func Answer(h *Harness, link string, answer coracle.Answer) error {
+	h.t.Helper()
+	at := h.oldest(link)
+	if at < 0 {
+		h.t.Fatalf("no message waits on the link %q; Sent lists those that do", link)
+	}
+	if answer.Unknown() && answer.Outcome != coracle.OutcomeUnknown {
+		h.t.Fatalf("%q is no outcome; want ok, refused, failed or unknown", answer.Outcome)
+	}
+	message := h.outbox[at]
+	h.outbox = slices.Delete(h.outbox, at, at+1)
+	if message.when == noAnswer || message.when == bouncedAnswer && answer.OK() {
+		return nil
+	}
+	answer.Link, answer.ID = link, fmt.Sprintf("msg_%032x", message.number)
+	var text strings.Builder
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	h.must(encoder.Encode(truncated(answer)))
+	method, others, _ := strings.Cut(message.callback, " {")
+	if others != "}" {
+		others = "," + others
+	}
+	timer := &pending{command: method + answerMark + strings.TrimSpace(text.String()) + others, ready: h.world.Time, due: h.world.Time}
+	_, err := h.run(timer.command, false, timer)
+	if err != nil {
+		h.timers.keepDormant(timer)
+	}
+	return err
+}
+
+// Respond is [Answer] with the last response of a hook's server.
+func Respond(h *Harness, link string, status int, body string) error {
+	h.t.Helper()
+	answer := coracle.Answer{Outcome: coracle.OutcomeUnknown, Reason: fmt.Sprint("the server has answered ", status), Status: status, Body: body}
+	if status/100 == 2 {
+		answer.Outcome, answer.Reason = coracle.OutcomeOK, ""
+	} else if status/100 == 4 && !slices.Contains(undecided, status) {
+		answer.Outcome = coracle.OutcomeRefused
+	}
+	return Answer(h, link, answer)
+}
+
+func truncated(answer coracle.Answer) coracle.Answer {
+	if len(answer.Result) > maxAnswerBytes {
+		answer.Result, answer.Truncated = nil, true
+	}
+	for _, text := range []*string{&answer.Reason, &answer.Body} {
+		if len(*text) > maxAnswerBytes {
+			*text, answer.Truncated = (*text)[:maxAnswerBytes], true
+		}
+	}
+	return answer
+}
+
+func (h *Harness) oldest(link string) int {
+	return slices.IndexFunc(h.outbox, func(message queued) bool { return message.link == link })
+}
+
+func isAnswer(timer string) bool { return strings.HasPrefix(timer, methodOf(timer)+answerMark) }
+
+// checkCallbacks refuses a machine that could not take the answers that are still to come.
+func (h *Harness) checkCallbacks(next native.Machine) error {
+	var methods []string
+	for _, message := range h.outbox {
+		methods = append(methods, methodOf(message.callback))
+	}
+	for _, timer := range h.timers {
+		if isAnswer(timer.command) {
+			methods = append(methods, methodOf(timer.command))
+		}
+	}
+	for _, method := range methods {
+		if method != "" && next.Kind(method) != "timer" {
+			return &Refused{"an answer is due to " + method + "; keep it as a coracle.Timer"}
+		}
+	}
+	return nil
+}

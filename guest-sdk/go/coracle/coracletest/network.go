@@ -1,0 +1,93 @@
+package coracletest
+
+// Carries messages between harnesses.
+
+import (
+	"fmt"
+	"machine/coracle"
+	"maps"
+	"slices"
+	"testing"
+)
+
+// A Network has harnesses by the names of their fsms. Each keeps its own clock and its own queues.
+type Network struct {
+	// Limit is the number of messages after which a delivery is taken to go in a circle.
+	Limit int
+
+	t        *testing.T
+	machines map[string]*Harness
+	routes   []route
+}
+
+type route struct{ sender, link, receiver string }
+
+const maxDeliveries = 10_000
+
+// NewNetwork makes one without links.
+func NewNetwork(t *testing.T, machines map[string]*Harness) *Network {
+	return &Network{Limit: maxDeliveries, t: t, machines: maps.Clone(machines)}
+}
+
+// Link leads the sender's link of this name to the receiver.
+func (n *Network) Link(sender, link, receiver string) {
+	n.t.Helper()
+	for _, name := range []string{sender, receiver} {
+		if n.machines[name] == nil {
+			n.t.Fatalf("the network has no machine %q; it has %v", name, slices.Sorted(maps.Keys(n.machines)))
+		}
+	}
+	n.routes = slices.DeleteFunc(n.routes, func(r route) bool { return r.sender == sender && r.link == link })
+	n.routes = append(n.routes, route{sender, link, receiver})
+}
+
+// Deliver carries messages and answers until its links are quiet, and counts the messages. It ends the test at the error of a
+// callback, or beyond the limit.
+func (n *Network) Deliver() int {
+	n.t.Helper()
+	count, err := n.TryDeliver()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return count
+}
+
+// TryDeliver is Deliver, but returns the error.
+func (n *Network) TryDeliver() (count int, err error) {
+	for before := -1; count > before; {
+		before = count
+		for _, r := range n.routes {
+			sender := n.machines[r.sender]
+			at := sender.oldest(r.link)
+			if at < 0 {
+				continue
+			}
+			if count >= n.Limit {
+				return count, fmt.Errorf("%s still sends on %s after %d messages; end the circle, or raise Limit", r.sender, r.link, count)
+			}
+			count++
+			if err := Answer(sender, r.link, n.machines[r.receiver].receive(sender.outbox[at].command, "fsm:"+r.sender)); err != nil {
+				return count, err
+			}
+		}
+	}
+	return count, nil
+}
+
+func (h *Harness) receive(command, caller string) coracle.Answer {
+	usual := h.Caller
+	h.Caller = caller
+	result, err := h.run(command, false, nil)
+	h.Caller = usual
+	switch err := err.(type) {
+	case nil:
+		return coracle.Answer{Outcome: coracle.OutcomeOK, Result: []byte(result)}
+	case *Refused:
+		return coracle.Answer{Outcome: coracle.OutcomeRefused, Reason: err.Reason}
+	case *NotYet:
+		return coracle.Answer{Outcome: coracle.OutcomeRefused, Reason: "not yet: " + err.Topic}
+	case *BadCall:
+		return coracle.Answer{Outcome: coracle.OutcomeRefused, Reason: "bad call: " + err.Reason}
+	}
+	return coracle.Answer{Outcome: coracle.OutcomeFailed, Reason: "the receiver's method has failed: " + err.Error()}
+}
