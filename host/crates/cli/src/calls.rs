@@ -96,6 +96,14 @@ pub(super) fn effect_text(effect: &Effect) -> String {
             format!("timer {command} is set to {due}")
         }
         Effect::Cancel { command } => format!("timer {} is cancelled", words::text(command)),
+        Effect::Send(message) => {
+            let (link, command) = (words::text(&message.link), words::text(&message.command));
+            let callback = message.callback.as_ref().map_or_else(String::new, |it| {
+                let when = if it.takes_success { "then" } else { "bounced" };
+                format!(", {when} {}", words::text(&it.command))
+            });
+            format!("message {link} {command}{callback}")
+        }
     }
 }
 
@@ -115,6 +123,15 @@ fn effect_object(effect: &Effect) -> Value {
         Effect::Cancel { command } => {
             words::bytes_member(&mut object, "timer", command);
             "cancel"
+        }
+        Effect::Send(message) => {
+            words::bytes_member(&mut object, "link", &message.link);
+            words::bytes_member(&mut object, "command", &message.command);
+            if let Some(it) = &message.callback {
+                let when = if it.takes_success { "then" } else { "bounced" };
+                words::bytes_member(&mut object, when, &it.command);
+            }
+            "send"
         }
     };
     object.insert("kind".into(), kind.into());

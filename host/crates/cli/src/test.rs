@@ -1,5 +1,6 @@
 //! `coracle test`: is a plugin fit to be replicated?
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -51,6 +52,16 @@ on from it. A machine without methods is given its commands and queries as they 
 There and in what is expected, JSON stands for itself. Elsewhere \\n, \\r, \\t, \\\\ and \\xNN stand for bytes; a blank at the end of a
 line is \\x20.
 
+`>` lines are all messages of a step. `answer` answers the oldest one of a link: with ok [JSON], refused REASON, failed, unknown, or
+a hook's STATUS [BODY]. Or `join LINK [FILE.wasm]` starts a machine that gets them at each `deliver`:
+
+  call checkout id=3
+    > billing charge {\"order\":3}
+  answer billing 402 card declined
+  join savings
+  on savings call open id=bob
+  deliver
+
 Then it gives the same commands again as a cluster might: after a restore at every point, in batches, with ten times the state.
 
 Examples:
@@ -83,6 +94,8 @@ struct Subject {
     file: PathBuf,
     bytes: Bytes,
     older: Option<Bytes>,
+    /// The plugins that the script joins, as it names them.
+    joined: BTreeMap<String, Bytes>,
     script: Script,
     settings: Vec<(String, String)>,
     limits: Limits,
@@ -118,6 +131,14 @@ impl Test {
             false => (given.to_owned(), Some(component(given)?)),
         };
         let script = self.script(&file)?;
+        let beside = self.script.as_ref().unwrap_or(&file);
+        let joined = script
+            .files()
+            .map(|it| Ok((it.to_owned(), component(&beside.with_file_name(it))?)));
+        let joined = joined.collect::<Result<_, Failure>>();
+        let joined = joined.map_err(|it| {
+            it.hint("`join` takes a built plugin, by its path from the script's folder")
+        })?;
         let limits = coracle_node::config::new_fsm_limits().with(&fsm::given_limits(&self.limits)?);
         let limits = limits.map_err(|error| Failure::usage(error.to_string()))?;
         let older = self.from.as_deref().map(component).transpose()?;
@@ -130,6 +151,7 @@ impl Test {
             file,
             bytes,
             older,
+            joined,
             script,
             settings: self.settings.clone(),
             limits,
@@ -200,11 +222,15 @@ impl Subject {
         };
         let newer = lab(&self.bytes)?;
         let older = self.older.as_deref().map(lab).transpose()?;
+        let mut joined = BTreeMap::new();
+        for (file, bytes) in &self.joined {
+            joined.insert(file.clone(), lab(bytes).map_err(|it| it.at(file))?);
+        }
         let tell = |check| {
             // Nobody listens any more if the output was closed.
             let _ = checks.send(check);
         };
-        let examined = examine(&newer, older.as_ref(), &self.script, tell);
+        let examined = examine(&newer, older.as_ref(), &joined, &self.script, tell);
         examined.map_err(|fault| Failure::other(format!("the plugin does not start: {fault}")))
     }
 }

@@ -1,10 +1,11 @@
-//! What comes of a step: its reply, and what it does to timers and events.
+//! What comes of a step: its reply, and what it does to timers, events and links.
 
 use bytes::Bytes;
-use coracle_contract::{Effect, Ending, Reply};
+use coracle_contract::{Effect, Ending, Message, Reply};
 
 use crate::flaw::{Flaw, Rule};
 use crate::history::{apart, brief};
+use crate::outbox;
 use crate::subject::{BEGIN, SECOND};
 
 /// Most changes of one step that are kept and compared.
@@ -15,6 +16,8 @@ const MAX_CHANGES: usize = 100_000;
 pub(crate) struct Answer {
     pub(crate) ending: Ending,
     changes: Vec<Change>,
+    /// The bytes of its messages. Those beyond the limit of an outbox are not among the changes.
+    sent: u64,
     /// The host has put the state back.
     pub(crate) undone: bool,
     /// The rule that is broken if the step has changed the state.
@@ -45,6 +48,7 @@ impl From<Ending> for Answer {
         Self {
             ending,
             changes: Vec::new(),
+            sent: 0,
             undone: false,
             still: None,
             mishap: None,
@@ -89,7 +93,12 @@ impl Answer {
 
     pub(crate) fn add(&mut self, changes: impl IntoIterator<Item = Change>) {
         let room = MAX_CHANGES - self.changes.len();
-        self.changes.extend(changes.into_iter().take(room));
+        for change in changes.into_iter().take(room) {
+            self.sent += change.message().map_or(0, outbox::size);
+            if change.message().is_none() || self.sent <= outbox::MAX_BYTES {
+                self.changes.push(change);
+            }
+        }
     }
 
     /// Becomes that of a step which has gone on with another command.
@@ -105,6 +114,15 @@ impl Answer {
     pub(crate) fn events(&self) -> impl Iterator<Item = Vec<u8>> {
         let lines = self.changes.iter().map(Change::line);
         lines.filter_map(|(mark, text)| (mark == '~').then_some(text))
+    }
+
+    pub(crate) fn messages(&self) -> impl Iterator<Item = &Message> {
+        self.changes.iter().filter_map(Change::message)
+    }
+
+    /// Its messages, each as `LINK COMMAND`.
+    pub(crate) fn sends(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.messages().map(send)
     }
 
     /// All that it says, in one piece.
@@ -132,7 +150,18 @@ impl Answer {
     }
 }
 
+fn send(message: &Message) -> Vec<u8> {
+    [&message.link, &b" "[..], &message.command].concat()
+}
+
 impl Change {
+    fn message(&self) -> Option<&Message> {
+        match self {
+            Self::Effect(Effect::Send(message)) => Some(message),
+            _ => None,
+        }
+    }
+
     /// A sign and a text, as a script has them for events.
     fn line(&self) -> (char, Vec<u8>) {
         let timer = |command: &[u8], what: &str| ('@', [command, b" ", what.as_bytes()].concat());
@@ -143,6 +172,18 @@ impl Change {
                 timer(command, &format!("is set to second {seconds}"))
             }
             Self::Effect(Effect::Cancel { command }) => timer(command, "is cancelled"),
+            Self::Effect(Effect::Send(message)) => {
+                let mut text = send(message);
+                if let Some(it) = &message.callback {
+                    let when = if it.takes_success {
+                        ", then "
+                    } else {
+                        ", bounced "
+                    };
+                    text.extend([when.as_bytes(), &it.command].concat());
+                }
+                ('>', text)
+            }
             Self::Fired { command, is_ok } => {
                 timer(command, if *is_ok { "fires" } else { "fires and fails" })
             }

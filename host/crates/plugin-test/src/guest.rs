@@ -16,8 +16,8 @@ const MAX_TAIL: usize = 256;
 /// The same for a plugin without images, whose whole state has to be saved and restored.
 const MAX_LOGICAL_TAIL: usize = 4096;
 
-/// Who gives all commands.
-pub(crate) const CALLER: &[u8] = b"test";
+/// Who gives all commands but messages.
+pub(crate) const CALLER: &str = "test";
 
 /// One running instance.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ impl Guest {
 
     /// Gives commands to a machine without methods, of which nothing is ever undone.
     pub(crate) fn apply(&mut self, at: &Environment, frame: &[u8]) -> Result<Vec<Reply>, Fault> {
-        self.instance.set_caller(Some(CALLER));
+        self.instance.set_caller(Some(CALLER.as_bytes()));
         self.metered(|instance| instance.apply(at, frame))
     }
 
@@ -85,7 +85,7 @@ impl Guest {
         origin: Origin,
     ) -> Result<Vec<Returned>, Fault> {
         let shortened = self.shorten_tail(at);
-        self.instance.set_caller(Some(CALLER));
+        self.instance.set_caller(caller(&origin));
         let called = |instance: &mut Instance| instance.call(at, &frame, origin.clone());
         let returned = shortened.and_then(|()| self.metered(called));
         self.tail.push((*at, frame, origin));
@@ -96,8 +96,9 @@ impl Guest {
     pub(crate) fn undo(&mut self) -> Result<(), Fault> {
         self.tail.pop();
         self.instance = self.base.instance(&self.plugin, &self.spec)?;
-        self.instance.set_caller(Some(CALLER));
+        self.instance.set_caller(Some(CALLER.as_bytes()));
         for (at, frame, origin) in &self.tail {
+            self.instance.set_caller(caller(origin));
             self.instance.call(at, frame, origin.clone())?;
         }
         // Where one command is refused, the next often is too.
@@ -159,6 +160,10 @@ impl Guest {
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.instance.memory_bytes()
     }
+}
+
+fn caller(origin: &Origin) -> Option<&[u8]> {
+    origin.client(0).or(Some(CALLER.as_bytes()))
 }
 
 struct Memory(Vec<u8>);

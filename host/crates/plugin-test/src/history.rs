@@ -1,10 +1,12 @@
 //! What was asked of a machine, and what came of it.
 
-use coracle_contract::{Environment, Fault};
+use coracle_contract::{Environment, FSM_CALLER_PREFIX, Fault};
 
 use crate::answer::Answer;
 use crate::escape::escape;
+use crate::guest::CALLER;
 use crate::kept::Kept;
+use crate::outbox::Receipt;
 use crate::request::{Fill, Request};
 use crate::states::State;
 use crate::subject::{Lab, Subject, environment};
@@ -33,6 +35,8 @@ pub enum Kind {
     Wait,
     /// Calls `on_start` and `on_members`, and has indexes filled.
     Start,
+    /// Answers one of its messages.
+    Answer,
 }
 
 impl Call {
@@ -59,6 +63,10 @@ pub(crate) struct Event {
     pub(crate) request: Option<Request>,
     /// The name under which later lines use its answer.
     pub(crate) keeps: Option<String>,
+    /// The machine whose message this command is.
+    pub(crate) sender: Option<String>,
+    /// What a call of the kind [`Kind::Answer`] brings.
+    pub(crate) receipt: Option<Receipt>,
 }
 
 impl Event {
@@ -71,6 +79,8 @@ impl Event {
             seconds,
             request: None,
             keeps: None,
+            sender: None,
+            receipt: None,
         }
     }
 
@@ -90,20 +100,32 @@ impl Event {
         self.call.kind == Kind::Command && self.fill.is_none()
     }
 
+    pub(crate) fn caller(&self) -> String {
+        let sender = self.sender.as_ref();
+        sender.map_or_else(
+            || CALLER.to_owned(),
+            |it| format!("{FSM_CALLER_PREFIX}{it}"),
+        )
+    }
+
     pub(crate) fn run(&self, subject: &mut Subject, variant: u8) -> Result<Answer, Fault> {
         let at = self.at(variant);
         if let Some(fill) = &self.fill {
             let mut all = Answer::empty();
             for number in 1..=fill.count {
-                all.then(subject.apply(&at, &fill.command(number))?);
+                all.then(subject.apply(&at, CALLER, &fill.command(number))?);
             }
             return Ok(all);
         }
         match self.call.kind {
-            Kind::Command => subject.apply(&at, &self.call.text),
+            Kind::Command => subject.apply(&at, &self.caller(), &self.call.text),
             Kind::Query => subject.query(&at, &self.call.text),
             Kind::Wait => subject.wait(&at),
             Kind::Start => subject.start(&at),
+            Kind::Answer => {
+                let receipt = self.receipt.as_ref();
+                subject.settle(&at, receipt.expect("invariant: an answer has a receipt"))
+            }
         }
     }
 }
@@ -205,8 +227,8 @@ impl std::fmt::Display for Call {
         match (self.kind, self.line) {
             (Kind::Command, _) => write!(f, "command `{text}`"),
             (Kind::Query, _) => write!(f, "query `{text}`"),
-            (Kind::Wait | Kind::Start, Some(_)) => write!(f, "`{text}`"),
-            (Kind::Wait | Kind::Start, None) => write!(f, "{text}"),
+            (Kind::Wait | Kind::Start | Kind::Answer, Some(_)) => write!(f, "`{text}`"),
+            (Kind::Wait | Kind::Start | Kind::Answer, None) => write!(f, "{text}"),
         }?;
         match self.line {
             Some(line) => write!(f, " (line {line})"),

@@ -12,6 +12,7 @@ mod guest;
 mod history;
 mod invocation;
 mod kept;
+mod outbox;
 mod request;
 mod rows;
 mod script;

@@ -1,10 +1,13 @@
 //! A script: commands and queries with the answers that are expected.
 
 mod expected;
+mod messages;
 
 pub(crate) use self::expected::Expected;
 use self::expected::MARKS;
+pub(crate) use self::messages::{Join, receipt, response};
 use crate::escape::{Known, read, unescape};
+use crate::history::{Call, Kind};
 use crate::invocation::{CallError, Invocation};
 use crate::kept::Kept;
 use crate::request::{NUMBER, Request, Verb};
@@ -14,6 +17,12 @@ const MAX_LINES: usize = 100_000;
 
 /// Most commands that a `fill` may make.
 const MAX_FILL: u64 = 1_000_000;
+
+/// Most machines that a script may join.
+const MAX_JOINED: usize = 16;
+
+/// The number of the machine that is tested. The others follow in the order in which they were joined.
+pub(crate) const TESTED: usize = 0;
 
 /// Most seconds that a `wait` lets pass.
 const MAX_WAIT: u64 = u32::MAX as u64;
@@ -32,11 +41,15 @@ pub(crate) struct Step {
     /// Its line, from 1.
     pub(crate) line: usize,
     pub(crate) action: Action,
+    /// The number of its machine.
+    pub(crate) on: usize,
     /// The name under which later lines use its answer.
     pub(crate) keeps: Option<String>,
     pub(crate) expected: Option<Expected>,
     /// All of its events, if the script names them.
     pub(crate) events: Option<Vec<Expected>>,
+    /// The same for its messages.
+    pub(crate) sends: Option<Vec<Expected>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,6 +63,11 @@ pub(crate) enum Action {
     Wait(u64),
     /// So many commands of this kind.
     Fill(u64, String),
+    /// Answers a message as the rest of its line says, which may use earlier answers.
+    Answer(String),
+    Join(Join),
+    /// Carries the messages between the joined machines.
+    Deliver,
 }
 
 /// A line of a script that cannot be understood.
@@ -67,20 +85,46 @@ pub struct ScriptError {
 pub enum Mistake {
     /// It begins with no known word.
     #[error(
-        "{0:?} is no step: there are call METHOD NAME=VALUE, apply, query, snapshot, restore, wait SECONDS and fill NUMBER COMMAND"
+        "{0:?} is no step: there are call METHOD NAME=VALUE, apply, query, snapshot, restore, wait SECONDS and fill NUMBER COMMAND, and for messages answer, join, on and deliver"
     )]
     Unknown(String),
-    /// An indented line that is none of `= ANSWER`, `! REFUSAL`, `? TOPIC` and `~ TOPIC DATA`.
+    /// An indented line that is none of `= ANSWER`, `! REFUSAL`, `? TOPIC`, `~ TOPIC DATA` and `> LINK COMMAND`.
     #[error(
-        "an expected answer begins with \"= \", an expected refusal with \"! \", the topic of a \"not yet\" with \"? \", an event with \"~ \""
+        "an expected answer begins with \"= \", an expected refusal with \"! \", the topic of a \"not yet\" with \"? \", an event with \"~ \", a message with \"> \""
     )]
     Expected,
     /// An answer without anything that it answers.
     #[error("this is an answer to nothing: it must follow a call, an apply, a query or a snapshot")]
     Orphan,
     /// An event behind a step that has none.
-    #[error("this is an event of nothing: it must follow a call, an apply, a wait or a restore")]
+    #[error(
+        "this is an event of nothing: it must follow a call, an apply, a wait, a restore, an answer or a deliver"
+    )]
     OrphanEvent,
+    /// A message behind a step that has none.
+    #[error(
+        "nothing sends this: it must follow a call, an apply, a wait, a restore, an answer or a deliver"
+    )]
+    OrphanSend,
+    /// An `answer` without a link or an outcome.
+    #[error(
+        "want `answer LINK` and one of: ok [JSON], refused REASON, failed, unknown, or a hook's STATUS [BODY]"
+    )]
+    Answer,
+    /// An `answer` with a result that no method could return.
+    #[error("the result is no JSON, in which a text needs quotes: {0}")]
+    NoJson(String),
+    /// A `join` without a name that a link can have.
+    #[error(
+        "want `join LINK [FILE.wasm] [as NAME]`, with names of letters, digits, `_`, `-` and `.`"
+    )]
+    Join,
+    /// A `join` too many.
+    #[error("{0} cannot be joined: a script joins each name once, and {MAX_JOINED} at most")]
+    Joined(String),
+    /// A step that needs a joined machine.
+    #[error("no earlier line joins a machine for this step: write `join {0}` before")]
+    NotJoined(String),
     /// A number that is missing, or too large.
     #[error("want a number of at most {0} here")]
     Number(u64),
@@ -140,6 +184,14 @@ impl Script {
         }
         Ok(Self { steps })
     }
+
+    /// The files of the plugins that it joins, as it names them.
+    pub fn files(&self) -> impl Iterator<Item = &str> {
+        self.steps.iter().filter_map(|step| match &step.action {
+            Action::Join(join) => join.file.as_deref(),
+            _ => None,
+        })
+    }
 }
 
 /// Where the first blank of a line is a no-break space, it was copied from a web page, and all of them stand for spaces.
@@ -152,10 +204,19 @@ fn with_plain_blanks(line: &str) -> String {
 }
 
 fn is_call(line: &str) -> bool {
-    match first_word(Kept::split(line.trim_start()).1) {
+    match first_word(split_on(Kept::split(line.trim_start()).1).1) {
         ("fill", rest) => Invocation::behind_call(first_word(rest.trim_start()).1).is_some(),
         (word, _) => word == "call",
     }
+}
+
+/// Takes `on NAME` off the beginning of a step.
+fn split_on(text: &str) -> (Option<&str>, &str) {
+    let ("on", rest) = first_word(text) else {
+        return (None, text);
+    };
+    let (name, step) = first_word(rest.trim_start());
+    (Some(name), step.trim_start())
 }
 
 /// Whether a line ends in a backslash that is not escaped.
@@ -173,6 +234,7 @@ fn first_word(text: &str) -> (&str, &str) {
 struct Reader {
     steps: Vec<Step>,
     names: Kept,
+    joined: Vec<String>,
     /// There was a `call`, so the machine has methods.
     has_methods: bool,
 }
@@ -187,6 +249,8 @@ impl Reader {
             return self.expect(Expected::parse(text).ok_or(Mistake::Expected)?);
         }
         let (name, text) = Kept::split(text);
+        let (machine, text) = split_on(text);
+        let on = machine.map_or(Ok(TESTED), |it| self.number_of(it))?;
         let action = self.action(text).map_err(|mistake| match mistake {
             Mistake::Unknown(_) if is_indented && name.is_none() => Mistake::Expected,
             other => other,
@@ -200,24 +264,46 @@ impl Reader {
         self.steps.push(Step {
             line,
             action,
+            on,
             keeps: name.map(str::to_owned),
             expected: None,
             events: None,
+            sends: None,
         });
         Ok(())
     }
 
+    fn number_of(&self, machine: &str) -> Result<usize, Mistake> {
+        let place = self.joined.iter().position(|it| it == machine);
+        Ok(1 + place.ok_or_else(|| Mistake::NotJoined(machine.to_owned()))?)
+    }
+
+    fn join(&mut self, text: &str) -> Result<Action, Mistake> {
+        let join = Join::parse(text)?;
+        if self.joined.contains(&join.name) || self.joined.len() == MAX_JOINED {
+            return Err(Mistake::Joined(join.name));
+        }
+        self.joined.push(join.name.clone());
+        Ok(Action::Join(join))
+    }
+
     fn expect(&mut self, expected: Expected) -> Result<(), Mistake> {
         expected.with(&self.names, self.has_methods)?;
-        if expected.mark == '~' {
+        if matches!(expected.mark, '~' | '>') {
             let step = self.steps.last_mut().filter(|step| step.has_events());
-            let step = step.ok_or(Mistake::OrphanEvent)?;
+            let all = match expected.mark {
+                '~' => &mut step.ok_or(Mistake::OrphanEvent)?.events,
+                _ => &mut step.ok_or(Mistake::OrphanSend)?.sends,
+            };
             // The sign alone says that there is none.
             let event = Some(expected).filter(|it| it.open || !it.text.is_empty());
-            step.events.get_or_insert_default().extend(event);
+            all.get_or_insert_default().extend(event);
             return Ok(());
         }
-        let step = self.steps.last_mut().filter(|step| step.is_answered());
+        let step = self
+            .steps
+            .last_mut()
+            .filter(|step| step.is_answered(expected.mark));
         let step = step.ok_or(Mistake::Orphan)?;
         if let Some(name) = step.keeps.as_ref().filter(|_| expected.mark != '=') {
             return Err(Mistake::NothingToKeep(name.clone()));
@@ -245,6 +331,13 @@ impl Reader {
             // Shells call it `sleep`.
             "wait" | "sleep" => Action::Wait(seconds(rest)?),
             "fill" => self.fill(rest)?,
+            "answer" => receipt(rest, &self.names).map(|_| Action::Answer(rest.to_owned()))?,
+            "join" => self.join(rest)?,
+            "deliver" if self.joined.is_empty() => return Err(Mistake::NotJoined("LINK".into())),
+            "deliver" if rest.trim_start().starts_with(|it| it != '#') => {
+                return Err(Mistake::Unknown(text.to_owned()));
+            }
+            "deliver" => Action::Deliver,
             _ => return Err(Mistake::Unknown(word.to_owned())),
         })
     }
@@ -285,17 +378,30 @@ impl Action {
 }
 
 impl Step {
-    fn has_events(&self) -> bool {
-        match &self.action {
-            Action::Ask(request) => request.verb != Verb::Query,
-            Action::Wait(_) | Action::Restore => true,
-            Action::Snapshot | Action::Fill(..) => false,
+    /// A call that its line makes.
+    pub(crate) fn call(&self, kind: Kind, text: impl Into<Vec<u8>>) -> Call {
+        Call {
+            line: Some(self.line),
+            ..Call::made(kind, text)
         }
     }
 
-    /// Whether it has an answer, and none is expected yet.
-    fn is_answered(&self) -> bool {
-        matches!(self.action, Action::Ask(_) | Action::Snapshot) && self.expected.is_none()
+    fn has_events(&self) -> bool {
+        match &self.action {
+            Action::Ask(request) => request.verb != Verb::Query,
+            Action::Wait(_) | Action::Restore | Action::Answer(_) | Action::Deliver => true,
+            Action::Snapshot | Action::Fill(..) | Action::Join(_) => false,
+        }
+    }
+
+    /// Whether it can have an answer with this sign, and none is expected yet.
+    fn is_answered(&self, mark: char) -> bool {
+        let has_one = match self.action {
+            Action::Ask(_) | Action::Snapshot => true,
+            Action::Answer(_) | Action::Deliver => mark != '=',
+            _ => false,
+        };
+        has_one && self.expected.is_none()
     }
 }
 
@@ -345,6 +451,16 @@ mod tests {
         };
         assert!(ready.fits('~', br#"ready "a\nb""#) && !ready.fits('~', b"ready \"a\nb\""));
         assert!(dead.fits('~', b"dead 7") && !dead.fits('~', b"deadly 7"));
+    }
+
+    #[test]
+    fn the_words_for_messages_can_still_name_an_answer() {
+        for name in ["answer", "join", "on", "deliver"] {
+            let text = format!("join b\n{name} = on b call \\\n take\n  >\nanswer l ok ${name}");
+            let step = &Script::parse(&text).expect(name).steps[1];
+            assert_eq!((step.keeps.as_deref(), step.on), (Some(name), 1));
+            assert_eq!((&step.sends, &step.events), (&Some(vec![]), &None));
+        }
     }
 
     #[test]
@@ -431,6 +547,15 @@ mod tests {
             ("call a\n  = [$b]", "line 2: no earlier line keeps"),
             ("a = wait 5", "line 1: there is no answer to keep as `a`"),
             ("a = call b\n  ! no", "line 2: there is no answer to keep"),
+            ("query a\n  > b c {}", "line 2: nothing sends this"),
+            ("answer ok", "line 1: want `answer LINK`"),
+            ("answer a 99", "line 1: want `answer LINK`"),
+            ("answer a ok fine", "line 1: the result is no JSON"),
+            ("answer a ok\n  = 1", "line 2: this is an answer to nothing"),
+            ("join b.wasm", "line 1: want `join LINK"),
+            ("join a\njoin a", "line 2: a cannot be joined"),
+            ("join a\non b call c", "line 2: no earlier line joins"),
+            ("deliver", "line 1: no earlier line joins"),
             ("a = take", "line 1: \"take\" is no step"),
             ("fill 9999999 x", "line 1: want a number of at most 1000000"),
         ] {

@@ -4,15 +4,16 @@ use std::iter::repeat_n;
 use std::sync::Arc;
 
 use coracle_contract::{
-    Ending, Environment, Explanation, FILL_INDEXES, FailureClass, Fault, HitLimit, Limits,
-    MachineSpec, ON_MEMBERS, ON_START, Origin, Returned, Schema, write_commands,
+    Effect, Ending, Environment, Explanation, FILL_INDEXES, FailureClass, Fault, HitLimit, Limits,
+    MachineSpec, MessageAnswer, ON_MEMBERS, ON_START, Origin, Returned, Schema, write_commands,
 };
 use coracle_runtime::Plugin;
 
 use crate::answer::{Answer, Change};
 use crate::flaw::{Flaw, Rule, Values};
-use crate::guest::{CALLER, Guest};
+use crate::guest::Guest;
 use crate::history::brief;
+use crate::outbox::{Outbox, Receipt, Sent};
 use crate::states::State;
 use crate::timers::{Timer, Timers};
 
@@ -41,13 +42,20 @@ pub struct Lab {
     pub(crate) spec: MachineSpec,
 }
 
+/// What a node keeps beside the state. It outlasts instances.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Pending {
+    pub(crate) timers: Timers,
+    pub(crate) outbox: Outbox,
+}
+
 /// One running instance, with what a node keeps for it.
 #[derive(Debug)]
 pub(crate) struct Subject {
     guest: Guest,
     schema: Option<Arc<Schema>>,
     limits: Limits,
-    timers: Timers,
+    pending: Pending,
     /// The time of the last call of a method.
     now: u64,
     /// The last entry, and how many commands and timers it has had: each has random numbers of its own.
@@ -84,32 +92,32 @@ impl Lab {
     /// As after the creation of an fsm: the methods that the host calls then are due.
     pub(crate) fn begin(&self) -> Result<Subject, Fault> {
         let first = environment(0, 0, 0);
-        let mut subject = self.subject(&first, None, Timers::default())?;
+        let mut subject = self.subject(&first, None, Pending::default())?;
         subject.set_hooks(&first);
         Ok(subject)
     }
 
-    /// As a replica that goes on from a snapshot, which has the timers beside the state.
+    /// As a replica that goes on from a snapshot, which has the timers and messages beside the state.
     pub(crate) fn restore(
         &self,
         state: &State,
-        timers: &Timers,
+        pending: &Pending,
         at: &Environment,
     ) -> Result<Subject, Fault> {
-        self.subject(at, Some(state), timers.clone())
+        self.subject(at, Some(state), pending.clone())
     }
 
     fn subject(
         &self,
         at: &Environment,
         state: Option<&State>,
-        timers: Timers,
+        pending: Pending,
     ) -> Result<Subject, Fault> {
         Ok(Subject {
             guest: Guest::start(&self.plugin, &self.spec, at, state)?,
             schema: self.plugin.schema().cloned(),
             limits: self.spec.limits,
-            timers,
+            pending,
             now: at.time,
             last: (at.index, 0),
             audits: 0,
@@ -130,8 +138,13 @@ fn hooks(schema: &Schema) -> Vec<String> {
 
 impl Subject {
     /// A command, and the timers that it has set for at once.
-    pub(crate) fn apply(&mut self, at: &Environment, command: &[u8]) -> Result<Answer, Fault> {
-        let mut answer = only(self.apply_group(at, &[command])?)?;
+    pub(crate) fn apply(
+        &mut self,
+        at: &Environment,
+        caller: &str,
+        command: &[u8],
+    ) -> Result<Answer, Fault> {
+        let mut answer = only(self.apply_group(at, caller, &[command])?)?;
         if answer.is_ok() {
             self.fire_all(at, &mut answer)?;
         }
@@ -142,6 +155,7 @@ impl Subject {
     pub(crate) fn apply_group(
         &mut self,
         at: &Environment,
+        caller: &str,
         commands: &[&[u8]],
     ) -> Result<Vec<Answer>, Fault> {
         if self.schema.is_none() {
@@ -161,9 +175,9 @@ impl Subject {
                 continue;
             }
             let end = undone.last().map_or(commands.len(), |(place, _)| *place);
-            let clients = repeat_n(Some(CALLER), end - done);
+            let clients = repeat_n(Some(caller.as_bytes()), end - done);
             let origin = Origin::of_clients(first.wrapping_add(done as u32), clients);
-            let mut returned = self.guest.call(at, frame(&commands[done..end]), origin)?;
+            let mut returned = self.call(at, &commands[done..end], origin)?;
             if let Some(last) = returned.pop_if(|last| last.needs_undo) {
                 self.guest.undo()?;
                 undone.push((done + returned.len(), last.ending));
@@ -174,6 +188,63 @@ impl Subject {
             }
         }
         Ok(answers)
+    }
+
+    /// Calls methods. As on a node, a message that cannot be sent fails the call.
+    fn call(
+        &mut self,
+        at: &Environment,
+        commands: &[&[u8]],
+        origin: Origin,
+    ) -> Result<Vec<Returned>, Fault> {
+        let returned = self.guest.call(at, frame(commands), origin)?;
+        for effect in returned.iter().flat_map(|it| &it.effects) {
+            if let Effect::Send(message) = effect
+                && let Err(error) = message.check(self.schema.as_deref())
+            {
+                return Err(Fault::Failed {
+                    class: FailureClass::BadResult,
+                    detail: error.to_string().as_str().into(),
+                });
+            }
+        }
+        Ok(returned)
+    }
+
+    /// Answers the oldest message of a link. A check that varies the script may find none, and nothing happens then.
+    pub(crate) fn settle(&mut self, at: &Environment, receipt: &Receipt) -> Result<Answer, Fault> {
+        match self.pending.outbox.oldest(&receipt.link) {
+            Some(sent) => self.answer(at, sent, &receipt.answer),
+            None => Ok(Answer::empty()),
+        }
+    }
+
+    /// Answers a message: calls its callback, and the timers which that has set for at once.
+    pub(crate) fn answer(
+        &mut self,
+        at: &Environment,
+        sent: Sent,
+        with: &MessageAnswer,
+    ) -> Result<Answer, Fault> {
+        self.pending.outbox.remove(&sent);
+        let mut answer = Answer::empty();
+        let Some(command) = sent.timer(with) else {
+            return Ok(answer);
+        };
+        let (fired, flaw) = self.call_timer(at, &Timer::at_once(command.into(), at.time))?;
+        answer.mishap = flaw.map(Box::new);
+        match fired {
+            // Nobody sees its result.
+            Some(fired) if fired.is_ok() => {
+                answer.add(fired.changes().iter().cloned());
+                self.fire_all(at, &mut answer)?;
+            }
+            fired => {
+                answer.ending = fired.map_or(answer.ending, |it| it.ending);
+                self.pending.outbox.keep_dormant(sent);
+            }
+        }
+        Ok(answer)
     }
 
     /// Notes that an entry has so many more calls, and answers how many it had.
@@ -188,10 +259,17 @@ impl Subject {
     /// Takes the effects of a call that is not undone.
     fn keep(&mut self, returned: Returned, by: Option<&Timer>) -> Result<Answer, Fault> {
         for effect in &returned.effects {
-            self.timers.take(effect, self.now, by);
+            match effect {
+                Effect::Send(message) => self.pending.outbox.push(message),
+                _ => self.pending.timers.take(effect, self.now, by),
+            }
         }
-        if self.timers.bytes() > self.limits.timer_bytes {
-            let limit = HitLimit::new(&self.limits, "timer_bytes", Some(self.timers.bytes()));
+        if self.pending.timers.bytes() > self.limits.timer_bytes {
+            let limit = HitLimit::new(
+                &self.limits,
+                "timer_bytes",
+                Some(self.pending.timers.bytes()),
+            );
             return Err(Fault::Failed {
                 class: FailureClass::Memory,
                 detail: Explanation {
@@ -212,7 +290,7 @@ impl Subject {
 
     fn set_hooks(&mut self, at: &Environment) {
         for call in self.schema.as_deref().map(hooks).unwrap_or_default() {
-            self.timers.set(call.as_bytes(), at.time);
+            self.pending.timers.set(call.as_bytes(), at.time);
         }
     }
 
@@ -229,11 +307,14 @@ impl Subject {
         Ok(answer)
     }
 
-    /// What is wrong with the timers that are still set, if anything is. It is of no use afterwards.
+    /// What is wrong with the timers and answers that are still to come, if anything is. It is of no use afterwards.
     pub(crate) fn outlook(&mut self) -> Result<Option<Flaw>, Fault> {
         let unfit = self.schema.as_ref();
-        if let Some((command, why)) = unfit.and_then(|it| self.timers.first_unfit(it)) {
+        if let Some((command, why)) = unfit.and_then(|it| self.pending.timers.first_unfit(it)) {
             return Ok(Some(mishap(Rule::TimerGone, command, &why)));
+        }
+        if let Some(flaw) = self.pending.outbox.stranded(self.schema.as_deref()) {
+            return Ok(Some(flaw));
         }
         let (most, span) = OUTLOOK;
         let at = Environment {
@@ -250,7 +331,12 @@ impl Subject {
 
     fn fire_all(&mut self, at: &Environment, answer: &mut Answer) -> Result<(), Fault> {
         self.fire(at, MAX_FIRED, answer)?;
-        if self.timers.next().is_some_and(|next| next <= at.time) {
+        if self
+            .pending
+            .timers
+            .next()
+            .is_some_and(|next| next <= at.time)
+        {
             let detail = format!("{MAX_FIRED} have fired, and more are due.");
             answer.mishap = Some(Box::new(Flaw::of(Rule::Endless, detail)));
         }
@@ -265,7 +351,7 @@ impl Subject {
         answer: &mut Answer,
     ) -> Result<(), Fault> {
         for _ in 0..most {
-            let Some((ready, timer)) = self.timers.pop(until.time) else {
+            let Some((ready, timer)) = self.pending.timers.pop(until.time) else {
                 break;
             };
             let time = ready.max(self.now);
@@ -283,7 +369,7 @@ impl Subject {
         Ok(())
     }
 
-    /// What came of a timer unless it was undone, and what is wrong with it. As on a node, it stops nothing else.
+    /// What came of a timer unless it has trapped, and what is wrong with it. As on a node, it stops nothing else.
     fn call_timer(
         &mut self,
         at: &Environment,
@@ -293,7 +379,7 @@ impl Subject {
         let calls = usize::from(!timer.fills_indexes());
         let origin = Origin::of_timer(self.enter(at, calls), timer.due);
         let command = &timer.command;
-        let returned = match self.guest.call(at, frame(&[command]), origin) {
+        let returned = match self.call(at, &[command], origin) {
             Ok(returned) => only(returned)?,
             Err(fault @ Fault::Failed { .. }) => {
                 self.guest.undo()?;
@@ -310,7 +396,7 @@ impl Subject {
             Ending::Refused(_) | Ending::NotYet(_) => flaw = self.audit(at, command)?,
             _ => return Ok((Some(self.keep(returned, Some(timer))?), flaw)),
         }
-        Ok((None, flaw))
+        Ok((Some(returned.ending.into()), flaw))
     }
 
     /// The flaw of a timer that has just refused with nothing to undo, if it has changed the state.
@@ -346,8 +432,8 @@ impl Subject {
         self.guest.snapshot(at)
     }
 
-    pub(crate) fn timers(&self) -> &Timers {
-        &self.timers
+    pub(crate) fn pending(&self) -> &Pending {
+        &self.pending
     }
 
     pub(crate) fn fuel_used(&self) -> u64 {

@@ -24,6 +24,15 @@ pub(crate) struct Timer {
 }
 
 impl Timer {
+    /// One that fires without having been in the table.
+    pub(crate) fn at_once(command: Bytes, now: u64) -> Self {
+        Self {
+            command,
+            due: now,
+            links: 0,
+        }
+    }
+
     pub(crate) fn fills_indexes(&self) -> bool {
         method_of(&self.command) == FILL_INDEXES.as_bytes()
     }
@@ -63,7 +72,7 @@ impl Timers {
                 }
             }
             Effect::Cancel { command } => self.cancel(command),
-            Effect::Emit { .. } => {}
+            Effect::Emit { .. } | Effect::Send(_) => {}
         }
     }
 
@@ -109,20 +118,24 @@ impl Timers {
 
     /// The first one that a machine with this schema cannot take, and why.
     pub(crate) fn first_unfit(&self, schema: &Schema) -> Option<(&Bytes, String)> {
-        self.pending.values().find_map(|Timer { command, .. }| {
-            let name = method_of(command);
-            let method = schema.method(name);
-            let Some(method) = method.filter(|it| it.kind != MethodKind::Query) else {
-                return Some((command, "there is no such method".to_owned()));
-            };
-            // What is no object is for the machine to judge.
-            let arguments = match &command[name.len()..] {
-                [] => Map::new(),
-                text => serde_json::from_slice(&coracle_contract::well_formed(text)).ok()?,
-            };
-            Some((command, method.check(&arguments).err()?.to_string()))
-        })
+        let mut all = self.pending.values();
+        all.find_map(|it| Some((&it.command, unfit(schema, &it.command)?)))
     }
+}
+
+/// Why a machine with this schema cannot take a timer, if so.
+pub(crate) fn unfit(schema: &Schema, command: &[u8]) -> Option<String> {
+    let name = method_of(command);
+    let method = schema.method(name);
+    let Some(method) = method.filter(|it| it.kind != MethodKind::Query) else {
+        return Some("there is no such method".to_owned());
+    };
+    // What is no object is for the machine to judge.
+    let arguments = match &command[name.len()..] {
+        [] => Map::new(),
+        text => serde_json::from_slice(&coracle_contract::well_formed(text)).ok()?,
+    };
+    Some(method.check(&arguments).err()?.to_string())
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ fn flush(
     if let Some(rows) = &mut second.rows {
         rows.flush().map_err(|error| Fault::from(&error))?;
     }
-    *one = lab.restore(&first, one.timers(), at)?;
-    *other = lab.restore(&second, other.timers(), at)?;
+    *one = lab.restore(&first, one.pending(), at)?;
+    *other = lab.restore(&second, other.pending(), at)?;
     Ok(None)
 }

@@ -20,7 +20,8 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
         ));
     }
     let commands = history.events.iter();
-    let commands = commands.filter(|event| event.is_command() || event.keeps.is_some());
+    let commands = commands
+        .filter(|event| event.is_command() || event.keeps.is_some() || event.receipt.is_some());
     let commands: Vec<&Event> = commands.collect();
     for size in SIZES {
         let groups = groups(&commands, size);
@@ -64,10 +65,13 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<Finding, Fault> {
 }
 
 /// The commands of one moment, at most `size` of them. A client has an answer before it uses it, so one that is kept ends a
-/// group. A query is one of its own.
+/// group. A query is one of its own, like the answer to a message.
 fn groups<'a>(calls: &'a [&'a Event], size: usize) -> Vec<&'a [&'a Event]> {
     let moments = calls.chunk_by(|one, next| {
-        one.seconds == next.seconds && one.keeps.is_none() && next.is_command()
+        (one.seconds, &one.sender) == (next.seconds, &next.sender)
+            && one.keeps.is_none()
+            && one.is_command()
+            && next.is_command()
     });
     moments.flat_map(|moment| moment.chunks(size)).collect()
 }
@@ -83,14 +87,17 @@ fn run(lab: &Lab, groups: &[&[&Event]], alone: bool, variant: u8) -> Result<Vec<
         subject.wait(&at)?;
         let texts = Vec::from_iter(group.iter().map(|event| event.text_with(lab, &kept)));
         let commands = Vec::from_iter(texts.iter().map(Vec::as_slice));
-        if !group[0].is_command() {
+        let caller = group[0].caller();
+        if let Some(receipt) = &group[0].receipt {
+            replies.push(subject.settle(&at, receipt)?);
+        } else if !group[0].is_command() {
             replies.push(subject.query(&at, commands[0])?);
         } else if alone {
             for command in commands {
-                replies.extend(subject.apply_group(&at, &[command])?);
+                replies.extend(subject.apply_group(&at, &caller, &[command])?);
             }
         } else {
-            replies.extend(subject.apply_group(&at, &commands)?);
+            replies.extend(subject.apply_group(&at, &caller, &commands)?);
         }
         if let Some(name) = group.last().and_then(|event| event.keeps.as_ref())
             && let Some(answer) = replies.last().filter(|it| it.is_ok())

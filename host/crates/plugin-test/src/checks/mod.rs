@@ -4,10 +4,13 @@ mod disk;
 mod groups;
 mod input;
 mod lockstep;
+mod outcomes;
 mod play;
 mod size;
 mod steps;
 mod upgrade;
+
+use std::collections::BTreeMap;
 
 use coracle_contract::Fault;
 
@@ -59,17 +62,18 @@ impl Finding {
 }
 
 /// Makes all checks, and tells of each as soon as it is done. `older` is an earlier build of the plugin, for the check of an
-/// upgrade. Needs a stack of `coracle_runtime::STACK_BYTES`.
+/// upgrade, and `joined` has those of [`Script::files`]. Needs a stack of `coracle_runtime::STACK_BYTES`.
 ///
 /// # Errors
 /// The plugin does not start, or this machine fails.
 pub fn examine(
     lab: &Lab,
     older: Option<&Lab>,
+    joined: &BTreeMap<String, Lab>,
     script: &Script,
     mut tell: impl FnMut(Check),
 ) -> Result<(), Fault> {
-    let (history, answers) = play::play(lab, script)?;
+    let (history, answers) = play::play(lab, joined, script)?;
     let mut done = |name, finding| tell(Check { name, finding });
     done("answers", answers);
     done("two instances", lockstep::check(lab, &history)?);
@@ -89,6 +93,9 @@ pub fn examine(
     done("groups", groups::check(lab, &history)?);
     if lab.plugin.imports_store() {
         done("tables", disk::check(lab, &history)?);
+    }
+    if outcomes::is_needed(&history) {
+        done("outcomes", outcomes::check(lab, &history)?);
     }
     done("odd input", input::check(lab, &history)?);
     done("ten times the state", size::check(lab, script, &history)?);

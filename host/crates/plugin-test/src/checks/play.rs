@@ -1,6 +1,11 @@
 //! Plays the script from top to bottom, and writes down what happens.
 
-use coracle_contract::{Ending, FailureClass, Fault};
+mod messages;
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use coracle_contract::{Ending, Environment, FailureClass, Fault};
 
 use super::{Finding, MAX_FLAWS};
 use crate::answer::{Answer, Change};
@@ -9,15 +14,50 @@ use crate::history::{Call, Event, History, Kind, apart, brief};
 use crate::invocation::CallError;
 use crate::kept::Kept;
 use crate::request::{Fill, Request, Verb};
-use crate::script::{Action, Expected, Script, Step};
+use crate::script::{Action, Expected, Join, Script, Step, TESTED};
 use crate::states::State;
 use crate::subject::{Lab, Subject};
 use crate::typed;
 
-struct Player<'a> {
+/// The log indexes of two machines begin so far apart, so that each has random numbers of its own.
+const INDEX_GAP: u64 = 1_000_000;
+
+/// The machine that is tested, or one that the script has joined.
+struct Machine<'a> {
     lab: &'a Lab,
     subject: Subject,
     history: History,
+    join: Option<Join>,
+}
+
+impl<'a> Machine<'a> {
+    fn begin(lab: &'a Lab, join: Option<Join>) -> Result<Self, Fault> {
+        Ok(Self {
+            lab,
+            subject: lab.begin()?,
+            history: History::default(),
+            join,
+        })
+    }
+
+    fn now(&self) -> Environment {
+        self.history.after(self.history.events.len())
+    }
+
+    /// Goes back to the state without the call that has failed, as a cluster does.
+    fn recover(&mut self) -> Result<(), Fault> {
+        self.subject = self
+            .history
+            .replay(self.lab, self.history.events.len(), 0)?;
+        Ok(())
+    }
+}
+
+struct Player<'a> {
+    machines: Vec<Machine<'a>>,
+    /// The number of the one whose turn it is.
+    on: usize,
+    files: &'a BTreeMap<String, Lab>,
     seconds: u64,
     kept: Kept,
     flaws: Vec<Flaw>,
@@ -25,11 +65,15 @@ struct Player<'a> {
 }
 
 /// The calls that did not trap, with their answers, and whether these are the expected ones.
-pub(super) fn play(lab: &Lab, script: &Script) -> Result<(History, Finding), Fault> {
+pub(super) fn play(
+    lab: &Lab,
+    files: &BTreeMap<String, Lab>,
+    script: &Script,
+) -> Result<(History, Finding), Fault> {
     let mut player = Player {
-        lab,
-        subject: lab.begin()?,
-        history: History::default(),
+        machines: vec![Machine::begin(lab, None)?],
+        on: TESTED,
+        files,
         seconds: 0,
         kept: Kept::default(),
         flaws: Vec::new(),
@@ -40,19 +84,18 @@ pub(super) fn play(lab: &Lab, script: &Script) -> Result<(History, Finding), Fau
     }
     for step in &script.steps {
         let has_succeeded = player.step(step)?;
-        // Later lines would lack its answer.
-        if player.flaws.len() >= MAX_FLAWS || step.keeps.is_some() && !has_succeeded {
+        // Later lines would lack its answer, or its machine.
+        let is_needed = step.keeps.is_some() || matches!(step.action, Action::Join(_));
+        if player.flaws.len() >= MAX_FLAWS || is_needed && !has_succeeded {
             break;
         }
     }
     if player.flaws.is_empty() {
         let call = Some(Call::made(Kind::Wait, "a time after the end of the script"));
-        let flaw = player.subject.outlook()?;
+        let flaw = player.machines[TESTED].subject.outlook()?;
         player.flaws.extend(flaw.map(|flaw| Flaw { call, ..flaw }));
     }
-    let Player {
-        history, compared, ..
-    } = player;
+    let (history, compared) = (player.machines.swap_remove(TESTED).history, player.compared);
     let finding = Finding::of(player.flaws, || summary(&history, compared));
     Ok((history, finding))
 }
@@ -75,6 +118,10 @@ fn summary(history: &History, compared: usize) -> String {
         ),
         ("timers that succeeded", fired(true)),
         ("timers that refused", fired(false)),
+        (
+            "messages",
+            history.answers.iter().flat_map(Answer::messages).count(),
+        ),
     ] {
         if count > 0 {
             text += &format!("; {what}: {count}");
@@ -83,24 +130,28 @@ fn summary(history: &History, compared: usize) -> String {
     text
 }
 
-impl Player<'_> {
+impl<'a> Player<'a> {
+    fn machine(&self) -> &Machine<'a> {
+        &self.machines[self.on]
+    }
+
     /// Answers whether the machine has accepted it.
     fn step(&mut self, step: &Step) -> Result<bool, Fault> {
-        let call = |kind, text: &[u8]| Call {
-            line: Some(step.line),
-            ..Call::made(kind, text)
-        };
+        self.on = step.on;
+        let call = |kind, text: &[u8]| step.call(kind, text);
         let event = match &step.action {
-            Action::Ask(request) => match request.resolve(&self.kept, self.lab.schema()) {
-                Ok((kind, text)) => Event {
-                    request: Some(request.clone()),
-                    keeps: step.keeps.clone(),
-                    ..self.event(call(kind, &text))
-                },
-                Err(error) => return Ok(self.unsent(step, as_written(step, request), error)),
-            },
+            Action::Ask(request) => {
+                match request.resolve(&self.kept, self.machine().lab.schema()) {
+                    Ok((kind, text)) => Event {
+                        request: Some(request.clone()),
+                        keeps: step.keeps.clone(),
+                        ..self.event(call(kind, &text))
+                    },
+                    Err(error) => return Ok(self.unsent(step, as_written(step, request), error)),
+                }
+            }
             Action::Fill(count, template) => {
-                let schema = self.lab.plugin.schema().cloned();
+                let schema = self.machine().lab.plugin.schema().cloned();
                 let fill = Fill::new(*count, template, self.kept.clone(), schema);
                 match fill.sample() {
                     Ok(text) => Event {
@@ -118,6 +169,9 @@ impl Player<'_> {
                 self.seconds += seconds;
                 self.event(call(Kind::Wait, format!("wait {seconds}").as_bytes()))
             }
+            Action::Answer(text) => return self.answer(step, text),
+            Action::Join(join) => return self.join(step, join),
+            Action::Deliver => return self.deliver(step),
             Action::Restore => {
                 self.restore(step)?;
                 self.event(call(Kind::Start, b"restore"))
@@ -126,11 +180,30 @@ impl Player<'_> {
         let call = event.call.clone();
         // A step that calls nothing takes no entry of the log.
         let answer = match call.kind {
-            Kind::Wait if self.lab.schema().is_none() => Some(Answer::empty()),
-            Kind::Start if !self.lab.has_hooks() => Some(Answer::empty()),
+            Kind::Wait if self.machine().lab.schema().is_none() => Some(Answer::empty()),
+            Kind::Start if !self.machine().lab.has_hooks() => Some(Answer::empty()),
             _ => self.run(event)?,
         };
+        if call.kind == Kind::Wait {
+            self.wait_elsewhere(&call, answer.is_some())?;
+        }
         Ok(answer.is_some_and(|answer| self.judge(step, call, &answer)))
+    }
+
+    /// All machines have one clock. It goes back if the wait has failed on the one whose turn it is.
+    fn wait_elsewhere(&mut self, call: &Call, has_passed: bool) -> Result<(), Fault> {
+        if !has_passed {
+            let last = self.machine().history.events.last();
+            self.seconds = last.map_or(0, |last| last.seconds);
+            return Ok(());
+        }
+        let own = self.on;
+        for other in (0..self.machines.len()).filter(|it| *it != own) {
+            self.on = other;
+            self.run(self.event(call.clone()))?;
+        }
+        self.on = own;
+        Ok(())
     }
 
     /// A call that does not fit the schema is refused before it is sent, as by a client. Anything else is a mistake of the line.
@@ -152,48 +225,45 @@ impl Player<'_> {
             self.kept.keep(name, answer.reply().1);
         }
         self.expect(step, answer, call.clone());
-        let schema = self.lab.schema();
+        let schema = self.machine().lab.schema();
         let mistyped = schema.and_then(|it| typed::mistyped(it, &call, answer));
-        let other = step.events.as_ref().and_then(|events| {
-            let events = events
-                .iter()
-                .map(|it| it.with(&self.kept, schema.is_some()));
-            match events.collect::<Result<Vec<_>, _>>() {
-                Ok(events) => other_events(&events, answer, call),
-                Err(error) => Some(mistaken(&error, call)),
+        let other = |mark, lines: &Option<Vec<Expected>>| {
+            let lines = lines.as_ref()?.iter();
+            let lines = lines.map(|it| it.with(&self.kept, schema.is_some()));
+            match lines.collect::<Result<Vec<_>, _>>() {
+                Ok(lines) => other_effects(mark, &lines, answer, call.clone()),
+                Err(error) => Some(mistaken(&error, call.clone())),
             }
-        });
+        };
+        let other = other('~', &step.events).or_else(|| other('>', &step.sends));
         self.flaws.extend(other.or(mistyped));
         answer.is_ok()
     }
 
     /// A call in the next entry of the log.
     fn event(&self, call: Call) -> Event {
-        Event::new(call, self.history.events.len() as u64 + 1, self.seconds)
+        let before = self.on as u64 * INDEX_GAP + self.machine().history.events.len() as u64;
+        Event::new(call, before + 1, self.seconds)
     }
 
     /// The answer, unless the call has failed.
     fn run(&mut self, event: Event) -> Result<Option<Answer>, Fault> {
         let call = event.call.clone();
-        match event.run(&mut self.subject, 0) {
+        let machine = &mut self.machines[self.on];
+        match event.run(&mut machine.subject, 0) {
             Ok(answer) => {
                 let flaw = of_timer(&answer, call);
                 let is_endless = flaw.as_ref().is_some_and(|it| it.rule == Rule::Endless);
                 self.flaws.extend(flaw);
                 if !is_endless {
-                    self.history.events.push(event);
-                    self.history.answers.push(answer.clone());
+                    machine.history.events.push(event);
+                    machine.history.answers.push(answer.clone());
                     return Ok(Some(answer));
                 }
             }
             Err(fault) => self.flaws.push(trapped(call, fault)?),
         }
-        if event.call.kind == Kind::Wait {
-            self.seconds = self.history.events.last().map_or(0, |last| last.seconds);
-        }
-        // As a cluster does: the state without the command that failed.
-        let count = self.history.events.len();
-        self.subject = self.history.replay(self.lab, count, 0)?;
+        machine.recover()?;
         Ok(None)
     }
 
@@ -201,13 +271,13 @@ impl Player<'_> {
         let Some(expected) = &step.expected else {
             return self.flaws.extend(unexpected(step, answer, call));
         };
-        let expected = match expected.with(&self.kept, self.lab.schema().is_some()) {
+        let expected = match expected.with(&self.kept, self.machine().lab.schema().is_some()) {
             Ok(expected) => expected,
             Err(error) => return self.flaws.push(mistaken(&error, call)),
         };
         self.compared += 1;
         let (mark, text) = answer.reply();
-        let fits = match self.lab.schema() {
+        let fits = match self.machine().lab.schema() {
             Some(_) => Expected::fits_as_json,
             None => Expected::fits,
         };
@@ -227,8 +297,8 @@ impl Player<'_> {
     }
 
     fn snapshot(&mut self, step: &Step) -> Result<Option<State>, Fault> {
-        let at = self.history.after(self.history.events.len());
-        match self.subject.snapshot(&at) {
+        let at = self.machine().now();
+        match self.machines[self.on].subject.snapshot(&at) {
             Ok(state) => {
                 let answer = Ending::Ok(state.bytes.clone().into()).into();
                 self.expect(step, &answer, saving(step.line));
@@ -236,8 +306,7 @@ impl Player<'_> {
             }
             Err(fault) => {
                 self.flaws.push(unsaved(fault, Some(saving(step.line)))?);
-                let count = self.history.events.len();
-                self.subject = self.history.replay(self.lab, count, 0)?;
+                self.machines[self.on].recover()?;
                 Ok(None)
             }
         }
@@ -247,10 +316,13 @@ impl Player<'_> {
         let Some(state) = self.snapshot(step)? else {
             return Ok(());
         };
-        let at = self.history.after(self.history.events.len());
-        match self.lab.restore(&state, self.subject.timers(), &at) {
+        let machine = &mut self.machines[self.on];
+        match machine
+            .lab
+            .restore(&state, machine.subject.pending(), &machine.now())
+        {
             Ok(subject) => {
-                self.subject = subject;
+                machine.subject = subject;
                 Ok(())
             }
             Err(fault) => {
@@ -267,13 +339,10 @@ fn as_written(step: &Step, request: &Request) -> Call {
         Verb::Query => Kind::Query,
         Verb::Apply | Verb::Call => Kind::Command,
     };
-    Call {
-        line: Some(step.line),
-        ..Call::made(kind, request.text.as_str())
-    }
+    step.call(kind, request.text.as_str())
 }
 
-fn mistaken(error: &CallError, call: Call) -> Flaw {
+fn mistaken(error: &impl Display, call: Call) -> Flaw {
     Flaw {
         call: Some(call),
         ..Flaw::of(Rule::Answer, error.to_string())
@@ -283,6 +352,12 @@ fn mistaken(error: &CallError, call: Call) -> Flaw {
 /// The flaw of a step of which nothing is expected: it fits no method, and so has tested nothing, or has no answer to keep.
 fn unexpected(step: &Step, answer: &Answer, call: Call) -> Option<Flaw> {
     let (mark, text) = answer.reply();
+    // A refused answer is nobody's to handle, unlike a refused command.
+    if call.kind == Kind::Answer {
+        let flaw = Flaw::of(Rule::Callback, format!("{mark} {}", brief(text)));
+        let call = Some(call);
+        return (!answer.is_ok() && answer.mishap.is_none()).then_some(Flaw { call, ..flaw });
+    }
     let detail = match (&answer.ending, &step.keeps) {
         (Ending::Ok(_), _) | (Ending::Refused(_) | Ending::NotYet(_), None) => return None,
         (_, Some(name)) => format!(
@@ -300,28 +375,31 @@ fn unexpected(step: &Step, answer: &Answer, call: Call) -> Option<Flaw> {
     })
 }
 
-/// The flaw of a step whose events are not these.
-fn other_events(expected: &[Expected], answer: &Answer, call: Call) -> Option<Flaw> {
-    let found: Vec<_> = answer.events().collect();
+/// The flaw of a step whose events, or else whose messages, are not these.
+fn other_effects(mark: char, expected: &[Expected], answer: &Answer, call: Call) -> Option<Flaw> {
+    let (rule, what, found) = match mark {
+        '~' => (Rule::Events, "event", Vec::from_iter(answer.events())),
+        _ => (Rule::Sends, "message", Vec::from_iter(answer.sends())),
+    };
     let pairs = expected.iter().zip(&found);
     let same = pairs
-        .take_while(|(one, other)| one.fits_as_json('~', other))
+        .take_while(|(one, other)| one.fits_as_json(mark, other))
         .count();
-    let shown = |text: &[u8]| format!("~ {}", brief(text));
+    let shown = |text: &[u8]| format!("{mark} {}", brief(text));
     let (first, second) = match (expected.get(same), found.get(same)) {
         (None, None) => return None,
-        (Some(one), Some(other)) => apart(('~', &one.text), ('~', other)),
-        (Some(one), None) => (shown(&one.text), "no event".to_owned()),
-        (None, Some(other)) => ("no event".to_owned(), shown(other)),
+        (Some(one), Some(other)) => apart((mark, &one.text), (mark, other)),
+        (Some(one), None) => (shown(&one.text), format!("no {what}")),
+        (None, Some(other)) => (format!("no {what}"), shown(other)),
     };
     Some(Flaw {
-        rule: Rule::Events,
+        rule,
         call: Some(call),
         values: Some(Values {
             first: ("script", first),
             second: ("plugin", second),
         }),
-        detail: (same > 0).then(|| format!("That is event {} of the step.", same + 1)),
+        detail: (same > 0).then(|| format!("That is {what} {} of the step.", same + 1)),
     })
 }
 

@@ -6,6 +6,7 @@ use super::Finding;
 use super::play::{of_guest, of_timer, rule_of};
 use crate::answer::Answer;
 use crate::flaw::{Flaw, Rule};
+use crate::guest::CALLER;
 use crate::history::{History, Kind};
 use crate::request::Fill;
 use crate::script::Action;
@@ -119,7 +120,7 @@ impl Grown<'_> {
             let text = fill.command(number);
             self.index += 1;
             let at = environment(self.index, self.seconds, 0);
-            match self.subject.apply(&at, &text) {
+            match self.subject.apply(&at, CALLER, &text) {
                 Ok(answer) if answer.mishap.is_some() => return Ok(of_timer(&answer, made(text))),
                 Ok(_) => {}
                 Err(fault) => return self.reached(fault, text).map(Some),
@@ -170,7 +171,7 @@ impl Grown<'_> {
             Ok(state) => state,
             Err(fault) => return Ok(Err(self.unsaved(fault, None)?)),
         };
-        if let Err(fault) = self.lab.restore(&state, self.subject.timers(), &at) {
+        if let Err(fault) = self.lab.restore(&state, self.subject.pending(), &at) {
             return Ok(Err(self.unsaved(fault, Some(&state))?));
         }
         Ok(Ok(state))
@@ -209,7 +210,7 @@ impl Grown<'_> {
                 state_fuel_per_mib: fuel,
                 ..limits
             };
-            lab.restore(state, self.subject.timers(), &at)
+            lab.restore(state, self.subject.pending(), &at)
                 .ok()
                 .map(|_| fuel)
         })
@@ -220,7 +221,7 @@ fn made(text: Vec<u8>) -> Call {
     Call::made(Kind::Command, text)
 }
 
-/// Gives the same commands over and over. If the state stays as large as it was, so should the memory.
+/// Gives the same commands and answers over and over. If the state stays as large as it was, so should the memory.
 fn leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
     let commands = history.events.iter().filter(|event| event.is_command());
     // Each with how often it was undone.
@@ -237,16 +238,27 @@ fn leak(lab: &Lab, history: &History) -> Result<Option<Flaw>, Fault> {
     // Memory may grow for a while, until a collector has all it wants. A leak goes on in every round.
     let (mut memory, mut state) = (subject.memory_bytes(), 0);
     let mut taken = Vec::new();
+    let receipts = history.events.iter().filter_map(|it| it.receipt.as_ref());
+    let (mut receipts, mut untaken) = (Vec::from_iter(receipts).into_iter().cycle(), 0);
     for round in 1..=LEAK_ROUNDS {
         while subject.fuel_used() < round * LEAK_FUEL {
             let places = (next..next + size).map(|place| place % commands.len());
             let places: Vec<_> = places.collect();
             let group: Vec<_> = places.iter().map(|place| commands[*place].0).collect();
-            let Ok(answers) = subject.apply_group(&at, &group) else {
+            let Ok(answers) = subject.apply_group(&at, CALLER, &group) else {
                 return Ok(None);
             };
             for (place, answer) in places.into_iter().zip(answers) {
                 commands[place].1 += u32::from(answer.undone);
+            }
+            for receipt in receipts.by_ref().take(size) {
+                if untaken == MAX_UNDONE {
+                    break;
+                }
+                let Ok(answer) = subject.settle(&at, receipt) else {
+                    return Ok(None);
+                };
+                untaken += u32::from(!answer.is_ok() || answer.mishap.is_some());
             }
             commands.retain(|(_, undone)| *undone < MAX_UNDONE);
             (next, seconds) = (next + size, seconds + span);

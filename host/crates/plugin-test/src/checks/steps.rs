@@ -8,8 +8,7 @@ use super::{Finding, MAX_FLAWS, places};
 use crate::flaw::{Flaw, Rule, Values};
 use crate::history::{Difference, History};
 use crate::states::{self, State};
-use crate::subject::Lab;
-use crate::timers::Timers;
+use crate::subject::{Lab, Pending};
 
 /// Most states from which a machine is restored.
 const MAX_RESTORES: usize = 200;
@@ -62,7 +61,7 @@ pub(super) fn check(lab: &Lab, history: &History) -> Result<(Finding, Finding), 
         done = place;
         restored += 1;
         if walk.restores.len() < MAX_FLAWS && walk.calls < MAX_CALLS {
-            walk.restore(place, &state, subject.timers())?;
+            walk.restore(place, &state, subject.pending())?;
         }
     }
     // The first flaw of this kind explains the later ones.
@@ -89,9 +88,9 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    fn restore(&mut self, place: usize, state: &State, timers: &Timers) -> Result<(), Fault> {
+    fn restore(&mut self, place: usize, state: &State, pending: &Pending) -> Result<(), Fault> {
         let at = self.history.after(place);
-        let mut twin = match self.lab.restore(state, timers, &at) {
+        let mut twin = match self.lab.restore(state, pending, &at) {
             Ok(twin) => twin,
             Err(fault) => {
                 let call = place.checked_sub(1).map(|last| &self.history.events[last]);
@@ -148,7 +147,7 @@ impl Walk<'_> {
         let mut subject = self.history.replay(self.lab, place, 0)?;
         let mut twin = self
             .lab
-            .restore(state, subject.timers(), &self.history.after(place))?;
+            .restore(state, subject.pending(), &self.history.after(place))?;
         for event in &self.history.events[place..] {
             let after = [&mut subject, &mut twin].map(|machine| {
                 event.run(machine, 0)?;

@@ -4,14 +4,16 @@ use coracle_contract::Fault;
 
 use super::play::{of_guest, of_timer};
 use super::{Finding, places};
+use crate::answer::Answer;
 use crate::flaw::{Flaw, Rule, Values};
 use crate::history::{Difference, History, Kind};
 use crate::states::{self, State};
-use crate::subject::{Lab, mishap};
-use crate::timers::Timers;
+use crate::subject::{Lab, Pending, mishap};
 
 /// Most points at which an upgrade is tried.
 const MAX_UPGRADES: usize = 50;
+
+const ACCEPTS: &str = "only one of the two accepts";
 
 pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding, Fault> {
     let mut subject = older.begin()?;
@@ -29,14 +31,18 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
             if event.call.kind == Kind::Query {
                 continue;
             }
-            let same = match event.run(&mut subject, 0) {
-                Ok(older) => older.is_ok() == answer.is_ok(),
-                Err(fault) => of_guest(fault).map(|_| false)?,
+            let parting = match event.run(&mut subject, 0) {
+                Ok(older) => parting(&older, answer),
+                Err(fault) => of_guest(fault).map(|_| Some(ACCEPTS))?,
             };
-            if !same {
+            if let Some(parting) = parting {
+                if let Some(flaw) = subject.pending().outbox.stranded(lab.schema()) {
+                    let call = Some(event.call.clone());
+                    return Ok(Finding::Flawed(vec![Flaw { call, ..flaw }]));
+                }
                 // From here on the two have another history, so another state is no wonder.
                 return Ok(Finding::Good(format!(
-                    "the older build's state is taken over at {tried} points; only one of the two accepts {}, so the rest is not compared",
+                    "the older build's state is taken over at {tried} points; {parting} {}, so the rest is not compared",
                     event.call
                 )));
             }
@@ -49,7 +55,7 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
                     .map(|_| Finding::Skipped("the older build cannot save its state"));
             }
         };
-        let old = (&state, subject.timers());
+        let old = (&state, subject.pending());
         // What the host calls after an upgrade may change the state, so the new build is compared with itself after the same.
         let started = lab.has_hooks().then(|| history.started_at(lab, place));
         let taken = match started.transpose()?.flatten() {
@@ -83,6 +89,17 @@ pub(super) fn check(lab: &Lab, older: &Lab, history: &History) -> Result<Finding
     )))
 }
 
+/// Why the rest of the script means something else to two builds that have answered a call like this.
+fn parting(older: &Answer, newer: &Answer) -> Option<&'static str> {
+    if older.is_ok() != newer.is_ok() {
+        return Some(ACCEPTS);
+    }
+    let [older, newer] = [older, newer].map(|it| it.messages().map(|it| &it.link));
+    older
+        .ne(newer)
+        .then_some("the two send different messages for")
+}
+
 /// How a state was taken over.
 enum Taken {
     Well,
@@ -98,14 +115,14 @@ fn take_over(
     lab: &Lab,
     history: &History,
     place: usize,
-    (state, timers): (&State, &Timers),
+    (state, pending): (&State, &Pending),
     wanted: &State,
 ) -> Result<Taken, Fault> {
     let (at, count) = (history.after(place), history.events.len());
-    if let Some(flaw) = stranded(lab, timers) {
+    if let Some(flaw) = stranded(lab, pending) {
         return Ok(Taken::Badly(flaw));
     }
-    let mut upgraded = lab.restore(state, timers, &at)?;
+    let mut upgraded = lab.restore(state, pending, &at)?;
     let changes = states::differences(state, &upgraded.snapshot(&at)?)?;
     let difference = history.compare(&mut upgraded, place..count)?;
     if let Some(Difference { place, found }) = &difference
@@ -177,8 +194,11 @@ fn new_in_rows(
     Ok(field.map(str::to_owned))
 }
 
-/// The flaw of a build that cannot take the timers of the older one.
-fn stranded(lab: &Lab, timers: &Timers) -> Option<Flaw> {
+/// The flaw of a build that cannot take the timers of the older one, or the answers to its messages.
+fn stranded(lab: &Lab, Pending { timers, outbox }: &Pending) -> Option<Flaw> {
+    if let Some(flaw) = outbox.stranded(lab.schema()) {
+        return Some(flaw);
+    }
     let Some(schema) = lab.schema() else {
         let count = timers.len();
         let detail = format!("The new build has no methods, and timers are set: {count}.");

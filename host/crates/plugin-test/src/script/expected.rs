@@ -1,4 +1,4 @@
-//! What a script expects of a step: an answer, a refusal, "not yet" or an event.
+//! What a script expects of a step: an answer, a refusal, "not yet", an event or a message.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use crate::invocation::CallError;
 use crate::kept::{Form, Kept};
 
 /// The signs with which such lines begin.
-pub(super) const MARKS: [char; 4] = ['=', '!', '?', '~'];
+pub(super) const MARKS: [char; 5] = ['=', '!', '?', '~', '>'];
 
 /// What should come of a command or query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Expected {
-    /// `=` an answer, `!` a refusal, `?` not yet, `~` an event.
+    /// `=` an answer, `!` a refusal, `?` not yet, `~` an event, `>` a message.
     pub(crate) mark: char,
     pub(crate) text: Vec<u8>,
     /// Only the beginning of the text is known.
@@ -40,7 +40,7 @@ impl Expected {
             Some(beginning) => (beginning, Known::Beginning),
             None => (written, Known::All),
         };
-        let bytes = match text.split_once(' ').filter(|_| mark == '~') {
+        let bytes = match split(mark, text) {
             // The data may be JSON as a whole.
             Some((topic, data)) => [unescape(topic.as_bytes()), read(data, known)].join(&b' '),
             None => read(text, known),
@@ -57,9 +57,9 @@ impl Expected {
     /// The same with the answers that it names. Results and events of methods are JSON.
     pub(crate) fn with(&self, kept: &Kept, has_methods: bool) -> Result<Self, CallError> {
         let data = if has_methods { Form::Json } else { Form::Mixed };
-        let written = match (self.mark, self.written.split_once(' ')) {
+        let written = match (self.mark, split(self.mark, &self.written)) {
             ('=', _) => kept.insert(&self.written, data)?,
-            ('~', Some((topic, rest))) => {
+            (_, Some((topic, rest))) => {
                 [kept.insert(topic, Form::Text)?, kept.insert(rest, data)?].join(" ")
             }
             _ => kept.insert(&self.written, Form::Text)?,
@@ -86,8 +86,7 @@ impl Expected {
         let read = |text: &[u8]| {
             let topic = match mark {
                 '=' => 0,
-                '~' => text.iter().position(|byte| *byte == b' ')?,
-                _ => return None,
+                _ => head_length(mark, text)?,
             };
             let data: serde_json::Value = serde_json::from_slice(&text[topic..]).ok()?;
             let raw: &RawValue = serde_json::from_slice(&text[topic..]).ok()?;
@@ -99,6 +98,21 @@ impl Expected {
         };
         self.fits(mark, text) || mark == self.mark && is_equal()
     }
+}
+
+/// The length of what stands before the data: the topic of an event, or the link and the method of a message.
+fn head_length(mark: char, text: &[u8]) -> Option<usize> {
+    let mut blanks = (0..text.len()).filter(|at| text[*at] == b' ');
+    match mark {
+        '~' => blanks.next(),
+        '>' => blanks.nth(1),
+        _ => None,
+    }
+}
+
+fn split(mark: char, text: &str) -> Option<(&str, &str)> {
+    let head = head_length(mark, text.as_bytes())?;
+    Some((&text[..head], &text[head + 1..]))
 }
 
 /// Whether JSON that is equal as a `Value` has the same whole numbers too. That rounds what is beyond 64 bits.
@@ -125,7 +139,7 @@ mod tests {
 
     #[test]
     fn each_digit_of_a_large_number_counts() {
-        for (mark, topic) in [('=', ""), ('~', "paid ")] {
+        for (mark, topic) in [('=', ""), ('~', "paid "), ('>', "billing charge ")] {
             let written = format!(r#"{topic}{{"b": [100000000000000000001], "a": 1.50}}"#);
             let expected = Expected::new(mark, &written);
             let fits = |number: &str| {
