@@ -1,41 +1,47 @@
 //! `coracle dev`: a plugin that is built anew and takes over whenever its author saves a file.
 
 mod builds;
+mod hook;
+mod links;
+mod machine;
 mod methods;
+mod source;
+mod traffic;
 
-use std::fs;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::Instant;
 
 use clap::Args;
+use coracle_client::Client;
 use coracle_plugin_test::Kept;
+use futures_util::future::select_all;
 use serde_json::{Map, Value};
-use tokio::time::sleep;
 
-use self::builds::{Builds, Takeover};
-use self::methods::Methods;
+use self::builds::Takeover;
+use self::hook::Server;
+use self::links::{Links, Wanted};
+use self::machine::Machine;
+use self::source::Source;
 use super::demo::{lines, prompt, show};
 use super::local::{self, LocalCluster};
-use super::shell::{Said, Shell};
-use super::{Failure, Global, build, console, start};
+use super::shell::Said;
+use super::{Failure, Global, console, start};
 
 /// The fsm that runs the plugin.
 const FSM: &str = "dev";
 
-/// Between two looks at the files of the project.
-const LOOK: Duration = Duration::from_millis(100);
-
-/// Most files that are watched.
-const MAX_FILES: usize = 10_000;
-
-/// Folders in which tools leave what they make.
-const MADE: [&str; 4] = ["target", "node_modules", "__pycache__", "zig-out"];
+/// Most machines that run, with that one.
+const MAX_MACHINES: usize = 16;
 
 /// What `.help` says above the help of the shell.
 const HELP: &str = "\
 call METHOD A=B...   call a method:     call push job='wash the sails'
 NAME = call ...      keep its answer:   job = call take, then call done ticket=$job.ticket
+.link LINK [PATH]    link a machine:    of this project, of another, or a .wasm
+.link FSM:LINK dev   link it back:      .link savings:bank dev
+.hook LINK [URL]     link a hook:       one that prints, or http://127.0.0.1:8000/charge
+.on FSM ...          ask that machine:  .on savings call balance id=bob
 .reset               drop the state, and have the newest build begin anew";
 
 /// What an author can do about a build that does not get the state.
@@ -55,6 +61,12 @@ happen:
   job = call take
   done ticket=$job.ticket
 
+It sends messages on the links that you give it, with --link and --hook or at the prompt:
+
+  .link savings ../savings
+  .on savings call open id=bob
+  .hook billing
+
 Whenever you save a file, the plugin is built again and takes over the state. If it cannot, the last build goes on, and on a
 terminal you are asked whether to drop the state. `.reset` drops it at any time. The cluster's data is deleted at the end.")]
 pub(super) struct Dev {
@@ -67,6 +79,12 @@ pub(super) struct Dev {
     /// The first port; each node takes two, the second for HTTP [default: free ones]
     #[arg(long, value_name = "PORT")]
     base_port: Option<u16>,
+    /// A link to another machine: of this project, of the project or .wasm at TO, or the one named TO; may be repeated
+    #[arg(long = "link", value_name = "[FSM:]LINK[=TO]", value_parser = links::to_machine)]
+    links: Vec<Wanted<String>>,
+    /// A link to your server on this machine, or else to one that prints each request; may be repeated
+    #[arg(long = "hook", value_name = "[FSM:]LINK[=URL]", value_parser = links::to_hook)]
+    hooks: Vec<Wanted<Server>>,
 }
 
 impl Dev {
@@ -74,12 +92,11 @@ impl Dev {
         start::log_to_stderr("error,coracle::guest=trace,coracle::timer=trace")?;
         // A build takes long, so they are looked at before it, and again after.
         local::addresses(self.nodes, self.base_port)?;
-        let stamp = newest(&self.folder);
-        let file = build(&self.folder).await?;
+        let source = Source::open(&self.folder).await?;
         let addresses = local::addresses(self.nodes, self.base_port)?;
         let cluster = LocalCluster::start_for_author(&addresses).await?;
         let result = tokio::select! {
-            result = self.with(&cluster, &file, stamp, global) => result,
+            result = self.with(&cluster, source, global) => result,
             _ = tokio::signal::ctrl_c() => Ok(()),
         };
         cluster.shutdown().await;
@@ -89,14 +106,18 @@ impl Dev {
     async fn with(
         &self,
         cluster: &LocalCluster,
-        file: &Path,
-        stamp: Stamp,
+        source: Source,
         global: &Global,
     ) -> Result<(), Failure> {
-        let mut session = Session::begin(cluster, file, global).await?;
+        let mut session = Session::begin(cluster, source, global).await?;
+        for wanted in &self.links {
+            console::say(&session.link(wanted).await?);
+        }
+        for wanted in &self.hooks {
+            console::say(&session.hook(wanted).await?);
+        }
+        session.greet().await;
         let mut lines = lines(None)?;
-        // It outlasts a turn of the loop, or a steady flow of events would keep it from ever looking.
-        let mut saved = Box::pin(change(&self.folder, stamp));
         loop {
             session.prompt();
             // Whatever fails from here on is shown, and ends nothing: the state would go with it.
@@ -106,10 +127,11 @@ impl Dev {
                     Some(Err(error)) => Err(Failure::other(format!("cannot read stdin: {error}"))),
                     None => return Ok(()),
                 },
-                next = session.methods.next() => session.methods.show(next, global.json()).await,
-                changed = &mut saved => {
-                    saved = Box::pin(change(&self.folder, changed));
-                    session.rebuild(&self.folder).await
+                (at, next) = first(session.machines.iter_mut().map(|it| it.methods.next())) => {
+                    session.machines[at].methods.show(next, global.json()).await
+                }
+                (at, ()) = first(session.sources.iter_mut().map(Source::change)) => {
+                    session.rebuild(at).await
                 }
             };
             match done {
@@ -121,11 +143,26 @@ impl Dev {
     }
 }
 
+/// The place and the result of the one that ends first. The others are cancelled.
+async fn first<F: Future>(all: impl Iterator<Item = F>) -> (usize, F::Output) {
+    let (result, place, _) = select_all(all.map(Box::pin)).await;
+    (place, result)
+}
+
+fn first_word(line: &str) -> (&str, &str) {
+    let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+    (word, rest.trim_start())
+}
+
 /// An author at the prompt.
 struct Session<'a> {
-    builds: Builds<'a>,
-    shell: Shell<'a>,
-    methods: Methods,
+    cluster: &'a LocalCluster,
+    client: Client,
+    /// The first is the author's project.
+    sources: Vec<Source>,
+    /// The first is [`FSM`].
+    machines: Vec<Machine<'a>>,
+    links: Links,
     kept: Kept,
     json: bool,
     /// The next line may say whether the state is to be dropped.
@@ -136,13 +173,26 @@ struct Session<'a> {
 impl<'a> Session<'a> {
     async fn begin(
         cluster: &'a LocalCluster,
-        file: &Path,
+        source: Source,
         global: &Global,
     ) -> Result<Self, Failure> {
         let nodes = cluster.endpoints()?;
         let client = global.of(nodes.clone(), cluster.token()).client_of(nodes)?;
-        let builds = Builds::begin(cluster, client.clone(), file).await?;
-        let methods = Methods::of(client.fsm(FSM)).await;
+        Ok(Self {
+            cluster,
+            machines: vec![Machine::begin(cluster, &client, FSM, 0, &source.file).await?],
+            sources: vec![source],
+            links: Links::new(client.clone()),
+            client,
+            kept: Kept::default(),
+            json: global.json(),
+            is_asking: false,
+            has_ended: false,
+        })
+    }
+
+    async fn greet(&self) {
+        let (cluster, file) = (self.cluster, &self.sources[0].file);
         let endpoints = Vec::from_iter(cluster.files().map(|it| it.http.as_str())).join(",");
         console::say(&format!(
             "other programs find the fsm {FSM} with CORACLE_ENDPOINTS={endpoints} CORACLE_TOKEN={}\n\
@@ -151,17 +201,72 @@ impl<'a> Session<'a> {
             cluster.token(),
             file.display()
         ));
-        let shell = Shell::new(cluster, client, FSM);
-        shell.show_link().await;
-        Ok(Self {
-            builds,
-            shell,
-            methods,
-            kept: Kept::default(),
-            json: global.json(),
-            is_asking: false,
-            has_ended: false,
-        })
+        self.machines[0].shell.show_link().await;
+    }
+
+    fn place_of(&self, name: &str) -> Result<usize, Failure> {
+        let names = Vec::from_iter(self.machines.iter().map(|it| it.name));
+        let unknown = || format!("no machine is named {name:?}, only {}", names.join(", "));
+        let place = names.iter().position(|it| *it == name);
+        place.ok_or_else(|| Failure::usage(unknown()).hint("`.link NAME` starts one"))
+    }
+
+    /// Links a machine that runs, or starts one under the link's name. Answers what it has done.
+    async fn link(&mut self, wanted: &Wanted<String>) -> Result<String, Failure> {
+        let Wanted { sender, link, to } = wanted;
+        self.place_of(sender)?;
+        let place = match self.place_of(to.as_ref().unwrap_or(link)) {
+            Ok(place) => place,
+            Err(_) => self.start(link, to.as_deref().map(Path::new)).await?,
+        };
+        let Machine { name, source, .. } = self.machines[place];
+        self.links.link(sender, link, name).await?;
+        let file = self.sources[source].file.display();
+        Ok(format!(
+            "the link {link} of {sender} leads to the machine {name} ({file}), which `.on {name} call ...` asks"
+        ))
+    }
+
+    async fn hook(&mut self, wanted: &Wanted<Server>) -> Result<String, Failure> {
+        let Wanted { sender, link, .. } = wanted;
+        self.place_of(sender)?;
+        let to = self.links.hook(wanted, self.json).await?;
+        Ok(format!("the link {link} of {sender} leads to {to}"))
+    }
+
+    /// Starts the machine for a link, and answers its place. Without a path it is of the author's project.
+    async fn start(&mut self, link: &str, path: Option<&Path>) -> Result<usize, Failure> {
+        // The name of an fsm has no capitals.
+        let name = link.to_lowercase();
+        let known = self
+            .sources
+            .iter()
+            .position(|it| path.is_none_or(|path| it.is_at(path)));
+        if let Ok(place) = self.place_of(&name) {
+            let is_same = known == Some(self.machines[place].source);
+            let text = format!("the machine {name} runs another plugin");
+            let hint =
+                format!("start this one with `.link OTHER PATH`, then type `.link {link} OTHER`");
+            return is_same
+                .then_some(place)
+                .ok_or_else(|| Failure::usage(text).hint(&hint));
+        }
+        if self.machines.len() == MAX_MACHINES {
+            return Err(Failure::usage(format!(
+                "{MAX_MACHINES} machines run, and no more can: link one of those"
+            )));
+        }
+        let new = match path.filter(|_| known.is_none()) {
+            Some(path) => Some(Source::open(path).await?),
+            None => None,
+        };
+        let source = known.unwrap_or(self.sources.len());
+        let file = &new.as_ref().unwrap_or_else(|| &self.sources[source]).file;
+        // A machine stays until the program ends, and so may its name.
+        let machine = Machine::begin(self.cluster, &self.client, name.leak(), source, file).await?;
+        self.sources.extend(new);
+        self.machines.push(machine);
+        Ok(self.machines.len() - 1)
     }
 
     fn prompt(&self) {
@@ -171,13 +276,39 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Builds the plugin and has it go on with the state, if it can.
-    async fn rebuild(&mut self, folder: &Path) -> Result<(), Failure> {
+    /// Builds a plugin, and offers it the state of each machine that runs it.
+    async fn rebuild(&mut self, source: usize) -> Result<(), Failure> {
         self.is_asking = false;
         let began = Instant::now();
-        let file = build(folder).await?;
+        self.sources[source].build().await?;
         let built = began.elapsed().as_secs_f64();
-        let takeover = self.builds.take_over(&file).await?;
+        for place in 0..self.machines.len() {
+            if self.machines[place].source != source {
+                continue;
+            }
+            let taken = self.take_over(place).await.map(|kept| {
+                let all = began.elapsed().as_secs_f64();
+                format!(
+                    "the new build runs after {all:.1} s ({built:.1} s of them to build it), {kept}"
+                )
+            });
+            match (self.machines[place].name, taken) {
+                (FSM, Ok(text)) => console::say(&text),
+                (FSM, Err(failure)) => failure.print(self.json),
+                (name, Ok(text)) => console::say(&format!("{name}: {text}")),
+                (name, Err(failure)) => failure.at(name).print(self.json),
+            }
+        }
+        Ok(())
+    }
+
+    /// Has the newest build go on with the state of a machine, if it can. Answers how.
+    async fn take_over(&mut self, place: usize) -> Result<&'static str, Failure> {
+        let machine = &mut self.machines[place];
+        let takeover = machine
+            .builds
+            .take_over(&self.sources[machine.source].file)
+            .await?;
         let is_new = matches!(takeover, Takeover::Begun);
         let kept = match takeover {
             Takeover::Kept => "with its state",
@@ -188,12 +319,11 @@ impl<'a> Session<'a> {
                 return Err(failure.hint(REMEDY));
             }
         };
-        self.methods.follow(is_new).await;
-        let all = began.elapsed().as_secs_f64();
-        console::say(&format!(
-            "the new build runs after {all:.1} s ({built:.1} s of them to build it), {kept}"
-        ));
-        Ok(())
+        machine.follow(is_new).await;
+        if is_new {
+            self.links.renew(self.json).await;
+        }
+        Ok(kept)
     }
 
     /// Carries out a line. One that does not answer the question leaves the state alone.
@@ -207,13 +337,35 @@ impl<'a> Session<'a> {
                 Ok(())
             }
             _ if line.is_empty() || line.starts_with('#') => Ok(()),
-            _ => self.run(line).await,
+            _ => {
+                let text = match first_word(line) {
+                    (".link", rest) => {
+                        self.link(&links::to_machine(rest).map_err(Failure::usage)?)
+                            .await?
+                    }
+                    (".hook", rest) => {
+                        self.hook(&links::to_hook(rest).map_err(Failure::usage)?)
+                            .await?
+                    }
+                    _ => return self.run(line).await,
+                };
+                let members = Map::from_iter([("linked".to_owned(), text.as_str().into())]);
+                show(line, &text, members, self.json)
+            }
         }
     }
 
+    /// All machines begin anew, since each state may count on the others.
     async fn reset(&mut self, line: &str) -> Result<(), Failure> {
-        self.builds.reset().await?;
-        self.methods.follow(true).await;
+        let mut done = self.links.cut().await;
+        for machine in &mut self.machines {
+            match machine.builds.reset().await {
+                Ok(()) => machine.follow(true).await,
+                failed => done = done.and(failed),
+            }
+        }
+        self.links.renew(self.json).await;
+        done?;
         let members = Map::from_iter([("reset".to_owned(), true.into())]);
         let text = "the newest build runs with an empty state";
         show(line, text, members, self.json)
@@ -221,13 +373,24 @@ impl<'a> Session<'a> {
 
     async fn run(&mut self, line: &str) -> Result<(), Failure> {
         let (name, step) = Kept::split(line);
-        let step = self.methods.for_shell(step, &self.kept).await?;
-        let Said::Result(mut text, members) = self.shell.run(&step).await? else {
+        let (fsm, step) = match first_word(step) {
+            (".on", rest) => first_word(rest),
+            _ => (FSM, step),
+        };
+        let place = self.place_of(fsm)?;
+        let machine = &mut self.machines[place];
+        let step = machine.methods.for_shell(step, &self.kept).await?;
+        let said = machine.shell.run(&step).await;
+        let said = said.map_err(|failure| match links::remedy(fsm, failure.message()) {
+            Some(remedy) => failure.hint(&remedy),
+            None => failure,
+        });
+        let Said::Result(mut text, members) = said? else {
             self.has_ended = true;
             return Ok(());
         };
         if step.starts_with(".upgrade") {
-            self.methods.follow(false).await;
+            machine.follow(false).await;
         } else if step == ".help" {
             text = format!("{HELP}\n{text}");
         }
@@ -239,60 +402,4 @@ impl<'a> Session<'a> {
         }
         show(line, &text, members, self.json)
     }
-}
-
-/// Builds the project beside the tasks that keep the cluster alive.
-async fn build(folder: &Path) -> Result<PathBuf, Failure> {
-    let folder = folder.to_owned();
-    let built = tokio::task::spawn_blocking(move || build::build(&folder, build::For::Dev));
-    built
-        .await
-        .map_err(|_| Failure::other("building ended in a panic: this is a bug of Coracle"))?
-}
-
-/// How many files there are, and when one was last written.
-type Stamp = (usize, Option<SystemTime>);
-
-/// Waits until a file of the project is another one, and no more follow at once.
-async fn change(folder: &Path, last: Stamp) -> Stamp {
-    let mut seen = last;
-    loop {
-        sleep(LOOK).await;
-        let now = newest(folder);
-        if now == seen && seen != last {
-            return now;
-        }
-        seen = now;
-    }
-}
-
-fn newest(folder: &Path) -> Stamp {
-    let (mut count, mut newest) = (0, None);
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        // Each build writes to the cache, which may lie within the project.
-        if folder.ends_with("compiled") && folder.with_extension("key").exists() {
-            continue;
-        }
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-            let name = entry.file_name();
-            let name = name.to_string_lossy();
-            if name.starts_with('.') || name.ends_with(".wasm") || MADE.contains(&&*name) {
-                continue;
-            }
-            let Ok(about) = entry.metadata() else {
-                continue;
-            };
-            if about.is_dir() {
-                folders.push(entry.path());
-                continue;
-            }
-            newest = newest.max(about.modified().ok());
-            count += 1;
-            if count == MAX_FILES {
-                return (count, newest);
-            }
-        }
-    }
-    (count, newest)
 }

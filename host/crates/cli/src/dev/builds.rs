@@ -1,4 +1,4 @@
-//! Gives the builds of `coracle dev` to its fsm. Only [`Builds::reset`] drops a state, and only its author asks for that.
+//! Gives the builds of `coracle dev` to an fsm. Only [`Builds::reset`] drops a state, and only its author asks for that.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,6 @@ use tokio::time::sleep;
 use super::super::failure::Exit;
 use super::super::local::LocalCluster;
 use super::super::{Failure, console, fsm, plugin};
-use super::FSM;
 
 /// How long a busy machine may take to compile a plugin, or to start it.
 const PATIENCE: Duration = Duration::from_secs(60 * 60);
@@ -33,6 +32,7 @@ pub(super) enum Takeover {
 pub(super) struct Builds<'a> {
     cluster: &'a LocalCluster,
     client: Client,
+    fsm: &'static str,
     /// The last one that the cluster has taken, whether it runs or not.
     newest: DigestHex,
 }
@@ -42,12 +42,14 @@ impl<'a> Builds<'a> {
     pub(super) async fn begin(
         cluster: &'a LocalCluster,
         client: Client,
+        fsm: &'static str,
         file: &Path,
     ) -> Result<Self, Failure> {
         let builds = Self {
             newest: upload(cluster, &client, file).await?,
             cluster,
             client,
+            fsm,
         };
         builds.create().await?;
         Ok(builds)
@@ -56,7 +58,7 @@ impl<'a> Builds<'a> {
     /// Offers the state to a new build.
     pub(super) async fn take_over(&mut self, file: &Path) -> Result<Takeover, Failure> {
         self.newest = upload(self.cluster, &self.client, file).await?;
-        match fsm::upgrade(&self.client, FSM, &self.named(), false).await {
+        match fsm::upgrade(&self.client, self.fsm, &self.named(), false).await {
             Ok(upgraded) if upgraded.done.unsaved.is_some() => Ok(Takeover::Repeated),
             Ok(_) => Ok(Takeover::Kept),
             Err(failure) if failure.is_of_fsm() => Ok(Takeover::Refused(failure)),
@@ -70,7 +72,7 @@ impl<'a> Builds<'a> {
 
     /// Drops the state, and has the newest build begin anew.
     pub(super) async fn reset(&self) -> Result<(), Failure> {
-        match self.client.remove_fsm(FSM).await {
+        match self.client.remove_fsm(self.fsm).await {
             Err(error) if error.code() != Some(Code::NotFound) => Err(error.into()),
             _ => self.create().await,
         }
@@ -83,7 +85,7 @@ impl<'a> Builds<'a> {
             limits: BTreeMap::new(),
         };
         let plugin = self.named();
-        let create = async || fsm::create(&self.client, FSM, &plugin, spec.clone()).await;
+        let create = async || fsm::create(&self.client, self.fsm, &plugin, spec.clone()).await;
         let created = patiently(|| self.cluster.has_majority(), create).await;
         created.map(drop)
     }

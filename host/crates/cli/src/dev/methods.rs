@@ -2,24 +2,32 @@
 
 use std::fmt::Display;
 
-use coracle_client::{Fsm, FsmEvent, Watch, WatchFrom};
+use coracle_client::{Client, Fsm, FsmEvent, Watch, WatchFrom};
 use coracle_contract::MethodKind;
 use coracle_plugin_test::{Invocation, Kept};
 
 use super::super::{Failure, call, console, shell, watch};
+use super::FSM;
 
 /// The methods and events of the fsm, if it has any.
 #[derive(Debug)]
 pub(super) struct Methods {
+    name: &'static str,
     fsm: Fsm,
     watch: Option<Watch>,
 }
 
 impl Methods {
-    pub(super) async fn of(fsm: Fsm) -> Self {
-        let mut methods = Self { fsm, watch: None };
-        methods.follow(true).await;
-        methods
+    pub(super) fn new(client: &Client, name: &'static str) -> Self {
+        Self {
+            name,
+            fsm: client.fsm(name),
+            watch: None,
+        }
+    }
+
+    pub(super) fn has_any(&self) -> bool {
+        self.watch.is_some()
     }
 
     /// Another build runs, which may be the first with methods. `is_new`: the fsm was created for it.
@@ -53,11 +61,16 @@ impl Methods {
         next: Result<FsmEvent, Failure>,
         json: bool,
     ) -> Result<(), Failure> {
+        let (member, mark) = match self.name {
+            FSM => Default::default(),
+            name => (format!(r#","fsm":"{name}""#), format!("{name}: ")),
+        };
         match next {
-            Ok(event) if json => {
-                console::data(&format!(r#"{{"event":{}}}"#, watch::document(&event)?))
-            }
-            Ok(event) => console::data(&format!("event {}", watch::line(&event))),
+            Ok(event) if json => console::data(&format!(
+                r#"{{"event":{}{member}}}"#,
+                watch::document(&event)?
+            )),
+            Ok(event) => console::data(&format!("{mark}event {}", watch::line(&event))),
             Err(failure) => {
                 self.watch = self.watch_from_now().await;
                 if self.watch.is_some() {

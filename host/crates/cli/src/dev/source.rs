@@ -1,0 +1,112 @@
+//! The projects and plugins that `coracle dev` runs, and the wait for their next change.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use tokio::time::{Instant, sleep_until};
+
+use super::super::{Failure, build};
+
+/// Between two looks at the files of the project.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// Most files that are watched.
+const MAX_FILES: usize = 10_000;
+
+/// Folders in which tools leave what they make.
+const MADE: [&str; 4] = ["target", "node_modules", "__pycache__", "zig-out"];
+
+/// How many files there are, and when one was last written.
+type Stamp = (usize, Option<SystemTime>);
+
+/// The folder of a project, or a plugin that something else builds.
+#[derive(Debug)]
+pub(super) struct Source {
+    path: PathBuf,
+    /// Its plugin.
+    pub(super) file: PathBuf,
+    built: Stamp,
+    seen: Stamp,
+    next_look: Instant,
+}
+
+impl Source {
+    pub(super) async fn open(path: &Path) -> Result<Self, Failure> {
+        let stamp = newest(path);
+        let mut source = Self {
+            path: path.to_owned(),
+            file: path.to_owned(),
+            built: stamp,
+            seen: stamp,
+            next_look: Instant::now(),
+        };
+        source.build().await?;
+        Ok(source)
+    }
+
+    pub(super) fn is_at(&self, path: &Path) -> bool {
+        fs::canonicalize(path).is_ok_and(|it| fs::canonicalize(&self.path).ok() == Some(it))
+    }
+
+    /// Builds the project beside the tasks that keep the cluster alive.
+    pub(super) async fn build(&mut self) -> Result<(), Failure> {
+        if self.path.is_file() && self.path.extension().is_some_and(|it| it == "wasm") {
+            return Ok(());
+        }
+        let folder = self.path.clone();
+        let built = tokio::task::spawn_blocking(move || build::build(&folder, build::For::Dev));
+        let panicked = |_| Failure::other("building ended in a panic: this is a bug of Coracle");
+        self.file = built.await.map_err(panicked)??;
+        Ok(())
+    }
+
+    /// Waits until a file is another one, and no more follow at once.
+    ///
+    /// It keeps its pace if it is cancelled, or a steady flow of events would keep it from ever looking.
+    pub(super) async fn change(&mut self) {
+        loop {
+            sleep_until(self.next_look).await;
+            let before = std::mem::replace(&mut self.seen, newest(&self.path));
+            self.next_look = Instant::now() + LOOK;
+            if before == self.seen && self.seen != self.built {
+                self.built = self.seen;
+                return;
+            }
+        }
+    }
+}
+
+fn newest(folder: &Path) -> Stamp {
+    if let Some(file) = fs::metadata(folder).ok().filter(fs::Metadata::is_file) {
+        return (1, file.modified().ok());
+    }
+    let (mut count, mut newest) = (0, None);
+    let mut folders = vec![folder.to_owned()];
+    while let Some(folder) = folders.pop() {
+        // Each build writes to the cache, which may lie within the project.
+        if folder.ends_with("compiled") && folder.with_extension("key").exists() {
+            continue;
+        }
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            let name = entry.file_name();
+            let name = name.to_string_lossy();
+            if name.starts_with('.') || name.ends_with(".wasm") || MADE.contains(&&*name) {
+                continue;
+            }
+            let Ok(about) = entry.metadata() else {
+                continue;
+            };
+            if about.is_dir() {
+                folders.push(entry.path());
+                continue;
+            }
+            newest = newest.max(about.modified().ok());
+            count += 1;
+            if count == MAX_FILES {
+                return (count, newest);
+            }
+        }
+    }
+    (count, newest)
+}

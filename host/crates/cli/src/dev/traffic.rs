@@ -1,0 +1,99 @@
+//! What `coracle dev` shows of messages beyond the log of timers: outcomes that no method takes, and what holds a link up.
+
+use std::time::Duration;
+
+use coracle_client::{Client, FsmLinks, FsmTimers, OutgoingLink};
+use coracle_contract::{MessageOutcome, printable};
+use tokio::time::sleep;
+
+use super::super::console;
+use super::links;
+
+/// Between two looks at an fsm.
+const LOOK: Duration = Duration::from_millis(250);
+
+/// Follows an fsm until it is dropped. A look that fails is made up for by the next.
+pub(super) async fn follow(client: Client, fsm: &'static str) {
+    let (mut links, mut timers) = (FsmLinks::default(), FsmTimers::default());
+    let say = |line: String| console::say(&printable(&line));
+    loop {
+        sleep(LOOK).await;
+        if let Ok(now) = client.links(fsm).await {
+            for link in &now.outgoing {
+                for line in news(&links.link(&link.name).cloned().unwrap_or_default(), link) {
+                    say(format!("link {} of {fsm}: {line}", link.name));
+                }
+            }
+            links = now;
+        }
+        if let Ok(now) = client.fsm(fsm).timers().await {
+            for failed in now
+                .failures
+                .iter()
+                .filter(|it| !timers.failures.contains(it))
+            {
+                if let Some(remedy) = failed.reason.as_ref().and_then(|it| links::remedy(fsm, it)) {
+                    say(format!(
+                        "the timer {} of {fsm} waits for a link: {remedy}",
+                        failed.method
+                    ));
+                }
+            }
+            timers = now;
+        }
+    }
+}
+
+/// What has happened between two looks at a link.
+fn news(before: &OutgoingLink, now: &OutgoingLink) -> Vec<String> {
+    let (mut lines, mut counts, mut reason) = (Vec::new(), Vec::new(), None);
+    for outcome in MessageOutcome::ALL {
+        let [old, new] =
+            [before, now].map(|it| it.outcomes.get(outcome.name()).copied().unwrap_or(0));
+        if new > old {
+            counts.push(format!("{} {}", new - old, outcome.name()));
+            reason = now
+                .last_reason
+                .as_ref()
+                .filter(|_| outcome != MessageOutcome::Ok);
+        }
+    }
+    if !counts.is_empty() {
+        let reason = reason.map(|it| format!(" ({it})")).unwrap_or_default();
+        lines.push(format!("answered {}{reason}", counts.join(", ")));
+    }
+    if let Some(error) = now
+        .last_error
+        .as_ref()
+        .filter(|_| now.last_error != before.last_error)
+    {
+        lines.push(format!("{error}; it is tried again"));
+    }
+    if now.dormant_answers > before.dormant_answers {
+        lines.push(
+            "the method of an answer has not succeeded; the next build gets that answer again"
+                .into(),
+        );
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_new_is_told() {
+        let mut first = OutgoingLink::default();
+        first.outcomes = [("ok".into(), 2), ("refused".into(), 1)].into();
+        (first.last_reason, first.last_error) = (Some("closed".into()), Some("no response".into()));
+        let told = [
+            "answered 2 ok, 1 refused (closed)",
+            "no response; it is tried again",
+        ];
+        assert_eq!(news(&OutgoingLink::default(), &first), told);
+        let mut second = first.clone();
+        second.outcomes.insert("ok".into(), 3);
+        assert_eq!(news(&first, &second), ["answered 1 ok"]);
+    }
+}
