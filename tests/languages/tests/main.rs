@@ -10,6 +10,7 @@ mod examples;
 mod flawed;
 mod generated;
 mod kits;
+mod messages;
 mod methods;
 mod pages;
 mod quickjs;
