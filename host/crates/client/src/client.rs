@@ -13,6 +13,7 @@ mod exact;
 mod history;
 mod https;
 mod leaders;
+mod links;
 mod members;
 mod methods;
 mod native;

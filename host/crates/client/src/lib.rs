@@ -59,6 +59,7 @@ mod health;
 mod history;
 mod key;
 mod limit_overrides;
+mod links;
 mod members;
 mod methods;
 mod model;
@@ -106,6 +107,7 @@ pub use history::{
 pub use key::random_key;
 #[allow(deprecated, reason = "programs of the first release use it")]
 pub use limit_overrides::LimitOverrides;
+pub use links::{FsmLinks, HookHosts, IncomingLink, LinkState, OutgoingLink, SetLink};
 pub use members::{
     ChangeMember, ChangeParameters, CreateTicket, InvalidRole, MemberChange, MemberChanged,
     MemberInfo, MemberList, MemberRole, PlaceFsm, Placed, TicketCreated, TicketInfo, TicketList,
@@ -127,7 +129,7 @@ pub use releases::{EnableTokens, FeatureInfo, NodeRelease, Releases, TokensEnabl
 pub use session_id::{InvalidSession, SessionId};
 pub use snapshots::{
     AWAITING_RESTORE, MAX_INDEX_ABOVE, Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo,
-    SnapshotList, TakeSnapshot, UploadReceived,
+    SnapshotList, TakeSnapshot, UploadReceived, time_for_bytes,
 };
 pub use tenants::{SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
 pub use time::{ClockInfo, ClocksAccepted, Rewound, TimeAhead};

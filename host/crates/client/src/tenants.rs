@@ -14,7 +14,7 @@ pub struct SetTenant {
     #[schemars(extend(
         "propertyNames" = { "enum": [
             "fsms", "plugins", "memory_bytes", "snapshot_bytes", "commands_per_second", "fuel_per_second", "weight",
-            "connections", "store_bytes"
+            "connections", "store_bytes", "message_bytes"
         ] },
         "properties" = { "weight": { "type": "integer", "minimum": 1, "maximum": 1000 } }
     ))]

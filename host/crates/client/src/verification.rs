@@ -58,6 +58,9 @@ pub struct StatusReport {
     /// The replicas that move, sorted by fsm.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<crate::ReplicaMove>,
+    /// The fsms on this node that have links, sorted by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<crate::FsmLinks>,
 }
 
 /// An fsm whose state cannot be written, or does not come back.
@@ -108,6 +111,7 @@ impl StatusReport {
             zones: None,
             timers: Vec::new(),
             moves: Vec::new(),
+            links: Vec::new(),
         }
     }
 }

@@ -128,7 +128,7 @@ impl Client {
     }
 }
 
-fn tenant_path(tenant: &str) -> Result<String, ClientError> {
+pub(super) fn tenant_path(tenant: &str) -> Result<String, ClientError> {
     // A tenant is named like an fsm.
     check_fsm_name(tenant).map_err(|it| ClientError::Request(it.to_string()))?;
     Ok(format!("/v1/tenants/{tenant}"))

@@ -63,6 +63,8 @@ pub(super) struct Call {
     pub(super) repeatable: bool,
     /// Whether a node works at it for long, and another one would begin again: an attempt may take all the time.
     pub(super) long: bool,
+    /// Its limit grows with a file, and may be more than a node can be told.
+    pub(super) is_sized: bool,
     /// Whether it only reads.
     pub(super) read_only: bool,
     /// Until then a node may hold it on purpose.
@@ -91,6 +93,7 @@ impl Call {
             fsm: None,
             repeatable: false,
             long: false,
+            is_sized: false,
             read_only: false,
             held_until: None,
             waits_until: None,
@@ -282,7 +285,9 @@ fn request(call: &Call, endpoint: &Endpoint, limit: Duration) -> Result<Request<
     *request.method_mut() = call.method.clone();
     *request.uri_mut() = endpoint.uri(&path);
     *request.headers_mut() = call.headers.clone();
-    set_time(&mut request, header::TIMEOUT, limit);
+    if !call.is_sized || limit <= LONGEST_HOLD {
+        set_time(&mut request, header::TIMEOUT, limit);
+    }
     if let Some(held) = call.held() {
         set_time(&mut request, header::WAIT, held);
     }
