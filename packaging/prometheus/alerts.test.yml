@@ -203,6 +203,46 @@ tests:
     promql_expr_test:
       - {eval_time: 0m, exp_samples: [], expr: *firing}
       - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleTimersDormant",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleLinkHeld
+    interval: 1m
+    input_series:
+      - {series: 'coracle_link_held{job="bad",fsm="bank",link="out"}', values: 0 1x40}
+      - {series: 'coracle_link_held{job="good",fsm="bank",link="out"}', values: 1x10 0x30}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleLinkHeld",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleLinkHeldByReceiver
+    interval: 1m
+    input_series:
+      - {series: 'coracle_link_held_incoming{job="bad",fsm="bank"}', values: 0 2x40}
+      - {series: 'coracle_link_held_incoming{job="good",fsm="bank"}', values: 1x10 0x30}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleLinkHeldByReceiver",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleLinkBehind
+    interval: 1m
+    input_series:
+      - {series: 'coracle_link_backlog_age_seconds{job="bad",fsm="bank",link="out"}', values: 0+60x40}
+      - {series: 'coracle_link_backlog_age_seconds{job="good",fsm="bank",link="out"}', values: 299x40}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleLinkBehind",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleLinkFull
+    interval: 1m
+    input_series:
+      - {series: 'coracle_link_full{job="bad",fsm="bank",link="out"}', values: 0 1x40}
+      - {series: 'coracle_link_full{job="good",fsm="bank",link="out"}', values: 0x27 1x3 0x10}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleLinkFull",job="bad"}', value: 1}], expr: *firing}
+  - name: CoracleAnswersDormant
+    interval: 1m
+    input_series:
+      - {series: 'coracle_link_dormant_answers{job="bad",fsm="bank",link="out"}', values: 0 2x40}
+      - {series: 'coracle_link_dormant_answers{job="good",fsm="bank",link="out"}', values: 1x10 0x30}
+    promql_expr_test:
+      - {eval_time: 0m, exp_samples: [], expr: *firing}
+      - {eval_time: 30m, exp_samples: [{labels: '{alertname="CoracleAnswersDormant",job="bad"}', value: 1}], expr: *firing}
   - name: CoracleUpgradeRolledBack
     interval: 1m
     input_series:

@@ -164,6 +164,41 @@ groups:
         annotations:
           summary: "Timers of {{ $labels.fsm }} have failed, and fire no more"
           runbook_url: docs/alerts.md#dormant-timers
+      - alert: CoracleLinkHeld
+        expr: max by (job, fsm, link) (coracle_link_held) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The link {{ $labels.link }} of {{ $labels.fsm }} is held until somebody links again"
+          runbook_url: docs/alerts.md#held-links
+      - alert: CoracleLinkHeldByReceiver
+        expr: max by (job, fsm) (coracle_link_held_incoming) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A link to {{ $labels.fsm }} is held until somebody links again"
+          runbook_url: docs/alerts.md#held-links
+      - alert: CoracleLinkBehind
+        expr: max by (job, fsm, link) (coracle_link_backlog_age_seconds) >= 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The link {{ $labels.link }} of {{ $labels.fsm }} has a message that has waited for five minutes"
+          runbook_url: docs/alerts.md#backlogs
+      - alert: CoracleLinkFull
+        expr: max by (job, fsm, link) (coracle_link_full) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The link {{ $labels.link }} of {{ $labels.fsm }} has a full queue, so commands that send on it have to wait"
+          runbook_url: docs/alerts.md#backlogs
+      - alert: CoracleAnswersDormant
+        expr: max by (job, fsm, link) (coracle_link_dormant_answers) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The link {{ $labels.link }} of {{ $labels.fsm }} has answers whose method does not succeed"
+          runbook_url: docs/alerts.md#dormant-answers
       - alert: CoracleUpgradeRolledBack
         expr: max by (job, fsm) (coracle_fsm_automatic_rollback{result="done"}) == 1
         for: 1m

@@ -1,6 +1,7 @@
 //! Entries of a log in words, for the command line and the console.
 
-use coracle_contract::{Digest, Limits};
+use coracle_contract::{Digest, Limits, MessageOutcome, printable};
+use coracle_driver::links::{LinkEntry, Resumption, Sender};
 use coracle_driver::payload::{Batch, Body, Payload, decode};
 use coracle_proto::{Configuration, Entry, EntryKind};
 
@@ -60,7 +61,43 @@ fn of_body(body: Body) -> Content {
         Body::Restore { image, .. } => format!("(asked to restore snapshot {})", short(&image)),
         Body::Rollback(it) => format!("(asked to roll back to plugin {})", short(&it.plugin)),
         Body::Skip { index } => format!("(entry {index} is skipped)"),
+        Body::Link(entry) => format!("({})", printable(&of_link(&entry))),
     })
+}
+
+fn of_link(entry: &LinkEntry) -> String {
+    let incoming = |it: &Sender| format!("link {} from {}", it.link, it.fsm);
+    match entry {
+        LinkEntry::Open { link, route } => match route.resumption {
+            Resumption::Exact => format!("asked to open link {link}"),
+            Resumption::Resend => format!("asked to open link {link}, and to resend"),
+            Resumption::GiveUp => format!("asked to open link {link}, and to give up its backlog"),
+        },
+        LinkEntry::Accept(it) => format!("asked to accept {}", incoming(&it.sender)),
+        LinkEntry::Accepted { link, .. } => format!("the receiver has accepted link {link}"),
+        LinkEntry::Receipts { link, receipts, .. } => {
+            let counts = MessageOutcome::ALL.into_iter().filter_map(|outcome| {
+                let count = receipts
+                    .iter()
+                    .filter(|it| it.answer.outcome == outcome)
+                    .count();
+                (count > 0).then(|| format!("{count} {}", outcome.name()))
+            });
+            format!(
+                "outcomes on link {link}: {}",
+                Vec::from_iter(counts).join(", ")
+            )
+        }
+        LinkEntry::Acknowledge { sender, below, .. } => {
+            format!("{} is settled below message {below}", incoming(sender))
+        }
+        LinkEntry::Hold { link, .. } => format!("the receiver has rejected link {link}"),
+        LinkEntry::HoldAll => "all links are held".into(),
+        LinkEntry::Close { link, .. } => format!("link {link} is removed"),
+        LinkEntry::End { sender, .. } => format!("{} is removed", incoming(sender)),
+        LinkEntry::Retry { link } => format!("link {link} is tried again"),
+        LinkEntry::DropAnswers { link } => format!("dormant answers of link {link} are dropped"),
+    }
 }
 
 /// The limits that differ from their defaults, each after a space.

@@ -11,6 +11,7 @@ mod clock;
 mod events;
 mod fsm;
 mod labels;
+mod links;
 mod methods;
 mod net;
 mod per_group;
@@ -27,6 +28,7 @@ use prometheus_client::encoding::text;
 use prometheus_client::registry::Registry;
 
 use catalogue::Catalogue;
+use links::Links;
 
 pub(crate) use api::Api;
 pub(crate) use backups::Backups;
@@ -61,6 +63,7 @@ pub(crate) struct Metrics {
     pub(crate) fsms: Fsms,
     /// Calls by method.
     pub(crate) methods: Methods,
+    links: Links,
     /// Where the time of the latest entries went.
     pub(crate) timeline: Timeline,
     /// Connections to peers.
@@ -86,6 +89,7 @@ impl Metrics {
             store: Store::new(&mut catalogue),
             fsms: Fsms::new(&mut catalogue),
             methods: Methods::new(&mut catalogue),
+            links: Links::new(&mut catalogue),
             timeline: Timeline::default(),
             net: Net::new(&mut catalogue),
             api: Api::new(&mut catalogue),
@@ -105,6 +109,7 @@ impl Metrics {
         self.store.show(scene);
         self.fsms.show(scene);
         self.methods.show(scene);
+        self.links.show(&scene.links);
         self.net.show(scene);
         self.process.show(scene);
         let mut text = String::new();
@@ -147,6 +152,7 @@ mod tests {
         Store::new(&mut catalogue);
         Fsms::new(&mut catalogue);
         Methods::new(&mut catalogue);
+        Links::new(&mut catalogue);
         Net::new(&mut catalogue);
         Api::new(&mut catalogue);
         Events::new(&mut catalogue);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_client::{
-    AccessCreated, AccessInfo, AccessRevoked, AuditTrail, EnableTokens, Grant, TokensEnabled,
+    AccessCreated, AccessInfo, AccessRevoked, AuditTrail, Code, EnableTokens, Grant, TokensEnabled,
 };
 use coracle_contract::Digest;
 use coracle_driver::directory::{AccessToken, Author, Deed, FIRST_PRINCIPAL, Role, Scope};
@@ -50,6 +50,19 @@ impl Caller {
     pub(crate) fn may_deploy(&self, fsm: &str) -> bool {
         self.access
             .allows(Role::Deploy, &Scope::Fsm(fsm.to_owned()))
+    }
+
+    /// Whether it may make a link that leads to this fsm. The answer tells neither its name nor whether it exists.
+    ///
+    /// # Errors
+    /// If it may not give that fsm commands itself.
+    pub fn check_receiver(&self, fsm: &str) -> Result<(), ApiError> {
+        if self.access.allows(Role::Write, &Scope::Fsm(fsm.to_owned())) {
+            return Ok(());
+        }
+        let detail = "a link takes the role `write` on its receiver too";
+        let hint = "use a token with the role `deploy` for the whole tenant";
+        Err(ApiError::new(Code::Forbidden, detail).with_hint(hint))
     }
 
     pub(super) fn may_see_in(&self, fsm: &Scope, error: ApiError) -> ApiError {

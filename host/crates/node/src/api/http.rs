@@ -40,6 +40,7 @@ mod gate;
 mod half_closed;
 mod history;
 mod leader;
+mod links;
 mod members;
 mod methods;
 mod metrics;
@@ -114,6 +115,7 @@ fn operations() -> Vec<Operation> {
         fsm::operations(),
         history::operations(),
         methods::operations(),
+        links::operations(),
         snapshots::operations(),
         plugin::operations(),
         backups::operations(),

@@ -199,6 +199,11 @@ pub trait Service:
         Arc::new(NoPlacement)
     }
 
+    /// What serves links and hooks.
+    fn links(self: Arc<Self>) -> Arc<dyn super::LinkService> {
+        Arc::new(super::links::NoLinks)
+    }
+
     /// What serves backups.
     fn backups(self: Arc<Self>) -> Arc<dyn super::BackupService> {
         Arc::new(super::backups::NoBackups)

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use coracle_client::FsmLinks;
 use coracle_driver::GroupStatus;
 use coracle_driver::fsm::WorkerStatus;
 use coracle_driver::rollback::probations::AutomaticRollback;
@@ -20,6 +21,8 @@ pub(crate) struct Scene {
     pub(crate) groups: Vec<GroupScene>,
     /// The fsms that have series of their own, also those that run elsewhere.
     pub(crate) named: Vec<(String, GroupId)>,
+    /// The links of those of them that this node leads.
+    pub(crate) links: Vec<FsmLinks>,
     /// What tenants have used, by name.
     pub(crate) tenants: Vec<(String, Totals)>,
     /// All groups hosted here, also those that are not shown.

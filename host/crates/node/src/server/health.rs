@@ -2,6 +2,7 @@
 
 mod backups;
 mod limits;
+mod links;
 mod placement;
 pub(super) mod scrape;
 pub(super) mod status;
@@ -31,6 +32,7 @@ use crate::server::clocks::Clocks;
 use crate::server::consensus::Inbox;
 use crate::server::consensus::fitness::Fitness;
 use crate::server::consensus::log_writer::Backlog;
+use crate::server::couriers::Couriers;
 use crate::server::fsms::Fsms;
 use crate::server::known::Known;
 use crate::server::known::agenda::Agenda;
@@ -76,6 +78,9 @@ pub(crate) struct Report {
     /// The groups that it leads and that have dormant timers.
     dormant: BTreeSet<u64>,
     at_limits: AtLimits,
+    /// What is wrong with the links of the fsms that it leads.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    links: Vec<Finding>,
     /// Its disk has too little room to lead an fsm, or even to follow one.
     is_short: bool,
     is_full: bool,
@@ -149,6 +154,7 @@ pub(crate) struct Monitor {
     inbox: Inbox,
     peers: Arc<Peers>,
     fsms: Arc<Fsms>,
+    couriers: Arc<Couriers>,
     plugins: Arc<Plugins>,
     fitness: Arc<Fitness>,
     settings: Arc<Settings>,
@@ -162,13 +168,14 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    pub(crate) fn new(parts: &Parts, clocks: &Arc<Clocks>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Parts, clocks: &Arc<Clocks>, couriers: &Arc<Couriers>) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
             known: Arc::clone(&parts.known),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             fsms: Arc::clone(&parts.fsms),
+            couriers: Arc::clone(couriers),
             plugins: Arc::clone(&parts.library.plugins),
             fitness: Arc::clone(&parts.fitness),
             settings: Arc::clone(&parts.settings),
@@ -398,6 +405,8 @@ impl Monitor {
         let troubles = groups
             .iter()
             .filter_map(|it| Some((it.0, self.trouble(*it)?)));
+        // A backlog grows old without news, so the agenda would miss it.
+        let linked = self.couriers.led().into_iter();
         Report {
             unwilling: self.fitness.is_unwilling(),
             failing,
@@ -411,6 +420,7 @@ impl Monitor {
             }),
             dormant: those(&|group| self.leads_with_dormant_timers(group)),
             at_limits: AtLimits::among(notable.fsms(), &self.known, &self.fsms),
+            links: links::findings(linked.filter_map(|it| self.couriers.links_here(it))),
             is_short: self.fitness.has(Unfit::Disk),
             is_full: self.inbox.is_full(),
             zone: self.settings.file.zone.clone(),
@@ -467,6 +477,7 @@ impl Monitor {
         let (directory, now) = (self.known.directory(), self.known.time.seconds());
         let mut health = verdict::judge(&directory, &nodes, &survey);
         limits::add(&mut health, &survey);
+        links::add(&mut health, &survey);
         placement::add(&mut health, &directory, &survey);
         backups::add(&mut health, &directory, now);
         health.findings.extend(self.advice(&directory, &nodes));

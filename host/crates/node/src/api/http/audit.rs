@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use axum::http::request::Parts;
 use axum::response::Response;
-use coracle_client::{Code, ConfigChange, Grant};
-use coracle_driver::directory::{Deed, Scope};
+use coracle_client::{Code, ConfigChange, Grant, HookHosts};
+use coracle_driver::directory::{Deed, HookHost, Scope};
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::{Api, gate, request};
+use super::{Api, gate, links, request};
 use crate::access;
 use crate::api::admission::{Entrance, Needs};
 use crate::api::record::stored_target;
@@ -41,7 +41,10 @@ pub(super) async fn begin(
         from: gate::came(&parts.extensions).from.to_string(),
         operation: entrance.name.to_owned(),
         place: place_of(entrance.needs, caller, place),
-        target: stored_target(parts.uri.path(), subject(entrance.name, body).as_deref()),
+        target: stored_target(
+            parts.uri.path(),
+            subject(entrance.name, parts, body).as_deref(),
+        ),
         outcome: None,
     };
     let patience = if entrance.gated {
@@ -62,8 +65,8 @@ pub(super) async fn begin(
     }
 }
 
-/// What only the body names. It takes no value of a setting, which may be a secret.
-fn subject(operation: &str, body: &[u8]) -> Option<String> {
+/// What only the body or the query names. It takes no value of a setting, which may be a secret.
+fn subject(operation: &str, parts: &Parts, body: &[u8]) -> Option<String> {
     match operation {
         "createAccess" => {
             let grant: Grant = request::json(body).ok()?;
@@ -77,6 +80,13 @@ fn subject(operation: &str, body: &[u8]) -> Option<String> {
         "changeConfig" => {
             let change: ConfigChange = request::json(body).ok()?;
             Some(Vec::from_iter(change.set.into_keys()).join(", "))
+        }
+        "setLink" => links::subject(body),
+        "removeLink" | "removeSender" => links::removal_subject(&parts.uri),
+        "setHookHosts" => {
+            let list: HookHosts = request::json(body).ok()?;
+            let are_hosts = list.hosts.iter().all(|it| it.parse::<HookHost>().is_ok());
+            are_hosts.then(|| list.hosts.join(", "))
         }
         _ => None,
     }

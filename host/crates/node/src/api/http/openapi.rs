@@ -155,7 +155,8 @@ fn in_query(operation: &Operation, schemas: &mut SchemaGenerator) -> Vec<Value> 
 
 fn in_path(name: &str) -> Value {
     let pattern = match name {
-        "fsm" => FSM_NAME_PATTERN,
+        "fsm" | "sender" => FSM_NAME_PATTERN,
+        "link" => "^[A-Za-z0-9_.-]{1,64}$",
         "tenant" => NAME_PATTERN,
         "method" => "^[A-Za-z_][A-Za-z0-9_]{0,63}$",
         "sha256" | "digest" => "^[0-9a-f]{64}$",

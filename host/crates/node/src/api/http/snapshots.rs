@@ -30,6 +30,9 @@ use crate::api::{ApiError, Caller, OpenSnapshot};
 /// Time for what verifies or copies a whole snapshot.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(600);
 
+/// For work that grows with a file, unless the client names a time.
+const FILE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
+
 type Given<T> = Result<Path<T>, PathRejection>;
 
 pub(super) fn operations() -> Vec<Operation> {
@@ -169,7 +172,7 @@ async fn fetch(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let (name, index) = snapshot_of(path)?;
-    let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
+    let time = api.time_or(&headers, FILE_TIMEOUT)?;
     let slot = api.admission.download_slot(&name)?;
     let file = api.service().open_snapshot(name, index, time.deadline());
     let file = time.read(file).await?;
@@ -282,7 +285,7 @@ async fn finish_upload(
 ) -> Result<Json<UploadReceived>, ApiError> {
     let Path(upload) = path.map_err(|e| bad(e.to_string()))?;
     let upload = digest(&upload)?;
-    let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
+    let time = api.time_or(&headers, FILE_TIMEOUT)?;
     let finished = api.service().finish_image(upload);
     time.act(finished).await.map(Json)
 }
@@ -324,7 +327,7 @@ async fn restore(
     body: Bytes,
 ) -> Result<Json<Restored>, ApiError> {
     let name = request::fsm_name(name)?;
-    let time = api.time_or(&headers, ADMIN_TIMEOUT)?;
+    let time = api.time_or(&headers, FILE_TIMEOUT)?;
     let restore = request::json::<RestoreBody>(&body)?.try_into()?;
     let restored = api
         .service()

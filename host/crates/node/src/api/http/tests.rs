@@ -3,6 +3,7 @@
 mod access;
 mod clients;
 mod fake;
+mod links;
 mod openapi;
 mod operate;
 

@@ -14,6 +14,7 @@ use coracle_transport::identity::certificate_expiry;
 use crate::metrics::{GroupScene, Metrics, PeerScene, Scene, StoreScene};
 use crate::server::alarm::Alarm;
 use crate::server::consensus::Inbox;
+use crate::server::couriers::Couriers;
 use crate::server::fsms::Fsms;
 use crate::server::known::Known;
 use crate::server::library::Library;
@@ -35,6 +36,7 @@ pub(crate) struct Scraper {
     inbox: Inbox,
     peers: Arc<Peers>,
     fsms: Arc<Fsms>,
+    couriers: Arc<Couriers>,
     library: Arc<Library>,
     settings: Arc<Settings>,
     metrics: Arc<Metrics>,
@@ -42,13 +44,14 @@ pub(crate) struct Scraper {
 }
 
 impl Scraper {
-    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: &Parts, couriers: &Arc<Couriers>) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
             known: Arc::clone(&parts.known),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             fsms: Arc::clone(&parts.fsms),
+            couriers: Arc::clone(couriers),
             library: Arc::clone(&parts.library),
             settings: Arc::clone(&parts.settings),
             metrics: Arc::clone(&parts.metrics),
@@ -88,7 +91,10 @@ impl Scraper {
         let peers = peers.filter(|node| *node != self.node);
         let most = usize::try_from(self.settings.get().metrics.max_fsms).unwrap_or(usize::MAX);
         let named = first_fsms(&directory, most);
+        let led = named.iter().filter(|(_, group)| self.known.leads(*group));
+        let links = led.filter_map(|(_, group)| self.couriers.links_here(*group));
         Scene {
+            links: links.collect(),
             groups: self.group_scenes(&directory, statuses, &named),
             named,
             tenants: self.known.usage.with(|shares, _, _| {

@@ -12,6 +12,7 @@ use crate::metrics::Metrics;
 use crate::server::clocks::Clocks;
 use crate::server::consensus::Inbox;
 use crate::server::consensus::fitness::Fitness;
+use crate::server::couriers::Couriers;
 use crate::server::data::methods::timers_of;
 use crate::server::fsms::Fsms;
 use crate::server::known::Known;
@@ -30,19 +31,21 @@ pub(crate) struct Reporter {
     inbox: Inbox,
     peers: Arc<Peers>,
     fsms: Arc<Fsms>,
+    couriers: Arc<Couriers>,
     fitness: Arc<Fitness>,
     metrics: Arc<Metrics>,
     clocks: Arc<Clocks>,
 }
 
 impl Reporter {
-    pub(crate) fn new(parts: &Parts, clocks: &Arc<Clocks>) -> Arc<Self> {
+    pub(crate) fn new(parts: &Parts, clocks: &Arc<Clocks>, couriers: &Arc<Couriers>) -> Arc<Self> {
         Arc::new(Self {
             node: parts.node,
             known: Arc::clone(&parts.known),
             inbox: parts.inbox.clone(),
             peers: Arc::clone(&parts.peers),
             fsms: Arc::clone(&parts.fsms),
+            couriers: Arc::clone(couriers),
             fitness: Arc::clone(&parts.fitness),
             metrics: Arc::clone(&parts.metrics),
             clocks: Arc::clone(clocks),
@@ -88,6 +91,15 @@ impl Reporter {
             Some(timers)
         });
         report.timers = timers.collect();
+        let links = directory.fsms.iter().filter_map(|(_, fsm)| {
+            let mut links = self.couriers.links_here(fsm.group)?;
+            links
+                .outgoing
+                .iter_mut()
+                .for_each(|it| it.last_reason = None);
+            (!links.is_empty()).then_some(links)
+        });
+        report.links = links.collect();
         report.moves = moves(&directory);
         report.unfit = self.fitness.reasons();
         report.clock = self.clocks.clock_info();

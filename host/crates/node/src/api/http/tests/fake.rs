@@ -15,10 +15,11 @@ use coracle_driver::directory::{AccessToken, Role, Scope};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::links::FakeLinks;
 use crate::access;
 use crate::api::admission::unauthorized;
 use crate::api::{
-    AccessService, ApiError, Applied, AuthorityService, Caller, Future, LeaderAction,
+    AccessService, ApiError, Applied, AuthorityService, Caller, Future, LeaderAction, LinkService,
     MemberService, Message, OpenSnapshot, Queried, Service, SnapshotService, TenantService,
     TimeService,
 };
@@ -28,6 +29,7 @@ use crate::metrics::Metrics;
 #[derive(Debug)]
 pub(super) struct Fake {
     pub(super) events: Events,
+    pub(super) links: Arc<FakeLinks>,
     applies: AtomicU64,
     lose_answers: AtomicU64,
     unavailable: AtomicU64,
@@ -43,6 +45,7 @@ impl Default for Fake {
     fn default() -> Self {
         Self {
             events: Events::new(1, Arc::new(Metrics::new())),
+            links: Arc::default(),
             applies: AtomicU64::default(),
             lose_answers: AtomicU64::default(),
             unavailable: AtomicU64::default(),
@@ -159,6 +162,10 @@ impl Fake {
 }
 
 impl Service for Fake {
+    fn links(self: Arc<Self>) -> Arc<dyn LinkService> {
+        Arc::<FakeLinks>::clone(&self.links)
+    }
+
     fn apply(
         self: Arc<Self>,
         fsm: String,

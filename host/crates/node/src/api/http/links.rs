@@ -1,0 +1,253 @@
+//! The links of an fsm, and the hosts to which the hooks of a tenant may lead.
+
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, Uri};
+use axum::{Extension, Json};
+use bytes::Bytes;
+use coracle_client::{FsmLinks, HookHosts, SetLink, check_fsm_name, header};
+use coracle_contract::{MAX_LINK_NAME_BYTES, is_link_name};
+use coracle_driver::directory::{HookUrl, Role, Scope, tenant_of};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::operation::{CLUSTER_ADMIN, DEPLOY, Operation, READ, delete, get, post, put};
+use super::request::bad_request;
+use super::{Api, request, tenants};
+use crate::api::{ApiError, Caller};
+
+type Name = Result<Path<String>, PathRejection>;
+type LinkPath = Result<Path<(String, String)>, PathRejection>;
+type Listed = Result<Json<FsmLinks>, ApiError>;
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Removal {
+    /// Answer its backlog `unknown`. Without this, a link with a backlog stays.
+    #[serde(default)]
+    give_up: bool,
+}
+
+pub(super) fn operations() -> Vec<Operation> {
+    let (link, hosts) = (
+        "/v1/fsms/{fsm}/links/{link}",
+        "/v1/tenants/{tenant}/hook-hosts",
+    );
+    let of_fsms = [
+        get(READ, "/v1/fsms/{fsm}/links", list, "listLinks", "The links of an fsm in both directions, with their backlogs."),
+        put(DEPLOY, link, set, "setLink", "Makes or changes a link, or lets a held one go on. Also takes `write` on the receiver.").may_take::<SetLink>(),
+        delete(DEPLOY, link, remove, "removeLink", "Removes a link.").asks::<Removal>(),
+        post(DEPLOY, "/v1/fsms/{fsm}/links/{link}/retry", retry, "retryLink", "Tries the messages and dormant answers of a link again at once."),
+        delete(DEPLOY, "/v1/fsms/{fsm}/links/{link}/answers", drop_answers, "dropAnswers", "Drops the dormant answers of a link."),
+        delete(DEPLOY, "/v1/fsms/{fsm}/senders/{sender}/{link}", remove_sender, "removeSender", "Removes a link that leads to this fsm.").asks::<Removal>(),
+    ];
+    let of_tenants = [
+        get(
+            READ,
+            hosts,
+            hook_hosts,
+            "getHookHosts",
+            "Where the hooks of a tenant may lead.",
+        ),
+        put(
+            CLUSTER_ADMIN,
+            hosts,
+            set_hook_hosts,
+            "setHookHosts",
+            "Replaces the hosts to which the hooks of a tenant may lead.",
+        )
+        .takes::<HookHosts>()
+        .takes_settings(),
+    ];
+    let of_fsms = of_fsms.map(|it| it.headers(&[header::TIMEOUT]).answers::<FsmLinks>());
+    let of_tenants = of_tenants.map(Operation::answers::<HookHosts>);
+    of_fsms.into_iter().chain(of_tenants).collect()
+}
+
+async fn list(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    name: Name,
+    headers: HeaderMap,
+) -> Listed {
+    let (fsm, time) = (request::fsm_name(name)?, api.time(&headers)?);
+    let links = api.service().links().list(fsm, time.deadline());
+    Ok(shown_to(&caller, time.read(links).await?))
+}
+
+async fn set(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    path: LinkPath,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Listed {
+    let ((fsm, link), time) = (names(path)?, api.time(&headers)?);
+    let mut wanted: SetLink = request::json_or_default(&body)?;
+    if wanted.resend && wanted.give_up {
+        return Err(bad_request("choose either `resend` or `give_up`".into()));
+    }
+    if let Some(to) = wanted.to.take() {
+        if wanted.url.is_some() || wanted.secret.is_some() || wanted.ordered.is_some() {
+            let detail = "`url`, `secret` and `ordered` are for a hook: leave them out, or `to`";
+            return Err(bad_request(detail.into()));
+        }
+        let to = other_end(&fsm, &to)?;
+        caller.check_receiver(&to)?;
+        wanted.to = Some(to);
+    }
+    let service = api.service().links();
+    let links = service.link(caller.clone(), fsm, link, wanted, time.deadline());
+    Ok(shown_to(&caller, time.act(links).await?))
+}
+
+async fn remove(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    path: LinkPath,
+    headers: HeaderMap,
+    query: Result<Query<Removal>, QueryRejection>,
+) -> Listed {
+    let ((fsm, link), time) = (names(path)?, api.time(&headers)?);
+    let service = api.service().links();
+    let links = service.unlink(fsm, link, gives_up(query)?, time.deadline());
+    Ok(shown_to(&caller, time.act(links).await?))
+}
+
+async fn remove_sender(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    path: Result<Path<(String, String, String)>, PathRejection>,
+    headers: HeaderMap,
+    query: Result<Query<Removal>, QueryRejection>,
+) -> Listed {
+    let Path((fsm, sender, link)) = path.map_err(|it| bad_request(it.to_string()))?;
+    check_names(&fsm, &link)?;
+    let (sender, time) = (other_end(&fsm, &sender)?, api.time(&headers)?);
+    let service = api.service().links();
+    let links = service.unlink_sender(fsm, sender, link, gives_up(query)?, time.deadline());
+    Ok(shown_to(&caller, time.act(links).await?))
+}
+
+async fn retry(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    path: LinkPath,
+    headers: HeaderMap,
+) -> Listed {
+    let ((fsm, link), time) = (names(path)?, api.time(&headers)?);
+    let links = api.service().links().retry(fsm, link, time.deadline());
+    Ok(shown_to(&caller, time.act(links).await?))
+}
+
+async fn drop_answers(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    path: LinkPath,
+    headers: HeaderMap,
+) -> Listed {
+    let ((fsm, link), time) = (names(path)?, api.time(&headers)?);
+    let service = api.service().links();
+    let links = service.drop_answers(fsm, link, time.deadline());
+    Ok(shown_to(&caller, time.act(links).await?))
+}
+
+async fn hook_hosts(
+    State(api): State<Api>,
+    name: Name,
+    headers: HeaderMap,
+) -> Result<Json<HookHosts>, ApiError> {
+    let (tenant, time) = (tenants::given(name)?, api.time(&headers)?);
+    let hosts = api.service().links().hook_hosts(tenant, time.deadline());
+    time.read(hosts).await.map(Json)
+}
+
+async fn set_hook_hosts(
+    State(api): State<Api>,
+    name: Name,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<HookHosts>, ApiError> {
+    let (tenant, time) = (tenants::given(name)?, api.time(&headers)?);
+    let service = api.service().links();
+    let hosts = service.set_hook_hosts(tenant, request::json(&body)?, time.deadline());
+    time.act(hosts).await.map(Json)
+}
+
+fn names(path: LinkPath) -> Result<(String, String), ApiError> {
+    let Path((fsm, link)) = path.map_err(|it| bad_request(it.to_string()))?;
+    check_names(&fsm, &link)?;
+    Ok((fsm, link))
+}
+
+fn check_names(fsm: &str, link: &str) -> Result<(), ApiError> {
+    check_fsm_name(fsm).map_err(|it| bad_request(it.to_string()))?;
+    // A browser or a proxy would make the removal of the link `..` that of its fsm.
+    if is_link_name(link) && !matches!(link, "." | "..") {
+        return Ok(());
+    }
+    Err(bad_request(format!(
+        "{link:?} is not a name for a link: want 1 to {MAX_LINK_NAME_BYTES} of a-z, A-Z, 0-9, '_', '-', '.'"
+    )))
+}
+
+fn gives_up(query: Result<Query<Removal>, QueryRejection>) -> Result<bool, ApiError> {
+    let query = query.map_err(|it| bad_request(format!("the query: {it}")))?;
+    Ok(query.give_up)
+}
+
+/// The whole name of the fsm at the other end, which may be given without its tenant.
+fn other_end(fsm: &str, given: &str) -> Result<String, ApiError> {
+    check_fsm_name(given).map_err(|it| bad_request(it.to_string()))?;
+    let own = tenant_of(fsm);
+    match given.split_once('/').unwrap_or((own, given)) {
+        (tenant, _) if tenant != own => Err(bad_request(format!(
+            "a link stays within its tenant, and {given} is not of {own}"
+        ))),
+        (_, name) if fsm.contains('/') => Ok(format!("{own}/{name}")),
+        (_, name) => Ok(name.to_owned()),
+    }
+}
+
+/// Leaves out what tells of fsms that the caller may not read.
+///
+/// Whoever may deploy the fsm finds the senders and the reasons in its log anyway.
+fn shown_to(caller: &Caller, mut links: FsmLinks) -> Json<FsmLinks> {
+    let may_deploy = caller.may_deploy(&links.fsm);
+    let is_hidden = |fsm: &str| !caller.access.allows(Role::Read, &Scope::Fsm(fsm.into()));
+    for link in &mut links.outgoing {
+        if link.to.take_if(|it| is_hidden(it)).is_some() {
+            link.last_reason.take_if(|_| !may_deploy);
+            if let Some(error) = &mut link.last_error {
+                *error = "the last try has failed; whoever may read the receiver sees why".into();
+            }
+        }
+    }
+    for link in &mut links.incoming {
+        link.from.take_if(|it| !may_deploy && is_hidden(it));
+    }
+    Json(links)
+}
+
+/// What the audit trail keeps of the body of `setLink`. Of an address that is only the scheme, the host and the port.
+pub(super) fn subject(body: &[u8]) -> Option<String> {
+    let wanted: SetLink = request::json(body).ok()?;
+    let to = wanted.to.filter(|it| check_fsm_name(it).is_ok());
+    let url = wanted.url.and_then(|it| it.parse::<HookUrl>().ok());
+    let parts = [
+        to.map(|it| format!("to {it}")),
+        url.map(|it| format!("to {it}")),
+        wanted.secret.map(|_| "secret".into()),
+        wanted.resend.then(|| "resend".into()),
+        wanted.give_up.then(|| "give up".into()),
+    ];
+    let parts = Vec::from_iter(parts.into_iter().flatten());
+    (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+/// The same of the query with which a link is removed.
+pub(super) fn removal_subject(uri: &Uri) -> Option<String> {
+    gives_up(Query::try_from_uri(uri))
+        .ok()?
+        .then(|| "give up".into())
+}

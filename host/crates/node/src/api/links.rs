@@ -1,0 +1,91 @@
+//! What the HTTP layer asks of a node about links and hooks.
+
+use std::sync::Arc;
+
+use coracle_client::{FsmLinks, HookHosts, SetLink};
+use tokio::time::Instant;
+
+use super::service::not_served;
+use super::{Caller, Future};
+
+/// The links of fsms. Each change answers with the links that `fsm` has afterwards.
+///
+/// All names of fsms are whole, and both ends are of one tenant.
+#[expect(unused_variables, reason = "what is not served needs no arguments")]
+pub trait LinkService: Send + Sync {
+    /// As the fsm's leader has them.
+    fn list(self: Arc<Self>, fsm: String, deadline: Instant) -> Future<FsmLinks> {
+        not_served()
+    }
+
+    /// Makes or changes a link. Only the directory knows the receiver if `wanted` names none, so this must call
+    /// [`Caller::check_receiver`].
+    fn link(
+        self: Arc<Self>,
+        caller: Caller,
+        fsm: String,
+        link: String,
+        wanted: SetLink,
+        deadline: Instant,
+    ) -> Future<FsmLinks> {
+        not_served()
+    }
+
+    /// Removes a link on which `fsm` sends.
+    fn unlink(
+        self: Arc<Self>,
+        fsm: String,
+        link: String,
+        give_up: bool,
+        deadline: Instant,
+    ) -> Future<FsmLinks> {
+        not_served()
+    }
+
+    /// Removes a link that leads to `fsm`. If there is none, the error must not tell whether the sender exists.
+    fn unlink_sender(
+        self: Arc<Self>,
+        fsm: String,
+        sender: String,
+        link: String,
+        give_up: bool,
+        deadline: Instant,
+    ) -> Future<FsmLinks> {
+        not_served()
+    }
+
+    /// Has messages and dormant answers tried again at once.
+    fn retry(self: Arc<Self>, fsm: String, link: String, deadline: Instant) -> Future<FsmLinks> {
+        not_served()
+    }
+
+    /// Drops the dormant answers.
+    fn drop_answers(
+        self: Arc<Self>,
+        fsm: String,
+        link: String,
+        deadline: Instant,
+    ) -> Future<FsmLinks> {
+        not_served()
+    }
+
+    /// Where the hooks of a tenant may lead.
+    fn hook_hosts(self: Arc<Self>, tenant: String, deadline: Instant) -> Future<HookHosts> {
+        not_served()
+    }
+
+    /// Replaces that list.
+    fn set_hook_hosts(
+        self: Arc<Self>,
+        tenant: String,
+        hosts: HookHosts,
+        deadline: Instant,
+    ) -> Future<HookHosts> {
+        not_served()
+    }
+}
+
+/// That of a service which serves none of it.
+pub(super) struct NoLinks;
+
+impl LinkService for NoLinks {}

@@ -1,0 +1,168 @@
+//! The links of the fsms that this node leads. A follower that lags would show backlogs that are long gone.
+
+use coracle_client::{FsmLinks, LinkState, OutgoingLink};
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+
+use super::catalogue::{Catalogue, set};
+use super::labels::Fsm;
+
+/// The links of one fsm that have series of their own.
+const MAX_LABELLED_LINKS: usize = 16;
+
+/// The label that the others share.
+const OTHER: &str = "_other";
+
+/// Makes one value of that so far and that of a further link with the same label.
+type Fold = fn(u64, &OutgoingLink) -> u64;
+
+const GAUGES: [(&str, &str, Fold); 7] = [
+    (
+        "link_backlog_messages",
+        "Messages that wait for their outcome",
+        |sum, it| sum + it.backlog,
+    ),
+    (
+        "link_backlog_bytes",
+        "What the backlog takes of the queue",
+        |sum, it| sum + it.backlog_bytes,
+    ),
+    (
+        "link_backlog_age_seconds",
+        "Age of the oldest message in the backlog",
+        |most, it| most.max(it.age_ms.unwrap_or(0) / 1000),
+    ),
+    (
+        "link_full",
+        "1 while commands wait for room in the queue",
+        |any, it| any | u64::from(it.full),
+    ),
+    (
+        "link_held",
+        "1 while the sender holds the link",
+        |any, it| any | u64::from(it.state == LinkState::Held),
+    ),
+    ("link_failing", "1 if the last try has failed", |any, it| {
+        any | u64::from(it.last_error.is_some())
+    }),
+    (
+        "link_dormant_answers",
+        "Answers whose method has run without success",
+        |sum, it| sum + it.dormant_answers,
+    ),
+];
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct Link {
+    fsm: String,
+    link: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct LinkOutcome {
+    fsm: String,
+    link: String,
+    outcome: String,
+}
+
+#[derive(Debug)]
+pub(super) struct Links {
+    gauges: [(Family<Link, Gauge>, Fold); GAUGES.len()],
+    outcomes: Family<LinkOutcome, Counter>,
+    held_incoming: Family<Fsm, Gauge>,
+}
+
+impl Links {
+    pub(super) fn new(c: &mut Catalogue) -> Self {
+        Self {
+            gauges: GAUGES.map(|(name, help, fold)| (c.gauges(name, help), fold)),
+            outcomes: c.counters(
+                "link_messages",
+                "Messages that have ended, since the link was made",
+            ),
+            held_incoming: c.gauges(
+                "link_held_incoming",
+                "Links that the fsm holds as their receiver",
+            ),
+        }
+    }
+
+    pub(super) fn show(&self, led: &[FsmLinks]) {
+        self.gauges.iter().for_each(|(family, _)| family.clear());
+        self.outcomes.clear();
+        self.held_incoming.clear();
+        for links in led {
+            for (at, link) in links.outgoing.iter().enumerate() {
+                let label = if at < MAX_LABELLED_LINKS {
+                    link.name.as_str()
+                } else {
+                    OTHER
+                };
+                self.add(&links.fsm, label, link);
+            }
+            let held = links
+                .incoming
+                .iter()
+                .filter(|it| it.state == LinkState::Held);
+            let fsm = links.fsm.clone();
+            set(&self.held_incoming, &Fsm { fsm }, held.count() as u64);
+        }
+    }
+
+    fn add(&self, fsm: &str, label: &str, link: &OutgoingLink) {
+        let labels = Link {
+            fsm: fsm.into(),
+            link: label.into(),
+        };
+        for (family, fold) in &self.gauges {
+            let so_far = family.get_or_create(&labels).get().unsigned_abs();
+            set(family, &labels, fold(so_far, link));
+        }
+        for (outcome, count) in &link.outcomes {
+            let labels = LinkOutcome {
+                fsm: fsm.into(),
+                link: label.into(),
+                outcome: outcome.clone(),
+            };
+            self.outcomes.get_or_create(&labels).inc_by(*count);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metrics::{Metrics, Scene};
+
+    #[test]
+    fn links_beyond_the_limit_share_a_series_and_none_outlives_its_link() {
+        let mut links = FsmLinks::default();
+        links.fsm = "bank".into();
+        for number in 0..MAX_LABELLED_LINKS + 3 {
+            let mut link = OutgoingLink::default();
+            (link.name, link.backlog, link.age_ms) = (format!("l{number}"), 2, Some(7000));
+            link.outcomes.insert("ok".into(), 5);
+            links.outgoing.push(link);
+        }
+        let metrics = Metrics::new();
+        let text = metrics.encode(&Scene {
+            links: vec![links],
+            ..Scene::default()
+        });
+        for line in [
+            r#"coracle_link_backlog_messages{fsm="bank",link="l0"} 2"#,
+            r#"coracle_link_backlog_messages{fsm="bank",link="_other"} 6"#,
+            r#"coracle_link_backlog_age_seconds{fsm="bank",link="_other"} 7"#,
+            r#"coracle_link_messages_total{fsm="bank",link="_other",outcome="ok"} 15"#,
+        ] {
+            assert!(text.lines().any(|it| it == line), "{line}");
+        }
+        assert_eq!(
+            text.matches("coracle_link_full{").count(),
+            MAX_LABELLED_LINKS + 1
+        );
+        assert!(!metrics.encode(&Scene::default()).contains("bank"));
+    }
+}

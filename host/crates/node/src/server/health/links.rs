@@ -1,0 +1,170 @@
+//! What `coracle health` says of links that do not move.
+
+use std::time::Duration;
+
+use coracle_client::{Condition, Finding, FsmLinks, Health, IncomingLink, LinkState, OutgoingLink};
+
+use super::Survey;
+
+/// Findings about links that a node names.
+const MAX_NAMED: usize = 16;
+
+/// A backlog is named once its oldest message has waited so long. The alert has the same.
+const OLD_BACKLOG: Duration = Duration::from_secs(300);
+
+/// What is wrong with the links of the fsms that a node leads.
+pub(super) fn findings(led: impl Iterator<Item = FsmLinks>) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for links in led {
+        let fsm = links.fsm.as_str();
+        let outgoing = links
+            .outgoing
+            .iter()
+            .flat_map(|it| [of_queue(fsm, it), of_answers(fsm, it)]);
+        let incoming = links.incoming.iter().map(|it| of_receiver(fsm, it));
+        found.extend(outgoing.chain(incoming).flatten().enumerate());
+    }
+    // The first of each fsm come first, so that one with many links hides no other.
+    found.sort_by_key(|(turn, _)| *turn);
+    let rest = found.len().saturating_sub(MAX_NAMED);
+    let rest = (rest > 0).then(|| {
+        let problem = format!("further problems with links: {rest}");
+        finding(problem, "`coracle status` lists all links".into())
+    });
+    let named = found.into_iter().take(MAX_NAMED).map(|(_, it)| it);
+    named.chain(rest).collect()
+}
+
+/// Adds what the leaders have found.
+pub(super) fn add(health: &mut Health, survey: &Survey) {
+    for finding in survey.values().flat_map(|it| &it.links) {
+        health.condition = health.condition.max(finding.condition);
+        health.findings.push(finding.clone());
+    }
+}
+
+fn finding(problem: String, remedy: String) -> Finding {
+    Finding::new(Condition::Degraded, problem, remedy).with_lasting(true)
+}
+
+fn of_queue(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
+    let name = &link.name;
+    let age = Duration::from_millis(link.age_ms.unwrap_or(0));
+    let (state, remedy) = if link.state == LinkState::Held {
+        // In a copy, linking by the name alone would lead to the original's receiver.
+        let remedy = match link.to.is_none() && link.origin.is_none() {
+            true => format!(
+                "name its receiver with --to or --url of `coracle fsm link {fsm} {name}`, or unlink it"
+            ),
+            false => relinking(fsm, name),
+        };
+        ("is held", remedy)
+    } else if link.full {
+        let remedy = format!(
+            "commands that send on it have to wait; `coracle fsm links {fsm}` shows whether it drains, and `--queue-bytes` of \
+             `coracle fsm link` makes room"
+        );
+        ("has a full queue", remedy)
+    } else if age >= OLD_BACKLOG {
+        let remedy = format!(
+            "see to its receiver, and run `coracle fsm link {fsm} {name} --retry`; `--give-up` answers its messages `unknown`"
+        );
+        ("is behind", remedy)
+    } else {
+        return None;
+    };
+    let mut problem = format!("{fsm}: its link {name} {state}");
+    if link.backlog > 0 {
+        problem += &format!(
+            ", with a backlog of {} that is {} s old",
+            link.backlog,
+            age.as_secs()
+        );
+    }
+    if let Some(error) = &link.last_error {
+        problem += &format!(": {error}");
+    }
+    Some(finding(problem, remedy))
+}
+
+fn of_answers(fsm: &str, link: &OutgoingLink) -> Option<Finding> {
+    let (name, count) = (&link.name, link.dormant_answers);
+    (count > 0).then(|| {
+        finding(
+            format!("{fsm}: its link {name} has dormant answers: {count}"),
+            format!("`coracle fsm show {fsm}` says why; mend that, and run `coracle fsm link {fsm} {name} --retry`"),
+        )
+    })
+}
+
+fn of_receiver(fsm: &str, link: &IncomingLink) -> Option<Finding> {
+    let (sender, name) = (link.from.as_ref()?, &link.name);
+    (link.state == LinkState::Held).then(|| {
+        finding(
+            format!("{fsm}: the link {name} from {sender} is held"),
+            format!(
+                "{}; in a copy, `coracle fsm unlink {fsm} {name} --from {sender}` ends it",
+                relinking(sender, name)
+            ),
+        )
+    })
+}
+
+fn relinking(fsm: &str, link: &str) -> String {
+    format!("`coracle fsm link {fsm} {link}` lets it go on, or says what may be lost or doubled")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An fsm with a busy link that is well but for the change.
+    fn sender(fsm: &str, change: fn(&mut OutgoingLink)) -> FsmLinks {
+        let (mut links, mut link) = (FsmLinks::default(), OutgoingLink::default());
+        (link.name, link.state) = ("out".into(), LinkState::Open);
+        (link.backlog, link.age_ms, link.answers) = (3, Some(299_999), 1);
+        link.last_reason = Some("a machine's words".into());
+        change(&mut link);
+        (links.fsm, links.outgoing) = (fsm.into(), vec![link]);
+        links
+    }
+
+    fn problems<const N: usize>(led: [FsmLinks; N]) -> Vec<String> {
+        let found = findings(led.into_iter());
+        assert!(found.iter().all(|it| it.lasting));
+        found.into_iter().map(|it| it.problem).collect()
+    }
+
+    #[test]
+    fn each_trouble_is_named_and_a_busy_link_is_not() {
+        let (mut receiver, mut end) = (sender("e", |_| {}), IncomingLink::default());
+        (end.from, end.name, end.state) = (Some("a".into()), "in".into(), LinkState::Held);
+        receiver.incoming.push(end);
+        let led = [
+            sender("a", |it| (it.state, it.backlog) = (LinkState::Held, 0)),
+            sender("b", |it| it.full = true),
+            sender("c", |it| {
+                (it.age_ms, it.last_error) = (Some(300_000), Some("no leader".into()))
+            }),
+            sender("d", |it| it.dormant_answers = 1),
+            receiver,
+        ];
+        let wanted = [
+            "a: its link out is held",
+            "b: its link out has a full queue, with a backlog of 3 that is 299 s old",
+            "c: its link out is behind, with a backlog of 3 that is 300 s old: no leader",
+            "d: its link out has dormant answers: 1",
+            "e: the link in from a is held",
+        ];
+        assert_eq!(problems(led), wanted);
+    }
+
+    #[test]
+    fn an_fsm_with_many_links_hides_no_other() {
+        let [mut many, one] = ["many", "one"].map(|fsm| sender(fsm, |it| it.full = true));
+        many.outgoing = vec![many.outgoing[0].clone(); MAX_NAMED + 4];
+        let found = problems([many, one]);
+        assert!(found[1].starts_with("one: "));
+        assert_eq!(found[MAX_NAMED..], ["further problems with links: 5"]);
+    }
+}
