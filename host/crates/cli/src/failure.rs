@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use coracle_client::{ClientError, Code, Outcome, Problem};
-use coracle_contract::printable;
+use coracle_client::{ClientError, Code, Outcome, Problem, exact_code};
+use coracle_contract::{LINK_TOPIC_PREFIX, printable};
 use serde_json::{Map, Value};
 
 use super::console;
@@ -274,6 +274,10 @@ fn remedy(error: &ClientError) -> Option<String> {
                 "the token is that in CORACLE_TOKEN, or that of the context: see `coracle context list`; \
                  `coracle token create access` makes another one"
             }
+            _ if waits_for_queue(problem) => {
+                "the queue of that link is full, so the command had no effect: try again, or call with --wait; \
+                 `coracle fsm links` shows whether the queue drains"
+            }
             // Most details say what to look at.
             _ if problem.detail.contains('`') => return None,
             Code::NotFound => "see `coracle fsm list` and `coracle plugin list`",
@@ -288,6 +292,11 @@ fn remedy(error: &ClientError) -> Option<String> {
     Some(text.to_owned())
 }
 
+fn waits_for_queue(problem: &Problem) -> bool {
+    let topic = problem.reply.as_deref().unwrap_or_default();
+    problem.exact_code() == exact_code::NOT_YET && topic.starts_with(LINK_TOPIC_PREFIX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -298,6 +307,16 @@ mod tests {
 
     fn problem(code: Code) -> ClientError {
         ClientError::Problem(Box::new(Problem::new(code, "detail")))
+    }
+
+    #[test]
+    fn a_command_that_waits_for_a_queue_is_told_so() {
+        let hint = |topic: &str| {
+            let problem = Problem::refused(topic.into()).with_exact_code(exact_code::NOT_YET);
+            remedy(&ClientError::Problem(Box::new(problem)))
+        };
+        assert!(hint("coracle/links/savings").unwrap().contains("is full"));
+        assert_eq!(hint("jobs"), None);
     }
 
     #[test]

@@ -16,8 +16,9 @@ use coracle_contract as contract;
 
 use super::failure::Exit;
 use super::restore::awaiting;
+use super::restore::links::warn_of_held;
 use super::{
-    Failure, Global, console, members, methods, placement, plan, plugin, progress, rollback,
+    Failure, Global, console, links, members, methods, placement, plan, plugin, progress, rollback,
     snapshot, times, verification,
 };
 
@@ -29,13 +30,22 @@ pub(super) enum Fsm {
     CreateMany(many::CreateMany),
     /// List the fsms
     List,
-    /// Show one fsm, with its replicas, methods and timers
+    /// Show one fsm, with its replicas, methods, timers and links
     Show {
         /// The fsm
         name: String,
     },
     /// Show the limits of an fsm, or change them while it runs
     Limits(Limits),
+    /// Let an fsm send to another fsm or to a hook; change that link, retry it, or let a held one go on
+    Link(links::Link),
+    /// Remove a link
+    Unlink(links::Unlink),
+    /// List the links of an fsm in both directions, with their backlogs and last errors
+    Links {
+        /// The fsm
+        name: String,
+    },
     /// List the upgrades, restores and rollbacks of an fsm, and the ways back that are open
     History {
         /// The fsm
@@ -240,6 +250,9 @@ impl SkipEntry {
         let (index, force) = (*index, *force);
         let label = format!("skipping entry {index} of {name}");
         let skipped = progress::during(&label, client.skip(name, Skip { index, force })).await?;
+        if force {
+            warn_of_held(client, name).await;
+        }
         if global.json() {
             return console::json(&skipped);
         }
@@ -322,6 +335,9 @@ impl Fsm {
             }
             Self::Show { name } => show(&client, name, global).await,
             Self::Limits(limits) => limits.run(&client, global).await,
+            Self::Link(link) => link.run(&client, global).await,
+            Self::Unlink(unlink) => unlink.run(&client, global).await,
+            Self::Links { name } => links::list(&client, name, global).await,
             Self::History { name } => rollback::history(&client, name, global).await,
             Self::Rollback(rollback) => rollback.run(&client, global).await,
             Self::Place(place) => place.run(&client, global).await,
@@ -471,8 +487,10 @@ impl Create {
             fresh: true,
         };
         let label = format!("restoring {}", self.name);
-        match progress::during(&label, client.restore(&self.name, restore)).await {
+        let restored = client.restore_sized(&self.name, restore, image.bytes);
+        match progress::during(&label, restored).await {
             Ok(_) => {
+                warn_of_held(client, &self.name).await;
                 low.iter().for_each(|warning| console::say(warning));
                 // It was waiting when it was created.
                 Ok(client.get_fsm(&self.name).await.unwrap_or(info))
@@ -647,8 +665,15 @@ async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failur
         Some(_) => client.fsm(name).tables().await.ok(),
         None => None,
     };
+    let links = match found {
+        Some(_) => client.links(name).await.ok().filter(|it| !it.is_empty()),
+        None => None,
+    };
     if global.json() {
         let mut shown = serde_json::json!(info);
+        if let Some(links) = links {
+            shown["links"] = serde_json::json!(links);
+        }
         if let Some(replicas) = replicas {
             shown["placement"] = serde_json::json!(replicas);
         }
@@ -674,6 +699,8 @@ async fn show(client: &Client, name: &str, global: &Global) -> Result<(), Failur
     lines.extend(tables.iter().flatten().map(methods::table_line));
     lines.push(methods::summary(&timers));
     lines.extend(methods::warning(&timers).map(|it| format!("warning: {it}")));
+    let links = links.as_ref().and_then(links::listing::of_fsm);
+    lines.extend(links.map(|it| format!("\n{it}")));
     console::data(&format!("\n{}", lines.join("\n")))
 }
 

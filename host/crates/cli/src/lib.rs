@@ -29,6 +29,7 @@ mod help;
 mod history;
 mod init;
 mod leader;
+mod links;
 mod local;
 mod log;
 mod manuals;

@@ -151,7 +151,11 @@ pub(super) fn lines(entry: &Entry, calls: &[Call]) -> Vec<String> {
         lines.extend(effects.map(|it| line("-", &format!("  {}", effect_text(it)))));
     };
     match content {
-        Content::Other(_) if are_timers(calls) => {
+        Content::Other(text) => {
+            // The receipts of a link have an outcome of their own, and fire their answers.
+            if !are_timers(calls) {
+                add(calls.first(), "-", &text);
+            }
             for (call, timer) in calls
                 .iter()
                 .filter_map(|it| Some(it).zip(it.timer.as_ref()))
@@ -163,7 +167,6 @@ pub(super) fn lines(entry: &Entry, calls: &[Call]) -> Vec<String> {
                 );
             }
         }
-        Content::Other(text) => add(calls.first(), "-", &text),
         Content::Commands(batch) => {
             for at in 0..batch.len() {
                 let who = batch.caller(at).map_or("-".to_owned(), words::text);
@@ -187,14 +190,16 @@ fn object(entry: &Entry, calls: &[Call]) -> Map<String, Value> {
     match content {
         Content::Other(text) => {
             object.insert("text".into(), text.into());
-            if are_timers(calls) {
+            let (timers, own): (Vec<_>, Vec<_>) = calls.iter().partition(|it| it.timer.is_some());
+            if !timers.is_empty() {
                 let timer = |call: &Call| {
                     let mut timer = Map::new();
                     call.members(&mut timer);
                     Value::Object(timer)
                 };
-                object.insert("timers".into(), calls.iter().map(timer).collect());
-            } else if let Some(call) = calls.first() {
+                object.insert("timers".into(), timers.into_iter().map(timer).collect());
+            }
+            if let Some(call) = own.first() {
                 call.members(&mut object);
             }
         }

@@ -143,6 +143,7 @@ pub(super) fn replay_lines(replay: &Replayed) -> Vec<String> {
         ("outcomes of timers", &replay.fired_timers),
         ("pending timers", &replay.pending_timers),
         ("events", &replay.events),
+        ("messages sent", &replay.sends),
     ] {
         lines.extend(found.iter().flat_map(|it| differing(what, it)));
     }

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
 use super::times::moment;
-use super::{Failure, Global, console, placement};
+use super::{Failure, Global, console, links, placement};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -24,6 +24,7 @@ APPLIED must have the same CHAIN. With -o json it prints the status of the first
 and in `nodes` the answer of each endpoint. Below the nodes it says which features are in use, and
 for which nodes the others wait. Below the fsms it names those that move, with the reason, and those
 whose state cannot be exported. An fsm is `elsewhere` if no node that answers has a replica of it.
+Links are listed with their backlogs, and with their last errors if the sender's leader answers.
 
 Example:
   coracle status --endpoint http://127.0.0.1:7401")]
@@ -196,6 +197,9 @@ pub(super) fn text(views: &[View]) -> String {
     let newest = reports().max_by_key(|it| (it.term, it.leader == Some(it.node)));
     if let Some(report) = newest.filter(|it| !it.moves.is_empty()) {
         text = format!("{text}\n\n{}", placement::moves(&report.moves));
+    }
+    if let Some(links) = links::listing::of_cluster(reports()) {
+        text = format!("{text}\n\n{links}");
     }
     for report in reports() {
         for it in &report.unfit {

@@ -7,6 +7,7 @@ use coracle_client::{Client, Code, SetSigners, SetTenant, TenantInfo, TenantList
 use coracle_contract::Limits;
 
 use super::failure::Exit;
+use super::links::hosts::Hosts;
 use super::{Failure, Global, console};
 
 #[derive(Debug, Subcommand)]
@@ -35,6 +36,8 @@ pub(super) enum Tenant {
         #[arg(value_name = "SIGNER")]
         signers: Vec<String>,
     },
+    /// Show or change the hosts to which the hooks of a tenant may lead
+    Hooks(Hosts),
     /// Remove a tenant that has no fsm, with its access tokens
     Remove {
         /// The tenant
@@ -50,6 +53,7 @@ The fsms of the tenant `shop` are called shop/NAME. What names no tenant belongs
   memory_bytes         the limits memory_bytes of its fsms together
   snapshot_bytes       the limits snapshot_bytes of its fsms together
   store_bytes          the limits store_bytes of its fsms together
+  message_bytes        the sizes of the queues of its links together
   commands_per_second  commands and queries, on each node
   fuel_per_second      what they cost, on each node
   weight               its part of a busy node: with 2 it gets twice as much as others
@@ -115,6 +119,7 @@ impl Tenant {
                 let changed = client.set_signers(name, &SetSigners { signers }).await?;
                 print(vec![changed], global, true)
             }
+            Self::Hooks(hosts) => hosts.run(&client, global).await,
             Self::Remove { name } => {
                 let removed = client.remove_tenant(name).await?;
                 if global.json() {

@@ -1,0 +1,82 @@
+//! `coracle tenant hooks`: where the hooks of a tenant may lead.
+
+use clap::Args;
+use coracle_client::Client;
+use coracle_contract::printable;
+use coracle_driver::directory::HookHost;
+
+use crate::failure::Exit;
+use crate::{Failure, Global, console};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Prints the list, which is empty at first. Only the cluster's admin may change it. A name must lead to
+a global address; one that is private or local must be listed as IP:PORT. Messages to a host that you
+remove wait in their queue. Fsms that name no tenant belong to `default`.
+
+Examples:
+  coracle tenant hooks default --allow pay.example
+  coracle tenant hooks shop --allow 10.0.0.8:8080 --remove pay.example")]
+pub(crate) struct Hosts {
+    /// The tenant
+    name: String,
+    /// Add these to the list: HOST or HOST:PORT
+    #[arg(long, value_name = "HOST", num_args = 1.., value_delimiter = ',')]
+    allow: Vec<HookHost>,
+    /// Take these off the list
+    #[arg(long, value_name = "HOST", num_args = 1.., value_delimiter = ',')]
+    remove: Vec<HookHost>,
+}
+
+impl Hosts {
+    pub(crate) async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
+        let name = &self.name;
+        let mut list = client.hook_hosts(name).await?;
+        if !self.allow.is_empty() || !self.remove.is_empty() {
+            self.change(&mut list.hosts)?;
+            list = client.set_hook_hosts(name, &list).await?;
+        }
+        if global.json() {
+            return console::json(&list);
+        }
+        if list.hosts.is_empty() {
+            console::say(&format!("no host is listed for the hooks of {name}"));
+        }
+        list.hosts
+            .iter()
+            .try_for_each(|it| console::data(&printable(it)))
+    }
+
+    fn change(&self, hosts: &mut Vec<String>) -> Result<(), Failure> {
+        let removed = Vec::from_iter(self.remove.iter().map(HookHost::to_string));
+        // After a typing error, the admin would believe that the host is off the list.
+        if let Some(host) = removed.iter().find(|it| !hosts.contains(it)) {
+            let text = format!("{host} is not on the list, which stays as it was");
+            let hint = format!("see `coracle tenant hooks {}`", self.name);
+            return Err(Failure::new(Exit::NotFound, text).hint(&hint));
+        }
+        hosts.extend(self.allow.iter().map(HookHost::to_string));
+        hosts.retain(|it| !removed.contains(it));
+        hosts.sort();
+        hosts.dedup();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_hosts_stay_and_only_a_listed_one_can_be_removed() {
+        let change = Hosts {
+            name: "shop".into(),
+            allow: vec!["c.example".parse().unwrap()],
+            remove: vec!["A.example".parse().unwrap()],
+        };
+        let mut hosts = vec!["a.example".to_owned(), "b.example".to_owned()];
+        change.change(&mut hosts).unwrap();
+        assert_eq!(hosts, ["b.example", "c.example"]);
+        assert_eq!(change.change(&mut hosts).unwrap_err().exit, Exit::NotFound);
+    }
+}

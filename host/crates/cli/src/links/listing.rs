@@ -1,0 +1,186 @@
+//! Links as people read them: tables, and below those what needs a person.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use coracle_client::{FsmLinks, IncomingLink, LinkState, OutgoingLink, StatusReport};
+use coracle_contract::printable;
+
+use crate::{console, times};
+
+const OUTGOING: [&str; 9] = [
+    "SENDER", "LINK", "TO", "STATE", "SENT", "BACKLOG", "BYTES", "AGE", "ANSWERS",
+];
+const INCOMING: [&str; 5] = ["RECEIVER", "LINK", "FROM", "STATE", "RECEIVED"];
+
+/// Both directions of one fsm; none if it has no links.
+pub(crate) fn of_fsm(links: &FsmLinks) -> Option<String> {
+    let incoming = links.incoming.iter().map(|it| incoming_row(&links.fsm, it));
+    paragraphs(&[
+        table(&OUTGOING, outgoing_rows(links)),
+        table(&INCOMING, incoming),
+        notes(links).join("\n"),
+    ])
+}
+
+/// Each link once, as the leader of its sender has it, or else the replica that has applied most.
+pub(crate) fn of_cluster<'a>(reports: impl Iterator<Item = &'a StatusReport>) -> Option<String> {
+    let mut all = Vec::new();
+    for report in reports {
+        for links in &report.links {
+            let at = report.fsms.binary_search_by(|it| it.name.cmp(&links.fsm));
+            let fsm = at.ok().map(|at| &report.fsms[at]);
+            let rank = fsm.map(|it| (it.term, it.leader == Some(report.node), it.applied_index));
+            all.push((rank, links));
+        }
+    }
+    all.sort_by_key(|(rank, _)| *rank);
+    let mut best = BTreeMap::new();
+    for (_, links) in all {
+        best.insert(&links.fsm, links);
+    }
+    paragraphs(&[
+        table(&OUTGOING, best.values().copied().flat_map(outgoing_rows)),
+        Vec::from_iter(best.values().copied().flat_map(notes)).join("\n"),
+    ])
+}
+
+fn paragraphs(all: &[String]) -> Option<String> {
+    let filled = Vec::from_iter(all.iter().map(String::as_str).filter(|it| !it.is_empty()));
+    (!filled.is_empty()).then(|| filled.join("\n\n"))
+}
+
+/// Empty without rows.
+fn table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    let head = head.iter().map(|it| (*it).to_owned()).collect();
+    let rows = Vec::from_iter(std::iter::once(head).chain(rows));
+    match rows.len() {
+        1 => String::new(),
+        _ => console::table(&rows),
+    }
+}
+
+fn outgoing_rows(links: &FsmLinks) -> impl Iterator<Item = Vec<String>> {
+    links.outgoing.iter().map(|link| {
+        let to = link.to.as_deref().or(link.origin.as_deref());
+        let age = link.age_ms.map(Duration::from_millis).map(times::span);
+        vec![
+            links.fsm.clone(),
+            link.name.clone(),
+            to.unwrap_or(if link.hook { "(hook)" } else { "-" }).into(),
+            link.state.to_string(),
+            link.sent.to_string(),
+            link.backlog.to_string(),
+            format!("{}/{}", link.backlog_bytes, link.queue_bytes),
+            age.unwrap_or_else(|| "-".into()),
+            link.answers.to_string(),
+        ]
+    })
+}
+
+fn incoming_row(fsm: &str, link: &IncomingLink) -> Vec<String> {
+    vec![
+        fsm.into(),
+        link.name.clone(),
+        link.from.as_deref().unwrap_or("-").into(),
+        link.state.to_string(),
+        link.received.to_string(),
+    ]
+}
+
+fn notes(links: &FsmLinks) -> Vec<String> {
+    let fsm = &links.fsm;
+    let outgoing = links.outgoing.iter().flat_map(|it| notes_of(fsm, it));
+    let held = links
+        .incoming
+        .iter()
+        .filter(|it| it.state == LinkState::Held);
+    let held = held.filter_map(|link| {
+        let (sender, name) = (link.from.as_ref()?, &link.name);
+        Some(format!(
+            "warning: link {name} of {sender} is held by {fsm}; {}",
+            relinking(sender, name)
+        ))
+    });
+    let all = outgoing.chain(held);
+    all.map(|it| printable(&it).into_owned()).collect()
+}
+
+fn notes_of(fsm: &str, link: &OutgoingLink) -> Vec<String> {
+    let (name, dormant) = (&link.name, link.dormant_answers);
+    let why = match link.hold_reason.as_deref() {
+        Some("restored") => ", since its sender may have gone back in time",
+        Some("rejected") => ", since its receiver may have seen other messages",
+        _ => "",
+    };
+    // In a copy, linking by the name alone would lead to the original's receiver.
+    let remedy = match link.to.is_none() && link.origin.is_none() {
+        true => format!(
+            "name its receiver with --to or --url of `coracle fsm link {fsm} {name}`, or unlink it"
+        ),
+        false => relinking(fsm, name),
+    };
+    let warnings = [
+        (link.state == LinkState::Held).then(|| format!("is held{why}; {remedy}")),
+        link.full.then(|| "has a full queue, so commands that send on it have to wait".into()),
+        link.last_error.as_ref().map(|it| format!("has failed at its last try: {it}")),
+        (dormant > 0).then(|| {
+            format!("has dormant answers: {dormant}; `coracle fsm link {fsm} {name} --retry` tries them again")
+        }),
+    ];
+    let warnings = warnings.into_iter().flatten();
+    let warnings = warnings.map(|it| format!("warning: link {name} of {fsm} {it}"));
+    let reason = link.last_reason.iter().map(|reason| {
+        let outcomes = link.outcomes.iter().filter(|(_, count)| **count > 0);
+        let outcomes = Vec::from_iter(outcomes.map(|(word, count)| format!("{count} {word}")));
+        format!(
+            "link {name} of {fsm}: {}; the last reason: {reason}",
+            outcomes.join(", ")
+        )
+    });
+    warnings.chain(reason).collect()
+}
+
+fn relinking(fsm: &str, link: &str) -> String {
+    format!("`coracle fsm link {fsm} {link}` lets it go on, or says what may be lost or doubled")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn failing(error: &str) -> FsmLinks {
+        let (mut links, mut link) = (FsmLinks::default(), OutgoingLink::default());
+        (link.name, link.to, link.state) = ("out".into(), Some("b".into()), LinkState::Open);
+        (link.sent, link.backlog, link.age_ms) = (9, 2, Some(61_500));
+        (link.backlog_bytes, link.queue_bytes) = (600, 1024);
+        link.last_error = Some(error.into());
+        (links.fsm, links.outgoing) = ("a".into(), vec![link]);
+        links
+    }
+
+    #[test]
+    fn a_link_has_its_backlog_and_an_error_that_gives_the_terminal_no_orders() {
+        assert_eq!(of_fsm(&FsmLinks::default()), None);
+        assert_eq!(
+            of_fsm(&failing("x\n\u{1b}[2J")).unwrap(),
+            "SENDER  LINK  TO  STATE  SENT  BACKLOG  BYTES     AGE    ANSWERS\n\
+             a       out   b   open   9     2        600/1024  1m 1s  0\n\n\
+             warning: link out of a has failed at its last try: x\\n\\u{1b}[2J"
+        );
+    }
+
+    #[test]
+    fn the_status_shows_a_link_as_its_leader_has_it() {
+        let reports: [StatusReport; 3] = [1, 2, 3].map(|node| {
+            let fsm = json!({"name": "a", "group": 1, "state": "running", "leader": 2, "term": 1, "plugin": "",
+                "applied_index": node, "first_index": 1, "snapshot_index": 0, "chain": "", "chains": []});
+            let links = failing(&format!("n{node}"));
+            let report = json!({"node": node, "leader": 1, "term": 1, "fsms": [fsm], "links": [links]});
+            serde_json::from_value(report).unwrap()
+        });
+        assert_eq!(of_cluster(reports.iter()), of_fsm(&failing("n2")));
+    }
+}
