@@ -197,6 +197,42 @@ test("timers are counted, and one that failed is named", async (t) => {
   }
 });
 
+test("a link is listed at both of its ends", async (t) => {
+  await cluster.run("fsm create inbox probe");
+  await cluster.run("fsm link probe out --to inbox");
+  const ui = await open(t, browser, await cluster.link());
+  await ui.go("fsms/probe/links");
+  await ui.sees("out inbox open 0 0 B of 16 MiB", ui.part("Outgoing"));
+  await ui.inspect("links");
+  await ui.go("fsms/inbox/links");
+  await ui.sees("out probe open 0", ui.part("Incoming"));
+});
+
+test("a link that does not move shows why as text, and can be retried or given up", async (t) => {
+  const ui = await open(t, browser, await cluster.link());
+  const hook = { name: "billing", state: "open", to: null, origin: "https://pay.example:443", full: true };
+  const queue = { backlog: 3, backlog_bytes: 900, queue_bytes: 1024, age_ms: 600_000, answers: 2, dormant_answers: 1 };
+  const outgoing = [{ ...hook, ...queue, last_error: "the server has answered 503", last_reason: MARKUP }];
+  /** @type {string[]} */
+  const changes = [];
+  await ui.page.route(/v1\/fsms\/probe\/links/, (route, request) => {
+    const words = [request.method(), request.url().split("/links/")[1], request.postData()];
+    if (request.method() !== "GET") changes.push(words.join(" ").trim());
+    return route.fulfill({ json: { fsm: "probe", outgoing, incoming: [] } });
+  });
+  await ui.go("fsms/probe/links");
+  await ui.sees(`full 3 900 B of 1 KiB 10 min 2 1 dormant the server has answered 503 Last reason: ${MARKUP}`);
+  await ui.inspect("links-stuck");
+  await ui.press("Retry");
+  await ui.sees("billing is tried again");
+  for (const [verb, done] of Object.entries({ "Give up": "is given up", "Drop answers": "are dropped" })) {
+    await ui.press(verb);
+    await ui.press(verb, ui.page.getByRole("dialog"));
+    await ui.sees(done);
+  }
+  assert.deepEqual(changes, ["POST billing/retry", 'PUT billing {"give_up":true}', "DELETE billing/answers"]);
+});
+
 test("charts follow the commands, and the log pages back through them", async (t) => {
   const ui = await open(t, browser, await cluster.link());
   await ui.go("fsms/kv/log");

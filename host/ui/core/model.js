@@ -167,6 +167,27 @@
 
 /** @typedef {{pending: number, dormant: number, failed: number, next_ms?: number, failures: FailedTimer[]}} Timers */
 
+/**
+ * @typedef {object} OutgoingLink
+ * @property {string} name
+ * @property {string} state
+ * @property {string | null} to
+ * @property {string | null} origin
+ * @property {number} backlog
+ * @property {number} backlog_bytes
+ * @property {number} queue_bytes
+ * @property {boolean} full
+ * @property {number | null} age_ms
+ * @property {string | null} last_error
+ * @property {string | null} last_reason
+ * @property {number} answers
+ * @property {number} dormant_answers
+ */
+
+/** @typedef {{from: string | null, name: string, state: string, received: number}} IncomingLink */
+
+/** @typedef {{fsm: string, outgoing: OutgoingLink[], incoming: IncomingLink[]}} Links */
+
 /** @typedef {{time_ms: number, level: string, text: string}} OutputLine */
 
 /** @typedef {{command: string, bytes: number, caller: string | null}} Command */

@@ -16,6 +16,7 @@ import { pluginName } from "../parts/plugin.js";
 import { detailsTab } from "./details.js";
 import { eventsTab } from "./events.js";
 import { historyTab } from "./history.js";
+import { linksTab } from "./links.js";
 import { logTab } from "./log.js";
 import { methodsTab } from "./methods.js";
 import { outputTab } from "./output.js";
@@ -28,6 +29,7 @@ const TABS = [
   { id: "methods", title: "Methods", role: "read", make: methodsTab },
   { id: "events", title: "Events", role: "read", make: eventsTab },
   { id: "timers", title: "Timers", role: "read", make: timersTab },
+  { id: "links", title: "Links", role: "read", make: linksTab },
   { id: "output", title: "Output", role: "deploy", make: outputTab },
   { id: "log", title: "Log", role: "deploy", make: logTab },
   { id: "slow", title: "Slow", role: "read", make: slowCommands },

@@ -16,6 +16,7 @@ const QUOTAS = {
   memory_bytes: "Memory",
   snapshot_bytes: "Snapshots",
   store_bytes: "Tables",
+  message_bytes: "Queues",
   commands_per_second: "Commands/s",
   fuel_per_second: "Fuel/s",
   connections: "Connections",
@@ -31,7 +32,7 @@ export function tenantsPage(signal) {
   return [
     heading(
       "Tenants",
-      "Memory, snapshots and tables count the limits of fsms. Rates and connections are this node's.",
+      "Memory, snapshots, tables and queues count the limits of fsms. Rates and connections are this node's.",
       admin && button("New tenant", () => edit(), "primary"),
     ),
     liveTable(signal, load, {

@@ -1,0 +1,87 @@
+// The links of an fsm in both directions, and what an operator can do about one that does not move.
+
+/** @import { Links, OutgoingLink } from "../core/model.js" */
+import { get, is, path, send } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { NONE, bytes, counted, duration, whole } from "../core/format.js";
+import { may } from "../core/session.js";
+import { badge, card, fsmLink, notice, prose } from "../parts/blocks.js";
+import { ask, button, toast } from "../parts/controls.js";
+import { live } from "../parts/live.js";
+import { table } from "../parts/table.js";
+
+/** @param {AbortSignal} signal @param {string} fsm */
+export function linksTab(signal, fsm) {
+  const load = () =>
+    get(path`/v1/fsms/${fsm}/links`, signal).catch((error) => (is(error, "no-methods") ? null : Promise.reject(error)));
+  return live(signal, load, (links) => (links ? view(links) : notice("info", "Only an fsm with methods has links.")));
+}
+
+/** @param {Links} links */
+function view({ fsm, outgoing, incoming }) {
+  const sent = table(
+    outgoing,
+    [
+      ["Link", (it) => h("code", "", it.name)],
+      ["To", (it) => (it.to ? fsmLink(it.to) : (it.origin ?? NONE))],
+      ["State", (it) => [linkBadge(it.state), it.full && [" ", badge("full", "warn")]]],
+      ["Backlog", (it) => [whole(it.backlog), below(`${bytes(it.backlog_bytes)} of ${bytes(it.queue_bytes)}`)], "number"],
+      ["Age", (it) => (it.age_ms === null ? NONE : duration(it.age_ms)), "number"],
+      ["Answers", (it) => [whole(it.answers), it.dormant_answers > 0 && below(`${it.dormant_answers} dormant`)], "number"],
+      ["Last error", (it) => [it.last_error, it.last_reason && below(`Last reason: ${it.last_reason}`)], "text"],
+      ["Actions", (it) => may("deploy") && actions(fsm, it), "actions"],
+    ],
+    "It sends on no link. `coracle fsm link` makes one.",
+  );
+  const received = table(
+    incoming,
+    [
+      ["Link", (it) => h("code", "", it.name)],
+      ["From", (it) => (it.from ? fsmLink(it.from) : NONE)],
+      ["State", (it) => linkBadge(it.state)],
+      ["Received", (it) => whole(it.received), "number"],
+    ],
+    "No link leads here.",
+  );
+  const remedy = "`coracle fsm link` at its sender lets it go on, or says what may be lost or doubled.";
+  return [
+    [...outgoing, ...incoming].some((it) => it.state === "held") &&
+      notice("warn", "A link is held, because one of its ends may have gone back in time.", prose(remedy)),
+    card("Outgoing", sent),
+    card("Incoming", received),
+  ];
+}
+
+/** @param {string} text */
+const below = (text) => h("small", "", text);
+
+/** @param {string} state */
+const linkBadge = (state) => badge(state, state === "open" ? "good" : state === "held" ? "bad" : "");
+
+/** A held link is not given up here, since only linking again tells what may be lost. @param {string} fsm @param {OutgoingLink} link */
+function actions(fsm, { name, state, backlog, dormant_answers }) {
+  const url = path`/v1/fsms/${fsm}/links/${name}`;
+  const [waits, hasDormant] = [backlog > 0 && state !== "held", dormant_answers > 0];
+  const retry = () => send("POST", `${url}/retry`).then(() => toast(`${name} is tried again.`));
+  const giveUp = () =>
+    ask(
+      `Give up the backlog of ${name}?`,
+      h("p", "", `It has ${counted(backlog, "message")} now. Each is answered "unknown", and is not tried again.`),
+      "Give up",
+      () => send("PUT", url, { give_up: true }).then(() => `The backlog of ${name} is given up.`),
+      { danger: true },
+    );
+  const drop = () =>
+    ask(
+      `Drop the dormant answers of ${name}?`,
+      h("p", "", "The machine never gets them. What it would have done then, such as a refund, stays undone."),
+      "Drop answers",
+      () => send("DELETE", `${url}/answers`).then(() => `The dormant answers of ${name} are dropped.`),
+      { danger: true },
+    );
+  return [
+    (waits || hasDormant) && button("Retry", retry),
+    waits && button("Give up", giveUp, "danger"),
+    hasDormant && button("Drop answers", drop, "danger"),
+  ];
+}
