@@ -1,0 +1,121 @@
+//! One try of a request to a hook (docs/hooks.md). Only the courier repeats it, because it must know what may have arrived.
+
+mod connection;
+mod error;
+mod guard;
+mod network;
+mod payload;
+mod pool;
+mod resolver;
+mod slots;
+#[cfg(test)]
+mod tests;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use coracle_driver::directory::{DirectoryState, Hook};
+use coracle_driver::links::{Attempt, Queued};
+use coracle_proto::GroupId;
+use rustix::process::{Resource, getrlimit};
+
+use self::connection::Connector;
+use self::error::TryError;
+use self::guard::Guard;
+use self::network::{Network, SystemNetwork};
+use self::payload::Payload;
+use self::pool::Pool;
+use self::slots::Slots;
+
+/// The requests that a node has under way at most.
+const MAX_HOOK_REQUESTS: usize = 1024;
+
+/// They take at most one in so many of the files that the process may open, or dead servers would starve the log.
+const FILES_PER_REQUEST: u64 = 8;
+
+/// It takes so many tenants to use up the requests of a node.
+const TENANT_SHARES: usize = 8;
+
+/// It takes so many servers to use up those of a tenant.
+const SERVER_SHARES: usize = 4;
+
+/// For so many requests, one more connection may be idle.
+const REQUESTS_PER_IDLE: usize = 4;
+
+/// Sends the requests of all hooks whose fsms this node leads.
+#[derive(Debug)]
+pub(crate) struct Hooks {
+    guard: Guard,
+    connector: Connector,
+    pool: Arc<Pool>,
+    by_server: Slots,
+    by_tenant: Slots,
+    by_node: Slots,
+}
+
+impl Hooks {
+    /// `listeners`: what this node has bound, which may differ from what it announces.
+    pub(crate) fn new(listeners: Vec<SocketAddr>) -> Self {
+        let files = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
+        let requests = (files / FILES_PER_REQUEST).min(MAX_HOOK_REQUESTS as u64);
+        Self::on(Arc::new(SystemNetwork), listeners, requests as usize)
+    }
+
+    fn on(network: Arc<dyn Network>, listeners: Vec<SocketAddr>, requests: usize) -> Self {
+        let of_tenant = requests.div_ceil(TENANT_SHARES);
+        Self {
+            guard: Guard::new(Arc::clone(&network), listeners),
+            connector: Connector::new(network),
+            pool: Pool::new(requests / REQUESTS_PER_IDLE),
+            by_server: Slots::new(of_tenant.div_ceil(SERVER_SHARES), "requests to this server"),
+            by_tenant: Slots::new(of_tenant, "requests of this tenant"),
+            by_node: Slots::new(requests, "requests of this node"),
+        }
+    }
+
+    /// Sends a message to the hook of a link, at most once. Each of its steps has a timeout.
+    pub(crate) async fn request(
+        &self,
+        directory: &DirectoryState,
+        sender: GroupId,
+        link: &str,
+        message: &Queued,
+    ) -> Attempt {
+        let found = directory.link(sender, link);
+        let Some((tenant, Some(hook))) = found.map(|it| (&it.tenant, &it.hook)) else {
+            return Attempt::NotSent(format!("link {link} leads to no hook"));
+        };
+        let tried = self.send(directory, tenant, hook, message).await;
+        tried.unwrap_or_else(|error| error.attempt(&hook.url))
+    }
+
+    async fn send(
+        &self,
+        directory: &DirectoryState,
+        tenant: &str,
+        hook: &Hook,
+        message: &Queued,
+    ) -> Result<Attempt, TryError> {
+        let payload = Payload::of(message)?;
+        let addresses = self.guard.addresses(directory, tenant, &hook.url).await?;
+        let server = format!("{tenant} {}", hook.url);
+        // The narrowest comes first, so that those who wait for a dead server hold nothing that others need.
+        let _slots = (
+            self.by_server.take(&server).await?,
+            self.by_tenant.take(tenant).await?,
+            self.by_node.take("").await?,
+        );
+        let mut connection = match self.pool.take(&server, &addresses) {
+            Some(connection) => connection,
+            // A handshake takes kilobytes, which the requests that wait need not carry.
+            None => Box::pin(self.connector.connect(&hook.url, &addresses)).await?,
+        };
+        let request = payload.request(hook, SystemTime::now())?;
+        let response = connection.exchange(request).await?;
+        if connection.becomes_ready().await {
+            self.pool.put(server, connection);
+        }
+        Ok(response)
+    }
+}

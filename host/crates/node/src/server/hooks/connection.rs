@@ -1,0 +1,225 @@
+//! HTTP/1.1 to one checked address. hyper's bare connection has no resolver, proxy, redirect or retry.
+
+use std::error::Error as _;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use coracle_contract::MAX_ANSWER_BYTES;
+use coracle_driver::directory::HookUrl;
+use coracle_driver::links::Attempt;
+use http_body_util::{BodyExt as _, Full};
+use hyper::client::conn::http1::{Builder, SendRequest};
+use hyper::{HeaderMap, Request, header};
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::sync::OnceCell;
+use tokio::task::{AbortHandle, spawn_blocking};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::error::TryError;
+use super::network::{Network, Stream};
+
+/// For TCP to one address, and as long again for TLS.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The addresses of IPv4 that one try dials, and those of IPv6. Either family may be out of reach as a whole.
+const MAX_DIALS: usize = 2;
+
+/// From the first byte of a request to the last of its response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// For a connection to become free behind a response. It does not if the server has left the request unread.
+const READY_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The buffer into which the head of a response must fit.
+const MAX_HEAD_BYTES: usize = 64 << 10;
+
+const MAX_HEADERS: usize = 100;
+
+/// Opens connections.
+#[derive(Debug)]
+pub(super) struct Connector {
+    network: Arc<dyn Network>,
+    /// Made when it is first needed, since most nodes have no hook.
+    tls: OnceCell<Arc<ClientConfig>>,
+}
+
+impl Connector {
+    pub(super) fn new(network: Arc<dyn Network>) -> Self {
+        let tls = OnceCell::new();
+        Self { network, tls }
+    }
+
+    /// To the first of these addresses that answers.
+    pub(super) async fn connect(
+        &self,
+        url: &HookUrl,
+        addresses: &[SocketAddr],
+    ) -> Result<Connection, TryError> {
+        let (address, mut stream) = self.dial(addresses).await?;
+        if url.is_https() {
+            stream = self.secure(url, stream).await?;
+        }
+        let mut builder = Builder::new();
+        builder
+            .max_buf_size(MAX_HEAD_BYTES)
+            .max_headers(MAX_HEADERS);
+        let opened = builder.handshake(TokioIo::new(stream)).await;
+        let (sender, driver) = opened.map_err(|_| TryError::Closed)?;
+        Ok(Connection {
+            address,
+            sender,
+            driver: tokio::spawn(driver).abort_handle(),
+            is_reusable: true,
+        })
+    }
+
+    async fn dial(
+        &self,
+        addresses: &[SocketAddr],
+    ) -> Result<(SocketAddr, Box<dyn Stream>), TryError> {
+        let (mut dials, mut first_error) = ([0; 2], None);
+        for &address in addresses {
+            let of_family = &mut dials[usize::from(address.is_ipv6())];
+            *of_family += 1;
+            if *of_family > MAX_DIALS {
+                continue;
+            }
+            match in_time(self.network.dial(address)).await {
+                Ok(stream) => return Ok((address, stream)),
+                Err(error) => first_error = first_error.or(Some(TryError::Connect(address, error))),
+            }
+        }
+        Err(first_error.unwrap_or(TryError::BadUrl))
+    }
+
+    async fn secure(
+        &self,
+        url: &HookUrl,
+        stream: Box<dyn Stream>,
+    ) -> Result<Box<dyn Stream>, TryError> {
+        let name = match url.ip() {
+            Some(ip) => ServerName::from(ip),
+            None => ServerName::try_from(url.host().to_owned()).map_err(|_| TryError::BadUrl)?,
+        };
+        let network = Arc::clone(&self.network);
+        let load = || async move {
+            let loaded = spawn_blocking(move || tls_config(&*network)).await;
+            loaded.map_err(|error| TryError::Tls(error.into()))?
+        };
+        let tls = TlsConnector::from(Arc::clone(self.tls.get_or_try_init(load).await?));
+        let stream = in_time(tls.connect(name, stream)).await;
+        Ok(Box::new(stream.map_err(TryError::Tls)?))
+    }
+}
+
+async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout(CONNECT_TIMEOUT, step).await?
+}
+
+fn tls_config(network: &dyn Network) -> Result<Arc<ClientConfig>, TryError> {
+    let (file, mut roots) = (network.roots_file(), RootCertStore::empty());
+    let certificates = CertificateDer::pem_file_iter(&file).into_iter().flatten();
+    roots.add_parsable_certificates(certificates.map_while(Result::ok));
+    if roots.is_empty() {
+        return Err(TryError::NoRoots(file));
+    }
+    #[expect(deprecated, reason = "the other provider is a large build in C")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|error| TryError::Tls(io::Error::other(error)))?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    Ok(Arc::new(config))
+}
+
+/// It closes when it is dropped, whatever the server does.
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) address: SocketAddr,
+    sender: SendRequest<Full<Bytes>>,
+    driver: AbortHandle,
+    /// No response was cut short.
+    is_reusable: bool,
+}
+
+impl Connection {
+    /// Sends one request, and answers its [`Attempt::Response`].
+    pub(super) async fn exchange(
+        &mut self,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Attempt, TryError> {
+        let response = timeout(RESPONSE_TIMEOUT, self.send(request)).await;
+        response.unwrap_or(Err(TryError::SlowResponse(RESPONSE_TIMEOUT)))
+    }
+
+    async fn send(&mut self, request: Request<Full<Bytes>>) -> Result<Attempt, TryError> {
+        let response = self.sender.try_send_request(request).await;
+        // hyper gives a request back only if it has not begun to write it.
+        let response = response.map_err(|mut error| match error.take_message() {
+            Some(_) => TryError::Closed,
+            None => TryError::Broken(error.into_error()),
+        });
+        let ((head, mut rest), mut body) = (response?.into_parts(), Vec::new());
+        while self.is_reusable
+            && let Some(frame) = rest.frame().await
+        {
+            let data = match frame {
+                Ok(frame) => frame.into_data().unwrap_or_default(),
+                Err(error) if is_end_of_body(&head.headers, &error) => break,
+                Err(error) => return Err(TryError::Broken(error)),
+            };
+            let room = MAX_ANSWER_BYTES + 1 - body.len();
+            body.extend_from_slice(&data[..data.len().min(room)]);
+            self.is_reusable = body.len() <= MAX_ANSWER_BYTES;
+        }
+        Ok(Attempt::Response {
+            status: head.status.as_u16(),
+            body,
+            retry_after: retry_after(&head.headers),
+        })
+    }
+
+    /// Whether it can take another request, now or in a moment.
+    pub(super) async fn becomes_ready(&mut self) -> bool {
+        self.is_reusable
+            && matches!(
+                timeout(READY_TIMEOUT, self.sender.ready()).await,
+                Ok(Ok(()))
+            )
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.sender.is_ready()
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.driver.abort();
+    }
+}
+
+/// A body without a length ends with its connection, and many servers close that without the `close_notify` of TLS.
+fn is_end_of_body(headers: &HeaderMap, error: &hyper::Error) -> bool {
+    let cause = error.source().and_then(|it| it.downcast_ref::<io::Error>());
+    cause.is_some_and(|it| it.kind() == io::ErrorKind::UnexpectedEof)
+        && !headers.contains_key(header::CONTENT_LENGTH)
+        && !headers.contains_key(header::TRANSFER_ENCODING)
+}
+
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let date = httpdate::parse_http_date(text).ok()?;
+    date.duration_since(SystemTime::now()).ok()
+}

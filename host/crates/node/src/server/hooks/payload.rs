@@ -1,0 +1,84 @@
+//! A message as a signed request of Standard Webhooks.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use coracle_contract::well_formed;
+use coracle_driver::directory::Hook;
+use coracle_driver::links::Queued;
+use data_encoding::BASE64;
+use http_body_util::Full;
+use hyper::{Request, header};
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use super::error::TryError;
+
+/// A message that makes a valid body. It copies nothing, since many may wait for a slot.
+#[derive(Debug)]
+pub(super) struct Payload<'a> {
+    message: &'a Queued,
+    method: &'a str,
+    arguments: &'a str,
+}
+
+impl<'a> Payload<'a> {
+    /// The arguments must be one value of JSON, or a guest could write members beside `data`.
+    pub(super) fn of(message: &'a Queued) -> Result<Self, TryError> {
+        let call = str::from_utf8(&message.command).map_err(|_| TryError::Malformed)?;
+        let (method, arguments) = call.split_once(' ').unwrap_or((call, ""));
+        let arguments = match arguments.trim_ascii() {
+            "" => "{}",
+            arguments => arguments,
+        };
+        if method.is_empty() || serde_json::from_str::<IgnoredAny>(arguments).is_err() {
+            return Err(TryError::Malformed);
+        }
+        Ok(Self {
+            message,
+            method,
+            arguments,
+        })
+    }
+
+    /// The same bytes at each try, because servers compare those that come with one idempotency key.
+    fn body(&self) -> Vec<u8> {
+        let sent = UNIX_EPOCH + Duration::from_nanos(self.message.time);
+        let (method, sent) = (
+            Value::from(self.method),
+            humantime::format_rfc3339_micros(sent),
+        );
+        let head = format!(r#"{{"type":{method},"timestamp":"{sent}","data":"#);
+        [
+            head.as_bytes(),
+            &well_formed(self.arguments.as_bytes()),
+            b"}",
+        ]
+        .concat()
+    }
+
+    pub(super) fn request(
+        &self,
+        hook: &Hook,
+        now: SystemTime,
+    ) -> Result<Request<Full<Bytes>>, TryError> {
+        let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let (id, body) = (self.message.id.to_string(), self.body());
+        let prefix = format!("{id}.{}.", now.as_secs());
+        let secrets = hook.secrets(u64::try_from(now.as_nanos()).unwrap_or(u64::MAX));
+        let tags = secrets.map(|it| it.sign(&[prefix.as_bytes(), &body]));
+        let signatures =
+            Vec::from_iter(tags.map(|it| format!("v1,{}", BASE64.encode(it.as_ref()))));
+        Request::post(hook.url.secret_path())
+            .header(header::HOST, hook.url.authority())
+            .header(header::USER_AGENT, "coracle")
+            .header(header::CONTENT_TYPE, "application/json")
+            .header(header::ACCEPT_ENCODING, "identity")
+            .header("idempotency-key", &id)
+            .header("webhook-id", &id)
+            .header("webhook-timestamp", now.as_secs())
+            .header("webhook-signature", signatures.join(" "))
+            .body(Full::from(body))
+            .map_err(|_| TryError::BadUrl)
+    }
+}

@@ -1,0 +1,88 @@
+//! Looks up names on few threads. Tries share a lookup that is under way, and nothing is kept beyond it.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::error::TryError;
+use super::network::Network;
+use super::slots::Slots;
+
+/// The lookups that a node has under way at most. Each holds a thread of the pool that also reads files.
+const MAX_HOOK_LOOKUPS: usize = 64;
+
+/// The same for one tenant.
+pub(super) const MAX_TENANT_LOOKUPS: usize = 8;
+
+/// Longer than the five seconds after which the system asks its second name server.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// A tenant and a name.
+type Key = (String, String);
+
+/// It closes without a result if the lookup has got no slot.
+type Lookup = watch::Receiver<Option<Result<Vec<IpAddr>, String>>>;
+
+#[derive(Debug)]
+pub(super) struct Resolver {
+    network: Arc<dyn Network>,
+    running: Mutex<HashMap<Key, Lookup>>,
+    by_tenant: Slots,
+    by_node: Slots,
+}
+
+impl Resolver {
+    pub(super) fn new(network: Arc<dyn Network>) -> Arc<Self> {
+        Arc::new(Self {
+            network,
+            running: Mutex::default(),
+            by_tenant: Slots::new(MAX_TENANT_LOOKUPS, "lookups of this tenant"),
+            by_node: Slots::new(MAX_HOOK_LOOKUPS, "lookups of this node"),
+        })
+    }
+
+    pub(super) async fn resolve(
+        self: &Arc<Self>,
+        tenant: &str,
+        name: &str,
+    ) -> Result<Vec<IpAddr>, TryError> {
+        let name = name.to_owned();
+        let mut lookup = self.lookup((tenant.to_owned(), name.clone()));
+        let ended = timeout(LOOKUP_TIMEOUT, lookup.wait_for(Option::is_some)).await;
+        match ended.ok().and_then(|it| it.ok()?.clone()) {
+            Some(found) => found.map_err(|reason| TryError::Unresolved { name, reason }),
+            None => Err(TryError::SlowLookup(name)),
+        }
+    }
+
+    /// A task of its own holds the slots, because the thread stays busy when a try gives up.
+    fn lookup(self: &Arc<Self>, key: Key) -> Lookup {
+        let mut running = self.running();
+        let lookup = running.entry(key).or_insert_with_key(|key| {
+            let (this, key) = (Arc::clone(self), key.clone());
+            let (result, lookup) = watch::channel(None);
+            tokio::spawn(async move {
+                let found = this.run(&key).await;
+                this.running().remove(&key);
+                result.send_replace(found);
+            });
+            lookup
+        });
+        lookup.clone()
+    }
+
+    async fn run(&self, (tenant, name): &Key) -> Option<Result<Vec<IpAddr>, String>> {
+        let _of_tenant = self.by_tenant.take(tenant).await.ok()?;
+        let _of_node = self.by_node.take("").await.ok()?;
+        let found = self.network.resolve(name).await;
+        Some(found.map_err(|error| error.to_string()))
+    }
+
+    fn running(&self) -> MutexGuard<'_, HashMap<Key, Lookup>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
