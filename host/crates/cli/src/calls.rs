@@ -43,6 +43,7 @@ impl Ran {
             effects: Vec::new(),
         };
         let mut calls: Vec<_> = answers.into_iter().map(|it| call(None, it)).collect();
+        let own = calls.len();
         for change in changes {
             match change {
                 Change::Fired {
@@ -59,7 +60,9 @@ impl Ran {
                     calls.push(call(Some(Timer { command, due }), answer));
                 }
                 Change::Effect(ordinal, effect) => {
-                    if let Some(call) = calls.get_mut(ordinal) {
+                    // Timers are numbered by themselves, also behind the outcome of a link's receipts.
+                    let first = if calls.len() > own { own } else { 0 };
+                    if let Some(call) = calls.get_mut(first + ordinal) {
                         call.effects.push(effect);
                     }
                 }
