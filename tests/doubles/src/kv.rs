@@ -6,8 +6,10 @@
 //! this instance went through), `spoil KEY` (which writes), `trap`, `fuel`. Settings: `init=refuse|trap`,
 //! `snapshot=refuse|trap|host-fault`, `restore=refuse|trap|host-fault`, `apply=trap`, `version=TEXT` (a prefix
 //! of what `get` answers), `caller=ask` (it gets one command in each call, with who gives it), `memory_mib=NUMBER` (what it says that it has),
-//! `methods` (it has methods, timers and events: see `kv/methods.rs`), `rows` (and tables: see `kv/rows.rs`).
+//! `methods` (it has methods, timers and events: see `kv/methods.rs`), `rows` (and tables: see `kv/rows.rs`),
+//! `messages` (and sends: see `kv/messages.rs`).
 
+mod messages;
 mod methods;
 mod rows;
 
@@ -24,6 +26,7 @@ use coracle_contract::{
 };
 use sha2::{Digest as _, Sha256};
 
+pub use self::messages::DEAF_PLUGIN;
 use crate::image::NativeImage;
 
 /// Bytes of state read or written at once.

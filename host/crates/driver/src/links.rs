@@ -6,6 +6,9 @@
 
 mod courier;
 mod entry;
+mod fences;
+#[cfg(test)]
+pub(crate) mod golden;
 mod incoming;
 mod outgoing;
 mod parcel;

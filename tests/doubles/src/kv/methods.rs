@@ -15,7 +15,9 @@
 //! | `draw KEY` | mixes the next random number of the call into the value, and answers that |
 //! | `burn FUEL` | uses fuel, of which a call has `command_fuel` for each command |
 //! | `refuse` | refuses |
-//! | `frail` | nothing; with the setting `frail=trap` it traps, and with `frail=gone` it is a bad call |
+//! | `garble` | has the call answer a frame that the host cannot read |
+//! | `pad BYTES` | answers a JSON string with so many letters |
+//! | `frail` | nothing; with the setting `frail=trap` it traps, with `frail=gone` it is a bad call, and with `frail=refuse` it refuses |
 //!
 //! Only `get` and `take` check first, and only if nothing but notes come before them. Any other refusal spoils the key that
 //! its step names. With the setting `hooks` it has `on_start` and `on_members`, which emit their arguments under their names.
@@ -31,6 +33,7 @@ use coracle_contract::{
 use sha2::{Digest as _, Sha256};
 
 use super::NativeKv;
+use super::messages::{self, ANSWER, DEAF_PLUGIN};
 
 /// One call, as far as it has come.
 struct Call<'a> {
@@ -44,11 +47,13 @@ struct Call<'a> {
     effects: Vec<Effect>,
 }
 
-/// The methods of a machine with this spec. It declares only its hooks, for the host looks at no others.
+/// The methods of a machine with this spec. It declares only its timer methods, for the host looks at no others.
 pub(super) fn schema(spec: &MachineSpec) -> Option<Arc<Schema>> {
     let is_set = |name: &str| spec.config.iter().any(|(key, _)| key == name);
-    let hooks = [ON_START, ON_MEMBERS].map(|name| format!(r#"{{"name":"{name}","kind":"timer"}}"#));
-    let methods = if is_set("hooks") { &hooks[..] } else { &[] };
+    let hooks = [ON_START, ON_MEMBERS].into_iter();
+    let answer = (is_set("messages") && spec.plugin != DEAF_PLUGIN).then_some(ANSWER);
+    let names = hooks.filter(|_| is_set("hooks")).chain(answer);
+    let methods = Vec::from_iter(names.map(|it| format!(r#"{{"name":"{it}","kind":"timer"}}"#)));
     is_set("methods").then(|| {
         let text = format!(r#"{{"methods":[{}]}}"#, methods.join(","));
         Arc::new(Schema::decode(text.as_bytes()).expect("invariant: it is a schema"))
@@ -108,7 +113,11 @@ impl NativeKv {
         let (mut ending, mut needs_undo) = (Ending::Ok(Bytes::new()), false);
         // One at the end is a part of the last step, as in the lists that clients append to.
         let borders = command.trim_end_matches(';').matches(';').count();
-        for step in command.splitn(borders + 1, ';') {
+        let steps = match self.settings.contains_key("messages") {
+            true => messages::steps(command),
+            false => command.splitn(borders + 1, ';').map(Into::into).collect(),
+        };
+        for step in &steps {
             let (name, rest) = step.split_once(' ').unwrap_or((step, ""));
             ending = self.step(call, command, (name, rest))?;
             let has_succeeded = matches!(ending, Ending::Ok(_));
@@ -144,7 +153,14 @@ impl NativeKv {
             ON_START | ON_MEMBERS => return Ok(Ending::BadCall(text("no such method"))),
             "frail" if is("frail", "gone") => return Ok(Ending::BadCall(text("no such method"))),
             "frail" if is("frail", "trap") => return Err(self.fail(FailureClass::Trap)),
+            "frail" if is("frail", "refuse") => return Ok(Ending::Refused(text("asked for"))),
             "note" | "frail" => {}
+            "send" | "ask" | "try" => call.effects.push(messages::send(name, rest)),
+            "garble" => return Err(self.fail(FailureClass::BadResult)),
+            "pad" => {
+                let letters = "x".repeat(number(rest) as usize);
+                return Ok(Ending::Ok(format!("\"{letters}\"").into()));
+            }
             "emit" | "at" | "after" | "again" | "every" | "cancel" => {
                 call.effect(command, name, rest)
             }

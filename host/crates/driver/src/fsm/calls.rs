@@ -76,6 +76,10 @@ impl Calls<'_> {
             batch::call(self.guest, environment, batch, &plan.calls(), failures)?
         };
         let applied = self.record_changes(environment, &mut effects);
+        if let Some(guide) = self.lockstep.as_ref().and_then(|it| it.guide.as_ref()) {
+            // The commands that had to wait are withheld, but the timers that were woken with them are not.
+            self.replicated.note_waits(&guide.verdicts);
+        }
         let recorded = self.replicated.record(position, batch, plan, effects);
         if let Some(lockstep) = &mut self.lockstep {
             lockstep.note(
@@ -151,6 +155,11 @@ impl Calls<'_> {
         environment: &Environment,
         entry: &LinkEntry,
     ) -> Result<Applied, Stop> {
+        let closed = match entry {
+            LinkEntry::Close { link, .. } => self.replicated.tables().and_then(|it| it.queue(link)),
+            _ => None,
+        };
+        let was_full = closed.is_some_and(|it| it.is_full);
         let tables = self.replicated.tables_mut();
         let outcome = tables.map(|it| it.apply_link(position, environment.time, entry));
         let verdict = outcome.map_or_else(|| self.replicated.refusal(), Verdict::Applied);
@@ -160,11 +169,15 @@ impl Calls<'_> {
         };
         if let LinkEntry::Receipts { link, .. }
         | LinkEntry::Open { link, .. }
+        | LinkEntry::Close { link, .. }
         | LinkEntry::DropAnswers { link } = entry
             && let Some(limits) = self.replicated.spec().map(|it| it.limits)
             && let Some(tables) = self.replicated.tables_mut()
         {
-            tables.release(environment, link, &limits);
+            match was_full && tables.queue(link).is_none() {
+                true => tables.wake(environment, link, &limits),
+                false => tables.release(environment, link, &limits),
+            }
         }
         // Who waits for the entry gets the first verdict.
         applied.result.verdicts.insert(0, verdict);

@@ -10,7 +10,7 @@ use super::effects::Change;
 use super::header::{SessionSummary, SnapshotHeader};
 use super::keys::Keyed;
 use super::sessions::Record;
-use super::tables::Tables;
+use super::tables::{TableRecord, Tables};
 use super::verdict::Verdict;
 use crate::task::{Outcome, Step};
 
@@ -223,4 +223,27 @@ fn the_records_of_timers_and_events_have_their_golden_bytes() {
     );
     tables.records().for_each(|it| restored.restore(it));
     assert_eq!(restored, tables);
+}
+
+#[test]
+fn the_records_of_links_have_their_golden_bytes() {
+    let links = crate::links::golden::some_links();
+    let names =
+        "head restored rejected opening open message with-callback incoming kept closed ended";
+    // A queue in memory shows its messages, which its own record leaves out.
+    let encoded = links
+        .records()
+        .map(|it| postcard::to_stdvec(&TableRecord::Link(it)).unwrap());
+    let records = Vec::from_iter(names.split(' ').zip(encoded));
+    check(
+        "golden/link-records.v1.hex",
+        &records,
+        Vec::clone,
+        <[u8]>::to_vec,
+    );
+    let mut restored = Tables::default();
+    for (_, bytes) in &records {
+        restored.restore(postcard::from_bytes(bytes).expect("a record"));
+    }
+    assert_eq!(restored.links(), Some(&links));
 }

@@ -357,11 +357,7 @@ impl Replicated {
         let mut verdicts = plan.conclude(position, batch, effects.verdicts);
         verdicts.left_out.extend(effects.undone);
         verdicts.left_out.sort_unstable();
-        if let Some(tables) = self.tables.as_mut().filter(|it| it.links().is_some()) {
-            for outcome in verdicts.all.iter().filter_map(Verdict::outcome) {
-                tables.note_wait(outcome);
-            }
-        }
+        self.note_waits(&verdicts.all);
         let forgotten = self.remember(position, batch, &verdicts);
         self.mark_used();
         Recorded {
@@ -379,6 +375,15 @@ impl Replicated {
             draws: effects.draws,
             failed: verdicts.failed,
             forgotten,
+        }
+    }
+
+    /// Notes the links on which these commands wait for room.
+    pub(super) fn note_waits(&mut self, verdicts: &[Verdict]) {
+        if let Some(tables) = self.tables.as_mut().filter(|it| it.links().is_some()) {
+            for outcome in verdicts.iter().filter_map(Verdict::outcome) {
+                tables.note_wait(outcome);
+            }
         }
     }
 

@@ -91,7 +91,7 @@ impl<'a> Sends<'a> {
     }
 
     fn has_room(&self, link: &str, bytes: u64, is_answer: bool) -> Result<bool, SendError> {
-        let queue = self.tables.links().and_then(|it| it.outgoing(link));
+        let queue = self.tables.queue(link);
         let queue = queue.ok_or_else(|| SendError::NoLink(link.to_owned()))?;
         let limit = queue.queue_bytes;
         if bytes > limit {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::effects::Change;
 use super::timers::{Draft, Place, TimerLog, TimerStatus, Timers};
 use crate::events::{Event, Events, Marks, mixed};
-use crate::links::{LinkEntry, LinkRecord, LinkView, Links, Settled};
+use crate::links::{LinkEntry, LinkRecord, LinkView, Links, Outgoing, Settled};
 use crate::task::Outcome;
 
 /// The methods for which the host sets timers.
@@ -115,6 +115,10 @@ impl Tables {
         self.links.as_ref()
     }
 
+    pub(super) fn queue(&self, link: &str) -> Option<&Outgoing> {
+        self.links()?.outgoing(link)
+    }
+
     pub(super) fn links_mut(&mut self) -> Option<&mut Links> {
         self.links.as_mut()
     }
@@ -200,12 +204,17 @@ impl Tables {
     /// An entry may have made room on a link: wakes the commands and timers that wait for it.
     pub(super) fn release(&mut self, entry: &Environment, link: &str, limits: &Limits) {
         if self.links.as_mut().is_some_and(|it| it.release(link)) {
-            let topic = format!("{LINK_TOPIC_PREFIX}{link}");
-            self.events
-                .push((entry.index, entry.time), topic.as_bytes(), b"null");
-            self.events.trim(limits.event_bytes);
-            self.timers.revive();
+            self.wake(entry, link, limits);
         }
+    }
+
+    /// The same without asking for room, for a link that is gone.
+    pub(super) fn wake(&mut self, entry: &Environment, link: &str, limits: &Limits) {
+        let topic = format!("{LINK_TOPIC_PREFIX}{link}");
+        self.events
+            .push((entry.index, entry.time), topic.as_bytes(), b"null");
+        self.events.trim(limits.event_bytes);
+        self.timers.revive();
     }
 
     /// Takes the links of a file in the place of its own, at this entry. They are held.

@@ -94,5 +94,7 @@ pub struct DeliveryHeader {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
     pub number: u64,
+    /// Its [digest](super::Queued::digest). A diverged leader, or one from before a skip, has meant another message.
+    pub digest: u64,
     pub answer: MessageAnswer,
 }

@@ -58,6 +58,12 @@ pub struct Queued {
 }
 
 impl Queued {
+    /// The link's running digest behind it.
+    pub fn digest(&self) -> u64 {
+        let callback = self.callback.as_ref().map_or(&[][..], |it| &it.command);
+        mixed(self.before, &[&self.id.0, &self.command, callback])
+    }
+
     fn size(&self) -> u64 {
         let callback = self.callback.as_ref().map_or(0, |it| it.command.len());
         MESSAGE_OVERHEAD + (self.command.len() + callback) as u64
@@ -188,8 +194,7 @@ impl Outgoing {
             callback: message.callback.clone(),
             before: self.digest,
         };
-        let callback = message.callback.as_ref().map_or(&[][..], |it| &it.command);
-        self.digest = mixed(self.digest, &[&id.0, &message.command, callback]);
+        self.digest = queued.digest();
         self.insert(self.sent, queued);
         self.sent = self.sent.saturating_add(1);
         self.digest
@@ -245,6 +250,7 @@ impl Outgoing {
         (self.generation, self.queue_bytes) = (route.generation, route.queue_bytes);
         let is_forced = route.resumption != Resumption::Exact
             || self.state == LinkState::Opening { is_forced: true };
+        self.doubt_if_forced();
         let is_held = matches!(self.state, LinkState::Held { .. });
         let is_hook = route.receiver.is_hook();
         // An fsm takes no queue with gaps, and nobody can ask a hook what it has seen.
@@ -270,6 +276,7 @@ impl Outgoing {
     }
 
     pub(super) fn hold(&mut self, since: Index, reason: HoldReason) {
+        self.doubt_if_forced();
         match self.state {
             _ if reason == HoldReason::Restored => {
                 (self.generation, self.held_from) = (0, self.sent)
@@ -279,6 +286,13 @@ impl Outgoing {
             LinkState::Held { .. } => return,
         }
         self.state = LinkState::Held { since, reason };
+    }
+
+    /// A forced opening ends unanswered. The receiver may have dropped its history for it, and would call the next one exact.
+    fn doubt_if_forced(&mut self) {
+        if self.state == (LinkState::Opening { is_forced: true }) {
+            self.doubtful_below = self.doubtful_below.max(self.held_from);
+        }
     }
 
     /// A courier has gone, and with it the knowledge of which requests it has tried.

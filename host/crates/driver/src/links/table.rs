@@ -8,6 +8,7 @@ use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Accept, DeliveryHeader, LinkEntry, Receipt, Sender};
+use super::fences::{End, Fences};
 use super::incoming::{Admission, Incoming, Rejection};
 use super::outgoing::{
     DEFAULT_QUEUE_BYTES, DELIVERY_WINDOW, HoldReason, LinkState, Outgoing, Queued,
@@ -31,6 +32,7 @@ pub struct Links {
     term: Term,
     outgoing: RedBlackTreeMapSync<String, Outgoing>,
     incoming: RedBlackTreeMapSync<Sender, Incoming>,
+    fences: Fences,
 }
 
 /// What a replica shows of its links.
@@ -63,6 +65,7 @@ pub(crate) enum LinkRecord {
     Message(String, u64, Queued),
     Incoming(Sender, Incoming),
     Kept(Sender, u64, Outcome),
+    Fence(End, u64),
 }
 
 /// What came of an entry.
@@ -211,11 +214,12 @@ impl Links {
                     queue.hold(position.index, HoldReason::Rejected);
                 }
             }
-            LinkEntry::HoldAll => self.hold_all(position.index, &Self::default()),
+            LinkEntry::HoldAll => self.hold_all(position.index, &self.clone()),
             LinkEntry::Close { link, generation } => {
                 if let Some(queue) = self.queue_of(link, *generation) {
                     answers = queue.give_up(link, "its link or its receiver was removed");
                     self.outgoing.remove_mut(link);
+                    self.fences.raise(End::Outgoing(link.clone()), *generation);
                 }
             }
             LinkEntry::End { sender, generation } => {
@@ -224,6 +228,8 @@ impl Links {
                     .is_some_and(|it| it.generation == *generation)
                 {
                     self.incoming.remove_mut(sender);
+                    self.fences
+                        .raise(End::Incoming(sender.clone()), *generation);
                 }
             }
             LinkEntry::Retry { link } => {
@@ -246,7 +252,10 @@ impl Links {
         let new = || Outgoing::new(route.receiver.is_hook(), route.queue_bytes);
         let mut queue = self.outgoing(link).cloned().unwrap_or_else(new);
         let mut answers = Vec::new();
-        if is_link_name(link) && queue.follows(route) {
+        let is_current = self
+            .fences
+            .admits(&End::Outgoing(link.to_owned()), route.generation);
+        if is_link_name(link) && is_current && queue.follows(route) {
             if route.resumption == Resumption::GiveUp {
                 answers = queue.give_up(link, "an operator has given it up");
             }
@@ -257,12 +266,15 @@ impl Links {
     }
 
     fn accept(&mut self, accept: &Accept) -> Outcome {
+        let is_current = self
+            .fences
+            .admits(&End::Incoming(accept.sender.clone()), accept.generation);
         match Incoming::accept(self.incoming(&accept.sender), accept) {
-            Ok((end, is_exact)) => {
+            Ok((end, is_exact)) if is_current => {
                 self.incoming.insert_mut(accept.sender.clone(), end);
                 Outcome::Ok(vec![is_exact.into()])
             }
-            Err(Rejection) => Outcome::Refused(Vec::new()),
+            _ => Outcome::Refused(Vec::new()),
         }
     }
 
@@ -273,7 +285,10 @@ impl Links {
             .filter(|it| it.state == LinkState::Open)
         {
             for receipt in receipts {
-                if queue.is_hook || receipt.number == queue.settled() {
+                let is_its = queue
+                    .message(receipt.number)
+                    .is_some_and(|it| it.digest() == receipt.digest);
+                if is_its && (queue.is_hook || receipt.number == queue.settled()) {
                     answers.extend(queue.settle(link, receipt.number, &receipt.answer));
                 }
             }
@@ -307,8 +322,13 @@ impl Links {
         self.hold_all(position.index, live);
     }
 
-    /// `live` has the generations whose late `Accept` must not end the hold.
+    /// `live` has the generations whose late entries must not end the hold. Those of a file may be of another cluster.
     fn hold_all(&mut self, index: Index, live: &Self) {
+        self.fences = live.fences.clone();
+        for (link, it) in live.all_outgoing() {
+            self.fences
+                .raise(End::Outgoing(link.clone()), it.generation);
+        }
         self.change_outgoing(|_, it| it.hold(index, HoldReason::Restored));
         for sender in self.incoming.clone().keys() {
             if let Some(end) = self.incoming.get_mut(sender) {
@@ -354,13 +374,21 @@ impl Links {
             std::iter::once(LinkRecord::Incoming(sender.clone(), end.clone())).chain(kept)
         });
         let head = LinkRecord::Head { term: self.term };
-        std::iter::once(head).chain(outgoing).chain(incoming)
+        let fences = self
+            .fences
+            .all()
+            .map(|(end, it)| LinkRecord::Fence(end.clone(), *it));
+        std::iter::once(head)
+            .chain(outgoing)
+            .chain(incoming)
+            .chain(fences)
     }
 
     /// Takes the next record of a snapshot in.
     pub(crate) fn restore(&mut self, record: LinkRecord) {
         match record {
             LinkRecord::Head { term } => self.term = term,
+            LinkRecord::Fence(end, generation) => self.fences.raise(end, generation),
             LinkRecord::Outgoing(link, queue) => self.outgoing.insert_mut(link, queue),
             LinkRecord::Incoming(sender, end) => self.incoming.insert_mut(sender, end),
             LinkRecord::Message(link, number, message) => {

@@ -7,6 +7,7 @@ mod hooks;
 mod images;
 mod keys;
 mod memory;
+mod messages;
 mod methods;
 mod model;
 mod overdue;

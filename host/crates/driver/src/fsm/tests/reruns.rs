@@ -15,7 +15,7 @@ use crate::payload::Body;
 use crate::task::Outcome;
 use crate::{LogReader as _, SnapshotStore};
 
-const OTHER: Digest = Digest([2; 32]);
+pub(super) const OTHER: Digest = Digest([2; 32]);
 
 /// The machines of a rig, in which the other plugin has the setting `frail` with this value.
 #[derive(Debug)]
@@ -59,9 +59,10 @@ impl Machines for Frail {
     }
 }
 
-fn rerun(rig: &Rig, frail: &'static str) -> (Comparison, Ends) {
+/// At the end of the rig's log. `store`: that of the other plugin.
+pub(super) fn rerun_in(rig: &Rig, frail: &'static str, store: &Arc<MemorySnapshots>) -> Rerun {
     let machines: Arc<dyn Machines> = Arc::new(Frail(Arc::clone(&rig.machines), frail));
-    let stores = [(); 2].map(|()| Arc::new(MemorySnapshots::default()) as Arc<dyn SnapshotStore>);
+    let stores = [Arc::default(), Arc::clone(store)].map(|it| it as Arc<dyn SnapshotStore>);
     let mut rerun = Rerun::begin(GROUP, &machines, stores, None, Other::Successor(OTHER)).unwrap();
     for entry in rig
         .log
@@ -70,6 +71,11 @@ fn rerun(rig: &Rig, frail: &'static str) -> (Comparison, Ends) {
     {
         rerun.step(&entry, false).unwrap();
     }
+    rerun
+}
+
+pub(super) fn rerun(rig: &Rig, frail: &'static str) -> (Comparison, Ends) {
+    let mut rerun = rerun_in(rig, frail, &Arc::default());
     let ends = rerun.ends(&mut |_| Ok(()));
     (rerun.comparison().clone(), ends)
 }

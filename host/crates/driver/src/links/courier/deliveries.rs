@@ -52,7 +52,11 @@ impl Deliveries {
         }
         let (link, queue) = (way.link.to_owned(), way.queue);
         let (generation, settled) = (queue.generation, queue.settled());
-        self.next = self.next.max(settled);
+        if self.next < settled {
+            // An earlier courier has settled these, and may have gone before it has acknowledged them.
+            self.next = settled;
+            self.acknowledge_at = Some(round.now + ACKNOWLEDGE_DELAY);
+        }
         let end = queue.sent.min(settled + DELIVERY_WINDOW as u64);
         let is_due = match (queue.state, self.rejected, self.accepted) {
             (LinkState::Held { .. }, ..) => false,

@@ -19,6 +19,8 @@ use crate::payload::MAX_GROUP_BYTES;
 /// With so many bytes of answers that are not in the log yet, no further message leaves.
 const MAX_UNSETTLED_BYTES: usize = 1 << 20;
 
+const CLOGGED: &str = "too many answers are pending: mend their method, or raise `--queue-bytes` if it waits for room";
+
 #[derive(Debug, Default)]
 pub(super) struct Lane {
     proposer: Proposer,
@@ -28,6 +30,8 @@ pub(super) struct Lane {
     answers: BTreeMap<u64, MessageAnswer>,
     deliveries: Deliveries,
     requests: Requests,
+    /// No message leaves, because the answers that are pending exceed the size of the queue.
+    is_clogged: bool,
 }
 
 impl Lane {
@@ -85,7 +89,8 @@ impl Lane {
     ) -> Option<LinkEntry> {
         self.forget_settled(way.queue);
         let unsettled: usize = self.answers.values().map(MessageAnswer::size).sum();
-        let has_room = unsettled < MAX_UNSETTLED_BYTES && pending <= way.queue.queue_bytes;
+        self.is_clogged = pending > way.queue.queue_bytes && way.queue.backlog() > 0;
+        let has_room = unsettled < MAX_UNSETTLED_BYTES && !self.is_clogged;
         match receiver {
             Receiver::Fsm(to) => return self.deliveries.poll(round, way, to, has_room),
             Receiver::Hook { is_ordered } if has_room && way.queue.state == LinkState::Open => {
@@ -115,13 +120,20 @@ impl Lane {
         };
         let (mut receipts, mut bytes) = (Vec::new(), 0);
         for (&number, answer) in &self.answers {
-            let callback = queue.message(number).and_then(|it| it.callback.as_ref());
+            let Some(message) = queue.message(number) else {
+                continue;
+            };
+            let (callback, digest) = (message.callback.as_ref(), message.digest());
             let answer = match callback.is_some_and(|it| it.takes(answer.outcome)) {
                 true => answer.clone(),
                 false => MessageAnswer::because(answer.outcome, &answer.reason),
             };
             bytes += answer.size();
-            receipts.push(Receipt { number, answer });
+            receipts.push(Receipt {
+                number,
+                digest,
+                answer,
+            });
             if bytes >= MAX_GROUP_BYTES {
                 break;
             }
@@ -164,6 +176,7 @@ impl Lane {
             &self.requests.error,
             &self.proposer.slot.error,
         ];
-        errors.into_iter().find_map(Option::as_deref)
+        let error = errors.into_iter().find_map(Option::as_deref);
+        self.is_clogged.then_some(CLOGGED).or(error)
     }
 }

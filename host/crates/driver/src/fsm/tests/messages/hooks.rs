@@ -1,0 +1,184 @@
+//! The requests to a hook: their retries, their order, their doubt and their end.
+
+use super::*;
+use crate::links::{
+    Attempt, HOOK_CONCURRENCY, HOOK_EXPIRY, HOOK_WINDOW, MAX_RETRY_DELAY, MessageId, Ticket,
+};
+
+fn status(status: u16) -> Attempt {
+    Attempt::Response {
+        status,
+        body: Vec::new(),
+        retry_after: None,
+    }
+}
+
+fn hook(messages: usize) -> Pair {
+    let mut pair = Pair::of(HOOK, DEFAULT_QUEUE_BYTES);
+    pair.from.call(&vec![PAY; messages]);
+    pair
+}
+
+impl Pair {
+    fn requests(&mut self) -> Vec<(Ticket, MessageId)> {
+        let requests = self.carry().into_iter().filter_map(|action| match action {
+            Action::Request { ticket, message } => Some((ticket, message.id)),
+            _ => None,
+        });
+        requests.collect()
+    }
+
+    /// Ends all requests that are due like this. Answers their ids.
+    fn respond(&mut self, attempt: &Attempt) -> Vec<MessageId> {
+        let (tickets, ids): (Vec<_>, _) = self.requests().into_iter().unzip();
+        tickets
+            .iter()
+            .for_each(|it| self.courier.tried(self.now, it, attempt.clone()));
+        ids
+    }
+
+    /// Waits for the next try. Answers how long that took.
+    fn wait_for_retry(&mut self) -> Duration {
+        assert!(self.requests().is_empty());
+        let then = std::mem::replace(&mut self.now, self.courier.deadline().unwrap());
+        self.now.since(then)
+    }
+}
+
+#[test]
+fn a_refusal_is_unknown_behind_a_try_that_may_have_arrived() {
+    let tries = [
+        ("ok", [200, 204].map(status).to_vec()),
+        ("failed", vec![Attempt::Malformed("no JSON".into())]),
+        (
+            "refused",
+            [400, 404, 401, 403, 408, 425, 429].map(status).to_vec(),
+        ),
+        ("refused", vec![Attempt::NotSent("no route".into())]),
+        ("unknown", [302, 409, 500, 503].map(status).to_vec()),
+        ("unknown", vec![Attempt::Lost("reset".into())]),
+    ];
+    for (outcome, firsts) in tries {
+        for first in firsts {
+            let mut pair = hook(1);
+            for attempt in [&first, &status(429), &status(402)] {
+                pair.respond(attempt);
+                pair.wait(10);
+            }
+            pair.carry();
+            assert_eq!(pair.from.counts([outcome]), [1], "{first:?}");
+        }
+    }
+}
+
+#[test]
+fn tries_keep_their_id_and_their_delays_grow_to_a_limit() {
+    let mut pair = hook(1);
+    let (ids, mut last) = (pair.respond(&status(429)), Duration::ZERO);
+    while last < MAX_RETRY_DELAY {
+        let delay = pair.wait_for_retry();
+        assert!(last < delay && delay <= MAX_RETRY_DELAY);
+        assert_eq!(pair.respond(&status(503)), ids);
+        last = delay;
+    }
+    assert_eq!(
+        pair.courier.last_error(LINK),
+        Some("the server has answered 503")
+    );
+    pair.from.change(LinkEntry::Retry { link: LINK.into() });
+    assert_eq!(pair.respond(&status(200)), ids);
+    pair.carry();
+    assert_eq!(
+        (pair.from.counts(["ok"]), pair.courier.last_error(LINK)),
+        ([1], None)
+    );
+}
+
+#[test]
+fn a_server_may_ask_for_a_longer_delay_within_the_limit() {
+    let mut pair = hook(1);
+    for asked in [Duration::from_secs(60), Duration::MAX] {
+        pair.respond(&Attempt::Response {
+            status: 429,
+            body: Vec::new(),
+            retry_after: Some(asked),
+        });
+        assert_eq!(pair.wait_for_retry(), asked.min(MAX_RETRY_DELAY));
+    }
+}
+
+#[test]
+fn an_old_message_gets_one_more_try_and_is_then_unknown() {
+    for (last, outcome) in [
+        (Attempt::NotSent("no route".into()), "unknown"),
+        (status(200), "ok"),
+    ] {
+        let mut pair = hook(1);
+        pair.wait(HOOK_EXPIRY.as_secs() - 1);
+        pair.respond(&status(503));
+        pair.wait(2);
+        assert_eq!(pair.respond(&last).len(), 1);
+        pair.carry();
+        assert_eq!(pair.from.counts([outcome]), [1]);
+    }
+}
+
+#[test]
+fn requests_run_side_by_side_and_are_settled_in_any_order() {
+    let mut pair = hook(40);
+    let running = pair.requests();
+    assert_eq!(running.len(), HOOK_CONCURRENCY);
+    pair.courier.tried(pair.now, &running[5].0, status(200));
+    assert_eq!(pair.requests().len(), 1);
+    assert_eq!(
+        (pair.from.queue().settled(), pair.from.counts(["ok"])),
+        (0, [1])
+    );
+}
+
+#[test]
+fn an_ordered_hook_waits_for_the_receipt_of_each_message() {
+    let mut pair = Pair::of(Receiver::Hook { is_ordered: true }, DEFAULT_QUEUE_BYTES);
+    pair.from.call(&[PAY; 3]);
+    for (_, message) in pair.from.queue().messages(0) {
+        assert_eq!(pair.respond(&status(500)), [message.id]);
+        pair.wait_for_retry();
+        assert_eq!(pair.respond(&status(200)), [message.id]);
+        assert!(matches!(pair.step()[..], [Action::Propose { .. }]));
+    }
+}
+
+#[test]
+fn a_new_term_or_generation_doubts_just_the_messages_that_could_be_tried() {
+    let changes: [fn(&mut Pair); 2] = [Pair::elect, |it| _ = it.reroute(Resumption::Exact)];
+    for change in changes {
+        let mut pair = hook(HOOK_WINDOW);
+        pair.from.call(&[PAY; 4]);
+        let rounds = std::iter::repeat_with(|| pair.respond(&status(500)).len());
+        assert_eq!(rounds.take_while(|it| *it > 0).sum::<usize>(), HOOK_WINDOW);
+        change(&mut pair);
+        while !pair.respond(&status(402)).is_empty() {}
+        assert_eq!(
+            pair.from.counts(["unknown", "refused"]),
+            [HOOK_WINDOW as u64, 4]
+        );
+    }
+}
+
+#[test]
+fn a_restored_hook_repeats_its_ids_only_when_told_to_and_gives_none_twice() {
+    let mut pair = hook(1);
+    let saved = pair.from.export();
+    pair.from.call(&[PAY]);
+    let first = pair.respond(&status(200));
+    pair.from.restore(&saved);
+    pair.from.call(&[PAY]);
+    pair.reroute(Resumption::Exact);
+    assert!(pair.requests().is_empty());
+
+    pair.reroute(Resumption::Resend);
+    let again = pair.respond(&status(402));
+    pair.carry();
+    assert!(first[0] == again[0] && first[1] != again[1]);
+    assert_eq!(pair.from.counts(["unknown", "refused"]), [1, 1]);
+}

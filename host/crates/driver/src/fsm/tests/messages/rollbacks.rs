@@ -1,0 +1,115 @@
+//! Both ways back from an upgrade leave the links as they are, and a rerun finds what others have acted on.
+
+use coracle_doubles::kv::DEAF_PLUGIN;
+
+use super::super::methods::LATER;
+use super::super::reruns::{OTHER, rerun, rerun_in};
+use super::*;
+use crate::rollback::{Rollback, StateAfter};
+
+fn replay(rig: &mut Rig) {
+    let store = Arc::default();
+    let saved = rerun_in(rig, "sound", &store).save().unwrap();
+    store.copy_to(&rig.snapshots);
+    rig.snapshots.add_image(&saved);
+    let state = StateAfter::Replayed {
+        image: saved.digest,
+        after: rig.log.last(),
+    };
+    rig.done(Body::Rollback(Rollback {
+        plugin: OTHER,
+        state,
+    }));
+}
+
+fn code(plugin: coracle_contract::Digest) -> Body {
+    let state = StateAfter::Present {
+        dropped: Vec::new(),
+        drops_timers: true,
+    };
+    Body::Rollback(Rollback { plugin, state })
+}
+
+#[test]
+fn a_rollback_in_mid_flight_loses_and_doubles_nothing() {
+    let ways: [fn(&mut Rig); 2] = [replay, |rig| rig.done(code(OTHER))];
+    for roll_back in ways {
+        let mut pair = Pair::new();
+        pair.pay(&[PAY, "ask out (add got 1)(get key;add $ 1)"]);
+        pair.from.call(&[PAY]);
+        pair.lose_reply();
+        pair.from.call(&[PAY, "put key 1"]);
+        pair.lose_reply();
+        for rig in [&mut pair.from, &mut pair.to] {
+            let links = rig.view().links.clone();
+            roll_back(rig);
+            assert_eq!(rig.view().links, links);
+        }
+        pair.carry();
+        assert_eq!(pair.paid(), (4, 4));
+    }
+}
+
+#[test]
+fn a_rollback_drops_no_answer_even_if_it_may_drop_timers() {
+    with_link(|rig| {
+        rig.call(&["ask out (a)(refuse)"]);
+        assert!(
+            rig.refusal_of(code(DEAF_PLUGIN))
+                .contains("no timer method `answer`")
+        );
+        rig.settle(&[0], MessageOutcome::Refused);
+        assert!(
+            rig.refusal_of(code(DEAF_PLUGIN))
+                .contains("no timer method `answer`")
+        );
+        assert_eq!(rig.pending(), (1, 1));
+    });
+}
+
+#[test]
+fn a_rerun_finds_sends_and_deliveries_that_would_differ() {
+    let mut pair = Pair::new();
+    pair.pay(&[
+        "ask out (draw a)(draw b;frail;send out (frail))",
+        "frail;send out (note)",
+    ]);
+    for (frail, sends, deliveries) in [("sound", 0, 0), ("refuse", 2, 1)] {
+        assert_eq!(rerun(&pair.from, frail).0.sends.count, sends);
+        assert_eq!(rerun(&pair.to, frail).0.deliveries, deliveries);
+    }
+    assert_eq!(rerun(&pair.from, "sound").1.state.unwrap().count, 0);
+}
+
+#[test]
+fn a_refused_delivery_stays_without_effect_in_a_rerun() {
+    let mut pair = Pair::new();
+    pair.to.done(Body::Activate(with_methods(&[
+        ("messages", ""),
+        ("frail", "refuse"),
+    ])));
+    pair.pay(&[
+        "send out (draw a)",
+        "send out (frail;add got 1)",
+        "send out (draw b)",
+    ]);
+    let (found, ends) = rerun(&pair.to, "sound");
+    assert_eq!(
+        (found.differences, found.left_out, ends.state.unwrap().count),
+        (0, 1, 0)
+    );
+}
+
+#[test]
+fn the_same_code_wakes_the_same_timers_behind_a_full_queue() {
+    with_link(|rig| {
+        rig.call(&["ask out (a)(get key;send out (b))", PAY, PAY]);
+        rig.settle(&[0], MessageOutcome::Ok);
+        assert_eq!(rig.call(&[PAY, "put key 1"]), [FULL, ""]);
+        rig.settle(&[1], MessageOutcome::Ok);
+        rig.fire(LATER);
+        assert_eq!(rig.queue().sent, 4);
+        let found = rerun(rig, "sound").0;
+        assert_eq!((found.sends.count, found.timers.count), (0, 0));
+    });
+}

@@ -1,0 +1,55 @@
+//! The last generations of the links that an fsm has forgotten.
+//!
+//! Without them a late entry would make such a link anew, and its old parcels and receipts would count a second time.
+
+use rpds::RedBlackTreeMapSync;
+use serde::{Deserialize, Serialize};
+
+use super::entry::Sender;
+
+/// Beyond so many, that of the lowest generation goes. Part of the semantics.
+const MAX_FENCES: usize = 1024;
+
+/// One end of a link.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum End {
+    Outgoing(String),
+    Incoming(Sender),
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Fences(RedBlackTreeMapSync<End, u64>);
+
+impl Fences {
+    /// This generation and all before it are over.
+    pub(super) fn raise(&mut self, end: End, generation: u64) {
+        if self.admits(&end, generation) {
+            self.0.insert_mut(end, generation);
+        }
+        if self.0.size() > MAX_FENCES
+            && let Some((lowest, _)) = self.0.iter().min_by_key(|it| it.1)
+        {
+            self.0 = self.0.remove(lowest);
+        }
+    }
+
+    pub(super) fn admits(&self, end: &End, generation: u64) -> bool {
+        generation > self.0.get(end).copied().unwrap_or(0)
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = (&End, &u64)> {
+        self.0.iter()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_fence_makes_room() {
+        let (mut fences, end) = (Fences::default(), |it: u64| End::Outgoing(it.to_string()));
+        (5..=MAX_FENCES as u64 + 5).for_each(|it| fences.raise(end(it), it));
+        assert!(fences.admits(&end(5), 5) && !fences.admits(&end(6), 6));
+    }
+}
