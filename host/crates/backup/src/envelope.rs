@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::manifest::{ROWS_FORMAT, is_flipped};
+use crate::manifest::{LINKS_FORMAT, ROWS_FORMAT, is_flipped};
 use crate::{Error, FORMAT, Hash, Key};
 
 /// One file of this kind.
@@ -57,17 +57,17 @@ impl Envelope<'_> {
         let format: Option<u32> = words.next().and_then(|it| it.parse().ok());
         let body = lines.next().unwrap_or_default();
         let checksum = Hash::of(body);
-        let (said, with_rows) = (
-            words.next().and_then(Hash::parse),
-            checksum_in(ROWS_FORMAT, checksum),
-        );
+        let said = words.next().and_then(Hash::parse);
+        let later = [ROWS_FORMAT, LINKS_FORMAT].map(|it| checksum_in(it, checksum));
+        if let Some(said) = said.filter(|it| is_ours && format.is_some() && later.contains(it)) {
+            return Ok((body, said));
+        }
         let is_whole = said == Some(checksum);
         match format.filter(|_| is_ours) {
-            Some(_) if said == Some(with_rows) => Ok((body, with_rows)),
             Some(format) if is_whole && (format == FORMAT || is_flipped(format.into())) => {
                 Ok((body, checksum))
             }
-            Some(FORMAT | ROWS_FORMAT) => Err(self.damaged("its checksum does not match")),
+            Some(FORMAT..=LINKS_FORMAT) => Err(self.damaged("its checksum does not match")),
             Some(format @ FORMAT..) => {
                 let file = self.file.to_owned();
                 Err(Error::Newer { file, format })

@@ -1,6 +1,6 @@
 //! What can go wrong with a repository.
 
-use crate::manifest::ROWS_FORMAT;
+use crate::manifest::LINKS_FORMAT;
 use crate::{FORMAT, Location};
 
 /// Why a repository cannot be read or written.
@@ -33,7 +33,7 @@ pub enum Error {
     #[error("{0} is not encrypted: leave the key out, or choose another location")]
     NotEncrypted(Location),
     #[error(
-        "{file} has format {format}, and this release reads up to {ROWS_FORMAT}: use a newer one"
+        "{file} has format {format}, and this release reads up to {LINKS_FORMAT}: use a newer one"
     )]
     Newer { file: String, format: u32 },
     #[error("{file} is damaged or cut short ({reason})")]

@@ -57,6 +57,42 @@ pub struct Inventory {
     /// Only if there are rules for its scope.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<PlacementRecord>,
+    /// Those with an end in its scope.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<LinkRecord>,
+}
+
+/// A link. Its messages are in the states of its two ends.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LinkRecord {
+    /// The sender. None if the caller may not know it.
+    pub from: Option<String>,
+    pub name: String,
+    /// The receiver. None for a hook, or if the caller may not know it.
+    pub to: Option<String>,
+    /// The scheme, host and port of a hook. The rest of its address may be a secret.
+    pub origin: Option<String>,
+    pub queue_bytes: u64,
+    /// Both ends are in one cut, and neither is held. Only then does a restore link them again.
+    pub is_open: bool,
+}
+
+impl LinkRecord {
+    /// The sender and the receiver, if both are known fsms.
+    pub fn ends(&self) -> Option<[&str; 2]> {
+        Some([self.from.as_deref()?, self.to.as_deref()?])
+    }
+}
+
+impl fmt::Display for LinkRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ends = [
+            self.from.as_deref(),
+            self.to.as_deref().or(self.origin.as_deref()),
+        ];
+        let [from, to] = ends.map(|it| it.unwrap_or("another fsm").escape_debug());
+        write!(f, "link {} from {from} to {to}", self.name.escape_debug())
+    }
 }
 
 /// The rules for replicas. A backup of a part of the cluster has only that of its tenant.

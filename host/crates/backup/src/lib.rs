@@ -28,8 +28,8 @@ pub use chunk::{Hash, MAX_CHUNK_BYTES};
 pub use error::Error;
 pub use findings::Trial;
 pub use inventory::{
-    FsmRecord, Inventory, LineageRecord, PartingRecord, PlacementRecord, PluginRecord, RuleRecord,
-    Scope, TenantRecord, TokenRecord,
+    FsmRecord, Inventory, LineageRecord, LinkRecord, PartingRecord, PlacementRecord, PluginRecord,
+    RuleRecord, Scope, TenantRecord, TokenRecord,
 };
 pub use key::Key;
 pub use location::Location;

@@ -7,11 +7,14 @@ use serde::{Deserialize, Serialize};
 use crate::envelope::Envelope;
 use crate::{Error, Hash, Inventory, Key};
 
-/// The format of repositories, and of manifests without rows.
+/// The format of repositories, and of manifests without rows and links.
 pub const FORMAT: u32 = 1;
 
 /// That of a manifest with rows. Earlier releases must refuse it, or their prunes would remove the chunks of the rows.
 pub(crate) const ROWS_FORMAT: u32 = 2;
+
+/// That of a manifest with links. Earlier releases would restore it without them, and take one that is no cut for complete.
+pub(crate) const LINKS_FORMAT: u32 = 3;
 
 /// Whether one flipped bit makes this higher digit out of ours. A later format differs in more than its number.
 pub(crate) fn is_flipped(format: u64) -> bool {
@@ -43,6 +46,9 @@ pub struct Manifest {
     /// Orders the backups of a cluster whatever its clock has done. 0 if 0.2.0 has written it.
     #[serde(default)]
     pub sequence: u64,
+    /// The linked fsms that could only be saved one after another, and why.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub uncut: BTreeMap<String, String>,
 }
 
 /// The chunks of a snapshot, by its sections.
@@ -60,6 +66,11 @@ pub struct State {
 }
 
 impl Manifest {
+    /// Whether it has all its fsms, and the linked ones as one cut.
+    pub fn is_complete(&self) -> bool {
+        self.missing.is_empty() && self.uncut.is_empty()
+    }
+
     /// Bytes of all its states.
     pub fn bytes(&self) -> u64 {
         let each = self.states.values().map(|it| it.bytes);
@@ -78,6 +89,7 @@ impl Manifest {
     /// The oldest format that can hold it.
     pub(crate) fn format(&self) -> u32 {
         match self.states.values().all(|it| it.rows.is_empty()) {
+            _ if !self.inventory.links.is_empty() || !self.uncut.is_empty() => LINKS_FORMAT,
             true => FORMAT,
             false => ROWS_FORMAT,
         }
@@ -96,5 +108,68 @@ pub(crate) fn envelope<'a>(key: Option<&'a Key>, id: &'a str, file: &'a str) -> 
         // One that was moved into a folder still opens.
         name: id.rsplit('/').next().unwrap_or(id),
         file,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::LinkRecord;
+
+    fn check_golden(file: &str, manifest: &Manifest) {
+        let written = envelope(None, "id", file)
+            .encode_as(manifest.format(), manifest)
+            .unwrap();
+        let kept = coracle_golden::text(file, str::from_utf8(&written).unwrap());
+        let read = |text: &str| Manifest::decode(text.as_bytes(), None, "id", file);
+        assert_eq!(read(&kept).unwrap(), *manifest);
+        assert!(matches!(
+            read(&format!("{kept} ")),
+            Err(Error::Damaged { .. })
+        ));
+        // With the checksum of format 1, earlier releases would read a 3 as a flipped 1.
+        let (head, body) = kept.split_once('\n').unwrap();
+        assert!(!head.ends_with(&Hash::of(body.as_bytes()).to_string()));
+    }
+
+    #[test]
+    fn a_manifest_with_rows_has_its_golden_text() {
+        let [sessions, state, pages, rows] = [2, 3, 4, 5].map(|it| vec![Hash([it; 32])]);
+        let state = State {
+            bytes: 9,
+            header: Hash([1; 32]),
+            sessions,
+            state,
+            pages,
+            rows,
+        };
+        let mut manifest = Manifest::default();
+        manifest.states.insert("bank".into(), state);
+        check_golden("golden/manifest.v2.txt", &manifest);
+    }
+
+    #[test]
+    fn a_manifest_with_links_has_its_golden_text() {
+        let link = |name: &str| LinkRecord {
+            from: Some("bank".into()),
+            name: name.into(),
+            queue_bytes: 1024,
+            ..LinkRecord::default()
+        };
+        let mut manifest = Manifest::default();
+        manifest.inventory.links.extend([
+            LinkRecord {
+                origin: Some("https://example.com:443".into()),
+                ..link("billing")
+            },
+            LinkRecord {
+                to: Some("savings".into()),
+                is_open: true,
+                ..link("savings")
+            },
+        ]);
+        assert_eq!(manifest.format(), LINKS_FORMAT);
+        manifest.uncut.insert("shop".into(), "no leader".into());
+        check_golden("golden/manifest.v3.txt", &manifest);
     }
 }

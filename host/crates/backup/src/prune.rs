@@ -90,7 +90,7 @@ impl Repository {
             let it = self.manifest(&id).await?;
             let of = (it.inventory.cluster.clone(), it.inventory.scope.clone());
             let count = counts
-                .entry((of, it.is_scheduled, it.missing.is_empty()))
+                .entry((of, it.is_scheduled, it.is_complete()))
                 .or_insert(0);
             *count += 1;
             going.extend((*count > keep.get() && may_go(&id, &it)).then_some(id));

@@ -254,7 +254,7 @@ async fn a_flipped_bit_makes_no_manifest_one_of_a_newer_release() {
         fs::write(&file, numbered(digit)).unwrap();
         assert_eq!(read(&repository, FIRST).await.unwrap(), "boat");
     }
-    for newer in [numbered(4), numbered(3) + " "] {
+    for newer in [numbered(4), numbered(5) + " "] {
         fs::write(&file, newer).unwrap();
         let read = read(&repository, FIRST).await;
         assert!(matches!(read, Err(Error::Newer { .. })), "{read:?}");
