@@ -7,6 +7,7 @@ mod schedule;
 mod take;
 mod verify;
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -121,6 +122,8 @@ fn summary(id: &str, manifest: &Manifest) -> serde_json::Value {
         "scheduled": manifest.is_scheduled,
         "fsms": Vec::from_iter(manifest.states.keys()),
         "missing": manifest.missing,
+        "uncut": manifest.uncut,
+        "links": manifest.inventory.links,
         "bytes": manifest.bytes(),
     })
 }
@@ -137,4 +140,15 @@ fn make_key(file: &Path) -> Result<(), Failure> {
         "keep a copy away from the cluster and its backups: without it, nobody can read them",
     );
     Ok(())
+}
+
+/// What a backup lacks, for people.
+fn lacking(
+    missing: &BTreeMap<String, String>,
+    uncut: &BTreeMap<String, String>,
+) -> impl Iterator<Item = String> {
+    let cuts = uncut
+        .keys()
+        .map(|name| format!("a consistent cut of {name}"));
+    missing.keys().cloned().chain(cuts)
 }

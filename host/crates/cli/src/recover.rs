@@ -203,6 +203,18 @@ fn warnings(report: &Report) -> Vec<String> {
             lost.fsm, lost.group
         ));
     }
+    for (fsm, links) in &report.held_links {
+        let remedies = links
+            .iter()
+            .map(|it| format!("\n  coracle fsm link {fsm} {it}"));
+        lines.push(format!(
+            "HELD: all links from and to {fsm}{}",
+            String::from_iter(remedies)
+        ));
+    }
+    if !report.held_links.is_empty() {
+        lines.push(super::restore::links::ADVICE.to_owned());
+    }
     if !report.removed.is_empty() {
         lines.push(format!(
             "removed for ever: {}; what only they had acknowledged is gone",

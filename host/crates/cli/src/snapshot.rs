@@ -278,7 +278,8 @@ async fn restore(global: &Global, fsm: &str, file: &Path) -> Result<(), Failure>
         fresh: false,
     };
     let label = format!("restoring {fsm}");
-    let restored = progress::during(&label, client.restore(fsm, wanted)).await?;
+    let restored = progress::during(&label, client.restore_sized(fsm, wanted, image.bytes)).await?;
+    super::restore::links::warn_of_held(&client, fsm).await;
     if restored.index <= image.index {
         console::say(&format!(
             "warning: the log index of {fsm} is {}, and the snapshot was saved at {}, so fencing tokens may repeat.\n\

@@ -231,6 +231,12 @@ pub struct Replayed {
     /// The events that differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub events: Option<Differences>,
+    /// The messages that are sent otherwise, if there are any. They rule a rollback by replay out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sends: Option<Differences>,
+    /// How many of the answers that differ went to other fsms, if any. They rule it out too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deliveries: Option<u64>,
     /// The values of the state that differ at the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<Differences>,

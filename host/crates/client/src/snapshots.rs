@@ -1,5 +1,7 @@
 //! Request and reply bodies about snapshots.
 
+use std::time::Duration;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +16,11 @@ pub const MAX_INDEX_ABOVE: u64 = 1 << 52;
 /// The [exact](crate::Exact::word) state of an fsm that was [created for a restore](crate::Client::create_fsm_for_restore)
 /// and has had none yet.
 pub const AWAITING_RESTORE: &str = "awaiting_restore";
+
+/// What is added to the timeout of a request in which nodes work through a file: a second for each whole MiB.
+pub fn time_for_bytes(bytes: u64) -> Duration {
+    Duration::from_secs(bytes >> 20)
+}
 
 /// A snapshot of an fsm on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

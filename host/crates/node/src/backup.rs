@@ -5,6 +5,7 @@
 pub mod catalog;
 pub mod founding;
 pub mod layout;
+pub mod links;
 pub(crate) mod pieces;
 pub mod saved;
 pub mod take;

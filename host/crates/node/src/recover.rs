@@ -9,6 +9,7 @@ mod directory;
 mod error;
 mod folder;
 mod hosts;
+mod links;
 mod plan;
 mod report;
 mod same;

@@ -75,7 +75,8 @@ fn row(contents: &Contents, (owned, backup): (&Owned, &Surveyed)) -> Vec<String>
         .map(|it| it.1.to_owned());
     let ancestor = contents.catalog.ancestors(owner).into_iter().next();
     let ancestor = ancestor.map(|it| format!("restored from {}", Contents::label(&it.0)));
-    let lacks = manifest.missing.keys().map(|name| format!("lacks {name}"));
+    let lacks =
+        super::lacking(&manifest.missing, &manifest.uncut).map(|name| format!("lacks {name}"));
     vec![
         backup.id.clone(),
         match has_namesake {

@@ -110,6 +110,11 @@ impl Choice {
         console::say(&format!(
             "backup {id} of {scope}, taken from {cluster} at {time}"
         ));
+        for name in saved.uncut.keys() {
+            console::say(&format!(
+                "warning: {name} was saved apart from the fsms linked with it, so messages may be lost or doubled"
+            ));
+        }
         for (name, why) in &saved.missing {
             console::say(&format!("warning: it lacks {name}: {}", printable(why)));
         }

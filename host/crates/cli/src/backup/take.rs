@@ -34,6 +34,14 @@ impl Source for Remote {
         Ok(self.client.backup_state(fsm).await?.boxed())
     }
 
+    async fn cut(
+        &self,
+        fsm: &str,
+        linked: &[String],
+    ) -> Result<BoxStream<'static, Bytes>, ClientError> {
+        Ok(self.client.backup_cut(fsm, linked).await?.boxed())
+    }
+
     fn is_lost(error: &ClientError) -> bool {
         error.code() == Some(Code::NotFound)
     }
@@ -128,6 +136,21 @@ pub(super) async fn run(
         console::say(&format!(
             "note: plugin {digest} is the cluster's and not in the backup; a restore needs it there"
         ));
+    }
+    for link in manifest
+        .inventory
+        .links
+        .iter()
+        .filter(|it| !it.is_open && it.origin.is_none())
+    {
+        let how = match link
+            .ends()
+            .is_some_and(|ends| ends.iter().all(|it| manifest.states.contains_key(*it)))
+        {
+            true => "is not open in the backup",
+            false => "has only one end in the backup",
+        };
+        console::say(&format!("note: {link} {how}, so a restore leaves it held"));
     }
     for digest in &taken.lost_plugins {
         console::say(&format!(

@@ -92,7 +92,7 @@ impl Verify {
                 [head].into_iter().chain(rows),
             )))?;
         }
-        let lacks = saved.and_then(|it| it.missing.into_keys().next());
+        let lacks = saved.and_then(|it| super::lacking(&it.missing, &it.uncut).next());
         lacks.map_or(Ok(()), |name| {
             Err(Failure::other(format!("backup {id} lacks {name}")))
         })
@@ -156,10 +156,7 @@ async fn verify_all(
                     verdict => verdict.fsms.err().map(|it| it.to_string()),
                 },
             };
-            let lacks = backup
-                .manifest
-                .missing
-                .keys()
+            let lacks = super::lacking(&backup.manifest.missing, &backup.manifest.uncut)
                 .next()
                 .map(|name| format!("it lacks {name}"));
             Ok((backup.id.clone(), why.or(lacks)))

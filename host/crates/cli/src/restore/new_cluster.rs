@@ -12,6 +12,7 @@ use coracle_transport::identity::Authority;
 use serde_json::json;
 use tokio::runtime::Handle;
 
+use super::links;
 use crate::init::{addresses, announce};
 use crate::progress::{Progress, Unit};
 use crate::{Failure, Global, console, context, times};
@@ -81,9 +82,9 @@ impl Options {
                 progress.add(bytes)
             });
             progress.finish();
-            filled.map(|directory| (cluster, directory))
+            filled.and_then(|directory| Ok((cluster, directory, links::held_in(&its, &runtime)?)))
         });
-        let (mut cluster, directory) = filled.await.map_err(failed(dir))??;
+        let (mut cluster, directory, held) = filled.await.map_err(failed(dir))??;
         fs::rename(draft.cluster(), dir).map_err(failed(dir))?;
         sync(&dir.join(".."))?;
         cluster.move_to(&draft.cluster(), dir);
@@ -119,6 +120,7 @@ impl Options {
         }
         announce(global, dir, &cluster, Some(more))?;
         self.advise(&saved, &directory, dir);
+        links::warn(&held);
         Ok(())
     }
 

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use coracle_backup::Scope;
+use coracle_backup::{LinkRecord, Scope};
 use coracle_client::{Client, ClientError, Code, CreateFsm, DigestHex, FsmInfo, FsmState, Restore};
 use coracle_driver::payload::Body;
 use serde::Serialize;
 
 use super::awaiting::{self, is_awaiting};
 use super::surroundings::Surroundings;
-use super::upload;
+use super::{links, upload};
 use crate::failure::Exit;
 use crate::progress::{self, Progress, Unit};
 use crate::{Failure, Global, console, history, snapshot, times};
@@ -61,8 +61,10 @@ impl Options {
         let client = global.following_client().await?;
         let mut around = Surroundings::of(&client, saved, self.data_only).await?;
         let mut jobs = self.plan(global, &client, saved).await?;
+        let is_done = jobs.iter().all(|it| it.result == Step::Kept)
+            && self.waiting_links(&client, saved, &jobs).await?.is_empty();
         let mut wanted = Vec::from_iter(jobs.iter_mut().filter(|it| it.result != Step::Kept));
-        if wanted.is_empty() && !saved.fsms.is_empty() {
+        if is_done && !saved.fsms.is_empty() {
             let words = match &saved.scope {
                 Scope::Fsm(_) => "the fsm exists, so nothing was restored",
                 _ => "all its fsms exist, so nothing was restored",
@@ -102,8 +104,51 @@ impl Options {
                 }
             }
         }
+        let linked = self.resume_links(&client, saved, &jobs).await;
         report(global, saved, &jobs)?;
-        failed.map_or(Ok(()), Err)
+        failed.map_or(linked, Err)
+    }
+
+    async fn waiting_links<'a>(
+        &self,
+        client: &Client,
+        saved: &'a Saved,
+        jobs: &[Job<'_>],
+    ) -> Result<Vec<&'a LinkRecord>, Failure> {
+        // A link is a permission, which neither a copy nor a backup that is not trusted gets.
+        let there = jobs
+            .iter()
+            .filter(|it| !self.data_only && it.fsm == it.saved.0 && it.result != Step::Failed);
+        links::waiting(client, saved, &there.map(|it| it.fsm).collect()).await
+    }
+
+    /// Links the whole cuts again, and says what stays held.
+    async fn resume_links(
+        &self,
+        client: &Client,
+        saved: &Saved,
+        jobs: &[Job<'_>],
+    ) -> Result<(), Failure> {
+        let again = |it: Failure| it.then("then run the restore again, without --replace");
+        let (mut linked, mut held) = (Ok(()), Vec::new());
+        for link in self
+            .waiting_links(client, saved, jobs)
+            .await
+            .map_err(again)?
+        {
+            match links::resume(client, link).await {
+                Err(failure) if failure.is_outage() => return Err(again(failure)),
+                resumed => linked = linked.and(resumed),
+            }
+        }
+        let may_have = BTreeSet::from_iter(saved.possibly_linked().map(String::as_str));
+        for job in jobs.iter().filter(|it| it.result != Step::Failed) {
+            if job.result == Step::Replaced || may_have.contains(job.saved.0) {
+                held.extend(links::held(client, job.fsm).await);
+            }
+        }
+        links::warn(&held);
+        linked
     }
 
     async fn plan<'a>(
@@ -269,7 +314,7 @@ impl Job<'_> {
         upload::bring(client, saved, self.saved, image).await?;
         let waits = self.result == Step::Created && self.create(client, saved).await?;
         let fresh = self.result != Step::Replaced;
-        let restored = client.restore(name, Restore { image, fresh });
+        let restored = client.restore_sized(name, Restore { image, fresh }, fsm.chunks.bytes);
         let index = match progress::during(&format!("restoring {name}"), restored).await {
             Ok(restored) => restored.index,
             Err(error)

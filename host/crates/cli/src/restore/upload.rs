@@ -46,7 +46,7 @@ pub(super) async fn bring(
         parts(saved, fsm, &progress, send).await?;
         progress.finish();
         if received >= offset {
-            return Ok(client.finish_upload(upload).await.map(drop)?);
+            return Ok(client.finish_upload_sized(upload, offset).await.map(drop)?);
         }
     }
     Err(Failure::other(

@@ -32,7 +32,7 @@ pub(in super::super) struct Image {
     /// This and the other names are unknown in files of earlier releases.
     fsm: Option<String>,
     cluster: Option<String>,
-    bytes: u64,
+    pub(in super::super) bytes: u64,
     group: u64,
     pub(in super::super) index: u64,
     term: u64,
@@ -300,7 +300,7 @@ pub(in super::super) async fn bring(
         progress.set(done);
     }
     progress.finish();
-    match client.finish_upload(image.digest).await {
+    match client.finish_upload_sized(image.digest, image.bytes).await {
         Err(ClientError::Problem(problem)) if problem.code == Code::DigestMismatch => {
             let text = "what arrived is not the file that was sent; try again";
             Err(Failure::other(text).at(&problem.detail))

@@ -92,10 +92,33 @@ impl Client {
         &self,
         fsm: &str,
     ) -> Result<impl Stream<Item = Bytes> + use<>, ClientError> {
+        self.pieces(fsm, None).await
+    }
+
+    /// The same for an fsm and those that are `linked` with it, as one consistent cut. Their states come in that order.
+    ///
+    /// # Errors
+    ///
+    /// As there.
+    pub async fn backup_cut(
+        &self,
+        fsm: &str,
+        linked: &[String],
+    ) -> Result<impl Stream<Item = Bytes> + use<>, ClientError> {
+        self.pieces(fsm, Some(linked)).await
+    }
+
+    async fn pieces(
+        &self,
+        fsm: &str,
+        linked: Option<&[String]>,
+    ) -> Result<impl Stream<Item = Bytes> + use<>, ClientError> {
         let limit = self.inner.admin_timeout;
-        let body = self
-            .open(&Call::new(Method::POST, fsm_path(fsm, "/backup")?, limit))
-            .await?;
+        let mut call = Call::new(Method::POST, fsm_path(fsm, "/backup")?, limit);
+        if let Some(linked) = linked {
+            call.set_json(&serde_json::json!({ "linked": linked }))?;
+        }
+        let body = self.open(&call).await?;
         Ok(stream::unfold(body, move |mut body| async move {
             let frame = timeout(limit, body.frame()).await.ok()??.ok()?;
             Some((frame.into_data().ok()?, body))

@@ -10,7 +10,7 @@ use super::{Client, ClientError, fsm_path};
 use crate::snapshots::{
     Restore, Restored, SNAPSHOT_PART_BYTES, SnapshotInfo, SnapshotList, UploadReceived,
 };
-use crate::{CreateFsm, DigestHex, FsmInfo};
+use crate::{CreateFsm, DigestHex, FsmInfo, time_for_bytes};
 
 impl Client {
     /// Lists the snapshots of an fsm that the first node that answers has.
@@ -34,7 +34,7 @@ impl Client {
         listed: &SnapshotInfo,
     ) -> Result<SnapshotInfo, ClientError> {
         let path = fsm_path(fsm, &format!("/snapshots/{}", listed.index))?;
-        let mut call = Call::new(Method::GET, path, self.inner.admin_timeout);
+        let mut call = self.sized(Method::GET, path, listed.bytes);
         (call.repeatable, call.read_only, call.long) = (true, true, true);
         call.set_header("range", "bytes=0-0")?;
         let headers = self.send(&call).await?.headers;
@@ -124,8 +124,20 @@ impl Client {
     ///
     /// See [`ClientError`].
     pub async fn finish_upload(&self, upload: DigestHex) -> Result<UploadReceived, ClientError> {
-        let path = format!("/v1/images/{upload}");
-        let mut call = Call::new(Method::POST, path, self.inner.admin_timeout);
+        self.finish_upload_sized(upload, 0).await
+    }
+
+    /// The same with [more time](time_for_bytes) for an upload of so many bytes.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn finish_upload_sized(
+        &self,
+        upload: DigestHex,
+        bytes: u64,
+    ) -> Result<UploadReceived, ClientError> {
+        let mut call = self.sized(Method::POST, format!("/v1/images/{upload}"), bytes);
         call.repeatable = true;
         self.send(&call).await?.json()
     }
@@ -196,8 +208,32 @@ impl Client {
     ///
     /// See [`ClientError`].
     pub async fn restore(&self, fsm: &str, restore: Restore) -> Result<Restored, ClientError> {
-        let limit = self.inner.admin_timeout;
-        self.send_json_within(limit, Method::POST, fsm_path(fsm, "/restore")?, &restore)
-            .await
+        self.restore_sized(fsm, restore, 0).await
+    }
+
+    /// The same with [more time](time_for_bytes) for an upload of so many bytes.
+    ///
+    /// # Errors
+    ///
+    /// See [`ClientError`].
+    pub async fn restore_sized(
+        &self,
+        fsm: &str,
+        restore: Restore,
+        bytes: u64,
+    ) -> Result<Restored, ClientError> {
+        let mut call = self.sized(Method::POST, fsm_path(fsm, "/restore")?, bytes);
+        call.set_json(&restore)?;
+        self.send(&call).await?.json()
+    }
+
+    fn sized(&self, method: Method, path: String, bytes: u64) -> Call {
+        let mut call = Call::new(
+            method,
+            path,
+            self.inner.admin_timeout + time_for_bytes(bytes),
+        );
+        call.is_sized = true;
+        call
     }
 }

@@ -24,10 +24,19 @@ pub trait BackupService: Send + Sync {
         not_served()
     }
 
-    /// The state of an fsm with all that was acknowledged by now, in pieces.
+    /// The state of an fsm with all that was acknowledged by now, in pieces. It ends at the deadline, unless files are on their way.
     fn pieces(
         self: Arc<Self>,
         fsm: String,
+        deadline: Instant,
+    ) -> Future<BoxStream<'static, Bytes>> {
+        not_served()
+    }
+
+    /// The same for linked fsms, as one consistent cut.
+    fn cut(
+        self: Arc<Self>,
+        fsms: Vec<String>,
         deadline: Instant,
     ) -> Future<BoxStream<'static, Bytes>> {
         not_served()

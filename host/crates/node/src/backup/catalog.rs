@@ -194,7 +194,7 @@ fn listing(backup: &Surveyed) -> Listing {
         sequence: manifest.sequence,
         bytes: manifest.bytes(),
         is_scheduled: manifest.is_scheduled,
-        is_complete: manifest.missing.is_empty(),
+        is_complete: manifest.is_complete(),
         is_copy: backup.id != id_of(inventory),
         soundness: match &backup.trial {
             _ if backup.hurt.is_some() => Soundness::Hurt,

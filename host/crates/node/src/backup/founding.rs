@@ -7,8 +7,9 @@ use coracle_backup::{Hash, TokenRecord};
 use coracle_client::check_fsm_name;
 use coracle_contract::Digest;
 use coracle_driver::directory::{
-    AccessToken, DirectoryCommand as C, DirectoryState, Founder, Lineage, MAX_ACCESS_TOKENS,
-    NewFsm, Placement, PlacementStep, Plugin, Quota, Quotas, Role, Signer,
+    AccessToken, DirectoryCommand as C, DirectoryState, Founder, Lineage, LinkStep, LinkTarget,
+    MAX_ACCESS_TOKENS, NewFsm, NewLink, Placement, PlacementStep, Plugin, Quota, Quotas, Role,
+    Signer,
 };
 use coracle_driver::features::Feature;
 use coracle_driver::placement::Placer;
@@ -73,6 +74,7 @@ impl<'a> Founding<'a> {
             new.register(*digest)?;
         }
         new.create_fsms(&nodes)?;
+        new.link_fsms()?;
         // Last, because an fsm goes on that was there before a quota, a signer or a rule.
         new.restrict_tenants()?;
         new.restrict_replicas()?;
@@ -169,6 +171,23 @@ impl<'a> Founding<'a> {
         Ok(())
     }
 
+    /// Gives the open links their routes. Each still goes on only if its receiver finds that nothing is lost or doubled.
+    fn link_fsms(&mut self) -> Result<(), BackupError> {
+        let saved = self.saved;
+        for link in saved.open_links() {
+            let group = |name| self.state.fsm(name).map(|it| it.group);
+            let Some([Some(from), Some(to)]) = link.ends().map(|it| it.map(group)) else {
+                continue;
+            };
+            let mut new = NewLink::new(from, &link.name, LinkTarget::Fsm(to));
+            // The sender's first snapshot has this index, and holds the link.
+            new.seen = self.state.base_of(from) + 1;
+            new.queue_bytes = Some(link.queue_bytes);
+            self.apply(C::Links(LinkStep::Link(new)))?;
+        }
+        Ok(())
+    }
+
     /// Applies a command of the feature `placement`, which a backup of a part of a cluster does not name.
     fn apply_placing(&mut self, command: C) -> Result<(), BackupError> {
         self.state
@@ -200,7 +219,12 @@ impl<'a> Founding<'a> {
                 let quota = Quota::from_word(word).map(|quota| (quota, *most));
                 quota.ok_or_else(|| saved.unusable(format!("the quota {word} is not known")))
             });
-            let quotas = quotas.collect::<Result<_, _>>()?;
+            let quotas: Quotas = quotas.collect::<Result<_, _>>()?;
+            if quotas.contains_key(&Quota::MessageBytes) {
+                self.state
+                    .features
+                    .insert(Feature::Messages.name().to_owned());
+            }
             self.apply(C::SetTenant {
                 name: name.clone(),
                 quotas,

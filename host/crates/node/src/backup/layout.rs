@@ -13,6 +13,7 @@ use std::sync::Arc;
 use coracle_backup::Hash;
 use coracle_contract::Environment;
 use coracle_driver::directory::{AccessToken, DirectoryState, Founder};
+use coracle_driver::features::Feature;
 use coracle_driver::fsm::{Label, Seed};
 use coracle_driver::payload::{Body, encode_host};
 use coracle_driver::{Floor, Log as _, SnapshotRef, Write, WriteKind};
@@ -84,6 +85,11 @@ pub fn fill(
     state
         .access
         .insert(crate::access::digest(&cluster.token), AccessToken::first());
+    for name in saved.possibly_linked() {
+        if !state.uses(Feature::Messages) && saved.ends(name, runtime)?.is_some() {
+            state.features.insert(Feature::Messages.name().to_owned());
+        }
+    }
     let seed = |group, index: Index, nodes: &[NodeId]| {
         let (time, mut seed) = (saved.inventory.time.saturating_mul(1000), [0; 32]);
         fill_random(&mut seed).map_err(failed(dir))?;

@@ -30,6 +30,10 @@ pub(crate) enum Kind {
     Failed = 6,
     /// Plain ones.
     Rows = 7,
+    /// Begins a cut: each of its links that is open has one, with its record in JSON. An end follows, and then the states.
+    Links = 8,
+    /// The time of the request is over, and the node still fetches a large snapshot.
+    Waiting = 9,
 }
 
 /// Bytes that are no piece.
@@ -38,7 +42,7 @@ pub(crate) enum Kind {
 pub(crate) struct Unknown(u8, usize);
 
 impl Kind {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 9] = [
         Self::Header,
         Self::Sessions,
         Self::State,
@@ -46,6 +50,8 @@ impl Kind {
         Self::End,
         Self::Failed,
         Self::Rows,
+        Self::Links,
+        Self::Waiting,
     ];
 
     pub(crate) fn encode(self, bytes: &[u8]) -> Bytes {
@@ -116,15 +122,22 @@ mod tests {
 
     #[test]
     fn every_piece_has_its_golden_bytes() {
-        let names = ["header", "sessions", "state", "pages", "end", "failed"];
+        let names = [
+            "header", "sessions", "state", "pages", "end", "failed", "rows", "links", "waiting",
+        ];
         let pieces = Kind::ALL.map(|kind| (kind, Bytes::from("ab")));
-        coracle_golden::check(
-            "../../golden/backup-pieces.v1.hex",
-            &Vec::from_iter(names.into_iter().zip(pieces)),
-            |(kind, bytes)| kind.encode(bytes).to_vec(),
-            |bytes| decode(&mut bytes.into()).unwrap().unwrap(),
-        );
-        assert_eq!(Kind::Rows.encode(b"ab"), b"\x07\x02\0\0\0ab"[..]);
+        let all = Vec::from_iter(names.into_iter().zip(pieces));
+        for (file, pieces) in [
+            ("../../golden/backup-pieces.v1.hex", &all[..6]),
+            ("../../golden/backup-pieces.v2.hex", &all[6..]),
+        ] {
+            coracle_golden::check(
+                file,
+                pieces,
+                |(kind, bytes)| kind.encode(bytes).to_vec(),
+                |bytes| decode(&mut bytes.into()).unwrap().unwrap(),
+            );
+        }
     }
 
     #[test]
@@ -137,6 +150,9 @@ mod tests {
             decode(&mut [4, 0, 0, 0, 2][..].into()),
             Err(Unknown(4, 32 << 20))
         );
-        assert_eq!(decode(&mut [8, 0, 0, 0, 0][..].into()), Err(Unknown(8, 0)));
+        assert_eq!(
+            decode(&mut [10, 0, 0, 0, 0][..].into()),
+            Err(Unknown(10, 0))
+        );
     }
 }

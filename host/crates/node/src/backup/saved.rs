@@ -6,9 +6,9 @@ use std::io;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use coracle_backup::{Error, Hash, Inventory, Repository, RuleRecord, Scope, State};
+use coracle_backup::{Error, Hash, Inventory, LinkRecord, Repository, RuleRecord, Scope, State};
 use coracle_client::{MAX_INDEX_ABOVE, check_fsm_name};
-use coracle_contract::printable;
+use coracle_contract::{is_link_name, printable};
 use coracle_driver::directory::{Parting, ReplicaRule};
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::SnapshotHeader;
@@ -20,6 +20,7 @@ use tokio::runtime::Handle;
 
 use super::BackupError;
 use super::catalog::{Contents, Wanted, has_fsm};
+use super::links::Ends;
 
 /// How far this machine's clock may be behind that of the cluster, in microseconds.
 const CLOCK_SLACK: u64 = 60_000_000;
@@ -41,6 +42,8 @@ pub struct Saved {
     pub fsms: BTreeMap<String, SavedFsm>,
     /// Those of that part which it lacks, and why.
     pub missing: BTreeMap<String, String>,
+    /// Those of that part which are linked and form no cut, and why.
+    pub uncut: BTreeMap<String, String>,
     /// Those of a cluster that is made from it now.
     pub(super) ancestors: Vec<Parting>,
     plugins: BTreeMap<Hash, Vec<Hash>>,
@@ -89,8 +92,16 @@ impl Saved {
             .clone();
         manifest.states.retain(|name, _| has_fsm(&scope, name));
         manifest.missing.retain(|name, _| has_fsm(&scope, name));
-        if !is_named && !manifest.missing.is_empty() {
-            let names = Vec::from_iter(manifest.missing.into_keys()).join(", ");
+        manifest
+            .uncut
+            .retain(|name, _| has_fsm(&scope, name) && !matches!(scope, Scope::Fsm(_)));
+        if !is_named && !manifest.is_complete() {
+            let uncut = manifest
+                .uncut
+                .keys()
+                .take(1)
+                .map(|it| format!("a consistent cut of {it}"));
+            let names = Vec::from_iter(manifest.missing.into_keys().chain(uncut)).join(", ");
             let names = printable(&names).into_owned();
             let instead = contents.instead(wanted);
             return Err(BackupError::Lacks { id, names, instead });
@@ -102,6 +113,7 @@ impl Saved {
             scope,
             fsms: BTreeMap::new(),
             missing: manifest.missing,
+            uncut: manifest.uncut,
             ancestors: contents.catalog.ancestors_after(chosen),
             plugins: manifest.plugins,
             repository,
@@ -133,12 +145,18 @@ impl Saved {
         let owners = inventory.plugins.values().flat_map(|it| &it.owners);
         let ruled = inventory.placement.iter().flat_map(|it| it.tenants.keys());
         let tenants = inventory.tenants.keys().chain(owners).chain(ruled);
-        let others = tenants.clone().chain(self.missing.keys());
+        let others = tenants
+            .clone()
+            .chain(self.missing.keys())
+            .chain(self.uncut.keys());
         for name in self.fsms.keys().chain(others) {
             check_fsm_name(name).map_err(|it| self.unusable(it))?;
         }
         if let Some(name) = tenants.clone().find(|it| it.contains('/')) {
             return Err(self.unusable(format!("{name} is no name of a tenant")));
+        }
+        if let Some(link) = inventory.links.iter().find(|it| !is_link_name(&it.name)) {
+            return Err(self.unusable(format!("{link} has no valid name")));
         }
         if let Some(name) = inventory.features.difference(&Feature::names()).next() {
             let words = format!("its cluster used the feature {name}, so use a newer release");
@@ -233,6 +251,32 @@ impl Saved {
             Some(error) => Err(error.into()),
             None => done.map_err(|it| self.unusable(format!("{name}: {it}"))),
         }
+    }
+
+    /// The links that were open, and have both ends among the fsms that are wanted.
+    pub fn open_links(&self) -> impl Iterator<Item = &LinkRecord> {
+        let is_wanted = |ends: [&str; 2]| ends.iter().all(|it| self.fsms.contains_key(*it));
+        self.inventory
+            .links
+            .iter()
+            .filter(move |it| it.is_open && it.ends().is_some_and(is_wanted))
+    }
+
+    /// What the state of an fsm says of its links, if it has ever had one. It blocks, so call it beside the `runtime`.
+    pub fn ends(&self, name: &str, runtime: &Handle) -> Result<Option<Ends>, BackupError> {
+        match self.fsms.get(name) {
+            Some(fsm) => self.read((name, fsm), runtime, &drop, Ends::read),
+            None => Ok(None),
+        }
+    }
+
+    /// The fsms whose states may have links. A copy has some that the directory does not know.
+    pub fn possibly_linked(&self) -> impl Iterator<Item = &String> {
+        let Inventory {
+            scope, features, ..
+        } = &self.inventory;
+        let may = *scope != Scope::Cluster || features.contains(Feature::Messages.name());
+        self.fsms.keys().filter(move |_| may)
     }
 
     /// An index that no log can have reached which had this one in the backup, nor one that was restored from it earlier.

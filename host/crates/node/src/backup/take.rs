@@ -1,4 +1,4 @@
-//! Takes one backup: the plugins, each state in turn, and last the directory.
+//! Takes one backup: the plugins, each state or set of linked states in turn, and last the directory.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -6,19 +6,24 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use coracle_backup::{
-    Error, Hash, Inventory, Manifest, Packing, ReadBack, Repository, State, Survey, Writer,
+    Error, Hash, Inventory, LinkRecord, Manifest, Packing, ReadBack, Repository, State, Survey,
+    Writer,
 };
 use coracle_driver::fsm::SnapshotHeader;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 
 use super::catalog::{catalog_of, id_of};
+use super::links::linked_sets;
 use super::pieces::{self, Kind};
 use super::saved::plugin_file;
 
-/// Tries for one fsm, and for the whole backup if a prune comes between. Each goes on from the chunks that are there.
+/// Tries for one fsm, for one cut, and for the whole backup if a prune comes between. Each goes on from the chunks that are there.
 const MAX_TRIES: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// How often cuts are taken, because new links keep joining them.
+const MAX_ROUNDS: u32 = 3;
 
 /// Bytes of a plugin in one chunk.
 const PLUGIN_CHUNK_BYTES: usize = 1 << 20;
@@ -35,6 +40,13 @@ pub trait Source: Sync {
     fn state(
         &self,
         fsm: &str,
+    ) -> impl Future<Output = Result<BoxStream<'static, Bytes>, Self::Error>> + Send;
+
+    /// The same for an fsm and those that are `linked` with it, as one consistent cut.
+    fn cut(
+        &self,
+        fsm: &str,
+        linked: &[String],
     ) -> impl Future<Output = Result<BoxStream<'static, Bytes>, Self::Error>> + Send;
 
     /// Whether an error of [`plugin`](Self::plugin) says that no node has a sound file.
@@ -73,7 +85,12 @@ impl Taken {
     /// What it lacks, for people.
     pub fn lacks(&self) -> Option<String> {
         let (id, missing) = (&self.id, &self.manifest.missing);
-        let (name, why) = missing.first_key_value()?;
+        let Some((name, why)) = missing.first_key_value() else {
+            let (name, why) = self.manifest.uncut.first_key_value()?;
+            return Some(format!(
+                "backup {id} lacks a consistent cut of {name} and the fsms linked with it: {why}"
+            ));
+        };
         Some(match missing.len() {
             1 => format!("backup {id} lacks {name}: {why}"),
             all => format!("backup {id} lacks {all} fsms, first {name}: {why}"),
@@ -115,6 +132,9 @@ pub async fn take_after<S: Source>(
                 ..Manifest::default()
             },
             lost: BTreeSet::new(),
+            joined: BTreeSet::new(),
+            sets: Vec::new(),
+            open: Vec::new(),
         };
         match taking.run().await {
             Err(TakeError::Repository(Error::Pruned { .. })) if tries < MAX_TRIES => tries += 1,
@@ -130,6 +150,12 @@ struct Taking<'a, S> {
     writer: Writer,
     manifest: Manifest,
     lost: BTreeSet<Hash>,
+    /// The ends of all links between fsms that any look has shown.
+    joined: BTreeSet<[String; 2]>,
+    /// The sets of linked fsms that are dealt with.
+    sets: Vec<BTreeSet<String>>,
+    /// The links that are open in their cuts.
+    open: Vec<LinkRecord>,
 }
 
 impl<S: Source> Taking<'_, S> {
@@ -141,20 +167,27 @@ impl<S: Source> Taking<'_, S> {
         );
         self.manifest.sequence = catalog_of(&self.earlier).next_sequence(cluster, began);
         let names = Vec::from_iter(self.manifest.inventory.fsms.keys().cloned());
-        for name in &names {
+        let linked = BTreeSet::from_iter(self.unsaved_sets().into_iter().flatten());
+        for name in names.iter().filter(|it| !linked.contains(*it)) {
             self.save_fsm(name).await?;
         }
-        // A token that was revoked meanwhile stays out, and so does an fsm that was removed.
-        self.look().await?;
+        self.save_sets().await?;
         let Manifest {
             inventory,
             states,
             missing,
+            uncut,
             ..
         } = &mut self.manifest;
         states.retain(|name, _| inventory.fsms.contains_key(name));
         missing.retain(|name, _| inventory.fsms.contains_key(name));
         inventory.fsms.retain(|name, _| states.contains_key(name));
+        uncut.retain(|name, _| states.contains_key(name));
+        let open = BTreeSet::from_iter(self.open.iter().map(|it| (&it.from, &it.name, &it.to)));
+        for link in &mut inventory.links {
+            let is_cut = link.from.as_ref().is_some_and(|it| !uncut.contains_key(it));
+            link.is_open = is_cut && open.contains(&(&link.from, &link.name, &link.to));
+        }
         // It has all that was acknowledged by then, and perhaps nothing later.
         inventory.time = began;
         let id = id_of(inventory);
@@ -190,6 +223,9 @@ impl<S: Source> Taking<'_, S> {
         for (digest, plugin) in std::mem::take(&mut self.manifest.inventory.plugins) {
             inventory.plugins.entry(digest).or_insert(plugin);
         }
+        let ends = inventory.links.iter().filter_map(LinkRecord::ends);
+        let within = ends.filter(|ends| ends.iter().all(|it| inventory.fsms.contains_key(*it)));
+        self.joined.extend(within.map(|it| it.map(str::to_owned)));
         self.manifest.inventory = inventory;
         Ok(())
     }
@@ -211,6 +247,76 @@ impl<S: Source> Taking<'_, S> {
             }
         }
         passing.map_or(Ok(None), |error| Err(TakeError::Source(error)))
+    }
+
+    fn unsaved_sets(&self) -> Vec<BTreeSet<String>> {
+        let mut sets = linked_sets(self.joined.iter().map(|[from, to]| [&**from, &**to]));
+        sets.retain(|it| !self.sets.contains(it));
+        sets
+    }
+
+    /// Saves the linked fsms, also those that were saved apart before a link joined them. Ends with a look.
+    async fn save_sets(&mut self) -> Result<(), TakeError<S::Error>> {
+        for _ in 0..MAX_ROUNDS {
+            for set in self.unsaved_sets() {
+                self.save_set(&set).await?;
+                self.sets.push(set);
+            }
+            // A token that was revoked meanwhile stays out, and so does an fsm that was removed.
+            self.look().await?;
+            if self.unsaved_sets().is_empty() {
+                break;
+            }
+        }
+        for name in self.unsaved_sets().into_iter().flatten() {
+            self.manifest
+                .uncut
+                .insert(name, "links were being made all the while".into());
+        }
+        Ok(())
+    }
+
+    async fn save_set(&mut self, set: &BTreeSet<String>) -> Result<(), TakeError<S::Error>> {
+        self.open
+            .retain(|it| it.from.as_ref().is_none_or(|it| !set.contains(it)));
+        let mut why = String::new();
+        for _ in 0..MAX_TRIES {
+            match self.save_cut(set).await {
+                Ok(()) => return Ok(()),
+                Err(TakeError::Source(reason)) => why = reason,
+                Err(TakeError::Repository(error)) => return Err(error.into()),
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+            self.look().await?;
+        }
+        // One that stands still must not leave all that are linked with it without a backup.
+        for name in set {
+            self.manifest.states.remove(name);
+            self.manifest.uncut.insert(name.clone(), why.clone());
+            self.save_fsm(name).await?;
+        }
+        Ok(())
+    }
+
+    async fn save_cut(&mut self, set: &BTreeSet<String>) -> Result<(), TakeError<String>> {
+        let exists = |it: &&String| self.manifest.inventory.fsms.contains_key(*it);
+        let names = Vec::from_iter(set.iter().filter(exists).cloned());
+        let Some((first, linked)) = names.split_first() else {
+            return Ok(());
+        };
+        let mut stream = self.source.cut(first, linked).await.map_err(unsaved)?;
+        let (mut arrived, mut open) = (BytesMut::new(), Vec::new());
+        while let (Kind::Links, json) = next_piece(&mut stream, &mut arrived).await? {
+            open.push(serde_json::from_slice::<LinkRecord>(&json).map_err(unsaved)?);
+        }
+        for name in names {
+            let state = self.read_state(&mut stream, &mut arrived).await?;
+            self.manifest.missing.remove(&name);
+            self.manifest.uncut.remove(&name);
+            self.manifest.states.insert(name, state);
+        }
+        self.open.extend(open);
+        Ok(())
     }
 
     async fn save_fsm(&mut self, name: &str) -> Result<(), TakeError<S::Error>> {
@@ -236,8 +342,15 @@ impl<S: Source> Taking<'_, S> {
 
     async fn save_state(&mut self, name: &str) -> Result<State, TakeError<String>> {
         let mut stream = self.source.state(name).await.map_err(unsaved)?;
-        let mut arrived = BytesMut::new();
-        let (_, header) = next_piece(&mut stream, &mut arrived).await?;
+        self.read_state(&mut stream, &mut BytesMut::new()).await
+    }
+
+    async fn read_state(
+        &mut self,
+        stream: &mut BoxStream<'static, Bytes>,
+        arrived: &mut BytesMut,
+    ) -> Result<State, TakeError<String>> {
+        let (_, header) = next_piece(stream, arrived).await?;
         let plugin = SnapshotHeader::decode(&header)
             .map_err(unsaved)?
             .spec
@@ -266,14 +379,16 @@ impl<S: Source> Taking<'_, S> {
             rows: Vec::new(),
         };
         loop {
-            let (kind, bytes) = next_piece(&mut stream, &mut arrived).await?;
+            let (kind, bytes) = next_piece(stream, arrived).await?;
             let (section, packing) = match kind {
                 Kind::Sessions => (&mut state.sessions, Packing::Compress),
                 Kind::Rows => (&mut state.rows, Packing::Compress),
                 Kind::State => (&mut state.state, Packing::Compress),
                 Kind::Pages => (&mut state.pages, Packing::AsIs),
                 Kind::End => return Ok(state),
-                Kind::Header | Kind::Failed => return Err(unsaved("the node sends two headers")),
+                Kind::Header | Kind::Failed | Kind::Links | Kind::Waiting => {
+                    return Err(unsaved("the node sends pieces out of order"));
+                }
             };
             state.bytes += bytes.len() as u64;
             self.source.progress(bytes.len() as u64);
@@ -289,6 +404,7 @@ async fn next_piece(
     loop {
         match pieces::decode(arrived).map_err(unsaved)? {
             Some((Kind::Failed, why)) => return Err(unsaved(String::from_utf8_lossy(&why))),
+            Some((Kind::Waiting, _)) => continue,
             Some(piece) => return Ok(piece),
             None => {}
         }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_backup::{Error, Hash, Scope, Trial};
+use coracle_backup::{Error, Hash, LinkRecord, Scope, Trial};
 use coracle_contract::Machines;
 use coracle_driver::directory::Founder;
 use coracle_driver::features::Feature;
@@ -19,6 +19,7 @@ use tokio::runtime::Handle;
 use super::BackupError;
 use super::catalog::{Contents, Wanted};
 use super::founding::Founding;
+use super::links::{continues, linked_sets};
 use super::saved::{Saved, SavedFsm};
 
 /// Where plugins are started.
@@ -139,6 +140,7 @@ impl Verifier<'_> {
                 found.insert(name.clone(), Found { index, unverified });
             }
         }
+        self.check_links(saved)?;
         if saved.scope == Scope::Cluster {
             let (quic, http) = ("localhost:1".to_owned(), "localhost:2".to_owned());
             let founders = vec![Founder {
@@ -153,6 +155,28 @@ impl Verifier<'_> {
             }
         }
         Ok(found)
+    }
+
+    /// Repeats the check of each cut, from the states themselves.
+    fn check_links(&self, saved: &Saved) -> Result<(), BackupError> {
+        for set in linked_sets(saved.open_links().filter_map(LinkRecord::ends)) {
+            let mut states = BTreeMap::new();
+            for name in &set {
+                states.insert(
+                    name.clone(),
+                    saved.ends(name, self.runtime)?.unwrap_or_default(),
+                );
+            }
+            for link in saved
+                .open_links()
+                .filter(|it| it.from.as_ref().is_some_and(|it| set.contains(it)))
+            {
+                if !continues(link, &states).map_err(|it| saved.unusable(it))? {
+                    return Err(saved.unusable(format!("{link} is not open in its states")));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Answers why it was not compared, if so.

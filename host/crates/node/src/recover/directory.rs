@@ -71,6 +71,7 @@ pub(super) fn removals(
 ) -> Vec<Vec<Command>> {
     let mut commands = promotions(state, survivors);
     let mut hosts = Hosts::after(state, survivors, &commands);
+    commands.extend(super::links::fences(state));
     for (group, name) in lost {
         let name = name.clone();
         commands.push(DirectoryCommand::RetireFsm { name });

@@ -7,7 +7,7 @@ use std::io::Read as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use coracle_driver::directory::{DirectoryState, MAX_CLUSTER_NODES};
-use coracle_driver::payload::encode_commands;
+use coracle_driver::payload::{Body, encode_commands, encode_host};
 use coracle_driver::{RecoveredGroup, SnapshotRef};
 use coracle_proto::{
     Configuration, Entry, EntryKind, GroupId, HardState, Index, LogId, NodeId, ReplicaId, Term,
@@ -38,6 +38,8 @@ pub(super) struct Plan {
     pub(super) groups: BTreeMap<GroupId, GroupPlan>,
     /// Groups that no folder has, with the names of their fsms, which begin again without data.
     pub(super) lost: BTreeMap<GroupId, String>,
+    /// Groups whose links are held.
+    pub(super) held: BTreeSet<GroupId>,
 }
 
 /// The plan for one group.
@@ -88,6 +90,7 @@ impl Plan {
             term,
             groups: BTreeMap::new(),
             lost: BTreeMap::new(),
+            held: BTreeSet::new(),
         };
         let all: BTreeSet<GroupId> = folders
             .iter()
@@ -99,6 +102,7 @@ impl Plan {
         }
         plan.lost = plan.lost_groups(directory);
         plan.add_removals(directory)?;
+        plan.add_holds(folders, directory);
         Ok(plan)
     }
 
@@ -206,6 +210,21 @@ impl Plan {
             });
         }
         Ok(())
+    }
+
+    fn add_holds(&mut self, folders: &[Folder], directory: Option<&DirectoryState>) {
+        for (group, plan) in self.groups.iter_mut().filter(|it| *it.0 != GroupId::SYSTEM) {
+            for entry in super::links::holds(folders, directory, *group) {
+                self.held.insert(*group);
+                plan.forced.push(Entry {
+                    term: self.term,
+                    index: plan.last.index + 1 + plan.forced.len() as Index,
+                    kind: EntryKind::Normal,
+                    // It calls no machine, so it needs neither a time nor random bytes.
+                    payload: encode_host(0, [0; 32], &Body::Link(entry)),
+                });
+            }
+        }
     }
 
     fn lost_groups(&self, directory: Option<&DirectoryState>) -> BTreeMap<GroupId, String> {

@@ -30,6 +30,9 @@ pub struct Report {
     pub folders: Vec<FolderReport>,
     /// Groups that no folder has.
     pub lost: Vec<LostGroup>,
+    /// The fsms whose links are held, each with those on which the directory lets it send.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub held_links: BTreeMap<String, Vec<String>>,
     /// The copies of the folders.
     pub copies: Vec<PathBuf>,
 }
@@ -151,8 +154,16 @@ pub(super) fn report(
         .flat_map(|state| state.fsms.iter())
         .map(|(name, fsm)| (fsm.group, name.as_str()))
         .collect();
+    let held = plan.held.iter().map(|group| {
+        let links = directory.into_iter().flat_map(|it| it.links_of(*group));
+        let name = names
+            .get(group)
+            .map_or_else(|| group.to_string(), |it| (*it).to_owned());
+        (name, links.map(|it| it.0.clone()).collect())
+    });
     Report {
         written: false,
+        held_links: held.collect(),
         survivors: plan.survivors.iter().map(|node| node.0).collect(),
         removed: plan.left.iter().map(|node| node.0).collect(),
         term: plan.term,

@@ -10,7 +10,10 @@ use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use bytes::Bytes;
 use coracle_backup::Inventory;
-use coracle_client::{BackupOf, BackupSchedule, BackupStatus, DigestHex, PluginInfo};
+use coracle_client::{
+    BackupOf, BackupSchedule, BackupStatus, DigestHex, PluginInfo, check_fsm_name,
+};
+use coracle_driver::directory::Scope;
 use futures_util::StreamExt as _;
 
 use super::operation::{CLUSTER_ADMIN, DEPLOY, OCTETS, Operation, UPLOAD, delete, get, post, put};
@@ -75,6 +78,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "The present state of an fsm, in the pieces of a backup.",
         )
         .unrecorded()
+        .may_take::<BackupCut>()
+        .takes_settings()
         .answers_bytes(),
         put(
             CLUSTER_ADMIN,
@@ -141,25 +146,50 @@ async fn inventory(
     time.read(taken).await.map(Json)
 }
 
+/// Body of `POST /v1/fsms/{fsm}/backup`.
+#[derive(Default, serde::Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct BackupCut {
+    /// The fsms that are to form one consistent cut with it. Each takes the role `deploy`.
+    linked: Option<Vec<String>>,
+}
+
 async fn pieces(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
     name: Result<Path<String>, PathRejection>,
     headers: HeaderMap,
+    body: Bytes,
 ) -> Result<Response, ApiError> {
     let name = request::fsm_name(name)?;
     let time = api.time_or(&headers, LONG_TIMEOUT)?;
     let slot = api.admission.download_slot(&name)?;
-    let pieces = api.service().backups().pieces(name, time.deadline());
-    let pieces = time.read(pieces).await?.then(move |piece| {
-        let (api, token, _held) = (api.clone(), caller.token, &slot);
-        async move {
-            let is_good = api.admission.is_still_good(token).await;
-            is_good
-                .then_some(piece)
-                .ok_or("the access token is no longer good")
+    let backups = api.service().backups();
+    let pieces = match request::json_or_default::<BackupCut>(&body)?.linked {
+        None => backups.pieces(name, time.deadline()),
+        Some(mut fsms) => {
+            for fsm in &fsms {
+                check_fsm_name(fsm).map_err(|it| request::bad_request(it.to_string()))?;
+                DEPLOY.check(&caller, &Scope::Fsm(fsm.clone()))?;
+            }
+            fsms.insert(0, name);
+            backups.cut(fsms, time.deadline())
         }
-    });
+    };
+    // The node keeps the time itself, because that grows with the files.
+    let opened = pieces.await;
+    let pieces = time
+        .read(std::future::ready(opened))
+        .await?
+        .then(move |piece| {
+            let (api, token, _held) = (api.clone(), caller.token, &slot);
+            async move {
+                let is_good = api.admission.is_still_good(token).await;
+                is_good
+                    .then_some(piece)
+                    .ok_or("the access token is no longer good")
+            }
+        });
     Ok((
         [("content-type", OCTETS), UNBUFFERED],
         Body::from_stream(pieces),

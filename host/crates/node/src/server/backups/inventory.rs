@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use coracle_backup::{
-    FsmRecord, Hash, Inventory, PlacementRecord, PluginRecord, RuleRecord, TenantRecord,
-    TokenRecord,
+    FsmRecord, Hash, Inventory, LinkRecord, PlacementRecord, PluginRecord, RuleRecord,
+    TenantRecord, TokenRecord,
 };
 use coracle_client::{BackupOf, Code};
 use coracle_driver::directory::{
     AccessToken, DEFAULT_TENANT, DirectoryState, Fsm, NodeRole, Placement, ReplicaRule, Role, Scope,
 };
 use coracle_driver::features::Feature;
+use coracle_driver::links::Receiver;
+use coracle_proto::GroupId;
 use tokio::time::Instant;
 
 use crate::api::ApiError;
@@ -78,8 +80,21 @@ impl Inventories {
                 .collect(),
             lineage: directory.lineage.as_ref().map(record_of),
             placement: rules(&directory, &scope, access),
+            links: links(&directory, &fsms.iter().map(|it| it.1.group).collect()),
             ..Inventory::default()
         };
+        for end in inventory
+            .links
+            .iter_mut()
+            .flat_map(|it| [&mut it.from, &mut it.to])
+        {
+            end.take_if(|it| !access.allows(Role::Read, &Scope::Fsm(it.clone())));
+        }
+        if !inventory.links.is_empty() {
+            inventory
+                .features
+                .insert(Feature::Messages.name().to_owned());
+        }
         if scope == Scope::Cluster {
             inventory.tokens = tokens(&directory);
             inventory.settings = self.chosen_settings();
@@ -141,6 +156,31 @@ fn record(fsm: &Fsm) -> FsmRecord {
         placement,
         replicas,
     }
+}
+
+/// The links with an end among these groups. None is called open, since only the states can tell.
+pub(super) fn links(directory: &DirectoryState, groups: &BTreeSet<GroupId>) -> Vec<LinkRecord> {
+    let mut all = BTreeSet::new();
+    for &group in groups {
+        all.extend(directory.links_of(group).map(|it| (group, it.0.as_str())));
+        all.extend(directory.links_to(group));
+    }
+    let name_of = |group| directory.fsm_of(group).map(|it| it.0.to_owned());
+    let records = all.into_iter().filter_map(|(sender, name)| {
+        let link = directory.link(sender, name)?;
+        Some(LinkRecord {
+            from: name_of(sender),
+            name: name.to_owned(),
+            to: match link.route.receiver {
+                Receiver::Fsm(group) => name_of(group),
+                Receiver::Hook { .. } => None,
+            },
+            origin: link.hook.as_ref().map(|it| it.url.to_string()),
+            queue_bytes: link.route.queue_bytes,
+            is_open: false,
+        })
+    });
+    records.collect()
 }
 
 fn rules(

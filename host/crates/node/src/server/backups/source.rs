@@ -54,6 +54,17 @@ impl Source for Local {
             .await
     }
 
+    async fn cut(
+        &self,
+        fsm: &str,
+        linked: &[String],
+    ) -> Result<BoxStream<'static, Bytes>, ApiError> {
+        let fsms = [&[fsm.to_owned()], linked].concat();
+        self.states
+            .cut(fsms, Instant::now() + SNAPSHOT_TIMEOUT)
+            .await
+    }
+
     fn is_lost(error: &ApiError) -> bool {
         error.problem().code == Code::NotFound
     }

@@ -1,13 +1,16 @@
 //! The state of any fsm for a backup, wherever it runs.
 
+mod cuts;
+mod patience;
+
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use coracle_client::{Code, TakeSnapshot};
 use coracle_contract::Digest;
-use coracle_driver::SnapshotStore as _;
 use coracle_driver::fsm::{Mode, SnapshotHeader};
+use coracle_driver::{SnapshotReader, SnapshotStore as _};
 use coracle_proto::{GroupId, Index, LogId, NodeId};
 use coracle_runtime::Urgency;
 use futures_util::StreamExt as _;
@@ -18,10 +21,12 @@ use tokio::sync::mpsc;
 use tokio::time::{Duration, Instant, sleep};
 use tracing::warn;
 
+use self::patience::Patience;
 use crate::api::ApiError;
 use crate::backup::pieces::{self, Kind};
 use crate::backup::whole::{Layers, Whole};
 use crate::metrics::Metrics;
+use crate::server::couriers::Couriers;
 use crate::server::deploy::checkpoints::Checkpoints;
 use crate::server::fsms::pace::Pace;
 use crate::server::health::Monitor;
@@ -45,6 +50,8 @@ type Own = (LogId, Digest);
 /// A snapshot, and its file if that is this node's.
 struct Opened {
     layers: Layers,
+    /// A second reader, for a look at its links.
+    file: Box<dyn SnapshotReader>,
     own: Option<Own>,
     /// Where that of another node lies.
     scratch: Option<TempDir>,
@@ -61,6 +68,7 @@ pub(crate) struct States {
     checkpoints: Arc<Checkpoints>,
     monitor: Arc<Monitor>,
     transfers: Arc<Transfers>,
+    couriers: Arc<Couriers>,
     /// The groups whose newest snapshot here was found damaged, until the next try of the backup.
     damaged: Mutex<BTreeSet<GroupId>>,
 }
@@ -70,6 +78,7 @@ impl States {
         parts: &Parts,
         checkpoints: &Arc<Checkpoints>,
         monitor: &Arc<Monitor>,
+        couriers: &Arc<Couriers>,
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
@@ -80,6 +89,7 @@ impl States {
             checkpoints: Arc::clone(checkpoints),
             monitor: Arc::clone(monitor),
             transfers: Arc::clone(&parts.transfers),
+            couriers: Arc::clone(couriers),
             damaged: Mutex::default(),
         })
     }
@@ -92,16 +102,29 @@ impl States {
         fsm: &str,
         deadline: Instant,
     ) -> Result<BoxStream<'static, Bytes>, ApiError> {
-        let group = self.router.group_of(fsm, deadline).await?;
+        let (this, fsm) = (Arc::clone(self), fsm.to_owned());
+        Patience::answer(deadline, move |time| async move {
+            let group = this.router.group_of(&fsm, deadline).await?;
+            this.stream(group, this.current((&fsm, group), &time).await?)
+        })
+        .await
+    }
+
+    /// A snapshot with all that was acknowledged by now, unless the fsm cannot give one.
+    async fn current(
+        &self,
+        (fsm, group): (&str, GroupId),
+        time: &Patience,
+    ) -> Result<Opened, ApiError> {
         // So the backup is incomplete, and does not push out the one from which the fsm is being restored.
-        if self.router.awaits_restore(group, deadline).await {
+        if self.router.awaits_restore(group, time.deadline()).await {
             let words = format!(
                 "{fsm} waits for a restore to give it its state: repeat that, or remove the fsm"
             );
             return Err(ApiError::new(Code::Conflict, words));
         }
         tokio::select! {
-            pieces = self.pieces_of((fsm, group), deadline) => pieces,
+            opened = self.open_or_take((fsm, group), time) => opened,
             file = self.lost_everywhere(group) => {
                 let words = format!("{file} is lost on every replica of {fsm}: see `coracle health`");
                 Err(ApiError::new(Code::Conflict, words))
@@ -130,35 +153,39 @@ impl States {
         }
     }
 
-    async fn pieces_of(
-        self: &Arc<Self>,
+    async fn open_or_take(
+        &self,
         (fsm, group): (&str, GroupId),
-        deadline: Instant,
-    ) -> Result<BoxStream<'static, Bytes>, ApiError> {
+        time: &Patience,
+    ) -> Result<Opened, ApiError> {
+        let deadline = time.deadline();
         let confirmed = self.router.confirm(group, false, deadline).await;
         let acknowledged = confirmed.map_err(|it| it.of(fsm, &self.known.hints))?;
         // So an fsm that sleeps, and has not changed, sleeps on.
         if !self.damaged().contains(&group)
-            && let Ok(opened) = self.open(group, acknowledged).await
+            && let Ok(opened) = self.open(group, acknowledged, time).await
             && !self.lacks_image(group, &opened.layers)
             && !self.damaged().contains(&group)
         {
-            return self.stream(group, opened);
+            return Ok(opened);
         }
         let is_damaged = self.damaged().remove(&group);
-        let taken = self
-            .checkpoints
-            .take(fsm.to_owned(), TakeSnapshot::default(), false, deadline);
+        let taken = self.checkpoints.take(
+            fsm.to_owned(),
+            TakeSnapshot::default(),
+            false,
+            time.deadline(),
+        );
         let opened = match taken.await {
-            Ok(taken) => self.open(group, taken.done.index).await,
-            Err(_) if is_damaged => self.fetch_any(group, acknowledged).await,
+            Ok(taken) => self.open(group, taken.done.index, time).await,
+            Err(_) if is_damaged => self.fetch_any(group, acknowledged, time).await,
             Err(error) => return Err(error),
         };
         let unavailable = |why| {
             let words = format!("no node gives the snapshot of {fsm}: {why}");
             ApiError::new(Code::Unavailable, words)
         };
-        self.stream(group, opened.map_err(unavailable)?)
+        opened.map_err(unavailable)
     }
 
     fn damaged(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
@@ -184,11 +211,16 @@ impl States {
     }
 
     /// A snapshot at this index or later: this node's, or else another's.
-    async fn open(&self, group: GroupId, at_least: Index) -> Result<Opened, String> {
+    async fn open(
+        &self,
+        group: GroupId,
+        at_least: Index,
+        time: &Patience,
+    ) -> Result<Opened, String> {
         match self.open_own(group, at_least).await {
             Ok(opened) => Ok(opened),
             Err(here) => {
-                let fetched = self.fetch_any(group, at_least).await;
+                let fetched = self.fetch_any(group, at_least, time).await;
                 fetched.map_err(|there| format!("{}: {here}; {there}", self.known.node))
             }
         }
@@ -204,18 +236,30 @@ impl States {
         let newest = newest.filter(|it| it.0.index >= at_least);
         let (last, digest) = newest.ok_or("its snapshot here is older")?;
         let (files, own) = (self.library.files.clone(), Some((last, digest)));
-        let layers = blocking(move || files.layers(group, last, &digest)).await;
+        let layers = blocking(move || {
+            anyhow::Ok((
+                files.layers(group, last, &digest)?,
+                files.open(group, last, &digest)?,
+            ))
+        })
+        .await;
         if layers.is_err() {
             self.suspect(group, (last, digest)).await;
         }
-        layers.map(|layers| Opened {
+        layers.map(|(layers, file)| Opened {
+            file,
             layers,
             own,
             scratch: None,
         })
     }
 
-    async fn fetch_any(&self, group: GroupId, at_least: Index) -> Result<Opened, String> {
+    async fn fetch_any(
+        &self,
+        group: GroupId,
+        at_least: Index,
+        time: &Patience,
+    ) -> Result<Opened, String> {
         let mut reasons = Vec::new();
         let (members, mut nodes) = (self.router.members_of(group), self.known.all_nodes());
         // A node that is leaving may still have the only replica.
@@ -225,7 +269,7 @@ impl States {
         nodes.retain(|it| *it != self.known.node);
         for node in nodes {
             let fetched = match self.peers.reaches(node) {
-                true => self.fetch(node, group, at_least).await,
+                true => self.fetch(node, group, at_least, time).await,
                 false => Err("it does not answer".to_owned()),
             };
             match fetched {
@@ -237,7 +281,13 @@ impl States {
     }
 
     /// Into a folder that goes with its reader, or at the next start.
-    async fn fetch(&self, node: NodeId, group: GroupId, at_least: Index) -> Result<Opened, String> {
+    async fn fetch(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        at_least: Index,
+        time: &Patience,
+    ) -> Result<Opened, String> {
         let wanted = Bulk::Newest {
             group: group.0,
             at_least,
@@ -251,6 +301,7 @@ impl States {
             .room
             .check(coming.length(), 0)
             .map_err(|it| it.to_string())?;
+        time.add(coming.length());
         let kept = Arc::clone(&self.library.kept);
         let begun = blocking(move || {
             let (files, folder) = kept.scratch()?;
@@ -263,8 +314,10 @@ impl States {
         // Damage has to show while another node can still be asked.
         let checked = move || {
             let (digest, header) = file.finish(None)?;
+            let last = SnapshotHeader::decode(&header)?.last;
             anyhow::Ok(Opened {
-                layers: files.layers(group, SnapshotHeader::decode(&header)?.last, &digest)?,
+                layers: files.layers(group, last, &digest)?,
+                file: files.open(group, last, &digest)?,
                 own: None,
                 scratch: Some(folder),
             })
@@ -283,6 +336,7 @@ impl States {
                 layers,
                 own,
                 scratch,
+                ..
             },
             states,
             runtime,

@@ -1,7 +1,7 @@
 //! What another plugin makes otherwise, as text for plans.
 
 use coracle_client::{Differences, OtherAnswer, OtherValue, Replayed};
-use coracle_contract::printable;
+use coracle_contract::{Message, printable};
 use coracle_driver::fsm::{Comparison, Contrast, Difference, Ends, Tally, TimerState};
 use coracle_driver::task::Outcome;
 use coracle_proto::Index;
@@ -39,6 +39,15 @@ pub(super) fn replayed(
         },
         |(topic, data)| format!("{} {}", short(topic), short(data)),
     ));
+    let link = |it: &Contrast<Index, Message>| {
+        let sent = it.was.as_ref().or(it.would_be.as_ref());
+        (
+            Some(it.at),
+            sent.map(|it| short(&it.link)).unwrap_or_default(),
+        )
+    };
+    shown.sends = Some(listed(&found.sends, link, message)).filter(|it| it.count > 0);
+    shown.deliveries = Some(found.deliveries).filter(|it| *it > 0);
     match ends.state {
         Ok(state) => shown.state = Some(values(&state)),
         Err(why) => shown.no_state = Some(short(why)),
@@ -66,6 +75,25 @@ pub(super) fn losses(replay: &Replayed) -> Vec<String> {
     lines.chain(unknown).collect()
 }
 
+/// Why nobody can accept a rollback by this replay.
+pub(super) fn irrevocable(replay: &Replayed) -> Option<String> {
+    let sends = replay.sends.iter().filter_map(|found| {
+        let first = found.examples.first()?;
+        let [was, would_be] =
+            [&first.was, &first.would_be].map(|it| it.as_deref().unwrap_or("none"));
+        Some(format!(
+            "messages sent would differ: {}, such as `{was}`, which would be `{would_be}`",
+            found.count
+        ))
+    });
+    let deliveries = replay
+        .deliveries
+        .map(|it| format!("outcomes of messages received would differ: {it}"));
+    let all = Vec::from_iter(sends.chain(deliveries)).join("; ");
+    (!all.is_empty())
+        .then(|| format!("{all}; others may have acted on them, so go back with `--code`"))
+}
+
 pub(super) fn loss(what: &str, found: &Differences) -> Option<String> {
     let (count, first) = (found.count, &found.examples.first()?.name);
     Some(format!("{what} would differ: {count}, such as `{first}`"))
@@ -87,6 +115,19 @@ fn listed<Place, Value>(
     shown.count = found.count;
     shown.examples = found.examples.iter().map(example).collect();
     shown
+}
+
+fn message(message: &Message) -> String {
+    let callback = message.callback.as_ref().map(|it| {
+        let when = if it.takes_success { "then" } else { "bounced" };
+        format!(" {when} {}", short(&it.command))
+    });
+    format!(
+        "{} {}{}",
+        short(&message.link),
+        short(&message.command),
+        callback.unwrap_or_default()
+    )
 }
 
 fn timer(state: &TimerState) -> String {

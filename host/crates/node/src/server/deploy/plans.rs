@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coracle_client::{Code, LimitUse, TakeSnapshot, UpgradePlan, Verification, Way, WayBack};
-use coracle_contract::{Digest, MachineSpec, Schema};
+use coracle_contract::{Digest, MachineSpec, Schema, takes_answers};
+use coracle_driver::SnapshotReader;
 use coracle_driver::directory::tenant_of;
-use coracle_driver::fsm::{Handover, Objection, Relay, RoundTrip, stranded_timers};
+use coracle_driver::fsm::{
+    Handover, Objection, Relay, RoundTrip, stranded_answers, stranded_timers,
+};
 use coracle_proto::GroupId;
 use tokio::time::Instant;
 
@@ -18,6 +21,7 @@ use crate::server::deploy::histories::plugin_name;
 use crate::server::deploy::replays::Replays;
 use crate::server::deploy::snapshots::Snapshots;
 use crate::server::deploy::verifier::Verifier;
+use crate::server::fsms::Fsms;
 use crate::server::fsms::checks::Checks;
 use crate::server::known::Known;
 use crate::server::library::Library;
@@ -26,6 +30,9 @@ use crate::server::parts::Parts;
 use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::{Failure, Why};
+
+/// Counts the calls in a file that a plugin has no method for.
+type Count = fn(&mut dyn SnapshotReader, Option<&Schema>) -> Result<BTreeMap<String, u64>, String>;
 
 /// The rehearsal of an upgrade and of its rollback.
 #[derive(Debug)]
@@ -43,6 +50,7 @@ pub(crate) struct Plans {
     router: Arc<Router>,
     library: Arc<Library>,
     checks: Arc<Checks>,
+    fsms: Arc<Fsms>,
     verifier: Arc<Verifier>,
     replays: Arc<Replays>,
     checkpoints: Arc<Checkpoints>,
@@ -63,6 +71,7 @@ impl Plans {
             router: Arc::clone(&parts.router),
             library: Arc::clone(&parts.library),
             checks: Arc::clone(&parts.checks),
+            fsms: Arc::clone(&parts.fsms),
             verifier: Arc::clone(verifier),
             replays: Arc::clone(replays),
             checkpoints: Arc::clone(checkpoints),
@@ -123,6 +132,20 @@ impl Plans {
             plan.refusal.get_or_insert(format!(
                 "the plugin has no methods, and the fsm has {timers} timers"
             ));
+        }
+        if let Some(why) = self
+            .stranded_answers((name, group), plugin, deadline)
+            .await?
+        {
+            plan.refusal.get_or_insert(format!("the plugin {why}"));
+        }
+        let rows = self
+            .known
+            .worker(group)
+            .and_then(|it| Some(it.rows.as_ref()?.bytes()));
+        if let Some(rows) = rows.filter(|it| *it > runs.limits.store_bytes) {
+            let most = runs.limits.store_bytes;
+            plan.refusal.get_or_insert(format!("the tables have {rows} bytes, and `store_bytes` is {most}: raise it with `coracle fsm limits`"));
         }
         let tried = self.there_and_back(name, plugin, deadline).await?;
         plan.way_back = WayBack::new(Way::Code, tried.no_way_back);
@@ -236,12 +259,65 @@ impl Plans {
                 None => Err(self.replicas.not_hosted(group).into()),
             };
         }
+        self.count_in_snapshot(name, plugin, stranded_timers, deadline)
+            .await
+    }
+
+    /// What a plugin lacks for the links of an fsm or for the answers to its messages, as the rest of a sentence.
+    pub(super) async fn stranded_answers(
+        &self,
+        (name, group): (&str, GroupId),
+        plugin: Digest,
+        deadline: Instant,
+    ) -> Result<Option<String>, ApiError> {
+        if !self.may_strand_answers(group, plugin).await? {
+            return Ok(None);
+        }
+        if self.schema(plugin).await?.is_none() {
+            return Ok(Some(
+                "has no methods, and the fsm has links: unlink them first".into(),
+            ));
+        }
+        let counts = self
+            .count_in_snapshot(name, plugin, stranded_answers, deadline)
+            .await?;
+        let each = counts
+            .iter()
+            .map(|(method, count)| format!("`{}` ({count})", differences::short(method)));
+        let all = Vec::from_iter(each).join(", ");
+        Ok((!all.is_empty()).then(|| format!("has no timer method for the answers to {all}: wait until they are taken, see `coracle fsm links`")))
+    }
+
+    /// Whether [`stranded_answers`](Self::stranded_answers) may find anything. This takes no snapshot.
+    pub(super) async fn may_strand_answers(
+        &self,
+        group: GroupId,
+        plugin: Digest,
+    ) -> Result<bool, Failure> {
+        let Some(view) = self.fsms.links(group) else {
+            return Ok(false);
+        };
+        let schema = self.schema(plugin).await?;
+        let queued = view.links.all_outgoing().flat_map(|it| it.1.messages(0));
+        let mut callbacks = queued.filter_map(|it| it.1.callback.as_ref());
+        Ok(!view.answers.is_empty()
+            || (schema.is_none() && !view.links.is_empty())
+            || callbacks.any(|it| !takes_answers(schema.as_deref(), &it.command)))
+    }
+
+    async fn count_in_snapshot(
+        &self,
+        name: &str,
+        plugin: Digest,
+        count: Count,
+        deadline: Instant,
+    ) -> Result<BTreeMap<String, u64>, ApiError> {
         let schema = self.schema(plugin).await?;
         self.checkpoints
             .take(name.into(), TakeSnapshot::default(), true, deadline)
             .await?;
         let mut file = self.snapshots.opened(name, None, deadline).await?.reader;
-        let read = blocking(move || stranded_timers(file.as_mut(), schema.as_deref())).await;
+        let read = blocking(move || count(file.as_mut(), schema.as_deref())).await;
         read.map_err(|reason| ApiError::new(Code::Internal, reason))
     }
 }

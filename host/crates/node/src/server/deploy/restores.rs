@@ -6,11 +6,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_client::{Code, DigestHex, Restore, Restored, UploadReceived};
-use coracle_contract::{Digest, MachineSpec};
-use coracle_driver::directory::{Author, DirectoryState, RevisionKind, tenant_of};
+use coracle_client::{Code, DigestHex, Restore, Restored, UploadReceived, time_for_bytes};
+use coracle_contract::{Digest, MAX_ANSWER_BYTES, MachineSpec};
+use coracle_driver::directory::{Author, DirectoryState, Quota, Refusal, RevisionKind, tenant_of};
 use coracle_driver::features::Feature;
 use coracle_driver::fsm::{Mode, SnapshotHeader};
+use coracle_driver::links::{LinkView, MAX_OUTGOING_LINKS, MAX_QUEUE_BYTES};
 use coracle_driver::payload::{Attachment, Body};
 use coracle_proto::{GroupId, ReadMode};
 use tokio::sync::OwnedMutexGuard;
@@ -18,6 +19,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::api::{ApiError, Caller};
+use crate::backup::links::QUEUE_OVERSHOOT;
 use crate::server::deploy::revisions::Revisions;
 use crate::server::deploy::turns::Turns;
 use crate::server::features::Features;
@@ -29,6 +31,9 @@ use crate::server::replicas::Replicas;
 use crate::server::router::Router;
 use crate::server::rpc::reply::Entered;
 use crate::server::rpc::{Failure, Why, request};
+
+/// Outcomes that a receiver can have kept beyond the last one of each link: its limit, a delivery above that, and a reserve.
+const MAX_KEPT_BYTES: u64 = 48 << 20;
 
 /// Restores fsms from uploads.
 #[derive(Debug)]
@@ -128,6 +133,8 @@ impl Restores {
         let library = &self.library;
         let _brought = library.uses.hold(Attachment::Image(brought)).await;
         let file = library.image_here(brought, &self.known.all_nodes()).await?;
+        // A peer that has forwarded the request does not say how long its client waits.
+        let deadline = deadline + time_for_bytes(file.bytes);
         // A replica of an earlier release would refuse the file, while the others take it.
         if library.needs_store(brought).await? {
             self.features
@@ -145,6 +152,12 @@ impl Restores {
             Err(_) => (library.present_image(brought).await?, None),
         };
         let _held = library.uses.hold(Attachment::Image(image)).await;
+        if let Some(view) = library.links_in(image).await {
+            check_links(&self.known.directory(), group, &view)?;
+            self.features
+                .use_feature_soon(Feature::Messages, deadline)
+                .await?;
+        }
         library.image_everywhere(group, image, deadline).await?;
         let turn = match turn {
             Some(turn) => turn,
@@ -231,4 +244,46 @@ fn check_may_run(directory: &DirectoryState, fsm: &str, plugin: Digest) -> Resul
     Ok(directory
         .check_signed(fsm, plugin)
         .map_err(Why::Directory)?)
+}
+
+/// Refuses a file with more messages, answers or outcomes than any links that the tenant may give this fsm could hold.
+fn check_links(directory: &DirectoryState, group: GroupId, view: &LinkView) -> Result<(), Failure> {
+    let queued = view.links.all_outgoing().map(|it| it.1.bytes());
+    let bytes: u64 = queued.chain(view.answers.values().map(|it| it.bytes)).sum();
+    let kept = view.links.all_incoming().map(|it| it.1.bytes());
+    let kept: u64 = kept
+        .map(|it| it.saturating_sub(MAX_ANSWER_BYTES as u64))
+        .sum();
+    let needed = bytes.div_ceil(QUEUE_OVERSHOOT);
+    if kept > MAX_KEPT_BYTES || needed > MAX_OUTGOING_LINKS as u64 * MAX_QUEUE_BYTES {
+        let words = format!(
+            "the file has {bytes} bytes of messages and {kept} of outcomes, more than a node writes: use another"
+        );
+        return Err(Failure::not_applied(Code::RestoreFailed, words));
+    }
+    let (tenant, quota) = (
+        tenant_of(directory.fsm_of(group).ok_or(Why::NotHosted)?.0),
+        Quota::MessageBytes,
+    );
+    let granted = directory
+        .links_of(group)
+        .map(|it| it.1.route.queue_bytes)
+        .sum();
+    let (more, used) = (
+        needed.saturating_sub(granted),
+        directory.usage(tenant).remove(&quota).unwrap_or(0),
+    );
+    match directory.tenants.get(tenant).and_then(|it| it.get(&quota)) {
+        Some(&most) if more > most.saturating_sub(used) => {
+            Err(Why::Directory(Refusal::OverQuota {
+                tenant: tenant.to_owned(),
+                quota,
+                used,
+                more,
+                most,
+            })
+            .into())
+        }
+        _ => Ok(()),
+    }
 }

@@ -1,10 +1,12 @@
 //! The two ways back from an upgrade. The node that was asked prepares one entry, and the leader proposes it. Until that
 //! entry nothing has changed, so a crash at any step loses nothing.
 
+use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 
 use coracle_client::{Code, Rollback as Order, RollbackPlan, RolledBack, Way};
-use coracle_contract::MachineSpec;
+use coracle_contract::{Digest, MachineSpec};
 use coracle_driver::directory::{
     Author, DirectoryCommand, Dropped, Revision, RevisionKind, tenant_of,
 };
@@ -13,10 +15,12 @@ use coracle_driver::payload::Body;
 use coracle_driver::rollback::{Closed, Field, Rollback, StateAfter, overtakes_replay, undoable};
 use coracle_driver::task::Step;
 use coracle_proto::{GroupId, Index};
-use tokio::time::Instant;
+use futures_util::future::join_all;
+use tokio::time::{Duration, Instant, sleep};
 use tracing::info;
 
 use crate::api::ApiError;
+use crate::server::couriers::{Couriers, MAX_PAUSE, Pause};
 use crate::server::deploy::differences::{self, short};
 use crate::server::deploy::histories::{Histories, plugin_name, way_of};
 use crate::server::deploy::plans::{Plans, lost_for_good};
@@ -33,6 +37,9 @@ use crate::server::rpc::{Failure, Why, request};
 
 /// Dropped fields and timers that the history names for one rollback.
 const MAX_DROPPED: usize = 16;
+
+/// For couriers to come to rest. A sender without a leader delivers nothing either.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a way back is gone beside the fsm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +62,7 @@ pub(crate) struct Rollbacks {
     histories: Arc<Histories>,
     plans: Arc<Plans>,
     replays: Arc<Replays>,
+    couriers: Arc<Couriers>,
 }
 
 impl Rollbacks {
@@ -64,6 +72,7 @@ impl Rollbacks {
         histories: &Arc<Histories>,
         plans: &Arc<Plans>,
         replays: &Arc<Replays>,
+        couriers: &Arc<Couriers>,
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
@@ -74,6 +83,7 @@ impl Rollbacks {
             histories: Arc::clone(histories),
             plans: Arc::clone(plans),
             replays: Arc::clone(replays),
+            couriers: Arc::clone(couriers),
         })
     }
 
@@ -100,13 +110,53 @@ impl Rollbacks {
         order: &Order,
         deadline: Instant,
     ) -> Result<RolledBack, ApiError> {
-        // The other way stays open to a tenant whose bad upgrade has used its fuel up.
-        if order.way == Way::Replay {
-            self.known
-                .usage
-                .check(tenant_of(name))
-                .map_err(Failure::from)?;
+        let mut done = pin!(self.prepare_and_enter(by, name, order, deadline));
+        if order.way != Way::Replay {
+            return done.await;
         }
+        // The other way stays open to a tenant whose bad upgrade has used its fuel up.
+        self.known
+            .usage
+            .check(tenant_of(name))
+            .map_err(Failure::from)?;
+        self.router.catch_up(deadline).await?;
+        let mut _paused = self.pause_couriers(name, deadline).await;
+        loop {
+            let renewed = async {
+                sleep(MAX_PAUSE / 2).await;
+                self.pause_couriers(name, deadline).await
+            };
+            tokio::select! {
+                done = &mut done => return done,
+                pauses = renewed => _paused = pauses,
+            }
+        }
+    }
+
+    /// Keeps deliveries and receipts out of an fsm's log, where they would overtake each replay. One that still comes is noticed.
+    async fn pause_couriers(&self, name: &str, deadline: Instant) -> Vec<Pause> {
+        let (directory, mut groups) = (self.known.directory(), BTreeSet::new());
+        // Without an upgrade to undo, nobody is held up.
+        if let Some(group) = directory.fsm(name).map(|it| it.group)
+            && directory.is_linked(group)
+            && undoable(&directory, group, way_of(Way::Replay), None).is_ok()
+        {
+            groups.extend(directory.links_to(group).map(|it| it.0).chain([group]));
+        }
+        let by = deadline.min(Instant::now() + PAUSE_TIMEOUT);
+        let pauses = groups
+            .into_iter()
+            .map(|it| self.couriers.pause(it, MAX_PAUSE, by));
+        join_all(pauses).await.into_iter().flatten().collect()
+    }
+
+    async fn prepare_and_enter(
+        self: &Arc<Self>,
+        by: Author,
+        name: &str,
+        order: &Order,
+        deadline: Instant,
+    ) -> Result<RolledBack, ApiError> {
         let (group, plan, entry) = self
             .prepare(name, order, Purpose::Rollback, deadline)
             .await?;
@@ -168,6 +218,8 @@ impl Rollbacks {
         for needed in [upgrade.from, upgrade.to] {
             self.plans.schema(needed).await?;
         }
+        self.check_answers((name, group), plugin, purpose, deadline)
+            .await?;
         let state = if order.way == Way::Replay {
             let Some(snapshot) = self.library.kept.get(group, upgrade.index) else {
                 return Err(self.not_kept(group, upgrade.index, deadline).await.into());
@@ -184,6 +236,9 @@ impl Rollbacks {
                 }
                 replayed => replayed?,
             };
+            if let Some(why) = differences::irrevocable(&replayed) {
+                return Err(ApiError::new(Code::Conflict, why));
+            }
             StateAfter::Replayed {
                 image,
                 after: plan.replay.insert(replayed).through,
@@ -212,6 +267,32 @@ impl Rollbacks {
         };
         plan.losses = losses(&plan);
         Ok((group, plan, Rollback { plugin, state }))
+    }
+
+    /// Closes both ways while the old plugin lacks the method of an answer. That may be a refund, so nobody can accept its loss.
+    async fn check_answers(
+        &self,
+        fsm: (&str, GroupId),
+        old: Digest,
+        purpose: Purpose,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        if purpose == Purpose::Trial {
+            return match self.plans.may_strand_answers(fsm.1, old).await? {
+                true => Err(ApiError::new(
+                    Code::Unavailable,
+                    "only a snapshot shows the pending answers",
+                )),
+                false => Ok(()),
+            };
+        }
+        match self.plans.stranded_answers(fsm, old, deadline).await? {
+            Some(why) => Err(ApiError::new(
+                Code::Conflict,
+                format!("the old plugin {why}"),
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Whether the state that a replay would begin with is damaged here. It is given up then.
@@ -328,7 +409,7 @@ impl Rollbacks {
 fn overtaken(after: Index) -> Failure {
     let words = format!(
         "commands or timers came after index {after}, where the replay ends, so everything is as before: pause the fsm's \
-         writers and try again"
+         writers and try again; if it has links, with `--yes`, since messages do not wait for a question"
     );
     Failure::not_applied(Code::Conflict, words)
 }

@@ -5,16 +5,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_client::Code;
 use coracle_contract::Digest;
-use coracle_driver::SnapshotError;
 use coracle_driver::directory::{Placement, Quota, Refusal, tenant_of};
 use coracle_driver::features::Feature;
-use coracle_driver::fsm::SnapshotHeader;
+use coracle_driver::fsm::{SnapshotHeader, read_links};
+use coracle_driver::links::LinkView;
 use coracle_driver::payload::Attachment;
+use coracle_driver::{SnapshotError, SnapshotStore as _};
 use coracle_log::SnapshotInfo;
 use coracle_proto::{GroupId, NodeId};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::backup::links::QUEUE_OVERSHOOT;
 use crate::migration::saved;
 use crate::server::library::transfers::blocking;
 use crate::server::library::{Library, NotFetched, nobody_gave};
@@ -89,6 +91,10 @@ impl Library {
                 .map(|it| directory.limits_of(it.1).store_bytes)
                 .fold(rows, u64::saturating_add);
             let allowed = quotas.and_then(|quotas| quotas.get(&Quota::StoreBytes));
+            let messages = quotas.and_then(|it| it.get(&Quota::MessageBytes).copied());
+            let messages =
+                messages.or_else(|| directory.usage(tenant?).remove(&Quota::MessageBytes));
+            let most = most.saturating_add(messages.unwrap_or(0).saturating_mul(QUEUE_OVERSHOOT));
             image_of(most.saturating_add(allowed.map_or(rows, |it| rows.min(*it))))
         });
         if used.saturating_add(more) > most {
@@ -195,6 +201,20 @@ impl Library {
             .map_err(internal)?;
         let mut headers = headers.iter().flat_map(|it| SnapshotHeader::decode(it));
         Ok(headers.any(|it| it.rows.is_some() || it.spec.limits.need_store()))
+    }
+
+    /// The links in an image that is here. None also if they cannot be read, for which the worker refuses the file.
+    pub(crate) async fn links_in(&self, image: Digest) -> Option<LinkView> {
+        let files = self.files.clone();
+        let read = blocking(move || {
+            read_links(
+                files
+                    .open_image(&image)
+                    .map_err(|it| it.to_string())?
+                    .as_mut(),
+            )
+        });
+        read.await.ok().flatten()
     }
 
     /// The image that an entry names for one that is here: another one, if it is of an earlier release.

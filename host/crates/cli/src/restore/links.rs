@@ -1,0 +1,176 @@
+//! Links after a restore: those of a whole cut go on, and the user hears of all that stay held.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coracle_backup::LinkRecord;
+use coracle_client::{Client, FsmLinks, LinkState, SetLink};
+use coracle_contract::printable;
+use coracle_node::backup::BackupError;
+use coracle_node::backup::links::linked_sets;
+use coracle_node::backup::saved::Saved;
+use tokio::runtime::Handle;
+
+use crate::{Failure, console};
+
+pub(crate) const ADVICE: &str = "\
+An fsm that has gone back has lost what it received since, and may send again what has arrived already.
+`coracle fsm link` lets a link go on if nothing is lost or doubled, and otherwise says what would be.
+Then choose `--resend`, which may apply the backlog twice, or `--give-up`, which answers it `unknown`.";
+
+/// The links that wait to be made again, in the cuts that are restored whole. `fsms`: those that are in the cluster.
+///
+/// It goes by the holds at both ends, so it also finds those that an interrupted restore has left.
+pub(super) async fn waiting<'a>(
+    client: &Client,
+    saved: &'a Saved,
+    fsms: &BTreeSet<&str>,
+) -> Result<Vec<&'a LinkRecord>, Failure> {
+    let open = saved.inventory.links.iter().filter(|it| it.is_open);
+    let mut waiting = Vec::new();
+    for set in linked_sets(open.clone().filter_map(LinkRecord::ends)) {
+        if !set.iter().all(|it| fsms.contains(it.as_str())) {
+            continue;
+        }
+        let mut shown = BTreeMap::new();
+        for fsm in &set {
+            shown.insert(fsm.as_str(), client.links(fsm).await?);
+        }
+        let its = open
+            .clone()
+            .filter(|it| it.from.as_ref().is_some_and(|it| set.contains(it)));
+        let judged: Option<Vec<_>> = its.map(|it| Some((it, waits(it, &shown)?))).collect();
+        waiting.extend(
+            judged
+                .into_iter()
+                .flatten()
+                .filter(|it| it.1)
+                .map(|it| it.0),
+        );
+    }
+    Ok(waiting)
+}
+
+/// Whether both ends are as a restore leaves them, or else go on already. None if only one was restored.
+fn waits(link: &LinkRecord, shown: &BTreeMap<&str, FsmLinks>) -> Option<bool> {
+    let [from, to] = link.ends()?;
+    let queue = shown.get(from)?.link(&link.name)?;
+    let end = shown
+        .get(to)?
+        .incoming
+        .iter()
+        .find(|it| it.from == link.from && it.name == link.name)?;
+    match (queue.state, end.state) {
+        (LinkState::Held, LinkState::Held) if queue.hold_reason.as_deref() == Some("restored") => {
+            Some(true)
+        }
+        (LinkState::Opening, _) | (LinkState::Open, LinkState::Open) => Some(false),
+        _ => None,
+    }
+}
+
+/// Links as a person would, so the nodes check the token's rights, and that nothing is lost or doubled.
+pub(super) async fn resume(client: &Client, link: &LinkRecord) -> Result<(), Failure> {
+    let mut wanted = SetLink::default();
+    (wanted.to, wanted.queue_bytes) = (link.to.clone(), Some(link.queue_bytes));
+    let linked = client
+        .link(
+            link.from.as_deref().unwrap_or_default(),
+            &link.name,
+            &wanted,
+        )
+        .await;
+    linked.map_err(|it| Failure::from(it).at(&link.to_string()))?;
+    console::say(&format!("{link} goes on"));
+    Ok(())
+}
+
+/// Says which links of an fsm are held, if any.
+pub(crate) async fn warn_of_held(client: &Client, fsm: &str) {
+    warn(&held(client, fsm).await);
+}
+
+pub(super) fn warn(held: &[String]) {
+    for line in held {
+        console::say(&format!("warning: {}", printable(line)));
+    }
+    if !held.is_empty() {
+        console::say(ADVICE);
+    }
+}
+
+/// A line for each held link of an fsm.
+pub(super) async fn held(client: &Client, fsm: &str) -> Vec<String> {
+    let links = match client.links(fsm).await.map_err(Failure::from) {
+        Ok(links) => links,
+        Err(failure) if failure.is_outage() => {
+            return vec![format!(
+                "if {fsm} has links, they may be held: see `coracle fsm links {fsm}`"
+            )];
+        }
+        // A node of an earlier release has none.
+        Err(_) => return Vec::new(),
+    };
+    let outgoing = links
+        .outgoing
+        .iter()
+        .filter(|it| it.state == LinkState::Held);
+    let outgoing = outgoing.map(|it| {
+        held_queue(
+            (fsm, &it.name),
+            it.backlog,
+            it.hook,
+            it.to.is_some() || it.origin.is_some(),
+        )
+    });
+    let incoming = links
+        .incoming
+        .iter()
+        .filter(|it| it.state == LinkState::Held);
+    let incoming =
+        incoming.map(|it| held_end(it.from.as_deref().unwrap_or("SENDER"), &it.name, fsm));
+    outgoing.chain(incoming).collect()
+}
+
+/// The same for a new cluster, from the states. It blocks, so call it beside the `runtime`.
+pub(super) fn held_in(saved: &Saved, runtime: &Handle) -> Result<Vec<String>, BackupError> {
+    let open = BTreeSet::from_iter(
+        saved
+            .open_links()
+            .filter_map(|it| Some((it.from.as_ref()?, &it.name))),
+    );
+    let mut lines = Vec::new();
+    for fsm in saved.possibly_linked() {
+        let ends = saved.ends(fsm, runtime)?.unwrap_or_default();
+        for (link, queue) in &ends.outgoing {
+            if !open.contains(&(fsm, link)) {
+                lines.push(held_queue((fsm, link), queue.backlog, queue.is_hook, false));
+            }
+        }
+        let tenant = &fsm[..fsm.find('/').map_or(0, |at| at + 1)];
+        for sender in ends.incoming.keys() {
+            let from = format!("{tenant}{}", sender.fsm);
+            if !open.contains(&(&from, &sender.link)) {
+                lines.push(held_end(&from, &sender.link, fsm));
+            }
+        }
+    }
+    Ok(lines)
+}
+
+fn held_queue((fsm, link): (&str, &str), backlog: u64, is_hook: bool, has_route: bool) -> String {
+    let flags = match (is_hook, has_route) {
+        (true, true) => " --resend",
+        (true, false) => " --url URL --secret-file FILE --resend",
+        (false, true) => "",
+        (false, false) => " --to FSM",
+    };
+    format!(
+        "link {link} of {fsm} is held with a backlog of {backlog}: see `coracle fsm link {fsm} {link}{flags}`"
+    )
+}
+
+fn held_end(from: &str, link: &str, to: &str) -> String {
+    format!(
+        "link {link} from {from} is held at {to}: see `coracle fsm link {from} {link} --to {to}`, or `coracle fsm unlink {to} {link} --from {from}`"
+    )
+}

@@ -1,0 +1,177 @@
+//! Which fsms a backup has to take together, and whether their states form a consistent cut (docs/backups-links.md).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coracle_backup::LinkRecord;
+use coracle_driver::SnapshotReader;
+use coracle_driver::fsm::read_links;
+use coracle_driver::links::{Incoming, LinkState, Sender, Span};
+
+/// Messages and answers of a link stay below this multiple of its `queue_bytes`, since either may overshoot.
+pub(crate) const QUEUE_OVERSHOOT: u64 = 4;
+
+/// What one state says of its links, without the messages.
+#[derive(Debug, Default)]
+pub struct Ends {
+    pub outgoing: BTreeMap<String, Queue>,
+    pub incoming: BTreeMap<Sender, Incoming>,
+}
+
+/// The sender's end.
+#[derive(Debug)]
+pub struct Queue {
+    pub backlog: u64,
+    pub is_hook: bool,
+    is_held: bool,
+    window: Span,
+}
+
+/// The two states of a link disagree, so that restoring both would lose or double a message.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the ends of {link} disagree: messages sent {sent}, settled {settled}, applied {applied}")]
+pub(crate) struct Inconsistent {
+    link: String,
+    sent: u64,
+    settled: u64,
+    applied: u64,
+}
+
+impl Ends {
+    /// Those of a file that was just opened. None if its fsm has never had a link.
+    pub(crate) fn read(file: &mut dyn SnapshotReader) -> Result<Option<Self>, String> {
+        let Some(view) = read_links(file)? else {
+            return Ok(None);
+        };
+        let outgoing = view.links.all_outgoing().map(|(name, it)| {
+            let queue = Queue {
+                backlog: it.backlog() as u64,
+                is_hook: it.is_hook,
+                is_held: matches!(it.state, LinkState::Held { .. }),
+                window: it.window(),
+            };
+            (name.clone(), queue)
+        });
+        let incoming = view.links.all_incoming();
+        Ok(Some(Self {
+            outgoing: outgoing.collect(),
+            incoming: incoming
+                .map(|(sender, it)| (sender.clone(), it.clone()))
+                .collect(),
+        }))
+    }
+}
+
+/// Whether a link can go on from these states, which are named by their fsms. One that is held or not yet made cannot.
+pub(crate) fn continues(
+    link: &LinkRecord,
+    states: &BTreeMap<String, Ends>,
+) -> Result<bool, Inconsistent> {
+    let Some([from, to]) = link.ends() else {
+        return Ok(false);
+    };
+    let fsm = from.split_once('/').map_or(from, |it| it.1).to_owned();
+    let sender = Sender {
+        fsm,
+        link: link.name.clone(),
+    };
+    let queue = states.get(from).and_then(|it| it.outgoing.get(&link.name));
+    let end = states.get(to).and_then(|it| it.incoming.get(&sender));
+    let (settled, applied) = (
+        queue.map_or(0, |it| it.window.first),
+        end.map_or(0, Incoming::applied),
+    );
+    match queue.zip(end) {
+        _ if queue.is_some_and(|it| it.is_held) || end.is_some_and(|it| it.is_held) => Ok(false),
+        Some((queue, end)) if end.continues(&queue.window) => Ok(true),
+        None if (settled, applied) == (0, 0) => Ok(false),
+        _ => Err(Inconsistent {
+            link: link.to_string(),
+            sent: settled.saturating_add(queue.map_or(0, |it| it.backlog)),
+            settled,
+            applied,
+        }),
+    }
+}
+
+/// The sets of fsms that links with these ends join, directly or through others.
+pub fn linked_sets<'a>(links: impl IntoIterator<Item = [&'a str; 2]>) -> Vec<BTreeSet<String>> {
+    let mut neighbours = BTreeMap::<&str, Vec<&str>>::new();
+    for [from, to] in links {
+        neighbours.entry(from).or_default().push(to);
+        neighbours.entry(to).or_default().push(from);
+    }
+    let mut sets = Vec::new();
+    while let Some((first, mut next)) = neighbours.pop_first() {
+        let mut set = BTreeSet::from([first.to_owned()]);
+        while let Some(fsm) = next.pop() {
+            set.insert(fsm.to_owned());
+            next.extend(neighbours.remove(fsm).unwrap_or_default());
+        }
+        sets.push(set);
+    }
+    sets
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_join_fsms_in_either_direction() {
+        let sets = linked_sets([["a", "d"], ["b", "b"], ["c", "d"], ["e", "c"], ["g", "f"]]);
+        assert_eq!(
+            Vec::from_iter(sets.into_iter().map(String::from_iter)),
+            ["acde", "b", "fg"]
+        );
+    }
+
+    /// None stands for a state without the link.
+    fn judge(settled: Option<u64>, applied: Option<u64>, is_held: bool) -> Option<bool> {
+        let (mut bank, mut savings) = (Ends::default(), Ends::default());
+        if let Some(first) = settled {
+            let window = Span {
+                first,
+                before: 0,
+                digests: Vec::new(),
+            };
+            bank.outgoing.insert(
+                "out".into(),
+                Queue {
+                    backlog: 0,
+                    is_hook: false,
+                    is_held,
+                    window,
+                },
+            );
+        }
+        if let Some(applied) = applied {
+            let sender = Sender {
+                fsm: "bank".into(),
+                link: "out".into(),
+            };
+            savings.incoming.entry(sender).or_default().acknowledged = applied;
+        }
+        let link = LinkRecord {
+            from: Some("t/bank".into()),
+            name: "out".into(),
+            to: Some("t/savings".into()),
+            ..LinkRecord::default()
+        };
+        continues(
+            &link,
+            &[("t/bank".into(), bank), ("t/savings".into(), savings)].into(),
+        )
+        .ok()
+    }
+
+    #[test]
+    fn an_end_that_is_ahead_spoils_the_cut_unless_the_link_is_held() {
+        assert_eq!(judge(Some(3), Some(3), false), Some(true));
+        for behind in [None, Some(2)] {
+            assert_eq!(judge(Some(3), behind, false), None);
+            assert_eq!(judge(behind, Some(3), false), None);
+            assert_eq!(judge(Some(3), behind, true), Some(false));
+        }
+        assert_eq!(judge(Some(0), None, false), Some(false));
+    }
+}

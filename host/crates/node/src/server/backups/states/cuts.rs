@@ -1,0 +1,136 @@
+//! One try at a consistent cut of linked fsms. The pause of their couriers makes it likely, and the check makes it safe.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use coracle_backup::LinkRecord;
+use coracle_client::Code;
+use coracle_proto::GroupId;
+use futures_util::stream;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use tokio::time::{Duration, Instant};
+
+use super::patience::{Patience, Pieces, failed};
+use super::{Opened, States};
+use crate::api::ApiError;
+use crate::backup::links::{Ends, continues};
+use crate::backup::pieces::Kind;
+use crate::server::backups::inventory::links;
+use crate::server::couriers::MAX_PAUSE;
+use crate::server::library::transfers::blocking;
+
+/// The fsms of one cut. The files of all are open at once.
+const MAX_CUT_FSMS: usize = 4096;
+
+/// Those that are asked at a time.
+const IN_FLIGHT: usize = 64;
+
+/// For so many of them to get a checkpoint into their logs. Writing its file may take longer.
+const PAUSE: Duration = Duration::from_secs(5);
+
+impl States {
+    /// The pieces of the links that are open among these fsms, and then those of each state.
+    pub(crate) async fn cut(
+        self: &Arc<Self>,
+        fsms: Vec<String>,
+        deadline: Instant,
+    ) -> Result<Pieces, ApiError> {
+        let count = fsms.len();
+        if count > MAX_CUT_FSMS || BTreeSet::from_iter(&fsms).len() < count {
+            let words = format!(
+                "a cut takes at most {MAX_CUT_FSMS} fsms, each once, and {count} are named"
+            );
+            return Err(ApiError::new(Code::BadRequest, words));
+        }
+        Patience::answer(deadline, |time| Arc::clone(self).checked_cut(fsms, time)).await
+    }
+
+    async fn checked_cut(
+        self: Arc<Self>,
+        fsms: Vec<String>,
+        time: Patience,
+    ) -> Result<Pieces, ApiError> {
+        let mut groups = Vec::new();
+        for fsm in &fsms {
+            groups.push(self.router.group_of(fsm, time.deadline()).await?);
+        }
+        let routed = self.links_of(&groups, &time).await?;
+        let all = self.open_paused(&fsms, &groups, &time).await?;
+        let conflict = |words: String| ApiError::new(Code::Conflict, words);
+        if routed != self.links_of(&groups, &time).await? {
+            return Err(conflict("a link was changed meanwhile".into()));
+        }
+        let (mut states, mut files) = (BTreeMap::new(), Vec::new());
+        for ((fsm, group), opened) in fsms.into_iter().zip(groups).zip(all) {
+            let read = self.ends(group, opened).await;
+            let (ends, opened) = read.map_err(|why| {
+                ApiError::new(Code::Unavailable, format!("the snapshot of {fsm}: {why}"))
+            })?;
+            states.insert(fsm, ends.unwrap_or_default());
+            files.push((group, opened));
+        }
+        let mut head = Vec::new();
+        for mut link in routed {
+            let is_within = link
+                .ends()
+                .is_some_and(|ends| ends.iter().all(|it| states.contains_key(*it)));
+            link.is_open =
+                is_within && continues(&link, &states).map_err(|it| conflict(it.to_string()))?;
+            if link.is_open {
+                let json = serde_json::to_vec(&link).expect("invariant: plain data encodes");
+                head.push(Kind::Links.encode(&json));
+            }
+        }
+        head.push(Kind::End.encode(&[]));
+        let each = stream::iter(files).flat_map(move |(group, opened)| {
+            self.stream(group, opened).unwrap_or_else(|it| failed(&it))
+        });
+        Ok(stream::iter(head).chain(each).boxed())
+    }
+
+    async fn links_of(
+        &self,
+        groups: &[GroupId],
+        time: &Patience,
+    ) -> Result<Vec<LinkRecord>, ApiError> {
+        self.router.catch_up(time.deadline()).await?;
+        Ok(links(
+            &self.known.directory(),
+            &groups.iter().copied().collect(),
+        ))
+    }
+
+    async fn open_paused(
+        &self,
+        fsms: &[String],
+        groups: &[GroupId],
+        time: &Patience,
+    ) -> Result<Vec<Opened>, ApiError> {
+        let at_most = MAX_PAUSE.min(PAUSE * groups.len().div_ceil(IN_FLIGHT) as u32);
+        // A courier that does not come to rest must not use up the pause of the others. The check may pass without it.
+        let by = time.deadline().min(Instant::now() + at_most / 2);
+        let (mut pauses, mut opens) = (Vec::new(), Vec::new());
+        for (fsm, &group) in fsms.iter().zip(groups) {
+            pauses.push(self.couriers.pause(group, at_most, by));
+            opens.push(self.current((fsm, group), time));
+        }
+        let _paused: Vec<_> = stream::iter(pauses)
+            .buffer_unordered(IN_FLIGHT)
+            .collect()
+            .await;
+        stream::iter(opens).buffered(IN_FLIGHT).try_collect().await
+    }
+
+    async fn ends(
+        &self,
+        group: GroupId,
+        mut opened: Opened,
+    ) -> Result<(Option<Ends>, Opened), String> {
+        let own = opened.own;
+        let read = blocking(move || Ends::read(opened.file.as_mut()).map(|it| (it, opened))).await;
+        if let Some(file) = own.filter(|_| read.is_err()) {
+            self.suspect(group, file).await;
+        }
+        read
+    }
+}

@@ -1,0 +1,106 @@
+//! The time for opening the snapshots of one request, which grows with those that come from other nodes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use coracle_client::{Code, time_for_bytes};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt as _, StreamExt as _};
+use tokio::time::{Duration, Instant, timeout, timeout_at};
+
+use crate::api::ApiError;
+use crate::backup::pieces::Kind;
+
+/// For a step that ends at the deadline to give its own reason. Also the time between two signs of life.
+const GRACE: Duration = Duration::from_millis(250);
+
+pub(super) type Pieces = BoxStream<'static, Bytes>;
+
+#[derive(Debug, Clone)]
+pub(super) struct Patience {
+    asked: Instant,
+    bytes: Arc<AtomicU64>,
+}
+
+impl Patience {
+    pub(super) fn deadline(&self) -> Instant {
+        self.asked + time_for_bytes(self.bytes.load(Ordering::Relaxed))
+    }
+
+    /// A file of so many bytes is on its way.
+    pub(super) fn add(&self, bytes: u64) {
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// The pieces that `open` gives. If it has got more time than was `asked`, signs of life come before them.
+    ///
+    /// None comes earlier, because older command lines do not know that kind of piece.
+    pub(super) async fn answer<F>(
+        asked: Instant,
+        open: impl FnOnce(Self) -> F,
+    ) -> Result<Pieces, ApiError>
+    where
+        F: Future<Output = Result<Pieces, ApiError>> + Send + 'static,
+    {
+        let time = Self {
+            asked,
+            bytes: Arc::default(),
+        };
+        let mut opening = open(time.clone()).boxed();
+        if let Ok(opened) = timeout_at(asked + GRACE, &mut opening).await {
+            return opened;
+        }
+        time.check()?;
+        let parts = stream::unfold(Some((opening, time)), |state| async move {
+            let (mut opening, time) = state?;
+            Some(match (timeout(GRACE, &mut opening).await, time.check()) {
+                (Ok(Ok(pieces)), _) => (pieces, None),
+                (Ok(Err(error)), _) | (_, Err(error)) => (failed(&error), None),
+                _ => (
+                    stream::iter([Kind::Waiting.encode(&[])]).boxed(),
+                    Some((opening, time)),
+                ),
+            })
+        });
+        Ok(parts.flatten().boxed())
+    }
+
+    fn check(&self) -> Result<(), ApiError> {
+        match Instant::now() < self.deadline() {
+            true => Ok(()),
+            false => Err(ApiError::new(
+                Code::Unavailable,
+                "no snapshot was ready in time: see `coracle health`",
+            )),
+        }
+    }
+}
+
+/// An error that comes after the answer has begun.
+pub(super) fn failed(error: &ApiError) -> Pieces {
+    stream::iter([Kind::Failed.encode(error.to_string().as_bytes())]).boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_file_on_its_way_outlasts_the_deadline() {
+        let stuck = Patience::answer(Instant::now(), |_| std::future::pending());
+        assert!(stuck.await.is_err());
+
+        let (arrive, arrived) = oneshot::channel();
+        let fetching = Patience::answer(Instant::now(), |time| async move {
+            time.add(1 << 40);
+            Ok(stream::iter(arrived.await.ok()).boxed())
+        });
+        let mut pieces = fetching.await.unwrap();
+        assert_eq!(pieces.next().await, Some(Kind::Waiting.encode(&[])));
+        arrive.send(Bytes::from("state")).unwrap();
+        assert_eq!(pieces.collect::<Vec<_>>().await, ["state"]);
+    }
+}
