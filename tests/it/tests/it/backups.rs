@@ -2,6 +2,7 @@
 
 mod edited;
 mod lineage;
+mod links;
 mod meant;
 mod new_cluster;
 mod pruning;
