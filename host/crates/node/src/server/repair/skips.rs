@@ -3,13 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_client::{Code, Skip, Skipped};
+use coracle_client::{Skip, Skipped};
 use coracle_driver::Event;
-use coracle_driver::links::LinkEntry;
-use coracle_driver::payload::Body;
 use coracle_proto::{GroupId, Index, NodeId};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::api::ApiError;
 use crate::server::consensus::Inbox;
@@ -22,9 +20,6 @@ use crate::server::rpc::{Failure, Why, request};
 
 /// For another node to say whether it stands still as well.
 const PATIENCE: Duration = Duration::from_secs(3);
-
-/// Between two tries to hold the links. The group takes no entry until its worker has gone on.
-const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// Skips entries for an operator.
 #[derive(Debug)]
@@ -90,9 +85,6 @@ impl Skips {
             waiter,
         });
         let skipped = skipped.await?;
-        if force && self.known.directory().is_linked(group) {
-            self.hold_links(group, index, deadline).await?;
-        }
         let goes_on = || {
             let status = self.known.worker(group)?;
             (status.applied >= index).then_some(())
@@ -100,36 +92,6 @@ impl Skips {
         let went_on = self.known.until(deadline, goes_on).await;
         went_on.ok_or(Why::Unfinished)?;
         Ok(skipped)
-    }
-
-    /// A node that was left out of account may have applied the entry, and told other fsms or hooks of it.
-    async fn hold_links(
-        &self,
-        group: GroupId,
-        index: Index,
-        deadline: Instant,
-    ) -> Result<(), Failure> {
-        let hold = || {
-            self.replicas
-                .host_entry(group, Body::Link(LinkEntry::HoldAll), deadline)
-        };
-        while let Err(failure) = hold().await {
-            let is_stuck_again = self
-                .known
-                .worker(group)
-                .is_some_and(|it| it.stuck > Some(index));
-            if is_stuck_again
-                || self.replicas.check_leads(group).is_err()
-                || Instant::now() + RETRY_PAUSE >= deadline
-            {
-                let words = format!(
-                    "entry {index} is skipped, but the links may not be held ({failure}): see `coracle fsm links`"
-                );
-                return Err(Failure::not_applied(Code::Conflict, words).in_doubt());
-            }
-            sleep(RETRY_PAUSE).await;
-        }
-        Ok(())
     }
 
     /// Refuses an entry at which the fsm does not stand still on this node, or which it may have applied before this
