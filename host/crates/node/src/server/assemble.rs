@@ -36,6 +36,7 @@ use crate::server::fsms::Fsms;
 use crate::server::fsms::checks::Checks;
 use crate::server::fsms::workers::Reports;
 use crate::server::health::watch::Watcher;
+use crate::server::hooks::Hooks;
 use crate::server::known::Known;
 use crate::server::library::machines::Sandboxes;
 use crate::server::library::plugins::{self, Plugins};
@@ -81,6 +82,7 @@ pub(super) struct Running {
 /// them.
 pub(super) fn assemble(
     config: Config,
+    http: SocketAddr,
     transport: TransportConfig,
     storage: Storage,
     book: BookKeeper,
@@ -121,7 +123,7 @@ pub(super) fn assemble(
         files,
         log: reader.clone(),
     };
-    let owners = owners(settings, transport, directory, shelf, metrics)?;
+    let owners = owners(settings, http, transport, directory, shelf, metrics)?;
     let parts = &owners.parts;
 
     let (transfers, transferred) = mpsc::channel(MAX_TRANSFERS);
@@ -194,6 +196,7 @@ pub(super) fn assemble(
 /// Puts the parts together and begins to listen to peers.
 fn owners(
     settings: Settings,
+    http: SocketAddr,
     mut transport: TransportConfig,
     directory: DirectoryHandle,
     shelf: Shelf,
@@ -212,6 +215,7 @@ fn owners(
         Transport::start(transport, Arc::<Responder>::clone(&responder))?
     };
     transport.set_bulk_rate(settings.get().snapshot.rate_bytes);
+    let hooks = Hooks::new(vec![http, transport.local_addr()]);
     let peers = Arc::new(Peers::new(node, transport, directory));
     let files = shelf.files.clone();
     let library = Library::open(
@@ -241,7 +245,7 @@ fn owners(
         Arc::clone(&replicas),
         Arc::clone(&metrics),
     );
-    let owners = Owners::new(Parts {
+    let parts = Parts {
         node,
         replicas,
         router,
@@ -267,7 +271,8 @@ fn owners(
         peers,
         metrics,
         alarm,
-    });
+    };
+    let owners = Owners::new(parts, hooks);
     responder.serve_with(&owners);
     Ok(owners)
 }
@@ -295,6 +300,7 @@ fn tasks(owners: &Owners) -> Vec<JoinHandle<()>> {
             Runner::new(parts, &owners.features, &owners.inventories, &owners.states).run(),
         ),
         tokio::spawn(AdminRequests::new(parts, &owners.certificates).watch()),
+        tokio::spawn(Arc::clone(&owners.couriers).run()),
         tokio::spawn(Arc::clone(&owners.mover).run()),
         tokio::spawn(Watcher::new(parts).run()),
         tokio::spawn(Arc::clone(&owners.monitor).watch_log()),

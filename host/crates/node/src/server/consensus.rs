@@ -138,13 +138,22 @@ impl Inbox {
         deadline: tokio::time::Instant,
         event: impl FnOnce(WaiterId) -> Event,
     ) -> Result<T, Failure> {
+        T::from_wire(from_answer(self.ask_driver(deadline, event).await?)?)
+    }
+
+    /// The same with the answer as the driver gives it.
+    pub(super) async fn ask_driver(
+        &self,
+        deadline: tokio::time::Instant,
+        event: impl FnOnce(WaiterId) -> Event,
+    ) -> Result<Answer, Failure> {
         let leave = |waiter| {
             let left = self
                 .items
                 .leave(Item::Event(event(waiter)), MAX_OUTSIDE_EVENTS);
             left.map(|()| self.ring()).is_ok()
         };
-        self.wait_for(deadline, leave).await
+        self.wait_for_driver(deadline, leave).await
     }
 
     /// Waits for an answer of the node or of a worker. `ask` says whether the question was taken.
@@ -153,6 +162,14 @@ impl Inbox {
         deadline: tokio::time::Instant,
         ask: impl FnOnce(WaiterId) -> bool,
     ) -> Result<T, Failure> {
+        T::from_wire(from_answer(self.wait_for_driver(deadline, ask).await?)?)
+    }
+
+    async fn wait_for_driver(
+        &self,
+        deadline: tokio::time::Instant,
+        ask: impl FnOnce(WaiterId) -> bool,
+    ) -> Result<Answer, Failure> {
         let Some(waiter) = self.waiters.enter().ok().filter(|it| ask(it.id)) else {
             return Err(Why::Busy.into());
         };
@@ -160,7 +177,7 @@ impl Inbox {
             Ok(Some(Answer::NotApplied(NotApplied::DiskFull))) => {
                 Err(Failure::disk_full(self.node))
             }
-            Ok(Some(answer)) => T::from_wire(from_answer(answer)?),
+            Ok(Some(answer)) => Ok(answer),
             Ok(None) => Err(Why::Stopped.into()),
             Err(_) => Err(Why::Late.into()),
         }

@@ -15,6 +15,7 @@ use coracle_contract::Reply;
 use coracle_driver::divergence::Testimony;
 use coracle_driver::events::Feed;
 use coracle_driver::fsm::{Needs, Published, QueryError, Trap};
+use coracle_driver::links::LinkView;
 use coracle_driver::task::Task;
 use coracle_proto::{GroupId, Index};
 use coracle_runtime::{STACK_BYTES, Urgency};
@@ -164,6 +165,19 @@ impl Fsms {
     /// The events of the fsm of a group.
     pub(super) fn feed(&self, group: GroupId) -> Option<Feed> {
         Some(self.hosted().get(&group)?.published.feed().clone())
+    }
+
+    /// The links of the fsm of a group, if it runs here.
+    pub(super) fn links(&self, group: GroupId) -> Option<Arc<LinkView>> {
+        self.hosted().get(&group)?.published.links()
+    }
+
+    /// Whether it has any, or answers that are pending.
+    pub(super) fn has_links(&self, group: GroupId) -> bool {
+        let hosted = self.hosted();
+        hosted
+            .get(&group)
+            .is_some_and(|it| it.published.has_links())
     }
 
     /// Why the fsm of a group cannot be exported, if this node has found that.

@@ -4,6 +4,7 @@
 pub(super) mod agenda;
 mod freshness;
 pub(super) mod lag;
+mod link_news;
 mod narrator;
 pub(super) mod output;
 pub(super) mod recent;
@@ -27,6 +28,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::freshness::Freshness;
 use self::lag::Lag;
+use self::link_news::LinkNews;
 use self::narrator::Narrator;
 use self::output::Output;
 use self::usage::Usage;
@@ -51,6 +53,8 @@ pub(super) struct Known {
     pub(super) freshness: Freshness,
     /// Which replicas are behind.
     pub(super) lag: Lag,
+    /// Where a courier may have to begin or end.
+    pub(super) link_news: LinkNews,
     /// What has happened here, for those who follow it.
     pub(super) events: Events,
     /// What guests have written.
@@ -122,6 +126,7 @@ impl Known {
             time,
             freshness: Freshness::start(),
             lag: Lag::default(),
+            link_news: LinkNews::default(),
             events: Events::new(config.node, metrics),
             usage: Usage::new(directory.clone()),
             founders,
@@ -210,6 +215,12 @@ impl Known {
     /// The term of a group.
     pub(super) fn term(&self, group: GroupId) -> Option<u64> {
         self.leaders().get(&group).map(|change| change.term)
+    }
+
+    /// The same if the replica here leads in it.
+    pub(super) fn led_term(&self, group: GroupId) -> Option<u64> {
+        let leaders = self.leaders();
+        leaders.get(&group).filter(|it| it.leads).map(|it| it.term)
     }
 
     pub(super) fn set_leader(&self, change: LeaderChange) {
@@ -320,6 +331,7 @@ impl Known {
         }
         if group == GroupId::SYSTEM {
             self.publish(self.narrator());
+            self.link_news.add(group);
         }
     }
 
@@ -337,6 +349,7 @@ impl Known {
     /// The steward is to see this group in its next look, which [`announce`](Self::announce) brings about.
     pub(super) fn note_change(&self, group: GroupId) {
         self.changed().insert(group);
+        self.link_news.add(group);
         self.add_news(group);
     }
 

@@ -11,8 +11,9 @@
 //! | `backups`, `leadership`, `steward` | what goes into backups, and their schedule; who leads; what the driver's steward wants |
 //! | `health`, `observe` | how this node and the cluster are; what goes on in fsms |
 //! | `deploy`, `membership` | plugins, fsms and snapshots; the nodes of the cluster |
-//! | `clocks`, `placement`, `security` | whether time is right; where replicas go; tokens, tenants, certificates and the audit trail |
-//! | `data`, `features`, `repair`, `configurator` | commands and queries; features; stuck and diverged replicas; changes of settings |
+//! | `clocks`, `links`, `placement`, `security` | whether time is right; who may send to whom; where replicas go; tokens, tenants, certificates and the audit trail |
+//! | `couriers` | messages on their way |
+//! | `data`, `features`, `hooks`, `repair`, `configurator` | commands and queries; features; requests to the world; stuck and diverged replicas; changes of settings |
 //! | `parts` | all of the parts below, in one value |
 //! | `router`, `dispatch` | here, or at the leader; where the output of consensus goes |
 //! | `replicas`, `fsms` | what is proposed to this node's replicas; their state machines, and the threads that run them |
@@ -31,6 +32,7 @@ mod clocks;
 mod compiled;
 mod configurator;
 mod consensus;
+mod couriers;
 mod data;
 mod deploy;
 mod dispatch;
@@ -44,10 +46,12 @@ mod fsms;
 #[path = "../../../../../tests/fuzz/entries/server.rs"]
 pub mod fuzzing;
 mod health;
+mod hooks;
 mod kept_file;
 mod known;
 mod leadership;
 mod library;
+mod links;
 mod membership;
 mod observe;
 mod owners;

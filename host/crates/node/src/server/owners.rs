@@ -8,6 +8,7 @@ use crate::server::backups::states::States;
 use crate::server::clocks::Clocks;
 use crate::server::clocks::rewind::Rewinds;
 use crate::server::configurator::Configurator;
+use crate::server::couriers::Couriers;
 use crate::server::data::commands::Commands;
 use crate::server::data::feeds::Feeds;
 use crate::server::data::meter::Meter;
@@ -35,8 +36,11 @@ use crate::server::features::Features;
 use crate::server::health::Monitor;
 use crate::server::health::scrape::Scraper;
 use crate::server::health::status::Reporter;
+use crate::server::hooks::Hooks;
 use crate::server::leadership::Leaderships;
 use crate::server::leadership::spread::Spreader;
+use crate::server::links::Links;
+use crate::server::links::reader::LinkReader;
 use crate::server::membership::joins::Joins;
 use crate::server::membership::members::Members;
 use crate::server::membership::roster::Roster;
@@ -69,6 +73,9 @@ pub(crate) struct Owners {
     pub(crate) methods: Arc<Methods>,
     pub(crate) feeds: Arc<Feeds>,
     pub(crate) waits: Arc<Waits>,
+    pub(crate) couriers: Arc<Couriers>,
+    pub(crate) link_reader: Arc<LinkReader>,
+    pub(crate) links: Arc<Links>,
     pub(crate) slow: Arc<SlowLog>,
     pub(crate) statistics: Arc<Statistics>,
     pub(crate) gauges: Arc<Gauges>,
@@ -114,13 +121,15 @@ pub(crate) struct Owners {
 }
 
 impl Owners {
-    pub(crate) fn new(parts: Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: Parts, hooks: Hooks) -> Arc<Self> {
         let turns = Arc::new(Turns::default());
         let features = Features::new(&parts);
         let clocks = Clocks::new(&parts);
         let throttle = Throttle::new(&parts);
         let methods = Methods::new(&parts);
         let (meter, noticed) = Meter::new(&parts, &methods);
+        let couriers = Couriers::new(&parts, &throttle, hooks);
+        let link_reader = LinkReader::new(&parts, &couriers);
         let feeds = Feeds::new(&parts);
         let certificates = Certificates::new(&parts);
         let tokenless = Tokenless::new(&parts, &features);
@@ -131,8 +140,8 @@ impl Owners {
         let histories = Histories::new(&parts);
         let replays = Replays::new(&parts);
         let plans = Plans::new(&parts, &verifier, &replays, &checkpoints, &snapshots);
-        let rollbacks = Rollbacks::new(&parts, &revisions, &histories, &plans, &replays);
-        let monitor = Monitor::new(&parts, &clocks);
+        let rollbacks = Rollbacks::new(&parts, &revisions, &histories, &plans, &replays, &couriers);
+        let monitor = Monitor::new(&parts, &clocks, &couriers);
         let leaderships = Leaderships::new(&parts);
         let placements = Placements::new(&parts, &features);
         let load = LoadReporter::new(&parts);
@@ -143,6 +152,7 @@ impl Owners {
             rewinds: Rewinds::new(&parts, &features, &clocks),
             commands: Commands::new(&parts, &throttle, &meter),
             queries: Queries::new(&parts, &throttle, &meter),
+            links: Links::new(&parts, &features, &methods, &couriers, &link_reader),
             methods,
             slow: SlowLog::new(&parts, noticed),
             statistics: Statistics::new(&parts),
@@ -158,7 +168,7 @@ impl Owners {
             tickets: Tickets::new(&parts, &certificates),
             joins: Joins::new(&parts, &features, &certificates),
             catalog: Catalog::new(&parts, &features, &tokenless),
-            lifecycle: Lifecycle::new(&parts, &features, &placements, &creator),
+            lifecycle: Lifecycle::new(&parts, &features, &placements, &creator, &link_reader),
             placements,
             load,
             mover,
@@ -171,15 +181,17 @@ impl Owners {
             skips: Skips::new(&parts),
             divergence: Divergence::new(&parts),
             inventories: Inventories::new(&parts),
-            states: States::new(&parts, &checkpoints, &monitor),
+            states: States::new(&parts, &checkpoints, &monitor, &couriers),
             schedules: Schedules::new(&parts, &features),
             configurator: Configurator::new(&parts),
-            reporter: Reporter::new(&parts, &clocks),
-            scraper: Scraper::new(&parts),
+            reporter: Reporter::new(&parts, &clocks, &couriers),
+            scraper: Scraper::new(&parts, &couriers),
             spreader: Spreader::new(&parts, &monitor, &leaderships),
             features,
             clocks,
             feeds,
+            couriers,
+            link_reader,
             certificates,
             tokenless,
             snapshots,

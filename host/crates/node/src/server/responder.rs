@@ -228,6 +228,11 @@ async fn execute(owners: &Owners, from: NodeId, call: Call) -> Result<CallReply,
         Stage(it) => owners.catalog.stage_here(it, deadline).await?,
         Staging(it) => owners.catalog.staged_here(&it.plugin),
 
+        Deliver(it) => owners.couriers.carrier.deliver_here(it, deadline).await?,
+        ProposeLink(it) => owners.couriers.carrier.propose_here(it, deadline).await?,
+        PauseCourier(it) => owners.couriers.pause_here(it, deadline).await?,
+        LinkEnds(it) => owners.link_reader.ends_here(it, deadline).await?,
+
         Member(it) => owners.members.change_here(it, deadline).await?,
         Join(it) => owners.joins.admit_here(it, deadline).await?,
         Moved(it) => moved(parts, from, &it.quic)?,

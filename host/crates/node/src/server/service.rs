@@ -19,6 +19,7 @@ use coracle_client::{
 use coracle_client::{BackupOf, BackupSchedule, BackupStatus};
 use coracle_client::{ClusterPlacement, CreateOptions, FsmReplicas, FsmsCreated, ReplicaRule};
 use coracle_client::{FsmHistory, Rollback, RollbackPlan, RolledBack, UpgradePlan, Way};
+use coracle_client::{FsmLinks, HookHosts, SetLink};
 use coracle_client::{FsmTimers, SlowCommands};
 use coracle_contract::Digest;
 use coracle_contract::Schema;
@@ -38,11 +39,12 @@ use crate::api::observe::{
 use crate::api::placement::PlacementService;
 use crate::api::{
     AccessService, ApiError, Applied, AuthorityService, Caller, Connected, Future, LeaderAction,
-    MemberService, Message, MethodService, OpenSnapshot, Queried, Service, SnapshotService,
-    TenantService, TimeService, Wanted,
+    LinkService, MemberService, Message, MethodService, OpenSnapshot, Queried, Service,
+    SnapshotService, TenantService, TimeService, Wanted,
 };
 use crate::events::Subscriber;
 use crate::server::epochs::epochs;
+use crate::server::links::name::LinkName;
 use crate::server::observe::uses::plugin_uses;
 use crate::server::owners::Owners;
 use crate::server::rpc::{Failure, Why};
@@ -123,6 +125,10 @@ impl Service for Owners {
     }
 
     fn methods(self: Arc<Self>) -> Arc<dyn MethodService> {
+        self
+    }
+
+    fn links(self: Arc<Self>) -> Arc<dyn LinkService> {
         self
     }
 
@@ -229,6 +235,25 @@ impl PlacementService for Owners {
     }
 }
 
+impl LinkService for Owners {
+    serve! {
+        fn list(fsm: String, deadline: Instant) -> FsmLinks = link_reader.list(&fsm, deadline);
+        fn link(caller: Caller, fsm: String, link: String, wanted: SetLink, deadline: Instant) -> FsmLinks
+            = links.link(&caller, LinkName::new(&fsm, &link), &wanted, deadline);
+        fn unlink(fsm: String, link: String, give_up: bool, deadline: Instant) -> FsmLinks
+            = links.unlink(LinkName::new(&fsm, &link), give_up, deadline);
+        fn unlink_sender(fsm: String, sender: String, link: String, give_up: bool, deadline: Instant) -> FsmLinks
+            = links.unlink_sender(&fsm, LinkName::new(&sender, &link), give_up, deadline);
+        fn retry(fsm: String, link: String, deadline: Instant) -> FsmLinks
+            = links.retry(LinkName::new(&fsm, &link), deadline);
+        fn drop_answers(fsm: String, link: String, deadline: Instant) -> FsmLinks
+            = links.drop_answers(LinkName::new(&fsm, &link), deadline);
+        fn hook_hosts(tenant: String, deadline: Instant) -> HookHosts = tenants.hook_hosts(&tenant, deadline);
+        fn set_hook_hosts(tenant: String, hosts: HookHosts, deadline: Instant) -> HookHosts
+            = tenants.set_hook_hosts(&tenant, &hosts, deadline);
+    }
+}
+
 impl MethodService for Owners {
     serve! {
         fn schema(fsm: String, current: bool, deadline: Instant) -> Arc<Schema>
@@ -316,6 +341,8 @@ impl BackupService for Owners {
             = inventories.of(&caller.access, of, deadline);
         fn pieces(fsm: String, deadline: Instant) -> BoxStream<'static, Bytes>
             = states.pieces(&fsm, deadline);
+        fn cut(fsms: Vec<String>, deadline: Instant) -> BoxStream<'static, Bytes>
+            = states.cut(fsms, deadline);
         fn restore_signer(
             caller: Caller, plugin: DigestHex, signer: [u8; 32], deadline: Instant
         ) -> PluginInfo = catalog.note_signer(caller, plugin, signer, deadline);

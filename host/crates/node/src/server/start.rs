@@ -149,7 +149,7 @@ async fn start_with(config: Config, log: LogControl) -> anyhow::Result<Handle> {
         log,
         consensus,
         tasks,
-    } = assemble(config, transport, opened, book, metrics, log)?;
+    } = assemble(config, http, transport, opened, book, metrics, log)?;
     let (config, calendar) = (
         &owners.parts.settings.file,
         owners.parts.known.time.calendar(),

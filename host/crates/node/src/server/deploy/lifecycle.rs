@@ -22,6 +22,7 @@ use crate::config::new_fsm_limits;
 use crate::server::deploy::creation::Creator;
 use crate::server::features::Features;
 use crate::server::known::Known;
+use crate::server::links::reader::LinkReader;
 use crate::server::parts::Parts;
 use crate::server::placement::Placements;
 use crate::server::replicas::{Replicas, halfway, state_of};
@@ -58,6 +59,7 @@ pub(crate) struct Lifecycle {
     creator: Arc<Creator>,
     settings: Arc<Settings>,
     features: Arc<Features>,
+    links: Arc<LinkReader>,
 }
 
 impl Lifecycle {
@@ -66,6 +68,7 @@ impl Lifecycle {
         features: &Arc<Features>,
         placements: &Arc<Placements>,
         creator: &Arc<Creator>,
+        links: &Arc<LinkReader>,
     ) -> Arc<Self> {
         Arc::new(Self {
             known: Arc::clone(&parts.known),
@@ -75,6 +78,7 @@ impl Lifecycle {
             creator: Arc::clone(creator),
             settings: Arc::clone(&parts.settings),
             features: Arc::clone(features),
+            links: Arc::clone(links),
         })
     }
 
@@ -284,6 +288,7 @@ impl Lifecycle {
         // The request names no group, so this node must not take an earlier fsm of the name for the one that goes.
         self.router.catch_up(deadline).await?;
         let group = self.router.group_of(&name, deadline).await?;
+        self.links.check_no_backlog(&name, group, deadline).await?;
         let remove = request::RemoveFsm { name: name.clone() };
         let here = |it| self.remove_here(it, deadline);
         let done = self.router.change(remove, deadline, here).await?;

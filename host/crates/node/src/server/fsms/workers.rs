@@ -97,6 +97,7 @@ pub(crate) struct WorkerActor {
     inherited: Index,
     applied: Index,
     busy: Busy,
+    has_links: bool,
 }
 
 impl WorkerActor {
@@ -123,6 +124,7 @@ impl WorkerActor {
             inherited,
             applied: 0,
             busy: Busy::default(),
+            has_links: false,
         }
     }
 
@@ -176,6 +178,14 @@ impl WorkerActor {
             && let Err(error) = self.reports.departed.note(&name, now.applied)
         {
             warn!(fsm = name, %error, "a restart will not know where a removed fsm has ended");
+        }
+    }
+
+    /// An fsm may have links without routes, and then the directory does not start its courier.
+    fn note_links(&mut self, now: &WorkerStatus) {
+        let has_links = now.tables.is_some() && self.published().has_links();
+        if std::mem::replace(&mut self.has_links, has_links) != has_links {
+            self.reports.known.link_news.add(self.group);
         }
     }
 
@@ -415,6 +425,7 @@ impl Actor for WorkerActor {
             self.note_departure(before, &status);
         }
         self.keep_snapshots(&reports);
+        self.note_links(&status);
         // First what can be seen, then the answers: who was answered may look at once.
         self.reports
             .known

@@ -460,6 +460,8 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | R::AuthorityUnused
         | R::NotVacated { .. }
         | R::BadPlacement { .. } => Code::Conflict,
+        R::Link(refusal) if refusal.is_conflict() => Code::Conflict,
+        R::Link(_) => Code::BadRequest,
         R::OverQuota { .. } => Code::Quota,
         R::UnknownAccess => Code::Unauthorized,
         R::MoreAccess | R::NodesNamed { .. } | R::Unsigned { .. } => Code::Forbidden,

@@ -5,6 +5,7 @@ use coracle_contract::Explanation;
 use coracle_driver::divergence::Testimony;
 use coracle_driver::events::Page;
 use coracle_driver::fsm::TableStatus;
+use coracle_driver::links::ParcelReply;
 use coracle_driver::task::{Answer, NotApplied, Outcome};
 use coracle_driver::timekeeper::Told;
 use coracle_proto::{GroupId, Index, LogId, NodeId};
@@ -65,6 +66,7 @@ replies! {
     HealthJson: [Self(json)] = [Health { json }];
     Observed: [Self(json)] = [Health { json }];
     Created: [Self(each)] = [Created(each)];
+    ParcelReply: [reply] = [Parcel(reply)];
     Page: [page] = [Events(page)];
     Described: [Self { schema, tables }] = [Described { schema, tables }];
 }
@@ -255,6 +257,8 @@ pub(crate) enum CallReply {
     Described { schema: String, tables: TableStatus },
     /// What became of each of some new fsms.
     Created(Vec<Result<GroupId, Failure>>),
+    /// What a receiver has made of a parcel.
+    Parcel(ParcelReply),
 }
 
 /// What became of one command of a run.

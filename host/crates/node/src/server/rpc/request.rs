@@ -9,6 +9,7 @@ use coracle_driver::Sequence;
 use coracle_driver::directory::{Author, Dropped, Probation, Scope};
 use coracle_driver::divergence::{Ruling, Testimony};
 use coracle_driver::events::{Page, Start};
+use coracle_driver::links::{LinkEntry, Parcel, ParcelReply, Sender, Span};
 use coracle_driver::rollback::Rollback;
 use coracle_driver::timekeeper::Told;
 use coracle_proto::{GroupId, Index, NodeId};
@@ -36,6 +37,8 @@ impl Question for Events {}
 impl Question for Describe {}
 impl Question for CertifyClient {}
 impl Question for Recall {}
+impl Question for LinkEnds {}
+impl Question for PauseCourier {}
 
 macro_rules! calls {
     ($($request:ident -> $reply:ty,)*) => {
@@ -119,6 +122,10 @@ calls! {
     Started -> reply::Created,
     Load -> reply::Observed,
     Leading -> reply::Observed,
+    Deliver -> ParcelReply,
+    ProposeLink -> Entered,
+    LinkEnds -> reply::Observed,
+    PauseCourier -> (),
 }
 
 /// Apply a command at the leader of the group.
@@ -520,8 +527,52 @@ pub(crate) struct Load;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Leading;
 
+/// Apply a courier's parcel: at the leader of the group, and only with the feature `messages`, like the next three.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Deliver {
+    pub(crate) group: GroupId,
+    pub(crate) parcel: Parcel,
+}
+
+/// Apply an entry about links that an operator has asked for.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ProposeLink {
+    pub(crate) group: GroupId,
+    pub(crate) entry: LinkEntry,
+}
+
+/// The ends of links that an fsm has, linearizably.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct LinkEnds {
+    pub(crate) group: GroupId,
+    /// Also give the window of this queue.
+    pub(crate) window_of: Option<String>,
+    /// Also say whether the end of this sender continues this window.
+    pub(crate) compare: Option<(Sender, Span)>,
+}
+
+impl LinkEnds {
+    pub(crate) fn of(group: GroupId) -> Self {
+        Self {
+            group,
+            window_of: None,
+            compare: None,
+        }
+    }
+}
+
+/// Have a courier begin nothing for a while. Answered once it is quiet.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PauseCourier {
+    pub(crate) group: GroupId,
+    /// Random, and the same when the pause is ended.
+    pub(crate) id: u64,
+    /// 0 ends it.
+    pub(crate) for_ms: u32,
+}
+
 impl Call {
-    /// Whether it changes nothing.
+    /// Whether it changes nothing that lasts.
     pub(crate) fn is_read(&self) -> bool {
         matches!(
             self,
@@ -531,6 +582,8 @@ impl Call {
                 | Self::Events(_)
                 | Self::Describe(_)
                 | Self::Recall(_)
+                | Self::LinkEnds(_)
+                | Self::PauseCourier(_)
         )
     }
 
@@ -558,6 +611,10 @@ impl Call {
             | Self::Skip(Skip { group, .. })
             | Self::IsStuck(IsStuck { group, .. })
             | Self::Rewind(Rewind { group, .. })
+            | Self::Deliver(Deliver { group, .. })
+            | Self::ProposeLink(ProposeLink { group, .. })
+            | Self::LinkEnds(LinkEnds { group, .. })
+            | Self::PauseCourier(PauseCourier { group, .. })
             | Self::Export(Export { group })
             | Self::Checkpoint(Checkpoint { group }) => Some(*group),
             Self::Directory(_)
@@ -642,6 +699,9 @@ impl Call {
             | Self::Load(_)
             | Self::Leading(_)
             | Self::Rewind(_)
+            | Self::Deliver(_)
+            | Self::LinkEnds(_)
+            | Self::PauseCourier(_)
             | Self::Named(_)
             | Self::Moved(_)
             // Those that are sent on their own: registering, reporting, dropping.
@@ -658,6 +718,7 @@ impl Call {
             | Self::RollBack(_)
             | Self::Skip(_)
             | Self::SetLimits(_)
+            | Self::ProposeLink(_)
             | Self::Upgrade(_) => false,
         }
     }

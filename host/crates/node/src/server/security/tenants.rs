@@ -1,11 +1,14 @@
 //! Tenants on behalf of clients.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use coracle_client::{Code, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved};
+use coracle_client::{
+    Code, HookHosts, SetSigners, SetTenant, TenantInfo, TenantList, TenantRemoved,
+};
 use coracle_driver::directory::{
-    DEFAULT_TENANT, DirectoryCommand, DirectoryState, Quota, Quotas, Role, Scope, Signer,
+    DEFAULT_TENANT, DirectoryCommand, DirectoryState, HookHost, LinkStep, Quota, Quotas, Role,
+    Scope, Signer,
 };
 use coracle_driver::features::Feature;
 use data_encoding::HEXLOWER;
@@ -18,7 +21,7 @@ use crate::server::parts::Parts;
 use crate::server::router::Router;
 use crate::server::security::tokenless::Tokenless;
 
-/// The tenants, their quotas and their signers.
+/// The tenants, their quotas, their signers and the hosts of their hooks.
 #[derive(Debug)]
 pub(crate) struct Tenants {
     known: Arc<Known>,
@@ -53,6 +56,11 @@ impl Tenants {
                 .use_feature_soon(Feature::Store, deadline)
                 .await?;
         }
+        if quotas.contains_key(&Quota::MessageBytes) {
+            self.features
+                .use_feature_soon(Feature::Messages, deadline)
+                .await?;
+        }
         let command = DirectoryCommand::SetTenant {
             name: name.clone(),
             quotas,
@@ -83,6 +91,44 @@ impl Tenants {
         self.tokenless.founded(deadline).await?;
         self.router.record(command, deadline).await?;
         Ok(self.tenant_info(&self.known.directory(), &name))
+    }
+
+    pub(crate) async fn hook_hosts(
+        &self,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<HookHosts, ApiError> {
+        self.router.catch_up(deadline).await?;
+        let directory = self.known.directory();
+        match is_known(&directory, name) {
+            true => Ok(listed(directory.hook_hosts(name))),
+            false => Err(unknown(name)),
+        }
+    }
+
+    pub(crate) async fn set_hook_hosts(
+        &self,
+        name: &str,
+        wanted: &HookHosts,
+        deadline: Instant,
+    ) -> Result<HookHosts, ApiError> {
+        let hosts: Result<BTreeSet<HookHost>, _> = wanted
+            .hosts
+            .iter()
+            .map(|it| it.parse::<HookHost>())
+            .collect();
+        let hosts = hosts.map_err(|it| ApiError::new(Code::BadRequest, it.to_string()))?;
+        let wanted = listed(&hosts);
+        // A list that stays empty must not bar the way back to an earlier release.
+        if self.hook_hosts(name, deadline).await? != wanted {
+            self.features
+                .use_feature_soon(Feature::Messages, deadline)
+                .await?;
+            let tenant = name.to_owned();
+            let command = DirectoryCommand::Links(LinkStep::SetHookHosts { tenant, hosts });
+            self.router.enact(command, deadline).await?;
+        }
+        Ok(wanted)
     }
 
     pub(crate) async fn list(
@@ -163,6 +209,10 @@ pub(super) fn is_known(directory: &DirectoryState, tenant: &str) -> bool {
 fn unknown(name: &str) -> ApiError {
     let detail = format!("there is no tenant {name:?}");
     ApiError::new(Code::NotFound, detail).with_hint("see `coracle tenant list`")
+}
+
+fn listed(hosts: &BTreeSet<HookHost>) -> HookHosts {
+    HookHosts::new(hosts.iter().map(HookHost::to_string).collect())
 }
 
 fn words(quotas: &Quotas) -> BTreeMap<String, u64> {

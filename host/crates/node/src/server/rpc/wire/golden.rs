@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use coracle_client::{Code, Stage};
-use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, Limits};
+use coracle_contract::{Digest, Explanation, FailureClass, HitLimit, Limits, MessageAnswer};
 use coracle_driver::Sequence;
 use coracle_driver::directory::{Author, Dropped, Quota, Refusal, Scope};
 use coracle_driver::divergence::{Finding, Quarantine, Ruling, Testimony};
 use coracle_driver::events::{Page, Start};
 use coracle_driver::fsm::TableStatus;
+use coracle_driver::links::{DeliveryHeader, LinkEntry, Parcel, ParcelReply, Sender, Span};
 use coracle_driver::rollback::{Rollback, StateAfter, Way};
 use coracle_driver::task::{Doubt, Step};
 use coracle_driver::timekeeper::Told;
@@ -259,7 +260,48 @@ fn calls() -> Vec<Call> {
         }),
         C::Load(request::Load),
         C::Leading(request::Leading),
+        C::Deliver(request::Deliver {
+            group,
+            parcel: Parcel::Delivery {
+                header: DeliveryHeader {
+                    sender: sender(),
+                    generation: 3,
+                    acknowledged: 4,
+                    span: span(),
+                },
+                commands: vec![b"x".to_vec().into()],
+            },
+        }),
+        C::ProposeLink(request::ProposeLink {
+            group,
+            entry: LinkEntry::Retry { link: "b".into() },
+        }),
+        C::LinkEnds(request::LinkEnds {
+            group,
+            window_of: Some("b".into()),
+            compare: Some((sender(), span())),
+        }),
+        C::PauseCourier(request::PauseCourier {
+            group,
+            id: 7,
+            for_ms: 300,
+        }),
     ]
+}
+
+fn sender() -> Sender {
+    Sender {
+        fsm: "a".into(),
+        link: "b".into(),
+    }
+}
+
+fn span() -> Span {
+    Span {
+        first: 5,
+        before: 6,
+        digests: vec![300],
+    }
 }
 
 fn ruling(finding: Finding) -> Ruling {
@@ -369,6 +411,7 @@ fn replies() -> Vec<CallReply> {
             tables: tables(),
         },
         CallReply::Created(vec![Ok(GroupId(9)), Err(Why::Unfinished.into())]),
+        CallReply::Parcel(ParcelReply::Answers(vec![MessageAnswer::ok(b"1")])),
     ]
 }
 
@@ -556,7 +599,7 @@ fn who_gives_a_command_stands_before_it_in_these_bytes() {
 #[test]
 fn every_call_has_its_golden_bytes() {
     check_variants(
-        "../../golden/calls.v8.hex",
+        "../../golden/calls.v9.hex",
         calls(),
         |call| call.encode().into(),
         |bytes| Call::decode(&Bytes::copy_from_slice(bytes)),
@@ -577,6 +620,8 @@ fn the_calls_of_earlier_releases_are_written_as_before() {
     assert!(kept("replies.v3.hex").starts_with(&kept("replies.v2.hex")));
     assert!(kept("calls.v8.hex").starts_with(&kept("calls.v7.hex")));
     assert!(kept("replies.v4.hex").starts_with(&kept("replies.v3.hex")));
+    assert!(kept("calls.v9.hex").starts_with(&kept("calls.v8.hex")));
+    assert!(kept("replies.v5.hex").starts_with(&kept("replies.v4.hex")));
     let reasons = kept("failure-reasons.v2.hex");
     assert!(reasons.starts_with(&kept("failure-reasons.v1.hex")));
     assert!(kept("replies.v2.hex").starts_with(&kept("replies.v1.hex")));
@@ -584,7 +629,7 @@ fn the_calls_of_earlier_releases_are_written_as_before() {
 
 #[test]
 fn every_reply_has_its_golden_bytes() {
-    check_variants("../../golden/replies.v4.hex", replies(), encode, |bytes| {
+    check_variants("../../golden/replies.v5.hex", replies(), encode, |bytes| {
         decode(bytes).map(|(reply, _)| reply)
     });
 }

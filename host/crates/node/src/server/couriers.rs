@@ -1,0 +1,226 @@
+//! Keeps a courier at work for each linked fsm that this node leads (docs/design-messages.md).
+
+mod carrier;
+pub(super) mod ends;
+pub(super) mod listing;
+mod pauses;
+mod task;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use coracle_client::{Code, FsmLinks};
+use coracle_driver::features::Feature;
+use coracle_driver::links::{LinkEntry, LinkView};
+use coracle_proto::{GroupId, Index};
+use tokio::time::{Instant, timeout_at};
+
+use self::carrier::Carrier;
+pub(super) use self::carrier::error_at;
+use self::ends::Ends;
+use self::task::CourierTask;
+use crate::server::alarm::Alarm;
+use crate::server::data::throttle::Throttle;
+use crate::server::fsms::Fsms;
+use crate::server::hooks::Hooks;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::replicas::Replicas;
+use crate::server::router::Router;
+use crate::server::rpc::{Failure, Why, request};
+use crate::server::storage::fill_random;
+
+/// The longest pause of a courier. Whoever has asked for it may be gone.
+pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(60);
+
+/// For a leader to hear that a pause is over.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The couriers of this node, and the way to those of others.
+#[derive(Debug)]
+pub(crate) struct Couriers {
+    known: Arc<Known>,
+    fsms: Arc<Fsms>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    alarm: Alarm,
+    /// The last entry of group 0 that `coracle recover` has forced. An earlier route could end its holds.
+    forced_until: Index,
+    pub(crate) carrier: Arc<Carrier>,
+    tasks: Mutex<BTreeMap<GroupId, CourierTask>>,
+}
+
+/// A courier begins nothing until this is dropped, its time is over, or another node leads.
+#[derive(Debug)]
+#[must_use]
+pub(crate) struct Pause(Option<(Arc<Couriers>, request::PauseCourier)>);
+
+impl Drop for Pause {
+    fn drop(&mut self) {
+        if let Some((couriers, pause)) = self.0.take()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let end = request::PauseCourier { for_ms: 0, ..pause };
+            runtime.spawn(async move {
+                // If this fails, the pause runs out.
+                tokio::select! {
+                    _ = couriers.ask_pause(end, Instant::now() + RESUME_TIMEOUT) => {}
+                    () = couriers.alarm.stopped() => {}
+                }
+            });
+        }
+    }
+}
+
+impl Couriers {
+    pub(crate) fn new(parts: &Parts, throttle: &Arc<Throttle>, hooks: Hooks) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            fsms: Arc::clone(&parts.fsms),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            alarm: parts.alarm.clone(),
+            carrier: Carrier::new(parts, throttle, hooks),
+            forced_until: crate::recover::forced_until(&parts.settings.file.data_dir),
+            tasks: Mutex::default(),
+        })
+    }
+
+    /// Follows the leaderships and the directory.
+    pub(crate) async fn run(self: Arc<Self>) {
+        loop {
+            let mut groups = self.known.link_news.take().await;
+            if groups.remove(&GroupId::SYSTEM) {
+                groups.extend(self.known.directory().linked_groups());
+                groups.extend(self.tasks().keys());
+            }
+            for group in groups {
+                self.reconcile(group);
+                tokio::task::consume_budget().await;
+            }
+        }
+    }
+
+    /// Starts, wakes or ends the courier of a group.
+    ///
+    /// Within a term one ends only if its fsm has no route. So the next serves later generations, and needs none of its
+    /// knowledge.
+    fn reconcile(&self, group: GroupId) {
+        let mut tasks = self.tasks();
+        let is_linked = || self.known.directory().is_linked(group) || self.fsms.has_links(group);
+        let term = self.known.led_term(group).filter(|_| is_linked());
+        if let Some(task) = tasks.get(&group).filter(|it| Some(it.term) == term) {
+            return task.wake();
+        }
+        tasks.remove(&group);
+        let started = term.and_then(|term| CourierTask::start(self, group, term));
+        tasks.extend(started.map(|it| (group, it)));
+    }
+
+    /// The linked fsms that this node leads, also those that sleep.
+    pub(crate) fn led(&self) -> Vec<GroupId> {
+        self.tasks().keys().copied().collect()
+    }
+
+    /// The links of an fsm as the replica here has them, if it has any. It wakes nothing and asks nobody.
+    pub(crate) fn links_here(&self, group: GroupId) -> Option<FsmLinks> {
+        let directory = self.known.directory();
+        if !directory.is_linked(group) && !self.fsms.has_links(group) {
+            return None;
+        }
+        let (view, (fsm, _)) = (self.fsms.links(group)?, directory.fsm_of(group)?);
+        Some(listing::list(
+            &directory,
+            fsm,
+            group,
+            &self.ends(group, &view),
+        ))
+    }
+
+    /// With what holds them up, if this node leads.
+    pub(crate) fn ends(&self, group: GroupId, view: &LinkView) -> Ends {
+        let errors = self.tasks().get(&group).map(CourierTask::last_errors);
+        Ends {
+            last_errors: errors.unwrap_or_default(),
+            ..Ends::of(view, self.known.time.now())
+        }
+    }
+
+    /// Has the leader of a group log an entry. The feature must be in use.
+    pub(crate) async fn propose(
+        &self,
+        group: GroupId,
+        entry: LinkEntry,
+        deadline: Instant,
+    ) -> Result<Index, Failure> {
+        let here = |it| self.carrier.propose_here(it, deadline);
+        let request = request::ProposeLink { group, entry };
+        Ok(self
+            .router
+            .change(request, deadline, here)
+            .await?
+            .reply()
+            .index)
+    }
+
+    /// Pauses the courier of a group, wherever it is. Returns once none of its entries is on the way into a log.
+    pub(crate) async fn pause(
+        self: &Arc<Self>,
+        group: GroupId,
+        at_most: Duration,
+        deadline: Instant,
+    ) -> Result<Pause, Failure> {
+        if !self.known.directory().uses(Feature::Messages) {
+            return Ok(Pause(None));
+        }
+        let mut id = [0; 8];
+        fill_random(&mut id).map_err(|it| Failure::not_applied(Code::Internal, it.to_string()))?;
+        let request = request::PauseCourier {
+            group,
+            id: u64::from_le_bytes(id),
+            for_ms: u32::try_from(at_most.as_millis()).unwrap_or(u32::MAX),
+        };
+        // First, because a request that fails may have paused it.
+        let pause = Pause(Some((Arc::clone(self), request.clone())));
+        self.ask_pause(request, deadline).await?;
+        Ok(pause)
+    }
+
+    async fn ask_pause(
+        &self,
+        request: request::PauseCourier,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let here = |it| self.pause_here(it, deadline);
+        self.router.at_leader(request, deadline, here).await
+    }
+
+    /// This node must lead.
+    pub(crate) async fn pause_here(
+        &self,
+        request::PauseCourier { group, id, for_ms }: request::PauseCourier,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        self.replicas.check_leads(group)?;
+        // It may have been elected a moment ago.
+        self.reconcile(group);
+        let length = Duration::from_millis(for_ms.into()).min(MAX_PAUSE);
+        let deadline = deadline.min(Instant::now() + length);
+        let quiet = self.tasks().get(&group).map(|it| it.pause(id, length));
+        let Some(quiet) = quiet.transpose()?.filter(|_| !length.is_zero()) else {
+            return Ok(());
+        };
+        match timeout_at(deadline, quiet).await {
+            Ok(quiet) => quiet.ok_or_else(|| Why::NotLeader.into()),
+            Err(_) => {
+                let words = "messages of the fsm are still under way: `coracle fsm links` shows what holds them up";
+                Err(Failure::not_applied(Code::Busy, words))
+            }
+        }
+    }
+
+    fn tasks(&self) -> MutexGuard<'_, BTreeMap<GroupId, CourierTask>> {
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

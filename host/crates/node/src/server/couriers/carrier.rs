@@ -1,0 +1,268 @@
+//! Performs the actions of couriers, within the shares of their tenants.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::{Code, FsmState};
+use coracle_driver::Event;
+use coracle_driver::directory::tenant_of;
+use coracle_driver::links::{
+    Action, Attempt, LinkEntry, Parcel, ParcelReply, Queued, Routes, Ticket,
+};
+use coracle_driver::payload::Body;
+use coracle_driver::shares::{Work, batch_limit};
+use coracle_proto::GroupId;
+use tokio::time::{Instant, sleep};
+
+use crate::server::consensus::Inbox;
+use crate::server::data::throttle::Throttle;
+use crate::server::hooks::Hooks;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::replicas::{AWAITS_RESTORE, Replicas, state_of};
+use crate::server::router::Router;
+use crate::server::rpc::reply::{Entered, from_answer};
+use crate::server::rpc::{Failure, Why, request};
+
+/// For an entry or a parcel to be applied. Either may come twice, and a pause has to wait for it.
+const ENTRY_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// For a request to a hook to get its turn. It waits here, because each failed try doubles the delay before the next.
+const HOOK_ADMISSION_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Between two looks whether its tenant has tokens again.
+const HOOK_ADMISSION_INTERVAL: Duration = Duration::from_millis(250);
+
+/// What a request to a hook costs its tenant beside one unit for each byte. A unit is about a nanosecond.
+const HOOK_REQUEST_FUEL: u64 = 100_000;
+
+const TAKES_NO_COMMANDS: &str = "the fsm takes no commands; `coracle status` shows why";
+
+/// How an action has ended.
+#[derive(Debug)]
+pub(super) enum Completion {
+    Proposed(Ticket, Result<(), String>),
+    Delivered(Ticket, Result<ParcelReply, String>),
+    Tried(Ticket, Attempt),
+}
+
+/// The way into the logs of both ends, and to hooks.
+#[derive(Debug)]
+pub(crate) struct Carrier {
+    known: Arc<Known>,
+    inbox: Inbox,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    throttle: Arc<Throttle>,
+    hooks: Hooks,
+}
+
+impl Carrier {
+    pub(super) fn new(parts: &Parts, throttle: &Arc<Throttle>, hooks: Hooks) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            inbox: parts.inbox.clone(),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            throttle: Arc::clone(throttle),
+            hooks,
+        })
+    }
+
+    /// `routes`: those with which the courier of the group was polled.
+    pub(super) async fn perform(
+        self: Arc<Self>,
+        group: GroupId,
+        routes: Arc<Routes>,
+        action: Action,
+    ) -> Completion {
+        let deadline = Instant::now() + ENTRY_TIMEOUT;
+        match action {
+            Action::Propose { ticket, entry } => {
+                let entered = self
+                    .propose_here(request::ProposeLink { group, entry }, deadline)
+                    .await;
+                Completion::Proposed(
+                    ticket,
+                    entered.map(drop).map_err(|it| error_at("sender", &it)),
+                )
+            }
+            Action::Deliver { ticket, to, parcel } => {
+                let request = request::Deliver { group: to, parcel };
+                let here = |it| self.deliver_here(it, deadline);
+                let reply = self.router.propose(to, request, deadline, here).await;
+                Completion::Delivered(ticket, reply.map_err(|it| error_at("receiver", &it)))
+            }
+            Action::Request { ticket, message } => {
+                let tried = Box::pin(self.request(group, &routes, ticket.link(), &message)).await;
+                let attempt = tried.unwrap_or_else(|it| Attempt::NotSent(error_at("sender", &it)));
+                Completion::Tried(ticket, attempt)
+            }
+        }
+    }
+
+    /// This node must lead.
+    pub(crate) async fn propose_here(
+        &self,
+        request::ProposeLink { group, entry }: request::ProposeLink,
+        deadline: Instant,
+    ) -> Result<Entered, Failure> {
+        self.check_running(group)?;
+        match &entry {
+            // A copy of the directory that is behind would bring a removed link back.
+            LinkEntry::Open { link, route } => {
+                Box::pin(self.router.catch_up(deadline)).await?;
+                if self.known.directory().link(group, link).map(|it| it.route) != Some(*route) {
+                    return Err(route_changed());
+                }
+            }
+            // The worker charges the answers that they fire.
+            LinkEntry::Receipts { receipts, .. } => {
+                let log_bytes = Some(receipts.iter().map(|it| it.answer.size()).sum());
+                self.throttle
+                    .wait(
+                        Work {
+                            group,
+                            count: 0,
+                            log_bytes,
+                        },
+                        deadline,
+                    )
+                    .await?;
+            }
+            _ => {}
+        }
+        self.replicas
+            .host_entry(group, Body::Link(entry), deadline)
+            .await
+    }
+
+    /// This node must lead the receiver.
+    pub(crate) async fn deliver_here(
+        &self,
+        request::Deliver { group, mut parcel }: request::Deliver,
+        deadline: Instant,
+    ) -> Result<ParcelReply, Failure> {
+        self.check_running(group)?;
+        if let Parcel::Delivery { header, commands } = &mut parcel {
+            // The courier sends again what gets no answer.
+            let most = self.batch_limit(group);
+            commands.truncate(most);
+            header.span.digests.truncate(most);
+            let work = Work {
+                group,
+                count: commands.len(),
+                log_bytes: Some(commands.iter().map(|it| it.len()).sum()),
+            };
+            self.throttle.wait(work, deadline).await?;
+        }
+        let entry = parcel.into_body();
+        let entry = entry.map_err(|it| Failure::not_applied(Code::BadRequest, it.to_string()))?;
+        let event = |waiter| Event::ProposeHost {
+            group,
+            entry,
+            waiter: Some(waiter),
+        };
+        let answer = self.inbox.ask_driver(deadline, event).await?;
+        ParcelReply::of(&answer).ok_or_else(|| {
+            from_answer(answer)
+                .err()
+                .unwrap_or_else(|| Why::Nonsense.into())
+        })
+    }
+
+    /// Refuses where an entry of the host would be logged in vain, or would meet no state and so hold its link.
+    fn check_running(&self, group: GroupId) -> Result<(), Failure> {
+        self.replicas.check_leads(group)?;
+        self.replicas.check_serving(group)?;
+        let status = self.known.worker(group).ok_or(Why::NotHosted)?;
+        match state_of(&self.known, &status) {
+            FsmState::Running if status.tables.is_some() => Ok(()),
+            FsmState::Running => Err(Why::NoMethods.into()),
+            _ => Err(Failure::not_applied(Code::Unavailable, TAKES_NO_COMMANDS)),
+        }
+    }
+
+    fn batch_limit(&self, group: GroupId) -> usize {
+        let directory = self.known.directory();
+        let limit = directory
+            .fsm_of(group)
+            .map(|(name, _)| batch_limit(&directory, tenant_of(name)));
+        limit
+            .and_then(|it| it.try_into().ok())
+            .unwrap_or(usize::MAX)
+    }
+
+    /// If it fails, nothing has left.
+    async fn request(
+        &self,
+        group: GroupId,
+        routes: &Routes,
+        link: &str,
+        message: &Queued,
+    ) -> Result<Attempt, Failure> {
+        let deadline = Instant::now() + HOOK_ADMISSION_TIMEOUT;
+        // Otherwise it would not hear that a host was taken off the list.
+        let in_touch = self
+            .known
+            .until(deadline, || self.known.is_in_touch().then_some(()));
+        in_touch.await.ok_or(Why::NoLeader)?;
+        let usage = &self.known.usage;
+        while Instant::now() < deadline
+            && !usage.with(|shares, now, directory| shares.has_tokens(now, directory, group))
+        {
+            sleep(HOOK_ADMISSION_INTERVAL).await;
+        }
+        self.throttle
+            .wait(
+                Work {
+                    group,
+                    count: 1,
+                    log_bytes: None,
+                },
+                deadline,
+            )
+            .await?;
+        usage.charge(group, (1, HOOK_REQUEST_FUEL + message.command.len() as u64));
+        self.check_running(group)?;
+        let directory = self.known.directory();
+        if directory.link(group, link).map(|it| &it.route) != routes.outgoing.get(link) {
+            return Err(route_changed());
+        }
+        Ok(self.hooks.request(&directory, group, link, message).await)
+    }
+}
+
+fn route_changed() -> Failure {
+    Failure::not_applied(Code::Conflict, "the link was changed meanwhile")
+}
+
+/// The last error of a link, for a failure at one of its ends. Monitors see it, so it has no text of a machine.
+pub(crate) fn error_at(end: &str, failure: &Failure) -> String {
+    match &failure.why {
+        Why::Ended { cause } if cause == AWAITS_RESTORE => format!("at the {end}: {cause}"),
+        Why::Ended { .. } | Why::Suspended { .. } | Why::Stuck { .. } | Why::Again { .. } => {
+            format!("at the {end}: {TAKES_NO_COMMANDS}")
+        }
+        why => format!("at the {end}: {why}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_last_error_does_not_repeat_what_a_machine_has_said() {
+        let cause = || "sesame".to_owned();
+        for why in [
+            Why::Ended { cause: cause() },
+            Why::Suspended { cause: cause() },
+        ] {
+            assert!(!error_at("receiver", &why.into()).contains("sesame"));
+        }
+        assert!(
+            error_at("receiver", &Why::NoLeader.into()).starts_with("at the receiver: no leader")
+        );
+    }
+}

@@ -1,0 +1,139 @@
+//! The ends of links that one fsm has, without their messages. They travel as JSON, so that they can grow.
+
+use std::collections::BTreeMap;
+
+use coracle_contract::MessageOutcome;
+use coracle_driver::links::{LinkState, LinkView, Outgoing, Sender, Span};
+use coracle_proto::Index;
+use serde::{Deserialize, Serialize};
+
+const NANOS_PER_MILLI: u64 = 1_000_000;
+
+/// All maps are by the name of the link.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Ends {
+    /// The last entry that is applied.
+    pub(crate) index: Index,
+    pub(crate) outgoing: BTreeMap<String, SendingEnd>,
+    pub(crate) incoming: Vec<ReceivingEnd>,
+    /// How many are pending, and how many of those are dormant.
+    pub(crate) answers: BTreeMap<String, (u64, u64)>,
+    pub(crate) last_errors: BTreeMap<String, String>,
+    /// That of the queue which the request has named.
+    pub(crate) window: Option<Span>,
+    /// Whether the end which the request has named continues its window.
+    pub(crate) continues: bool,
+}
+
+/// See [`Outgoing`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SendingEnd {
+    pub(crate) generation: u64,
+    pub(crate) state: LinkState,
+    pub(crate) is_hook: bool,
+    pub(crate) is_full: bool,
+    pub(crate) sent: u64,
+    pub(crate) backlog: u64,
+    pub(crate) bytes: u64,
+    pub(crate) queue_bytes: u64,
+    pub(crate) age_ms: Option<u64>,
+    pub(crate) outcomes: BTreeMap<String, u64>,
+    pub(crate) last_reason: String,
+}
+
+/// See [`Incoming`](coracle_driver::links::Incoming).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReceivingEnd {
+    pub(crate) sender: Sender,
+    pub(crate) generation: u64,
+    pub(crate) is_held: bool,
+    pub(crate) acknowledged: u64,
+    pub(crate) applied: u64,
+}
+
+impl Ends {
+    /// `time`: nanoseconds since the Unix epoch.
+    pub(super) fn of(view: &LinkView, time: u64) -> Self {
+        let outgoing = view.links.all_outgoing();
+        let incoming = view.links.all_incoming().map(|(sender, it)| ReceivingEnd {
+            sender: sender.clone(),
+            generation: it.generation,
+            is_held: it.is_held,
+            acknowledged: it.acknowledged,
+            applied: it.applied(),
+        });
+        let answers = view.answers.iter();
+        Self {
+            index: view.index,
+            outgoing: outgoing
+                .map(|(link, it)| (link.clone(), SendingEnd::of(it, time)))
+                .collect(),
+            incoming: incoming.collect(),
+            answers: answers
+                .map(|(link, it)| (link.clone(), (it.count, it.dormant)))
+                .collect(),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn incoming(&self, sender: &Sender) -> Option<&ReceivingEnd> {
+        self.incoming.iter().find(|it| it.sender == *sender)
+    }
+
+    pub(crate) fn backlog(&self, link: &str) -> u64 {
+        self.outgoing.get(link).map_or(0, |it| it.backlog)
+    }
+
+    /// The links that have a queue or answers, each once.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        let closed = self
+            .answers
+            .keys()
+            .filter(|it| !self.outgoing.contains_key(*it));
+        self.outgoing.keys().chain(closed)
+    }
+}
+
+impl SendingEnd {
+    fn of(queue: &Outgoing, time: u64) -> Self {
+        let oldest = queue.messages(0).next();
+        let outcomes = MessageOutcome::ALL.map(|it| it.name().to_owned());
+        Self {
+            generation: queue.generation,
+            state: queue.state,
+            is_hook: queue.is_hook,
+            is_full: queue.is_full,
+            sent: queue.sent,
+            backlog: queue.backlog() as u64,
+            bytes: queue.bytes(),
+            queue_bytes: queue.queue_bytes,
+            age_ms: oldest.map(|(_, it)| time.saturating_sub(it.time) / NANOS_PER_MILLI),
+            outcomes: outcomes.into_iter().zip(queue.outcomes).collect(),
+            last_reason: queue.last_reason.clone(),
+        }
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        matches!(self.state, LinkState::Held { .. })
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    const GOLDEN: &str = "../../golden/link-ends.v1.json";
+
+    /// A held queue `savings`, the answers of a closed link `old`, and the open end of `shop`'s link `bank`.
+    pub(crate) fn ends() -> Ends {
+        serde_json::from_str(&std::fs::read_to_string(GOLDEN).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn ends_have_their_golden_text() {
+        let ends = ends();
+        assert_eq!(Vec::from_iter(ends.names()), ["savings", "old"]);
+        coracle_golden::text(GOLDEN, &(serde_json::to_string(&ends).unwrap() + "\n"));
+    }
+}

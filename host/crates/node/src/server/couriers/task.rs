@@ -1,0 +1,200 @@
+//! The task that polls the courier of one fsm in one term.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use coracle_driver::fsm::WorkerStatus;
+use coracle_driver::links::{Courier, Routes};
+use coracle_proto::{GroupId, Index, Term};
+use tokio::sync::{Notify, watch};
+use tokio::task::{AbortHandle, JoinError, JoinSet};
+use tokio::time::sleep;
+
+use super::Couriers;
+use super::carrier::{Carrier, Completion};
+use super::pauses::Pauses;
+use crate::server::alarm::Alarm;
+use crate::server::clock::Clock;
+use crate::server::fsms::Fsms;
+use crate::server::known::Known;
+use crate::server::rpc::Why;
+
+/// Dropping it ends the task, and all actions that are under way.
+#[derive(Debug)]
+pub(super) struct CourierTask {
+    pub(super) term: Term,
+    shared: Arc<Shared>,
+    polled: watch::Receiver<()>,
+    task: AbortHandle,
+}
+
+#[derive(Debug)]
+struct Shared {
+    clock: Clock,
+    state: Mutex<State>,
+    wake: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    courier: Courier,
+    pauses: Pauses,
+    routes: Arc<Routes>,
+}
+
+/// What only the task has.
+struct Poller {
+    group: GroupId,
+    shared: Arc<Shared>,
+    known: Arc<Known>,
+    fsms: Arc<Fsms>,
+    carrier: Arc<Carrier>,
+    alarm: Alarm,
+    forced_until: Index,
+    worker: watch::Receiver<Arc<WorkerStatus>>,
+    polled: watch::Sender<()>,
+    /// The entry of group 0 that the routes are of.
+    routes_at: Option<Index>,
+    /// The courier bounds them for each link.
+    actions: JoinSet<Completion>,
+}
+
+impl Drop for CourierTask {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl CourierTask {
+    /// None if the group has no worker here.
+    pub(super) fn start(couriers: &Couriers, group: GroupId, term: Term) -> Option<Self> {
+        let shared = Arc::new(Shared {
+            clock: Clock::start(),
+            state: Mutex::new(State {
+                courier: Courier::new(term),
+                pauses: Pauses::default(),
+                routes: Arc::default(),
+            }),
+            wake: Notify::new(),
+        });
+        let poller = Poller {
+            group,
+            shared: Arc::clone(&shared),
+            known: Arc::clone(&couriers.known),
+            fsms: Arc::clone(&couriers.fsms),
+            carrier: Arc::clone(&couriers.carrier),
+            alarm: couriers.alarm.clone(),
+            worker: couriers.known.watch_worker(group)?,
+            polled: watch::Sender::new(()),
+            forced_until: couriers.forced_until,
+            routes_at: None,
+            actions: JoinSet::new(),
+        };
+        Some(Self {
+            term,
+            shared,
+            polled: poller.polled.subscribe(),
+            task: tokio::spawn(poller.run()).abort_handle(),
+        })
+    }
+
+    pub(super) fn wake(&self) {
+        self.shared.wake.notify_one();
+    }
+
+    /// Begins or ends a pause at once. The future waits until the courier is quiet, and gives none if it has ended.
+    pub(super) fn pause(
+        &self,
+        id: u64,
+        length: Duration,
+    ) -> Result<impl Future<Output = Option<()>> + use<>, Why> {
+        let mut state = self.shared.state();
+        let until = state.pauses.set(self.shared.clock.now(), id, length)?;
+        state.courier.pause(until);
+        self.wake();
+        let (shared, mut polled) = (Arc::clone(&self.shared), self.polled.clone());
+        Ok(async move {
+            while !shared.state().courier.is_quiet() {
+                polled.changed().await.ok()?;
+            }
+            Some(())
+        })
+    }
+
+    pub(super) fn last_errors(&self) -> BTreeMap<String, String> {
+        let state = self.shared.state();
+        let error =
+            |link: &String| Some((link.clone(), state.courier.last_error(link)?.to_owned()));
+        state.routes.outgoing.keys().filter_map(error).collect()
+    }
+}
+
+impl Shared {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Poller {
+    async fn run(mut self) {
+        let mut stopped = std::pin::pin!(self.alarm.stopped());
+        loop {
+            while let Some(joined) = self.actions.try_join_next() {
+                self.complete(joined);
+            }
+            self.worker.mark_unchanged();
+            let delay = self.poll();
+            self.polled.send_replace(());
+            tokio::select! {
+                biased;
+                () = &mut stopped => return,
+                Some(joined) = self.actions.join_next() => self.complete(joined),
+                changed = self.worker.changed() => if changed.is_err() {
+                    return;
+                },
+                () = self.shared.wake.notified() => {}
+                () = sleep(delay.unwrap_or_default()), if delay.is_some() => {}
+            }
+        }
+    }
+
+    fn complete(&self, joined: Result<Completion, JoinError>) {
+        let (now, courier) = (self.shared.clock.now(), &mut self.shared.state().courier);
+        match joined {
+            Ok(Completion::Proposed(ticket, result)) => courier.proposed(now, &ticket, result),
+            Ok(Completion::Delivered(ticket, reply)) => courier.delivered(now, &ticket, reply),
+            Ok(Completion::Tried(ticket, attempt)) => courier.tried(now, &ticket, attempt),
+            // Its link would stand still for the rest of the term.
+            Err(error) if error.is_panic() => {
+                let reason = format!(
+                    "the courier of group {} panicked: this is a bug",
+                    self.group
+                );
+                self.alarm.raise(reason);
+            }
+            Err(_) => {}
+        }
+    }
+
+    /// Begins what is due. Answers how long it may rest if nothing happens.
+    fn poll(&mut self) -> Option<Duration> {
+        // A worker publishes before it answers, so this has the effect of each completed proposal.
+        let view = self.fsms.links(self.group)?;
+        let (index, directory) = self.known.latest_directory();
+        if index < self.forced_until {
+            return None;
+        }
+        let (now, time) = (self.shared.clock.now(), self.known.time.now());
+        let state = &mut *self.shared.state();
+        if self.routes_at.replace(index) != Some(index) {
+            state.routes = Arc::new(directory.routes(self.group));
+        }
+        for action in state.courier.poll(now, time, &view, &state.routes) {
+            let (carrier, routes) = (Arc::clone(&self.carrier), Arc::clone(&state.routes));
+            self.actions
+                .spawn(carrier.perform(self.group, routes, action));
+        }
+        state.courier.deadline().map(|at| at.since(now))
+    }
+}

@@ -1,0 +1,269 @@
+//! Links on behalf of clients. A change is one write to the directory, which the couriers then follow.
+
+mod error;
+mod linking;
+pub(super) mod name;
+pub(super) mod reader;
+mod risk;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::FsmLinks;
+use coracle_driver::directory::{DirectoryCommand, LinkStep};
+use coracle_driver::links::{LinkEntry, Receiver, Route, Sender};
+use coracle_proto::GroupId;
+use tokio::time::{Instant, sleep};
+
+use self::error::LinkError;
+use self::name::LinkName;
+use self::reader::{LinkReader, check_empty, soon};
+use crate::api::ApiError;
+use crate::server::couriers::ends::Ends;
+use crate::server::couriers::{Couriers, error_at};
+use crate::server::data::methods::Methods;
+use crate::server::features::Features;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::replicas::{Replicas, halfway};
+use crate::server::router::Router;
+use crate::server::rpc::Failure;
+
+/// The first and the longest delay between two looks whether a sender has followed its route.
+const LOOK_DELAYS: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(250)];
+
+/// Makes, changes and removes links.
+#[derive(Debug)]
+pub(crate) struct Links {
+    known: Arc<Known>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    features: Arc<Features>,
+    methods: Arc<Methods>,
+    couriers: Arc<Couriers>,
+    reader: Arc<LinkReader>,
+}
+
+impl Links {
+    pub(crate) fn new(
+        parts: &Parts,
+        features: &Arc<Features>,
+        methods: &Arc<Methods>,
+        couriers: &Arc<Couriers>,
+        reader: &Arc<LinkReader>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            features: Arc::clone(features),
+            methods: Arc::clone(methods),
+            couriers: Arc::clone(couriers),
+            reader: Arc::clone(reader),
+        })
+    }
+
+    pub(crate) async fn unlink(
+        &self,
+        name: LinkName<'_>,
+        give_up: bool,
+        deadline: Instant,
+    ) -> Result<FsmLinks, ApiError> {
+        let group = self.group_of(name.fsm, deadline).await?;
+        self.remove(name, (group, self.route(group, name)), give_up, deadline)
+            .await?;
+        Ok(self.reader.show(name.fsm, group, deadline).await.0)
+    }
+
+    /// The same for whoever deploys its receiver, `fsm`.
+    pub(crate) async fn unlink_sender(
+        &self,
+        fsm: &str,
+        name: LinkName<'_>,
+        give_up: bool,
+        deadline: Instant,
+    ) -> Result<FsmLinks, ApiError> {
+        let group = self.group_of(fsm, deadline).await?;
+        let sender = self.known.directory().fsm(name.fsm).map(|it| it.group);
+        let route = sender.and_then(|it| self.route(it, name));
+        // Without a route to here, the sender's queue of that name may be for anybody.
+        let route = route.filter(|it| it.receiver == Receiver::Fsm(group));
+        if let Some(sender) = sender.filter(|_| route.is_some()) {
+            self.remove(name, (sender, route), give_up, deadline)
+                .await?;
+        } else if !self.end(group, name.sender(), deadline).await? {
+            let hint = format!("`coracle fsm links {fsm}` shows those that lead there");
+            return Err(LinkError::Missing.of(name).with_hint(hint));
+        }
+        Ok(self.reader.show(fsm, group, deadline).await.0)
+    }
+
+    async fn remove(
+        &self,
+        name: LinkName<'_>,
+        (sender, route): (GroupId, Option<Route>),
+        give_up: bool,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        // Giving up takes the route away also if the sender is beyond repair.
+        if !give_up || route.is_none() {
+            let ends = self.reader.ends(sender, halfway(deadline)).await;
+            if !give_up {
+                check_empty(name, &ends)?;
+            }
+            if route.is_none() && !ends?.outgoing.contains_key(name.link) {
+                return Err(LinkError::Missing.of(name));
+            }
+        }
+        if let Some(route) = route {
+            let (link, expected) = (name.link.to_owned(), Some(route.generation));
+            let step = LinkStep::Unlink {
+                sender,
+                link,
+                expected,
+            };
+            self.router
+                .record(DirectoryCommand::Links(step), deadline)
+                .await?;
+        }
+        let closed = self.close(name, sender, deadline).await;
+        if let Some(Receiver::Fsm(receiver)) = route.map(|it| it.receiver) {
+            // Otherwise its courier ends it, or it stays in its listing as held.
+            let _later = self.end(receiver, name.sender(), soon(deadline)).await;
+        }
+        closed.map_err(|it| LinkError::NotClosed(it).of(name))
+    }
+
+    /// Has a queue without a route closed. Where it can, the courier does that, because it first settles what it knows.
+    async fn close(
+        &self,
+        name: LinkName<'_>,
+        sender: GroupId,
+        deadline: Instant,
+    ) -> Result<(), String> {
+        let ends = self.wait_closed(name, sender, deadline).await?;
+        if ends.outgoing.contains_key(name.link) && self.route(sender, name).is_none() {
+            let (link, generation) = (name.link.to_owned(), 0);
+            let closed =
+                self.couriers
+                    .propose(sender, LinkEntry::Close { link, generation }, deadline);
+            closed.await.map_err(|it| error_at("sender", &it))?;
+        }
+        Ok(())
+    }
+
+    /// Waits while the courier has a queue to close. It leaves alone those that a restore has left without a generation.
+    async fn wait_closed(
+        &self,
+        name: LinkName<'_>,
+        sender: GroupId,
+        deadline: Instant,
+    ) -> Result<Ends, String> {
+        let is_over = |ends: &Ends| {
+            ends.outgoing
+                .get(name.link)
+                .is_none_or(|it| it.generation == 0)
+                || self.route(sender, name).is_some()
+        };
+        self.wait_for(name, sender, is_over, deadline).await
+    }
+
+    /// Has a receiver forget a link whose route is gone. Answers whether it has known it.
+    async fn end(
+        &self,
+        receiver: GroupId,
+        sender: Sender,
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
+        let ends = self.reader.ends(receiver, deadline).await?;
+        let Some(generation) = ends.incoming(&sender).map(|it| it.generation) else {
+            return Ok(false);
+        };
+        // Somebody may have linked again.
+        self.router.catch_up(deadline).await?;
+        let routes = self.known.directory().routes(receiver);
+        if routes
+            .incoming
+            .get(&sender.fsm)
+            .is_none_or(|it| !it.contains(&sender.link))
+        {
+            self.couriers
+                .propose(receiver, LinkEntry::End { sender, generation }, deadline)
+                .await?;
+        }
+        Ok(true)
+    }
+
+    pub(crate) async fn retry(
+        &self,
+        name: LinkName<'_>,
+        deadline: Instant,
+    ) -> Result<FsmLinks, ApiError> {
+        let link = name.link.to_owned();
+        self.propose(name, LinkEntry::Retry { link }, deadline)
+            .await
+    }
+
+    pub(crate) async fn drop_answers(
+        &self,
+        name: LinkName<'_>,
+        deadline: Instant,
+    ) -> Result<FsmLinks, ApiError> {
+        let link = name.link.to_owned();
+        self.propose(name, LinkEntry::DropAnswers { link }, deadline)
+            .await
+    }
+
+    /// For a link that has a queue or answers.
+    async fn propose(
+        &self,
+        name: LinkName<'_>,
+        entry: LinkEntry,
+        deadline: Instant,
+    ) -> Result<FsmLinks, ApiError> {
+        let group = self.group_of(name.fsm, deadline).await?;
+        let ends = self.reader.ends(group, deadline).await?;
+        if !ends.names().any(|it| it == name.link) {
+            return Err(LinkError::Missing.of(name));
+        }
+        self.couriers.propose(group, entry, deadline).await?;
+        Ok(self.reader.show(name.fsm, group, deadline).await.0)
+    }
+
+    /// Looks at a sender until it is as wanted, or says what holds the link up. It leaves time to tell the client.
+    async fn wait_for(
+        &self,
+        name: LinkName<'_>,
+        sender: GroupId,
+        is_wanted: impl Fn(&Ends) -> bool,
+        deadline: Instant,
+    ) -> Result<Ends, String> {
+        let ([mut delay, longest], until) = (LOOK_DELAYS, halfway(deadline));
+        loop {
+            let ends = self.reader.ends(sender, halfway(deadline)).await;
+            let mut ends = ends.map_err(|it| error_at("sender", &it))?;
+            if is_wanted(&ends) {
+                return Ok(ends);
+            }
+            if Instant::now() + delay >= until {
+                let error = ends.last_errors.remove(name.link);
+                return Err(error.unwrap_or_else(|| "the time of the request is over".into()));
+            }
+            sleep(delay).await;
+            delay = longest.min(2 * delay);
+        }
+    }
+
+    /// This node's copy of the directory is current afterwards.
+    async fn group_of(&self, fsm: &str, deadline: Instant) -> Result<GroupId, Failure> {
+        self.router.catch_up(deadline).await?;
+        self.router.group_of(fsm, deadline).await
+    }
+
+    fn route(&self, sender: GroupId, name: LinkName<'_>) -> Option<Route> {
+        self.known
+            .directory()
+            .link(sender, name.link)
+            .map(|it| it.route)
+    }
+}

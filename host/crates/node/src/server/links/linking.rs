@@ -1,0 +1,356 @@
+//! Makes a link, or takes it into another generation. All that can refuse it comes before the write.
+
+use std::str::FromStr;
+
+use coracle_client::{Code, FsmLinks, SetLink};
+use coracle_driver::directory::{
+    DirectoryCommand, HookError, HookUrl, LinkRefusal, LinkStep, LinkTarget, NewLink, Refusal,
+    tenant_of,
+};
+use coracle_driver::features::Feature;
+use coracle_driver::links::{
+    LinkState, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, Receiver, Resumption, Route,
+};
+use coracle_proto::{GroupId, Index};
+use tokio::time::Instant;
+
+use super::Links;
+use super::error::LinkError;
+use super::name::LinkName;
+use super::risk::Risk;
+use crate::api::{ApiError, Caller};
+use crate::server::couriers::ends::Ends;
+use crate::server::couriers::listing::whole_name;
+use crate::server::rpc::request::LinkEnds;
+use crate::server::rpc::{Failure, Why};
+
+impl Links {
+    /// Succeeds only once the link is open. Unless it was forced, nothing is lost or doubled then.
+    pub(crate) async fn link(
+        &self,
+        caller: &Caller,
+        name: LinkName<'_>,
+        wanted: &SetLink,
+        deadline: Instant,
+    ) -> Result<FsmLinks, ApiError> {
+        let sender = self.group_of(name.fsm, deadline).await?;
+        let route = self.route(sender, name);
+        let (target, to) = self.target(caller, name, wanted, route)?;
+        if route.is_none() {
+            self.check_methods(name, name.fsm, deadline).await?;
+            if let Some(to) = &to {
+                self.check_methods(name, to, deadline).await?;
+            }
+            self.features
+                .use_feature_soon(Feature::Messages, deadline)
+                .await?;
+            // The queue of an earlier link of this name must not go to the new receiver.
+            let closed = self.wait_closed(name, sender, deadline).await;
+            closed.map_err(|it| Failure::not_applied(Code::Unavailable, it))?;
+        }
+        let mut new = NewLink {
+            queue_bytes: wanted.queue_bytes,
+            resumption: match (wanted.give_up, wanted.resend) {
+                (true, _) => Resumption::GiveUp,
+                (_, true) => Resumption::Resend,
+                _ => Resumption::Exact,
+            },
+            expected: Some(route.map_or(0, |it| it.generation)),
+            ..NewLink::new(sender, name.link, target)
+        };
+        let (own, other) = self.both_ends(name, &new, deadline).await?;
+        if route.is_none() {
+            check_room(name, &own, to.as_deref().zip(other.as_ref())).map_err(|it| it.of(name))?;
+        }
+        new.is_open =
+            check_resumption(name, &new, &own, other.as_ref()).map_err(|it| it.of(name))?;
+        new.seen = own.index;
+        self.open(name, new, deadline).await?;
+        Ok(self.reader.show(name.fsm, sender, deadline).await.0)
+    }
+
+    /// Where it is to lead, with the name if that is an fsm.
+    fn target(
+        &self,
+        caller: &Caller,
+        name: LinkName<'_>,
+        wanted: &SetLink,
+        route: Option<Route>,
+    ) -> Result<(LinkTarget, Option<String>), ApiError> {
+        let (directory, had) = (self.known.directory(), route.map(|it| it.receiver));
+        let other_receiver = || {
+            refusal(LinkRefusal::OtherReceiver {
+                link: name.link.into(),
+            })
+        };
+        let to = match (&wanted.to, &wanted.url, had) {
+            (_, Some(_), Some(Receiver::Fsm(_))) => return Err(other_receiver()),
+            (Some(to), ..) => to.clone(),
+            (_, Some(_), _) | (.., Some(Receiver::Hook { .. })) => {
+                return Ok((self.hook(name, wanted)?, None));
+            }
+            (.., Some(Receiver::Fsm(group))) => directory
+                .fsm_of(group)
+                .ok_or_else(other_receiver)?
+                .0
+                .to_owned(),
+            (.., None) => whole_name(name.fsm, name.link),
+        };
+        if wanted.secret.is_some() || wanted.ordered.is_some() {
+            return Err(LinkError::NoHook.of(name));
+        }
+        caller.check_receiver(&to)?;
+        let Some(receiver) = directory.fsm(&to) else {
+            let error = ApiError::from(Failure::from(Why::NoFsm { name: to }));
+            return Err(error.with_hint("name the receiver with --to, or a hook with --url"));
+        };
+        match had.is_none_or(|it| it == Receiver::Fsm(receiver.group)) {
+            true => Ok((LinkTarget::Fsm(receiver.group), Some(to))),
+            false => Err(other_receiver()),
+        }
+    }
+
+    fn hook(&self, name: LinkName<'_>, wanted: &SetLink) -> Result<LinkTarget, ApiError> {
+        let url: Option<HookUrl> = parse(wanted.url.as_deref())?;
+        let secret = parse(wanted.secret.as_deref())?;
+        let directory = self.known.directory();
+        let hosts = directory.hook_hosts(tenant_of(name.fsm));
+        if let Some(url) = url
+            .as_ref()
+            .filter(|url| !hosts.iter().any(|it| it.covers(url)))
+        {
+            let host = format!("{}:{}", url.host(), url.port());
+            return Err(LinkError::UnlistedHost { host }.of(name));
+        }
+        Ok(LinkTarget::Hook {
+            url,
+            secret,
+            is_ordered: wanted.ordered,
+        })
+    }
+
+    async fn check_methods(
+        &self,
+        name: LinkName<'_>,
+        fsm: &str,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        match self.methods.schema(fsm, true, deadline).await {
+            Ok(_) => Ok(()),
+            Err(failure) if failure.why == Why::NoMethods => {
+                Err(LinkError::NoMethods { fsm: fsm.into() }.of(name))
+            }
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
+    /// Those of the sender, and of the receiver where they matter. A link that is forced does not wait for its receiver here.
+    async fn both_ends(
+        &self,
+        name: LinkName<'_>,
+        new: &NewLink,
+        deadline: Instant,
+    ) -> Result<(Ends, Option<Ends>), Failure> {
+        let request = LinkEnds {
+            window_of: Some(new.link.clone()),
+            ..LinkEnds::of(new.sender)
+        };
+        let mut own = self.reader.ask(request, deadline).await?;
+        let other = match new.target {
+            LinkTarget::Fsm(receiver)
+                if new.resumption == Resumption::Exact || new.expected == Some(0) =>
+            {
+                let compare = own.window.take().map(|it| (name.sender(), it));
+                Some(
+                    self.reader
+                        .ask(
+                            LinkEnds {
+                                compare,
+                                ..LinkEnds::of(receiver)
+                            },
+                            deadline,
+                        )
+                        .await?,
+                )
+            }
+            _ => None,
+        };
+        Ok((own, other))
+    }
+
+    /// Writes the route, and waits for what the sender makes of it.
+    async fn open(
+        &self,
+        name: LinkName<'_>,
+        new: NewLink,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let (sender, seen) = (new.sender, new.seen);
+        let command = DirectoryCommand::Links(LinkStep::Link(new));
+        let applied = self.router.submit(&command, deadline).await?.reply();
+        let generation = applied
+            .reply
+            .try_into()
+            .map_err(|_| Failure::from(Why::Nonsense))?;
+        let generation = u64::from_le_bytes(generation);
+        let opened = |ends: &Ends| has_opened(ends, name.link, generation, seen);
+        let ends = self
+            .wait_for(name, sender, |it| opened(it).is_some(), deadline)
+            .await;
+        let ends = ends.map_err(|it| LinkError::NotOpen(it).of(name))?;
+        if opened(&ends) != Some(true) {
+            return Err(LinkError::HeldAgain.of(name));
+        }
+        self.replicas
+            .follow(GroupId::SYSTEM, applied.index, deadline)
+            .await;
+        Ok(())
+    }
+}
+
+fn parse<T: FromStr<Err = HookError>>(text: Option<&str>) -> Result<Option<T>, ApiError> {
+    let parsed = text.map(T::from_str).transpose();
+    parsed.map_err(|it| ApiError::new(Code::BadRequest, it.to_string()))
+}
+
+fn refusal(refusal: LinkRefusal) -> ApiError {
+    Failure::from(Why::Directory(Refusal::Link(refusal))).into()
+}
+
+/// The directory counts only routes. Ends that a restore has left, and the answers of closed links, take memory too.
+fn check_room(
+    name: LinkName<'_>,
+    own: &Ends,
+    other: Option<(&str, &Ends)>,
+) -> Result<(), LinkError> {
+    let too_many = |fsm: &str, most| {
+        Err(LinkError::TooMany {
+            fsm: fsm.into(),
+            most,
+        })
+    };
+    if own.names().count() >= MAX_OUTGOING_LINKS && !own.names().any(|it| it == name.link) {
+        return too_many(name.fsm, MAX_OUTGOING_LINKS);
+    }
+    match other {
+        Some((to, ends))
+            if ends.incoming.len() >= MAX_INCOMING_LINKS
+                && ends.incoming(&name.sender()).is_none() =>
+        {
+            too_many(to, MAX_INCOMING_LINKS)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses what the two logs would answer with a hold. Answers whether both ends have the route's generation open.
+fn check_resumption(
+    name: LinkName<'_>,
+    new: &NewLink,
+    own: &Ends,
+    other: Option<&Ends>,
+) -> Result<bool, LinkError> {
+    let Some(queue) = own.outgoing.get(name.link) else {
+        return Ok(false);
+    };
+    let (is_hook, backlog) = (matches!(new.target, LinkTarget::Hook { .. }), queue.backlog);
+    if is_hook != queue.is_hook && backlog > 0 && new.resumption != Resumption::GiveUp {
+        return Err(LinkError::OtherKind { backlog });
+    }
+    if new.resumption != Resumption::Exact {
+        return Ok(false);
+    }
+    let end = other.and_then(|it| it.incoming(&name.sender()));
+    let is_taken =
+        is_hook || end.is_some_and(|it| !it.is_held && it.generation >= queue.generation);
+    match queue.state {
+        // Messages flow, so the two looks are no cut.
+        LinkState::Open if is_taken => Ok(new.expected == Some(queue.generation)),
+        LinkState::Opening { .. } => Ok(false),
+        _ if other.is_some_and(|it| it.continues) => Ok(false),
+        _ => Err(LinkError::Inexact(Risk::of(queue, end))),
+    }
+}
+
+/// Whether a generation that was chosen at the sender's index `seen` is open or held. None while that is undecided.
+fn has_opened(ends: &Ends, link: &str, generation: u64, seen: Index) -> Option<bool> {
+    let queue = ends.outgoing.get(link)?;
+    let has_followed = queue.generation >= generation;
+    match queue.state {
+        LinkState::Open if has_followed => Some(true),
+        LinkState::Held { since, .. } if has_followed || since > seen => Some(false),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::couriers::ends::tests::ends;
+
+    const NAME: LinkName<'static> = LinkName {
+        fsm: "bank",
+        link: "savings",
+    };
+
+    fn open_sender() -> Ends {
+        let mut ends = ends();
+        let queue = ends.outgoing.get_mut(NAME.link).unwrap();
+        (queue.generation, queue.state) = (8, LinkState::Open);
+        ends
+    }
+
+    fn resume(
+        own: &Ends,
+        (is_held, continues): (bool, bool),
+        resumption: Resumption,
+    ) -> Option<bool> {
+        let mut other = Ends {
+            continues,
+            ..ends()
+        };
+        (other.incoming[0].sender, other.incoming[0].is_held) = (NAME.sender(), is_held);
+        let new = NewLink {
+            resumption,
+            expected: Some(8),
+            ..NewLink::new(GroupId(1), NAME.link, LinkTarget::Fsm(GroupId(2)))
+        };
+        check_resumption(NAME, &new, own, Some(&other)).ok()
+    }
+
+    #[test]
+    fn a_link_that_either_end_holds_goes_on_only_exactly_or_by_force() {
+        for (own, is_held) in [(ends(), false), (open_sender(), true)] {
+            assert_eq!(resume(&own, (is_held, false), Resumption::Exact), None);
+            assert_eq!(
+                resume(&own, (is_held, true), Resumption::Exact),
+                Some(false)
+            );
+            assert_eq!(
+                resume(&own, (is_held, false), Resumption::Resend),
+                Some(false)
+            );
+        }
+        assert_eq!(
+            resume(&open_sender(), (false, false), Resumption::Exact),
+            Some(true)
+        );
+    }
+
+    #[test]
+    fn only_what_the_sender_did_after_the_look_ends_the_wait() {
+        assert_eq!(has_opened(&ends(), NAME.link, 9, 200), None);
+        assert_eq!(has_opened(&ends(), NAME.link, 9, 199), Some(false));
+        assert_eq!(has_opened(&open_sender(), NAME.link, 9, 200), None);
+        assert_eq!(has_opened(&open_sender(), NAME.link, 8, 200), Some(true));
+    }
+
+    #[test]
+    fn ends_without_a_route_count_toward_the_limit_and_can_be_linked_again() {
+        let mut own = ends();
+        own.answers
+            .extend((2..MAX_OUTGOING_LINKS).map(|it| (it.to_string(), (1, 1))));
+        assert!(check_room(LinkName::new("bank", "new"), &own, None).is_err());
+        assert!(check_room(NAME, &own, None).is_ok());
+    }
+}

@@ -1,0 +1,39 @@
+//! How people name a link.
+
+use std::fmt;
+
+use coracle_driver::links::Sender;
+
+/// It is displayed as the arguments of `coracle fsm link`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LinkName<'a> {
+    /// The sender, with its tenant.
+    pub(super) fsm: &'a str,
+    pub(super) link: &'a str,
+}
+
+impl<'a> LinkName<'a> {
+    pub(crate) fn new(fsm: &'a str, link: &'a str) -> Self {
+        Self { fsm, link }
+    }
+
+    /// As its receiver names it.
+    pub(super) fn sender(self) -> Sender {
+        let local = self.fsm.split_once('/').map_or(self.fsm, |it| it.1);
+        Sender {
+            fsm: local.to_owned(),
+            link: self.link.to_owned(),
+        }
+    }
+
+    /// For a sentence.
+    pub(super) fn words(self) -> String {
+        format!("link {} of {}", self.link, self.fsm)
+    }
+}
+
+impl fmt::Display for LinkName<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.fsm, self.link)
+    }
+}

@@ -1,0 +1,304 @@
+//! Reads links from the leaders of their ends.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_client::{Code, FsmLinks, LinkState};
+use coracle_driver::features::Feature;
+use coracle_driver::links::HoldReason;
+use coracle_proto::{GroupId, ReadMode};
+use futures_util::stream::{self, BoxStream, StreamExt as _};
+use tokio::time::Instant;
+
+use super::error::LinkError;
+use super::name::LinkName;
+use crate::api::ApiError;
+use crate::server::couriers::ends::Ends;
+use crate::server::couriers::{Couriers, error_at, listing};
+use crate::server::fsms::Fsms;
+use crate::server::known::Known;
+use crate::server::parts::Parts;
+use crate::server::replicas::{Replicas, halfway};
+use crate::server::router::Router;
+use crate::server::rpc::reply::Observed;
+use crate::server::rpc::{Failure, Why, request};
+
+/// For a leader without whose answer a request can go on.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The leaders that one request asks at a time.
+const MAX_LOOKS: usize = 32;
+
+/// The deadline for such a leader.
+pub(super) fn soon(deadline: Instant) -> Instant {
+    halfway(deadline).min(Instant::now() + LOOK_TIMEOUT)
+}
+
+/// Shows links, and changes none.
+#[derive(Debug)]
+pub(crate) struct LinkReader {
+    known: Arc<Known>,
+    fsms: Arc<Fsms>,
+    replicas: Arc<Replicas>,
+    router: Arc<Router>,
+    couriers: Arc<Couriers>,
+}
+
+impl LinkReader {
+    pub(crate) fn new(parts: &Parts, couriers: &Arc<Couriers>) -> Arc<Self> {
+        Arc::new(Self {
+            known: Arc::clone(&parts.known),
+            fsms: Arc::clone(&parts.fsms),
+            replicas: Arc::clone(&parts.replicas),
+            router: Arc::clone(&parts.router),
+            couriers: Arc::clone(couriers),
+        })
+    }
+
+    pub(crate) async fn list(&self, fsm: &str, deadline: Instant) -> Result<FsmLinks, Failure> {
+        // Without a leader of group 0, the routes that this node has will do, but not for saying that there are none.
+        let caught_up = self.router.catch_up(soon(deadline)).await;
+        let group = self.router.group_of(fsm, deadline).await?;
+        match self.show(fsm, group, deadline).await {
+            (all, Some(failure)) if all.is_empty() => Err(failure),
+            (all, _) if all.is_empty() => caught_up.map(|()| all),
+            (all, _) => Ok(all),
+        }
+    }
+
+    /// As much as can be found out, and why the fsm's own leader has not answered.
+    pub(super) async fn show(
+        &self,
+        fsm: &str,
+        group: GroupId,
+        deadline: Instant,
+    ) -> (FsmLinks, Option<Failure>) {
+        let (ends, failure) = self.ends_or_local(group, soon(deadline)).await;
+        let directory = self.known.directory();
+        let mut all = listing::list(&directory, fsm, group, &ends);
+        if let Some(failure) = &failure {
+            show_unknown(&mut all, failure);
+        }
+        let receivers = all.outgoing.iter().filter_map(|it| it.to.as_ref());
+        let senders = all.incoming.iter().filter_map(|it| it.from.as_ref());
+        let others = receivers
+            .chain(senders)
+            .filter_map(|it| Some((it.clone(), directory.fsm(it)?.group)));
+        let mut asked = self.ends_of_each(others.collect(), soon(deadline));
+        while let Some((other, _, ends)) = asked.next().await {
+            join(&mut all, &other, &ends);
+        }
+        (all, failure)
+    }
+
+    /// Refuses the removal of an fsm while messages wait to leave it or to reach it.
+    pub(crate) async fn check_no_backlog(
+        &self,
+        fsm: &str,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let directory = self.known.directory();
+        if directory.fsm(fsm).is_none_or(|it| it.retiring) {
+            return Ok(());
+        }
+        let own = self.ends(group, soon(deadline)).await;
+        // An fsm that is beyond repair can go once its routes have.
+        let routed = directory.links_of(group).map(|(link, _)| link);
+        for link in routed.chain(own.iter().flat_map(Ends::names)) {
+            check_empty(LinkName::new(fsm, link), &own)?;
+        }
+        let senders = directory
+            .links_to(group)
+            .filter_map(|(it, _)| Some((directory.fsm_of(it)?.0.to_owned(), it)));
+        let mut asked = self.ends_of_each(senders.collect(), halfway(deadline));
+        while let Some((name, sender, ends)) = asked.next().await {
+            for (_, link) in directory.links_to(group).filter(|it| it.0 == sender) {
+                check_empty(LinkName::new(&name, link), &ends)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn ends_of_each(
+        &self,
+        fsms: BTreeSet<(String, GroupId)>,
+        deadline: Instant,
+    ) -> BoxStream<'_, (String, GroupId, Result<Ends, Failure>)> {
+        let ask = move |(fsm, group)| async move { (fsm, group, self.ends(group, deadline).await) };
+        stream::iter(fsms)
+            .map(ask)
+            .buffer_unordered(MAX_LOOKS)
+            .boxed()
+    }
+
+    async fn ends_or_local(&self, group: GroupId, deadline: Instant) -> (Ends, Option<Failure>) {
+        match self.ends(group, deadline).await {
+            Ok(ends) => (ends, None),
+            Err(failure) => {
+                let local = self
+                    .fsms
+                    .links(group)
+                    .map(|it| self.couriers.ends(group, &it));
+                (local.unwrap_or_default(), Some(failure))
+            }
+        }
+    }
+
+    pub(super) async fn ends(&self, group: GroupId, deadline: Instant) -> Result<Ends, Failure> {
+        self.ask(request::LinkEnds::of(group), deadline).await
+    }
+
+    /// Without the feature there are none, so this node's copy of the directory must be current.
+    pub(super) async fn ask(
+        &self,
+        request: request::LinkEnds,
+        deadline: Instant,
+    ) -> Result<Ends, Failure> {
+        if !self.known.directory().uses(Feature::Messages) {
+            return Ok(Ends::default());
+        }
+        let here = |it| self.ends_here(it, deadline);
+        let Observed(json) = Box::pin(self.router.at_leader(request, deadline, here)).await?;
+        serde_json::from_str(&json).map_err(|_| Why::Nonsense.into())
+    }
+
+    /// This node must lead.
+    pub(crate) async fn ends_here(
+        &self,
+        request::LinkEnds {
+            group,
+            window_of,
+            compare,
+        }: request::LinkEnds,
+        deadline: Instant,
+    ) -> Result<Observed, Failure> {
+        self.replicas.check_leads(group)?;
+        let point = self
+            .replicas
+            .read_point(group, ReadMode::Index, deadline)
+            .await?;
+        self.replicas.wait_as_leader(group, point, deadline).await?;
+        self.replicas.check_serving(group)?;
+        let view = self.fsms.links(group).ok_or(Why::NotHosted)?;
+        let ends = Ends {
+            window: window_of.and_then(|it| Some(view.links.outgoing(&it)?.window())),
+            continues: compare.is_some_and(|(sender, window)| {
+                view.links
+                    .incoming(&sender)
+                    .is_some_and(|it| it.continues(&window))
+            }),
+            ..self.couriers.ends(group, &view)
+        };
+        let json = serde_json::to_string(&ends).map(Observed);
+        json.map_err(|it| Failure::not_applied(Code::Internal, it.to_string()))
+    }
+}
+
+/// Refuses unless the sender has said that the link has no backlog.
+pub(super) fn check_empty(
+    name: LinkName<'_>,
+    sender: &Result<Ends, Failure>,
+) -> Result<(), ApiError> {
+    match sender.as_ref().map(|it| it.backlog(name.link)) {
+        Ok(0) => Ok(()),
+        Ok(backlog) => Err(LinkError::Backlog(backlog).of(name)),
+        Err(failure) => Err(LinkError::UnknownBacklog(error_at("sender", failure)).of(name)),
+    }
+}
+
+fn show_unknown(all: &mut FsmLinks, failure: &Failure) {
+    for link in &mut all.outgoing {
+        (link.state, link.last_error) = (LinkState::Unknown, Some(error_at("sender", failure)));
+    }
+    for link in &mut all.incoming {
+        link.state = LinkState::Unknown;
+    }
+}
+
+/// Adds what another fsm says. An idle sender does not hear that its receiver holds a link, and no receiver hears the reverse.
+fn join(all: &mut FsmLinks, other: &str, ends: &Result<Ends, Failure>) {
+    for link in all
+        .outgoing
+        .iter_mut()
+        .filter(|it| it.to.as_deref() == Some(other))
+    {
+        let sender = LinkName::new(&all.fsm, &link.name).sender();
+        match ends.as_ref().map(|it| it.incoming(&sender)) {
+            Ok(Some(end))
+                if end.is_held && matches!(link.state, LinkState::Open | LinkState::Unknown) =>
+            {
+                listing::show_hold(link, HoldReason::Rejected);
+            }
+            Err(failure) if link.last_error.is_none() => {
+                link.last_error = Some(error_at("receiver", failure))
+            }
+            _ => {}
+        }
+    }
+    for link in all
+        .incoming
+        .iter_mut()
+        .filter(|it| it.from.as_deref() == Some(other))
+    {
+        let queue = ends
+            .as_ref()
+            .ok()
+            .and_then(|it| it.outgoing.get(&link.name));
+        if queue.is_some_and(|it| it.is_held()) {
+            link.state = LinkState::Held;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_client::{IncomingLink, OutgoingLink};
+
+    use super::*;
+    use crate::server::couriers::ends::tests::ends;
+
+    /// The open links of `shop` to and from `bank`, once that has answered so.
+    fn joined(bank: &Result<Ends, Failure>) -> FsmLinks {
+        let (mut to, mut from) = (OutgoingLink::default(), IncomingLink::default());
+        (to.name, to.to, to.state) = ("bank".into(), Some("acme/bank".into()), LinkState::Open);
+        (from.name, from.from, from.state) = ("savings".into(), to.to.clone(), LinkState::Open);
+        let mut all = FsmLinks::default();
+        (all.fsm, all.outgoing, all.incoming) = ("acme/shop".into(), vec![to], vec![from]);
+        join(&mut all, "acme/bank", bank);
+        all
+    }
+
+    #[test]
+    fn a_link_that_only_the_other_end_holds_is_shown_as_held() {
+        let all = joined(&Ok(ends()));
+        assert_eq!(
+            (all.outgoing[0].state, all.incoming[0].state),
+            (LinkState::Open, LinkState::Held)
+        );
+        let mut restored = ends();
+        restored.incoming[0].is_held = true;
+        assert_eq!(joined(&Ok(restored)).outgoing[0].state, LinkState::Held);
+    }
+
+    #[test]
+    fn a_receiver_without_a_leader_is_a_last_error() {
+        let all = joined(&Err(Why::NoLeader.into()));
+        assert!(
+            all.outgoing[0]
+                .last_error
+                .as_ref()
+                .unwrap()
+                .contains("no leader")
+        );
+    }
+
+    #[test]
+    fn a_silent_sender_is_not_taken_for_one_without_a_backlog() {
+        let name = |link| LinkName::new("bank", link);
+        assert!(check_empty(name("old"), &Ok(ends())).is_ok());
+        assert!(check_empty(name("savings"), &Ok(ends())).is_err());
+        assert!(check_empty(name("old"), &Err(Why::NoLeader.into())).is_err());
+    }
+}

@@ -1,0 +1,134 @@
+//! What it would cost to go on with a held link.
+
+use std::fmt;
+
+use crate::server::couriers::ends::{ReceivingEnd, SendingEnd};
+
+/// How two ends differ that form no consistent cut, in messages.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Risk {
+    /// The receiver is a hook, or does not know the link.
+    Unknown { backlog: u64 },
+    Counted {
+        /// Queued, and the receiver could not tell that it has had them.
+        doubled: u64,
+        /// Settled at the sender, and no longer applied at the receiver.
+        lost: u64,
+        /// Applied, and unknown to the sender: the fewest and the most. It may have given their numbers to new ones.
+        forgotten: (u64, u64),
+    },
+    /// The numbers fit, and the messages that had them do not.
+    OtherHistory { settled: u64, applied: u64 },
+}
+
+impl Risk {
+    pub(super) fn of(queue: &SendingEnd, end: Option<&ReceivingEnd>) -> Self {
+        let Some(end) = end else {
+            return Self::Unknown {
+                backlog: queue.backlog,
+            };
+        };
+        let (settled, applied) = (queue.sent.saturating_sub(queue.backlog), end.applied);
+        let ahead = applied.saturating_sub(settled);
+        if [end.acknowledged, settled, applied, queue.sent].is_sorted() {
+            return Self::OtherHistory { settled, applied };
+        }
+        Self::Counted {
+            // Otherwise the receiver still has their outcomes, and repeats those.
+            doubled: if settled < end.acknowledged {
+                ahead.min(queue.backlog)
+            } else {
+                0
+            },
+            lost: settled.saturating_sub(applied),
+            forgotten: (applied.saturating_sub(queue.sent), ahead),
+        }
+    }
+}
+
+impl fmt::Display for Risk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Unknown { backlog } => {
+                write!(
+                    f,
+                    "{} may be doubled, and the receiver cannot say what it has had",
+                    messages(backlog)
+                )
+            }
+            Self::Counted {
+                doubled,
+                lost,
+                forgotten: (fewest, most),
+            } => {
+                write!(
+                    f,
+                    "{} may be doubled, the receiver has lost {lost}, and it has {fewest}",
+                    messages(doubled)
+                )?;
+                if most > fewest {
+                    write!(f, " to {most}")?;
+                }
+                f.write_str(" that the sender has forgotten")
+            }
+            Self::OtherHistory { settled, applied } => write!(
+                f,
+                "its ends remember different messages, so the receiver may have lost up to {settled}, and may have up to \
+                 {applied} that the sender has forgotten"
+            ),
+        }
+    }
+}
+
+/// So many, for a sentence.
+pub(super) fn messages(count: u64) -> String {
+    format!("{count} message{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::couriers::ends::tests::ends;
+
+    /// The sender has sent 10 and settled 7.
+    fn risk(acknowledged: u64, applied: u64) -> Risk {
+        let mut ends = ends();
+        let end = ReceivingEnd {
+            acknowledged,
+            applied,
+            ..ends.incoming.remove(0)
+        };
+        Risk::of(&ends.outgoing["savings"], Some(&end))
+    }
+
+    fn counted(doubled: u64, lost: u64, forgotten: (u64, u64)) -> Risk {
+        Risk::Counted {
+            doubled,
+            lost,
+            forgotten,
+        }
+    }
+
+    #[test]
+    fn a_receiver_that_went_back_has_lost_messages() {
+        assert_eq!(risk(2, 3), counted(0, 4, (0, 0)));
+    }
+
+    #[test]
+    fn a_sender_that_went_back_doubles_only_what_the_receiver_cannot_recognise() {
+        assert_eq!(risk(15, 15), counted(3, 0, (5, 8)));
+        assert_eq!(risk(8, 9), counted(2, 0, (0, 2)));
+        assert_eq!(risk(7, 15), counted(0, 0, (5, 8)));
+    }
+
+    #[test]
+    fn numbers_that_fit_do_not_read_as_if_nothing_were_at_stake() {
+        assert_eq!(
+            risk(7, 7),
+            Risk::OtherHistory {
+                settled: 7,
+                applied: 7
+            }
+        );
+    }
+}
