@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::panic::AssertUnwindSafe;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use coracle_contract::rows::{Changes, Live, StoreError, TreeFile};
@@ -25,6 +25,9 @@ const MAX_UNMERGED: usize = 20;
 /// The same while merges have no room. The flushes in between may bring the deletions that make some.
 const MAX_UNMERGED_WITHOUT_ROOM: usize = 128;
 
+/// However few its rows are, an fsm with too many dead bytes may flush so often before it merges for itself.
+const MIN_WASTEFUL_FLUSHES: u64 = 8;
+
 /// The files of a merge have the size of so many flushes.
 const FILE_FLUSHES: u64 = 2;
 
@@ -41,6 +44,8 @@ pub(crate) struct Folder {
     writing: Mutex<Vec<Weak<Version>>>,
     /// No merge of all files was tried since the last flush.
     may_merge_all: AtomicBool,
+    /// How many flushes in a row have found too many dead bytes in the files.
+    wasteful_flushes: AtomicU64,
     damage: OnceLock<String>,
     path: TempDir,
 }
@@ -81,6 +86,7 @@ impl Folder {
             merging: Mutex::default(),
             writing: Mutex::default(),
             may_merge_all: AtomicBool::new(true),
+            wasteful_flushes: AtomicU64::new(0),
             damage: OnceLock::new(),
             path,
         });
@@ -97,6 +103,8 @@ impl Folder {
         let is_newest = || locked(&self.newest).as_ptr() == Arc::as_ptr(slot);
         if is_newest() {
             self.merge_while(|| self.lsm.l0_run_count() >= MAX_UNMERGED)?;
+            let flushed = Arc::clone(&locked(slot).live);
+            self.merge_if_outrun(&flushed)?;
         }
         let mut versions = locked(&self.writing);
         if !is_newest() {
@@ -166,6 +174,30 @@ impl Folder {
         Ok(version)
     }
 
+    /// Makes an fsm wait for its own merges if it adds dead bytes faster than the shared thread drops them.
+    ///
+    /// It may first write a quarter of its rows, so that one large deletion delays nothing.
+    fn merge_if_outrun(&self, live: &Live) -> Result<(), StoreError> {
+        if !self.is_wasteful(live) {
+            self.wasteful_flushes.store(0, Ordering::Relaxed);
+            return Ok(());
+        }
+        let flush_bytes = self.shared.options.flush_bytes.max(1);
+        let allowed = MIN_WASTEFUL_FLUSHES + live.bytes / 4 / flush_bytes;
+        if self.wasteful_flushes.fetch_add(1, Ordering::Relaxed) >= allowed {
+            self.wasteful_flushes.store(0, Ordering::Relaxed);
+            self.merge_while(|| self.is_wasteful(live))?;
+        }
+        Ok(())
+    }
+
+    fn is_wasteful(&self, live: &Live) -> bool {
+        let file_bytes = FILE_FLUSHES * self.shared.options.flush_bytes;
+        let most = (live.bytes / 4).saturating_mul(7);
+        self.lsm.disk_space() > most.saturating_add(file_bytes)
+            || self.lsm.tombstone_count() > live.rows.saturating_add(file_bytes / DELETION_BYTES)
+    }
+
     fn merge_while(&self, is_needed: impl Fn() -> bool) -> Result<(), StoreError> {
         while is_needed() {
             match self.merge() {
@@ -206,12 +238,7 @@ impl Folder {
     /// Older trees read their own files, so the library need keep no old row for them.
     fn compact(&self, live: &Live) -> lsm_tree::Result<()> {
         let file_bytes = FILE_FLUSHES * self.shared.options.flush_bytes;
-        let is_wasteful = self.lsm.disk_space()
-            > (live.bytes / 4)
-                .saturating_mul(7)
-                .saturating_add(file_bytes)
-            || self.lsm.tombstone_count() > live.rows.saturating_add(file_bytes / DELETION_BYTES);
-        if is_wasteful
+        if self.is_wasteful(live)
             && self.may_merge_all.swap(false, Ordering::Relaxed)
             && (self.shared.options.room)(live.bytes).is_ok()
         {

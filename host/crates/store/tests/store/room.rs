@@ -145,3 +145,32 @@ fn flushes_are_merged_also_if_the_library_finds_no_merge() {
         assert!(files(&rows) < 25);
     }
 }
+
+#[test]
+fn clears_and_refills_cannot_outrun_a_merger_that_is_busy_elsewhere() {
+    // It counts 1 while the merger stands still, and 2 to let it go.
+    let phase = Arc::new(AtomicU64::new(0));
+    let seen = Arc::clone(&phase);
+    let fixture = Fixture::with(64 << 10, |options| {
+        options.merges_in_background = true;
+        options.room = Arc::new(move |_| {
+            if thread::current().name() == Some("merger") {
+                wait_until(|| seen.fetch_max(1, Relaxed) == 2);
+            }
+            Ok(())
+        });
+    });
+    let refill = |rows: &mut Rows| {
+        put(rows, "kept", 0..u32::from(rows.is_empty()), b"kept");
+        rows.clear("t");
+        put(rows, "t", 0..100, &[1; 500]);
+        rows.flush().unwrap();
+    };
+    let (mut neighbour, mut rows) = (fixture.rows(), fixture.rows());
+    (0..7).for_each(|_| refill(&mut neighbour));
+    wait_until(|| phase.load(Relaxed) == 1);
+    (0..100).for_each(|_| refill(&mut rows));
+    let bytes = fixture.bytes();
+    phase.store(2, Relaxed);
+    assert!(bytes < 1_500_000, "{bytes} bytes are left of 5 MB");
+}
