@@ -250,9 +250,7 @@ impl SkipEntry {
         let (index, force) = (*index, *force);
         let label = format!("skipping entry {index} of {name}");
         let skipped = progress::during(&label, client.skip(name, Skip { index, force })).await?;
-        if force {
-            warn_of_held(client, name).await;
-        }
+        warn_of_held(client, name).await;
         if global.json() {
             return console::json(&skipped);
         }

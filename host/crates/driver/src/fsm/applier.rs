@@ -31,6 +31,7 @@ use super::tables::Tables;
 use super::totals::Totals;
 use super::trail::Unpublished;
 use super::verdict::Verdict;
+use crate::links::LinkEntry;
 use crate::payload::{Body, brings_plugin};
 use crate::task::{Answer, Doubt, Progress};
 use crate::{Floor, SnapshotRef};
@@ -434,8 +435,15 @@ impl Applier {
                 }
                 Verdict::DONE.into()
             }
-            // A skip did its work when it was committed, and a rewind is in the environment.
-            Body::Skip { .. } | Body::Rewind => Verdict::DONE.into(),
+            // It did its work when it was committed. A lost replica may have told others of the entry, though.
+            Body::Skip { .. } => {
+                if let Some(tables) = self.replicated.tables_mut() {
+                    tables.apply_link(position, environment.time, &LinkEntry::HoldAll);
+                }
+                Verdict::DONE.into()
+            }
+            // It is in the environment.
+            Body::Rewind => Verdict::DONE.into(),
         };
         if conclusion.saved.is_some() && replaces_state(body) {
             self.totals.replaced = position.index;

@@ -2,7 +2,9 @@
 //! that the commands behind it do not wait long. Of those that it has set itself, it fires only the overdue ones.
 
 use bytes::Bytes;
-use coracle_contract::{Effect, Ending, Environment, Limits, ON_MEMBERS, Returned, answered_link};
+use coracle_contract::{
+    Effect, Ending, Environment, LINK_TOPIC_PREFIX, Limits, ON_MEMBERS, Returned, answered_link,
+};
 use coracle_proto::Configuration;
 
 use super::attempts::{Attempts, too_many_timers};
@@ -52,6 +54,7 @@ struct Firing<'a> {
     effects: Effects,
     /// Bytes of the commands, their results and their effects.
     bytes: usize,
+    has_links: bool,
 }
 
 /// Fires the first timers that are due. The effects have a verdict for each. `members`: those of the group now.
@@ -71,6 +74,7 @@ pub(super) fn fire(
         overdue: Overdue::new(environment.time, round.least_step()),
         effects: Effects::new(0),
         bytes: 0,
+        has_links: tables.links().is_some(),
     };
     let mut table = round.due(tables.timers(), environment.time).peekable();
     loop {
@@ -123,8 +127,10 @@ impl Firing<'_> {
     fn fire(&mut self, command: &Bytes, place: Place, call: Call) -> Result<bool, Stop> {
         let ordinal = self.effects.verdicts.len();
         self.effects.verdicts.push(None);
-        // First, so that it has room to set itself again.
-        self.draft.put(command, false);
+        // First, so that it has room to set itself again. The room of an answer is its link's.
+        if !(self.has_links && call.is_answer()) {
+            self.draft.put(command, false);
+        }
         let first_change = self.effects.changes.len();
         let called = self.attempts.call(&call)?.and_then(|returned| {
             let effects = returned.iter().map(|it| &it.effects[..]);
@@ -140,7 +146,8 @@ impl Firing<'_> {
             Err(failure) => self.effects.add_failure(ordinal, failure),
         }
         if let Some(Verdict::Applied(outcome)) = &self.effects.verdicts[ordinal] {
-            if matches!(outcome, Outcome::BadCall(_)) {
+            let is_blocked = matches!(outcome, Outcome::NotYet(topic) if topic.starts_with(LINK_TOPIC_PREFIX.as_bytes()));
+            if matches!(outcome, Outcome::BadCall(_)) || (self.has_links && is_blocked) {
                 // It stays, dormant.
                 self.draft.put(command, true);
             }

@@ -20,6 +20,7 @@ use super::status::Mode;
 use super::stop::Stop;
 use super::tally::Tally;
 use super::verdict::Verdict;
+use crate::links::LinkEntry;
 use crate::payload::{Batch, Body, Payload, encode_host};
 use crate::rollback::StateAfter;
 use crate::task::Outcome;
@@ -122,6 +123,7 @@ impl Rerun {
             ..spec.clone()
         };
         let (body, runs) = (&given.payload.body, self.runs().map(|it| it.plugin));
+        let hold = Body::Link(LinkEntry::HoldAll);
         let (actual, other) = match body {
             Body::Commands(batch) => return self.apply_batch(given, batch),
             Body::Timers { .. } | Body::OrderedTimers { .. } | Body::Link(_) => {
@@ -141,8 +143,8 @@ impl Rerun {
             Body::Activate(_)
             | Body::Rollback(_)
             | Body::Restore { .. }
-            | Body::CreateFrom { .. }
-            | Body::Skip { .. } => (None, None),
+            | Body::CreateFrom { .. } => (None, None),
+            Body::Skip { .. } => (Some(&hold), Some(hold.clone())),
             Body::Checkpoint
             | Body::Export
             | Body::Epoch(_)

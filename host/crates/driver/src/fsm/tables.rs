@@ -49,6 +49,8 @@ pub(super) enum TableRecord {
     Event(Event),
     /// Only with the feature `messages`.
     Link(LinkRecord),
+    /// A timer waits for room on a link.
+    Blocked { command: Vec<u8>, link: String },
 }
 
 /// A picture of the tables of a machine with methods.
@@ -190,15 +192,16 @@ impl Tables {
         outcome
     }
 
-    /// Notes that a command or timer waits for room on a link, if that is its outcome. Answers whether it is.
-    pub(super) fn note_wait(&mut self, outcome: &Outcome) -> bool {
+    /// Notes that a command or timer waits for room on a link, if that is its outcome. Answers the link.
+    pub(super) fn note_wait<'a>(&mut self, outcome: &'a Outcome) -> Option<&'a str> {
         let (Some(links), Outcome::NotYet(topic)) = (&mut self.links, outcome) else {
-            return false;
+            return None;
         };
         let link = str::from_utf8(topic)
-            .ok()
-            .and_then(|it| it.strip_prefix(LINK_TOPIC_PREFIX));
-        link.inspect(|it| links.mark_full(it)).is_some()
+            .ok()?
+            .strip_prefix(LINK_TOPIC_PREFIX)?;
+        links.mark_full(link);
+        links.outgoing(link).map(|_| link)
     }
 
     /// An entry may have made room on a link: wakes the commands and timers that wait for it.
@@ -214,7 +217,7 @@ impl Tables {
         self.events
             .push((entry.index, entry.time), topic.as_bytes(), b"null");
         self.events.trim(limits.event_bytes);
-        self.timers.revive();
+        self.timers.unblock(link);
     }
 
     /// Takes the links of a file in the place of its own, at this entry. They are held.
@@ -256,8 +259,12 @@ impl Tables {
                 } => {
                     let link = self.links.as_ref().and_then(|_| answered_link(command));
                     let is_ok = matches!(outcome, Outcome::Ok(_));
-                    let stays = self.note_wait(outcome) || (link.is_some() && !is_ok);
+                    let awaited = self.note_wait(outcome);
+                    let stays = awaited.is_some() || (link.is_some() && !is_ok);
                     self.timers.fired(command, *due, outcome, stays);
+                    if let Some(link) = awaited {
+                        self.timers.block(command, link);
+                    }
                     freed.extend(link.filter(|_| is_ok));
                 }
                 Change::Effect(_, Effect::Send(message)) => {
@@ -367,10 +374,18 @@ impl Tables {
             .iter()
             .flat_map(Links::records)
             .map(TableRecord::Link);
+        let blocked = self
+            .timers
+            .blocked()
+            .map(|(command, link)| TableRecord::Blocked {
+                command: command.to_vec(),
+                link: link.clone(),
+            });
         std::iter::once(head)
             .chain(timers)
             .chain(events)
             .chain(links)
+            .chain(blocked)
     }
 
     /// Takes the next record of a snapshot in.
@@ -394,6 +409,7 @@ impl Tables {
                 is_dormant,
             } => self.timers.restore(&command, place, is_dormant),
             TableRecord::Event(event) => self.events.restore(event),
+            TableRecord::Blocked { command, link } => self.timers.block(&command, &link),
             TableRecord::Link(record) => self.links.get_or_insert_default().restore(record),
         }
     }

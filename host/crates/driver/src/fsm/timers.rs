@@ -20,6 +20,8 @@ pub(super) struct Timers {
     log: TimerLog,
     /// Those that bring the answer to a message, by its link.
     answers: BTreeMap<String, PendingAnswers>,
+    /// The dormant ones that wait for room on a link, with its name.
+    blocked: BTreeMap<Bytes, String>,
 }
 
 /// A timer's place in the order of firing.
@@ -186,6 +188,7 @@ impl Timers {
     pub(super) fn cancel(&mut self, command: &[u8]) {
         if let Some(place) = self.by_command.remove(command) {
             self.bytes -= size(command);
+            self.blocked.remove(command);
             let was_dormant = self.pending.remove(&place).is_none();
             if let Some(link) = answered_link(command)
                 && let Some(answers) = self.answers.get_mut(link)
@@ -241,6 +244,28 @@ impl Timers {
         log.failures.drain(..older);
     }
 
+    /// A dormant timer waits for room on this link.
+    pub(super) fn block(&mut self, command: &[u8], link: &str) {
+        if let Some((command, _)) = self.by_command.get_key_value(command) {
+            self.blocked.insert(command.clone(), link.to_owned());
+        }
+    }
+
+    /// Each with its link.
+    pub(super) fn blocked(&self) -> impl Iterator<Item = (&Bytes, &String)> {
+        self.blocked.iter()
+    }
+
+    /// Those that wait for this link are due again. Other dormant ones would only fail once more, or stop the host.
+    pub(super) fn unblock(&mut self, link: &str) {
+        let its: Vec<_> = self.blocked.extract_if(.., |_, it| it == link).collect();
+        for (command, _) in its {
+            if let Some(&place) = self.by_command.get(&command) {
+                self.insert(&command, place, false);
+            }
+        }
+    }
+
     /// Another plugin or other limits may mend what has failed: the dormant timers are due again.
     pub(super) fn revive(&mut self) {
         if self.pending.len() < self.by_command.len() {
@@ -250,6 +275,7 @@ impl Timers {
                 .collect();
         }
         self.answers.values_mut().for_each(|it| it.dormant = 0);
+        self.blocked.clear();
         self.log.failed = 0;
         self.log.failures.clear();
     }

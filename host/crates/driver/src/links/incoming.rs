@@ -26,6 +26,8 @@ pub struct Incoming {
     before: u64,
     /// What it has answered to the `Accept` of this generation.
     was_exact: bool,
+    /// The first message of this generation whose entry was skipped. A lost replica may have answered `ok` to it.
+    skipped: Option<u64>,
     /// Each with the running digest behind its message.
     #[serde(skip)]
     kept: VecDeque<(u64, Arc<Outcome>)>,
@@ -61,8 +63,10 @@ impl Incoming {
     ///
     /// That is `acknowledged <= settled <= applied <= sent`, for the same messages at both ends.
     pub fn continues(&self, window: &Span) -> bool {
-        self.common(window)
-            .is_some_and(|it| it.end == self.kept.len())
+        self.skipped.is_none_or(|it| window.first <= it)
+            && self
+                .common(window)
+                .is_some_and(|it| it.end == self.kept.len())
     }
 
     /// The places of the kept outcomes with which a span begins. None unless it begins at a point that is remembered.
@@ -101,6 +105,7 @@ impl Incoming {
             acknowledged: accept.span.first,
             before: accept.span.before,
             was_exact: is_exact,
+            skipped: None,
             bytes: kept.iter().map(|it| size(&it.1)).sum(),
             kept,
         };
@@ -138,6 +143,11 @@ impl Incoming {
             self.bytes -= size(&outcome);
             (self.acknowledged, self.before) = (self.acknowledged + 1, digest);
         }
+    }
+
+    /// The message whose turn it is stays without effect, because its entry is skipped.
+    pub(super) fn note_skip(&mut self) {
+        self.skipped = self.skipped.or(Some(self.applied()));
     }
 
     /// Keeps the outcome of the message whose turn it was.

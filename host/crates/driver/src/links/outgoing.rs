@@ -88,7 +88,7 @@ pub enum LinkState {
 /// Why a link is held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HoldReason {
-    /// The sender was restored, copied or recovered, or has had an entry skipped by force.
+    /// The sender was restored, copied or recovered, or has had an entry skipped.
     Restored,
     /// The receiver holds the link, or remembers another history of it.
     Rejected,
@@ -119,6 +119,8 @@ pub struct Outgoing {
     held_from: u64,
     #[serde(skip)]
     queue: RedBlackTreeMapSync<u64, Arc<Queued>>,
+    /// The last entry that has sent on it, and how many messages.
+    last_entry: (Index, u64),
     #[serde(skip)]
     bytes: u64,
 }
@@ -139,6 +141,7 @@ impl Outgoing {
             doubtful_below: 0,
             held_from: 0,
             queue: RedBlackTreeMapSync::default(),
+            last_entry: (0, 0),
             bytes: 0,
         }
     }
@@ -184,7 +187,10 @@ impl Outgoing {
 
     /// Queues a message. Answers the new running digest.
     pub(super) fn push(&mut self, entry: &Environment, message: &Message) -> u64 {
-        let (index, number) = (entry.index.to_le_bytes(), self.sent.to_le_bytes());
+        let (index, number) = (
+            entry.index.to_le_bytes(),
+            self.count_in(entry.index).to_le_bytes(),
+        );
         let hash = Hasher::digest(&[&entry.seed, &index, &number, &message.link]);
         let id = MessageId(std::array::from_fn(|at| hash.0[at]));
         let queued = Queued {
@@ -198,6 +204,20 @@ impl Outgoing {
         self.insert(self.sent, queued);
         self.sent = self.sent.saturating_add(1);
         self.digest
+    }
+
+    /// Counts a message of this entry. Unlike its number, that count stays the same if an earlier entry is skipped.
+    fn count_in(&mut self, index: Index) -> u64 {
+        let (last, count) = self.last_entry;
+        self.last_entry = (
+            index,
+            if last == index {
+                count.wrapping_add(1)
+            } else {
+                1
+            },
+        );
+        self.last_entry.1
     }
 
     pub(super) fn insert(&mut self, number: u64, message: Queued) {

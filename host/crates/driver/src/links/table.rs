@@ -159,6 +159,9 @@ impl Links {
         let repeated = (end.applied() - header.span.first) as usize;
         end.acknowledge(header.acknowledged);
         for (digest, outcome) in header.span.digests.iter().zip(outcomes).skip(repeated) {
+            if outcome == Outcome::Skipped {
+                end.note_skip();
+            }
             end.push(*digest, outcome);
         }
     }

@@ -5,6 +5,7 @@ use coracle_proto::{GroupId, Index, Input, LogId, ProposalId, RefuseReason};
 
 use crate::Proposal;
 use crate::directory::DirectoryCommand;
+use crate::links::LinkEntry;
 use crate::payload::{Body, encode_batch, encode_host};
 use crate::task::{Answer, Doubt, NotApplied, Task, WaiterId};
 
@@ -184,6 +185,15 @@ impl Group {
         let too_early = turn.shared.is_comparing.then_some(NotApplied::Transferring);
         if let Some(refusal) = refusal.or(too_early) {
             waiter.inspect(|waiter| turn.refuse(*waiter, refusal));
+            return None;
+        }
+        // These call methods, like the commands of clients.
+        let calls = matches!(
+            entry,
+            Body::Commands(_) | Body::Link(LinkEntry::Receipts { .. })
+        );
+        if calls && self.stamp(turn).is_none() {
+            self.refuse_for_clock(turn, waiter.into_iter().collect());
             return None;
         }
         let verdict = self.propose_at_once(turn, entry);
