@@ -26,6 +26,10 @@ pub(super) enum LinkError {
     OtherKind { backlog: u64 },
     #[error("stays held, and nothing is changed: {0}")]
     Inexact(Risk),
+    #[error(
+        "came with a restored state, and a copy must not send its messages to the original's receiver unasked"
+    )]
+    NoReceiver,
     #[error("has a backlog of {}, so nothing is removed", messages(*.0))]
     Backlog(u64),
     #[error("may have a backlog, so nothing is removed: {0}")]
@@ -57,7 +61,7 @@ impl LinkError {
     fn code(&self) -> Code {
         match self {
             Self::Missing => Code::NotFound,
-            Self::NoHook | Self::NoMethods { .. } => Code::BadRequest,
+            Self::NoHook | Self::NoReceiver | Self::NoMethods { .. } => Code::BadRequest,
             Self::UnlistedHost { .. } => Code::Forbidden,
             Self::UnknownBacklog(_) => Code::Unavailable,
             Self::NotOpen(_) | Self::NotClosed(_) => Code::OutcomeUnknown,
@@ -72,6 +76,7 @@ impl LinkError {
     fn hint(&self, name: LinkName<'_>) -> String {
         match self {
             Self::Missing | Self::NotOpen(_) => format!("see `coracle fsm links {}`", name.fsm),
+            Self::NoReceiver => "name the receiver with --to, or the hook with --url".into(),
             Self::NoHook => "a hook needs --url".into(),
             Self::NoMethods { .. } => "both ends need a plugin that declares methods".into(),
             Self::UnlistedHost { host } => {

@@ -60,6 +60,10 @@ impl Links {
         };
         let (own, other) = self.both_ends(name, &new, deadline).await?;
         if route.is_none() {
+            let is_guessed = wanted.to.is_none() && wanted.url.is_none();
+            if is_guessed && wanted.resend && own.backlog(name.link) > 0 {
+                return Err(LinkError::NoReceiver.of(name));
+            }
             check_room(name, &own, to.as_deref().zip(other.as_ref())).map_err(|it| it.of(name))?;
         }
         new.is_open =
