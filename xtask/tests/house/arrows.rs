@@ -139,7 +139,12 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "coracle-chaos",
-        &["coracle-client", "coracle-history", "coracle-spec"],
+        &[
+            "coracle-client",
+            "coracle-history",
+            "coracle-it",
+            "coracle-spec",
+        ],
     ),
     (
         "coracle-fuzz",

@@ -12,6 +12,15 @@ const FIXED: &[(&str, &[(&str, &str)])] = &[
     ("host/crates/client/src/placement", &[("fsms that one request", "MAX_CREATED_FSMS")]),
     ("host/crates/backup/src/s3/", &[("tries of a request", "MAX_DOUBTS")]),
     ("host/crates/driver/src/directory/verification", &[("ancestors that a restored", "MAX_ANCESTORS")]),
+    ("host/crates/contract/src/message", &[
+        ("bytes of a message", "MAX_MESSAGE_BYTES"),
+        ("bytes of an answer's", "MAX_ANSWER_BYTES"),
+    ]),
+    ("host/crates/driver/src/links/", &[
+        ("links on which", "MAX_OUTGOING_LINKS"),
+        ("links that lead", "MAX_INCOMING_LINKS"),
+        ("largest queue", "MAX_QUEUE_BYTES"),
+    ]),
     ("host/crates/contract/src/", &[
         ("size of a schema", "MAX_SCHEMA_BYTES"),
         ("bytes of a method's", "MAX_NAME_BYTES"),

@@ -12,7 +12,7 @@ use tracing::Level;
 const MAX_FSMS: usize = 1024;
 
 /// Most bytes of a command or a reason that are shown.
-const SHOWN: usize = 200;
+const SHOWN: usize = 400;
 
 /// The last command or timer that was told of, for each group: a call is repeated when a later one is undone.
 #[derive(Debug, Default)]
@@ -86,7 +86,12 @@ fn effect(effect: &Effect, now: u64) -> Option<String> {
             Some(format!("{} is set, due in {seconds} s", shown(command)))
         }
         Effect::Cancel { command } => Some(format!("{} is cancelled", shown(command))),
-        Effect::Emit { .. } | Effect::Send(_) => None,
+        Effect::Send(it) => Some(format!(
+            "{} is sent on {}",
+            shown(&it.command),
+            shown(&it.link)
+        )),
+        Effect::Emit { .. } => None,
     }
 }
 
