@@ -115,6 +115,12 @@ void coracle_after(double seconds, const char *method, const json *arguments);
 void coracle_at_time(uint64_t nanoseconds, const char *method, const json *arguments); // since the Unix epoch
 void coracle_cancel(const char *method, const json *arguments);
 
+// These call a method of the fsm or hook that a link leads to, if the command succeeds. The callback is a timer method, for
+// every answer (then) or for those that are not ok (bounced). It gets the members of `kept`, and the object `answer`.
+void coracle_send(const char *link, const char *method, const json *arguments);
+void coracle_send_then(const char *link, const char *method, const json *arguments, const char *callback, const json *kept);
+void coracle_send_bounced(const char *link, const char *method, const json *arguments, const char *callback, const json *kept);
+
 // The time for which the running timer was set, in nanoseconds since the Unix epoch; 0 in the call of a client.
 uint64_t coracle_due(void);
 
@@ -442,6 +448,9 @@ static const char *coracle_at;
 // It had a number that is too large. That is an infinity in what was read, so that `coracle_flaw` finds it.
 static bool coracle_too_large;
 
+// An answer is being read. What a receiver has put there must not keep it from its method.
+static bool coracle_in_answer;
+
 // Takes this if it comes next, after any space.
 static bool coracle_take(const char *token) {
     while (*coracle_at == ' ' || *coracle_at == '\n' || *coracle_at == '\r' || *coracle_at == '\t') coracle_at++;
@@ -478,6 +487,7 @@ static int coracle_parse_escape(char *to) {
         if (low < 0xdc00 || low >= 0xe000) return -1;
         code = 0x10000 + ((code - 0xd800) << 10) + (low - 0xdc00);
     }
+    if (!code && coracle_in_answer) code = 0xfffd;
     return code ? wctomb(to, code) : -1;
 }
 
@@ -512,8 +522,9 @@ static bool coracle_parse_number(json *value) {
     }
     errno = 0;
     json_set(value, JSON_INTEGER)->integer = strtoll(coracle_at, NULL, 10);
+    if (errno && coracle_in_answer) json_set(value, JSON_REAL)->real = strtod(coracle_at, NULL);
+    else if (errno) json_set(value, JSON_REAL)->real = INFINITY, coracle_too_large = true;
     coracle_at = after;
-    if (errno) json_set(value, JSON_REAL)->real = INFINITY, coracle_too_large = true;
     return true;
 }
 
@@ -661,7 +672,8 @@ void coracle_apply_plain(char *frame) {
 // Methods. docs/contract.md has the formats.
 
 enum { CORACLE_NOT_YET = 2, CORACLE_BAD_CALL, CORACLE_UNDO = 128 };
-enum { CORACLE_EMIT, CORACLE_SET, CORACLE_CANCEL };
+enum { CORACLE_EMIT, CORACLE_SET, CORACLE_CANCEL, CORACLE_SEND };
+enum { CORACLE_NO_ANSWER, CORACLE_IF_BOUNCED, CORACLE_EVERY_ANSWER };
 enum { CORACLE_MAX_TOPIC = 256, CORACLE_MAX_DEPTH = 128 };
 static const char *const coracle_kinds[] = {"command", "query", "timer"};
 
@@ -723,7 +735,7 @@ static const coracle_method *coracle_find(const char *name) {
 }
 
 static FILE *coracle_begin_effect(int kind) {
-    if (!coracle_running.is_command) CORACLE_BUG("only commands and timer methods of CORACLE_METHODS have events and timers");
+    if (!coracle_running.is_command) CORACLE_BUG("only commands and timer methods of CORACLE_METHODS have events and timers, and send");
     coracle_running.count++;
     fputc(kind, coracle_running.effects);
     return coracle_running.effects;
@@ -807,6 +819,46 @@ void coracle_cancel(const char *method, const json *arguments) {
     coracle_print_call(coracle_begin_effect(CORACLE_CANCEL), method, arguments);
 }
 
+static FILE *coracle_begin_message(const char *link, const char *method, const json *arguments, int when) {
+    if (!*method || strchr(method, ' ')) CORACLE_BUG("\"%.64s\" is no name of a method", method);
+    const json none = {JSON_OBJECT};
+    if (!arguments) arguments = &none;
+    if (arguments->kind != JSON_OBJECT) CORACLE_BUG("the arguments of the message `%s` must be an object, or NULL", method);
+    const char *flaw = coracle_flaw(arguments);
+    if (flaw) CORACLE_BUG("the argument `%s` of the message `%s` is %s", coracle_path + 1, method, flaw);
+    FILE *file = coracle_begin_effect(CORACLE_SEND);
+    fwrite(&(uint32_t){strlen(link)}, 4, 1, file);
+    fputs(link, file);
+    long at = coracle_begin_sized(file);
+    fprintf(file, "%s ", method);
+    coracle_print_canonical(file, arguments);
+    coracle_end_sized(file, at);
+    fputc(when, file);
+    if (fflush(file)) coracle_there(NULL);
+    return file;
+}
+
+static void coracle_print_callback(FILE *file, const char *name, const json *kept) {
+    const coracle_method *method = coracle_find(name);
+    if (!method || method->kind != CORACLE_IS_TIMER || method->function.input == CORACLE_NONE) {
+        CORACLE_BUG("`%s` cannot take an answer: give it a parameter `json *`, and list it as CORACLE_TIMER", name);
+    }
+    if (json_is(kept, JSON_OBJECT) && json_get(kept, "answer")) CORACLE_BUG("the host gives `%s` its `answer`: leave it out", name);
+    coracle_print_call(file, name, kept);
+}
+
+void coracle_send(const char *link, const char *method, const json *arguments) {
+    coracle_begin_message(link, method, arguments, CORACLE_NO_ANSWER);
+}
+
+void coracle_send_then(const char *link, const char *method, const json *arguments, const char *callback, const json *kept) {
+    coracle_print_callback(coracle_begin_message(link, method, arguments, CORACLE_EVERY_ANSWER), callback, kept);
+}
+
+void coracle_send_bounced(const char *link, const char *method, const json *arguments, const char *callback, const json *kept) {
+    coracle_print_callback(coracle_begin_message(link, method, arguments, CORACLE_IF_BOUNCED), callback, kept);
+}
+
 // Adds to the last answer.
 static void coracle_add(const void *bytes, size_t size) {
     size_t before = coracle_end - coracle_begin;
@@ -829,9 +881,11 @@ static void coracle_refuse_unknown(const char *name, int kind) {
 // What is wrong with the arguments of a call, or NULL.
 static const char *coracle_parse_arguments(json *arguments, const char *text, const coracle_method *method) {
     if (!text[strspn(text, " \t\r\n")]) return NULL;
-    if (!coracle_parse_all(arguments, text, CORACLE_MAX_DEPTH) || arguments->kind != JSON_OBJECT) {
-        return "the arguments are no JSON object";
-    }
+    const char mark[] = "{ \"answer\":";
+    coracle_in_answer = coracle_running.due && !strncmp(text, mark, sizeof mark - 1);
+    bool is_json = coracle_parse_all(arguments, text, CORACLE_MAX_DEPTH);
+    coracle_in_answer = false;
+    if (!is_json || arguments->kind != JSON_OBJECT) return "the arguments are no JSON object";
     if (coracle_too_large) return "an argument is a number that cannot be held exactly";
     bool is_deaf = method->function.input == CORACLE_NONE && strcmp(method->name, "on_members");
     return is_deaf && arguments->count ? "it takes no arguments" : NULL;

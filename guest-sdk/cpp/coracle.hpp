@@ -142,6 +142,24 @@ template <auto function> void after(double seconds, const Arguments<function>& a
 template <auto function> void at(std::uint64_t time, const Arguments<function>& arguments = {});
 template <auto function> void cancel(const Arguments<function>& arguments = {});
 
+// What the sender is told of a message. The outcome is "ok", "refused", "failed" or "unknown". The result is the JSON that an
+// fsm has returned; status and body are a hook's.
+struct MessageAnswer {
+    std::string link, id, outcome, result, reason, body;
+    int status = 0;
+    bool truncated = false;
+    bool operator==(const MessageAnswer&) const = default;
+};
+
+// These call a method of the fsm or hook that a link leads to, if the command succeeds. The arguments are a struct or a map.
+// The callback is a timer method, for every answer (then) or for those that are not ok (bounced). Its arguments have a field
+// `MessageAnswer answer`, which the host fills.
+template <class T = NoArguments> void send(std::string_view link, std::string_view method, const T& arguments = {});
+template <auto callback, class T = NoArguments>
+void send_then(std::string_view link, std::string_view method, const T& arguments = {}, const Arguments<callback>& kept = {});
+template <auto callback, class T = NoArguments>
+void send_bounced(std::string_view link, std::string_view method, const T& arguments = {}, const Arguments<callback>& kept = {});
+
 // The time for which the running timer was set; 0 in the call of a client.
 std::uint64_t due();
 
@@ -501,6 +519,11 @@ struct Reader {
     }
 
     template <class T> bool read_member(T& value, const std::string& name) {
+        if constexpr (std::same_as<T, MessageAnswer>) return read_answer_member(value, name);
+        else return read_field(value, name);
+    }
+
+    template <class T> bool read_field(T& value, const std::string& name) {
         if constexpr (Map<T>) {
             return read(value[name]) || within(name);
         } else {
@@ -511,6 +534,21 @@ struct Reader {
             if (!found && is_state) unknown_field = {name};
             return fits || (found ? within(name) : fail("another name than `" + name + "`"));
         }
+    }
+
+    // In a call the result is any JSON, and a later host may add members. A state has the result as a text.
+    template <class T> bool read_answer_member(T& answer, const std::string& name) {
+        bool is_typed = name != "result" && std::ranges::contains(names<T>, name);
+        if (is_typed || is_state) return read_field(answer, name);
+        auto start = rest.begin();
+        std::string text;
+        for (int depth = 0; !rest.empty() && (depth || (rest[0] != ',' && rest[0] != '}'));) {
+            depth += (rest[0] == '[' || rest[0] == '{') - (rest[0] == ']' || rest[0] == '}');
+            if (rest[0] != '"') rest.remove_prefix(1);
+            else if (!read_text(text)) return false;
+        }
+        if (name == "result") answer.result.assign(start, rest.begin());
+        return true;
     }
 
     template <class T> bool read_infinite(T& value) {
@@ -707,7 +745,8 @@ template <class M> void apply_plain(const char* frame) {
 
 // Methods. docs/contract.md has the formats.
 
-enum class Effect : char { emit, set, cancel };
+enum class Effect : char { emit, set, cancel, send };
+enum class AnswersTaken : char { none, bounced, all };
 constexpr std::size_t max_topic_bytes = 256, max_name_bytes = 64;
 constexpr std::string_view kinds[] = {"command", "query", "timer"};
 
@@ -752,7 +791,7 @@ inline void check_topic(std::string_view topic) {
 }
 
 inline void begin_effect(Effect kind) {
-    if (!running.is_command) bug("only commands and timer methods of CORACLE_METHODS have events and timers");
+    if (!running.is_command) bug("only commands and timer methods of CORACLE_METHODS have events and timers, and send");
     running.count++;
     add_number(running.effects, kind);
 }
@@ -766,11 +805,11 @@ inline void emit(std::string_view topic, const Answer& data) {
 
 // The form that all languages agree on, since these bytes name a timer: keys are sorted, and whole numbers have no
 // exponent. An empty optional among the arguments themselves is one that was not given.
-template <class T> std::string canonical(const T& value, bool is_arguments = false) {
+template <class T> std::string canonical(const T& value, bool is_arguments = false, bool is_callback = false) {
     std::string json;
     if constexpr (std::floating_point<T>) {
         char digits[std::numeric_limits<double>::max_exponent10 + 16];
-        if (!std::isfinite(value)) bug("the arguments of a timer cannot have a number that is not finite");
+        if (!std::isfinite(value)) bug("the arguments of a timer or message cannot have a number that is not finite");
         auto format = value == 0 || std::abs(value) >= 1e-6 ? std::chars_format::fixed : std::chars_format::scientific;
         json.append(digits, std::to_chars(digits, std::end(digits), value == 0 ? 0 : value, format).ptr);
     } else if constexpr (std::is_arithmetic_v<T> || Text<T>) {
@@ -789,6 +828,7 @@ template <class T> std::string canonical(const T& value, bool is_arguments = fal
             auto name = names<T>.begin();
             ((members[*name++] = canonical(field)), ...);
         }
+        if (is_callback) members.erase("answer");
         for (auto& [name, item] : members) {
             if (!is_arguments || item != "null") json += (json.empty() ? "" : ",") + canonical(name) + ":" + item;
         }
@@ -818,6 +858,41 @@ template <auto function> void after(double seconds, const Arguments<function>& a
 template <auto function> void cancel(const Arguments<function>& arguments) {
     begin_effect(Effect::cancel);
     add_call<function>(arguments);
+}
+
+template <class T> void begin_message(std::string_view link, std::string_view method, const T& arguments, AnswersTaken taken) {
+    static_assert(known<T> && !List<T>, "the arguments of a message are a simple struct or a std::map");
+    if (method.empty() || method.contains(' ')) bug("\"" + std::string(method.substr(0, max_name_bytes)) + "\" is no name of a method");
+    begin_effect(Effect::send);
+    add_sized(running.effects, link);
+    add_sized(running.effects, std::string(method) + " " + canonical(arguments, true));
+    add_number(running.effects, taken);
+}
+
+template <auto callback> void add_callback(const Arguments<callback>& kept) {
+    static_assert(requires { { kept.answer } -> std::same_as<const MessageAnswer&>; },
+                  "the arguments of a callback need a field `coracle::MessageAnswer answer`");
+    std::string name(name_of_method<callback>());
+    const Method* method = find_method(name);
+    if (!method || method->kind != Kind::timer) bug("`" + name + "` cannot take an answer: list it in CORACLE_METHODS as a timer");
+    if (kept.answer != MessageAnswer{}) bug("the host gives `" + name + "` its `answer`: leave it out");
+    add_sized(running.effects, name + " " + canonical(kept, true, true));
+}
+
+template <class T> void send(std::string_view link, std::string_view method, const T& arguments) {
+    begin_message(link, method, arguments, AnswersTaken::none);
+}
+
+template <auto callback, class T>
+void send_then(std::string_view link, std::string_view method, const T& arguments, const Arguments<callback>& kept) {
+    begin_message(link, method, arguments, AnswersTaken::all);
+    add_callback<callback>(kept);
+}
+
+template <auto callback, class T>
+void send_bounced(std::string_view link, std::string_view method, const T& arguments, const Arguments<callback>& kept) {
+    begin_message(link, method, arguments, AnswersTaken::bounced);
+    add_callback<callback>(kept);
 }
 
 inline std::uint64_t due() { return running.due; }

@@ -80,6 +80,26 @@ pub fn cancel(comptime method: @EnumLiteral(), arguments: anytype) void {
     methods.timer(null, method, arguments);
 }
 
+/// Calls a method of the fsm or hook that a link leads to, if the command succeeds: `send("audit", "note", .{ .text = text })`.
+pub fn send(link: []const u8, method: []const u8, arguments: anytype) void {
+    methods.send(link, method, arguments, .none);
+}
+
+/// The same, and one of the `timers` takes the answer. Its arguments are `kept`, and `answer: coracle.Answer`.
+pub fn sendThen(link: []const u8, method: []const u8, arguments: anytype, comptime callback: @EnumLiteral(), kept: anytype) void {
+    methods.send(link, method, arguments, .all);
+    methods.addCallback(callback, kept);
+}
+
+/// The same, only for an answer that is not ok.
+pub fn sendBounced(link: []const u8, method: []const u8, arguments: anytype, comptime callback: @EnumLiteral(), kept: anytype) void {
+    methods.send(link, method, arguments, .bounced);
+    methods.addCallback(callback, kept);
+}
+
+/// What the sender is told of a message: `link`, `id`, `outcome`, `result`, `reason`, `status`, `body` and `truncated`.
+pub const Answer = @import("coracle_methods.zig").Answer;
+
 /// The time that the running timer was set for. Null if a client calls.
 pub fn due() ?std.Io.Timestamp {
     return .fromNanoseconds(methods.due() orelse return null);

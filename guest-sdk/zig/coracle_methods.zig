@@ -1,4 +1,4 @@
-//! A machine with named methods: its calls, events and timers (docs/contract.md).
+//! A machine with named methods: its calls, events, timers and messages (docs/contract.md).
 
 const std = @import("std");
 const json = @import("coracle_json.zig");
@@ -11,7 +11,29 @@ const max_topic_bytes = 256;
 const max_shown_bytes = 128;
 
 const Status = enum(u8) { ok, refused, not_yet, bad_call };
-const Effect = enum(u8) { emit, set, cancel };
+const Effect = enum(u8) { emit, set, cancel, send };
+const AnswersTaken = enum(u8) { none, bounced, all };
+
+/// Its texts and its result last for the call.
+pub const Answer = struct {
+    link: []const u8 = "",
+    id: []const u8 = "",
+    outcome: enum { ok, refused, failed, unknown } = .unknown,
+    result: std.json.Value = .null,
+    reason: []const u8 = "",
+    status: u16 = 0,
+    body: []const u8 = "",
+    truncated: bool = false,
+
+    /// Neither a member of a later host nor a key that a result has twice may keep an answer from its method.
+    pub fn jsonParse(allocator: std.mem.Allocator, source: anytype, options: std.json.ParseOptions) !Answer {
+        var lenient = options;
+        lenient.ignore_unknown_fields = true;
+        lenient.duplicate_field_behavior = .use_last;
+        const value = try std.json.innerParse(std.json.Value, allocator, source, lenient);
+        return std.json.innerParseFromValue(Answer, allocator, value, lenient);
+    }
+};
 
 /// Added to a status, it has the host put the memory back.
 const undo = 128;
@@ -146,14 +168,48 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
             const method = comptime for (all) |it| {
                 if (it.isReached(.timer) and std.mem.eql(u8, it.function, @tagName(name))) break it;
             } else @compileError(@tagName(name) ++ " is in neither `timers` nor `commands`");
-            const text = if (@TypeOf(arguments) == @TypeOf(.{})) "{}" else toJson(arguments);
+            const text = argumentsToJson(arguments);
             _ = json.readCommand(schema.Arguments(@field(Machine, method.function)), arena, text) catch |why| {
                 std.debug.panic("a timer cannot call {s}: {t}{f}", .{ method.name, why, json.path });
             };
+            add(if (time == null) .cancel else .set, time, &.{spell(method.name, text)});
+        }
+
+        /// `addCallback` must follow, unless no answer is taken.
+        pub fn send(link: []const u8, method: []const u8, arguments: anytype, taken: AnswersTaken) void {
+            if (method.len == 0 or std.mem.findScalar(u8, method, ' ') != null) std.debug.panic("\"{s}\" is no name of a method", .{method});
+            const text = argumentsToJson(arguments);
+            if (text[0] != '{') std.debug.panic("the message {s} needs its arguments by name: give a struct", .{method});
+            add(.send, null, &.{ link, spell(method, text) });
+            effects.?.bytes.writer.writeByte(@backingInt(taken)) catch @panic("out of memory");
+        }
+
+        pub fn addCallback(comptime name: @EnumLiteral(), kept: anytype) void {
+            const method = comptime for (all) |it| {
+                if (it.kind == .timer and std.mem.eql(u8, it.function, @tagName(name))) break it;
+            } else @compileError(@tagName(name) ++ " cannot take an answer: list it in `timers`");
+            const Arguments = schema.Arguments(@field(Machine, method.function));
+            if (!@hasField(Arguments, "answer") or @FieldType(Arguments, "answer") != Answer) {
+                @compileError(method.function ++ " needs an argument `answer: coracle.Answer`");
+            }
+            if (@hasField(@TypeOf(kept), "answer")) @compileError("the host gives " ++ method.function ++ " its `answer`: leave it out");
+            const text = argumentsToJson(kept);
+            const whole = std.mem.concat(arena, u8, &.{ "{\"answer\":{}", if (text.len > 2) "," else "", text[1..] }) catch @panic("out of memory");
+            _ = json.readCommand(Arguments, arena, whole) catch |why| {
+                std.debug.panic("an answer cannot call {s}: {t}{f}", .{ method.name, why, json.path });
+            };
+            writeBytes(&effects.?.bytes.writer, spell(method.name, text)) catch @panic("out of memory");
+        }
+
+        fn argumentsToJson(arguments: anytype) []const u8 {
+            return if (@TypeOf(arguments) == @TypeOf(.{})) "{}" else toJson(arguments);
+        }
+
+        fn spell(name: []const u8, arguments: []const u8) []const u8 {
             var command: Writer.Allocating = .init(arena);
-            command.writer.writeAll(method.name ++ " ") catch @panic("out of memory");
-            json.writeCanonical(arena, &command.writer, text) catch @panic("out of memory");
-            add(if (time == null) .cancel else .set, time, &.{command.written()});
+            command.writer.print("{s} ", .{name}) catch @panic("out of memory");
+            json.writeCanonical(arena, &command.writer, arguments) catch @panic("out of memory");
+            return command.written();
         }
 
         pub fn due() ?u64 {
@@ -162,7 +218,7 @@ pub fn Of(comptime Machine: type, comptime arena: std.mem.Allocator, comptime re
         }
 
         fn add(effect: Effect, time: ?u64, parts: []const []const u8) void {
-            if (effects == null) @panic("only a command or a timer can have events and timers. For the start, use onStart");
+            if (effects == null) @panic("only a command or a timer can have events and timers, or send. For the start, use onStart");
             effects.?.count += 1;
             const writer = &effects.?.bytes.writer;
             writer.writeByte(@backingInt(effect)) catch @panic("out of memory");
