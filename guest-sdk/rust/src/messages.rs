@@ -12,7 +12,9 @@ use crate::Error;
 use crate::json::{Arguments, Dialect, RAW_VALUE, Reader};
 pub use crate::methods::context::Sent;
 #[cfg(not(target_family = "wasm"))]
-pub use crate::testing::{network::Network, queues::Message};
+pub use crate::testing::network::Network;
+#[cfg(not(target_family = "wasm"))]
+pub use crate::testing::queues::Message;
 
 /// What became of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use coracle_guest::{Refusal, Value};
 
-use state::{Books, Teller};
+use state::Books;
+pub use state::Teller;
 
 coracle_guest::methods! {
     impl Teller {

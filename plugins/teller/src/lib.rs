@@ -13,7 +13,8 @@ use coracle_guest::messages::{Answer, Outcome, json};
 use coracle_guest::{Context, Refusal, Value};
 use serde::Deserialize;
 
-use state::{Books, Teller};
+use state::Books;
+pub use state::Teller;
 
 /// So many of the latest answers are remembered.
 const MAX_ANSWERS: usize = 256;

@@ -25,7 +25,7 @@ pub(crate) struct Books {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Teller {
+pub struct Teller {
     pub(crate) accounts: BTreeMap<String, u64>,
     pub(crate) books: Books,
     pub(crate) callers: BTreeMap<String, u64>,
