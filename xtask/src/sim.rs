@@ -23,6 +23,10 @@ const METHODS_FROM: u64 = 1_000_000_000_000_000_000;
 const SEEDS_WITH_ROWS: &str = "20";
 const ROWS_FROM: u64 = 3_000_000_000_000_000_000;
 
+/// And for a bank over links.
+const SEEDS_WITH_LINKS: &str = "40";
+const LINKS_FROM: u64 = 4_000_000_000_000_000_000;
+
 /// Words of `coracle-sim` that ask for something else than a sweep.
 const OTHERS: [&str; 8] = [
     "--help",
@@ -60,6 +64,7 @@ pub(crate) fn test() -> Result<(), Failure> {
         (SEEDS, 0),
         (SEEDS_WITH_METHODS, METHODS_FROM),
         (SEEDS_WITH_ROWS, ROWS_FROM),
+        (SEEDS_WITH_LINKS, LINKS_FROM),
     ] {
         let mut sweep = with_commit(Command::new(&simulator));
         sweep.args(["--seeds", seeds, "--twice", "--start"]);

@@ -67,6 +67,8 @@ pub(crate) const QUICK: Tier = Tier {
         ("tests/it", "failover::"),
         ("tests/it", "golden_folder::"),
         ("tests/it", "manual::"),
+        ("tests/it", "messages::hooks::a_charge_is_signed"),
+        ("tests/it", "messages::transfers::a_transfer_arrives"),
         ("tests/it", "methods::"),
         ("tests/it", "readme::"),
         ("tests/it", "requests::"),

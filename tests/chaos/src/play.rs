@@ -290,9 +290,9 @@ fn act(scenario: &Scenario, seed: u64, run: &mut Run) -> Result<(), Failure> {
             run.start(id)?;
         }
     }
-    create_fsm(run, FSM)?;
+    create_fsm(run, FSM, FSM)?;
     if scenario.bank {
-        create_fsm(run, BANK)?;
+        create_fsm(run, BANK, BANK)?;
         run.open_bank(seed, scenario.nodes_at_most)?;
     }
     let runtime = Arc::clone(&run.runtime);
@@ -318,9 +318,8 @@ fn act(scenario: &Scenario, seed: u64, run: &mut Run) -> Result<(), Failure> {
     well.and(watched)
 }
 
-/// With the plugin of the same name.
-fn create_fsm(run: &mut Run, name: &str) -> Result<(), Failure> {
-    let path = run.plugin(name);
+pub(crate) fn create_fsm(run: &mut Run, name: &str, plugin: &str) -> Result<(), Failure> {
+    let path = run.plugin(plugin);
     run.eventually("the fsm to be created", |run| {
         let path = path.to_string_lossy();
         let arguments = ["fsm", "create", name, &path];

@@ -144,13 +144,18 @@ impl Cluster {
     /// Starts a new cluster from a backup, and waits until it is healthy. Also answers what `coracle restore` has printed.
     /// Here its nodes are numbered from 1, whatever their ids.
     pub fn restore(arguments: &[&str]) -> (Self, serde_json::Value) {
-        let line = [&["restore"], arguments].concat();
-        let (mut cluster, told) = Self::lay_out(&binary(), &line, Some("--new-cluster"));
+        let (mut cluster, told) = Self::restore_stopped(arguments);
         for id in cluster.ids() {
             cluster.start_node(id);
         }
         cluster.coracle_ok(&["health", "--wait", "2m"]);
         (cluster, told)
+    }
+
+    /// Like `restore`, but no node is started.
+    pub fn restore_stopped(arguments: &[&str]) -> (Self, serde_json::Value) {
+        let line = [&["restore"], arguments].concat();
+        Self::lay_out(&binary(), &line, Some("--new-cluster"))
     }
 
     /// `flag`: what stands before the folder.

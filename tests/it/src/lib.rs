@@ -1,6 +1,7 @@
 //! Clusters of real processes for the end-to-end tests.
 
 mod cluster;
+mod hook_server;
 mod hosts;
 mod joining;
 mod load;
@@ -9,6 +10,7 @@ mod skip;
 mod wait;
 
 pub use cluster::{Cluster, TOKEN, binary, failpoints_binary, plugin};
+pub use hook_server::{HOOK_SECRET, HookRequest, HookResponse, HookServer};
 pub use hosts::Hosts;
 pub use load::Load;
 pub use ports::Ports;

@@ -75,6 +75,18 @@ pub(crate) const SLICES: &[Tier] = &[
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {
+        name: "messages",
+        about: "links and hooks through faults and floods, and what operators do with them",
+        minutes: 6,
+        programs: &[Node, Tests("--test it"), Tests("--test hostile")],
+        rules: &[
+            ("tests/it", "backups::links::"),
+            ("tests/it", "messages::"),
+            ("tests/hostile", "messages::"),
+        ],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
         name: "console",
         about: "the console in a headless browser, and the alert rules under promtool",
         minutes: 4,
@@ -128,7 +140,7 @@ pub(crate) const SLICES: &[Tier] = &[
     Tier {
         name: "chaos",
         about: "every scenario of real faults on real processes; needs root",
-        minutes: 9,
+        minutes: 10,
         programs: &[],
         rules: &[],
         run: |_, _| chaos::test(),
@@ -212,6 +224,14 @@ pub(crate) const SLICES: &[Tier] = &[
         minutes: 15,
         programs: LANGUAGES,
         rules: &[("tests/languages", "tables::")],
+        run: |suite, tests| suite.run(tests, &[]),
+    },
+    Tier {
+        name: "messages-sdks",
+        about: "a transfer with its refund in every language, and messages in `coracle test`",
+        minutes: 6,
+        programs: LANGUAGES,
+        rules: &[("tests/languages", "messages::")],
         run: |suite, tests| suite.run(tests, &[]),
     },
     Tier {

@@ -9,6 +9,7 @@ mod group; // groups of processes with limits
 mod kill; // crashes, alone and together
 mod members; // nodes that come and go
 mod memory; // too little memory
+mod messages; // fsms that pay each other and a hook
 mod moves; // replicas that the cluster moves
 mod network; // partitions and bad weather
 mod pause; // processes that stand still
@@ -51,6 +52,7 @@ pub const ALL: &[Scenario] = &[
     bank::UPGRADE,
     bank::ROLLBACK,
     bank::RESTORE,
+    messages::MESSAGES,
     storm::STORM,
     failpoints::FAILPOINTS,
 ];

@@ -5,6 +5,7 @@
 mod clients; // that misbehave
 mod floods; // of timers, events, refusals and watchers
 mod memory; // of the nodes
+mod messages; // floods of links and hooks
 mod neighbours; // and what they share: the way between nodes, the compiler, the log
 mod runner; // plays cases and looks at everything afterwards
 mod shell; // the steps of a case

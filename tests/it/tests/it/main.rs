@@ -37,6 +37,7 @@ mod limits;
 mod manual;
 mod many_groups;
 mod membership;
+mod messages;
 mod method_tools;
 mod methods;
 mod metrics;

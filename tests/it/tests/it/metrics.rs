@@ -17,6 +17,15 @@ fn documented() -> BTreeMap<&'static str, &'static str> {
     .collect()
 }
 
+/// Each documented metric that is meant must be in the text, with its type.
+pub(crate) fn assert_declared(text: &str, is_meant: impl Fn(&str) -> bool) {
+    for (name, kind) in documented().into_iter().filter(|it| is_meant(it.0)) {
+        let family = name.strip_suffix("_total").unwrap_or(name);
+        let declared = format!("# TYPE {family} {kind}\n");
+        assert!(text.contains(&declared), "{declared} is missing");
+    }
+}
+
 /// The sum of all series of a sample.
 pub(crate) fn sum(text: &str, sample: &str) -> f64 {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
@@ -45,11 +54,8 @@ fn every_documented_metric_is_there_with_its_type_and_those_that_count_move() {
     let after = cluster.run(client.metrics()).unwrap();
 
     assert!(after.ends_with("# EOF\n"));
-    for (name, kind) in documented() {
-        let family = name.strip_suffix("_total").unwrap_or(name);
-        let declared = format!("# TYPE {family} {kind}\n");
-        assert!(after.contains(&declared), "{declared} is missing");
-    }
+    // These need a link, so `messages::queues` looks for them.
+    assert_declared(&after, |name| !name.starts_with("coracle_link_"));
     for sample in [
         "coracle_fsm_apply_total",
         "coracle_fsm_fuel_total",

@@ -26,6 +26,9 @@ pub(crate) const BACKUP: &str = "backup";
 pub(crate) const FILES: &str = "files";
 pub(crate) const REPAIRS: &str = "repairs";
 pub(crate) const TRANSFER: &str = "transfer";
+pub(crate) const LINKED: &str = "linked";
+pub(crate) const SENDER: &str = "sender";
+pub(crate) const RECEIVER: &str = "receiver";
 
 /// What the cluster does to these three, the asked node may have missed.
 pub(crate) const CREATED: &str = "created";
@@ -60,6 +63,9 @@ pub(crate) const BANKS: &[&str] = &[
     FILES,
     REPAIRS,
     TRANSFER,
+    LINKED,
+    SENDER,
+    RECEIVER,
     REMOVED,
 ];
 

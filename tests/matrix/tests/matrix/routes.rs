@@ -72,6 +72,8 @@ const WITHOUT_A_ROW: &[(&str, &[&str])] = &[
             "PUT /v1/tenants/{tenant}",
             "DELETE /v1/tenants/{tenant}",
             "PUT /v1/tenants/{tenant}/signers",
+            "GET /v1/tenants/{tenant}/hook-hosts",
+            "PUT /v1/tenants/{tenant}/hook-hosts",
         ],
     ),
     (

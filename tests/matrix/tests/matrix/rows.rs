@@ -3,6 +3,7 @@
 mod changes;
 mod commands;
 mod files;
+pub(crate) mod links;
 pub(crate) mod listeners;
 mod reads;
 
@@ -60,6 +61,7 @@ pub(crate) fn all() -> Vec<&'static Row> {
         listeners::ROWS,
         changes::ROWS,
         files::ROWS,
+        links::ROWS,
     ];
     parts.into_iter().flatten().collect()
 }

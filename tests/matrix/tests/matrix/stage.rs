@@ -12,6 +12,7 @@ use crate::fsms::{self, BANK, BANK_V2, PLAIN, PROBE};
 use crate::http::{Pending, Request};
 use crate::judge::CALLER;
 use crate::leader::{Leader, Saved, transfer};
+use crate::rows::links;
 
 pub(crate) const LEADER: u64 = 1;
 pub(crate) const ASKED: u64 = 3;
@@ -96,6 +97,9 @@ impl Stage {
             leader.call(fsm, "transfer", &transfer("first"));
         });
         self.create(fsms::UPGRADED, &PLAIN.digest);
+        for link in links::FIRST {
+            self.link(fsms::SENDER, link);
+        }
         self.let_lead(LEADER);
         each(fsms::ROLLBACKS, |fsm| {
             let line = format!("POST /v1/fsms/{fsm}/upgrade");
@@ -117,6 +121,11 @@ impl Stage {
     fn create(&self, fsm: &str, plugin: &str) {
         let line = format!("PUT /v1/fsms/{fsm}");
         self.leader.change(&line, &json!({"plugin": plugin}));
+    }
+
+    fn link(&self, fsm: &str, link: &str) {
+        let line = format!("PUT /v1/fsms/{fsm}/links/{link}");
+        self.leader.change(&line, &json!({"to": fsms::RECEIVER}));
     }
 
     /// Has a node lead the directory and the fsms. The one whose leadership a row moves stays with n1.
@@ -159,6 +168,7 @@ impl Stage {
         leader.must(upgrade.header("Coracle-Timeout", "8s"));
         leader.must(Request::new(&format!("DELETE /v1/fsms/{}", fsms::REMOVED)));
         self.create(fsms::CREATED, &BANK.digest);
+        self.link(fsms::LINKED, links::LATEST);
         // The first trials take longer than a node that is unwell is given for its answer.
         eventually("the ways back to be tried", || {
             let history = leader.get(&format!("/v1/fsms/{}/history", fsms::UPGRADED));

@@ -6,6 +6,7 @@
 mod any_release;
 mod features;
 mod load;
+mod messages;
 mod methods;
 mod tables;
 

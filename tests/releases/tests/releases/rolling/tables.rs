@@ -5,7 +5,7 @@ use coracle_it::{Cluster, binary, eventually, plugin};
 use super::{admin, create, lead, old_cluster, previous, replace};
 
 /// Fails with what the command line has said.
-fn ask(cluster: &Cluster, node: u64, line: &[&str]) -> Result<(), String> {
+pub(super) fn ask(cluster: &Cluster, node: u64, line: &[&str]) -> Result<(), String> {
     let mut command = cluster.command(line);
     let output = command
         .env("CORACLE_ENDPOINTS", cluster.http(node))

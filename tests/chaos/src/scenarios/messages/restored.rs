@@ -1,0 +1,54 @@
+//! A backup that runs as a cluster of one node, beside the cluster that it was taken of.
+
+use std::process::Child;
+
+use coracle_client::{Client, Endpoint};
+use coracle_it::Ports;
+use serde_json::Value;
+
+use crate::cluster::TOKEN;
+use crate::failure::Failure;
+use crate::program;
+use crate::run::Run;
+
+/// Its node ends with it.
+pub(super) struct Restored {
+    pub(super) client: Client,
+    node: Child,
+    _ports: Ports,
+}
+
+impl Restored {
+    pub(super) fn start(run: &Run, backup: &str) -> Result<Self, Failure> {
+        let ports = Ports::take(2);
+        let mut restore = std::process::Command::new(run.cluster.binary());
+        restore
+            .args(["-o", "json", "restore", backup, "--nodes", "1"])
+            .args(["--new-cluster", &format!("{backup}-restored")])
+            .args(["--base-port", &ports.base.to_string()])
+            .env("CORACLE_TOKEN", TOKEN)
+            .env("CORACLE_CONTEXTS", format!("{backup}-contexts.toml"));
+        let said = program::output(&mut restore)?;
+        let told: Value = said.parse().unwrap_or_default();
+        let node = &told["nodes"][0];
+        let endpoint = node["http"]
+            .as_str()
+            .and_then(|it| it.parse::<Endpoint>().ok());
+        let Some((endpoint, config)) = endpoint.zip(node["config"].as_str()) else {
+            return Err(Failure::harness("find the restored node", said));
+        };
+        let client = Client::builder(vec![endpoint]).token(TOKEN).build();
+        Ok(Self {
+            client: client.map_err(|it| Failure::harness("make a client", it))?,
+            node: run.cluster.beside(&["start", config])?,
+            _ports: ports,
+        })
+    }
+}
+
+impl Drop for Restored {
+    fn drop(&mut self) {
+        // What cannot be killed ends with the run's process ids.
+        let _ended = self.node.kill().and_then(|()| self.node.wait());
+    }
+}

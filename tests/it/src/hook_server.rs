@@ -1,0 +1,140 @@
+//! A server for hooks on loopback, which remembers its requests and responds as a test says.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+/// What tests have their hooks sign with.
+pub const HOOK_SECRET: &str = "whsec_UXg3WmsyV3Y5SnE0WHpCNW5SOHRMbTNZ";
+
+/// It ends when it is dropped.
+#[derive(Debug)]
+pub struct HookServer {
+    address: SocketAddr,
+    requests: Arc<Mutex<Vec<HookRequest>>>,
+}
+
+/// A request that has arrived whole.
+#[derive(Debug, Clone, Default)]
+pub struct HookRequest {
+    /// Such as `POST /charge HTTP/1.1`.
+    pub line: String,
+    /// By their names in lower case.
+    pub headers: BTreeMap<String, String>,
+    pub body: String,
+    /// How many with its id have come before.
+    pub earlier_tries: usize,
+}
+
+/// What the server does with one.
+#[derive(Debug)]
+pub enum HookResponse {
+    /// It responds with a status and a body.
+    With(u16, String),
+    /// It names another URL.
+    Redirect(String),
+    /// It closes the connection without a word.
+    Lost,
+}
+
+impl HookServer {
+    /// Listens on a free port.
+    pub fn start(respond: impl Fn(&HookRequest) -> HookResponse + Send + Sync + 'static) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = listener.local_addr().expect("it is bound");
+        let requests = Arc::<Mutex<Vec<HookRequest>>>::default();
+        let shared = Arc::downgrade(&requests);
+        let respond = Arc::new(respond);
+        thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                if shared.strong_count() == 0 {
+                    return;
+                }
+                let (shared, respond) = (shared.clone(), Arc::clone(&respond));
+                // A node that stands still must not keep the next leader's request from being read.
+                thread::spawn(move || {
+                    let mut request = HookRequest::read(&stream).ok()?;
+                    let requests = shared.upgrade()?;
+                    let mut requests = requests.lock().ok()?;
+                    request.earlier_tries =
+                        requests.iter().filter(|it| it.id() == request.id()).count();
+                    let response = respond(&request);
+                    requests.push(request);
+                    drop(requests);
+                    response.write(&stream).ok()
+                });
+            }
+        });
+        Self { address, requests }
+    }
+
+    /// For `coracle tenant hooks --allow`, and for a URL.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// All so far, in their order.
+    pub fn requests(&self) -> Vec<HookRequest> {
+        self.requests
+            .lock()
+            .expect("no response has panicked")
+            .clone()
+    }
+}
+
+impl Drop for HookServer {
+    fn drop(&mut self) {
+        self.requests = Arc::default();
+        // It wakes the listener, which then finds the requests gone.
+        let _closed = TcpStream::connect(self.address);
+    }
+}
+
+impl HookRequest {
+    /// That of its message.
+    pub fn id(&self) -> &str {
+        self.headers.get("webhook-id").map_or("", String::as_str)
+    }
+
+    fn read(stream: &TcpStream) -> io::Result<Self> {
+        let (mut reader, mut request) = (BufReader::new(stream), Self::default());
+        let mut lines = reader.by_ref().lines();
+        let mut next_line = || lines.next().ok_or(io::ErrorKind::UnexpectedEof)?;
+        request.line = next_line()?;
+        while let Some((name, value)) = next_line()?.split_once(':') {
+            request
+                .headers
+                .insert(name.to_lowercase(), value.trim().to_owned());
+        }
+        let length = request
+            .headers
+            .get("content-length")
+            .and_then(|it| it.parse().ok());
+        let mut body = vec![0; length.unwrap_or(0)];
+        reader.read_exact(&mut body)?;
+        request.body = String::from_utf8(body).map_err(io::Error::other)?;
+        Ok(request)
+    }
+}
+
+impl HookResponse {
+    /// One without a body.
+    pub fn status(status: u16) -> Self {
+        Self::With(status, String::new())
+    }
+
+    fn write(self, mut stream: &TcpStream) -> io::Result<()> {
+        let (status, header, body) = match self {
+            Self::With(status, body) => (status, String::new(), body),
+            Self::Redirect(url) => (307, format!("Location: {url}\r\n"), String::new()),
+            Self::Lost => return Ok(()),
+        };
+        let length = body.len();
+        let text = format!(
+            "HTTP/1.1 {status} \r\n{header}Connection: close\r\nContent-Length: {length}\r\n\r\n{body}"
+        );
+        stream.write_all(text.as_bytes())
+    }
+}

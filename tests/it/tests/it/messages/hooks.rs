@@ -1,0 +1,263 @@
+//! Hooks against the test's own servers on loopback.
+
+use std::fmt::Display;
+use std::fs;
+
+use coracle_client::LinkState;
+use coracle_it::{Cluster, HOOK_SECRET, HookRequest, HookResponse, HookServer};
+use serde_json::{Value, json};
+use standardwebhooks::Webhook;
+
+use super::{
+    MONEY, answered, command, create, drained, fails_with, link_when, query, said, wait_for_metric,
+    when,
+};
+use crate::backups::{files, has, ok};
+use crate::rollback::crash;
+
+/// The bytes of [`HOOK_SECRET`]. No four of these or of the next occur elsewhere, so compression does not hide them.
+const KEY: &str = "Qx7Zk2Wv9Jq4XzB5nR8tLm3Y";
+const PATH: &str = "Hv6Kp1Yw8Gz3Fq";
+
+const NEXT_SECRET: &str = "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAB";
+
+fn linking(address: impl Display) -> String {
+    format!("fsm link bank billing --url http://{address}/{PATH} --secret-file secret")
+}
+
+/// One node, on which `bank` has the hook `billing`.
+fn hooked(server: &HookServer, settings: &str) -> Cluster {
+    let cluster = Cluster::start_with(1, settings);
+    create(&cluster, "bank");
+    fs::write(cluster.folder().join("secret"), HOOK_SECRET).unwrap();
+    ok(
+        &cluster,
+        &format!("tenant hooks default --allow {}", server.address()),
+    );
+    ok(&cluster, &linking(server.address()));
+    cluster
+}
+
+fn charge(cluster: &Cluster, amount: u64) {
+    command(
+        cluster,
+        "bank",
+        "charge",
+        json!({"source": "ann", "amount": amount}),
+    )
+    .unwrap();
+}
+
+fn amount_of(request: &HookRequest) -> u64 {
+    request.body.parse::<Value>().unwrap()["data"]["amount"]
+        .as_u64()
+        .unwrap()
+}
+
+fn is_signed(request: &HookRequest, secret: &str) -> bool {
+    let headers = request.headers.iter();
+    let headers = headers.map(|(name, value)| {
+        (
+            name.parse::<http::HeaderName>().unwrap(),
+            value.parse().unwrap(),
+        )
+    });
+    let webhook = Webhook::new(secret).unwrap();
+    webhook
+        .verify(request.body.as_bytes(), &headers.collect())
+        .is_ok()
+}
+
+fn wait_for_error(cluster: &Cluster, words: &str) {
+    link_when(cluster, "bank", "billing", |it| {
+        it.last_error.as_ref().is_some_and(|it| it.contains(words))
+    });
+}
+
+#[test]
+fn a_charge_is_signed_and_answered_and_a_new_secret_signs_beside_the_old() {
+    let server = HookServer::start(|request| match amount_of(request) {
+        5 => HookResponse::With(200, r#"{"paid":true}"#.into()),
+        _ => HookResponse::With(402, "\"declined\0".into()),
+    });
+    let cluster = hooked(&server, "");
+    charge(&cluster, 5);
+    drained(&cluster, "bank", "billing");
+    fs::write(cluster.folder().join("secret"), NEXT_SECRET).unwrap();
+    ok(&cluster, "fsm link bank billing --secret-file secret");
+    charge(&cluster, 7);
+    drained(&cluster, "bank", "billing");
+
+    let [first, second]: [_; 2] = server.requests().try_into().unwrap();
+    assert_eq!(first.line, format!("POST /{PATH} HTTP/1.1"));
+    assert_eq!(first.body.parse::<Value>().unwrap()["type"], "charge");
+    let signatures =
+        [&first, &second].map(|it| [is_signed(it, HOOK_SECRET), is_signed(it, NEXT_SECRET)]);
+    assert_eq!(signatures, [[true, false], [true, true]]);
+    assert_ne!(first.id(), second.id());
+    assert_eq!(answered(&cluster, "id"), [first.id(), second.id()]);
+    assert_eq!(answered(&cluster, "status"), [200, 402]);
+    assert_eq!(
+        answered(&cluster, "body"),
+        [r#"{"paid":true}"#, "\"declined\0"]
+    );
+    assert_eq!(query(&cluster, "bank", "total"), MONEY - 5);
+}
+
+#[test]
+fn each_try_has_the_same_id_and_a_refusal_after_a_lost_one_is_unknown() {
+    let server = HookServer::start(
+        |request| match (amount_of(request), request.earlier_tries) {
+            (1, 0) => HookResponse::status(503),
+            (1, _) => HookResponse::status(200),
+            (2, 0) => HookResponse::status(429),
+            (4, 0) => HookResponse::Lost,
+            _ => HookResponse::status(402),
+        },
+    );
+    let cluster = hooked(&server, "");
+    ok(&cluster, "fsm link bank billing --ordered");
+    for amount in [1, 2, 4] {
+        charge(&cluster, amount);
+    }
+    drained(&cluster, "bank", "billing");
+
+    let requests = server.requests();
+    assert_eq!(
+        Vec::from_iter(requests.iter().map(amount_of)),
+        [1, 1, 2, 2, 4, 4]
+    );
+    for [first, second] in requests.as_chunks().0 {
+        assert_eq!((first.id(), &first.body), (second.id(), &second.body));
+        assert_eq!(second.headers["idempotency-key"], first.id());
+        assert!(is_signed(second, HOOK_SECRET));
+    }
+    assert_eq!(answered(&cluster, "outcome"), ["ok", "refused", "unknown"]);
+    assert_eq!(query(&cluster, "bank", "total"), MONEY - 5);
+}
+
+#[test]
+fn a_sleeping_sender_goes_on_after_a_crash_and_doubts_what_it_may_have_tried() {
+    let [busy, declining] =
+        [429, 402].map(|it| HookServer::start(move |_| HookResponse::status(it)));
+    let mut cluster = hooked(&busy, "\n[snapshot]\nsleep_after_ms = 1\n");
+    charge(&cluster, 5);
+    wait_for_error(&cluster, "429");
+    ok(&cluster, "snapshot bank");
+    crash(&mut cluster, &[1], "bank");
+    let before = busy.requests().len();
+    when(
+        "another try",
+        || Ok(busy.requests().len()),
+        |it| *it > before,
+    );
+    wait_for_metric(&cluster, "coracle_fsm_memory_bytes", 0);
+
+    ok(
+        &cluster,
+        &format!("tenant hooks default --allow {}", declining.address()),
+    );
+    ok(&cluster, &linking(declining.address()));
+    ok(&cluster, "fsm link bank billing --retry");
+
+    drained(&cluster, "bank", "billing");
+    assert_eq!(declining.requests()[0].id(), busy.requests()[0].id());
+    assert_eq!(answered(&cluster, "outcome"), ["unknown"]);
+}
+
+#[test]
+fn no_request_goes_to_an_unlisted_host_to_a_node_or_after_a_redirect() {
+    let other = HookServer::start(|_| HookResponse::status(200));
+    let target = format!("http://{}/", other.address());
+    let server = HookServer::start(move |_| HookResponse::Redirect(target.clone()));
+    let cluster = hooked(&server, "");
+    let hosts =
+        |flag, host: &dyn Display| ok(&cluster, &format!("tenant hooks default {flag} {host}"));
+    let is_retried_with = |error| {
+        ok(&cluster, "fsm link bank billing --retry");
+        wait_for_error(&cluster, error);
+    };
+    ok(&cluster, "tenant create shop");
+    ok(
+        &cluster,
+        &format!("tenant hooks shop --allow {}", other.address()),
+    );
+    fails_with(&cluster, &linking(other.address()), "tenant hooks");
+
+    hosts("--allow", &other.address());
+    charge(&cluster, 5);
+    wait_for_error(&cluster, "307");
+    hosts("--remove", &server.address());
+    is_retried_with("not listed");
+    let node = cluster.addresses(1).1;
+    hosts("--allow", &node);
+    ok(&cluster, &linking(&node));
+    is_retried_with("a node of this cluster");
+
+    // What is given up is not sent later, and the link takes new messages.
+    ok(&cluster, "fsm link bank billing --give-up");
+    ok(&cluster, &linking(other.address()));
+    charge(&cluster, 7);
+    drained(&cluster, "bank", "billing");
+    assert_eq!(answered(&cluster, "outcome"), ["unknown", "ok"]);
+    assert_eq!(Vec::from_iter(other.requests().iter().map(amount_of)), [7]);
+}
+
+#[test]
+fn neither_the_secret_nor_the_path_is_in_any_output_log_or_backup() {
+    let server = HookServer::start(|_| HookResponse::Lost);
+    let (cluster, address) = (hooked(&server, ""), server.address());
+    ok(&cluster, "config set log.level debug");
+    let assert_clean = |place: &str, text: &str| {
+        for secret in [HOOK_SECRET.trim_start_matches("whsec_"), KEY, PATH] {
+            assert!(!text.contains(secret), "{place} has {secret}");
+        }
+    };
+    charge(&cluster, 5);
+    wait_for_error(&cluster, &address.to_string());
+    for line in [
+        &*linking(address),
+        "fsm links bank",
+        "fsm show bank",
+        "status",
+        "audit",
+        "log bank",
+        "backup saved",
+    ] {
+        for form in ["", "-o json "] {
+            let (text, is_ok) = said(&cluster, &format!("{form}{line}"));
+            assert!(is_ok, "{line}: {text}");
+            assert_clean(line, &text);
+        }
+    }
+    let (text, _) = said(&cluster, &linking(format!("ann:{KEY}@{address}")));
+    has(&text, "password");
+    assert_clean("the error", &text);
+    assert_clean("health", &said(&cluster, "health").0);
+    assert_clean(
+        "metrics",
+        &wait_for_metric(&cluster, "coracle_link_failing", 1),
+    );
+    assert_clean("the log", &cluster.log(1));
+
+    ok(&cluster, "snapshot save bank exported");
+    let (saved, exported) = (
+        cluster.folder().join("saved"),
+        cluster.folder().join("exported"),
+    );
+    let (mut restored, _) = Cluster::restore_stopped(&[saved.to_str().unwrap()]);
+    for file in [&*saved, &*exported, restored.folder()]
+        .into_iter()
+        .flat_map(files)
+    {
+        assert_clean(
+            file.to_str().unwrap(),
+            &String::from_utf8_lossy(&fs::read(&file).unwrap()),
+        );
+    }
+    restored.start_node(1);
+    let link = link_when(&restored, "bank", "billing", |it| {
+        it.state == LinkState::Held
+    });
+    assert_eq!((link.backlog, link.origin), (1, None));
+}

@@ -1,0 +1,139 @@
+//! What an operator sees of a link that does not move, and what can be done about it.
+
+use coracle_client::LinkState;
+use coracle_it::{Cluster, plugin};
+use serde_json::{Value, json};
+
+use super::{
+    CONFLICT, MONEY, NOT_FOUND, answered, assert_moved, command, create, fails_with, link_when,
+    linked, query, refused, to, transfer, wait_for_finding, wait_for_metric, when,
+};
+use crate::backups::{self, has, ok};
+use crate::probe::{PATIENCE, until_watchers};
+use crate::rollback::crash;
+
+/// Only n1 has `bank`, whose queue holds three transfers. Only n3 has `savings`, and is down.
+fn without_the_receiver() -> Cluster {
+    let mut cluster = linked(3, "");
+    ok(&cluster, "fsm link bank savings --queue-bytes 1KiB");
+    ok(&cluster, "fsm place bank --node n1");
+    ok(&cluster, "fsm place savings --node n3");
+    cluster.kill(3);
+    cluster.wait_for_leader();
+    cluster
+}
+
+#[test]
+fn a_full_queue_is_reported_and_holds_up_only_its_senders_until_it_drains() {
+    let mut cluster = without_the_receiver();
+    (0..3).for_each(|_| transfer(&cluster, "ann", 1));
+    crash(&mut cluster, &[1], "bank");
+    let full = command(&cluster, "bank", "transfer", to("ann", 1)).unwrap_err();
+    assert_eq!(full.exact_code(), Some("not-yet"), "{full}");
+    assert_eq!(query(&cluster, "bank", "total"), MONEY - 3);
+    command(&cluster, "bank", "mark", json!({})).unwrap();
+
+    let link = link_when(&cluster, "bank", "savings", |it| {
+        it.full && it.last_error.is_some()
+    });
+    assert_eq!(
+        (link.state, link.backlog, link.queue_bytes),
+        (LinkState::Open, 3, 1024)
+    );
+    let status = cluster
+        .run(cluster.client_of(&[1]).status_report())
+        .unwrap();
+    let shown = status.links.iter().find_map(|it| it.link("savings"));
+    assert_eq!(shown.unwrap().backlog, 3);
+    wait_for_finding(&cluster, "bank: its link savings has a full queue");
+    wait_for_metric(&cluster, "coracle_link_full", 1);
+    let metrics = wait_for_metric(&cluster, "coracle_link_backlog_messages", 3);
+    crate::metrics::assert_declared(&metrics, |name| name.starts_with("coracle_link_"));
+
+    let bank = cluster.client_of(&[1]).fsm("bank").waiting(PATIENCE);
+    let waits = async move { bank.command::<Value>("transfer", to("ann", 10)).await };
+    let waiter = cluster.runtime().spawn(waits);
+    until_watchers(&cluster, 1, 1);
+    cluster.start_node(3);
+    cluster.run(waiter).unwrap().unwrap();
+    assert_moved(&cluster, 13);
+    wait_for_metric(&cluster, "coracle_link_full", 0);
+    ok(&cluster, "health --wait 1m");
+}
+
+#[test]
+fn a_backlog_keeps_its_link_and_both_fsms_until_it_is_given_up() {
+    let mut cluster = without_the_receiver();
+    transfer(&cluster, "nobody", 5);
+    for line in [
+        "fsm unlink bank savings",
+        "fsm remove bank",
+        "fsm remove savings",
+    ] {
+        has(&refused(&cluster, line, CONFLICT), "--give-up");
+    }
+
+    ok(&cluster, "fsm unlink bank savings --give-up");
+
+    assert_eq!(answered(&cluster, "outcome"), ["unknown"]);
+    command(&cluster, "bank", "transfer", to("ann", 1)).unwrap_err();
+    assert_eq!(query(&cluster, "bank", "total"), MONEY - 5);
+    cluster.start_node(3);
+    wait_until_unlinked(&cluster, "savings");
+}
+
+fn wait_until_unlinked(cluster: &Cluster, fsm: &str) {
+    when(
+        "the links to go",
+        || cluster.run(cluster.client().links(fsm)),
+        |it| it.is_empty(),
+    );
+}
+
+#[test]
+fn a_link_ends_at_either_side_and_no_new_fsm_of_the_same_name_inherits_it() {
+    let cluster = linked(1, "");
+    for (round, line) in (1..).zip([
+        "fsm unlink savings savings --from bank",
+        "fsm remove savings",
+    ]) {
+        ok(&cluster, "fsm link bank savings");
+        transfer(&cluster, "ann", 5);
+        assert_moved(&cluster, 5 * round);
+        ok(&cluster, line);
+        wait_until_unlinked(&cluster, "bank");
+    }
+    refused(&cluster, "fsm link bank savings", NOT_FOUND);
+    create(&cluster, "savings");
+    command(&cluster, "bank", "transfer", to("ann", 1)).unwrap_err();
+    assert_eq!(
+        backups::json(&cluster, "fsm links savings")["incoming"],
+        json!([])
+    );
+}
+
+#[test]
+fn an_answer_that_its_method_refuses_stays_until_it_is_retried_or_dropped() {
+    let mut cluster = linked(1, "");
+    for flag in ["--retry", "--drop-answers"] {
+        ok(&cluster, "call bank be_stubborn on=true");
+        transfer(&cluster, "nobody", 7);
+        wait_for_finding(&cluster, "bank: its link savings has dormant answers: 1");
+        wait_for_metric(&cluster, "coracle_link_dormant_answers", 1);
+        let deaf = plugin("teller-deaf");
+        fails_with(
+            &cluster,
+            &format!("upgrade bank {} --force", deaf.display()),
+            "refund",
+        );
+        ok(&cluster, "snapshot bank");
+        crash(&mut cluster, &[1], "bank");
+        ok(&cluster, "call bank be_stubborn on=false");
+        assert_eq!(query(&cluster, "bank", "total"), MONEY - 7);
+
+        ok(&cluster, &format!("fsm link bank savings {flag}"));
+
+        link_when(&cluster, "bank", "savings", |it| it.answers == 0);
+        assert_eq!(query(&cluster, "bank", "books")["refunded"], 7, "{flag}");
+    }
+}
