@@ -17,7 +17,8 @@ usage: coracle-sim [--seeds N] [--start S [--both]] [--minutes M] [--twice] [--m
 
   --seeds N       so many seeds (200, or as many as fit in --minutes)
   --start S       the first seed (0); from 1000000000000000000 on the fsms have methods, from
-                  2000000000000000000 on numbers of replicas, and from 3000000000000000000 on rows
+                  2000000000000000000 on numbers of replicas, from 3000000000000000000 on rows, and
+                  from 4000000000000000000 on links
   --both          take turns with seeds of all those kinds, as in a sweep without --start
   --minutes M     stop after so many minutes (1 to 1440)
   --twice         run every seed twice and compare the two event by event
@@ -47,8 +48,8 @@ examples:
 /// Seeds that are run if neither a number nor a time is given.
 const SEEDS: u64 = 200;
 
-/// Seeds are plain, or have methods, numbers of replicas, or rows.
-const KINDS: u64 = 4;
+/// Seeds are plain, or have methods, numbers of replicas, rows, or links.
+const KINDS: u64 = 5;
 
 /// Their turns begin anew after so many seeds. No plan depends on this remainder, so each kind meets all plans.
 const ROUND: u64 = 17;
@@ -124,7 +125,7 @@ pub(crate) struct Sweep {
     pub(crate) start: u64,
     /// The first one that is not run.
     pub(crate) end: u64,
-    /// Seeds with methods, with numbers of replicas and with rows take turns with the plain ones.
+    /// Seeds with methods, with numbers of replicas, with rows and with links take turns with the plain ones.
     pub(crate) both: bool,
     pub(crate) limit: Option<Duration>,
     pub(crate) twice: bool,
@@ -352,7 +353,11 @@ mod tests {
         let with = |seed| METHODS_FROM + seed;
         let placed = |seed| coracle_sim::plan::REPLICAS_FROM + seed;
         let rows = |seed| coracle_sim::plan::ROWS_FROM + seed;
-        assert_eq!(seeds("--seeds 5"), [0, with(1), placed(2), rows(3), 4]);
+        let links = |seed| coracle_sim::links::LINKS_FROM + seed;
+        assert_eq!(
+            seeds("--seeds 6"),
+            [0, with(1), placed(2), rows(3), links(4), 5]
+        );
         assert_eq!(seeds("--seeds 3 --start 7"), [7, 8, 9]);
         assert_eq!(seeds("--seeds 3 --start 7 --both"), [7, with(8), placed(9)]);
     }

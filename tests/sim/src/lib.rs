@@ -21,6 +21,7 @@ pub mod backups;
 mod client;
 mod clock;
 pub mod invariants;
+pub mod links;
 pub mod marks;
 mod memory_log;
 pub mod minimise;

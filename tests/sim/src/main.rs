@@ -14,6 +14,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use arguments::{Command, Seed, Sweep, USAGE, parse};
+use coracle_sim::links::{self, LINKS_FROM};
 use coracle_sim::plan::Storage;
 use coracle_sim::{
     CutShort, Plan, Summary, Tape, Total, Violation, prepare, recorded, replay, rollbacks, run,
@@ -54,6 +55,15 @@ fn perform(command: Command) -> Result<(), String> {
             data(USAGE);
             Ok(())
         }
+        Command::History { seed, .. }
+        | Command::Minimise { seed, .. }
+        | Command::Seed(Seed {
+            seed,
+            events: Some(_),
+            ..
+        }) if seed >= LINKS_FROM => Err(format!(
+            "seed {seed} has links, and so no tape, history or events: see --trace"
+        )),
         Command::Sweep(sweep) => many(&sweep),
         Command::Seed(wanted) => one(&wanted),
         Command::History { seed, file } => save_history(seed, &file),
@@ -66,7 +76,7 @@ fn perform(command: Command) -> Result<(), String> {
 
 fn one(wanted: &Seed) -> Result<(), String> {
     let Seed { seed, trace, .. } = *wanted;
-    if trace {
+    if trace && seed < LINKS_FROM {
         data(format_args!("{:#?}", Plan::of(seed)));
     }
     if let Some(file) = &wanted.events {
@@ -116,6 +126,7 @@ fn many(sweep: &Sweep) -> Result<(), String> {
                 failed(&line);
                 violated.push(seed);
             }
+            Err(line) if seed >= LINKS_FROM => return Err(line),
             Err(line) => {
                 left_of(seed, &line, &sweep.tapes);
                 return Err(format!("{line}; smaller: coracle-sim --minimise {seed}"));
@@ -161,6 +172,9 @@ type Run = Result<Result<Summary, CutShort>, Violation>;
 /// Runs a seed, twice if wanted; the error is a line for people.
 fn attempt(seed: u64, trace: bool, twice: bool) -> Result<Result<Summary, CutShort>, String> {
     compared(seed, twice, |again| {
+        if seed >= LINKS_FROM {
+            return links::run(seed, trace && !again).map(Ok);
+        }
         rollbacks::run(seed, trace && !again)?;
         judged(move || run(Plan::of(seed), trace && !again))
     })

@@ -62,6 +62,20 @@ pub fn prepare(silent: bool) {
     }));
 }
 
+/// What comes of the work. A panic is a violation too.
+pub(crate) fn without_panic<T>(
+    work: impl FnOnce() -> Result<T, Violation>,
+) -> Result<T, Violation> {
+    panic::catch_unwind(panic::AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().cloned();
+        let text = text.or_else(|| panic.downcast_ref::<&str>().map(|&text| text.into()));
+        Err(Violation {
+            invariant: "no panic",
+            detail: text.unwrap_or_default(),
+        })
+    })
+}
+
 /// What comes of the work, on a thread of its own, unless redb would have ended the process.
 pub fn survive<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,

@@ -31,7 +31,6 @@ mod waiters;
 mod zones;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use coracle_driver::divergence::Ruling;
 use coracle_driver::task::{Answer, NotApplied, Outcome, Task, WaiterId};
@@ -47,7 +46,7 @@ use crate::network::Network;
 use crate::plan::Plan;
 use crate::process::Process;
 use crate::random::Random;
-use crate::survive::set_harmed;
+use crate::survive::{set_harmed, without_panic};
 use crate::tape::Tape;
 use crate::trace::Trace;
 use crate::witness::Witness;
@@ -369,12 +368,7 @@ impl World {
 
     /// Runs to the end or the first violation. A panic is a violation too.
     fn play(&mut self) -> Result<Summary, Violation> {
-        let outcome = catch_unwind(AssertUnwindSafe(|| self.run()));
-        let outcome = outcome.unwrap_or_else(|panic| {
-            let text = panic.downcast_ref::<String>().cloned();
-            let text = text.or_else(|| panic.downcast_ref::<&str>().map(|&text| text.into()));
-            violated("no panic", text.unwrap_or_default())
-        });
+        let outcome = without_panic(|| self.run());
         if let Err(violation) = &outcome {
             let now = self.now;
             self.trace.remark(now, || format!("VIOLATION {violation}"));

@@ -179,6 +179,7 @@ impl ExactlyOnce {
             | Body::RewindWithHooks
             | Body::CreateFrom { .. }
             | Body::Start
+            | Body::Link(_)
             | Body::Epoch(_)
             | Body::Restore { .. }
             | Body::Skip { .. } => {}

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use coracle_sim::links::{self, LINKS_FROM};
 use coracle_sim::plan::{METHODS_FROM, REPLICAS_FROM, ROWS_FROM, Storage};
 use coracle_sim::{Plan, Summary, Tape, record, replay, run};
 
@@ -24,6 +25,9 @@ const WITH_REPLICAS: u64 = 60;
 
 /// Seeds whose fsms keep rows.
 const WITH_ROWS: u64 = 60;
+
+/// Seeds whose fsms have links.
+const WITH_LINKS: u64 = 100;
 
 /// Seeds that are run twice.
 const TWICE: u64 = 20;
@@ -86,6 +90,33 @@ fn rows_go_wherever_the_state_goes_and_keep_every_invariant() {
         "snapshots installed",
         "states restored",
         "upgrades",
+    ] {
+        assert!(seen.contains(what), "no {what}");
+    }
+}
+
+#[test]
+fn a_bank_over_links_keeps_every_invariant() {
+    let run = |seed| links::run(seed, false).unwrap_or_else(|it| panic!("seed {seed}: {it}"));
+    let seeds = LINKS_FROM..LINKS_FROM + WITH_LINKS;
+    let seen = BTreeSet::from_iter(seeds.flat_map(|seed| run(seed).counts.into_keys()));
+    for what in [
+        "actions late or doubled",
+        "answers dormant",
+        "answers failed",
+        "answers refused",
+        "answers unknown",
+        "cuts restored",
+        "linked fsms asleep",
+        "linked fsms upgraded",
+        "linked replicas restarted",
+        "links given up",
+        "links removed",
+        "queues full",
+        "replies lost",
+        "requests to hooks",
+        "snapshots that are no cut",
+        "upgrades refused for answers",
     ] {
         assert!(seen.contains(what), "no {what}");
     }

@@ -1,0 +1,252 @@
+//! A bank over three fsms, which pay each other and a hook.
+//!
+//! Workers, snapshot files, couriers and the directory are the production ones. Consensus is a model: each fsm has one
+//! committed log, whose next leader keeps or drops what was proposed. The rules see only what the machines and the hook's
+//! server say of themselves.
+
+mod bank;
+mod cuts;
+mod fsm;
+mod hook;
+mod operator;
+mod replica;
+mod step;
+mod traffic;
+
+use std::collections::BTreeMap;
+
+use coracle_driver::payload::Body;
+use coracle_driver::task::Task;
+
+use self::bank::Bank;
+use self::cuts::Saved;
+use self::fsm::{Fsm, Proposed};
+use self::operator::Operator;
+use self::step::Weather;
+pub use self::step::{Kind, Luck, Response, Step};
+use self::traffic::Traffic;
+use crate::invariants::{Check, Violation};
+use crate::plan::{METHODS_FROM, MS};
+use crate::random::Random;
+use crate::survive::without_panic;
+use crate::trace::Trace;
+use crate::world::Summary;
+
+/// `coracle-sim` runs the seeds from this one on here.
+pub const LINKS_FROM: u64 = 4 * METHODS_FROM;
+
+const FSMS: usize = 3;
+const NODES: usize = 2;
+
+/// Steps of a seed, before the faults end.
+const STEPS: usize = 1500;
+
+/// Rounds without faults, of a second each, in which all must come to rest. A hook may wait for five minutes.
+const CALM_ROUNDS: usize = 700;
+
+/// The links. Steps name one by its place here, and the first three are a ring.
+const LINKS: [Link; 6] = [
+    Link::new(0, "next", Some(1)),
+    Link::new(1, "next", Some(2)),
+    Link::new(2, "next", Some(0)),
+    Link::new(1, "back", Some(0)),
+    Link::new(0, "hook", None),
+    Link::new(2, "ordered", None),
+];
+
+/// The hook whose requests have no order.
+pub const HOOK: usize = 4;
+
+/// The hook that has one request at a time.
+pub const ORDERED_HOOK: usize = 5;
+
+#[derive(Debug, Clone, Copy)]
+struct Link {
+    from: usize,
+    name: &'static str,
+    /// None: a hook.
+    to: Option<usize>,
+}
+
+impl Link {
+    const fn new(from: usize, name: &'static str, to: Option<usize>) -> Self {
+        Self { from, name, to }
+    }
+}
+
+#[derive(Debug)]
+struct World {
+    now: u64,
+    /// For the seeds of entries.
+    random: Random,
+    fsms: [Fsm; FSMS],
+    operator: Operator,
+    traffic: Traffic,
+    bank: Bank,
+    saved: [Option<Saved>; FSMS],
+    trace: Trace,
+    counts: BTreeMap<&'static str, u64>,
+}
+
+/// Runs the steps of a seed.
+///
+/// # Errors
+/// The first rule that is broken.
+pub fn run(seed: u64, print: bool) -> Result<Summary, Violation> {
+    without_panic(|| run_drawn(Random::new(seed), print))
+}
+
+fn run_drawn(mut random: Random, print: bool) -> Result<Summary, Violation> {
+    let weather = Weather::draw(&mut random);
+    let mut world = World::new(random.fork(), random.chance(700), print)?;
+    for _ in 0..STEPS {
+        world.take_all(&weather.steps(&mut random))?;
+    }
+    world.calm_down()?;
+    Ok(Summary {
+        digest: world.trace.digest(),
+        events: world.trace.events(),
+        time: world.now,
+        committed: world.fsms.iter().map(Fsm::last).sum(),
+        operations: world.bank.transfers(),
+        counts: world.counts,
+        faults: BTreeMap::new(),
+        delivered: 0,
+        commits: 0,
+    })
+}
+
+/// Takes these steps once all links are open, with node 0 as each first leader, and lets all come to rest.
+///
+/// # Errors
+/// The first rule that is broken.
+pub fn play(steps: &[Step]) -> Check {
+    let mut world = World::new(Random::new(0), true, false)?;
+    world.take_all(steps)?;
+    world.calm_down()
+}
+
+impl World {
+    fn new(random: Random, is_imaged: bool, print: bool) -> Result<Self, Violation> {
+        let mut world = Self {
+            now: MS,
+            random,
+            fsms: std::array::from_fn(|fsm| Fsm::new(fsm, is_imaged)),
+            operator: Operator::new(),
+            traffic: Traffic::default(),
+            bank: Bank::default(),
+            saved: Default::default(),
+            trace: Trace::new(print),
+            counts: BTreeMap::new(),
+        };
+        for fsm in 0..FSMS {
+            world.elect(fsm, 0)?;
+            world.commit_host(fsm, Body::Create(fsm::spec(0)))?;
+            world.fsms[fsm].propose_command("put gate open".into());
+        }
+        world.calm_down()?;
+        world.counts.clear();
+        Ok(world)
+    }
+
+    fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
+
+    fn take_all(&mut self, steps: &[Step]) -> Check {
+        steps.iter().try_for_each(|step| self.take(*step))
+    }
+
+    fn take(&mut self, step: Step) -> Check {
+        self.trace.remark(self.now, || format!("{step:?}"));
+        match step {
+            Step::Millis(millis) => self.wait(millis * MS),
+            Step::Transfer(link, kind) => {
+                let command = self.bank.command(link, kind);
+                self.fsms[LINKS[link].from].propose_command(command);
+            }
+            Step::Gate(fsm, is_open) => self.set_gate(fsm, is_open)?,
+            Step::Commit(fsm) => self.commit_proposed(fsm)?,
+            Step::Apply(fsm, node) => self.apply(fsm, node)?,
+            Step::Learn(fsm, node) => self.learn(fsm, node),
+            Step::Move(which, luck) => self.move_one(which, luck)?,
+            Step::Round(luck) => self.round(luck)?,
+            Step::Stray(which) => self.land_stray(which)?,
+            Step::Respond(response) => self.bank.server.response = response,
+            Step::Elect(fsm, node) => self.elect(fsm, node)?,
+            Step::Crash(fsm, node) => self.crash(fsm, node)?,
+            Step::Sleep(fsm, node) => self.sleep(fsm, node),
+            Step::Checkpoint(fsm) => self.commit_host(fsm, Body::Checkpoint)?,
+            Step::Upgrade(fsm, version) => self.upgrade(fsm, version)?,
+            Step::Link(link, resumption) => self.link(link, resumption),
+            Step::Unlink(link) => self.unlink(link)?,
+            Step::Hold(fsm) => self.hold(fsm)?,
+            Step::Pause => self.pause(),
+            Step::Save(fsm) => self.save(fsm)?,
+            Step::Restore => self.restore()?,
+        }
+        Ok(())
+    }
+
+    fn sleep(&mut self, fsm: usize, node: usize) {
+        let replica = &mut self.fsms[fsm].nodes[node].replica;
+        replica.tell(Task::Sleep);
+        if replica.is_asleep() {
+            self.count("linked fsms asleep");
+        }
+    }
+
+    fn round(&mut self, luck: Luck) -> Check {
+        self.move_all(luck)?;
+        for fsm in 0..FSMS {
+            self.commit_proposed(fsm)?;
+            for node in 0..NODES {
+                self.learn(fsm, node);
+                self.apply(fsm, node)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn calm_down(&mut self) -> Check {
+        self.bank.server.response = Response::Ok;
+        self.open_gates()?;
+        for fsm in &mut self.fsms {
+            fsm.end_deposed_couriers();
+        }
+        for _ in 0..CALM_ROUNDS {
+            self.mend_links();
+            self.take_all(&[Step::Round(Luck::Fine), Step::Millis(1000), Step::Stray(0)])?;
+            if self.traffic.is_idle() && self.check_rest().is_ok() {
+                break;
+            }
+        }
+        self.check_rest()?;
+        let balances = self.fsms.iter().map(|it| it.reference.balance()).sum();
+        self.bank.check_sum(self.bank.books.each_ref(), balances)
+    }
+
+    fn check_rest(&self) -> Check {
+        self.check_links_open()?;
+        self.bank.check_rest()?;
+        self.fsms.iter().try_for_each(Fsm::check_rest)
+    }
+
+    fn commit_host(&mut self, fsm: usize, body: Body) -> Check {
+        self.commit_proposed(fsm)?;
+        self.commit(fsm, Proposed::Host(body, None))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_seed_is_the_same_run_every_time() {
+        assert_eq!(
+            run(LINKS_FROM, false).unwrap(),
+            run(LINKS_FROM, false).unwrap()
+        );
+    }
+}

@@ -1,0 +1,238 @@
+//! The model of the bank: what each fsm has said of each transfer, and the rules for that.
+//!
+//! It knows nothing of numbers, digests or generations. A transfer's amount is its name, and the machines tell of it in
+//! events: `timed`, `sent`, `got`, and the outcome of its answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coracle_contract::MessageOutcome;
+
+use super::hook::Server;
+use super::{FSMS, Kind, LINKS};
+use crate::invariants::{Check, violated};
+
+/// The keys whose sum is an fsm's balance. A callback adds its amount to the key that is its outcome.
+pub(super) const ACCOUNTS: [&str; 3] = ["money", "refused", "failed"];
+
+/// What one fsm has said.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Book {
+    timed: BTreeSet<u64>,
+    /// Each with how many were sent before it.
+    pub(super) sent: BTreeMap<u64, usize>,
+    got: BTreeSet<u64>,
+    /// That count for the last one that has come, by link.
+    last_got: BTreeMap<usize, usize>,
+    answers: BTreeMap<u64, MessageOutcome>,
+    /// The topics on which a client was told to wait, until their next event.
+    pub(super) awaited: BTreeSet<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Bank {
+    /// The link and kind of each transfer, by its amount.
+    transfers: BTreeMap<u64, (usize, Kind)>,
+    pub(super) books: [Book; FSMS],
+    pub(super) server: Server,
+    /// The links for which an operator has accepted answers that are `unknown`.
+    pub(super) forced: BTreeSet<usize>,
+}
+
+impl Book {
+    pub(super) fn awaits_answers(&self) -> bool {
+        self.answers.len() < self.sent.len()
+    }
+
+    fn has_refunded(&self, amount: u64) -> bool {
+        matches!(
+            self.answers.get(&amount),
+            Some(MessageOutcome::Refused | MessageOutcome::Failed)
+        )
+    }
+}
+
+impl Bank {
+    pub(super) fn transfers(&self) -> u64 {
+        self.transfers.len() as u64
+    }
+
+    /// The command of a new transfer.
+    pub(super) fn command(&mut self, link: usize, kind: Kind) -> String {
+        let amount = self.transfers() + 1;
+        self.transfers.insert(amount, (link, kind));
+        let (there, back) = match (kind, LINKS[link].to) {
+            (Kind::Gated, _) => ("get gate".into(), "get gate".into()),
+            (Kind::Refused, _) => ("refuse".into(), "note".into()),
+            (Kind::Trapped, _) => ("trap".into(), "note".into()),
+            (Kind::Relayed, Some(to)) => (self.command(to, Kind::Plain), "note".into()),
+            (Kind::Followed, _) => ("note".into(), self.command(link, Kind::Plain)),
+            _ => ("note".into(), "note".into()),
+        };
+        let send = format!(
+            "add money -{amount};emit sent {amount};ask {} (emit got {amount};add money {amount};{there})(emit $ {amount};add $ {amount};{back})",
+            LINKS[link].name
+        );
+        match kind {
+            Kind::Undone => format!("{send};refuse"),
+            Kind::Timed => format!("emit timed {amount};after 1 {}", send.replace(';', ",")),
+            _ => send,
+        }
+    }
+
+    /// An fsm has emitted an event. Answers what it counts as.
+    pub(super) fn hear(&mut self, fsm: usize, topic: &str, data: &str) -> (&'static str, Check) {
+        let book = &mut self.books[fsm];
+        let Ok(amount) = data.parse() else {
+            book.awaited.remove(topic);
+            return ("queues with room again", Ok(()));
+        };
+        match topic {
+            "timed" => {
+                book.timed.insert(amount);
+                ("transfers by timers", Ok(()))
+            }
+            "sent" => ("transfers sent", self.send(fsm, amount)),
+            "got" => ("transfers applied", self.receive(fsm, amount)),
+            "ok" => ("answers ok", self.answer(fsm, amount, MessageOutcome::Ok)),
+            "refused" => (
+                "answers refused",
+                self.answer(fsm, amount, MessageOutcome::Refused),
+            ),
+            "failed" => (
+                "answers failed",
+                self.answer(fsm, amount, MessageOutcome::Failed),
+            ),
+            _ => (
+                "answers unknown",
+                self.answer(fsm, amount, MessageOutcome::Unknown),
+            ),
+        }
+    }
+
+    fn send(&mut self, fsm: usize, amount: u64) -> Check {
+        let sent = &mut self.books[fsm].sent;
+        let is_new = sent.insert(amount, sent.len()).is_none();
+        let may_leave = is_new && self.transfers[&amount].1 != Kind::Undone;
+        rule(may_leave, "only a command that succeeds sends", amount)
+    }
+
+    fn receive(&mut self, fsm: usize, amount: u64) -> Check {
+        let link = self.transfers[&amount].0;
+        let sender = &self.books[LINKS[link].from];
+        let place = sender.sent.get(&amount).copied();
+        rule(
+            place.is_some() && LINKS[link].to == Some(fsm),
+            "only what was sent arrives",
+            amount,
+        )?;
+        rule(
+            !sender.has_refunded(amount),
+            "what is refused is not applied",
+            amount,
+        )?;
+        let book = &mut self.books[fsm];
+        rule(
+            book.got.insert(amount),
+            "a message is applied at most once",
+            amount,
+        )?;
+        let last = book.last_got.insert(link, place.unwrap_or_default());
+        rule(last < place, "messages keep their order", amount)
+    }
+
+    fn answer(&mut self, fsm: usize, amount: u64, outcome: MessageOutcome) -> Check {
+        let (link, kind) = self.transfers[&amount];
+        let book = &mut self.books[fsm];
+        let is_first = book.answers.insert(amount, outcome).is_none();
+        rule(
+            is_first && book.sent.contains_key(&amount),
+            "a message is answered once",
+            amount,
+        )?;
+        let Some(to) = LINKS[link].to else {
+            return self.server.check_answer(amount, outcome);
+        };
+        let is_applied = self.books[to].got.contains(&amount);
+        let is_true = match outcome {
+            MessageOutcome::Ok => is_applied,
+            MessageOutcome::Unknown => self.forced.contains(&link),
+            MessageOutcome::Refused | MessageOutcome::Failed => {
+                !is_applied && !matches!(kind, Kind::Plain | Kind::Timed | Kind::Followed)
+            }
+        };
+        rule(is_true, "an answer is true", amount)
+    }
+
+    /// A request leaves for a hook.
+    pub(super) fn check_request(&self, amount: u64) -> Check {
+        let link = self.transfers[&amount].0;
+        let sender = &self.books[LINKS[link].from];
+        rule(
+            sender.sent.contains_key(&amount),
+            "only what was sent arrives",
+            amount,
+        )?;
+        rule(
+            !sender.has_refunded(amount),
+            "what is refused is not applied",
+            amount,
+        )?;
+        let is_overtaken = |(other, place): (&u64, &usize)| {
+            *place < sender.sent[&amount]
+                && self.transfers[other].0 == link
+                && !self.server.has_decided(*other)
+        };
+        let has_order = link == super::ORDERED_HOOK && !self.forced.contains(&link);
+        rule(
+            !has_order || !sender.sent.iter().any(is_overtaken),
+            "messages keep their order",
+            amount,
+        )
+    }
+
+    /// Balances and what is neither applied by an fsm nor refunded add up to nothing, and all that is `ok` has arrived.
+    pub(super) fn check_sum(&self, books: [&Book; FSMS], balances: i64) -> Check {
+        let mut sum = balances;
+        for (&amount, (link, _)) in &self.transfers {
+            let (sender, to) = (books[LINKS[*link].from], LINKS[*link].to);
+            let is_applied = to.is_some_and(|it| books[it].got.contains(&amount));
+            let is_ok = sender.answers.get(&amount) == Some(&MessageOutcome::Ok);
+            rule(
+                is_applied || !is_ok || to.is_none(),
+                "no money vanishes",
+                amount,
+            )?;
+            if sender.sent.contains_key(&amount) && !is_applied && !sender.has_refunded(amount) {
+                sum += amount as i64;
+            }
+        }
+        match sum {
+            0 => Ok(()),
+            _ => violated("money keeps its sum", format!("it is off by {sum}")),
+        }
+    }
+
+    pub(super) fn check_rest(&self) -> Check {
+        for book in &self.books {
+            for amount in book.timed.iter().chain(book.sent.keys()) {
+                rule(
+                    book.answers.contains_key(amount),
+                    "each message is sent and answered",
+                    *amount,
+                )?;
+            }
+            if let Some(topic) = book.awaited.first() {
+                return violated("who waits for room is woken", topic);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A rule about one transfer.
+pub(super) fn rule(holds: bool, name: &'static str, amount: u64) -> Check {
+    match holds {
+        true => Ok(()),
+        false => violated(name, format!("transfer {amount}")),
+    }
+}

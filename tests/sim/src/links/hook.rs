@@ -1,0 +1,101 @@
+//! The model of the hooks' server. No restore takes it back.
+
+use std::collections::BTreeMap;
+
+use coracle_contract::MessageOutcome;
+use coracle_driver::links::{Attempt, MessageId, Queued};
+
+use super::Response;
+use super::bank::rule;
+use crate::invariants::Check;
+
+#[derive(Debug, Default)]
+pub(super) struct Server {
+    pub(super) response: Response,
+    /// By the amount of their transfer.
+    charges: BTreeMap<u64, Charge>,
+    ids: BTreeMap<MessageId, u64>,
+}
+
+#[derive(Debug, Default)]
+struct Charge {
+    id: Option<MessageId>,
+    is_taken: bool,
+    is_declined: bool,
+    /// A try has left, and its courier has got no response.
+    is_in_doubt: bool,
+}
+
+/// The amount that a message names first.
+pub(super) fn amount_of(message: &Queued) -> u64 {
+    let command = String::from_utf8_lossy(&message.command);
+    let amount = command.split([' ', ';']).find_map(|it| it.parse().ok());
+    amount.expect("invariant: each message is a transfer")
+}
+
+impl Server {
+    pub(super) fn check_id(&mut self, message: &Queued) -> Check {
+        let amount = amount_of(message);
+        let first = *self
+            .charges
+            .entry(amount)
+            .or_default()
+            .id
+            .get_or_insert(message.id);
+        let owner = *self.ids.entry(message.id).or_insert(amount);
+        rule(
+            (first, owner) == (message.id, amount),
+            "a message has one id of its own",
+            amount,
+        )
+    }
+
+    pub(super) fn respond(&mut self, amount: u64) -> Attempt {
+        let charge = self.charges.entry(amount).or_default();
+        charge.is_taken |= matches!(self.response, Response::Ok | Response::Broken);
+        charge.is_declined |= self.response == Response::Declined;
+        Attempt::Response {
+            status: match self.response {
+                Response::Ok => 200,
+                Response::Declined => 402,
+                Response::Busy => 429,
+                Response::Broken => 500,
+            },
+            body: Vec::new(),
+            retry_after: None,
+        }
+    }
+
+    /// What a courier hears of a try without a response.
+    pub(super) fn time_out(&mut self, amount: u64) -> Attempt {
+        self.charges.entry(amount).or_default().is_in_doubt = true;
+        Attempt::Lost("timed out".into())
+    }
+
+    pub(super) fn has_decided(&self, amount: u64) -> bool {
+        self.charges
+            .get(&amount)
+            .is_some_and(|it| it.is_taken || it.is_declined)
+    }
+
+    pub(super) fn check_answer(&mut self, amount: u64, outcome: MessageOutcome) -> Check {
+        let charge = self.charges.entry(amount).or_default();
+        match outcome {
+            MessageOutcome::Ok => rule(charge.is_taken, "an answer is true", amount),
+            MessageOutcome::Refused | MessageOutcome::Failed => {
+                let is_sure = charge.is_declined && !charge.is_taken && !charge.is_in_doubt;
+                rule(
+                    is_sure,
+                    "a try that may have arrived is never refused",
+                    amount,
+                )
+            }
+            MessageOutcome::Unknown => Ok(()),
+        }
+    }
+
+    /// A transfer that a restore has taken back is a new message if it is sent again.
+    pub(super) fn retain(&mut self, is_sent: impl Fn(u64) -> bool) {
+        self.charges.retain(|amount, _| is_sent(*amount));
+    }
+}

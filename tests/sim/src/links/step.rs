@@ -1,0 +1,182 @@
+//! What can happen to the bank, and how a seed draws it.
+
+use coracle_driver::links::Resumption;
+
+use super::{FSMS, LINKS, NODES};
+use crate::random::Random;
+
+/// What happens next. Fsms, nodes and links are numbered from 0, and an fsm comes before its node.
+#[derive(Debug, Clone, Copy)]
+pub enum Step {
+    Millis(u64),
+    /// A client asks for a transfer on this link.
+    Transfer(usize, Kind),
+    /// While an fsm's gate is closed, it refuses what is [gated](Kind::Gated).
+    Gate(usize, bool),
+    /// All that an fsm's leader has proposed is committed, and due timers fire.
+    Commit(usize),
+    Apply(usize, usize),
+    /// A node hears of the next change of the directory.
+    Learn(usize, usize),
+    /// One action of a courier, or one reply, gets to its end.
+    Move(usize, Luck),
+    /// All of them do. Then all fsms commit, and all nodes learn and apply.
+    Round(Luck),
+    /// One of the actions that were late or doubled arrives.
+    Stray(usize),
+    /// The hooks' server does this from now on.
+    Respond(Response),
+    /// What is not committed is lost. The courier of the other node goes on, unaware.
+    Elect(usize, usize),
+    /// A node starts again from its newest snapshot.
+    Crash(usize, usize),
+    Sleep(usize, usize),
+    Checkpoint(usize),
+    /// To this version of the plugin, or to one that takes no answers.
+    Upgrade(usize, Option<u8>),
+    /// An operator links, for the first time or again.
+    Link(usize, Resumption),
+    Unlink(usize),
+    /// All links of an fsm are held, although it has lost nothing.
+    Hold(usize),
+    /// The leaders' couriers pause for a backup.
+    Pause,
+    /// The backup takes a snapshot of an fsm.
+    Save(usize),
+    /// All fsms go back to those snapshots, if they are a cut.
+    Restore,
+}
+
+/// What is special about a transfer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Plain,
+    /// Its receiver and its callback each need their gate open.
+    Gated,
+    /// Its receiver refuses behind the deposit.
+    Refused,
+    /// Its receiver traps there.
+    Trapped,
+    /// Its own command refuses behind the send.
+    Undone,
+    /// A timer sends it.
+    Timed,
+    /// Its receiver sends another.
+    Relayed,
+    /// Its callback sends another.
+    Followed,
+}
+
+/// What becomes of an action or a reply.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Luck {
+    Fine,
+    Lost,
+    /// The courier is told that it has failed, and it may arrive at any later time.
+    Late,
+    /// It arrives now, and may arrive once more. No request to a hook does.
+    Doubled,
+}
+
+/// What the hooks' server does with a request.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Response {
+    #[default]
+    Ok,
+    /// It answers 402, also if it has taken an earlier try.
+    Declined,
+    /// It answers 429.
+    Busy,
+    /// It takes the money and answers 500.
+    Broken,
+}
+
+/// What a seed draws from.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Weather {
+    /// The chance of a fault in a thousand.
+    faults: u64,
+    /// Operators also do what may answer a message `unknown`.
+    gives_up: bool,
+    closes_gates: bool,
+    /// The transfers that come at once, at most.
+    burst: u64,
+}
+
+impl Weather {
+    pub(super) fn draw(random: &mut Random) -> Self {
+        Self {
+            faults: *random.pick(&[30, 120, 300]),
+            gives_up: random.chance(400),
+            closes_gates: random.chance(500),
+            burst: *random.pick(&[1, 3, 9]),
+        }
+    }
+
+    pub(super) fn steps(self, random: &mut Random) -> Vec<Step> {
+        let [fsm, node, link, which] = places(random);
+        if random.chance(self.faults / 3) {
+            return vec![self.fault(random)];
+        }
+        let luck = match random.chance(self.faults) {
+            true => *random.pick(&[Luck::Lost, Luck::Late, Luck::Doubled]),
+            false => Luck::Fine,
+        };
+        vec![match random.below(300) {
+            0 => return backup(random),
+            1..=15 => {
+                let burst = 0..random.between(1, self.burst);
+                return burst.map(|_| Step::Transfer(link, kind(random))).collect();
+            }
+            16..=40 => Step::Millis(*random.pick(&[10, 100, 1500])),
+            41..=90 => Step::Commit(fsm),
+            91..=140 => Step::Apply(fsm, node),
+            141..=155 => Step::Learn(fsm, node),
+            156..=170 => Step::Round(luck),
+            171..=175 => Step::Stray(which),
+            176..=178 => Step::Link(link, Resumption::Exact),
+            179..=180 => Step::Save(fsm),
+            181..=190 => {
+                use Response::{Broken, Busy, Declined, Ok};
+                Step::Respond(*random.pick(&[Ok, Ok, Declined, Declined, Busy, Broken]))
+            }
+            _ => Step::Move(which, luck),
+        }]
+    }
+
+    fn fault(self, random: &mut Random) -> Step {
+        let [fsm, node, link, _] = places(random);
+        match random.below(40) {
+            0..=5 => Step::Crash(fsm, node),
+            6..=9 => Step::Sleep(fsm, node),
+            10..=12 => Step::Checkpoint(fsm),
+            13..=15 => Step::Upgrade(fsm, *random.pick(&[Some(1), Some(2), None])),
+            16 => Step::Hold(fsm),
+            17..=19 => Step::Restore,
+            20..=25 if self.closes_gates => Step::Gate(fsm, random.chance(500)),
+            26..=28 if self.gives_up => Step::Link(link, Resumption::GiveUp),
+            29..=31 if self.gives_up => Step::Link(link, Resumption::Resend),
+            32..=34 if self.gives_up => Step::Unlink(link),
+            _ => Step::Elect(fsm, node),
+        }
+    }
+}
+
+/// An fsm, a node, a link, and a place among what is under way.
+fn places(random: &mut Random) -> [usize; 4] {
+    [FSMS, NODES, LINKS.len(), 1000].map(|it| random.below(it as u64) as usize)
+}
+
+fn kind(random: &mut Random) -> Kind {
+    use Kind::{Followed, Gated, Plain, Refused, Relayed, Timed, Trapped, Undone};
+    *random.pick(&[
+        Plain, Gated, Gated, Refused, Trapped, Undone, Timed, Relayed, Followed,
+    ])
+}
+
+/// Not each backup pauses, because its safety must rest on the check alone.
+fn backup(random: &mut Random) -> Vec<Step> {
+    let pause = random.chance(500).then_some(Step::Pause);
+    let saves = (0..FSMS).flat_map(|fsm| [Step::Round(Luck::Fine), Step::Save(fsm)]);
+    pause.into_iter().chain(saves).collect()
+}

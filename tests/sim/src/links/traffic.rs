@@ -1,0 +1,195 @@
+//! The host of the couriers: their actions and the replies are lost, late and doubled.
+//!
+//! A courier is polled only when its contract says so, so one that forgets a deadline stands still.
+
+use std::sync::Arc;
+
+use coracle_driver::links::{Action, Attempt, ParcelReply};
+use coracle_driver::payload::Body;
+use coracle_driver::task::Answer;
+use coracle_proto::{Instant, Term};
+
+use super::fsm::{Proposed, group_of};
+use super::hook::amount_of;
+use super::{FSMS, Luck, NODES, World};
+use crate::invariants::Check;
+
+#[derive(Debug, Default)]
+pub(super) struct Traffic {
+    flights: Vec<(Origin, Flight)>,
+    /// Actions for which no courier waits any more.
+    strays: Vec<Origin>,
+}
+
+/// An action and its courier.
+#[derive(Debug, Clone)]
+pub(super) struct Origin {
+    fsm: usize,
+    node: usize,
+    term: Term,
+    action: Arc<Action>,
+}
+
+#[derive(Debug)]
+enum Flight {
+    Out,
+    /// What a log has made of it, if anybody knows.
+    Answered(Option<Answer>),
+    Tried(Attempt),
+}
+
+impl Traffic {
+    pub(super) fn reply(&mut self, origin: Origin, answer: Option<&Answer>) {
+        self.flights
+            .push((origin, Flight::Answered(answer.cloned())));
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.flights.is_empty() && self.strays.is_empty()
+    }
+
+    pub(super) fn drop_requests(&mut self) {
+        let stays = |it: &Origin| !matches!(*it.action, Action::Request { .. });
+        self.flights.retain(|it| stays(&it.0));
+        self.strays.retain(stays);
+    }
+}
+
+impl World {
+    pub(super) fn poll(&mut self, fsm: usize, node: usize) {
+        let it = &mut self.fsms[fsm].nodes[node];
+        let (Some((term, courier)), Some(view)) = (&mut it.courier, it.replica.view()) else {
+            return;
+        };
+        let routes = &self.operator.routes[it.learned][fsm];
+        for action in courier.poll(Instant(self.now), self.now, &view, routes) {
+            let origin = Origin {
+                fsm,
+                node,
+                term: *term,
+                action: action.into(),
+            };
+            self.traffic.flights.push((origin, Flight::Out));
+        }
+    }
+
+    pub(super) fn wait(&mut self, nanos: u64) {
+        self.now += nanos;
+        for fsm in 0..FSMS {
+            for node in 0..NODES {
+                let courier = self.fsms[fsm].nodes[node].courier.as_ref();
+                if courier
+                    .and_then(|it| it.1.deadline())
+                    .is_some_and(|it| it.0 <= self.now)
+                {
+                    self.poll(fsm, node);
+                }
+            }
+        }
+    }
+
+    pub(super) fn move_one(&mut self, which: usize, luck: Luck) -> Check {
+        take(&mut self.traffic.flights, which).map_or(Ok(()), |it| self.land(it, luck))
+    }
+
+    pub(super) fn move_all(&mut self, luck: Luck) -> Check {
+        let flights = std::mem::take(&mut self.traffic.flights);
+        flights.into_iter().try_for_each(|it| self.land(it, luck))
+    }
+
+    pub(super) fn land_stray(&mut self, which: usize) -> Check {
+        let Some(origin) = take(&mut self.traffic.strays, which) else {
+            return Ok(());
+        };
+        self.count("actions late or doubled");
+        // No courier has this term, so nobody hears the reply.
+        self.arrive(Origin { term: 0, ..origin })
+    }
+
+    fn land(&mut self, (origin, flight): (Origin, Flight), luck: Luck) -> Check {
+        let is_request = matches!(*origin.action, Action::Request { .. });
+        let heard = match (flight, luck) {
+            (Flight::Out, Luck::Fine | Luck::Doubled) => {
+                if luck == Luck::Doubled && !is_request {
+                    self.traffic.strays.push(origin.clone());
+                }
+                return self.arrive(origin);
+            }
+            (Flight::Out, Luck::Lost) => Flight::Tried(Attempt::NotSent("no connection".into())),
+            (Flight::Out, Luck::Late) => {
+                self.traffic.strays.push(origin.clone());
+                Flight::Answered(None)
+            }
+            (reply, Luck::Fine | Luck::Doubled) => reply,
+            (_, Luck::Lost | Luck::Late) => {
+                self.count("replies lost");
+                Flight::Answered(None)
+            }
+        };
+        self.report(&origin, heard)
+    }
+
+    fn arrive(&mut self, origin: Origin) -> Check {
+        match &*Arc::clone(&origin.action) {
+            Action::Propose { entry, .. } if self.fsms[origin.fsm].leader == origin.node => {
+                let proposed = &mut self.fsms[origin.fsm].proposed;
+                proposed.push(Proposed::Host(Body::Link(entry.clone()), Some(origin)));
+            }
+            Action::Propose { .. } => self.traffic.reply(origin, None),
+            Action::Deliver { to, parcel, .. } => {
+                let body = parcel
+                    .clone()
+                    .into_body()
+                    .expect("invariant: a courier's parcels are sound");
+                let receiver = &mut self.fsms[(to.0 - group_of(0).0) as usize];
+                receiver.proposed.push(Proposed::Host(body, Some(origin)));
+            }
+            Action::Request { message, .. } => {
+                self.bank.check_request(amount_of(message))?;
+                self.bank.server.check_id(message)?;
+                let attempt = self.bank.server.respond(amount_of(message));
+                self.traffic.flights.push((origin, Flight::Tried(attempt)));
+                self.count("requests to hooks");
+            }
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, origin: &Origin, heard: Flight) -> Check {
+        let (fsm, node, term, now) = (origin.fsm, origin.node, origin.term, Instant(self.now));
+        if matches!(
+            (&*origin.action, &heard),
+            (Action::Propose { .. }, Flight::Answered(Some(_)))
+        ) {
+            // A node answers only for what it has applied.
+            self.apply(fsm, node)?;
+        }
+        let courier = self.fsms[fsm].nodes[node].courier.as_mut();
+        let Some((_, courier)) = courier.filter(|it| it.0 == term) else {
+            return Ok(());
+        };
+        let lost = || "timed out".to_owned();
+        match (&*origin.action, heard) {
+            (Action::Propose { ticket, .. }, Flight::Answered(Some(_))) => {
+                courier.proposed(now, ticket, Ok(()))
+            }
+            (Action::Propose { ticket, .. }, _) => courier.proposed(now, ticket, Err(lost())),
+            (Action::Deliver { ticket, .. }, Flight::Answered(Some(answer))) => {
+                courier.delivered(now, ticket, ParcelReply::of(&answer).ok_or_else(lost));
+            }
+            (Action::Deliver { ticket, .. }, _) => courier.delivered(now, ticket, Err(lost())),
+            (Action::Request { ticket, .. }, Flight::Tried(attempt)) => {
+                courier.tried(now, ticket, attempt)
+            }
+            (Action::Request { ticket, message }, _) => {
+                courier.tried(now, ticket, self.bank.server.time_out(amount_of(message)));
+            }
+        }
+        self.poll(fsm, node);
+        Ok(())
+    }
+}
+
+fn take<T>(all: &mut Vec<T>, which: usize) -> Option<T> {
+    which.checked_rem(all.len()).map(|at| all.remove(at))
+}
