@@ -17,6 +17,8 @@
 // `xtask` includes this file by its path, and would look for the module beside it.
 #[path = "list/form.rs"]
 mod form;
+#[path = "list/messages.rs"]
+mod messages;
 #[path = "list/placement.rs"]
 mod placement;
 #[path = "list/rows.rs"]
@@ -329,7 +331,7 @@ placement::mutants_with_placement! {
         RefusalNotUndone "refusal-not-undone"
             "An instance goes on behind a refusal that has changed it."
             "host/crates/driver/src/fsm/attempts.rs":
-                "self.guest.abandon();" => ""
+                "self.spent.undone += 1; self.guest.abandon();" => "self.spent.undone += 1;"
         UndoneRepeated "undone-repeated"
             "A rebuild repeats commands that were undone."
             "host/crates/driver/src/fsm/replicated.rs":
@@ -340,7 +342,7 @@ placement::mutants_with_placement! {
                 "effects.calls.into_iter().skip(1).collect()" => "Vec::new()"
         FiredNotRepeated "fired-not-repeated"
             "A rebuild leaves the calls of timers out."
-            "host/crates/driver/src/fsm/applier.rs":
+            "host/crates/driver/src/fsm/calls.rs":
                 "!effects.fired.is_empty()" => "false"
         TimerEarly "timer-early"
             "A timer comes with another that is due a little sooner."
@@ -349,7 +351,7 @@ placement::mutants_with_placement! {
         TimerComesAgain "timer-comes-again"
             "A timer stays after it has fired."
             "host/crates/driver/src/fsm/tables.rs":
-                "self.timers.fired(command, *due, outcome)" => "()"
+                "self.timers.fired(command, *due, outcome, stays)" => "()"
         CancelIgnored "cancel-ignored"
             "A timer that was cancelled comes."
             "host/crates/driver/src/fsm/tables.rs":

@@ -6,7 +6,7 @@ use std::fmt;
 
 use crate::{Area, Mutant};
 use coracle_sim::plan::Storage;
-use coracle_sim::{Plan, rollbacks};
+use coracle_sim::{Plan, links, rollbacks};
 
 pub use shape::Shape;
 
@@ -33,6 +33,8 @@ pub enum Search {
     Shares,
     /// Upgrades and their ways back in the simulator.
     Rollbacks,
+    /// A bank over linked fsms in the simulator.
+    Links,
     /// Simulated schedules of several clusters on one repository.
     Backups,
     /// Frames, sound and damaged, and two nodes on loopback.
@@ -71,6 +73,7 @@ impl Search {
                 Area::Access => return Self::Access,
                 Area::Shares => return Self::Shares,
                 Area::Rollbacks => return Self::Rollbacks,
+                Area::Messages => return Self::Links,
                 Area::Backups => return Self::Backups,
             },
         };
@@ -86,6 +89,7 @@ impl Search {
             | Self::Access
             | Self::Shares
             | Self::Rollbacks
+            | Self::Links
             | Self::Backups
             | Self::Wire => Box::new(0..),
         }
@@ -105,6 +109,11 @@ impl Search {
                     .try_for_each(|run| {
                         rollbacks::run(seed.wrapping_mul(ROLLBACK_RUNS).wrapping_add(run), false)
                     })
+                    .map_err(|it| it.to_string());
+            }
+            Self::Links => {
+                return links::run(seed, false)
+                    .map(drop)
                     .map_err(|it| it.to_string());
             }
             Self::Backups => return coracle_sim::backups::run(seed),
@@ -142,6 +151,7 @@ impl fmt::Display for Search {
             Self::Access => "who may do what",
             Self::Shares => "tenants on a busy node",
             Self::Rollbacks => "simulator: rollbacks",
+            Self::Links => "simulator: links",
             Self::Backups => "simulator: schedules of backups",
             Self::Wire => "frames and loopback",
         })

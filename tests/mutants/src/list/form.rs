@@ -35,6 +35,8 @@ pub enum Area {
     Placement,
     /// The rows of tables.
     Rows,
+    /// Links, couriers and hooks.
+    Messages,
 }
 
 /// One place where a mutant differs from the product.

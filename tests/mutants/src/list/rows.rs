@@ -1,7 +1,7 @@
 //! The mutants of rows, which follow those of placement.
 
 macro_rules! mutants_with_rows {
-    ($($others:tt)*) => { form::mutants! { $($others)* Rows {
+    ($($others:tt)*) => { messages::mutants_with_messages! { $($others)* Rows {
         DeletedRowReturns "deleted-row-returns"
             "The deletion of a row that is in the tree leaves no trace."
             "host/crates/contract/src/rows.rs":

@@ -5,6 +5,7 @@ mod directory;
 mod election;
 mod log;
 mod membership;
+mod messages;
 mod methods;
 mod placement;
 mod reads;
@@ -119,6 +120,25 @@ pub fn play(mutant: Mutant) -> Outcome {
             rows::snapshots()
         }
         Mutant::RestoreKeepsRows | Mutant::ReplayKeepsRows => rows::uploads(),
+        Mutant::RepeatApplied
+        | Mutant::OutcomesNotSaved
+        | Mutant::QueueNotSaved
+        | Mutant::AcknowledgedUnsettled
+        | Mutant::NeverAcknowledged
+        | Mutant::RefusedAnswerVanishes
+        | Mutant::FullQueueLosesTimer
+        | Mutant::RoomWakesNobody
+        | Mutant::QueueWithoutLimit
+        | Mutant::UpgradeStrandsAnswers
+        | Mutant::GivenUpIsRefused
+        | Mutant::ClosingDropsAnswers
+        | Mutant::EndedLinkReturns
+        | Mutant::LostTryRefused
+        | Mutant::NewTermHasNoDoubt
+        | Mutant::NewGenerationHasNoDoubt
+        | Mutant::OrderedHookOvertakes
+        | Mutant::ReceiverAheadIsCut
+        | Mutant::RestoreKeepsLinks => messages::story(mutant),
         Mutant::RecordChecksumSkipped => log::record_checksum_skipped(),
         Mutant::AnchorNotChecked => log::anchor_not_checked(),
         Mutant::HardStateLostOnCompaction => log::hard_state_lost_on_compaction(),

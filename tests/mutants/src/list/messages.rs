@@ -1,0 +1,86 @@
+//! The mutants of messages, which follow those of rows.
+
+macro_rules! mutants_with_messages {
+    ($($others:tt)*) => { form::mutants! { $($others)* Messages {
+        RepeatApplied "repeat-applied"
+            "A receiver applies a message that comes again."
+            "host/crates/driver/src/fsm/plan.rs":
+                "it.repeated.get(ordinal)" => "it.repeated.get(usize::MAX)"
+        OutcomesNotSaved "outcomes-not-saved"
+            "A snapshot lacks the outcomes that a receiver keeps."
+            "host/crates/driver/src/links/table.rs":
+                "end.push(digest, outcome);" => ""
+        QueueNotSaved "queue-not-saved"
+            "A snapshot lacks the messages of a queue."
+            "host/crates/driver/src/links/table.rs":
+                "queue.insert(number, message);" => ""
+        AcknowledgedUnsettled "acknowledged-unsettled"
+            "A parcel acknowledges outcomes whose receipts are not in the log."
+            "host/crates/driver/src/links/table.rs":
+                "end.acknowledge(header.acknowledged);" => "end.acknowledge(header.span.first);"
+        NeverAcknowledged "never-acknowledged"
+            "A new leader leaves the last outcomes at the receiver."
+            "host/crates/driver/src/links/courier/deliveries.rs":
+                "Some(round.now + ACKNOWLEDGE_DELAY)" => "None"
+        RefusedAnswerVanishes "refused-answer-vanishes"
+            "An answer is used up although its method refuses."
+            "host/crates/driver/src/fsm/tables.rs":
+                "link.is_some() && !is_ok" => "false"
+        FullQueueLosesTimer "full-queue-loses-timer"
+            "A timer is used up that finds its queue full."
+            "host/crates/driver/src/fsm/tables.rs":
+                "self.note_wait(outcome)" => "self.note_wait(outcome) && false"
+        RoomWakesNobody "room-wakes-nobody"
+            "A command that waits for room on a link is not woken."
+            "host/crates/driver/src/fsm/replicated.rs":
+                "self.note_waits(&verdicts.all);" => ""
+        QueueWithoutLimit "queue-without-limit"
+            "A queue grows beyond its size."
+            "host/crates/driver/src/fsm/sends.rs":
+                "!self.has_room(&link, bytes, is_answer)?"
+                    => "self.has_room(&link, bytes, is_answer).map(|_| false)?"
+        UpgradeStrandsAnswers "upgrade-strands-answers"
+            "An upgrade drops the method that takes answers."
+            "host/crates/driver/src/fsm/checkpoint.rs":
+                "check_links(&next, schema.as_deref())?;" => ""
+        GivenUpIsRefused "given-up-is-refused"
+            "A message that is given up is refunded."
+            "host/crates/driver/src/links/outgoing.rs":
+                "MessageAnswer::because(MessageOutcome::Unknown, reason)"
+                    => "MessageAnswer::because(MessageOutcome::Refused, reason)"
+        ClosingDropsAnswers "closing-drops-answers"
+            "The messages of a link that is removed get no answer."
+            "host/crates/driver/src/links/table.rs":
+                "queue.give_up(link, \"its link or its receiver was removed\")" => "Vec::new()"
+        EndedLinkReturns "ended-link-returns"
+            "Late parcels make a link anew that was removed."
+            "host/crates/driver/src/links/fences.rs":
+                "self.0.insert_mut(end, generation);" => ""
+        LostTryRefused "lost-try-refused"
+            "A hook's refusal counts behind a try that has timed out."
+            "host/crates/driver/src/links/courier/requests.rs":
+                "(true, None)" => "(false, None)"
+        NewTermHasNoDoubt "new-term-has-no-doubt"
+            "A hook's refusal counts behind a try of an earlier leader."
+            "host/crates/driver/src/links/table.rs":
+                "it.doubt_window()" => "()"
+        NewGenerationHasNoDoubt "new-generation-has-no-doubt"
+            "The same behind a try from before somebody has linked again."
+            "host/crates/driver/src/links/outgoing.rs":
+                "self.doubt_window();" => ""
+        OrderedHookOvertakes "ordered-hook-overtakes"
+            "An ordered hook sends a message before the last one is through."
+            "host/crates/driver/src/links/courier/requests.rs":
+                "if is_ordered { 1 } else { HOOK_WINDOW }" => "HOOK_WINDOW"
+        ReceiverAheadIsCut "receiver-ahead-is-cut"
+            "Snapshots pass for a cut although the receiver has more than was sent."
+            "host/crates/driver/src/links/incoming.rs":
+                "it.end == self.kept.len()" => "true"
+        RestoreKeepsLinks "restore-keeps-links"
+            "A restore replaces the state, and leaves the links."
+            "host/crates/driver/src/fsm/tables.rs":
+                "saved.unwrap_or_default()" => "live.clone()"
+    } } };
+}
+
+pub(super) use mutants_with_messages;
