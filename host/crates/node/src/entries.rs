@@ -94,6 +94,7 @@ fn of_link(entry: &LinkEntry) -> String {
         LinkEntry::Hold { link, .. } => format!("the receiver has rejected link {link}"),
         LinkEntry::HoldAll => "all links are held".into(),
         LinkEntry::Close { link, .. } => format!("link {link} is removed"),
+        LinkEntry::CloseIfEmpty { link, .. } => format!("link {link} is removed if it is empty"),
         LinkEntry::End { sender, .. } => format!("{} is removed", incoming(sender)),
         LinkEntry::Retry { link } => format!("link {link} is tried again"),
         LinkEntry::DropAnswers { link } => format!("dormant answers of link {link} are dropped"),

@@ -152,6 +152,10 @@ impl HookUrl {
         }
     }
 
+    pub(super) fn origin(&self) -> (bool, &str, u16) {
+        (self.is_https, &self.host, self.port)
+    }
+
     /// The path and the query, for the request and nothing else.
     pub fn secret_path(&self) -> &str {
         &self.path

@@ -156,7 +156,9 @@ impl Calls<'_> {
         entry: &LinkEntry,
     ) -> Result<Applied, Stop> {
         let closed = match entry {
-            LinkEntry::Close { link, .. } => self.replicated.tables().and_then(|it| it.queue(link)),
+            LinkEntry::Close { link, .. } | LinkEntry::CloseIfEmpty { link, .. } => {
+                self.replicated.tables().and_then(|it| it.queue(link))
+            }
             _ => None,
         };
         let was_full = closed.is_some_and(|it| it.is_full);
@@ -170,6 +172,7 @@ impl Calls<'_> {
         if let LinkEntry::Receipts { link, .. }
         | LinkEntry::Open { link, .. }
         | LinkEntry::Close { link, .. }
+        | LinkEntry::CloseIfEmpty { link, .. }
         | LinkEntry::DropAnswers { link } = entry
             && let Some(limits) = self.replicated.spec().map(|it| it.limits)
             && let Some(tables) = self.replicated.tables_mut()

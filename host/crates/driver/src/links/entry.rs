@@ -48,6 +48,8 @@ pub enum LinkEntry {
     Retry { link: String },
     /// The dormant answers are dropped.
     DropAnswers { link: String },
+    /// The sender ends this generation, also before it has opened. It refuses if it has a backlog, or a later one.
+    CloseIfEmpty { link: String, generation: u64 },
 }
 
 /// A link as its receiver names it. Groups change in a restore, and these names do not.

@@ -117,6 +117,10 @@ fn entries() -> Vec<LinkEntry> {
         },
         LinkEntry::Retry { link: link() },
         LinkEntry::DropAnswers { link: link() },
+        LinkEntry::CloseIfEmpty {
+            link: link(),
+            generation,
+        },
     ]
 }
 

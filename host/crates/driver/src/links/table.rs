@@ -99,6 +99,14 @@ impl Links {
         self.outgoing.is_empty() && self.incoming.is_empty()
     }
 
+    /// The highest of any end, also of one that is gone.
+    pub fn highest_generation(&self) -> u64 {
+        let outgoing = self.outgoing.values().map(|it| it.generation);
+        let incoming = self.incoming.values().map(|it| it.generation);
+        let fenced = self.fences.all().map(|it| *it.1);
+        outgoing.chain(incoming).chain(fenced).max().unwrap_or(0)
+    }
+
     /// Memory that they take.
     pub fn bytes(&self) -> u64 {
         self.outgoing.values().map(Outgoing::bytes).sum::<u64>() + self.kept_bytes()
@@ -225,6 +233,9 @@ impl Links {
                     self.fences.raise(End::Outgoing(link.clone()), *generation);
                 }
             }
+            LinkEntry::CloseIfEmpty { link, generation } => {
+                outcome = self.close_if_empty(link, *generation)
+            }
             LinkEntry::End { sender, generation } => {
                 if self
                     .incoming(sender)
@@ -266,6 +277,22 @@ impl Links {
             self.outgoing.insert_mut(link.to_owned(), queue);
         }
         answers
+    }
+
+    fn close_if_empty(&mut self, link: &str, generation: u64) -> Outcome {
+        let stays = |it: &Outgoing| it.backlog() > 0 || it.generation > generation;
+        if self.outgoing(link).is_some_and(stays) {
+            return Outcome::Refused(Vec::new());
+        }
+        self.outgoing.remove_mut(link);
+        self.fences.raise(End::Outgoing(link.into()), generation);
+        Outcome::Done
+    }
+
+    /// Whether the queue is gone, and this generation cannot make it again.
+    pub(super) fn has_closed(&self, link: &str, generation: u64) -> bool {
+        self.outgoing(link).is_none()
+            && !self.fences.admits(&End::Outgoing(link.into()), generation)
     }
 
     fn accept(&mut self, accept: &Accept) -> Outcome {

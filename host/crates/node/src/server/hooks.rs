@@ -75,18 +75,28 @@ impl Hooks {
     }
 
     /// Sends a message to the hook of a link, at most once. Each of its steps has a timeout.
+    ///
+    /// `latest` gives the directory anew, because the steps before the request leaves can take a minute.
     pub(crate) async fn request(
         &self,
         directory: &DirectoryState,
         sender: GroupId,
         link: &str,
         message: &Queued,
+        latest: impl FnOnce() -> Arc<DirectoryState>,
     ) -> Attempt {
         let found = directory.link(sender, link);
         let Some((tenant, Some(hook))) = found.map(|it| (&it.tenant, &it.hook)) else {
             return Attempt::NotSent(format!("link {link} leads to no hook"));
         };
-        let tried = self.send(directory, tenant, hook, message).await;
+        let is_current = move || {
+            let latest = latest();
+            latest.link(sender, link) == found
+                && latest.hook_hosts(tenant) == directory.hook_hosts(tenant)
+        };
+        let tried = self
+            .send(directory, tenant, hook, message, is_current)
+            .await;
         tried.unwrap_or_else(|error| error.attempt(&hook.url))
     }
 
@@ -96,6 +106,7 @@ impl Hooks {
         tenant: &str,
         hook: &Hook,
         message: &Queued,
+        is_current: impl FnOnce() -> bool,
     ) -> Result<Attempt, TryError> {
         let payload = Payload::of(message)?;
         let addresses = self.guard.addresses(directory, tenant, &hook.url).await?;
@@ -111,6 +122,9 @@ impl Hooks {
             // A handshake takes kilobytes, which the requests that wait need not carry.
             None => Box::pin(self.connector.connect(&hook.url, &addresses)).await?,
         };
+        if !is_current() {
+            return Err(TryError::Changed);
+        }
         let request = payload.request(hook, SystemTime::now())?;
         let response = connection.exchange(request).await?;
         if connection.becomes_ready().await {

@@ -115,6 +115,12 @@ impl Links {
                 return Err(LinkError::Missing.of(name));
             }
         }
+        if !give_up {
+            let generation = route.map_or(0, |it| it.generation);
+            self.reader
+                .close_if_empty(name, sender, generation, deadline)
+                .await?;
+        }
         if let Some(route) = route {
             let (link, expected) = (name.link.to_owned(), Some(route.generation));
             let step = LinkStep::Unlink {
@@ -122,11 +128,16 @@ impl Links {
                 link,
                 expected,
             };
-            self.router
-                .record(DirectoryCommand::Links(step), deadline)
-                .await?;
+            let recorded = self.router.record(DirectoryCommand::Links(step), deadline);
+            recorded.await.map_err(|it| match give_up {
+                true => ApiError::from(it),
+                false => LinkError::HalfRemoved(it.why.to_string()).of(name),
+            })?;
         }
-        let closed = self.close(name, sender, deadline).await;
+        let closed = match give_up {
+            true => self.close(name, sender, deadline).await,
+            false => Ok(()),
+        };
         if let Some(Receiver::Fsm(receiver)) = route.map(|it| it.receiver) {
             // Otherwise its courier ends it, or it stays in its listing as held.
             let _later = self.end(receiver, name.sender(), soon(deadline)).await;

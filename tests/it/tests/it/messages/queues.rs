@@ -62,6 +62,19 @@ fn a_full_queue_is_reported_and_holds_up_only_its_senders_until_it_drains() {
 }
 
 #[test]
+fn a_queue_grows_without_its_receiver_and_does_not_shrink_below_its_backlog() {
+    let mut cluster = without_the_receiver();
+    (0..3).for_each(|_| transfer(&cluster, "ann", 1));
+    ok(&cluster, "fsm link bank savings --queue-bytes 4KiB");
+    (0..3).for_each(|_| transfer(&cluster, "ann", 1));
+    let shrink = "fsm link bank savings --queue-bytes 1KiB";
+    has(&refused(&cluster, shrink, CONFLICT), "cannot shrink");
+    cluster.start_node(3);
+    assert_moved(&cluster, 6);
+    ok(&cluster, shrink);
+}
+
+#[test]
 fn a_backlog_keeps_its_link_and_both_fsms_until_it_is_given_up() {
     let mut cluster = without_the_receiver();
     transfer(&cluster, "nobody", 5);

@@ -21,6 +21,8 @@ const MAX_UNSETTLED_BYTES: usize = 1 << 20;
 
 const CLOGGED: &str = "too many answers are pending: mend their method, or raise `--queue-bytes` if it waits for room";
 
+const HALF_REMOVED: &str = "its removal has begun and not ended: unlink it again, or link it again";
+
 #[derive(Debug, Default)]
 pub(super) struct Lane {
     proposer: Proposer,
@@ -32,6 +34,8 @@ pub(super) struct Lane {
     requests: Requests,
     /// No message leaves, because the answers that are pending exceed the size of the queue.
     is_clogged: bool,
+    /// The queue is closed, and its route is still there.
+    is_half_removed: bool,
 }
 
 impl Lane {
@@ -52,7 +56,10 @@ impl Lane {
                 ..Self::default()
             };
         }
-        let step = match (routes.outgoing.get(link).copied(), queue) {
+        let route = routes.outgoing.get(link).copied();
+        self.is_half_removed = route.is_some_and(|it| view.links.has_closed(link, it.generation));
+        let step = match (route, queue) {
+            _ if self.is_half_removed => None,
             (Some(route), _) if queue.is_none_or(|it| it.follows(&route)) => {
                 Some(LinkEntry::Open {
                     link: link.to_owned(),
@@ -171,6 +178,9 @@ impl Lane {
     }
 
     pub(super) fn last_error(&self) -> Option<&str> {
+        if self.is_half_removed {
+            return Some(HALF_REMOVED);
+        }
         let errors = [
             &self.deliveries.slot.error,
             &self.requests.error,

@@ -14,8 +14,17 @@ use crate::links::outgoing::{HOOK_WINDOW, Outgoing};
 /// The requests that one hook has under way at most.
 pub const HOOK_CONCURRENCY: usize = 16;
 
-/// A message of this age is answered `unknown` when its next try fails.
+/// The same after a try without a response, so that hooks which hang leave the node's requests to others.
+const SILENT_CONCURRENCY: usize = 2;
+
+/// A message of this age is answered `unknown` if it goes on failing.
 pub const HOOK_EXPIRY: Duration = Duration::from_secs(3 * 24 * 3600);
+
+/// It must have failed so often under this courier, because it may have spent its days held or behind others.
+const EXPIRY_FAILURES: u32 = 12;
+
+/// Or all tries must have failed for about as long as those take, else the backlog of a dead server would hardly shrink.
+const EXPIRY_OUTAGE: Duration = Duration::from_secs(15 * 60);
 
 /// The first and the longest delay between two tries.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), MAX_RETRY_DELAY];
@@ -34,6 +43,10 @@ pub(super) struct Requests {
     running: BTreeMap<u64, u64>,
     /// The queue's count of those that people have asked for.
     retries: u64,
+    /// The last try has had no response.
+    is_silent: bool,
+    /// Since then every try has failed.
+    failing_since: Option<Instant>,
     pub(super) error: Option<String>,
 }
 
@@ -43,7 +56,7 @@ struct Tries {
     /// None while a try runs, and once there is an answer.
     retry_at: Option<Instant>,
     may_have_arrived: bool,
-    is_last: bool,
+    is_old: bool,
 }
 
 impl Requests {
@@ -60,25 +73,37 @@ impl Requests {
         if self.tries.values().all(|it| it.failures == 0) {
             self.error = None;
         }
+        self.failing_since.take_if(|_| is_asked);
         for tries in self.tries.values_mut().filter(|_| is_asked) {
             tries.retry_at = tries.retry_at.map(|_| round.now);
             tries.failures = tries.failures.min(1);
         }
         // An ordered one waits for each receipt, or the next leader would go back to an earlier message.
         let window = if is_ordered { 1 } else { HOOK_WINDOW };
-        for (number, message) in queue.messages(0).take(window) {
-            if self.running.len() >= HOOK_CONCURRENCY {
-                break;
-            }
-            let tries = self.tries.get(&number);
-            if tries.is_none_or(|it| it.retry_at.is_some_and(|at| round.has_reached(at))) {
-                let tries = self.tries.entry(number).or_default();
-                let age = Duration::from_nanos(round.time.saturating_sub(message.time));
-                (tries.retry_at, tries.is_last) = (None, age >= HOOK_EXPIRY);
-                let (ticket, message) = (round.ticket(link), Arc::clone(message));
-                self.running.insert(ticket.serial, number);
-                round.actions.push(Action::Request { ticket, message });
-            }
+        let most = if self.is_silent {
+            SILENT_CONCURRENCY
+        } else {
+            HOOK_CONCURRENCY
+        };
+        let room = most.saturating_sub(self.running.len());
+        let due = queue.messages(0).take(window).filter(|(number, _)| {
+            let tries = self.tries.get(number);
+            tries.is_none_or(|it| it.retry_at.is_some_and(|at| round.has_reached(at)))
+        });
+        // They take turns then, or a few messages on which the server hangs would keep both places.
+        let mut due = Vec::from_iter(due.take(if self.is_silent && room > 0 {
+            window
+        } else {
+            room
+        }));
+        due.sort_by_key(|(number, _)| self.tries.get(number).map_or(0, |it| it.failures));
+        for (number, message) in due.into_iter().take(room) {
+            let tries = self.tries.entry(number).or_default();
+            let age = Duration::from_nanos(round.time.saturating_sub(message.time));
+            (tries.retry_at, tries.is_old) = (None, age >= HOOK_EXPIRY);
+            let (ticket, message) = (round.ticket(link), Arc::clone(message));
+            self.running.insert(ticket.serial, number);
+            round.actions.push(Action::Request { ticket, message });
         }
     }
 
@@ -92,7 +117,11 @@ impl Requests {
         let number = self.running.remove(&ticket.serial)?;
         let tries = self.tries.get_mut(&number)?;
         let mut answer = attempt.answer();
+        if !matches!(attempt, Attempt::Malformed(_)) {
+            self.is_silent = !matches!(attempt, Attempt::Response { .. });
+        }
         if answer.outcome != MessageOutcome::Unknown {
+            self.failing_since = None;
             return Some((
                 number,
                 if tries.may_have_arrived {
@@ -102,7 +131,9 @@ impl Requests {
                 },
             ));
         }
-        if tries.is_last {
+        tries.failures = tries.failures.saturating_add(1);
+        let outage = now.since(*self.failing_since.get_or_insert(now));
+        if tries.is_old && (tries.failures >= EXPIRY_FAILURES || outage >= EXPIRY_OUTAGE) {
             answer
                 .reason
                 .insert_str(0, "no try has succeeded in three days: ");
@@ -118,12 +149,18 @@ impl Requests {
             Attempt::NotSent(_) | Attempt::Malformed(_) => (false, None),
         };
         tries.may_have_arrived |= may_have_arrived;
-        tries.failures = tries.failures.saturating_add(1);
         let delay = backoff(tries.failures, RETRY_DELAYS);
         // Those that have failed together do not all come again at once.
         let delay = delay - delay / 64 * (number % 16) as u32;
         tries.retry_at = Some(now + delay.max(asked.unwrap_or_default()).min(MAX_RETRY_DELAY));
-        self.error = Some(answer.reason);
+        let failing = self.tries.values().filter(|it| it.failures > 0).count();
+        self.error = Some(match failing < HOOK_WINDOW {
+            true => answer.reason,
+            false => format!(
+                "{}; the oldest {HOOK_WINDOW} messages all fail, so no later one is tried",
+                answer.reason
+            ),
+        });
         None
     }
 }

@@ -216,11 +216,14 @@ fn shown_to(caller: &Caller, mut links: FsmLinks) -> Json<FsmLinks> {
     let may_deploy = caller.may_deploy(&links.fsm);
     let is_hidden = |fsm: &str| !caller.access.allows(Role::Read, &Scope::Fsm(fsm.into()));
     for link in &mut links.outgoing {
-        if link.to.take_if(|it| is_hidden(it)).is_some() {
-            link.last_reason.take_if(|_| !may_deploy);
-            if let Some(error) = &mut link.last_error {
-                *error = "the last try has failed; whoever may read the receiver sees why".into();
-            }
+        if link.to.take_if(|it| is_hidden(it)).is_some()
+            && let Some(error) = &mut link.last_error
+        {
+            *error = "the last try has failed; whoever may read the receiver sees why".into();
+        }
+        // A queue without a route, as in a copy, has the words of a receiver that it does not name.
+        if !may_deploy && !link.hook && link.to.is_none() {
+            link.last_reason = None;
         }
     }
     for link in &mut links.incoming {

@@ -229,7 +229,9 @@ impl Carrier {
         if directory.link(group, link).map(|it| &it.route) != routes.outgoing.get(link) {
             return Err(route_changed());
         }
-        Ok(self.hooks.request(&directory, group, link, message).await)
+        let latest = || self.known.directory();
+        let tried = self.hooks.request(&directory, group, link, message, latest);
+        Ok(tried.await)
     }
 }
 

@@ -19,6 +19,8 @@ pub(crate) struct Ends {
     pub(crate) incoming: Vec<ReceivingEnd>,
     /// How many are pending, and how many of those are dormant.
     pub(crate) answers: BTreeMap<String, (u64, u64)>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) answer_bytes: BTreeMap<String, u64>,
     pub(crate) last_errors: BTreeMap<String, String>,
     /// That of the queue which the request has named.
     pub(crate) window: Option<Span>,
@@ -70,6 +72,10 @@ impl Ends {
                 .map(|(link, it)| (link.clone(), SendingEnd::of(it, time)))
                 .collect(),
             incoming: incoming.collect(),
+            answer_bytes: answers
+                .clone()
+                .map(|(link, it)| (link.clone(), it.bytes))
+                .collect(),
             answers: answers
                 .map(|(link, it)| (link.clone(), (it.count, it.dormant)))
                 .collect(),

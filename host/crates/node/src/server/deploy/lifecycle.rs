@@ -288,7 +288,7 @@ impl Lifecycle {
         // The request names no group, so this node must not take an earlier fsm of the name for the one that goes.
         self.router.catch_up(deadline).await?;
         let group = self.router.group_of(&name, deadline).await?;
-        self.links.check_no_backlog(&name, group, deadline).await?;
+        self.links.close_all(&name, group, deadline).await?;
         let remove = request::RemoveFsm { name: name.clone() };
         let here = |it| self.remove_here(it, deadline);
         let done = self.router.change(remove, deadline, here).await?;

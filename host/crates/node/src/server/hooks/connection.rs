@@ -24,6 +24,7 @@ use tokio_rustls::TlsConnector;
 
 use super::error::TryError;
 use super::network::{Network, Stream};
+use crate::server::storage::fill_random;
 
 /// For TCP to one address, and as long again for TLS.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,7 +57,7 @@ impl Connector {
         Self { network, tls }
     }
 
-    /// To the first of these addresses that answers.
+    /// To one of these addresses. Each try begins anywhere among them, so that a broken one does not get them all.
     pub(super) async fn connect(
         &self,
         url: &HookUrl,
@@ -85,7 +86,11 @@ impl Connector {
         addresses: &[SocketAddr],
     ) -> Result<(SocketAddr, Box<dyn Stream>), TryError> {
         let (mut dials, mut first_error) = ([0; 2], None);
-        for &address in addresses {
+        // A counter could fall in step with the tries of other hooks.
+        let mut random = [0];
+        let start = fill_random(&mut random).map_or(0, |()| usize::from(random[0]));
+        let (before, rest) = addresses.split_at(start % addresses.len().max(1));
+        for address in [rest, before].concat() {
             let of_family = &mut dials[usize::from(address.is_ipv6())];
             *of_family += 1;
             if *of_family > MAX_DIALS {

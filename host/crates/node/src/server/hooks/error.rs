@@ -40,10 +40,12 @@ pub(super) enum TryError {
     Connect(SocketAddr, io::Error),
     #[error("{0:?} has no certificates: install ca-certificates on the node, or set SSL_CERT_FILE")]
     NoRoots(PathBuf),
-    #[error("the server needs TLS 1.3 and a certificate that the node trusts: {0}")]
+    #[error("the server needs TLS 1.2 or 1.3 and a certificate that the node trusts: {0}")]
     Tls(io::Error),
     #[error("the URL makes no valid request: link the hook with another")]
     BadUrl,
+    #[error("the link or the list of hosts was changed while the request waited")]
+    Changed,
     #[error("the server has closed the connection before the request")]
     Closed,
     #[error("no complete response: {0}")]
@@ -70,6 +72,7 @@ impl TryError {
             | Self::NoRoots(_)
             | Self::Tls(_)
             | Self::BadUrl
+            | Self::Changed
             | Self::Closed => Attempt::NotSent(reason),
         }
     }

@@ -119,9 +119,11 @@ impl Rig {
     }
 
     async fn send_as(&self, tenant: &str, hosts: &str, url: &str) -> Attempt {
-        let (directory, message) = (directory(tenant, hosts, url), message(CALL));
+        let (directory, message) = (Arc::new(directory(tenant, hosts, url)), message(CALL));
         self.hooks
-            .request(&directory, SENDER, "pay", &message)
+            .request(&directory, SENDER, "pay", &message, || {
+                Arc::clone(&directory)
+            })
             .await
     }
 
@@ -216,10 +218,12 @@ fn both_secrets_sign_until_the_old_one_ends() {
 
 #[tokio::test]
 async fn a_guest_writes_nothing_but_type_and_data() {
-    let (rig, directory) = (Rig::new(), directory("shop", "pay.test", URL));
+    let (rig, directory) = (Rig::new(), Arc::new(directory("shop", "pay.test", URL)));
     let send = async |call: &[u8]| {
         rig.hooks
-            .request(&directory, SENDER, "pay", &message(call))
+            .request(&directory, SENDER, "pay", &message(call), || {
+                Arc::clone(&directory)
+            })
             .await
     };
     for call in [
@@ -413,5 +417,30 @@ async fn silent_name_servers_take_only_their_share() {
             .await;
         assert_eq!(rig.send_as(neighbour, "pay.test", URL).await, ok());
         assert_eq!(rig.world().lookups, share + 1);
+    }
+}
+
+#[tokio::test]
+async fn a_request_stays_if_its_link_or_the_list_has_changed_while_it_waited() {
+    let (rig, message) = (Rig::new(), message(CALL));
+    let [first, mut relinked, delisted] =
+        ["pay.test", "pay.test", ""].map(|it| directory("shop", it, URL));
+    relinked.apply(10, 0, link(URL, "A")).unwrap();
+    for latest in [relinked, delisted] {
+        let tried = rig
+            .hooks
+            .request(&first, SENDER, "pay", &message, || Arc::new(latest));
+        not_sent(tried.await, "was changed");
+    }
+    assert!(rig.world().requests.is_empty());
+}
+
+#[tokio::test]
+async fn some_try_reaches_the_last_address() {
+    let (rig, dead) = (Rig::new(), "11.0.0.2 11.0.0.3");
+    rig.world().unreachable = ips(dead);
+    rig.name("pay.test", &format!("{dead} 11.0.0.1"));
+    while rig.send("pay.test", URL).await != ok() {
+        assert!(rig.world().dialled.len() < 200);
     }
 }

@@ -19,6 +19,12 @@ pub(super) enum LinkError {
     #[error("cannot lead to {host}, which is not listed for the hooks of its tenant")]
     UnlistedHost { host: String },
     #[error(
+        "cannot use plain HTTP: no address with port {port} is listed for the hooks of its tenant"
+    )]
+    PlainHttp { port: u16 },
+    #[error("cannot shrink to {bytes} bytes: its backlog and answers take {used}")]
+    TooSmall { bytes: u64, used: u64 },
+    #[error(
         "cannot be made: {fsm} has {most} links in that direction, the most it may, with those that are held or have answers"
     )]
     TooMany { fsm: String, most: usize },
@@ -32,6 +38,12 @@ pub(super) enum LinkError {
     NoReceiver,
     #[error("has a backlog of {}, so nothing is removed", messages(*.0))]
     Backlog(u64),
+    #[error("has just got a message or was changed, so it is not removed")]
+    InUse,
+    #[error("is not removed, but may be closed: {0}")]
+    MayBeClosed(String),
+    #[error("is closed, but its removal is not recorded: {0}")]
+    HalfRemoved(String),
     #[error("may have a backlog, so nothing is removed: {0}")]
     UnknownBacklog(String),
     #[error(
@@ -51,9 +63,11 @@ impl LinkError {
             .with_hint(self.hint(name));
         match self {
             Self::NoMethods { .. } => error.with_exact_code(exact_code::NO_METHODS),
-            Self::HeldAgain | Self::NotOpen(_) | Self::NotClosed(_) => {
-                error.with_outcome(Outcome::Unknown)
-            }
+            Self::HeldAgain
+            | Self::MayBeClosed(_)
+            | Self::NotOpen(_)
+            | Self::NotClosed(_)
+            | Self::HalfRemoved(_) => error.with_outcome(Outcome::Unknown),
             _ => error,
         }
     }
@@ -62,13 +76,17 @@ impl LinkError {
         match self {
             Self::Missing => Code::NotFound,
             Self::NoHook | Self::NoReceiver | Self::NoMethods { .. } => Code::BadRequest,
-            Self::UnlistedHost { .. } => Code::Forbidden,
+            Self::UnlistedHost { .. } | Self::PlainHttp { .. } => Code::Forbidden,
             Self::UnknownBacklog(_) => Code::Unavailable,
-            Self::NotOpen(_) | Self::NotClosed(_) => Code::OutcomeUnknown,
+            Self::NotOpen(_) | Self::NotClosed(_) | Self::HalfRemoved(_) | Self::MayBeClosed(_) => {
+                Code::OutcomeUnknown
+            }
             Self::TooMany { .. }
             | Self::OtherKind { .. }
             | Self::Inexact(_)
             | Self::Backlog(_)
+            | Self::InUse
+            | Self::TooSmall { .. }
             | Self::HeldAgain => Code::Conflict,
         }
     }
@@ -82,14 +100,19 @@ impl LinkError {
             Self::UnlistedHost { host } => {
                 format!("the cluster's admin lists it with `coracle tenant hooks {} --allow {host}`", tenant_of(name.fsm))
             }
+            Self::PlainHttp { port } => {
+                format!("use https, or have the cluster's admin run `coracle tenant hooks {} --allow IP:{port}`", tenant_of(name.fsm))
+            }
+            Self::TooSmall { .. } => "wait until it has drained, or give a larger --queue-bytes".into(),
             Self::TooMany { fsm, .. } => format!("see `coracle fsm links {fsm}`, and unlink one or drop its answers"),
             Self::OtherKind { .. } => "link it to the kind that it had, or add --give-up to answer them `unknown`".into(),
             Self::Inexact(_) => "add --resend to send its backlog all the same, or --give-up to answer that `unknown`".into(),
-            Self::Backlog(_) | Self::UnknownBacklog(_) => {
+            Self::Backlog(_) | Self::InUse | Self::UnknownBacklog(_) => {
                 format!("wait until it is empty, or have it answered `unknown` with `coracle fsm unlink {name} --give-up`")
             }
+            Self::MayBeClosed(_) => format!("try again, or use `coracle fsm unlink {name} --give-up`"),
             Self::HeldAgain => format!("`coracle fsm link {name}` says what may be lost or doubled"),
-            Self::NotClosed(_) => format!("unlink it again if `coracle fsm links {}` goes on showing it", name.fsm),
+            Self::NotClosed(_) | Self::HalfRemoved(_) => format!("unlink it again if `coracle fsm links {}` goes on showing it", name.fsm),
         }
     }
 }

@@ -4,12 +4,13 @@ use std::str::FromStr;
 
 use coracle_client::{Code, FsmLinks, SetLink};
 use coracle_driver::directory::{
-    DirectoryCommand, HookError, HookUrl, LinkRefusal, LinkStep, LinkTarget, NewLink, Refusal,
-    tenant_of,
+    DirectoryCommand, HookError, HookHost, HookHosts, HookUrl, LinkRefusal, LinkStep, LinkTarget,
+    NewLink, Refusal, tenant_of,
 };
 use coracle_driver::features::Feature;
 use coracle_driver::links::{
-    LinkState, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, Receiver, Resumption, Route,
+    DEFAULT_QUEUE_BYTES, LinkState, MAX_INCOMING_LINKS, MAX_OUTGOING_LINKS, Receiver, Resumption,
+    Route,
 };
 use coracle_proto::{GroupId, Index};
 use tokio::time::Instant;
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 use super::Links;
 use super::error::LinkError;
 use super::name::LinkName;
+use super::reader::soon;
 use super::risk::Risk;
 use crate::api::{ApiError, Caller};
 use crate::server::couriers::ends::Ends;
@@ -25,7 +27,7 @@ use crate::server::rpc::request::LinkEnds;
 use crate::server::rpc::{Failure, Why};
 
 impl Links {
-    /// Succeeds only once the link is open. Unless it was forced, nothing is lost or doubled then.
+    /// Succeeds only once the link is open, or resized for a receiver that is away. Unless it was forced, nothing is lost or doubled.
     pub(crate) async fn link(
         &self,
         caller: &Caller,
@@ -66,10 +68,12 @@ impl Links {
             }
             check_room(name, &own, to.as_deref().zip(other.as_ref())).map_err(|it| it.of(name))?;
         }
+        check_size(&new, route, &own).map_err(|it| it.of(name))?;
         new.is_open =
             check_resumption(name, &new, &own, other.as_ref()).map_err(|it| it.of(name))?;
         new.seen = own.index;
-        self.open(name, new, deadline).await?;
+        let needs_receiver = other.is_some() || !is_resize(&new, &own);
+        self.open(name, new, needs_receiver, deadline).await?;
         Ok(self.reader.show(name.fsm, sender, deadline).await.0)
     }
 
@@ -119,12 +123,8 @@ impl Links {
         let secret = parse(wanted.secret.as_deref())?;
         let directory = self.known.directory();
         let hosts = directory.hook_hosts(tenant_of(name.fsm));
-        if let Some(url) = url
-            .as_ref()
-            .filter(|url| !hosts.iter().any(|it| it.covers(url)))
-        {
-            let host = format!("{}:{}", url.host(), url.port());
-            return Err(LinkError::UnlistedHost { host }.of(name));
+        if let Some(url) = &url {
+            check_listed(url, hosts).map_err(|it| it.of(name))?;
         }
         Ok(LinkTarget::Hook {
             url,
@@ -165,17 +165,15 @@ impl Links {
                 if new.resumption == Resumption::Exact || new.expected == Some(0) =>
             {
                 let compare = own.window.take().map(|it| (name.sender(), it));
-                Some(
-                    self.reader
-                        .ask(
-                            LinkEnds {
-                                compare,
-                                ..LinkEnds::of(receiver)
-                            },
-                            deadline,
-                        )
-                        .await?,
-                )
+                let request = LinkEnds {
+                    compare,
+                    ..LinkEnds::of(receiver)
+                };
+                match is_resize(new, &own) {
+                    // A queue needs more room just when its receiver is away.
+                    true => self.reader.ask(request, soon(deadline)).await.ok(),
+                    false => Some(self.reader.ask(request, deadline).await?),
+                }
             }
             _ => None,
         };
@@ -187,6 +185,7 @@ impl Links {
         &self,
         name: LinkName<'_>,
         new: NewLink,
+        needs_receiver: bool,
         deadline: Instant,
     ) -> Result<(), ApiError> {
         let (sender, seen) = (new.sender, new.seen);
@@ -197,7 +196,11 @@ impl Links {
             .try_into()
             .map_err(|_| Failure::from(Why::Nonsense))?;
         let generation = u64::from_le_bytes(generation);
-        let opened = |ends: &Ends| has_opened(ends, name.link, generation, seen);
+        let opened = |ends: &Ends| {
+            let queue = ends.outgoing.get(name.link);
+            let is_enough = !needs_receiver && queue.is_some_and(|it| it.generation >= generation);
+            has_opened(ends, name.link, generation, seen).or(is_enough.then_some(true))
+        };
         let ends = self
             .wait_for(name, sender, |it| opened(it).is_some(), deadline)
             .await;
@@ -219,6 +222,47 @@ fn parse<T: FromStr<Err = HookError>>(text: Option<&str>) -> Result<Option<T>, A
 
 fn refusal(refusal: LinkRefusal) -> ApiError {
     Failure::from(Why::Directory(Refusal::Link(refusal))).into()
+}
+
+/// Refuses a URL that no try could reach.
+fn check_listed(url: &HookUrl, hosts: &HookHosts) -> Result<(), LinkError> {
+    let port = url.port();
+    if !hosts.iter().any(|it| it.covers(url)) {
+        let host = format!("{}:{port}", url.host());
+        return Err(LinkError::UnlistedHost { host });
+    }
+    let mut addresses = hosts.iter().filter_map(HookHost::address);
+    let may_be_plain =
+        addresses.any(|it| it.port() == port && url.ip().is_none_or(|ip| ip == it.ip()));
+    match url.is_https() || may_be_plain {
+        true => Ok(()),
+        false => Err(LinkError::PlainHttp { port }),
+    }
+}
+
+/// Whether it only gives another size to a queue that follows its route and is not held.
+fn is_resize(new: &NewLink, own: &Ends) -> bool {
+    new.resumption == Resumption::Exact
+        && own.outgoing.get(&new.link).is_some_and(|queue| {
+            !queue.is_held()
+                && new.expected == Some(queue.generation)
+                && new.queue_bytes.is_some_and(|it| it != queue.queue_bytes)
+        })
+}
+
+/// The quota counts the sizes of queues, so none may shrink below what it holds.
+fn check_size(new: &NewLink, route: Option<Route>, own: &Ends) -> Result<(), LinkError> {
+    let Some(queue) = own.outgoing.get(&new.link) else {
+        return Ok(());
+    };
+    let had = route.map(|it| it.queue_bytes);
+    let bytes = new.queue_bytes.or(had).unwrap_or(DEFAULT_QUEUE_BYTES);
+    let answers = own.answer_bytes.get(&new.link).copied().unwrap_or(0);
+    let used = queue.bytes.saturating_add(answers);
+    match bytes < used.min(had.unwrap_or(queue.queue_bytes)) {
+        true => Err(LinkError::TooSmall { bytes, used }),
+        false => Ok(()),
+    }
 }
 
 /// The directory counts only routes. Ends that a restore has left, and the answers of closed links, take memory too.
@@ -266,7 +310,7 @@ fn check_resumption(
     }
     let end = other.and_then(|it| it.incoming(&name.sender()));
     let is_taken =
-        is_hook || end.is_some_and(|it| !it.is_held && it.generation >= queue.generation);
+        other.is_none() || end.is_some_and(|it| !it.is_held && it.generation >= queue.generation);
     match queue.state {
         // Messages flow, so the two looks are no cut.
         LinkState::Open if is_taken => Ok(new.expected == Some(queue.generation)),
@@ -356,5 +400,29 @@ mod tests {
             .extend((2..MAX_OUTGOING_LINKS).map(|it| (it.to_string(), (1, 1))));
         assert!(check_room(LinkName::new("bank", "new"), &own, None).is_err());
         assert!(check_room(NAME, &own, None).is_ok());
+    }
+
+    #[test]
+    fn a_queue_does_not_shrink_below_its_backlog_and_answers() {
+        for (answers, bytes, fits) in [(100, 1000, true), (100, 999, false), (500, 1024, true)] {
+            let mut own = ends();
+            own.answer_bytes.insert(NAME.link.into(), answers);
+            let mut new = NewLink::new(GroupId(1), NAME.link, LinkTarget::Fsm(GroupId(2)));
+            new.queue_bytes = Some(bytes);
+            assert_eq!(check_size(&new, None, &own).is_ok(), fits, "{bytes}");
+        }
+    }
+
+    #[test]
+    fn plain_http_needs_a_listed_address_with_its_port() {
+        for (url, address, is_listed) in [
+            ("https://a.test:81", "192.0.2.1:82", true),
+            ("http://a.test:81", "192.0.2.1:82", false),
+            ("http://a.test:81", "192.0.2.1:81", true),
+        ] {
+            let hosts = HookHosts::from(["a.test:81", address].map(|it| it.parse().unwrap()));
+            let checked = check_listed(&url.parse().unwrap(), &hosts);
+            assert_eq!(checked.is_ok(), is_listed, "{url} {address}");
+        }
     }
 }

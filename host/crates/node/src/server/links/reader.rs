@@ -1,4 +1,4 @@
-//! Reads links from the leaders of their ends.
+//! Reads links from the leaders of their ends, and closes those that are empty.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coracle_client::{Code, FsmLinks, LinkState};
 use coracle_driver::features::Feature;
-use coracle_driver::links::HoldReason;
+use coracle_driver::links::{HoldReason, LinkEntry};
 use coracle_proto::{GroupId, ReadMode};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tokio::time::Instant;
@@ -35,7 +35,7 @@ pub(super) fn soon(deadline: Instant) -> Instant {
     halfway(deadline).min(Instant::now() + LOOK_TIMEOUT)
 }
 
-/// Shows links, and changes none.
+/// Shows links, and changes no route.
 #[derive(Debug)]
 pub(crate) struct LinkReader {
     known: Arc<Known>,
@@ -92,8 +92,27 @@ impl LinkReader {
         (all, failure)
     }
 
-    /// Refuses the removal of an fsm while messages wait to leave it or to reach it.
-    pub(crate) async fn check_no_backlog(
+    /// Has the sender's log decide that a link is empty, because a command may send right behind any look.
+    pub(super) async fn close_if_empty(
+        &self,
+        name: LinkName<'_>,
+        sender: GroupId,
+        generation: u64,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let link = name.link.to_owned();
+        let entry = LinkEntry::CloseIfEmpty { link, generation };
+        match self.couriers.propose(sender, entry, deadline).await {
+            Ok(_) => Ok(()),
+            Err(failure) if matches!(failure.why, Why::Refused { .. }) => {
+                Err(LinkError::InUse.of(name))
+            }
+            Err(failure) => Err(LinkError::MayBeClosed(error_at("sender", &failure)).of(name)),
+        }
+    }
+
+    /// Closes the links between an fsm that is to be removed and others. Their routes go with the fsm.
+    pub(crate) async fn close_all(
         &self,
         fsm: &str,
         group: GroupId,
@@ -103,6 +122,39 @@ impl LinkReader {
         if directory.fsm(fsm).is_none_or(|it| it.retiring) {
             return Ok(());
         }
+        // First, so that a refusal seldom leaves some of them closed.
+        self.check_no_backlog(fsm, group, deadline).await?;
+        let incoming = BTreeSet::from_iter(directory.links_to(group));
+        let outgoing =
+            BTreeSet::from_iter(directory.links_of(group).map(|it| (group, it.0.as_str())));
+        // A link to itself is in both.
+        let links = Vec::from_iter(&incoming ^ &outgoing);
+        for (closed, (sender, link)) in links.into_iter().enumerate() {
+            let (Some((from, _)), Some(wanted)) =
+                (directory.fsm_of(sender), directory.link(sender, link))
+            else {
+                continue;
+            };
+            let (name, generation) = (LinkName::new(from, link), wanted.route.generation);
+            let closing = self.close_if_empty(name, sender, generation, deadline);
+            closing.await.map_err(|it| match closed {
+                0 => it,
+                _ => it.with_hint(format!(
+                    "other links of {fsm} are closed by now: remove it again, or link them again"
+                )),
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Refuses the removal of an fsm while messages wait to leave it or to reach it.
+    async fn check_no_backlog(
+        &self,
+        fsm: &str,
+        group: GroupId,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let directory = self.known.directory();
         let own = self.ends(group, soon(deadline)).await;
         // An fsm that is beyond repair can go once its routes have.
         let routed = directory.links_of(group).map(|(link, _)| link);

@@ -637,7 +637,7 @@ fn how(class: FailureClass) -> &'static str {
         }
         FailureClass::Stack => "it recursed too deep",
         FailureClass::BadResult => {
-            "its result was malformed or too large (`reply_bytes`, `batch_reply_bytes`)"
+            "its result was malformed or too large (`reply_bytes`, `batch_reply_bytes`), or it sent on a link that is missing or too small (`coracle fsm link`, `--queue-bytes`)"
         }
     }
 }

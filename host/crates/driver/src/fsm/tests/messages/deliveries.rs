@@ -207,16 +207,36 @@ fn a_late_entry_does_not_open_a_link_that_was_closed() {
             link: LINK.into(),
             generation,
         });
-        assert_eq!(
-            pair.carry().len(),
-            1,
-            "a courier whose directory is behind tries only slowly"
-        );
+        assert!(pair.carry().is_empty());
+        pair.from.open(pair.routes.outgoing[LINK]);
         assert!(!pair.from.worker.published().has_links());
         pair.relink(Resumption::Exact);
         pair.pay(&[PAY]);
         assert_eq!(pair.paid(), (1, 1));
     }
+}
+
+#[test]
+fn a_removal_spares_a_backlog_and_linking_mends_one_that_was_cut_short() {
+    let close = |generation| LinkEntry::CloseIfEmpty {
+        link: LINK.into(),
+        generation,
+    };
+    let (mut pair, refused) = (Pair::new(), Outcome::Refused(Vec::new()));
+    pair.from.call(&[PAY]);
+    assert_eq!(outcome(pair.from.host(Body::Link(close(1)))), refused);
+    pair.carry();
+    // The sender has yet to follow this route.
+    pair.reroute(Resumption::Exact);
+    for _ in 0..2 {
+        pair.from.change(close(2));
+        assert!(pair.carry().is_empty());
+        assert!(pair.courier.last_error(LINK).unwrap().contains("unlink"));
+    }
+    pair.relink(Resumption::Exact);
+    assert_eq!(outcome(pair.from.host(Body::Link(close(2)))), refused);
+    pair.pay(&[PAY]);
+    assert_eq!(pair.paid(), (2, 2));
 }
 
 #[test]

@@ -108,19 +108,58 @@ fn a_server_may_ask_for_a_longer_delay_within_the_limit() {
 }
 
 #[test]
-fn an_old_message_gets_one_more_try_and_is_then_unknown() {
+fn an_old_message_gets_twelve_tries_and_is_then_unknown() {
     for (last, outcome) in [
         (Attempt::NotSent("no route".into()), "unknown"),
         (status(200), "ok"),
     ] {
         let mut pair = hook(1);
-        pair.wait(HOOK_EXPIRY.as_secs() - 1);
-        pair.respond(&status(503));
-        pair.wait(2);
+        pair.wait(HOOK_EXPIRY.as_secs() + 1);
+        for _ in 1..12 {
+            assert_eq!(pair.respond(&status(503)).len(), 1);
+            pair.wait_for_retry();
+        }
         assert_eq!(pair.respond(&last).len(), 1);
         pair.carry();
         assert_eq!(pair.from.counts([outcome]), [1]);
     }
+}
+
+#[test]
+fn in_a_long_outage_an_old_message_gets_one_try_until_one_succeeds() {
+    let mut pair = Pair::of(Receiver::Hook { is_ordered: true }, DEFAULT_QUEUE_BYTES);
+    pair.from.call(&[PAY; 4]);
+    for seconds in [HOOK_EXPIRY.as_secs() - 1, 2] {
+        pair.respond(&status(503));
+        pair.wait(seconds);
+    }
+    for code in [503, 503, 200, 503] {
+        assert_eq!(pair.respond(&status(code)).len(), 1);
+    }
+    pair.carry();
+    assert_eq!(pair.from.counts(["unknown", "ok"]), [2, 1]);
+}
+
+#[test]
+fn a_silent_server_gets_two_requests_at_a_time_and_the_messages_take_turns() {
+    for silence in [
+        Attempt::Lost("slow".into()),
+        Attempt::NotSent("busy".into()),
+    ] {
+        let mut pair = hook(40);
+        let failed = pair.respond(&silence);
+        pair.wait(10);
+        let next = pair.respond(&status(503));
+        assert!(next.len() == 2 && next.iter().all(|it| !failed.contains(it)));
+        assert_eq!(pair.requests().len(), HOOK_CONCURRENCY);
+    }
+}
+
+#[test]
+fn the_last_error_says_when_failing_messages_stop_the_rest() {
+    let mut pair = hook(HOOK_WINDOW);
+    while !pair.respond(&status(500)).is_empty() {}
+    assert!(pair.courier.last_error(LINK).unwrap().contains("no later"));
 }
 
 #[test]

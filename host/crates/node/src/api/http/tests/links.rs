@@ -19,8 +19,11 @@ impl FakeLinks {
         (outgoing.to, incoming.from) = (Some("vault".into()), Some("till".into()));
         outgoing.last_error = Some("vault has no leader".into());
         outgoing.last_reason = Some("overdrawn".into());
+        let mut unrouted = OutgoingLink::default();
+        unrouted.last_reason.clone_from(&outgoing.last_reason);
         let mut links = FsmLinks::default();
-        (links.fsm, links.outgoing, links.incoming) = (fsm, vec![outgoing], vec![incoming]);
+        (links.fsm, links.outgoing, links.incoming) =
+            (fsm, vec![outgoing, unrouted], vec![incoming]);
         Box::pin(std::future::ready(Ok(links)))
     }
 
