@@ -31,6 +31,12 @@ const MIN_WASTEFUL_FLUSHES: u64 = 8;
 /// The files of a merge have the size of so many flushes.
 const FILE_FLUSHES: u64 = 2;
 
+/// A large tree is merged into about so many files. Each merge of the library takes time by the square of their number.
+const MERGED_FILES: u64 = 512;
+
+/// For that reason, flushes that do not overlap wait until they are one in so many files. They slow no read.
+const APPENDED_SHARE: usize = 64;
+
 /// What a deleted row takes in a file, about.
 const DELETION_BYTES: u64 = 64;
 
@@ -237,7 +243,8 @@ impl Folder {
 
     /// Older trees read their own files, so the library need keep no old row for them.
     fn compact(&self, live: &Live) -> lsm_tree::Result<()> {
-        let file_bytes = FILE_FLUSHES * self.shared.options.flush_bytes;
+        let smallest = FILE_FLUSHES * self.shared.options.flush_bytes;
+        let file_bytes = smallest.max(live.bytes / MERGED_FILES);
         if self.is_wasteful(live)
             && self.may_merge_all.swap(false, Ordering::Relaxed)
             && (self.shared.options.room)(live.bytes).is_ok()
@@ -252,6 +259,10 @@ impl Folder {
     /// Does the merge that the library chooses. It does none at all if it finds none for its fullest level, however many
     /// flushes wait. Then all files are merged.
     fn compact_level(&self, file_bytes: u64) -> lsm_tree::Result<()> {
+        let flushed = self.lsm.level_table_count(0).unwrap_or(0);
+        if self.lsm.l0_run_count() == 1 && flushed < self.lsm.table_count() / APPENDED_SHARE {
+            return Ok(());
+        }
         let before = self.lsm.current_version().id();
         let strategy = Leveled::default().with_table_target_size(file_bytes);
         self.lsm.compact(Arc::new(strategy), SeqNo::MAX)?;
