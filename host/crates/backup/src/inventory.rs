@@ -60,6 +60,9 @@ pub struct Inventory {
     /// Those with an end in its scope.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<LinkRecord>,
+    /// By fsm, a number that grows with each new link from or to an fsm. It shows links that have come and gone.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub last_joined: BTreeMap<String, u64>,
 }
 
 /// A link. Its messages are in the states of its two ends.

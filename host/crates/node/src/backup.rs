@@ -8,6 +8,7 @@ pub mod layout;
 pub mod links;
 pub(crate) mod pieces;
 pub mod saved;
+mod sets;
 pub mod take;
 pub mod verify;
 pub(crate) mod whole;

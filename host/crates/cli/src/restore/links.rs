@@ -1,6 +1,7 @@
 //! Links after a restore: those of a whole cut go on, and the user hears of all that stay held.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use coracle_backup::LinkRecord;
 use coracle_client::{Client, FsmLinks, LinkState, SetLink};
@@ -10,12 +11,18 @@ use coracle_node::backup::links::linked_sets;
 use coracle_node::backup::saved::Saved;
 use tokio::runtime::Handle;
 
+use crate::failure::Exit;
 use crate::{Failure, console};
+
+/// Looks at an fsm whose leader does not answer.
+const MAX_LOOKS: u32 = 5;
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) const ADVICE: &str = "\
 An fsm that has gone back has lost what it received since, and may send again what has arrived already.
 `coracle fsm link` lets a link go on if nothing is lost or doubled, and otherwise says what would be.
-Then choose `--resend`, which may apply the backlog twice, or `--give-up`, which answers it `unknown`.";
+Then choose `--resend`, which may apply the backlog twice, or `--give-up`, which answers it `unknown`.
+Where `coracle fsm links` shows no receiver, as for a copy, name it with `--to`.";
 
 /// The links that wait to be made again, in the cuts that are restored whole. `fsms`: those that are in the cluster.
 ///
@@ -33,7 +40,7 @@ pub(super) async fn waiting<'a>(
         }
         let mut shown = BTreeMap::new();
         for fsm in &set {
-            shown.insert(fsm.as_str(), client.links(fsm).await?);
+            shown.insert(fsm.as_str(), known_links(client, fsm).await?);
         }
         let its = open
             .clone()
@@ -48,6 +55,34 @@ pub(super) async fn waiting<'a>(
         );
     }
     Ok(waiting)
+}
+
+/// The links of an fsm as its leader has them.
+async fn known_links(client: &Client, fsm: &str) -> Result<FsmLinks, Failure> {
+    for _ in 0..MAX_LOOKS {
+        let links = client.links(fsm).await?;
+        if is_known(&links) {
+            return Ok(links);
+        }
+        tokio::time::sleep(LOOK_PAUSE).await;
+    }
+    let words = format!("the links of {fsm} stay held, because a leader does not answer");
+    Err(Failure::new(Exit::Unavailable, words).hint(&format!(
+        "see `coracle fsm links {fsm}` and `coracle health`"
+    )))
+}
+
+fn is_known(links: &FsmLinks) -> bool {
+    let has_silent_sender = links.outgoing.iter().any(|it| {
+        // So its link is shown if the receiver holds it.
+        let is_hearsay = it.hold_reason.as_deref() == Some("rejected") && it.last_error.is_some();
+        it.state == LinkState::Unknown || is_hearsay
+    });
+    !has_silent_sender
+        && links
+            .incoming
+            .iter()
+            .all(|it| it.state != LinkState::Unknown)
 }
 
 /// Whether both ends are as a restore leaves them, or else go on already. None if only one was restored.
@@ -101,14 +136,14 @@ pub(super) fn warn(held: &[String]) {
 /// A line for each held link of an fsm.
 pub(super) async fn held(client: &Client, fsm: &str) -> Vec<String> {
     let links = match client.links(fsm).await.map_err(Failure::from) {
-        Ok(links) => links,
-        Err(failure) if failure.is_outage() => {
+        Ok(links) if is_known(&links) => links,
+        // A node of an earlier release has none.
+        Err(failure) if !failure.is_outage() => return Vec::new(),
+        _ => {
             return vec![format!(
                 "if {fsm} has links, they may be held: see `coracle fsm links {fsm}`"
             )];
         }
-        // A node of an earlier release has none.
-        Err(_) => return Vec::new(),
     };
     let outgoing = links
         .outgoing
@@ -173,4 +208,27 @@ fn held_end(from: &str, link: &str, to: &str) -> String {
     format!(
         "link {link} from {from} is held at {to}: see `coracle fsm link {from} {link} --to {to}`, or `coracle fsm unlink {to} {link} --from {from}`"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_client::OutgoingLink;
+
+    use super::*;
+
+    #[test]
+    fn a_listing_without_the_senders_word_is_not_judged() {
+        for (state, reason, error, expected) in [
+            (LinkState::Held, "restored", None, true),
+            (LinkState::Held, "rejected", None, true),
+            (LinkState::Held, "rejected", Some("no leader"), false),
+            (LinkState::Unknown, "restored", Some("no leader"), false),
+        ] {
+            let (mut all, mut link) = (FsmLinks::default(), OutgoingLink::default());
+            (link.state, link.hold_reason) = (state, Some(reason.into()));
+            link.last_error = error.map(str::to_owned);
+            all.outgoing.push(link);
+            assert_eq!(is_known(&all), expected);
+        }
+    }
 }

@@ -35,6 +35,8 @@ pub(super) struct LinkTable {
     pub(super) generation: u64,
     /// By tenant.
     pub(super) hosts: Pages<String, HookHosts>,
+    /// The generation with which each fsm was last joined to another. It outlasts that link.
+    pub(super) joined: Pages<GroupId, u64>,
     ends: Pages<GroupId, Ends>,
     /// By tenant, so that a quota is checked without a look at all links.
     queue_bytes: Pages<String, u64>,
@@ -46,6 +48,7 @@ struct Stored {
     generation: u64,
     links: Vec<(GroupId, String, Link)>,
     hosts: Vec<(String, HookHosts)>,
+    joined: Vec<(GroupId, u64)>,
 }
 
 impl LinkTable {
@@ -89,6 +92,7 @@ impl LinkTable {
 
     /// Removes the links from an fsm, and those to it.
     pub(super) fn remove_fsm(&mut self, group: GroupId) {
+        self.joined.remove(&group);
         let Ends { outgoing, incoming } = self.ends(group).cloned().unwrap_or_default();
         for (sender, name) in outgoing.into_keys().map(|it| (group, it)).chain(incoming) {
             self.remove(sender, &name);
@@ -123,6 +127,7 @@ impl LinkTable {
             generation: self.generation,
             links: links.collect(),
             hosts: self.hosts.iter().cloned().collect(),
+            joined: self.joined.iter().copied().collect(),
         }
     }
 }
@@ -159,6 +164,9 @@ impl<'de> Deserialize<'de> for LinkTable {
         }
         for (tenant, hosts) in stored.hosts {
             table.hosts.insert(tenant, hosts);
+        }
+        for (group, generation) in stored.joined {
+            table.joined.insert(group, generation);
         }
         Ok(table)
     }

@@ -84,7 +84,8 @@ impl Courier {
                 .incoming
                 .get(&sender.fsm)
                 .is_some_and(|it| it.contains(&sender.link));
-            !is_wanted && (1..=routes.generation).contains(&end.generation)
+            // A recovery may have lost the route of a held end, whose outcomes an exact resumption needs.
+            !is_wanted && !end.is_held && (1..=routes.generation).contains(&end.generation)
         });
         if let Some((sender, end)) = unwanted {
             let (sender, generation) = (sender.clone(), end.generation);

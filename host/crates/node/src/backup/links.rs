@@ -15,6 +15,7 @@ pub(crate) const QUEUE_OVERSHOOT: u64 = 4;
 pub struct Ends {
     pub outgoing: BTreeMap<String, Queue>,
     pub incoming: BTreeMap<Sender, Incoming>,
+    highest_generation: u64,
 }
 
 /// The sender's end.
@@ -23,6 +24,7 @@ pub struct Queue {
     pub backlog: u64,
     pub is_hook: bool,
     is_held: bool,
+    generation: u64,
     window: Span,
 }
 
@@ -47,17 +49,43 @@ impl Ends {
                 backlog: it.backlog() as u64,
                 is_hook: it.is_hook,
                 is_held: matches!(it.state, LinkState::Held { .. }),
+                generation: it.generation,
                 window: it.window(),
             };
             (name.clone(), queue)
         });
         let incoming = view.links.all_incoming();
         Ok(Some(Self {
+            highest_generation: view.links.highest_generation(),
             outgoing: outgoing.collect(),
             incoming: incoming
                 .map(|(sender, it)| (sender.clone(), it.clone()))
                 .collect(),
         }))
+    }
+
+    /// The links whose ends at this fsm, `to`, are not held, each with its generation.
+    pub(super) fn received(&self, to: &str) -> Vec<(LinkRecord, u64)> {
+        let tenant = &to[..to.find('/').map_or(0, |at| at + 1)];
+        let unheld = self.incoming.iter().filter(|it| !it.1.is_held);
+        let links = unheld.map(|(sender, end)| {
+            let link = LinkRecord {
+                from: Some(format!("{tenant}{}", sender.fsm)),
+                name: sender.link.clone(),
+                to: Some(to.to_owned()),
+                ..LinkRecord::default()
+            };
+            (link, end.generation)
+        });
+        links.collect()
+    }
+
+    /// Whether this sender may have closed a generation of a link. Its receiver learns of that later.
+    pub(super) fn may_have_closed(&self, link: &str, generation: u64) -> bool {
+        match self.outgoing.get(link) {
+            Some(queue) => queue.generation > generation,
+            None => self.highest_generation >= generation,
+        }
     }
 }
 
@@ -139,6 +167,7 @@ mod tests {
                 Queue {
                     backlog: 0,
                     is_hook: false,
+                    generation: 1,
                     is_held,
                     window,
                 },

@@ -14,15 +14,15 @@ use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 
 use super::catalog::{catalog_of, id_of};
-use super::links::linked_sets;
 use super::pieces::{self, Kind};
 use super::saved::plugin_file;
+use super::sets::{Set, Sets};
 
 /// Tries for one fsm, for one cut, and for the whole backup if a prune comes between. Each goes on from the chunks that are there.
 const MAX_TRIES: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// How often cuts are taken, because new links keep joining them.
+/// How often cuts are taken, because new links join them or their fsms are removed.
 const MAX_ROUNDS: u32 = 3;
 
 /// Bytes of a plugin in one chunk.
@@ -132,8 +132,7 @@ pub async fn take_after<S: Source>(
                 ..Manifest::default()
             },
             lost: BTreeSet::new(),
-            joined: BTreeSet::new(),
-            sets: Vec::new(),
+            sets: Sets::default(),
             open: Vec::new(),
         };
         match taking.run().await {
@@ -150,10 +149,7 @@ struct Taking<'a, S> {
     writer: Writer,
     manifest: Manifest,
     lost: BTreeSet<Hash>,
-    /// The ends of all links between fsms that any look has shown.
-    joined: BTreeSet<[String; 2]>,
-    /// The sets of linked fsms that are dealt with.
-    sets: Vec<BTreeSet<String>>,
+    sets: Sets,
     /// The links that are open in their cuts.
     open: Vec<LinkRecord>,
 }
@@ -167,7 +163,7 @@ impl<S: Source> Taking<'_, S> {
         );
         self.manifest.sequence = catalog_of(&self.earlier).next_sequence(cluster, began);
         let names = Vec::from_iter(self.manifest.inventory.fsms.keys().cloned());
-        let linked = BTreeSet::from_iter(self.unsaved_sets().into_iter().flatten());
+        let linked = BTreeSet::from_iter(self.sets.unsaved().into_iter().flat_map(Set::into_keys));
         for name in names.iter().filter(|it| !linked.contains(*it)) {
             self.save_fsm(name).await?;
         }
@@ -223,9 +219,9 @@ impl<S: Source> Taking<'_, S> {
         for (digest, plugin) in std::mem::take(&mut self.manifest.inventory.plugins) {
             inventory.plugins.entry(digest).or_insert(plugin);
         }
-        let ends = inventory.links.iter().filter_map(LinkRecord::ends);
-        let within = ends.filter(|ends| ends.iter().all(|it| inventory.fsms.contains_key(*it)));
-        self.joined.extend(within.map(|it| it.map(str::to_owned)));
+        self.sets.look(&inventory);
+        // A restore has no use for it.
+        inventory.last_joined.clear();
         self.manifest.inventory = inventory;
         Ok(())
     }
@@ -249,36 +245,30 @@ impl<S: Source> Taking<'_, S> {
         passing.map_or(Ok(None), |error| Err(TakeError::Source(error)))
     }
 
-    fn unsaved_sets(&self) -> Vec<BTreeSet<String>> {
-        let mut sets = linked_sets(self.joined.iter().map(|[from, to]| [&**from, &**to]));
-        sets.retain(|it| !self.sets.contains(it));
-        sets
-    }
-
     /// Saves the linked fsms, also those that were saved apart before a link joined them. Ends with a look.
     async fn save_sets(&mut self) -> Result<(), TakeError<S::Error>> {
         for _ in 0..MAX_ROUNDS {
-            for set in self.unsaved_sets() {
+            for set in self.sets.unsaved() {
                 self.save_set(&set).await?;
-                self.sets.push(set);
+                self.sets.mark_saved(set);
             }
             // A token that was revoked meanwhile stays out, and so does an fsm that was removed.
             self.look().await?;
-            if self.unsaved_sets().is_empty() {
+            if self.sets.unsaved().is_empty() {
                 break;
             }
         }
-        for name in self.unsaved_sets().into_iter().flatten() {
+        for name in self.sets.unsaved().into_iter().flat_map(Set::into_keys) {
             self.manifest
                 .uncut
-                .insert(name, "links were being made all the while".into());
+                .insert(name, "links were made or fsms removed all the while".into());
         }
         Ok(())
     }
 
-    async fn save_set(&mut self, set: &BTreeSet<String>) -> Result<(), TakeError<S::Error>> {
+    async fn save_set(&mut self, set: &Set) -> Result<(), TakeError<S::Error>> {
         self.open
-            .retain(|it| it.from.as_ref().is_none_or(|it| !set.contains(it)));
+            .retain(|it| it.from.as_ref().is_none_or(|it| !set.contains_key(it)));
         let mut why = String::new();
         for _ in 0..MAX_TRIES {
             match self.save_cut(set).await {
@@ -290,7 +280,7 @@ impl<S: Source> Taking<'_, S> {
             self.look().await?;
         }
         // One that stands still must not leave all that are linked with it without a backup.
-        for name in set {
+        for name in set.keys() {
             self.manifest.states.remove(name);
             self.manifest.uncut.insert(name.clone(), why.clone());
             self.save_fsm(name).await?;
@@ -298,9 +288,9 @@ impl<S: Source> Taking<'_, S> {
         Ok(())
     }
 
-    async fn save_cut(&mut self, set: &BTreeSet<String>) -> Result<(), TakeError<String>> {
+    async fn save_cut(&mut self, set: &Set) -> Result<(), TakeError<String>> {
         let exists = |it: &&String| self.manifest.inventory.fsms.contains_key(*it);
-        let names = Vec::from_iter(set.iter().filter(exists).cloned());
+        let names = Vec::from_iter(set.keys().filter(exists).cloned());
         let Some((first, linked)) = names.split_first() else {
             return Ok(());
         };

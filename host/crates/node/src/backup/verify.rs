@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_backup::{Error, Hash, LinkRecord, Scope, Trial};
+use coracle_backup::{Error, Hash, Scope, Trial};
 use coracle_contract::Machines;
 use coracle_driver::directory::Founder;
 use coracle_driver::features::Feature;
@@ -159,7 +159,18 @@ impl Verifier<'_> {
 
     /// Repeats the check of each cut, from the states themselves.
     fn check_links(&self, saved: &Saved) -> Result<(), BackupError> {
-        for set in linked_sets(saved.open_links().filter_map(LinkRecord::ends)) {
+        // An earlier command line lists no links, so the receivers are asked too. Those have a generation.
+        let mut links = Vec::from_iter(saved.open_links().map(|it| (it.clone(), None::<u64>)));
+        let is_cut = |it: &str| saved.fsms.contains_key(it) && !saved.uncut.contains_key(it);
+        for name in saved.possibly_linked().filter(|it| is_cut(it)) {
+            let ends = saved.ends(name, self.runtime)?.unwrap_or_default();
+            for (link, generation) in ends.received(name) {
+                if link.from.as_deref().is_some_and(is_cut) {
+                    links.push((link, Some(generation)));
+                }
+            }
+        }
+        for set in linked_sets(links.iter().filter_map(|it| it.0.ends())) {
             let mut states = BTreeMap::new();
             for name in &set {
                 states.insert(
@@ -167,11 +178,14 @@ impl Verifier<'_> {
                     saved.ends(name, self.runtime)?.unwrap_or_default(),
                 );
             }
-            for link in saved
-                .open_links()
-                .filter(|it| it.from.as_ref().is_some_and(|it| set.contains(it)))
-            {
-                if !continues(link, &states).map_err(|it| saved.unusable(it))? {
+            for (link, generation) in &links {
+                let Some(sender) = link.from.as_ref().and_then(|it| states.get(it)) else {
+                    continue;
+                };
+                if generation.is_some_and(|it| sender.may_have_closed(&link.name, it)) {
+                    continue;
+                }
+                if !continues(link, &states).map_err(|it| saved.unusable(it))? && link.is_open {
                     return Err(saved.unusable(format!("{link} is not open in its states")));
                 }
             }

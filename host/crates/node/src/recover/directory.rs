@@ -16,6 +16,7 @@ use coracle_proto::{GroupId, NodeId};
 
 use super::folder::Folder;
 use super::hosts::Hosts;
+use super::links::Remembered;
 
 /// Number of entries that are applied at once.
 const BUDGET: usize = 1024;
@@ -68,10 +69,11 @@ pub(super) fn removals(
     survivors: &BTreeSet<NodeId>,
     left: &BTreeSet<NodeId>,
     lost: &BTreeMap<GroupId, String>,
+    links: &Remembered,
 ) -> Vec<Vec<Command>> {
     let mut commands = promotions(state, survivors);
     let mut hosts = Hosts::after(state, survivors, &commands);
-    commands.extend(super::links::fences(state));
+    commands.extend(super::links::fences(state, links));
     for (group, name) in lost {
         let name = name.clone();
         commands.push(DirectoryCommand::RetireFsm { name });

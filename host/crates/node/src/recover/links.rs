@@ -1,26 +1,105 @@
 //! Holds all links, because a recovery may take the two ends and the directory back to different moments.
 
+use std::collections::BTreeSet;
+
 use coracle_driver::directory::{DirectoryCommand, DirectoryState, LinkStep, LinkTarget, NewLink};
 use coracle_driver::fsm::read_links;
 use coracle_driver::links::{LinkEntry, Receiver, Resumption, Route};
 use coracle_driver::payload::{Body, decode};
 use coracle_driver::{LogReader as _, SnapshotStore as _};
-use coracle_proto::{Entry, EntryKind, GroupId};
+use coracle_proto::{EntryKind, GroupId};
 
 use super::folder::Folder;
 
 /// Bytes of a log that are read at once.
 const PIECE_BYTES: usize = 4 << 20;
 
+/// What the fsms know of links. The directory may have lost some of it.
+#[derive(Debug, Default)]
+pub(super) struct Remembered {
+    linked: BTreeSet<GroupId>,
+    /// The highest, or 0 if there has never been a link.
+    generation: u64,
+}
+
+impl Remembered {
+    pub(super) fn of(folders: &[Folder], directory: Option<&DirectoryState>) -> Self {
+        let mut all = Self::default();
+        if let Some(directory) = directory {
+            all.linked.extend(directory.linked_groups());
+            all.generation = directory.link_generation();
+        }
+        for folder in folders {
+            for &group in folder
+                .recovered
+                .groups
+                .keys()
+                .filter(|it| **it != GroupId::SYSTEM)
+            {
+                all.read_snapshot(folder, group);
+                all.read_log(folder, group);
+            }
+        }
+        all
+    }
+
+    /// That of the recovery itself, which passes every fence.
+    fn next_generation(&self) -> u64 {
+        self.generation.saturating_add(1)
+    }
+
+    /// None if the folder cannot tell.
+    fn read_snapshot(&mut self, folder: &Folder, group: GroupId) -> Option<()> {
+        let snapshot = folder
+            .recovered
+            .groups
+            .get(&group)?
+            .floor
+            .snapshot
+            .as_ref()?;
+        let mut file = folder
+            .snapshots
+            .open(group, snapshot.last, &snapshot.digest)
+            .ok()?;
+        let links = read_links(file.as_mut()).ok()??.links;
+        self.generation = self.generation.max(links.highest_generation());
+        if !links.is_empty() {
+            self.linked.insert(group);
+        }
+        Some(())
+    }
+
+    fn read_log(&mut self, folder: &Folder, group: GroupId) -> Option<()> {
+        let log = &folder.recovered.groups.get(&group)?.initial;
+        let mut after = log.floor.index;
+        while after < log.last {
+            let entries = folder
+                .reader
+                .entries(group, after + 1, log.last, PIECE_BYTES)
+                .ok()?;
+            for entry in entries.iter().filter(|it| it.kind == EntryKind::Normal) {
+                let generation = match decode(&entry.payload).map(|it| it.body) {
+                    Ok(Body::Link(LinkEntry::Open { route, .. })) => route.generation,
+                    Ok(Body::Link(LinkEntry::Accept(accept))) => accept.generation,
+                    Ok(Body::Link(_)) => 0,
+                    _ => continue,
+                };
+                self.generation = self.generation.max(generation);
+                self.linked.insert(group);
+            }
+            after = entries.last()?.index;
+        }
+        Some(())
+    }
+}
+
 /// The entries that are forced on an fsm; none if it has no links. A courier runs only in a later term, so behind them.
 pub(super) fn holds(
-    folders: &[Folder],
+    remembered: &Remembered,
     directory: Option<&DirectoryState>,
     group: GroupId,
 ) -> Vec<LinkEntry> {
-    // The directory may have lost a link that the fsm has.
-    let shows_links = |it| in_snapshot(it, group) == Some(true) || in_log(it, group) == Some(true);
-    if !directory.is_some_and(|it| it.is_linked(group)) && !folders.iter().any(shows_links) {
+    if !remembered.linked.contains(&group) {
         return Vec::new();
     }
     // A queue that the log has lost would be made anew, and its receiver forced to forget what it has applied.
@@ -32,6 +111,7 @@ pub(super) fn holds(
             route: Route {
                 resumption: Resumption::Exact,
                 seen: 0,
+                generation: remembered.next_generation(),
                 ..it.route
             },
         });
@@ -39,8 +119,14 @@ pub(super) fn holds(
 }
 
 /// The commands after which no route ends a hold. One may have seen an index that its sender's log has not reached again.
-pub(super) fn fences(directory: &DirectoryState) -> Vec<DirectoryCommand> {
-    let mut commands = Vec::new();
+pub(super) fn fences(directory: &DirectoryState, remembered: &Remembered) -> Vec<DirectoryCommand> {
+    if remembered.generation == 0 {
+        return Vec::new();
+    }
+    let through = remembered.next_generation();
+    let mut commands = vec![DirectoryCommand::Links(LinkStep::SkipGenerations {
+        through,
+    })];
     for group in directory.linked_groups() {
         for (link, it) in directory.links_of(group) {
             let target = match it.route.receiver {
@@ -59,38 +145,18 @@ pub(super) fn fences(directory: &DirectoryState) -> Vec<DirectoryCommand> {
     commands
 }
 
-/// None if the folder cannot tell.
-fn in_snapshot(folder: &Folder, group: GroupId) -> Option<bool> {
-    let snapshot = folder
-        .recovered
-        .groups
-        .get(&group)?
-        .floor
-        .snapshot
-        .as_ref()?;
-    let mut file = folder
-        .snapshots
-        .open(group, snapshot.last, &snapshot.digest)
-        .ok()?;
-    Some(!read_links(file.as_mut()).ok()??.links.is_empty())
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-fn in_log(folder: &Folder, group: GroupId) -> Option<bool> {
-    let log = &folder.recovered.groups.get(&group)?.initial;
-    let is_of_a_link = |it: &Entry| {
-        it.kind == EntryKind::Normal
-            && decode(&it.payload).is_ok_and(|it| matches!(it.body, Body::Link(_)))
-    };
-    let mut after = log.floor.index;
-    while after < log.last {
-        let entries = folder
-            .reader
-            .entries(group, after + 1, log.last, PIECE_BYTES)
-            .ok()?;
-        if entries.iter().any(is_of_a_link) {
-            return Some(true);
+    #[test]
+    fn the_directory_skips_the_generations_that_it_has_lost() {
+        let (mut directory, mut remembered) = (DirectoryState::default(), Remembered::default());
+        assert!(fences(&directory, &remembered).is_empty());
+        remembered.generation = 900;
+        for command in fences(&directory, &remembered) {
+            directory.apply(1, 0, command).unwrap();
         }
-        after = entries.last()?.index;
+        assert_eq!(directory.link_generation(), 901);
     }
-    Some(false)
 }

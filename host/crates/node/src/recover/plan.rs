@@ -15,6 +15,7 @@ use coracle_proto::{
 
 use super::error::{RecoverError, io_error};
 use super::folder::Folder;
+use super::links::Remembered;
 
 /// Most folders at once: as many as a cluster has nodes.
 pub(super) const MAX_FOLDERS: usize = MAX_CLUSTER_NODES;
@@ -101,8 +102,9 @@ impl Plan {
             plan.groups.insert(group, made);
         }
         plan.lost = plan.lost_groups(directory);
-        plan.add_removals(directory)?;
-        plan.add_holds(folders, directory);
+        let links = Remembered::of(folders, directory);
+        plan.add_removals(&links, directory)?;
+        plan.add_holds(&links, directory);
         Ok(plan)
     }
 
@@ -185,13 +187,17 @@ impl Plan {
     }
 
     /// The entries by which the directory forgets the lost nodes, the same in every folder.
-    fn add_removals(&mut self, directory: Option<&DirectoryState>) -> Result<(), RecoverError> {
+    fn add_removals(
+        &mut self,
+        links: &Remembered,
+        directory: Option<&DirectoryState>,
+    ) -> Result<(), RecoverError> {
         let (Some(directory), Some(system)) = (directory, self.groups.get_mut(&GroupId::SYSTEM))
         else {
             return Ok(());
         };
         let entries =
-            super::directory::removals(directory, &self.survivors, &self.left, &self.lost);
+            super::directory::removals(directory, &self.survivors, &self.left, &self.lost, links);
         if entries.is_empty() {
             return Ok(());
         }
@@ -212,9 +218,9 @@ impl Plan {
         Ok(())
     }
 
-    fn add_holds(&mut self, folders: &[Folder], directory: Option<&DirectoryState>) {
+    fn add_holds(&mut self, links: &Remembered, directory: Option<&DirectoryState>) {
         for (group, plan) in self.groups.iter_mut().filter(|it| *it.0 != GroupId::SYSTEM) {
-            for entry in super::links::holds(folders, directory, *group) {
+            for entry in super::links::holds(links, directory, *group) {
                 self.held.insert(*group);
                 plan.forced.push(Entry {
                     term: self.term,

@@ -147,6 +147,7 @@ fn a_copy_and_one_side_are_held() {
         "link savings of copy is held",
     );
     ok(&cluster, &TRANSFER.replace("bank", "copy"));
+    has(&refused(&cluster, "fsm link copy savings --resend"), "--to");
     check_money(&cluster);
 
     has(
@@ -182,6 +183,18 @@ fn a_hook_stays_held_and_its_secrets_stay_in_the_cluster() {
 
 #[test]
 fn verify_finds_states_of_two_moments() {
+    verify_two_moments(|_| {});
+}
+
+#[test]
+fn verify_needs_no_list_of_links_which_an_earlier_command_line_leaves_out() {
+    verify_two_moments(|manifest| {
+        let inventory = manifest["inventory"].as_object_mut().unwrap();
+        inventory.remove("links").unwrap();
+    });
+}
+
+fn verify_two_moments(change: impl FnOnce(&mut Value)) {
     let cluster = banks(1, "teller");
     let [(_, mut early), (file, mut late)] = [(); 2].map(|()| {
         check_money(&cluster);
@@ -194,6 +207,7 @@ fn verify_finds_states_of_two_moments() {
         )
     });
     late["states"]["bank"] = early["states"]["bank"].take();
+    change(&mut late);
     fs::write(&file, late.to_string()).unwrap();
     let sum = Command::new("openssl")
         .args(["dgst", "-sha256", "-r"])

@@ -90,6 +90,12 @@ impl Inventories {
         {
             end.take_if(|it| !access.allows(Role::Read, &Scope::Fsm(it.clone())));
         }
+        if !matches!(scope, Scope::Fsm(_)) {
+            inventory.last_joined = fsms
+                .iter()
+                .filter_map(|(name, it)| Some(((*name).clone(), directory.last_joined(it.group)?)))
+                .collect();
+        }
         if !inventory.links.is_empty() {
             inventory
                 .features

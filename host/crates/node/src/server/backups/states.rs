@@ -57,6 +57,13 @@ struct Opened {
     scratch: Option<TempDir>,
 }
 
+/// A snapshot that exists.
+enum Taken {
+    Opened(Opened),
+    /// It has this index at least, and this node has none for this reason.
+    Elsewhere(Index, String),
+}
+
 /// Opens snapshots for backups, and has them taken if need be.
 #[derive(Debug)]
 pub(crate) struct States {
@@ -105,17 +112,21 @@ impl States {
         let (this, fsm) = (Arc::clone(self), fsm.to_owned());
         Patience::answer(deadline, move |time| async move {
             let group = this.router.group_of(&fsm, deadline).await?;
-            this.stream(group, this.current((&fsm, group), &time).await?)
+            let taken = this.current((&fsm, group), true, &time).await?;
+            this.stream(group, this.bring((&fsm, group), taken, &time).await?)
         })
         .await
     }
 
     /// A snapshot with all that was acknowledged by now, unless the fsm cannot give one.
+    ///
+    /// `may_fetch`: there is time to copy one from another node, which may spare the fsm a new one.
     async fn current(
         &self,
         (fsm, group): (&str, GroupId),
+        may_fetch: bool,
         time: &Patience,
-    ) -> Result<Opened, ApiError> {
+    ) -> Result<Taken, ApiError> {
         // So the backup is incomplete, and does not push out the one from which the fsm is being restored.
         if self.router.awaits_restore(group, time.deadline()).await {
             let words = format!(
@@ -124,7 +135,7 @@ impl States {
             return Err(ApiError::new(Code::Conflict, words));
         }
         tokio::select! {
-            opened = self.open_or_take((fsm, group), time) => opened,
+            taken = self.open_or_take((fsm, group), may_fetch, time) => taken,
             file = self.lost_everywhere(group) => {
                 let words = format!("{file} is lost on every replica of {fsm}: see `coracle health`");
                 Err(ApiError::new(Code::Conflict, words))
@@ -156,18 +167,19 @@ impl States {
     async fn open_or_take(
         &self,
         (fsm, group): (&str, GroupId),
+        may_fetch: bool,
         time: &Patience,
-    ) -> Result<Opened, ApiError> {
+    ) -> Result<Taken, ApiError> {
         let deadline = time.deadline();
         let confirmed = self.router.confirm(group, false, deadline).await;
         let acknowledged = confirmed.map_err(|it| it.of(fsm, &self.known.hints))?;
         // So an fsm that sleeps, and has not changed, sleeps on.
         if !self.damaged().contains(&group)
-            && let Ok(opened) = self.open(group, acknowledged, time).await
+            && let Ok(opened) = self.open(group, acknowledged, may_fetch, time).await
             && !self.lacks_image(group, &opened.layers)
             && !self.damaged().contains(&group)
         {
-            return Ok(opened);
+            return Ok(Taken::Opened(opened));
         }
         let is_damaged = self.damaged().remove(&group);
         let taken = self.checkpoints.take(
@@ -176,16 +188,37 @@ impl States {
             false,
             time.deadline(),
         );
-        let opened = match taken.await {
-            Ok(taken) => self.open(group, taken.done.index, time).await,
-            Err(_) if is_damaged => self.fetch_any(group, acknowledged, time).await,
-            Err(error) => return Err(error),
+        match taken.await.map(|it| it.done.index) {
+            Ok(index) => Ok(match self.open_own(group, index).await {
+                Ok(opened) => Taken::Opened(opened),
+                Err(why) => Taken::Elsewhere(index, why),
+            }),
+            Err(_) if is_damaged => Ok(Taken::Elsewhere(
+                acknowledged,
+                "its snapshot here is damaged".into(),
+            )),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Copies it to this node if need be.
+    async fn bring(
+        &self,
+        (fsm, group): (&str, GroupId),
+        taken: Taken,
+        time: &Patience,
+    ) -> Result<Opened, ApiError> {
+        let (at_least, here) = match taken {
+            Taken::Opened(opened) => return Ok(opened),
+            Taken::Elsewhere(at_least, here) => (at_least, here),
         };
-        let unavailable = |why| {
-            let words = format!("no node gives the snapshot of {fsm}: {why}");
-            ApiError::new(Code::Unavailable, words)
-        };
-        opened.map_err(unavailable)
+        self.fetch_any(group, at_least, time)
+            .await
+            .map_err(|there| {
+                let node = self.known.node;
+                let words = format!("no node gives the snapshot of {fsm}: {node}: {here}; {there}");
+                ApiError::new(Code::Unavailable, words)
+            })
     }
 
     fn damaged(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
@@ -215,14 +248,12 @@ impl States {
         &self,
         group: GroupId,
         at_least: Index,
+        may_fetch: bool,
         time: &Patience,
     ) -> Result<Opened, String> {
         match self.open_own(group, at_least).await {
-            Ok(opened) => Ok(opened),
-            Err(here) => {
-                let fetched = self.fetch_any(group, at_least, time).await;
-                fetched.map_err(|there| format!("{}: {here}; {there}", self.known.node))
-            }
+            Err(_) if may_fetch => self.fetch_any(group, at_least, time).await,
+            own => own,
         }
     }
 
@@ -301,6 +332,12 @@ impl States {
             .room
             .check(coming.length(), 0)
             .map_err(|it| it.to_string())?;
+        // The copies of a cut lie here together, and the disk does not show yet those that are on their way.
+        let all = time.count_copy(group, coming.length());
+        self.library
+            .room
+            .check_copy(all, 0)
+            .map_err(|it| format!("for the copies of all linked fsms, {it}"))?;
         time.add(coming.length());
         let kept = Arc::clone(&self.library.kept);
         let begun = blocking(move || {

@@ -203,3 +203,22 @@ fn the_seed_of_a_new_group_holds_its_links() {
         (held, 0, 1)
     );
 }
+
+#[test]
+fn a_held_end_outlasts_its_route() {
+    for is_held in [false, true] {
+        let mut pair = Pair::new();
+        if is_held {
+            pair.to.change(LinkEntry::HoldAll);
+        }
+        // The courier is now the receiver's.
+        std::mem::swap(&mut pair.from, &mut pair.to);
+        pair.routes.outgoing.clear();
+        pair.routes.incoming.clear();
+        pair.carry();
+        let saved = pair.from.export();
+        let links = links_in(&pair.from, &saved);
+        assert_eq!(links.incoming(&sender()).is_some(), is_held);
+        assert_eq!(links.highest_generation(), pair.routes.generation);
+    }
+}

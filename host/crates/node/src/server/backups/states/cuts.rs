@@ -11,7 +11,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use tokio::time::{Duration, Instant};
 
 use super::patience::{Patience, Pieces, failed};
-use super::{Opened, States};
+use super::{Opened, States, Taken};
 use crate::api::ApiError;
 use crate::backup::links::{Ends, continues};
 use crate::backup::pieces::Kind;
@@ -22,7 +22,13 @@ use crate::server::library::transfers::blocking;
 /// The fsms of one cut. The files of all are open at once.
 const MAX_CUT_FSMS: usize = 4096;
 
-/// Those that are asked at a time.
+/// Those that write a snapshot at a time. A checkpoint is answered only with its file.
+const MAX_WRITING: usize = 256;
+
+/// Those that are copied at a time. Replicas that catch up need transfers too.
+const MAX_FETCHING: usize = 4;
+
+/// Those that are asked to pause at a time.
 const IN_FLIGHT: usize = 64;
 
 /// For so many of them to get a checkpoint into their logs. Writing its file may take longer.
@@ -109,16 +115,31 @@ impl States {
         let at_most = MAX_PAUSE.min(PAUSE * groups.len().div_ceil(IN_FLIGHT) as u32);
         // A courier that does not come to rest must not use up the pause of the others. The check may pass without it.
         let by = time.deadline().min(Instant::now() + at_most / 2);
-        let (mut pauses, mut opens) = (Vec::new(), Vec::new());
-        for (fsm, &group) in fsms.iter().zip(groups) {
+        let (mut pauses, mut takes) = (Vec::new(), Vec::new());
+        for (at, (fsm, &group)) in fsms.iter().zip(groups).enumerate() {
             pauses.push(self.couriers.pause(group, at_most, by));
-            opens.push(self.current((fsm, group), time));
+            takes.push(async move {
+                let taken = self.current((fsm, group), false, time).await;
+                taken.map(|it| (at, it))
+            });
         }
         let _paused: Vec<_> = stream::iter(pauses)
             .buffer_unordered(IN_FLIGHT)
             .collect()
             .await;
-        stream::iter(opens).buffered(IN_FLIGHT).try_collect().await
+        // No checkpoint waits for a large fsm before it, or for a copy: the pause would be over by then.
+        let all: BTreeMap<usize, Taken> = stream::iter(takes)
+            .buffer_unordered(MAX_WRITING)
+            .try_collect()
+            .await?;
+        let mut opens = Vec::new();
+        for (at, taken) in all {
+            opens.push(self.bring((&fsms[at], groups[at]), taken, time));
+        }
+        stream::iter(opens)
+            .buffered(MAX_FETCHING)
+            .try_collect()
+            .await
     }
 
     async fn ends(

@@ -1,10 +1,12 @@
 //! The time for opening the snapshots of one request, which grows with those that come from other nodes.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use coracle_client::{Code, time_for_bytes};
+use coracle_proto::GroupId;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::time::{Duration, Instant, timeout, timeout_at};
@@ -21,6 +23,8 @@ pub(super) type Pieces = BoxStream<'static, Bytes>;
 pub(super) struct Patience {
     asked: Instant,
     bytes: Arc<AtomicU64>,
+    /// The sizes of those snapshots.
+    copies: Arc<Mutex<BTreeMap<GroupId, u64>>>,
 }
 
 impl Patience {
@@ -31,6 +35,13 @@ impl Patience {
     /// A file of so many bytes is on its way.
     pub(super) fn add(&self, bytes: u64) {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Answers the bytes of all copies. This one takes the place of one of its group that has failed.
+    pub(super) fn count_copy(&self, group: GroupId, bytes: u64) -> u64 {
+        let mut copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
+        copies.insert(group, bytes);
+        copies.values().copied().fold(0, u64::saturating_add)
     }
 
     /// The pieces that `open` gives. If it has got more time than was `asked`, signs of life come before them.
@@ -46,6 +57,7 @@ impl Patience {
         let time = Self {
             asked,
             bytes: Arc::default(),
+            copies: Arc::default(),
         };
         let mut opening = open(time.clone()).boxed();
         if let Ok(opened) = timeout_at(asked + GRACE, &mut opening).await {
@@ -87,6 +99,17 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
+
+    #[test]
+    fn copies_add_up_but_a_second_try_does_not() {
+        let time = Patience {
+            asked: Instant::now(),
+            bytes: Arc::default(),
+            copies: Arc::default(),
+        };
+        let sums = [(1, 10), (2, 5), (1, 11)].map(|it| time.count_copy(GroupId(it.0), it.1));
+        assert_eq!(sums, [10, 15, 16]);
+    }
 
     #[tokio::test]
     async fn only_a_file_on_its_way_outlasts_the_deadline() {
