@@ -10,7 +10,10 @@ use super::keys::{Keyed, body_digest};
 use super::label::Label;
 use super::sessions::Sessions;
 use super::state_file::{Remembered, read_label, read_sessions, write_sessions};
+use super::tables::Tables;
 use super::verdict::Verdict;
+use crate::links::Links;
+use crate::payload::{Body, decode};
 use crate::task::Outcome;
 use crate::{Section, Sequence, SnapshotError, SnapshotReader, SnapshotWriter};
 
@@ -141,6 +144,36 @@ fn written((sessions, tables): &Remembered, label: Option<Label>) -> Vec<u8> {
         Ok(()) => writer.written,
         Err(_) => Vec::new(),
     }
+}
+
+/// Takes the records of a file in, and applies these entries to its links. Answers false if a restore would refuse it.
+pub fn run_links(records: &[Vec<u8>], payloads: &[Bytes]) -> bool {
+    let mut tables = Tables::default();
+    let records = records
+        .iter()
+        .filter_map(|it| postcard::from_bytes(it).ok());
+    records.for_each(|it| tables.restore(it));
+    let Some(mut links) = tables.links().filter(|it| it.is_sound()).cloned() else {
+        return false;
+    };
+    for (index, payload) in (1..).zip(payloads) {
+        match decode(payload).map(|it| it.body) {
+            Ok(Body::Link(entry)) => drop(links.apply(LogId { term: 2, index }, &entry)),
+            Ok(Body::Commands(batch)) => {
+                if let Some(header) = batch.delivery().filter(|it| links.admit(it).is_ok()) {
+                    links.receive(header, std::iter::repeat(Outcome::Skipped));
+                }
+            }
+            _ => links.replace(LogId { term: 2, index }, &Links::default()),
+        }
+    }
+    let mut again = Links::default();
+    for record in links.records() {
+        let bytes = postcard::to_stdvec(&record).expect("plain data encodes");
+        again.restore(postcard::from_bytes(&bytes).expect("a record"));
+    }
+    assert_eq!(again, links, "they come back");
+    true
 }
 
 /// How many pages these bytes give before they end or turn out to be malformed.

@@ -91,7 +91,7 @@ fn payloads() -> Vec<Vec<u8>> {
 
 #[test]
 fn entry_payload() {
-    let seeds = payloads();
+    let seeds = [payloads(), crate::links::payloads()].concat();
     fuzz!(60_000, 256, |tape: &[u8]| {
         let bytes = Bytes::from(input(&mut Tape::new(tape), &seeds));
         let _ = payload::time_of(&bytes);
@@ -489,6 +489,16 @@ fn placement() {
     });
 }
 
+/// The same for the commands that link.
+#[test]
+fn routes() {
+    let mut seeds = crate::links::golden("directory-links.v1");
+    seeds.push(DirectoryCommand::RetireFsm { name: "a".into() }.encode());
+    fuzz!(5_000, 300, |tape: &[u8]| {
+        direct(tape, &seeds, 3);
+    });
+}
+
 #[test]
 fn directory_state() {
     let mut state = DirectoryState::default();
@@ -502,6 +512,7 @@ fn directory_state() {
         state.encode(),
         placed(u64::MAX).encode(),
         DirectoryState::default().encode(),
+        crate::links::golden("directory-state.v12").remove(0),
     ];
     fuzz!(15_000, 200, |tape: &[u8]| {
         let bytes = input(&mut Tape::new(tape), &seeds);

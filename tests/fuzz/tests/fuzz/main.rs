@@ -21,6 +21,7 @@ mod host;
 mod http;
 mod http_connection;
 mod http_service;
+mod links;
 mod log_records;
 mod log_store;
 mod methods;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use coracle_client::FsmEvent;
-use coracle_contract::{Effect, Ending, Limits, Returned, Schema, read_returns};
+use coracle_contract::{Callback, Effect, Ending, Limits, Message, Returned, Schema, read_returns};
 use coracle_driver::events::Cursor;
 use coracle_fuzz::{Tape, input, within};
 use coracle_guest::{MethodHost, methods};
@@ -78,6 +78,12 @@ fn frame(all: &[Returned]) -> Vec<u8> {
                 [vec![1], due.to_le_bytes().into(), counted(command)].concat()
             }
             Effect::Cancel { command } => [vec![2], counted(command)].concat(),
+            Effect::Send(it) => {
+                let callback = it.callback.as_ref().map_or(vec![0], |it| {
+                    [vec![1 + u8::from(it.takes_success)], counted(&it.command)].concat()
+                });
+                [vec![3], counted(&it.link), counted(&it.command), callback].concat()
+            }
         }));
     }
     frame
@@ -102,8 +108,19 @@ fn returns() {
         },
         Effect::Cancel { command: a() },
     ];
+    let sends = [None, Some(false), Some(true)].map(|when| {
+        Effect::Send(Message {
+            link: a(),
+            command: a(),
+            callback: when.map(|takes_success| Callback {
+                command: a().into(),
+                takes_success,
+            }),
+        })
+    });
     let all = [
         returned(Ending::Ok(a()), false, effects),
+        returned(Ending::Ok(a()), false, sends.into()),
         returned(Ending::NotYet(a()), false, Vec::new()),
         returned(Ending::BadCall(a()), false, Vec::new()),
         returned(Ending::Refused(a()), true, Vec::new()),
@@ -119,7 +136,7 @@ fn returns() {
     );
     fuzz!(60_000, 256, |tape: &[u8]| {
         let mut tape = Tape::new(tape);
-        let commands = *tape.pick(&[0usize, 1, 4, 9]);
+        let commands = *tape.pick(&[0usize, 1, 5, 9]);
         let bytes = Bytes::from(input(&mut tape, &seeds));
         let read = within(SLACK + 64 * bytes.len(), || {
             read_returns(&bytes, commands, &limits)
