@@ -160,7 +160,18 @@ fn a_late_repetition_gives_nothing_up_and_ends_nothing() {
         apply(&mut state, unlink(Some(NOW + 1))).expect("is gone");
         assert_eq!(state.linked_groups().count(), 0);
     }
+    let joined = [BANK, SAVINGS, FOREIGN].map(|it| state.last_joined(it));
+    assert_eq!(joined, [Some(NOW), Some(NOW), None]);
     assert_eq!(link(&mut state, sized("to", 2000)), Ok(NOW + 2));
+}
+
+#[test]
+fn no_link_gets_a_generation_that_is_skipped() {
+    let mut state = state();
+    for through in [900, 500] {
+        apply(&mut state, C::Links(LinkStep::SkipGenerations { through })).expect("is applied");
+    }
+    assert_eq!(link(&mut state, sized("to", 2000)), Ok(901));
 }
 
 #[test]
@@ -181,6 +192,17 @@ fn a_replaced_secret_signs_for_a_day_and_none_is_printed() {
     assert_eq!(hook.url.secret_path(), "/hidden");
     assert!(hook.secrets(end - 1).eq(&[secret(78), secret(77)]));
     assert!(hook.secrets(end).eq(&[secret(78)]));
+}
+
+#[test]
+fn the_old_secret_does_not_sign_for_another_server() {
+    for (url, secrets) in [("https://a.test/new", 2), ("https://b.test/", 1)] {
+        let mut state = state();
+        link(&mut state, hook(Some("https://a.test/"), 77)).expect("is made");
+        link(&mut state, hook(Some(url), 78)).expect("is changed");
+        let changed = state.link(BANK, "pay").and_then(|it| it.hook.as_ref());
+        assert_eq!(changed.expect("a hook").secrets(NOW).count(), secrets);
+    }
 }
 
 #[test]

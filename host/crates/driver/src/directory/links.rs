@@ -28,6 +28,8 @@ pub enum LinkStep {
     },
     /// Lets a tenant's hooks reach these hosts instead of those that it had.
     SetHookHosts { tenant: String, hosts: HookHosts },
+    /// No link gets this generation or a lower one. After a recovery, fsms may remember more than the directory.
+    SkipGenerations { through: u64 },
 }
 
 /// A link that somebody asks for. It names groups, so that it never means a later fsm of the same name.
@@ -174,6 +176,11 @@ impl DirectoryState {
         self.links.generation
     }
 
+    /// The generation with which a group last became an end of a new link between fsms, even if that is gone.
+    pub fn last_joined(&self, group: GroupId) -> Option<u64> {
+        self.links.joined.get(&group).map(|it| it.1)
+    }
+
     /// What the hooks of a tenant may reach.
     pub fn hook_hosts(&self, tenant: &str) -> &HookHosts {
         static NONE: HookHosts = HookHosts::new();
@@ -200,6 +207,10 @@ impl DirectoryState {
                 Ok(Vec::new())
             }
             LinkStep::SetHookHosts { tenant, hosts } => self.set_hook_hosts(tenant, hosts),
+            LinkStep::SkipGenerations { through } => {
+                self.links.generation = self.links.generation.max(through);
+                Ok(Vec::new())
+            }
         }
     }
 
@@ -228,7 +239,7 @@ impl DirectoryState {
         let route = match had.filter(|it| goes_on && it.queue_bytes == bytes) {
             Some(route) => Route { receiver, ..route },
             None => {
-                // A directory that has gone back in time has forgotten generations, but its indexes jump ahead.
+                // A directory from a backup has forgotten generations, but its indexes jump ahead.
                 self.links.generation = self.links.generation.saturating_add(1).max(index);
                 Route {
                     generation: self.links.generation,
@@ -239,6 +250,10 @@ impl DirectoryState {
                 }
             }
         };
+        if let (None, Receiver::Fsm(to)) = (had, receiver) {
+            self.links.joined.insert(new.sender, route.generation);
+            self.links.joined.insert(to, route.generation);
+        }
         let link = Link {
             tenant,
             route,
@@ -323,6 +338,10 @@ fn receiver_of(
             is_ordered,
         } if had.is_none_or(Receiver::is_hook) => {
             let hook = match (old.and_then(|it| it.hook.clone()), url, secret) {
+                // The new server could pass on to the old one what the old secret has signed.
+                (Some(hook), Some(url), Some(secret)) if url.origin() != hook.url.origin() => {
+                    Hook::new(url, secret)
+                }
                 (Some(mut hook), url, secret) => {
                     hook.url = url.unwrap_or(hook.url);
                     if let Some(secret) = secret {
