@@ -1,36 +1,49 @@
 #!/usr/bin/env python3
-"""A table of so many MiB on three nodes of this machine: its rates, memory and disk, and how long changes take.
+"""The figures of tables, with so many MiB of rows on nodes of this machine.
 
-    tests/bench/tables.py target/release/coracle 1024
-
-The clients are Python's threads, which may limit a rate. The processor time beside it is that of the nodes alone.
+    tests/bench/tables.py target/release/coracle rates 512 --bytes 128    # beside PostgreSQL, also at a tenth
+    tests/bench/tables.py target/release/coracle memory 24000             # one node
+    tests/bench/tables.py target/release/coracle changes 4800             # an upgrade, a kill, a new replica
+    tests/bench/tables.py target/release/coracle disk 1024                # all rows are rewritten
+    tests/bench/tables.py target/release/coracle queue 1622 --bytes 128   # so many pass through
 """
 
 import argparse
 import json
 import os
 import random
+import subprocess
 import sys
+import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import closing, suppress
+from contextlib import (
+    AbstractContextManager,
+    closing,
+    contextmanager,
+    nullcontext,
+    suppress,
+)
 from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True
 from crowds import Nodes, mib, tell
+from peers.clusters import run
+from peers.generators import go
 from peers.nodes import LOOK, Requests, connect
+from peers.postgres import STATEMENTS, Postgres
 
 MIB = 1 << 20
 # What a row counts beside its value.
 EXTRA_BYTES = 10 + 32
-# Rows of one command while loading, of a short range, and of one turn of the queue.
-BATCH, RANGE, TURN = 1000, 20, 100
-# Turns of the queue in a window, and the windows from early to late.
-TURNS, WINDOWS = 500, 10
+# Rows of one command while loading, and of one turn of the queue.
+BATCH, TURN = 1000, 500
+# Turns of the queue in a window, and the clients that write during a change.
+TURNS, STEADY_CLIENTS = 1000, 4
 # Seconds between two samples of memory and disk, without a change until the disk has settled, and for a replica.
-SAMPLE, SETTLED, PATIENCE = 0.25, 5, 1800
+SAMPLE, SETTLED, CHANGE_TIMEOUT = 1, 5, 1800
 
 
 def expect(found: object, wanted: object) -> None:
@@ -60,52 +73,62 @@ class Tables(Nodes):
     def against_rows(self, disk: float) -> str:
         return f"{disk:.0f} MiB ({disk * MIB / self.rows / (self.options.bytes + EXTRA_BYTES):.2f} times the rows)"
 
-    def measure(self, name: str, work: Callable[[Requests], int], clients: int = 1) -> None:
-        """Each client does the work, which returns how much it has done."""
-        leader = self.leader("rows")
-
-        def client() -> int:
-            with closing(connect(leader)) as connection:
-                return work(Requests(connection, "rows", self.token))
-
-        began, before, memory, disk = time.monotonic(), self.cpu_seconds(), 0.0, 0.0
-        with ThreadPoolExecutor(clients) as threads:
-            working, is_busy = [threads.submit(client) for _ in range(clients)], True
+    def measure(self, name: str, rate: Callable[[], float]) -> float:
+        memory, disk, is_busy = 0.0, 0.0, True
+        with ThreadPoolExecutor() as threads:
+            working = threads.submit(rate)
             while is_busy:
-                is_busy = bool(wait(working, SAMPLE).not_done)
+                is_busy = bool(wait([working], SAMPLE).not_done)
                 memory, disk = max(memory, self.resident_mib()), max(disk, self.disk_mib())
-        done, took, cpu = sum(it.result() for it in working), time.monotonic() - began, self.cpu_seconds() - before
-        tell(
-            f"  {name}: {done / took:.0f} a second, {cpu * 1e6 / done:.0f} us of processor each; "
-            f"a node's peaks: {memory:.0f} MiB resident, disk {self.against_rows(disk)}"
-        )
+        peaks = f"{memory:.0f} MiB resident, disk {self.against_rows(disk)}"
+        tell(f"  {name}: {working.result():.0f} a second; a node's peaks: {peaks}")
+        return working.result()
+
+    def time_work(self, name: str, work: Callable[[Requests], int]) -> None:
+        """The work returns how much it has done."""
+
+        def rate() -> float:
+            with closing(connect(self.leader("rows"))) as connection:
+                began = time.monotonic()
+                return work(Requests(connection, "rows", self.token)) / (time.monotonic() - began)
+
+        self.measure(name, rate)
 
     def span(self, first: int, count: int, table: str = "t") -> dict[str, object]:
         return {"table": table, "from": first, "count": count, "bytes": self.options.bytes}
 
     def write_batches(self, name: str, firsts: Iterable[int]) -> None:
-        self.measure(name, lambda fsm: BATCH * len([fsm.call("fill", **self.span(it, BATCH)) for it in firsts]))
+        self.time_work(name, lambda fsm: BATCH * len([fsm.call("fill", **self.span(it, BATCH)) for it in firsts]))
 
-    def at_random(self, name: str, request: Callable[[Requests, int], None]) -> None:
-        def work(fsm: Requests) -> int:
-            done, end = 0, time.monotonic() + self.options.seconds
-            while time.monotonic() < end:
-                request(fsm, random.randrange(self.rows - RANGE))
-                done += 1
-            return done
+    def load_env(self) -> dict[str, str]:
+        sizes = {"ROWS": str(self.rows), "BYTES": str(self.options.bytes)}
+        return self.env | sizes | {"FSM": "rows", "CORACLE_TOKEN": self.token}
 
-        self.measure(name, work, self.options.clients)
+    def at_random(self, load: str) -> float:
+        command = [*go("coracle"), load, self.options.clients, self.options.seconds, self.leader("rows")]
+        return self.measure(load, lambda: float(run(*command, env=self.load_env())))
+
+    @contextmanager
+    def under_load(self) -> Iterator[None]:
+        command = [*go("coracle"), "updates", str(STEADY_CLIENTS), str(CHANGE_TIMEOUT), *self.urls]
+        with subprocess.Popen(command, env=self.load_env()) as load:
+            try:
+                time.sleep(self.options.seconds)
+                yield
+                expect(load.poll(), None)
+            finally:
+                load.kill()
+
+    def rows_of(self, size: float) -> int:
+        return max(1, int(size * MIB / (self.options.bytes + EXTRA_BYTES) / BATCH)) * BATCH
 
     def grow(self, size: float) -> None:
-        had, self.rows = self.rows, max(self.rows + BATCH, int(size * MIB / (self.options.bytes + EXTRA_BYTES)))
-        self.rows -= self.rows % BATCH
+        had, self.rows = self.rows, self.rows_of(size)
         tell(f"{self.rows} rows, {size:.0f} MiB")
         self.write_batches("rows loaded", range(had, self.rows, BATCH))
-        self.at_random("updates", lambda fsm, at: fsm.call("fill", **self.span(at, 1)))
-        self.at_random("reads", lambda fsm, at: expect(fsm.call("check", **self.span(at, 1)), 1))
-        self.at_random(f"ranges of {RANGE}", lambda fsm, at: expect(len(keys(fsm, "t", f"{at:010}", RANGE)), RANGE))
 
     def rewrite(self) -> None:
+        self.grow(self.options.size)
         firsts = range(0, self.rows, BATCH)
         self.write_batches("rows rewritten", random.sample(firsts, len(firsts)))
         # Each of the two snapshots that are kept links the files of its time.
@@ -135,9 +158,10 @@ class Tables(Nodes):
                 fsm.call("fill", **self.span(head + backlog, TURN, "queue"))
             return backlog
 
-        self.measure("rows through a queue, early", window)
-        self.measure("in between", lambda fsm: sum(window(fsm) for _ in range(WINDOWS - 2)))
-        self.measure("late", window)
+        self.rows, windows = backlog, max(3, self.rows_of(self.options.size) // backlog)
+        self.time_work(f"the first of {windows * backlog} rows through a queue", window)
+        self.time_work("in between", lambda fsm: sum(window(fsm) for _ in range(windows - 2)))
+        self.time_work("the last", window)
 
     def call(self, method: str, **arguments: object) -> Any:
         with closing(connect(self.leader("rows"))) as connection:
@@ -156,7 +180,7 @@ class Tables(Nodes):
         index, began = max(map(self.applied, self.urls)), time.monotonic()
         endpoint = change()
         while self.applied(endpoint) < index:
-            if time.monotonic() - began > PATIENCE:
+            if time.monotonic() - began > CHANGE_TIMEOUT:
                 raise SystemExit(f"{name}: {endpoint} has not reached the index {index}")
             time.sleep(LOOK)
         tell(f"{name}: {time.monotonic() - began:.2f} s")
@@ -188,29 +212,89 @@ def keys(fsm: Requests, table: str, start: str, most: int) -> list[str]:
     return list(fsm.call("keys", table=table, start=start, end="", reverse=False, most=most))
 
 
+@contextmanager
+def uncached(folder: Path) -> Iterator[None]:
+    """Has the system forget the files below a folder, again and again."""
+    ended = threading.Event()
+
+    def forget() -> None:
+        for parent, _, names in os.walk(folder):
+            for name in names:
+                with suppress(OSError), open(Path(parent, name), "rb") as file:
+                    if os.fstat(file.fileno()).st_size >= MIB:
+                        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+    def repeat() -> None:
+        while not ended.wait(SAMPLE):
+            forget()
+
+    forget()
+    threading.Thread(target=repeat).start()
+    try:
+        yield
+    finally:
+        ended.set()
+
+
+def rates(cluster: Tables) -> None:
+    options = cluster.options
+
+    def compare(load: str, cache: Callable[[Path], AbstractContextManager[object]] = nullcontext) -> None:
+        peer.settle()
+        with cache(cluster.folder):
+            ours = cluster.at_random(load)
+        with cache(peer.folder):
+            theirs = peer.rate(load, options.clients, options.seconds)
+        tell(f"    PostgreSQL: {theirs:.0f} a second; the ratio is {ours / theirs:.2f}")
+
+    with Postgres() as peer:
+        for size in (options.size / 10, options.size):
+            cluster.grow(size)
+            peer.grow(cluster.rows, options.bytes)
+            for load in STATEMENTS:
+                compare(load)
+        tell("with the page cache dropped each second")
+        compare("updates", uncached)
+
+
+def memory(cluster: Tables) -> None:
+    cluster.grow(cluster.options.size)
+    with cluster.under_load():
+        for load in STATEMENTS:
+            cluster.at_random(load)
+
+
+def changes(cluster: Tables) -> None:
+    cluster.grow(cluster.options.size)
+    with cluster.under_load():
+        cluster.time_change("a restart after a kill", cluster.restart)
+        cluster.time_change("a new replica, with the join of its node", cluster.add_replica)
+    for line in (cluster.folder / "nodes.log").read_text().splitlines():
+        if "snapshot sent" in line or "snapshot not sent" in line:
+            tell(f"  {line}")
+    cluster.upgrade()
+
+
 def main() -> None:
+    parts = {"rates": rates, "memory": memory, "changes": changes, "disk": Tables.rewrite, "queue": Tables.queue}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", type=Path, help="the coracle binary")
-    parser.add_argument("size", type=int, help="MiB of rows; the rates are also measured at a tenth")
+    parser.add_argument("part", choices=parts)
+    parser.add_argument("size", type=int, help="MiB of rows")
     parser.add_argument("--plugin", type=Path, default=Path(__file__).parents[2] / "target/plugins/rows.wasm")
-    parser.add_argument("--bytes", type=int, default=200, help="of a value")
-    parser.add_argument("--clients", type=int, default=16, help="requests at the same time")
-    parser.add_argument("--seconds", type=float, default=10, help="for each rate")
+    parser.add_argument("--bytes", type=int, default=1024, help="of a value")
+    parser.add_argument("--clients", type=int, default=64, help="requests at the same time")
+    parser.add_argument("--seconds", type=int, default=10, help="for each rate")
     parser.set_defaults(set=[], guest_memory=0)
     options = parser.parse_args()
-    with Tables(options) as cluster:
+    cluster = Tables(options)
+    cluster.voters = 1 if options.part == "memory" else 3
+    with cluster:
         cluster.ask("fsm", "create", "rows", cluster.plugin, f"--limit=store_bytes={256 << 30}")
         # Otherwise the new replica might get the whole log, and no snapshot.
         cluster.ask("config", "set", "snapshot.retained_entries", 100, "--all-nodes")
         tell(f"without rows: {cluster.resident_mib():.0f} MiB resident")
-        cluster.grow(options.size / 10)
-        cluster.grow(options.size)
-        cluster.rewrite()
-        cluster.queue()
-        cluster.time_change("a restart after a kill, with the queue's commands to replay", cluster.restart)
-        cluster.ask("snapshot", "rows")
-        cluster.time_change("a new replica, with the join of its node", cluster.add_replica)
-        cluster.upgrade()
+        parts[options.part](cluster)
 
 
 if __name__ == "__main__":

@@ -102,6 +102,8 @@ class Etcd(Cluster):
 
 
 class Coracle(Cluster):
+    voters = 3
+
     def __init__(self, program: Path, plugin: Path, seconds: float, steady_disk: Path | None = None) -> None:
         super().__init__("/dev/shm" if steady_disk else None)
         self.program, self.plugin, self.seconds = program, plugin, seconds
@@ -111,7 +113,7 @@ class Coracle(Cluster):
             self.env["LD_PRELOAD"] = str(steady_disk)
 
     def start(self) -> None:
-        run(self.program, "init", self.folder / "cluster", "--base-port", self.port, env=self.env)
+        run(self.program, "init", self.folder / "cluster", f"--nodes={self.voters}", "--base-port", self.port, env=self.env)
         for node in sorted(self.folder.glob("cluster/n?")):
             self.spawn(self.program, "start", node, env=self.env)
         self.token = (self.folder / "cluster/admin.token").read_text().strip()
