@@ -76,10 +76,6 @@ impl Calls<'_> {
             batch::call(self.guest, environment, batch, &plan.calls(), failures)?
         };
         let applied = self.record_changes(environment, &mut effects);
-        if let Some(guide) = self.lockstep.as_ref().and_then(|it| it.guide.as_ref()) {
-            // The commands that had to wait are withheld, but the timers that were woken with them are not.
-            self.replicated.note_waits(&guide.verdicts);
-        }
         let recorded = self.replicated.record(position, batch, plan, effects);
         if let Some(lockstep) = &mut self.lockstep {
             lockstep.note(

@@ -228,12 +228,17 @@ fn the_records_of_timers_and_events_have_their_golden_bytes() {
 #[test]
 fn the_records_of_links_have_their_golden_bytes() {
     let links = crate::links::golden::some_links();
-    let names =
-        "head restored rejected opening open message with-callback incoming kept closed ended";
+    let names = "head restored rejected opening open message with-callback incoming kept closed ended blocked";
+    let blocked = TableRecord::Blocked {
+        command: b"pay {}".into(),
+        link: "d".into(),
+    };
     // A queue in memory shows its messages, which its own record leaves out.
     let encoded = links
         .records()
-        .map(|it| postcard::to_stdvec(&TableRecord::Link(it)).unwrap());
+        .map(TableRecord::Link)
+        .chain([blocked])
+        .map(|it| postcard::to_stdvec(&it).unwrap());
     let records = Vec::from_iter(names.split(' ').zip(encoded));
     check(
         "golden/link-records.v1.hex",

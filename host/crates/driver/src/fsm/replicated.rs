@@ -379,7 +379,7 @@ impl Replicated {
     }
 
     /// Notes the links on which these commands wait for room.
-    pub(super) fn note_waits(&mut self, verdicts: &[Verdict]) {
+    fn note_waits(&mut self, verdicts: &[Verdict]) {
         if let Some(tables) = self.tables.as_mut().filter(|it| it.links().is_some()) {
             for outcome in verdicts.iter().filter_map(Verdict::outcome) {
                 tables.note_wait(outcome);

@@ -35,7 +35,7 @@ fn accept() -> Accept {
     }
 }
 
-fn header() -> DeliveryHeader {
+pub(crate) fn header() -> DeliveryHeader {
     DeliveryHeader {
         sender: sender(),
         generation: 7,
@@ -44,7 +44,7 @@ fn header() -> DeliveryHeader {
     }
 }
 
-fn delivery(header: DeliveryHeader, count: usize) -> Parcel {
+pub(crate) fn delivery(header: DeliveryHeader, count: usize) -> Parcel {
     Parcel::Delivery {
         header,
         commands: vec![ByteBuf::from("deposit {}"); count],

@@ -4,6 +4,7 @@ use coracle_proto::{Configuration, Envelope, LogId, Message, NodeId};
 
 use super::rig::*;
 use crate::Unfit;
+use crate::links::{LinkEntry, golden};
 use crate::node::Event;
 use crate::payload::{Body, decode};
 use crate::task::{Answer, NotApplied, Progress, Task, WaiterId};
@@ -81,6 +82,37 @@ fn time_never_runs_backwards_and_a_clock_too_far_behind_is_refused() {
         [(WaiterId(3), Answer::NotApplied(NotApplied::Unavailable { reason }))]
             if reason.contains("11 s behind")
     ));
+}
+
+#[test]
+fn deliveries_and_receipts_are_refused_for_such_a_clock_too() {
+    let mut bench = Bench::leading();
+    bench.config(|config| config.max_clock_lag = std::time::Duration::from_secs(10));
+    bench.turn([propose(1, b"a")]);
+    bench.wall -= 11 * SECOND;
+    let delivery = golden::delivery(golden::header(), 2).into_body().unwrap();
+    let receipts = LinkEntry::Receipts {
+        link: "out".into(),
+        generation: 1,
+        term: 1,
+        receipts: Vec::new(),
+    };
+    for (entry, count) in [
+        (delivery, 0),
+        (Body::Link(receipts), 0),
+        (Body::Link(LinkEntry::HoldAll), 1),
+    ] {
+        let (group, waiter) = (GROUP, Some(WaiterId(2)));
+        let out = bench.turn([Event::ProposeHost {
+            group,
+            entry,
+            waiter,
+        }]);
+        assert_eq!(
+            (appended(&out).len(), out.answers.len()),
+            (count, 1 - count)
+        );
+    }
 }
 
 #[test]

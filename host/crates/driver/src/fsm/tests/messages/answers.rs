@@ -180,3 +180,15 @@ fn skipped_receipts_settle_their_messages_and_keep_the_answers_on_every_replica(
         assert_eq!(rig.view(), view);
     });
 }
+
+#[test]
+fn an_answer_does_not_give_its_room_to_the_timers_that_it_sets() {
+    with_link(|rig| {
+        let mut tight = sending();
+        tight.limits.timer_bytes = 200;
+        rig.done(Body::Activate(tight));
+        rig.call(&["ask out (a)(after 9 note a)", "ask out (a)(after 9 note b)"]);
+        rig.settle(&[0, 1], Ok);
+        assert_eq!((rig.timers().pending, rig.pending()), (1, (1, 1)));
+    });
+}

@@ -269,6 +269,8 @@ fn a_skipped_delivery_fails_only_its_new_messages() {
     let index = pair.to.append_host(&body).index;
     pair.to.host(Body::Skip { index });
     pair.pay(&[PAY]);
+    assert_eq!(pair.from.hold_reason(), Some(HoldReason::Rejected));
+    pair.relink(Resumption::Exact);
     assert_eq!((pair.paid(), pair.from.counts(["failed"])), ((2, 2), [2]));
 }
 
@@ -384,4 +386,22 @@ fn the_receipt_of_a_skipped_message_does_not_settle_the_next_one() {
         (pair.from.counts(["refused"]), pair.from.queue().backlog()),
         ([0], 1)
     );
+}
+
+#[test]
+fn a_link_whose_settled_delivery_is_skipped_does_not_go_on_as_exact() {
+    let mut pair = Pair::new();
+    pair.pay(&[PAY]);
+    let index = pair.to.log.last();
+    pair.to.host(Body::Skip { index });
+    pair.to.checkpoint();
+    pair.to.restart();
+    pair.relink(Resumption::Exact);
+    assert_eq!(
+        (pair.from.hold_reason(), pair.paid()),
+        (Some(HoldReason::Rejected), (0, 1))
+    );
+    pair.relink(Resumption::Resend);
+    pair.pay(&[PAY]);
+    assert_eq!(pair.paid(), (1, 2));
 }

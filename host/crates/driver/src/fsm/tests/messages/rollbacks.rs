@@ -103,9 +103,11 @@ fn a_refused_delivery_stays_without_effect_in_a_rerun() {
 #[test]
 fn the_same_code_wakes_the_same_timers_behind_a_full_queue() {
     with_link(|rig| {
-        rig.call(&["ask out (a)(get key;send out (b))", PAY, PAY]);
-        rig.settle(&[0], MessageOutcome::Ok);
-        assert_eq!(rig.call(&[PAY, "put key 1"]), [FULL, ""]);
+        assert_eq!(
+            rig.call(&[PAY, PAY, PAY, PAY, "at 1 send out (b)"])[3],
+            FULL
+        );
+        rig.fire(LATER);
         rig.settle(&[1], MessageOutcome::Ok);
         rig.fire(LATER);
         assert_eq!(rig.queue().sent, 4);

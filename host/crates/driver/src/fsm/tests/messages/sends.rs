@@ -165,3 +165,33 @@ fn a_timer_that_has_failed_for_want_of_its_link_fires_once_that_is_made() {
         assert_eq!(rig.queue().sent, 1);
     });
 }
+
+#[test]
+fn a_skip_holds_the_link_and_leaves_later_messages_their_ids() {
+    let ids = |rig: &Rig| Vec::from_iter(rig.queue().messages(0).map(|it| it.1.id));
+    with_link(|rig| {
+        rig.call(&[PAY]);
+        let index = rig.log.last();
+        rig.call(&[PAY, PAY]);
+        let before = ids(rig);
+        rig.host(Body::Skip { index });
+        assert_eq!(ids(rig), before[1..]);
+        assert_eq!(rig.hold_reason(), Some(HoldReason::Restored));
+    });
+}
+
+#[test]
+fn room_wakes_only_the_timers_that_wait_for_that_link() {
+    with_link(|rig| {
+        let route = first_route(HOOK, MIN_QUEUE_BYTES);
+        rig.change(LinkEntry::Open {
+            link: "other".into(),
+            route,
+        });
+        rig.call(&["send out (a);send other (a)"; 3]);
+        rig.call(&["at 1 send out (a)", "at 2 send other (a)", "at 3 trap"]);
+        rig.fire(LATER);
+        rig.settle(&[0], MessageOutcome::Ok);
+        assert_eq!((rig.timers().pending, rig.timers().dormant), (1, 2));
+    });
+}
