@@ -244,7 +244,7 @@ def rates(cluster: Tables) -> None:
         with cache(cluster.folder):
             ours = cluster.at_random(load)
         with cache(peer.folder):
-            theirs = peer.rate(load, options.clients, options.seconds)
+            theirs = peer.rate(load, options.clients, max(1, round(options.seconds)))
         tell(f"    PostgreSQL: {theirs:.0f} a second; the ratio is {ours / theirs:.2f}")
 
     with Postgres() as peer:
@@ -279,12 +279,12 @@ def main() -> None:
     parts = {"rates": rates, "memory": memory, "changes": changes, "disk": Tables.rewrite, "queue": Tables.queue}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", type=Path, help="the coracle binary")
-    parser.add_argument("part", choices=parts)
+    parser.add_argument("part", choices=parts, nargs="?", default="changes")
     parser.add_argument("size", type=int, help="MiB of rows")
     parser.add_argument("--plugin", type=Path, default=Path(__file__).parents[2] / "target/plugins/rows.wasm")
     parser.add_argument("--bytes", type=int, default=1024, help="of a value")
     parser.add_argument("--clients", type=int, default=64, help="requests at the same time")
-    parser.add_argument("--seconds", type=int, default=10, help="for each rate")
+    parser.add_argument("--seconds", type=float, default=10, help="for each rate")
     parser.set_defaults(set=[], guest_memory=0)
     options = parser.parse_args()
     cluster = Tables(options)

@@ -29,7 +29,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Failure> {
 
 /// `bench --peers [PART] ARGS`. Its figures are published, so its build is the full one.
 ///
-/// Without arguments it runs all parts but those with many fsms or rows, which take a size and much longer.
+/// Without arguments it runs all parts but those with many fsms, rows or messages, which take much longer.
 fn peers(plugins: &Path, arguments: &[String]) -> Result<(), Failure> {
     let (node, kv) = (build::node(Profile::Release)?, plugins.join("kv.wasm"));
     let (node, kv) = (node.as_path(), kv.as_path());
@@ -40,7 +40,13 @@ fn peers(plugins: &Path, arguments: &[String]) -> Result<(), Failure> {
         ("loading", "loading.py", vec![node]),
     ];
     let rows = plugins.join("rows.wasm");
+    let teller = plugins.join("teller.wasm");
     let sized = [
+        (
+            "messages",
+            "messages.py",
+            vec![Path::new("--plugin"), &teller, node],
+        ),
         ("idle", "many_fsms.py", vec![node, kv]),
         ("placement", "placement.py", vec![node, kv]),
         (

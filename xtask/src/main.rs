@@ -63,7 +63,7 @@ const USAGE: &str = "usage: cargo xtask VERB
                               switch deliberate bugs on, and see whether the tests notice
   bench [--release] [ARGS]    run the benchmarks, or on the full build; arguments go to `coracle-bench`
   bench --peers [--help]      measure a cluster beside etcd, and write the tables of docs/performance.md
-  bench --peers PART [--help] only etcd, applications, sleeps, loading, idle, placement or tables
+  bench --peers PART [--help] only etcd, applications, sleeps, loading, idle, placement, tables or messages
   bench --peers applications [--help]
                               only the table of methods, timers, events and client libraries
 ";
