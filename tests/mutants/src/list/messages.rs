@@ -29,7 +29,7 @@ macro_rules! mutants_with_messages {
         FullQueueLosesTimer "full-queue-loses-timer"
             "A timer is used up that finds its queue full."
             "host/crates/driver/src/fsm/tables.rs":
-                "self.note_wait(outcome)" => "self.note_wait(outcome) && false"
+                "awaited.is_some()" => "false"
         RoomWakesNobody "room-wakes-nobody"
             "A command that waits for room on a link is not woken."
             "host/crates/driver/src/fsm/replicated.rs":

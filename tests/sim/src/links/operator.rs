@@ -132,6 +132,13 @@ impl World {
         self.saved = Default::default();
         self.count("links removed");
         let Link { from, name, .. } = LINKS[link];
+        if let Some(Route { generation, .. }) = self.operator.route(LINKS[link]) {
+            let link = name.into();
+            self.commit_host(
+                from,
+                Body::Link(LinkEntry::CloseIfEmpty { link, generation }),
+            )?;
+        }
         self.operator.change(LinkStep::Unlink {
             sender: group_of(from),
             link: name.into(),
