@@ -139,7 +139,7 @@ fn a_receivers_endings_are_answered_in_order_as_by_a_node() -> Result<(), Failur
 
 #[test]
 fn a_test_supplies_any_answer() -> Result<(), Failure> {
-    let (mut probe, long) = (Harness::<Probe>::new(), "€".repeat(30_000));
+    let (mut probe, long) = (Harness::<Probe>::new(), "\u{20ac}".repeat(30_000));
     for (answer, start) in [
         (Answer::ok([1]), "7 Ok [1] 0 false"),
         (Answer::ok(&long), "7 Ok null 0 true"),

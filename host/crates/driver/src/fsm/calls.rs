@@ -4,6 +4,7 @@ use coracle_contract::Environment;
 use coracle_contract::rows::Rows;
 use coracle_proto::{Configuration, LogId, NodeId};
 
+use super::batch;
 use super::chain::Link;
 use super::dormancy::{Dormancy, Trap};
 use super::effects::{Change, Effects};
@@ -12,14 +13,15 @@ use super::guest::Guest;
 use super::instance::Instance;
 use super::lockstep::Lockstep;
 use super::lookahead::Lookahead;
+use super::methods;
 use super::replicated::Replicated;
+use super::retrace;
 use super::runs::EntryResult;
 use super::snapshots::Snapshots;
 use super::status::Mode;
 use super::stop::Stop;
 use super::totals::Totals;
 use super::verdict::{Detour, Verdict};
-use super::{batch, methods, retrace};
 use crate::links::LinkEntry;
 use crate::payload::Batch;
 
