@@ -19,7 +19,7 @@ const ADDED: [(u8, usize); 11] = [
     (9, 1),  // `for_restore`
     (10, 2), // `verification`, `lineage`
     (11, 5), // `placement`
-    (12, 3), // `links`
+    (12, 4), // `links`
 ];
 
 /// The last fields of a state, and whether each is in use.
