@@ -76,7 +76,12 @@ impl Link {
     pub(super) async fn run(&self, client: &Client, global: &Global) -> Result<(), Failure> {
         let Self { name, link, .. } = self;
         let (mut links, done) = if self.retry {
-            (client.retry_link(name, link).await?, "is tried again")
+            let links = client.retry_link(name, link).await?;
+            let done = match links.link(link).map(|it| it.state) {
+                Some(LinkState::Held) => "stays held: only its dormant answers are tried again",
+                _ => "is tried again",
+            };
+            (links, done)
         } else if self.drop_answers {
             (
                 client.drop_answers(name, link).await?,

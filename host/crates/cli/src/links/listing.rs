@@ -98,7 +98,7 @@ fn notes(links: &FsmLinks) -> Vec<String> {
     let held = held.filter_map(|link| {
         let (sender, name) = (link.from.as_ref()?, &link.name);
         Some(format!(
-            "warning: link {name} of {sender} is held by {fsm}; {}",
+            "warning: link {name} of {sender} is held by {fsm}; {}; in a copy, `coracle fsm unlink {fsm} {name} --from {sender}` ends it",
             relinking(sender, name)
         ))
     });

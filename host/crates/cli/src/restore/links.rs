@@ -193,10 +193,10 @@ pub(super) fn held_in(saved: &Saved, runtime: &Handle) -> Result<Vec<String>, Ba
 }
 
 fn held_queue((fsm, link): (&str, &str), backlog: u64, is_hook: bool, has_route: bool) -> String {
+    // Without `--resend`, the command says what is at stake before anything leaves.
     let flags = match (is_hook, has_route) {
-        (true, true) => " --resend",
-        (true, false) => " --url URL --secret-file FILE --resend",
-        (false, true) => "",
+        (_, true) => "",
+        (true, false) => " --url URL --secret-file FILE",
         (false, false) => " --to FSM",
     };
     format!(
@@ -206,7 +206,7 @@ fn held_queue((fsm, link): (&str, &str), backlog: u64, is_hook: bool, has_route:
 
 fn held_end(from: &str, link: &str, to: &str) -> String {
     format!(
-        "link {link} from {from} is held at {to}: see `coracle fsm link {from} {link} --to {to}`, or `coracle fsm unlink {to} {link} --from {from}`"
+        "link {link} from {from} is held at {to}: see `coracle fsm link {from} {link} --to {to}`; in a copy, use `coracle fsm unlink {to} {link} --from {from}`"
     )
 }
 

@@ -108,7 +108,7 @@ impl LinkError {
             Self::OtherKind { .. } => "link it to the kind that it had, or add --give-up to answer them `unknown`".into(),
             Self::Inexact(_) => "add --resend to send its backlog all the same, or --give-up to answer that `unknown`".into(),
             Self::Backlog(_) | Self::InUse | Self::UnknownBacklog(_) => {
-                format!("wait until it is empty, or have it answered `unknown` with `coracle fsm unlink {name} --give-up`")
+                format!("wait until it is empty, or have it answered `unknown` with `coracle fsm unlink {name} --give-up`; a held link drains only after `coracle fsm link`")
             }
             Self::MayBeClosed(_) => format!("try again, or use `coracle fsm unlink {name} --give-up`"),
             Self::HeldAgain => format!("`coracle fsm link {name}` says what may be lost or doubled"),

@@ -63,7 +63,7 @@ impl Links {
         let (own, other) = self.both_ends(name, &new, deadline).await?;
         if route.is_none() {
             let is_guessed = wanted.to.is_none() && wanted.url.is_none();
-            if is_guessed && wanted.resend && own.backlog(name.link) > 0 {
+            if is_guessed && may_be_copy(name, &new, &own, other.as_ref()) {
                 return Err(LinkError::NoReceiver.of(name));
             }
             check_room(name, &own, to.as_deref().zip(other.as_ref())).map_err(|it| it.of(name))?;
@@ -240,6 +240,13 @@ fn check_listed(url: &HookUrl, hosts: &HookHosts) -> Result<(), LinkError> {
     }
 }
 
+/// Whether a queue without a route may be that of a copy. Even an empty one would carry the copy's later messages.
+fn may_be_copy(name: LinkName<'_>, new: &NewLink, own: &Ends, other: Option<&Ends>) -> bool {
+    let is_known = other.is_some_and(|it| it.incoming(&name.sender()).is_some());
+    let resends = new.resumption == Resumption::Resend && own.backlog(name.link) > 0;
+    resends || (own.outgoing.contains_key(name.link) && !is_known)
+}
+
 /// Whether it only gives another size to a queue that follows its route and is not held.
 fn is_resize(new: &NewLink, own: &Ends) -> bool {
     new.resumption == Resumption::Exact
@@ -383,6 +390,21 @@ mod tests {
             resume(&open_sender(), (false, false), Resumption::Exact),
             Some(true)
         );
+    }
+
+    #[test]
+    fn an_empty_queue_that_its_receiver_does_not_know_may_be_a_copy() {
+        let (mut own, mut other) = (ends(), ends());
+        own.outgoing.get_mut(NAME.link).unwrap().backlog = 0;
+        other.incoming[0].sender = NAME.sender();
+        let mut new = NewLink::new(GroupId(1), NAME.link, LinkTarget::Fsm(GroupId(2)));
+        for resumption in [Resumption::Exact, Resumption::Resend, Resumption::GiveUp] {
+            new.resumption = resumption;
+            let judge = |name| may_be_copy(name, &new, &own, Some(&other));
+            assert!(judge(LinkName::new("copy", NAME.link)));
+            assert!(!judge(LinkName::new("copy", "new")));
+            assert!(!judge(NAME));
+        }
     }
 
     #[test]
