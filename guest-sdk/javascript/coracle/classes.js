@@ -34,6 +34,9 @@ const build = {
     revealed.set(Class, privates);
   },
 };
+if ("coracleBuild" in globalThis) {
+  throw new TypeError("two copies of the SDK are loaded: give the projects one by an alias, as in docs/authors/messages-javascript.md");
+}
 Object.defineProperty(globalThis, "coracleBuild", { value: build });
 
 /** All that a state can name. */

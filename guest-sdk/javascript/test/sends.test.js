@@ -149,3 +149,15 @@ test("a circle ends at the limit", () => {
   bank.echo();
   assert.throws(() => joined(bank).deliver(9), /after 9 messages/);
 });
+
+test("an answer that is no text leaves the message waiting", () => {
+  const bank = new Harness(Bank);
+  ask(bank, "ann");
+  assert.throws(() => respond(bank, "savings", 200, { receipt: 1 }), /body .* JSON.stringify/);
+  assert.throws(() => answer(bank, "savings", "refused", { reason: [1] }), /reason .* string/);
+  assert.equal(sent(bank).length, 1);
+});
+
+test("a second copy of the SDK names the remedy", async () => {
+  await assert.rejects(import("../coracle/classes.js?copy"), /two copies .* alias/);
+});

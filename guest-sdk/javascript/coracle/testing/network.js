@@ -54,6 +54,9 @@ export function sent(harness) {
 /** @param {object} harness @param {string} link @param {string} [outcome] @param {Told} [told] */
 export function answer(harness, link, outcome = "ok", told = {}) {
   if (!OUTCOMES.includes(outcome)) throw new RangeError(`${JSON.stringify(outcome)} is no outcome: want one of ${OUTCOMES.join(", ")}`);
+  for (const [name, text = ""] of [["reason", told.reason], ["body", told.body]]) {
+    if (typeof text !== "string") throw new TypeError(`the ${name} of an answer is of type ${typeof text}: want a string, as from JSON.stringify`);
+  }
   return inTurn(settle(endOf(harness), link, { ...told, outcome }));
 }
 
