@@ -38,6 +38,7 @@ pub(super) struct Node {
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "few exist at a time")]
 pub(super) enum Proposed {
     Noop,
     Commands(Vec<Command>),

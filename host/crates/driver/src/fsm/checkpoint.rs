@@ -471,7 +471,7 @@ fn check_links(replicated: &Replicated, schema: Option<&Schema>) -> Result<(), G
     }
     match tables.stranded_answers(schema).pop_first() {
         Some((method, count)) => Err(refusal(format!(
-            "it has no timer method `{method}`, which takes the answers to {count} messages: keep that until they are answered"
+            "it has no timer method `{method}`, for which answers are still due ({count}): keep it until they have come"
         ))),
         None => Ok(()),
     }

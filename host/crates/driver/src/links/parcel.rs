@@ -1,6 +1,6 @@
 //! What goes from a courier to the receiver's leader, and what comes back.
 
-use coracle_contract::{MessageAnswer, MessageOutcome};
+use coracle_contract::{FailureClass, MessageAnswer, MessageOutcome};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -94,6 +94,9 @@ fn message_answer(answer: &Answer) -> Option<MessageAnswer> {
         Outcome::Refused(reason) => refused("", reason),
         Outcome::NotYet(topic) => refused("not yet: ", topic),
         Outcome::BadCall(reason) => refused("bad call: ", reason),
+        Outcome::Failed(FailureClass::BadResult) => {
+            failed("the receiver's method has a bad result, or sends on a link that it lacks")
+        }
         Outcome::Failed(class) => failed(&format!("the receiver's method has failed: {class}")),
         Outcome::Skipped => failed("an operator has had its entry skipped"),
         // Only a forged snapshot keeps these.

@@ -21,6 +21,7 @@ static answer open(json *arguments) {
 
 static answer deposit(json *arguments) {
     json *account = json_get(&accounts, text(arguments, "id"));
+    if (account && amount(arguments) > INT64_MAX / 1024 - account->integer) return refuse("too much money");
     return account ? reply("%lld", account->integer += amount(arguments)) : refuse("no such account");
 }
 

@@ -285,7 +285,7 @@ impl Plans {
             .iter()
             .map(|(method, count)| format!("`{}` ({count})", differences::short(method)));
         let all = Vec::from_iter(each).join(", ");
-        Ok((!all.is_empty()).then(|| format!("has no timer method for the answers to {all}: wait until they are taken, see `coracle fsm links`")))
+        Ok((!all.is_empty()).then(|| format!("has no timer method for the answers to {all}: wait until they are taken. If `coracle fsm links` shows dormant answers that hold them up, raise `--queue-bytes`")))
     }
 
     /// Whether [`stranded_answers`](Self::stranded_answers) may find anything. This takes no snapshot.
