@@ -19,6 +19,7 @@ pub use crate::testing::queues::Message;
 /// What became of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Outcome {
     /// It is applied.
     Ok,

@@ -118,11 +118,11 @@ coracle_guest::methods! {
         fn charged(&mut self, source: String, amount: u64, answer: Answer, context: &Context) -> Result<(), Refusal> {
             match answer.outcome {
                 Outcome::Ok => self.books.spent += amount,
-                Outcome::Unknown => self.books.doubtful += amount,
                 Outcome::Refused | Outcome::Failed => {
                     self.books.refunded += amount;
                     *self.accounts.entry(source).or_default() += amount;
                 }
+                _ => self.books.doubtful += amount,
             }
             self.note(answer, context)
         }

@@ -19,6 +19,7 @@ const RETRIED: [u16; 6] = [401, 403, 408, 409, 425, 429];
 
 /// In unit tests: a message that has no answer yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Message {
     /// The name of its link.
     pub link: String,

@@ -145,9 +145,9 @@ fn an_upgrade_is_refused_that_would_lose_an_answer_or_a_link() {
     };
     with_link(|rig| {
         rig.call(&["ask out (a)(refuse)", PAY]);
-        assert!(rig.refusal_of(deaf()).contains("answers to 2 messages"));
+        assert!(rig.refusal_of(deaf()).contains("still due (2)"));
         rig.settle(&[0, 1], Ok);
-        assert!(rig.refusal_of(deaf()).contains("answers to 1 messages"));
+        assert!(rig.refusal_of(deaf()).contains("still due (1)"));
         rig.change(LinkEntry::DropAnswers { link: LINK.into() });
         rig.done(deaf());
         assert!(
