@@ -57,12 +57,12 @@ impl LinkReader {
     }
 
     pub(crate) async fn list(&self, fsm: &str, deadline: Instant) -> Result<FsmLinks, Failure> {
-        // Without a leader of group 0, the routes that this node has will do, but not for saying that there are none.
+        // Without a leader of group 0, the routes that this node has will do, unless it has none or the ends disagree with them.
         let caught_up = self.router.catch_up(soon(deadline)).await;
         let group = self.router.group_of(fsm, deadline).await?;
         match self.show(fsm, group, deadline).await {
             (all, Some(failure)) if all.is_empty() => Err(failure),
-            (all, _) if all.is_empty() => caught_up.map(|()| all),
+            (all, _) if all.is_empty() || is_changing(&all) => caught_up.map(|()| all),
             (all, _) => Ok(all),
         }
     }
@@ -302,6 +302,13 @@ fn join(all: &mut FsmLinks, other: &str, ends: &Result<Ends, Failure>) {
             link.state = LinkState::Held;
         }
     }
+}
+
+/// Whether a link seems to come or go, which is also how it looks with an outdated directory.
+fn is_changing(all: &FsmLinks) -> bool {
+    let outgoing = all.outgoing.iter().map(|it| it.state);
+    let mut states = outgoing.chain(all.incoming.iter().map(|it| it.state));
+    states.any(|it| matches!(it, LinkState::Opening | LinkState::Closed))
 }
 
 #[cfg(test)]
