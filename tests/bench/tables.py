@@ -5,7 +5,7 @@
     tests/bench/tables.py target/release/coracle memory 24000             # one node
     tests/bench/tables.py target/release/coracle changes 4800             # an upgrade, a kill, a new replica
     tests/bench/tables.py target/release/coracle disk 1024                # all rows are rewritten
-    tests/bench/tables.py target/release/coracle queue 1622 --bytes 128   # so many pass through
+    tests/bench/tables.py target/release/coracle queue 1622 --bytes 128   # so many pass through one node
 """
 
 import argparse
@@ -288,7 +288,7 @@ def main() -> None:
     parser.set_defaults(set=[], guest_memory=0)
     options = parser.parse_args()
     cluster = Tables(options)
-    cluster.voters = 1 if options.part == "memory" else 3
+    cluster.voters = 1 if options.part in ("memory", "queue") else 3
     with cluster:
         cluster.ask("fsm", "create", "rows", cluster.plugin, f"--limit=store_bytes={256 << 30}")
         # Otherwise the new replica might get the whole log, and no snapshot.
