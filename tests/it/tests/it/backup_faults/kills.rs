@@ -198,10 +198,12 @@ fn of_a_restore_that_replaces() {
     let cluster = with_notebooks();
     store.ok(&cluster, "backup s3://bucket/prod");
     let line = "restore s3://bucket/prod --fsm diary --replace";
+    // The steps to the node are in their order, and a look at the links follows the restore.
+    let mut is_done = false;
     for step in steps_of(&store, &cluster, line, 1) {
         note(&cluster, "kayak");
         kill_at(&store, &cluster, line, &step);
-        let is_done = step.0.starts_with("after") && step.0.contains("/restore");
+        is_done |= step.0.starts_with("after") && step.0.contains("/restore");
         check_note(&cluster, "diary", if is_done { "dinghy" } else { "kayak" });
         store.ok(&cluster, line);
         check_note(&cluster, "diary", "dinghy");
