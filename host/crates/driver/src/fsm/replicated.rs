@@ -201,7 +201,7 @@ impl Replicated {
         self.sessions.bytes() + self.tables().map_or(0, Tables::bytes) as usize
     }
 
-    /// The timers and events, if the machine has methods.
+    /// The timers, events and links, if the machine has methods.
     pub(super) fn tables(&self) -> Option<&Tables> {
         self.tables.as_ref()
     }
