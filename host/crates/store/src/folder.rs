@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::filter::{Allowance, Filters, Newest};
 use crate::tree::{DiskTree, Slot};
-use crate::version::{Version, lay_out};
+use crate::version::{Version, file_of, lay_out};
 use crate::{Shared, failed, locked};
 
 /// The number of unmerged flushes at which the next flush merges first, because each slows every read.
@@ -52,6 +52,8 @@ pub(crate) struct Folder {
     may_merge_all: AtomicBool,
     /// How many flushes in a row have found too many dead bytes in the files.
     wasteful_flushes: AtomicU64,
+    /// The files that came with a manifest, or were read back after they were written.
+    trusted: Mutex<BTreeSet<u64>>,
     damage: OnceLock<String>,
     path: TempDir,
 }
@@ -85,6 +87,7 @@ impl Folder {
             .open()
             .map_err(failed)?;
         counter.set(lsm.get_highest_seqno().unwrap_or(0).saturating_add(1));
+        let trusted: BTreeSet<_> = lsm.current_version().iter_tables().map(Table::id).collect();
         let folder = Arc::new(Self {
             shared: Arc::clone(shared),
             lsm,
@@ -93,6 +96,7 @@ impl Folder {
             writing: Mutex::default(),
             may_merge_all: AtomicBool::new(true),
             wasteful_flushes: AtomicU64::new(0),
+            trusted: Mutex::new(trusted),
             damage: OnceLock::new(),
             path,
         });
@@ -175,9 +179,27 @@ impl Folder {
         live: Arc<Live>,
     ) -> Result<Arc<Version>, StoreError> {
         let version = Arc::new(Version::of(&self.lsm, live).map_err(failed)?);
+        self.read_back(version.tables())?;
+        let present: BTreeSet<_> = version.tables().map(Table::id).collect();
+        locked(&self.trusted).retain(|id| present.contains(id));
         versions.retain(|it| it.strong_count() > 0);
         versions.push(Arc::downgrade(&version));
         Ok(version)
+    }
+
+    /// Compares each new file with its checksum, before a snapshot can link it and the log is shortened.
+    ///
+    /// After a short write, as on a nearly full disk, the library counts the rest of the bytes twice in the checksum.
+    fn read_back<'a>(&self, tables: impl Iterator<Item = &'a Table>) -> Result<(), StoreError> {
+        for table in tables {
+            if locked(&self.trusted).contains(&table.id()) {
+                continue;
+            }
+            let verified = file_of(table).and_then(|file| file.verify());
+            verified.map_err(|error| self.remember(error))?;
+            locked(&self.trusted).insert(table.id());
+        }
+        Ok(())
     }
 
     /// Makes an fsm wait for its own merges if it adds dead bytes faster than the shared thread drops them.
@@ -229,11 +251,14 @@ impl Folder {
         };
         let before = self.lsm.current_version().id();
         let merged = self.compact(&live);
+        // Here, so that flushes do not wait for it.
+        let read_back = self.read_back(self.lsm.current_version().iter_tables());
         let mut versions = locked(&self.writing);
         let Some(slot) = newest() else {
             return Ok(false);
         };
         merged.map_err(|error| self.failed(error))?;
+        read_back?;
         let live = Arc::clone(&locked(&slot).live);
         let version = self.version(&mut versions, live)?;
         // Files are removed with it, which no reader should wait for.
@@ -291,9 +316,12 @@ impl Folder {
         }
     }
 
-    /// Remembers a failure that will not pass, so that the replica hears of what a query or a merge has found.
     pub(crate) fn failed(&self, error: lsm_tree::Error) -> StoreError {
-        let error = failed(error);
+        self.remember(failed(error))
+    }
+
+    /// Remembers a failure that will not pass, so that the replica hears of what a query or a merge has found.
+    fn remember(&self, error: StoreError) -> StoreError {
         match &error {
             StoreError::Damaged(reason) => drop(self.damage.set(reason.clone())),
             StoreError::Io(cause) if !error.is_lack() => drop(self.damage.set(cause.to_string())),

@@ -112,18 +112,22 @@ impl Version {
 
     pub(crate) fn files(&self) -> Result<Vec<TreeFile>, StoreError> {
         let files = self.tables().map(|table| {
-            let lost = |error| StoreError::Damaged(format!("{}: {error}", table.path.display()));
-            let file = TreeFile {
-                path: table.path.to_path_buf(),
-                // The size that the library knows leaves out the end of the file.
-                bytes: fs::metadata(&*table.path).map_err(lost)?.len(),
-                checksum: table.checksum().into_u128(),
-            };
+            let file = file_of(table)?;
             // The log is shortened for the snapshot that links it, and may be the last sound copy.
             check_end(&file).map(|()| file)
         });
         files.collect()
     }
+}
+
+pub(crate) fn file_of(table: &Table) -> Result<TreeFile, StoreError> {
+    let lost = |error| StoreError::Damaged(format!("{}: {error}", table.path.display()));
+    Ok(TreeFile {
+        path: table.path.to_path_buf(),
+        // The size that the library knows leaves out the end of the file.
+        bytes: fs::metadata(&*table.path).map_err(lost)?.len(),
+        checksum: table.checksum().into_u128(),
+    })
 }
 
 /// Makes an empty folder one that the library can open.

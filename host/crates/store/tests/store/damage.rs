@@ -1,6 +1,8 @@
 //! Damaged files give the right answer or an error.
 
 use std::fs;
+use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
 
 use coracle_contract::rows::{Rows, RowsError, StoreError};
 
@@ -110,6 +112,36 @@ fn a_merge_makes_no_sound_file_of_damaged_rows() {
         // A merge reads no index and no filter, so it heals those.
         assert!(!outcomes.contains(&0), "{outcomes:?}");
     }
+}
+
+/// The library miscounts a checksum after a short write. Here the bytes change instead, while the file is being written.
+#[test]
+fn a_new_file_that_differs_from_its_checksum_is_given_to_no_snapshot() {
+    let fixture = Fixture::with(8 << 20, |options| {
+        let root = options.folder.clone();
+        options.room = Arc::new(move |_| {
+            for folder in fs::read_dir(&root)? {
+                for file in fs::read_dir(folder?.path().join("tables"))? {
+                    let file = fs::File::options().write(true).open(file?.path())?;
+                    if file.metadata()?.len() > 100_000 {
+                        file.write_all_at(&[2], 50_000)?;
+                    }
+                }
+            }
+            Ok(())
+        });
+    });
+    let mut rows = fixture.rows();
+    put(&mut rows, "t", [0], b"small");
+    rows.flush().unwrap();
+    put(&mut rows, "t", 1..5, &vec![1; 600_000]);
+    let error = rows.flush().unwrap_err();
+    assert!(
+        matches!(&error, StoreError::Damaged(it) if it.contains("checksum")),
+        "{error}"
+    );
+    rows.check().unwrap_err();
+    assert!(rows.linked().is_err());
 }
 
 #[test]
