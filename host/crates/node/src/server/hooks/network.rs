@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 
 use futures_util::future::BoxFuture;
@@ -43,11 +43,46 @@ impl Network for SystemNetwork {
     }
 
     fn is_local(&self, ip: IpAddr) -> bool {
-        UdpSocket::bind((ip, 0)).is_ok()
+        use io::ErrorKind::{HostUnreachable, InvalidInput, NetworkUnreachable};
+        // With `ip_nonlocal_bind`, Linux binds any address. What cannot be found out counts as local.
+        UdpSocket::bind((ip, 0)).is_ok_and(|bound| {
+            is_source(&bound).unwrap_or_else(|error| {
+                !matches!(
+                    error.kind(),
+                    HostUnreachable | InvalidInput | NetworkUnreachable
+                )
+            })
+        })
     }
 
     fn roots_file(&self) -> PathBuf {
         let named = std::env::var_os("SSL_CERT_FILE").filter(|it| !it.is_empty());
         named.map_or_else(coracle_os::authorities_file, PathBuf::from)
+    }
+}
+
+/// Whether packets to this socket would come from its own address. Nothing is sent.
+fn is_source(bound: &UdpSocket) -> io::Result<bool> {
+    let address = bound.local_addr()?;
+    if address.is_ipv4() {
+        // IPv4 has no route from a foreign address. Left to choose, it would take the first one of the interface.
+        return bound.connect(address).map(|()| true);
+    }
+    let unbound = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?;
+    unbound.connect(address)?;
+    Ok(unbound.local_addr()?.ip() == address.ip())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_address_of_the_loopback_is_local() {
+        for ip in ["127.0.0.1", "127.0.0.2", "::1"] {
+            let ip: IpAddr = ip.parse().unwrap();
+            let exists = UdpSocket::bind((ip, 0)).is_ok();
+            assert_eq!(SystemNetwork.is_local(ip), exists, "{ip}");
+        }
     }
 }
