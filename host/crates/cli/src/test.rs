@@ -9,7 +9,7 @@ use bytes::Bytes;
 use clap::Args;
 use coracle_contract::{Digest, Limits, MachineSpec, printable};
 use coracle_plugin_build::Project;
-use coracle_plugin_test::{Check, Finding, Flaw, Lab, Script, examine};
+use coracle_plugin_test::{Check, Finding, Flaw, Lab, Script, examine_joined};
 use coracle_runtime::{CONTRACTS, STACK_BYTES};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -230,7 +230,7 @@ impl Subject {
             // Nobody listens any more if the output was closed.
             let _ = checks.send(check);
         };
-        let examined = examine(&newer, older.as_ref(), &joined, &self.script, tell);
+        let examined = examine_joined(&newer, older.as_ref(), &joined, &self.script, tell);
         examined.map_err(|fault| Failure::other(format!("the plugin does not start: {fault}")))
     }
 }

@@ -21,7 +21,7 @@ mod subject;
 mod timers;
 mod typed; // what a schema says of results, events and arguments
 
-pub use checks::{Check, Finding, examine};
+pub use checks::{Check, Finding, examine, examine_joined};
 pub use flaw::{Flaw, Rule, Values};
 pub use history::{Call, Kind};
 pub use invocation::{Arguments, CallError, Invocation};

@@ -62,11 +62,24 @@ impl Finding {
 }
 
 /// Makes all checks, and tells of each as soon as it is done. `older` is an earlier build of the plugin, for the check of an
-/// upgrade, and `joined` has those of [`Script::files`]. Needs a stack of `coracle_runtime::STACK_BYTES`.
+/// upgrade. Needs a stack of `coracle_runtime::STACK_BYTES`.
 ///
 /// # Errors
 /// The plugin does not start, or this machine fails.
 pub fn examine(
+    lab: &Lab,
+    older: Option<&Lab>,
+    script: &Script,
+    tell: impl FnMut(Check),
+) -> Result<(), Fault> {
+    examine_joined(lab, older, &BTreeMap::new(), script, tell)
+}
+
+/// Like [`examine`], for a script that joins other plugins. `joined` has those of [`Script::files`].
+///
+/// # Errors
+/// The plugin does not start, or this machine fails.
+pub fn examine_joined(
     lab: &Lab,
     older: Option<&Lab>,
     joined: &BTreeMap<String, Lab>,
