@@ -241,20 +241,14 @@ fn warnings(report: &Report) -> Vec<String> {
 fn about_backups(backups: &ScheduleReport) -> String {
     let schedule = &backups.schedule;
     let to = printable(&schedule.to);
-    if !backups.ends {
-        return format!(
-            "BACKUPS: the schedule goes on as soon as the nodes run, and prunes. If a backup in {to} may be newer \
-             than these logs, copy the backups elsewhere before you start a node"
-        );
-    }
     let key = schedule.key_file.as_ref();
     let key = key.map_or_else(String::new, |it| format!(" --key {}", printable(it)));
     let verify = schedule.verify_every_seconds;
     let verify = verify.map_or_else(String::new, |it| format!(" --verify-every {it}s"));
     let (every, keep) = (schedule.every_seconds, schedule.keep);
     format!(
-        "BACKUPS: the schedule ends, so that no backup of an empty fsm takes the place of a good one. Once the nodes \
-         run, restore each lost fsm, and only then schedule again:\n  \
+        "BACKUPS: the schedule ends, so that it prunes no backup that has more than these logs. Once the nodes \
+         run, restore each fsm that is lost or older than its backup, and only then schedule again:\n  \
          coracle restore {to}{key} --fsm NAME --replace\n  \
          coracle backup schedule {to}{key} --every {every}s --keep {keep}{verify}"
     )

@@ -312,7 +312,7 @@ fn the_loss_of_an_fsm_ends_the_schedule_and_its_backups_stay() {
     }
 
     let whole = report(&recover(&cluster, &[1, 2, 3], &[]));
-    assert_eq!(whole["backups"]["ends"], false, "{whole}");
+    assert_eq!(whole["backups"]["ends"], true, "{whole}");
     let folder = cluster.data(3).display().to_string();
     let said = cluster.coracle_ok(&["recover", &folder, "--yes"]);
     has(
@@ -327,6 +327,44 @@ fn the_loss_of_an_fsm_ends_the_schedule_and_its_backups_stay() {
     assert_eq!(listed(&cluster, &saved), before);
     ok(&cluster, &format!("restore {saved} --fsm kv --replace"));
     assert_eq!(ok(&cluster, "query kv get gone"), "1");
+}
+
+#[test]
+fn a_backup_that_is_newer_than_the_recovered_log_stays() {
+    let mut cluster = Cluster::start(3);
+    cluster.create_fsm("kv", "kv", &[]);
+    ok(&cluster, "apply kv put boat 1");
+    let saved = cluster.folder().join("saved").display().to_string();
+    let run = run_once(&cluster, &format!("{saved} --every 1h --keep 1"));
+    assert_eq!(run.error, None);
+    let schedule = |cluster: &Cluster| {
+        let status = cluster.run(cluster.client_of(&[3]).backup_status());
+        status.map(|it| it.schedule).map_err(|it| it.to_string())
+    };
+    coracle_it::eventually("node 3 to know the schedule", || {
+        schedule(&cluster)?.ok_or_else(|| "it does not".to_owned())
+    });
+    cluster.converged_chain("kv");
+    cluster.kill(3);
+    cluster.wait_for_leader();
+    cluster.wait_for_fsm_leader("kv");
+    ok(&cluster, "apply kv put boat 2");
+    assert_eq!(run_once(&cluster, "--now").error, None);
+    let before = listed(&cluster, &saved);
+    cluster.kill(1);
+    cluster.kill(2);
+
+    let done = report(&recover(&cluster, &[3], &["--yes"]));
+    assert_eq!(done["lost"], serde_json::json!([]), "{done}");
+    assert_eq!(done["backups"]["ends"], true, "{done}");
+    cluster.start_node(3);
+    cluster.wait_for_leader();
+    cluster.wait_for_fsm_leader("kv");
+
+    assert_eq!(schedule(&cluster), Ok(None));
+    assert_eq!(listed(&cluster, &saved), before);
+    ok(&cluster, &format!("restore {saved} --fsm kv --replace"));
+    assert_eq!(ok(&cluster, "query kv get boat"), "2");
 }
 
 /// A file or folder, and all below it.

@@ -73,7 +73,8 @@ pub(super) fn removals(
 ) -> Vec<Vec<Command>> {
     let mut commands = promotions(state, survivors);
     let mut hosts = Hosts::after(state, survivors, &commands);
-    if ends_schedule(state, lost) {
+    // Any log may lack what a backup has, and no folder tells. The schedule would prune the only copies of that.
+    if state.backups.is_some() {
         commands.push(DirectoryCommand::Backups(BackupStep::Set(None)));
     }
     commands.extend(super::links::fences(state, links));
@@ -113,12 +114,6 @@ pub(super) fn removals(
     let entries = commands.chunks(MAX_GROUP_COMMANDS).map(<[_]>::to_vec);
     let entries = entries.chain(created.map(|created| vec![created]));
     entries.map(|it| it.iter().map(command).collect()).collect()
-}
-
-/// Whether the schedule of backups has to end. It would back an empty fsm up, and prune the only copies of its data.
-pub(super) fn ends_schedule(state: &DirectoryState, lost: &BTreeMap<GroupId, String>) -> bool {
-    let begins_anew = |name: &String| state.fsms.get(name).is_some_and(|fsm| !fsm.retiring);
-    state.backups.is_some() && lost.values().any(begins_anew)
 }
 
 /// The commands that make every survivor a voter.

@@ -45,7 +45,7 @@ pub struct Report {
 #[derive(Debug, Clone, Serialize)]
 pub struct ScheduleReport {
     pub schedule: BackupSchedule,
-    /// Whether the recovery ends it, because an fsm is lost.
+    /// Whether the recovery ends it. It always does, since a backup may be newer than the logs.
     pub ends: bool,
 }
 
@@ -191,20 +191,22 @@ pub(super) fn report(
                 fsm: fsm.clone(),
             })
             .collect(),
-        backups: directory.and_then(|it| schedule_report(it, plan)),
+        backups: directory.and_then(schedule_report),
         copies: Vec::new(),
     }
 }
 
-fn schedule_report(directory: &DirectoryState, plan: &Plan) -> Option<ScheduleReport> {
+fn schedule_report(directory: &DirectoryState) -> Option<ScheduleReport> {
     let its = &directory.backups.as_ref()?.schedule;
     let mut schedule = BackupSchedule::new(&its.to, its.every_seconds, its.keep.get());
     schedule.key_file.clone_from(&its.key_file);
     if directory.uses(Feature::VerifiedBackups) {
         schedule.verify_every_seconds = Some(Verification::of(directory).every_seconds);
     }
-    let ends = super::directory::ends_schedule(directory, &plan.lost);
-    Some(ScheduleReport { schedule, ends })
+    Some(ScheduleReport {
+        schedule,
+        ends: true,
+    })
 }
 
 fn folder_report(folder: &Folder, plan: &Plan, names: &BTreeMap<GroupId, &str>) -> FolderReport {
