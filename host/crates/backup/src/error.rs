@@ -75,6 +75,10 @@ pub enum Error {
         "nothing is removed, since {file} seems to be a backup's manifest: to keep that backup, give it back its contents and the ending .backup; or else delete the file"
     )]
     Misnamed { file: String },
+    #[error(
+        "nothing is removed, since a backup has gone without a prune and {folder} is empty: mount or copy what belongs there; or else remove that folder"
+    )]
+    EmptyFolder { folder: String },
 }
 
 impl Error {

@@ -62,7 +62,7 @@ impl Repository {
     /// Removes the backups that `choose` names, and all that no other needs.
     ///
     /// Nothing is removed while a manifest that stays is of a newer release, has another ending, or cannot be read or
-    /// listed, nor while there is no manifest at all.
+    /// listed, nor while there is no manifest at all, or a folder of them seems not to be mounted.
     pub async fn remove(&self, how: Pruning, choose: Choose<'_>) -> Result<Pruned, Error> {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -138,6 +138,9 @@ impl Repository {
         let mut plan = Plan::default();
         (plan.pruned.removed, plan.released) = (choose(&survey), earlier.released.clone());
         let has_removed = !earlier.pruned.removed.is_empty();
+        if !has_removed {
+            self.check_mounted(&survey).await?;
+        }
         let removes_any = has_removed || !plan.pruned.removed.is_empty();
         let is_left = |written| match how {
             Pruning::Routine => removes_any && is_old(written),
@@ -221,6 +224,22 @@ impl Repository {
             return Err(self.store.failed(words));
         }
         Ok(survey)
+    }
+
+    /// Fails if a folder of manifests is empty while a backup that was once tried is gone.
+    ///
+    /// A prune takes the note of a trial away with its backup, so a folder that it has emptied does not count.
+    async fn check_mounted(&self, survey: &Survey) -> Result<(), Error> {
+        let mut gone = survey.findings.trials.clone();
+        for backup in &survey.backups {
+            gone.remove(&backup.checksum);
+        }
+        if gone.is_empty() {
+            return Ok(());
+        }
+        let empty = self.store.empty_folder(BACKUPS, may_hold_manifests).await?;
+        let empty = empty.map(|path| self.store.name(&path));
+        empty.map_or(Ok(()), |folder| Err(Error::EmptyFolder { folder }))
     }
 
     /// Whether a file that does not end like a manifest is a whole one, or is named after one and cannot be looked into.

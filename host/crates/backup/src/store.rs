@@ -194,6 +194,33 @@ impl Store {
             .boxed()
     }
 
+    /// A folder within `below` that `counts`, and holds nothing that does. S3 has none.
+    pub(crate) async fn empty_folder(
+        &self,
+        below: &str,
+        counts: fn(&str) -> bool,
+    ) -> Result<Option<String>, Error> {
+        let Kind::Folder(folder) = &self.kind else {
+            return Ok(None);
+        };
+        let mut left = vec![(below.to_owned(), 0)];
+        while let Some((path, depth)) = left.pop() {
+            let listed = path.clone();
+            let mut entries = self
+                .in_folder(folder, move |it| it.entries(&listed))
+                .await?;
+            entries.folders.retain(|it| counts(it));
+            let has_files = entries.files.iter().any(|it| counts(&it.path));
+            if depth > 0 && !has_files && entries.folders.is_empty() {
+                return Ok(Some(path));
+            }
+            if depth < MAX_DEPTH {
+                left.extend(entries.folders.into_iter().map(|it| (it, depth + 1)));
+            }
+        }
+        Ok(None)
+    }
+
     /// The files beside the folders, if this is a folder. Only there can a kill leave any.
     pub(crate) async fn list_top(&self) -> Result<Vec<Stored>, Error> {
         match &self.kind {

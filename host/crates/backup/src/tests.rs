@@ -366,6 +366,35 @@ async fn chunks_stay_while_the_folder_of_the_manifests_is_absent_or_empty() {
 }
 
 #[tokio::test]
+async fn nothing_is_pruned_while_the_folder_of_a_verified_backup_is_empty() {
+    let folder = tempfile::tempdir().unwrap();
+    let repository = Repository::create(&at(folder.path()), None).await.unwrap();
+    back_up(&repository, "yearly/1", &["boat"]).await;
+    back_up(&repository, SECOND, &["kayak"]).await;
+    let survey = repository.survey().await.unwrap();
+    let noted = repository.note_trial(survey.get("yearly/1").unwrap(), Trial::Verified);
+    noted.await.unwrap();
+    let [yearly, away] = ["backups/yearly", "away"].map(|it| folder.path().join(it));
+    fs::rename(&yearly, &away).unwrap();
+    fs::create_dir(&yearly).unwrap();
+
+    for how in [Pruning::Routine, Pruning::Real, Pruning::DryRun] {
+        let refused = repository.remove(how, &|_| Vec::new()).await;
+        assert!(
+            matches!(&refused, Err(Error::EmptyFolder { folder }) if Path::new(folder) == yearly),
+            "{refused:?}"
+        );
+    }
+
+    fs::remove_dir(&yearly).unwrap();
+    fs::rename(&away, &yearly).unwrap();
+    assert_eq!(read(&repository, "yearly/1").await.unwrap(), "boat");
+    // A folder that a prune has emptied stops no other.
+    assert_eq!(remove(&repository, &["yearly/1"]).await.unwrap().kept, 1);
+    assert_eq!(remove(&repository, &[]).await.unwrap().kept, 1);
+}
+
+#[tokio::test]
 async fn room_is_made_after_an_interrupted_first_backup_and_with_the_last_backup() {
     let folder = tempfile::tempdir().unwrap();
     let repository = Repository::create(&at(folder.path()), None).await.unwrap();

@@ -28,6 +28,8 @@ pub struct Writer {
     known: BTreeMap<Hash, u64>,
     /// The chunks that the findings call hurt.
     hurt: BTreeSet<Hash>,
+    /// The chunks that were not there before this backup.
+    added: Vec<Hash>,
     writing: JoinSet<Result<(), Error>>,
     written: u64,
     /// Keeps a prune from clearing its chunks away.
@@ -54,6 +56,7 @@ impl Writer {
             repository: repository.clone(),
             known: usable.map(|(id, it)| (*id, it.bytes)).collect(),
             hurt,
+            added: Vec::new(),
             writing: JoinSet::new(),
             written: 0,
             _announced: announced,
@@ -76,8 +79,14 @@ impl Writer {
         let (id, file, repository) = packed.await?;
         let length = (file.len() + repository.key().map_or(0, |_| SEAL_BYTES)) as u64;
         // By its length, a file that was cut short is noticed and written again.
-        if self.known.insert(id, length) != Some(length) {
-            self.wait_until(IN_FLIGHT - 1).await?;
+        let before = self.known.insert(id, length);
+        if before != Some(length) {
+            if let Err(error) = self.wait_until(IN_FLIGHT - 1).await {
+                return Err(self.give_up(error).await);
+            }
+            if before.is_none() && !self.hurt.contains(&id) {
+                self.added.push(id);
+            }
             self.written += length;
             self.writing.spawn(async move {
                 let file = match repository.key() {
@@ -99,8 +108,30 @@ impl Writer {
         Ok(())
     }
 
+    /// Takes its own chunks back if they have filled a repository that has no backup, and answers the error.
+    ///
+    /// No prune could, since only this writer knows that they belong to no manifest that is out of sight.
+    async fn give_up(&mut self, error: Error) -> Error {
+        if !matches!(error, Error::Full(_)) || self.added.is_empty() {
+            return error;
+        }
+        // A write that is under way would bring its chunk back.
+        while self.writing.join_next().await.is_some() {}
+        let (repository, added) = (&self.repository, &self.added);
+        // The error that says the most is the first.
+        let _stay = lock::hold(repository, |_| take_back(repository, added)).await;
+        error
+    }
+
     /// Makes the backup exist, durably. Answers the bytes that were written for it in all.
     pub async fn commit(mut self, id: &str, manifest: &Manifest) -> Result<u64, Error> {
+        match self.finish(id, manifest).await {
+            Ok(written) => Ok(written),
+            Err(error) => Err(self.give_up(error).await),
+        }
+    }
+
+    async fn finish(&mut self, id: &str, manifest: &Manifest) -> Result<u64, Error> {
         self.wait_until(0).await?;
         let (repository, path) = (&self.repository, manifest_path(id));
         let healed = self.hurt.iter().filter(|id| self.known.contains_key(id));
@@ -127,6 +158,15 @@ impl Writer {
     }
 }
 
+/// Removes the chunks unless there is a backup, which may have come to need them. The caller holds the lock.
+async fn take_back(repository: &Repository, chunks: &[Hash]) -> Result<(), Error> {
+    if !repository.backups().await?.is_empty() {
+        return Ok(());
+    }
+    let paths = Vec::from_iter(chunks.iter().copied().map(chunk_path));
+    repository.store.delete(paths).await
+}
+
 async fn check_whole(repository: &Repository, manifest: &Manifest) -> Result<(), Error> {
     let listed = repository.listed().await?;
     let gone = manifest.chunks().find(|id| !listed.contains_key(id));
@@ -139,4 +179,52 @@ fn check_size(file: String, bytes: usize, most: usize) -> Result<(), Error> {
     (bytes <= most)
         .then_some(())
         .ok_or(Error::TooLarge { file, bytes, most })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Location;
+
+    async fn with_chunks(repository: &Repository, chunks: &[&'static str]) -> Writer {
+        let begun = Writer::surveying(repository, ReadBack::Little).await;
+        let mut writer = begun.unwrap().0;
+        for chunk in chunks {
+            let added = writer.add(Bytes::from(*chunk), Packing::AsIs).await;
+            added.unwrap();
+        }
+        writer.wait_until(0).await.unwrap();
+        writer
+    }
+
+    #[tokio::test]
+    async fn a_first_backup_that_finds_no_room_takes_back_its_own_chunks_and_no_others() {
+        for (is_first, is_at_end) in [(true, false), (true, true), (false, true)] {
+            let folder = tempfile::tempdir().unwrap();
+            let location = Location::Folder(folder.path().to_owned());
+            let repository = Repository::create(&location, None).await.unwrap();
+            // Its manifest may be out of sight.
+            drop(with_chunks(&repository, &["boat"]).await);
+            let mut writer = with_chunks(&repository, &["boat", "kayak"]).await;
+            let manifest = Manifest::default();
+            if !is_first {
+                let other = with_chunks(&repository, &[]).await;
+                other.commit("1", &manifest).await.unwrap();
+            }
+            for _ in 0..IN_FLIGHT {
+                let full = Error::Full(location.clone());
+                writer.writing.spawn(async move { Err(full) });
+            }
+
+            let failed = match is_at_end {
+                true => writer.commit("2", &manifest).await.err(),
+                false => writer.add(Bytes::from("punt"), Packing::AsIs).await.err(),
+            };
+
+            assert!(matches!(failed, Some(Error::Full(_))), "{failed:?}");
+            let left = repository.listed().await.unwrap();
+            assert!(left.contains_key(&Hash::of(b"boat")));
+            assert_eq!(left.len(), if is_first { 1 } else { 2 });
+        }
+    }
 }
