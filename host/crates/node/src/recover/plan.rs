@@ -7,8 +7,11 @@ use std::io::Read as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use coracle_driver::directory::{DirectoryState, GroupMembers, MAX_CLUSTER_NODES, NodeRole};
-use coracle_driver::payload::{Body, encode_commands, encode_host};
+use coracle_driver::directory::{
+    DirectoryCommand, DirectoryState, GroupMembers, MAX_CLUSTER_NODES, NodeRole,
+};
+use coracle_driver::payload::{Body, MAX_GROUP_COMMANDS, encode_commands, encode_host};
+use coracle_driver::task::Command;
 use coracle_driver::{RecoveredGroup, SnapshotRef};
 use coracle_proto::{
     Configuration, Entry, EntryKind, GroupId, HardState, Index, LogId, NodeId, ReplicaId, Term,
@@ -233,12 +236,14 @@ impl Plan {
         links: &Remembered,
         directory: Option<&DirectoryState>,
     ) -> Result<(), RecoverError> {
+        let reports = directory.map_or_else(Vec::new, |it| self.reports(it));
         let (Some(directory), Some(system)) = (directory, self.groups.get_mut(&GroupId::SYSTEM))
         else {
             return Ok(());
         };
-        let entries =
+        let mut entries =
             super::directory::removals(directory, &self.survivors, &self.left, &self.lost, links);
+        entries.extend(reports.chunks(MAX_GROUP_COMMANDS).map(<[_]>::to_vec));
         if entries.is_empty() {
             return Ok(());
         }
@@ -257,6 +262,20 @@ impl Plan {
             });
         }
         Ok(())
+    }
+
+    /// The commands that tell the directory of the members which it would not take from their leaders.
+    fn reports(&self, directory: &DirectoryState) -> Vec<Command> {
+        let report = |(group, plan): (&GroupId, &GroupPlan)| {
+            let (group, (_, fsm)) = (*group, directory.fsm_of(*group)?);
+            let members = plan.members_in_place_of(fsm.members.as_ref()?)?;
+            Some(Command {
+                body: Bytes::from(DirectoryCommand::ReportMembers { group, members }.encode()),
+                key: None,
+                caller: None,
+            })
+        };
+        self.groups.iter().filter_map(report).collect()
     }
 
     fn add_holds(&mut self, links: &Remembered, directory: Option<&DirectoryState>) {
@@ -289,8 +308,9 @@ impl Plan {
                 && plan.forced.last().is_some_and(|it| it.index < known)
             {
                 said(&format!(
-                    "warning: the log of {name} ends at {} and was at {known} or more, so the fsm may not run, or its \
-                     changes not be recorded: give a folder with a newer log, or remove and restore it afterwards",
+                    "warning: the log of {name} ends at {} and was at {known} or more, so the fsm may get no further \
+                     replicas, or its changes not be recorded: give a folder with a newer log, or back it up, \
+                     remove it and restore it afterwards",
                     plan.last.index
                 ));
             }
@@ -303,6 +323,25 @@ impl Plan {
             term: self.term,
             vote: None,
         }
+    }
+}
+
+impl GroupPlan {
+    /// The forced voters at the index of the `reported` members, if the log stays below that.
+    ///
+    /// A node deletes a replica that the directory's members are without, and these may be the last.
+    fn members_in_place_of(&self, reported: &GroupMembers) -> Option<GroupMembers> {
+        let mut forced = self.forced.iter();
+        let configuration = forced.find(|it| it.kind == EntryKind::Configuration)?;
+        let voters = self.replicas.iter().map(|(node, (born, _))| ReplicaId {
+            node: *node,
+            born: *born,
+        });
+        (configuration.index <= reported.index).then(|| GroupMembers {
+            index: reported.index,
+            voters: voters.collect(),
+            ..GroupMembers::default()
+        })
     }
 }
 
@@ -427,6 +466,31 @@ pub(super) fn names(nodes: &BTreeSet<NodeId>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_directory_is_told_of_a_replica_whose_log_stays_far_behind() {
+        let node = NodeId(2);
+        let plan = GroupPlan {
+            source: node,
+            last: LogId { term: 1, index: 9 },
+            forced: vec![Entry {
+                term: 1001,
+                index: 10,
+                kind: EntryKind::Configuration,
+                payload: Bytes::new(),
+            }],
+            replicas: [(node, (10, true))].into(),
+            unusable: BTreeMap::new(),
+        };
+        let members = |index, node, born| GroupMembers {
+            index,
+            voters: vec![ReplicaId { node, born }],
+            ..GroupMembers::default()
+        };
+        let told = |index| plan.members_in_place_of(&members(index, NodeId(1), 0));
+        assert_eq!(told(9), None);
+        assert_eq!(told(2 * MAX_NOOPS), Some(members(2 * MAX_NOOPS, node, 10)));
+    }
 
     #[test]
     fn a_witness_and_a_replica_that_has_left_are_born_again() {
