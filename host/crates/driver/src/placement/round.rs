@@ -246,6 +246,7 @@ impl<'a> Round<'a> {
         let pairs = accepting
             .clone()
             .flat_map(|from| accepting.clone().map(move |to| (from, to)));
+        let pairs = pairs.filter(|(_, to)| !self.observations.lacks_room(*to));
         let pairs = pairs.filter_map(|(from, to)| {
             let load = self.sites.get(from).load;
             let gap = load.checked_sub(self.sites.get(to).load)?;
@@ -323,6 +324,7 @@ impl<'a> Round<'a> {
         let rank = |it: &NodeId| {
             (
                 self.sites.crowd(*it, staying),
+                self.observations.lacks_room(*it),
                 self.busy.contains(it),
                 self.sites.get(*it).load,
             )

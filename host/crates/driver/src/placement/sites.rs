@@ -11,6 +11,12 @@ use crate::directory::{DirectoryState, MoveReason};
 /// A replica that is being added goes elsewhere once its node has been unusable, or it has stood still, for so long.
 const NEWCOMER_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How often a replica may wait in vain for room on a node before balance leaves that node out.
+const MAX_SHORTAGES: u8 = 3;
+
+/// For so long after the last time, unless the node restarts. Each try costs the transfer of a whole state.
+const SHORTAGE_PAUSE: Duration = Duration::from_hours(24);
+
 /// What the nodes have said, and since when.
 #[derive(Debug, Default)]
 pub(super) struct Observations {
@@ -29,6 +35,25 @@ struct Observed {
     down_since: Option<Instant>,
     /// Since when it has been down, drained or unfit.
     unusable_since: Option<Instant>,
+    shortages: Shortages,
+}
+
+/// The times that a node had no room for a replica. It is fit again once the move is taken back, and would get the next.
+#[derive(Debug, Default)]
+struct Shortages {
+    count: u8,
+    last: Instant,
+    goes_on: bool,
+}
+
+impl Shortages {
+    fn note(&mut self, now: Instant, is_short: bool) {
+        if is_short {
+            self.count = self.count.saturating_add(u8::from(!self.goes_on));
+            self.last = now;
+        }
+        self.goes_on = is_short;
+    }
 }
 
 impl Observations {
@@ -57,8 +82,22 @@ impl Observations {
             seen.is_drained = report.is_some_and(|it| it.is_drained);
             if let Some(report) = report {
                 seen.zone.clone_from(&report.zone);
+                let waited = now.since(seen.unusable_since.unwrap_or(now));
+                let waits = report.is_unfit && !report.stuck.is_empty();
+                seen.shortages
+                    .note(now, waits && waited >= NEWCOMER_TIMEOUT);
+            } else {
+                // It may come back with more memory.
+                seen.shortages = Shortages::default();
             }
         }
+    }
+
+    /// Whether a node has lately had no room for its replicas, time after time.
+    pub(super) fn lacks_room(&self, node: NodeId) -> bool {
+        let shortages = self.nodes.get(&node).map(|it| &it.shortages);
+        shortages
+            .is_some_and(|it| it.count >= MAX_SHORTAGES && self.at.since(it.last) < SHORTAGE_PAUSE)
     }
 
     /// Whether any replica of a group stands still.

@@ -289,6 +289,36 @@ fn a_move_to_a_node_that_stays_away_is_taken_back() {
 }
 
 #[test]
+fn balance_leaves_out_a_node_without_room_for_a_day_or_until_it_restarts() {
+    let mut rig = Rig::new("----", 3);
+    rig.create(2, 3);
+    rig.start([4]);
+    let fail = |rig: &mut Rig| {
+        let [(group, MoveReason::Balance)] = rig.turn()[..] else {
+            panic!("one move")
+        };
+        rig.report(4).stuck.insert(group);
+        rig.report(4).is_unfit = true;
+        rig.pass(0);
+        rig.pass(30);
+        assert_eq!(rig.turn(), [(group, MoveReason::Down)]);
+        rig.set_voters(group, &[1, 2, 3]);
+        *rig.report(4) = NodeReport::default();
+    };
+    for _ in 0..3 {
+        fail(&mut rig);
+    }
+    rig.pass(86_399);
+    assert_eq!(rig.turn(), []);
+    rig.pass(1);
+    fail(&mut rig);
+    assert_eq!(rig.turn(), []);
+    rig.stop(4);
+    rig.start([4]);
+    assert_eq!(rig.settle(), [("balance", 1)]);
+}
+
+#[test]
 fn a_leaving_node_waits_for_a_successor_unless_there_can_be_none() {
     let mut rig = Rig::new("----", 3);
     let group = rig.create(1, 3)[0];
