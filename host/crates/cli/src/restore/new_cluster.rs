@@ -139,13 +139,7 @@ impl Options {
                 .clone()
                 .unwrap_or_else(|| key.with_file_name("ca.crt")),
         )?;
-        let (pem, mut authority) = (read(key)?, None);
-        // While an authority is being replaced, the file has two.
-        for certificate in certificates.split_inclusive("-----END CERTIFICATE-----") {
-            authority = authority
-                .or_else(|| Authority::from_pem(&format!("{}\n", certificate.trim()), &pem).ok());
-        }
-        let authority = authority.ok_or_else(|| {
+        let authority = newest_authority(&certificates, &read(key)?).ok_or_else(|| {
             Failure::usage(format!("{} is not the key of that ca.crt", key.display()))
                 .hint("name its certificate with --ca")
         })?;
@@ -172,7 +166,13 @@ impl Options {
                 ));
             }
         }
-        if self.ca_key.is_none() {
+        if let Some(key) = &self.ca_key {
+            // No backup says which authority its cluster had.
+            console::say(&format!(
+                "note: whoever has {} is trusted; if that key was replaced or may have leaked, run `coracle authority replace`",
+                key.display()
+            ));
+        } else {
             console::say(&format!(
                 "clients need the new {}; --ca-key would have kept theirs",
                 dir.join("ca.crt").display()
@@ -180,6 +180,13 @@ impl Options {
         }
         console::say("the new cluster takes no backups until you run `coracle backup schedule`");
     }
+}
+
+/// The last of these authorities whose key is among `keys`. While one is being replaced, both files have it and its successor.
+fn newest_authority(certificates: &str, keys: &str) -> Option<Authority> {
+    let each = certificates.split_inclusive("-----END CERTIFICATE-----");
+    let found = each.filter_map(|it| Authority::find(&format!("{}\n", it.trim()), keys).ok());
+    found.last()
 }
 
 /// A folder beside the one that is wanted, so that this has all or nothing. It goes when it is dropped.
@@ -228,5 +235,23 @@ impl Drop for Draft {
     fn drop(&mut self) {
         // What stays goes with the next try.
         let _stays = fs::remove_dir_all(&self.path);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_authority_that_was_being_replaced_does_not_come_back() {
+        let [old, new] = ["test"; 2].map(|it| Authority::generate(it).expect("an authority"));
+        let certificates = [old.cert_pem(), new.cert_pem()].concat();
+        let keys = [old.key_pem(), new.key_pem()].concat();
+        for (keys, wanted) in [(keys.as_str(), &new), (old.key_pem(), &old)] {
+            let found = newest_authority(&certificates, keys).expect("a key fits");
+            assert_eq!(found.cert_pem(), wanted.cert_pem());
+            assert_eq!(found.key_pem(), wanted.key_pem());
+        }
+        assert!(newest_authority(new.cert_pem(), old.key_pem()).is_none());
     }
 }
