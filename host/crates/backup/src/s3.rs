@@ -23,8 +23,6 @@ use std::time::Duration;
 use object_store::RetryConfig;
 use object_store::aws::{AmazonS3Builder, Checksum};
 use rustls::RootCertStore;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 
 use self::proxy::Proxies;
 pub(crate) use self::remedy::{Refusal, explain, is_gone, is_half_done};
@@ -128,9 +126,7 @@ fn is_plain(variables: &Variables) -> Result<bool, Error> {
 fn roots(variables: &Variables) -> Result<RootCertStore, Error> {
     let named = variables.first(&["AWS_CA_BUNDLE", "SSL_CERT_FILE"]);
     let file = named.map_or_else(coracle_os::authorities_file, |(_, it)| PathBuf::from(it));
-    let mut roots = RootCertStore::empty();
-    let certificates = CertificateDer::pem_file_iter(&file).into_iter().flatten();
-    roots.add_parsable_certificates(certificates.map_while(Result::ok));
+    let roots = crate::read_roots(&file);
     match roots.is_empty() {
         true => Err(Error::NoRoots(file.display().to_string())),
         false => Ok(roots),

@@ -14,9 +14,8 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper::{HeaderMap, Request, header};
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use tokio::sync::OnceCell;
 use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::timeout;
@@ -131,9 +130,8 @@ async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> 
 }
 
 fn tls_config(network: &dyn Network) -> Result<Arc<ClientConfig>, TryError> {
-    let (file, mut roots) = (network.roots_file(), RootCertStore::empty());
-    let certificates = CertificateDer::pem_file_iter(&file).into_iter().flatten();
-    roots.add_parsable_certificates(certificates.map_while(Result::ok));
+    let file = network.roots_file();
+    let roots = coracle_backup::read_roots(&file);
     if roots.is_empty() {
         return Err(TryError::NoRoots(file));
     }
