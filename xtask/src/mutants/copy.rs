@@ -28,8 +28,8 @@ impl fmt::Display for Misfit {
         write!(
             f,
             "{file} {times} what the mutant {mutant} changes:\n    {says}\n  \
-             Write what the product says now, so much of it that it stands there once, into\n  \
-             tests/mutants/src/list.rs. `cargo xtask mutants --mutant {mutant}` tells whether the bug is\n  \
+             Write what the product says now, so much of it that it stands there once, into its entry in\n  \
+             tests/mutants/src/list/. `cargo xtask mutants --mutant {mutant}` tells whether the bug is\n  \
              still caught."
         )
     }
@@ -274,6 +274,6 @@ mod tests {
         }
         .to_string();
         assert!(text.contains("proto/src/core.rs no longer says"), "{text}");
-        assert!(text.contains("tests/mutants/src/list.rs"), "{text}");
+        assert!(text.contains("tests/mutants/src/list/"), "{text}");
     }
 }

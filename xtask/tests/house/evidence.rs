@@ -58,7 +58,7 @@ fn features_for_tests_are_off() {
 fn sources_of_the_product_hold_nothing_of_its_tests() {
     let wrong = |file: &File| {
         if file.text.contains("mutant") {
-            return Some("holds a mutant: it belongs into tests/mutants/src/list.rs");
+            return Some("holds a mutant: it belongs into tests/mutants/src/list/");
         }
         let mut entries = file.text.match_indices("mod fuzzing");
         let unguarded = entries.any(|(at, _)| {

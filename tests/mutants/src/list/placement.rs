@@ -1,4 +1,4 @@
-//! The mutants of placement, which follow those of the list.
+//! The mutants of placement, which follow those of operations.
 
 macro_rules! mutants_with_placement {
     ($($others:tt)*) => { rows::mutants_with_rows! { $($others)* Placement {
